@@ -83,7 +83,7 @@ pub(crate) struct Course {
 /// What a request needs to know about an attempt.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Attempt {
-    /// Whether there was an earlier attempt.
+    /// Whether an earlier attempt may have been applied.
     pub(crate) again: bool,
     /// How long the node may take, in milliseconds.
     pub(crate) timeout_ms: u32,
@@ -393,14 +393,14 @@ impl Client {
             let left = deadline.saturating_duration_since(clock::now());
             let wait = if course.once { left } else { left.min(inner.attempt_timeout) };
             let timeout_ms = u32::try_from(wait.as_millis()).unwrap_or(u32::MAX).max(1);
-            let attempt = Attempt { again: attempts > 1, timeout_ms };
+            let attempt = Attempt { again: !failed.certain, timeout_ms };
             let error = match link.ask(request(attempt), wait + TRANSIT).await {
                 Ok(Reply::Failed(failure)) => AttemptError::Refused(failure),
                 Ok(reply) => return Ok((link.node, reply)),
                 Err(error) => error,
             };
             debug!(node = %link.node, attempts, ?error, "an attempt failed");
-            let next = error.next();
+            let next = error.next(attempt.again);
             let repeatable = error.is_certain() || !course.once;
             failed.add(error);
             if !repeatable {

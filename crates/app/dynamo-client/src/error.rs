@@ -157,11 +157,11 @@ macro_rules! writing_error {
                 /// An explanation for people.
                 detail: String,
             },
-            /// Not applied. Too few replicas could be reached. Try again later, or with a smaller
-            /// w.
-            #[error("not applied: {reached} of {needed} replicas could be reached")]
+            /// Not applied. Too few nodes could be reached, or nodes in too few zones if the nodes
+            /// count copies by zone. Try again later, or with a smaller w.
+            #[error("not applied: {reached} of {needed} copies can be stored now")]
             NotEnoughReplicas {
-                /// How many replicas could be reached.
+                /// How many copies could be stored.
                 reached: u8,
                 /// How many the quorum needs.
                 needed: u8,

@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use dynamo_messages::Failure;
+use dynamo_messages::{Failure, Invalid};
 
 /// Why one attempt failed.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -46,13 +46,18 @@ impl AttemptError {
         }
     }
 
-    pub(crate) fn next(&self) -> Next {
+    /// What to do next. `again` says whether an earlier attempt may have been applied.
+    pub(crate) fn next(&self, again: bool) -> Next {
         match self {
             Self::Lost | Self::TimedOut => Next::SameFirst,
             Self::Unreachable | Self::NotSent => Next::Elsewhere(Duration::ZERO),
             Self::Unexpected => Next::GiveUp,
             Self::Refused(failure) => match failure {
                 Failure::Invalid { .. } => Next::GiveUp,
+                // This node could not find out what became of the earlier attempt. Another one may.
+                Failure::OutcomeUnknown { reached: 0, .. } if again => {
+                    Next::Elsewhere(Duration::ZERO)
+                }
                 Failure::OutcomeUnknown { .. } => Next::SameFirst,
                 Failure::Overloaded { retry_after_ms } => {
                     Next::Elsewhere(Duration::from_millis(u64::from(*retry_after_ms)))
@@ -89,6 +94,17 @@ impl Failed {
             self.reached = self.reached.max(Some((reached, needed)));
         }
         self.last = error;
+    }
+
+    /// What is known if the request repeats an earlier call whose outcome is unknown. Only a
+    /// refusal that the earlier call must have got too is certain for both.
+    pub(crate) fn repeated(mut self) -> Self {
+        self.certain &= matches!(
+            &self.last,
+            AttemptError::Refused(Failure::Invalid { reason, .. })
+                if *reason != Invalid::TooManySiblings
+        );
+        self
     }
 }
 
@@ -129,6 +145,19 @@ mod tests {
             );
             prop_assert_eq!(failed.certain, !errors.iter().any(uncertain));
             prop_assert_eq!(Some(&failed.last), errors.last());
+            prop_assert!(!failed.repeated().certain, "no error here concerns the content");
         }
+    }
+
+    #[test]
+    fn a_repeated_call_fails_for_certain_only_by_its_content() {
+        let refused = |reason| {
+            let mut failed = Failed::none_yet();
+            let detail = String::new();
+            failed.add(AttemptError::Refused(Failure::Invalid { reason, detail }));
+            failed.repeated().certain
+        };
+        assert!(refused(Invalid::ValueTooLarge));
+        assert!(!refused(Invalid::TooManySiblings), "the earlier call may have found room");
     }
 }

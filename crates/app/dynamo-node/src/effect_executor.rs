@@ -150,6 +150,14 @@ impl EffectExecutor {
                 self.acknowledge_recovery();
                 None
             }
+            Effect::EndProcess => {
+                tracing::error!(
+                    "this machine was reverted to a snapshot with its memory: the process ends, \
+                     start the node again if no service manager does"
+                );
+                // A regular end would still answer requests and store what is queued.
+                std::process::abort();
+            }
             Effect::Scan { scan, column, from, to, rows_max, bytes_max } => {
                 self.scan(ScanRequest { scan, column, from, to, rows_max, bytes_max })
             }

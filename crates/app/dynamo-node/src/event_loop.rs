@@ -9,7 +9,7 @@ use std::pin::pin;
 use std::time::Duration;
 
 use bytes::Bytes;
-use dynamo_membership::{Liveness, Member, MemberStatus};
+use dynamo_membership::{ClockOffset, Liveness, Member, MemberStatus};
 use dynamo_messages::encoding::decode_peer;
 use dynamo_protocol::{Event, Node};
 use dynamo_transport::{Events, LinkId, PeerIdentity, Role};
@@ -17,6 +17,7 @@ use dynamo_types::{Format, Instant, NodeId, Now};
 use tokio::sync::mpsc;
 
 use crate::clock::Clock;
+use crate::clock_warning::ClockWarning;
 use crate::effect_executor::EffectExecutor;
 use crate::input::{Input, NodeStatus};
 use crate::links::Peer;
@@ -67,6 +68,7 @@ pub(crate) struct EventLoop {
     last_turn: Duration,
     /// When to stop at the latest. Set by [`Input::Stop`].
     stop_at: Option<Instant>,
+    clock_warning: ClockWarning,
 }
 
 impl EventLoop {
@@ -77,7 +79,8 @@ impl EventLoop {
         limits: LoopLimits,
     ) -> Self {
         let node = Box::new(node);
-        Self { node, clock, executor, limits, last_turn: Duration::ZERO, stop_at: None }
+        let (last_turn, clock_warning) = (Duration::ZERO, ClockWarning::new());
+        Self { node, clock, executor, limits, last_turn, stop_at: None, clock_warning }
     }
 
     /// Runs until [`Input::Stop`] has arrived and no request is in progress, or until the time to
@@ -122,6 +125,13 @@ impl EventLoop {
             turn.finish();
             let began = turn.now().monotonic;
             self.last_turn = self.clock.monotonic().saturating_since(began);
+            if let Some(seconds) = self.clock_warning.due(began, self.clock_offset()) {
+                tracing::warn!(
+                    %seconds,
+                    "this machine's clock is ahead of the other nodes' clocks, or behind them if \
+                     negative: synchronize it, for example by NTP"
+                );
+            }
             if self.is_done() {
                 break;
             }
@@ -152,6 +162,10 @@ impl EventLoop {
         })
     }
 
+    fn clock_offset(&self) -> Option<ClockOffset> {
+        self.node.clock_offset(self.executor.peers.own())
+    }
+
     /// This node's membership status, as far as this node knows.
     fn own_status(&self) -> Option<MemberStatus> {
         let own = self.executor.peers.own();
@@ -177,6 +191,7 @@ impl EventLoop {
             awaited: self.node.awaited_members(),
             members_by_liveness,
             local_health: self.node.local_health(),
+            clock_offset: self.clock_offset(),
             requests_waiting: self.executor.waiters.len(),
             client_links: self.executor.links.client_count(),
             hints: self.node.hints().collect(),

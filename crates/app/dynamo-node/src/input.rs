@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use dynamo_membership::MemberStatus;
+use dynamo_membership::{ClockOffset, MemberStatus};
 use dynamo_messages::{Reply, Request};
 use dynamo_protocol::{FormatWait, HintCount};
 use dynamo_types::{Instant, NodeId};
@@ -49,6 +49,9 @@ pub struct NodeStatus {
     pub members_by_liveness: BTreeMap<&'static str, usize>,
     /// How unreliable this node's judgement of others is: 0 is healthy, 8 is worst.
     pub local_health: u8,
+    /// How far this node's wall clock is ahead of the cluster's time. `None` until the node has read
+    /// the clocks of a majority.
+    pub clock_offset: Option<ClockOffset>,
     /// Requests that wait for an answer.
     pub requests_waiting: usize,
     /// Links to native clients.

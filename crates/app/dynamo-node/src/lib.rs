@@ -25,6 +25,7 @@
 pub mod access;
 pub mod arguments;
 pub mod clock;
+mod clock_warning;
 pub mod config_file;
 mod database;
 mod effect_executor;

@@ -185,6 +185,11 @@ pub(crate) fn render(http: &HttpMetrics, sources: &NodeSources, figures: &Figure
         "How unreliable this node's judgement of others is: 0 is healthy, 8 is worst.",
         status.local_health,
     );
+    if let Some(offset) = status.clock_offset {
+        let help =
+            "Seconds by which this node's clock is ahead of the median of all members' clocks.";
+        page.gauge("dynamo_clock_offset_seconds", help, offset);
+    }
     let in_flight = figures.http_in_flight;
     page.gauge("dynamo_http_requests_in_flight", "HTTP requests being served.", in_flight);
     let help = "Copies of partitions on this node that may lack acknowledged writes.";
@@ -295,6 +300,7 @@ fn render_http(page: &mut TextFormat, http: &HttpMetrics) {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use dynamo_membership::ClockOffset;
 
     #[test]
     fn the_page_has_one_head_a_metric_and_a_value_on_every_line() {
@@ -317,6 +323,7 @@ mod tests {
             format: 2,
             unsettled_partitions: 5,
             members_by_liveness: [("up", 2), ("down", 1)].into(),
+            clock_offset: Some(ClockOffset(-3_600_000_000)),
             ..NodeStatus::default()
         };
         let hints = vec![
@@ -334,6 +341,7 @@ mod tests {
             "dynamo_members{liveness=\"up\"} 2",
             "dynamo_members{liveness=\"down\"} 1",
             "dynamo_local_health 0",
+            "dynamo_clock_offset_seconds -3600.000",
             "dynamo_transport_frames_sent_total 7",
             "dynamo_http_requests_total{route=\"get\",status=\"404\"} 1",
             "dynamo_http_problems_total{kind=\"no-such-object\"} 1",

@@ -7,12 +7,15 @@
 use bytes::Bytes;
 use dynamo_messages::encoding::{ClientFrame, decode_client, encode_client};
 use dynamo_messages::{Failure, Invalid, Reply, Request};
-use dynamo_transport::{Lane, LinkId, Role};
+use dynamo_transport::{Lane, LinkId, Role, SendError};
 
 use crate::links::Links;
 
 /// All replies use one lane, because a link serves only one client.
 const REPLY_LANE: Lane = Lane::Foreground(0);
+
+/// The lane for short replies while long ones fill [`REPLY_LANE`].
+const SPARE_LANE: Lane = Lane::Background;
 
 /// When a client with too many requests should try again, in milliseconds: some of its own requests
 /// will have ended by then.
@@ -61,11 +64,40 @@ pub(crate) fn reply(links: &mut Links, link: LinkId, id: u64, reply: Reply) {
     send(links, link, id, reply);
 }
 
+/// Sends a reply. If no frame or lane has room for an object, the client learns why it gets none.
 fn send(links: &mut Links, link: LinkId, id: u64, reply: Reply) {
+    let is_object = matches!(reply, Reply::Object(_));
     let frame = encode_client(&ClientFrame::Reply { id, reply });
-    let sent = links.client(link).map(|client| client.sender.send(REPLY_LANE, frame));
+    let sent = links.client(link).map(|client| {
+        let error = match client.sender.send(REPLY_LANE, frame.clone()) {
+            Err(error @ (SendError::TooLong { .. } | SendError::QueueFull)) => error,
+            sent => return sent,
+        };
+        // A put keeps its own reply, which is short: its client must learn that it was stored.
+        let frame = match refusal(error).filter(|_| is_object) {
+            Some(reply) => encode_client(&ClientFrame::Reply { id, reply }),
+            None => frame,
+        };
+        client.sender.send(SPARE_LANE, frame)
+    });
     if !matches!(sent, Some(Ok(()))) {
         links.counters.replies_lost += 1;
+    }
+}
+
+/// The reply to a get whose object could not be sent.
+fn refusal(error: SendError) -> Option<Reply> {
+    match error {
+        SendError::TooLong { length, max } => {
+            let detail = format!(
+                "the versions of this key take {length} bytes, and a reply has at most {max}: get \
+                 them over HTTP and merge them, or delete the key"
+            );
+            let reason = Invalid::ValueTooLarge;
+            Some(Reply::Failed(Failure::Invalid { reason, detail }))
+        }
+        SendError::QueueFull => Some(overloaded()),
+        SendError::Gone => None,
     }
 }
 
@@ -101,4 +133,21 @@ fn admins_only(request: &Request) -> Option<Reply> {
     };
     let detail = format!("{what} a certificate of role admin");
     Some(Reply::Failed(Failure::Invalid { reason, detail }))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_client_learns_why_it_gets_no_object() {
+        let too_long = refusal(SendError::TooLong { length: 40_000_000, max: 17_891_328 });
+        let Some(Reply::Failed(Failure::Invalid { reason, detail })) = too_long else {
+            panic!("{too_long:?}");
+        };
+        assert_eq!(reason, Invalid::ValueTooLarge);
+        assert!(detail.contains("40000000 bytes") && detail.contains("over HTTP"), "{detail}");
+        assert_eq!(refusal(SendError::QueueFull), Some(overloaded()));
+        assert_eq!(refusal(SendError::Gone), None);
+    }
 }

@@ -342,7 +342,10 @@ async fn run_within(settings: Settings) -> Result<(), RunError> {
     let config = node_config(own, secret, &genesis, &settings, format.in_use());
     let names = MemberNames::default();
     let facts = http_facts(&config, secret, names.clone());
-    let machine = Node::new(config, &recovered, clock.now(), u64::from_le_bytes(seed))?;
+    let mut machine = Node::new(config, &recovered, clock.now(), u64::from_le_bytes(seed))?;
+    if settings.distinct_zones {
+        machine.count_copies_by_zone();
+    }
     drop(recovered);
 
     let (endpoint, events) = bind_quic(quic, identity, trust, &genesis, &settings)?;

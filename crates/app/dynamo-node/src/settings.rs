@@ -145,6 +145,8 @@ pub struct Settings {
     pub retries_remembered_max: usize,
     /// Bytes of hints kept for other nodes.
     pub hint_bytes_max: u64,
+    /// Whether the copies of a write count by zone.
+    pub distinct_zones: bool,
     /// How long things may take.
     pub timing: Timing,
     /// How long requests in progress may take after the signal to stop.
@@ -198,6 +200,7 @@ impl Settings {
             bytes_in_flight_max: 0,
             retries_remembered_max: 0,
             hint_bytes_max: 0,
+            distinct_zones: false,
             timing: Timing::default(),
             shutdown_grace: zero,
         }

@@ -1,5 +1,6 @@
 //! Everything that the checks may look at after a run.
 
+use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
 
 use dynamo_messages::Receipt;
@@ -96,6 +97,9 @@ pub struct RemovedHint {
     pub there: bool,
 }
 
+/// How far right clocks may differ, with the errors of reading them.
+pub const CLOCKS_DIFFER: Duration = Duration::from_secs(3);
+
 /// Everything that the checks may look at.
 #[derive(Debug, Default)]
 pub struct Evidence {
@@ -146,6 +150,9 @@ pub struct Evidence {
     /// When each node's wall clock jumped so far ahead that the node may have forgotten puts it
     /// remembered for retries.
     pub forgetting_jumps: Vec<(Instant, HostIndex)>,
+    /// Keys whose values expire during the run, with how long they live. At the end of the run all
+    /// of them have expired. Values of other keys must not expire.
+    pub lives: BTreeMap<KeyIndex, Duration>,
     /// Whether the cluster fell silent after healing.
     pub quiet: Quiet,
     /// What each running node knows of the cluster, a bounded time after healing.
@@ -185,6 +192,14 @@ impl Evidence {
         usize::from(left) <= since(write, &self.lost_disks)
     }
 
+    /// Whether a value may have expired by this time, and its key's other values too that are not
+    /// younger.
+    #[must_use]
+    pub fn may_have_expired(&self, write: &Write, by: Instant) -> bool {
+        let life = self.lives.get(&write.key);
+        life.is_some_and(|life| by + CLOCKS_DIFFER >= write.invoked + *life)
+    }
+
     /// Whether a transfer may have moved the key from the replicas that had the write to those that
     /// were read. Majorities for both r and w exclude that.
     #[must_use]
@@ -210,6 +225,14 @@ impl Evidence {
         // A version that was replaced in the same turn that minted it appears in no store and no
         // message, so only the acknowledgement names its timestamp.
         let seen = self.minted.get(&write).and_then(|dots| dots.iter().map(|m| m.hlc).max());
+        seen.or_else(|| self.acknowledged_hlc.get(&write).copied())
+    }
+
+    /// The least timestamp under which a write was minted. A retry mints a second version if a power
+    /// cut took the first, and the second may be the earlier one by the nodes' clocks.
+    #[must_use]
+    pub fn least_hlc_of(&self, write: WriteId) -> Option<Hlc> {
+        let seen = self.minted.get(&write).and_then(|dots| dots.iter().map(|m| m.hlc).min());
         seen.or_else(|| self.acknowledged_hlc.get(&write).copied())
     }
 

@@ -40,6 +40,8 @@ markers! {
     Paused = "pause", at_least 200;
     /// A wall clock jumped.
     ClockJumped = "clock jump", at_least 200;
+    /// Values expired, and one node's clock was wrong during the whole run.
+    WrongClock = "wrong clock beside values that expire", at_least 50;
     /// Links were cut in both directions.
     LinksCut = "links cut", at_least 200;
     /// A link was cut in one direction.
@@ -90,6 +92,8 @@ markers! {
     BucketSet = "bucket set", at_least 200;
     /// A message arrived twice.
     MessageDoubled = "message doubled", at_least 1000;
+    /// A message was lost because its lane was full.
+    LaneFull = "lane full", at_least 0;
     /// A message was lost with its connection.
     LostWithConnection = "message lost with its connection", at_least 100;
     /// A node sent to a peer without a connection.

@@ -5,6 +5,9 @@
 //! process died, and then all messages in flight are lost. The nodes connect again within a second
 //! after that becomes possible.
 //!
+//! A seed may also limit what a lane carries in a second. The queue of a lane is then as long as in
+//! the shell, and what exceeds it is lost.
+//!
 //! A seed may also choose faults that no real connection has: single messages are lost, delivered
 //! twice, or overtake each other.
 
@@ -13,6 +16,7 @@ use core::time::Duration;
 use bytes::Bytes;
 use dynamo_checker::history::HostIndex;
 use dynamo_membership::Formats;
+use dynamo_messages::encoding::encode_peer;
 use dynamo_messages::{Envelope, PeerMessage};
 use dynamo_protocol::{Event, Lane};
 use dynamo_types::{Format, Instant, NodeId};
@@ -20,12 +24,16 @@ use dynamo_types::{Format, Instant, NodeId};
 use crate::cluster::Happening;
 use crate::markers::{Marker, Markers};
 use crate::queue::EventQueue;
-use crate::random::Stream;
+use crate::random::{Stream, nanoseconds};
 
 /// How long a connection may be silent before a side gives it up, as in `dynamo-transport`.
 pub const IDLE_TIMEOUT: Duration = Duration::from_secs(3);
 /// The longest pause before two nodes connect again, as in `dynamo-transport`.
 pub const RECONNECT_MAX: Duration = Duration::from_secs(1);
+/// The longest message, as in `dynamo-transport`.
+const FRAME_BYTES_MAX: usize = 17 * 1024 * 1024 + 64 * 1024;
+/// Bytes that may wait on a lane, as in `dynamo-transport`. An empty lane takes any message.
+const LANE_BYTES_MAX: usize = 35 * 1024 * 1024;
 /// The most messages that wait in a link. Senders stop at the idle timeout, long before they reach
 /// this limit. Beyond it messages are lost, as in a full send queue.
 const HELD_MAX: usize = 10_000;
@@ -48,6 +56,8 @@ pub struct NetworkKnobs {
     /// How many datagrams in a thousand are lost. Datagrams may always overtake each other, and
     /// they are duplicated at the same rate as messages.
     pub datagram_loss_per_mille: u32,
+    /// How many bytes a lane carries in a second. If there is no limit, its queue has none either.
+    pub lane_bytes_per_second: Option<u64>,
 }
 
 /// A scheduled event of the network.
@@ -95,17 +105,27 @@ pub enum NetworkEvent {
     },
 }
 
+/// A message on its way, with its length if lanes are limited.
+#[derive(Debug, Clone)]
+struct Frame {
+    lane: Lane,
+    envelope: Box<Envelope>,
+    bytes: usize,
+}
+
 #[derive(Debug, Clone)]
 struct Link {
     cut: bool,
     /// Whether the sending side considers the connection open.
     open: bool,
     last_arrival: [Instant; 4],
-    held: Vec<(Lane, Box<Envelope>)>,
+    /// When each lane has written everything that it was given, if lanes are limited.
+    written_at: [Instant; 4],
+    held: Vec<Frame>,
     /// Whether messages wait although the connection stands.
     clogged: bool,
     /// The messages that wait for the end of the clog.
-    stuck: Vec<(Lane, Box<Envelope>)>,
+    stuck: Vec<Frame>,
 }
 
 impl Link {
@@ -114,6 +134,7 @@ impl Link {
             cut: false,
             open: false,
             last_arrival: [Instant::ZERO; 4],
+            written_at: [Instant::ZERO; 4],
             held: Vec::new(),
             clogged: false,
             stuck: Vec::new(),
@@ -125,6 +146,26 @@ impl Link {
         self.open = false;
         self.held.clear();
         self.stuck.clear();
+    }
+
+    /// Whether a lane that carries `rate` bytes a second has room for this frame.
+    fn has_room(&self, now: Instant, frame: &Frame, rate: u64) -> bool {
+        let slot = slot_of(frame.lane);
+        let unwritten = nanoseconds(self.written_at[slot].saturating_since(now));
+        let unwritten = u128::from(unwritten) * u128::from(rate) / 1_000_000_000;
+        let waiting = self.held.iter().chain(&self.stuck);
+        let waiting = waiting.filter(|other| slot_of(other.lane) == slot);
+        let queued = waiting.map(|other| other.bytes).sum::<usize>()
+            + usize::try_from(unwritten).expect("a bounded queue");
+        queued == 0 || queued + frame.bytes <= LANE_BYTES_MAX
+    }
+}
+
+fn slot_of(lane: Lane) -> usize {
+    match lane {
+        Lane::Foreground(number) => usize::from(number % 2),
+        Lane::Background => 2,
+        Lane::Bulk => 3,
     }
 }
 
@@ -221,10 +262,19 @@ impl Network {
             markers.hit(Marker::SentWithoutConnection);
             return false;
         }
+        let mut frame = Frame { lane, envelope, bytes: 0 };
+        if let Some(rate) = self.knobs.lane_bytes_per_second {
+            frame.bytes = encode_peer(&frame.envelope).len();
+            assert!(frame.bytes <= FRAME_BYTES_MAX, "no frame holds {} bytes", frame.bytes);
+            if !self.link(from, to).has_room(now, &frame, rate) {
+                markers.hit(Marker::LaneFull);
+                return false;
+            }
+        }
         if self.link(from, to).clogged {
             let link = self.link(from, to);
             if link.stuck.len() < HELD_MAX {
-                link.stuck.push((lane, envelope));
+                link.stuck.push(frame);
                 markers.hit(Marker::MessageClogged);
             }
             return false;
@@ -232,7 +282,7 @@ impl Network {
         if !self.passable(from, to) {
             let link = self.link(from, to);
             if link.held.len() < HELD_MAX {
-                link.held.push((lane, envelope));
+                link.held.push(frame);
             }
             return false;
         }
@@ -242,14 +292,14 @@ impl Network {
         }
         let doubled = self.storm
             && self.random.chance(self.knobs.duplicate_per_mille)
-            && !matches!(envelope.message, PeerMessage::Forward { .. });
+            && !matches!(frame.envelope.message, PeerMessage::Forward { .. });
         if doubled {
             markers.hit(Marker::MessageDoubled);
             let delay = self.draw_delay();
-            self.travel(now, (from, to, lane), delay, envelope.clone(), queue);
+            self.travel(now, (from, to), delay, frame.clone(), queue);
         }
         let delay = self.draw_delay();
-        self.travel(now, (from, to, lane), delay, envelope, queue);
+        self.travel(now, (from, to), delay, frame, queue);
         doubled
     }
 
@@ -289,18 +339,20 @@ impl Network {
     fn travel(
         &mut self,
         now: Instant,
-        (from, to, lane): (HostIndex, HostIndex, Lane),
+        (from, to): (HostIndex, HostIndex),
         delay: Duration,
-        envelope: Box<Envelope>,
+        Frame { lane, envelope, bytes }: Frame,
         queue: &mut EventQueue<Happening>,
     ) {
+        let slot = slot_of(lane);
         let mut at = now + delay;
+        if let Some(rate) = self.knobs.lane_bytes_per_second {
+            let took = u64::try_from(bytes).expect("a bounded frame") * 1_000_000_000 / rate;
+            let written = &mut self.link(from, to).written_at[slot];
+            *written = now.max(*written) + Duration::from_nanos(took);
+            at = *written + delay;
+        }
         if !self.storm || !self.knobs.reorder {
-            let slot = match lane {
-                Lane::Foreground(number) => usize::from(number % 2),
-                Lane::Background => 2,
-                Lane::Bulk => 3,
-            };
             let last = &mut self.link(from, to).last_arrival[slot];
             at = at.max(*last);
             *last = at;
@@ -398,8 +450,8 @@ impl Network {
             return self.link(from, to).held.extend(stuck);
         }
         let delay = self.knobs.delay_min;
-        for (lane, envelope) in stuck {
-            self.travel(now, (from, to, lane), delay, envelope, queue);
+        for frame in stuck {
+            self.travel(now, (from, to), delay, frame, queue);
         }
     }
 
@@ -450,9 +502,9 @@ impl Network {
         }
         if connected {
             for (from, to) in [(a, b), (b, a)] {
-                for (lane, envelope) in core::mem::take(&mut self.link(from, to).held) {
+                for frame in core::mem::take(&mut self.link(from, to).held) {
                     let delay = self.draw_delay();
-                    self.travel(now, (from, to, lane), delay, envelope, queue);
+                    self.travel(now, (from, to), delay, frame, queue);
                 }
             }
         } else {
@@ -517,6 +569,7 @@ impl Network {
                     let link = self.link(one, other);
                     link.open = true;
                     link.last_arrival = [now; 4];
+                    link.written_at = [now; 4];
                     news.push((one, Event::Connected { node: self.nodes[other.index()], format }));
                 }
                 news

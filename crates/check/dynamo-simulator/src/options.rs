@@ -8,6 +8,7 @@ use core::fmt;
 use core::time::Duration;
 
 use dynamo_protocol::{BudgetConfig, Timing};
+use dynamo_types::limits::VALUE_BYTES_CEILING;
 use dynamo_types::{Limits, PartitionCount, Replication};
 
 use crate::disk::DiskKnobs;
@@ -124,6 +125,21 @@ pub struct WorkloadKnobs {
     pub hot_per_mille: u32,
     /// Keys of each bucket.
     pub keys_per_bucket: u16,
+    /// Values in a thousand of the first key that may have any length up to the limit.
+    pub large_per_mille: u32,
+}
+
+/// Values that expire, and one node whose wall clock is wrong during the whole run.
+#[derive(Debug, Clone, Copy)]
+pub struct ExpiryKnobs {
+    /// How long values live in buckets of which nothing may expire during the run.
+    pub long: Duration,
+    /// How long values live in buckets of which all must be gone at the end of the run.
+    pub short: Duration,
+    /// The index of the node with the wrong clock.
+    pub wrong_host: u8,
+    /// How far its clock is ahead, in microseconds: by more than `long`, or behind by as much.
+    pub offset_microseconds: i64,
 }
 
 /// Everything that a seed decides before its run begins.
@@ -138,6 +154,9 @@ pub struct SeedOptions {
     /// How many nodes are members at genesis; these are the first ones. The others announce
     /// themselves, and operators may admit them.
     pub founders: u8,
+    /// The number of failure zones by which copies count. Without one, copies count by member, and
+    /// the number of zones is drawn with the cluster.
+    pub zones: Option<u8>,
     /// N, the number of replicas of each key.
     pub replication: Replication,
     /// Q, the number of partitions.
@@ -172,6 +191,8 @@ pub struct SeedOptions {
     pub clock_offset_max: Duration,
     /// The nodes' programs.
     pub programs: Programs,
+    /// Only some seeds have values that expire. All clocks but one are right in them.
+    pub expiry: Option<ExpiryKnobs>,
 }
 
 impl SeedOptions {
@@ -200,17 +221,21 @@ impl SeedOptions {
         let nodes = if elastic { nodes.min(FOUNDERS_MAX) } else { nodes };
         let spares = if elastic { u8::try_from(random.between(1, 2)).expect("small") } else { 0 };
         let (programs, return_window) = draw_programs(seed);
-        Self {
+        let large = LargeValues::of_seed(seed);
+        // After leaves, the wrong clock could be one of only two.
+        let expiry = if elastic { None } else { draw_expiry(seed, nodes) };
+        let mut options = Self {
             seed,
             duration,
             nodes: nodes + spares,
             founders: nodes,
+            zones: if elastic { None } else { draw_zones(seed, replication, nodes) },
             replication,
             partitions: PartitionCount::new(partitions).expect("powers of two"),
             timing: Timing { return_window, ..draw_timing(&mut random) },
             limits: Limits {
                 siblings_max: usize::try_from(random.magnitude(4, 100)).expect("small"),
-                ..Limits::default()
+                value_bytes_max: large.value_bytes_max,
             },
             requests_max: usize::try_from(random.magnitude(16, 4096)).expect("small"),
             hint_bytes_max: random.magnitude(2_000, 64 << 20),
@@ -224,6 +249,7 @@ impl SeedOptions {
                 duplicate_per_mille: odds(&mut random, harsh, 200),
                 reorder: harsh && random.chance(500),
                 datagram_loss_per_mille: odds(&mut random, harsh, 200),
+                lane_bytes_per_second: large.lane_bytes_per_second,
             },
             disk: DiskKnobs {
                 cached_per_mille: *random.pick(&[0, 500, 900]),
@@ -239,6 +265,7 @@ impl SeedOptions {
                 double_per_mille: *random.pick(&[0, 10, 50]),
                 hot_per_mille: *random.pick(&[200, 500, 800]),
                 keys_per_bucket: u16::try_from(random.between(1, 5)).expect("small"),
+                large_per_mille: large.per_mille,
             },
             faults,
             fault_pause_max: milliseconds(random.magnitude(400, 6_400)),
@@ -250,12 +277,43 @@ impl SeedOptions {
                 Duration::from_secs(3600),
             ]),
             programs,
+            expiry,
+        };
+        if expiry.is_some() {
+            // Old programs do not tell each other their clocks.
+            options.programs = Programs::New;
+            options.faults.retain(|class| *class != FaultClass::ClockJump);
+            options.clock_offset_max = options.clock_offset_max.min(milliseconds(500));
         }
+        options
     }
 }
 
 /// The most members at genesis in clusters with spare nodes. It must not be below 5, the largest N.
 const FOUNDERS_MAX: u8 = 5;
+
+/// Large values, and lanes with a limit. Copying the values costs a hundred times what a usual seed
+/// costs, so few seeds have them, and these only on one key.
+struct LargeValues {
+    per_mille: u32,
+    value_bytes_max: usize,
+    lane_bytes_per_second: Option<u64>,
+}
+
+impl LargeValues {
+    fn of_seed(seed: u64) -> Self {
+        let mut random = Stream::new(seed, "large values");
+        if !random.chance(10) {
+            let value_bytes_max = Limits::default().value_bytes_max;
+            return Self { per_mille: 0, value_bytes_max, lane_bytes_per_second: None };
+        }
+        Self {
+            per_mille: 300,
+            value_bytes_max: VALUE_BYTES_CEILING,
+            lane_bytes_per_second: Some(random.magnitude(50_000_000, 1_000_000_000)),
+        }
+    }
+}
 
 fn odds(random: &mut Stream, harsh: bool, most: u64) -> u32 {
     let drawn = if harsh && random.chance(600) { random.magnitude(2, most) } else { 0 };
@@ -272,6 +330,19 @@ fn draw_programs(seed: u64) -> (Programs, Duration) {
     (programs, random.duration_by_magnitude(Duration::from_millis(500), Duration::from_secs(20)))
 }
 
+fn draw_expiry(seed: u64, nodes: u8) -> Option<ExpiryKnobs> {
+    let mut random = Stream::new(seed, "expiry");
+    let hours = i64::try_from(random.between(2, 48)).expect("small");
+    let sign = if random.chance(500) { 1 } else { -1 };
+    let knobs = ExpiryKnobs {
+        long: Duration::from_secs(3600),
+        short: Duration::from_millis(random.between(2_000, 10_000)),
+        wrong_host: u8::try_from(random.below(u64::from(nodes))).expect("few nodes"),
+        offset_microseconds: sign * hours * 3_600_000_000,
+    };
+    random.chance(150).then_some(knobs)
+}
+
 /// Draws the background budget. Simulated clients send few requests, so the windows are long enough
 /// to contain some answers.
 fn draw_background(seed: u64) -> BudgetConfig {
@@ -285,6 +356,14 @@ fn draw_background(seed: u64) -> BudgetConfig {
         rest: window * 10,
         learned: small(random.magnitude(8, 256)),
     }
+}
+
+/// Draws whether copies count by zone. There are at least N zones then, so that a healed cluster
+/// can store every write.
+fn draw_zones(seed: u64, replication: Replication, nodes: u8) -> Option<u8> {
+    let mut random = Stream::new(seed, "zones");
+    let zones = random.between(replication.get().into(), nodes.into());
+    random.chance(200).then(|| u8::try_from(zones).expect("few nodes"))
 }
 
 fn draw_timing(random: &mut Stream) -> Timing {

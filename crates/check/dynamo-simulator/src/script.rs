@@ -6,8 +6,12 @@ use bytes::Bytes;
 use dynamo_checker::history::HostIndex;
 use dynamo_membership::{Liveness, MemberStatus};
 use dynamo_messages::{ClusterChange, Mutation, Options, Reply, Request, TransfersView};
-use dynamo_protocol::{AntiEntropyCounters, BudgetConfig, Column, Counters, Node, Timing, rows};
+use dynamo_protocol::{
+    AntiEntropyCounters, BudgetConfig, Column, Counters, MemberInfo, Node, Timing, rows,
+};
 use dynamo_register::Register;
+use dynamo_ring::{RingMember, Zone, preference_list};
+use dynamo_types::limits::VALUE_BYTES_CEILING;
 use dynamo_types::{
     Bucket, BucketSettings, Durability, Instant, Key, Limits, NodeId, ObjectName, PartitionCount,
     PartitionId, Position, Profile, Replication, RequestId,
@@ -60,6 +64,29 @@ impl Script {
         Self::of(options)
     }
 
+    /// Like [`Script::new`], but with few failure zones, by which copies count. The nodes are dealt
+    /// out to the zones in turn.
+    ///
+    /// # Panics
+    /// If there are fewer than three nodes.
+    #[must_use]
+    pub fn in_zones(nodes: u8, zones: u8) -> Self {
+        Self::of(SeedOptions { zones: Some(zones), ..calm(nodes) })
+    }
+
+    /// Like [`Script::new`], but with values up to the largest configurable size, and with lanes that
+    /// lose what exceeds their queues.
+    ///
+    /// # Panics
+    /// If there are fewer than three nodes.
+    #[must_use]
+    pub fn with_limited_lanes(nodes: u8) -> Self {
+        let mut options = calm(nodes);
+        options.limits.value_bytes_max = VALUE_BYTES_CEILING;
+        options.network.lane_bytes_per_second = Some(500_000_000);
+        Self::of(options)
+    }
+
     /// A running cluster with spare nodes, which have announced themselves and hold nothing.
     ///
     /// # Panics
@@ -98,6 +125,21 @@ impl Script {
         let others: Vec<HostIndex> = others.collect();
         hosts.extend(others);
         hosts
+    }
+
+    /// All nodes in the order in which they are asked to hold a key at genesis, if copies count by
+    /// member: the replicas, then the fallbacks.
+    #[must_use]
+    pub fn preference_list(&self, key: &str) -> Vec<HostIndex> {
+        let config = &self.cluster.config;
+        let member = |info: &MemberInfo| RingMember {
+            node: info.node,
+            weight: info.weight,
+            zone: Zone::new(info.zone.as_str()),
+        };
+        let members: Vec<RingMember> = config.members.iter().map(member).collect();
+        let list = preference_list(&config.layout, self.partition_of(key), &members);
+        list.map(|node| self.host_of(node)).collect()
     }
 
     /// Puts a value and returns the reply.
@@ -305,6 +347,14 @@ impl Script {
     /// the loss.
     pub fn lose_disk(&mut self, host: HostIndex) {
         self.cluster.lose_disk(host);
+    }
+
+    /// Destroys the disks of several nodes at once, as if they shared a machine. The nodes start
+    /// again within seconds, and their shells know of the loss.
+    pub fn lose_disks(&mut self, hosts: &[HostIndex]) {
+        for host in hosts {
+            self.cluster.destroy_disk(*host);
+        }
     }
 
     /// Ends a process and empties its disk, and its shell does not know of the loss. This happens
@@ -712,6 +762,7 @@ fn calm(nodes: u8) -> SeedOptions {
         duration: Duration::ZERO,
         nodes,
         founders: nodes,
+        zones: None,
         replication: Replication::new(3).expect("from 1 to 7"),
         partitions: PartitionCount::new(8).expect("a power of two"),
         timing: Timing {
@@ -732,6 +783,7 @@ fn calm(nodes: u8) -> SeedOptions {
             duplicate_per_mille: 0,
             reorder: false,
             datagram_loss_per_mille: 0,
+            lane_bytes_per_second: None,
         },
         disk: DiskKnobs {
             cached_per_mille: 500,
@@ -747,6 +799,7 @@ fn calm(nodes: u8) -> SeedOptions {
             double_per_mille: 0,
             hot_per_mille: 0,
             keys_per_bucket: 1,
+            large_per_mille: 0,
         },
         faults: Vec::new(),
         fault_pause_max: Duration::ZERO,
@@ -754,5 +807,6 @@ fn calm(nodes: u8) -> SeedOptions {
         check_encoding: true,
         clock_offset_max: Duration::ZERO,
         programs: Programs::Old,
+        expiry: None,
     }
 }

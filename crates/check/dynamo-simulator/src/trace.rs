@@ -7,6 +7,9 @@ use dynamo_types::Instant;
 /// parallel, at a tenth of the cost of hashing each step by itself.
 const GATHERED_MAX: usize = 32 * 1024;
 
+/// The longest line of text. Only values longer than a few pages exceed it.
+const LINE_BYTES_MAX: usize = 256 * 1024;
+
 /// The trace of one run.
 #[derive(Debug)]
 pub struct Trace {
@@ -56,7 +59,9 @@ impl Trace {
     /// Adds a line of text, if the trace is readable.
     pub fn line(&mut self, now: Instant, text: impl FnOnce() -> String) {
         if let Some(lines) = &mut self.lines {
-            lines.push(format!("{} {}", seconds(now), text()));
+            let mut line = format!("{} {}", seconds(now), text());
+            line.truncate(line.floor_char_boundary(LINE_BYTES_MAX));
+            lines.push(line);
         }
     }
 

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, VecDeque};
 use dynamo_checker::history::{HostIndex, KeyIndex, WriteId};
 use dynamo_types::{Bucket, BucketSettings, Durability, Instant, Profile, Replication};
 
+use crate::options::ExpiryKnobs;
 use crate::random::Stream;
 
 /// How many contexts a client remembers per key: enough to use stale ones.
@@ -48,6 +49,15 @@ pub fn buckets(n: Replication, random: &mut Stream) -> Vec<WorkloadBucket> {
             WorkloadBucket { bucket, settings, declared, share }
         })
         .collect()
+}
+
+/// Lets the values of all declared buckets expire: soon in those with the suffix `.b`, and after
+/// the run in the others.
+pub fn expire(buckets: &mut [WorkloadBucket], knobs: &ExpiryKnobs) {
+    for of in buckets.iter_mut().filter(|of| of.declared) {
+        let is_short = of.bucket.as_bytes().ends_with(b".b");
+        of.settings.expiry = Some(if is_short { knobs.short } else { knobs.long });
+    }
 }
 
 /// A context, and the writes that its client had seen when it got the context.

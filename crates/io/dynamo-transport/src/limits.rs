@@ -13,8 +13,8 @@ pub struct Limits {
     /// largest configurable size (16 MiB), a second, small value, and their envelope.
     pub frame_bytes_max: usize,
     /// Maximum size of the frames on a lane that are not yet written. An empty lane accepts a
-    /// single longer frame. 32 MiB: while the longest frame is written, almost 15 MiB of others can
-    /// wait.
+    /// single longer frame. 35 MiB: while one of the longest frames is written, another one and some
+    /// short ones can wait.
     pub lane_queue_bytes_max: usize,
     /// Maximum size of all events, over all links, that the consumer has not yet taken. Beyond it,
     /// the readers stop, and flow control slows the peers down. 64 MiB: a few frames of the largest
@@ -77,7 +77,7 @@ impl Default for Limits {
     fn default() -> Self {
         Self {
             frame_bytes_max: 17 * 1024 * 1024 + 64 * 1024,
-            lane_queue_bytes_max: 32 * 1024 * 1024,
+            lane_queue_bytes_max: 35 * 1024 * 1024,
             event_bytes_max: 64 * 1024 * 1024,
             lane_window_bytes: 2 * 1024 * 1024,
             datagram_buffer_bytes: 64 * 1024,

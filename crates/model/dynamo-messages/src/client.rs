@@ -290,7 +290,8 @@ pub enum Invalid {
     ValueTooLarge,
     /// Another put with a different body has used the same request id.
     RequestIdReused,
-    /// The key holds the largest allowed number of siblings, and the put replaces none of them.
+    /// The key holds as many siblings, or bytes, as it may, and the put does not replace enough of
+    /// them.
     TooManySiblings,
     /// The bucket settings do not suit the cluster.
     Settings,
@@ -324,7 +325,8 @@ pub enum Failure {
         /// How many the quorum needs.
         needed: u8,
     },
-    /// The node refused the request before any work, because it is overloaded. Nothing was applied.
+    /// The node is overloaded and applied nothing. This speaks for one attempt alone: if it was a
+    /// retry, the outcome of earlier attempts is as open as before.
     Overloaded {
         /// How long the client should wait before the next attempt, in milliseconds.
         retry_after_ms: u32,

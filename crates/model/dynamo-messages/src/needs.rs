@@ -59,7 +59,9 @@ impl PeerMessage {
             | Self::RegisterAnswer { .. }
             | Self::MoveProgress { .. }
             | Self::Repair(_) => Needs::Cluster(Format::FIRST),
-            Self::FormatInUse { .. } => Needs::Link(Format(2)),
+            Self::FormatInUse { .. } | Self::AskClock { .. } | Self::Clock { .. } => {
+                Needs::Link(Format(2))
+            }
         }
     }
 }

@@ -4,8 +4,8 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 use dynamo_types::{
-    Bucket, CheckpointName, Durability, Format, Key, NodeId, ObjectName, PartitionId, Position,
-    RegisterTag, RequestId,
+    Bucket, CheckpointName, Durability, Format, Instant, Key, NodeId, ObjectName, PartitionId,
+    Position, RegisterTag, RequestId, WallTime,
 };
 use dynamo_versioning::{BodyDigest, Dot, DotSet, Hlc, Record};
 
@@ -190,6 +190,21 @@ pub enum PeerMessage {
         /// From a member of the next set, once that is committed: the leaving nodes whose data it
         /// has completely. At most N.
         compared: Vec<NodeId>,
+    },
+    /// Asks what the receiver's wall clock shows, and tells what the sender's shows.
+    AskClock {
+        /// The sender's monotonic time. The answer repeats it, so that the sender need not remember
+        /// its questions.
+        asked_at: Instant,
+        /// The sender's wall clock.
+        wall: WallTime,
+    },
+    /// Answers `AskClock`.
+    Clock {
+        /// The time in the question.
+        asked_at: Instant,
+        /// The sender's wall clock.
+        wall: WallTime,
     },
     /// A message of anti-entropy, by which two members find and exchange the records that differ.
     Repair(RepairMessage),

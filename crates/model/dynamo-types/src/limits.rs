@@ -13,6 +13,10 @@ pub const CONTEXTS_PER_PUT_MAX: usize = 16;
 pub const CONTENT_TYPE_BYTES_MAX: usize = 255;
 /// The highest setting for [`Limits::value_bytes_max`], in bytes. A frame must hold the value.
 pub const VALUE_BYTES_CEILING: usize = 16 << 20;
+/// Bytes that all versions of an object may take together. A put that would exceed them is refused;
+/// merges never are (protocol rule 7). A reply with all versions then fits into a frame, and a value
+/// of the largest configurable size still fits beside small ones.
+pub const OBJECT_BYTES_MAX: usize = 17 << 20;
 /// Keys in one page of a listing. Such a page stays well below the size of a frame.
 pub const LIST_LIMIT_MAX: u32 = 1000;
 /// The longest timeout of a request, in milliseconds. After a minute the client has given up.

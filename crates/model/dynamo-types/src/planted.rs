@@ -157,6 +157,9 @@ planted_bugs! {
     LeaverKeepsWhatBothHold = "leaver_keeps_what_both_hold" by Scripts,
     /// Hints for a former member wait for it to return.
     HintsWaitForFormerMembers = "hints_wait_for_former_members" by Simulator,
+    /// A hint is handed over to any one member, which may have the version already, if the node that
+    /// it is for is away or has left the replica set.
+    HintsTakenByOne = "hints_taken_by_one" by Scripts,
     /// When a copy becomes complete, its clock does not include again what the copy had collected.
     CollectedForgotten = "collected_forgotten" by Scripts,
     /// A node that holds a partition after a forced change forgets what it had learned about
@@ -170,8 +173,17 @@ planted_bugs! {
     FormatRisesAlone = "format_rises_alone" by Simulator,
     /// A node stores a row that the format which its cluster uses does not have.
     RowOfLaterFormat = "row_of_later_format" by Simulator,
+    /// Where copies count by zone, the nodes of one machine count as several zones.
+    EachNodeIsAZone = "each_node_is_a_zone" by Scripts,
+    /// Where copies count by zone, a hint counts only in the zone of its fallback, although the
+    /// fallback will hand it over to another zone.
+    HintsStayInTheirZone = "hints_stay_in_their_zone" by Scripts,
+    /// A node judges expiry by its own wall clock alone.
+    ExpiryByOwnClock = "expiry_by_own_clock" by Simulator,
     /// A record whose context was shortened still counts with its earlier size.
     CutsChangeNoSize = "cuts_change_no_size" by Simulator,
+    /// The pieces of a large record are all sent at once, and the lane drops those that exceed it.
+    SentWithoutWindow = "sent_without_window" by Scripts,
 }
 
 #[cfg(planted_bugs)]

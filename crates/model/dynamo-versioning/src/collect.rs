@@ -8,8 +8,10 @@
 use dynamo_types::WallTime;
 use dynamo_types::planted::{PlantedBug, planted};
 
+use crate::dot::{Dot, DotMint};
 use crate::dot_set::DotSet;
 use crate::record::Record;
+use crate::stored_record::{OwnWrite, StoredRecord};
 
 /// Whether the record may be removed: all its versions are tombstones or have expired at `wall`,
 /// and its whole context is causally stable. The caller then adds the context to the horizon. An
@@ -42,6 +44,36 @@ pub fn shrink(record: &mut Record, cut: &DotSet) -> bool {
     }
     record.cut_context();
     true
+}
+
+/// Lets a delete replace the values that lost against it, where the last write wins. Returns the
+/// delete's new dot, or `None` if there is nothing to replace, or if not all of the record is
+/// causally stable yet.
+///
+/// Such a value is hidden but not replaced, so its record is never [collectable]. A replica cannot
+/// drop the value alone: members send each other single versions, and another member would bring it
+/// back after the delete was collected. So the replica mints the delete again, over the whole
+/// record. This version spreads like any other, and the record is collected once all members have
+/// it.
+///
+/// The delete keeps its timestamp. With a later one, it could win over a put that this replica has
+/// not received yet. A value must not be minted again: if a client deleted its first version, the
+/// second could return once the client's delete is collected.
+pub fn replace_lost(stored: &mut StoredRecord, mint: &mut DotMint, cut: &DotSet) -> Option<Dot> {
+    let record = &stored.record;
+    let newest = record.newest().filter(|newest| newest.is_tombstone())?;
+    let has_values = record.siblings().iter().any(|sibling| !sibling.is_tombstone());
+    if !has_values || !record.context().is_subset_of(cut) {
+        return None;
+    }
+    let mut delete = newest.clone();
+    delete.dot = mint.next();
+    let dot = delete.dot;
+    let (replaced, mut claim) = (record.dots().collect(), record.context().clone());
+    claim.insert(dot);
+    stored.record.add_version(delete, &replaced, claim);
+    stored.own = Some(OwnWrite { actor: dot.actor, counter: dot.counter });
+    Some(dot)
 }
 
 /// The planted bug of history 2.

@@ -49,8 +49,8 @@
 //! - [`dot`]: names of versions, and the mint that gives them out; [`dot_set`]: sets of dots.
 //! - [`hybrid_clock`]: timestamps; [`sibling`]: one version; [`record`]: the versions of an object,
 //!   their merge and their canonical bytes; [`stored_record`]: a replica's row.
-//! - [`put`]: a put at its coordinator; [`dot_clock`] and [`receive`]: how a replica judges a
-//!   message; [`collect`]: garbage collection.
+//! - [`put`]: a put at its coordinator; [`object_size`]: when a put is refused as too large;
+//!   [`dot_clock`] and [`receive`]: how a replica judges a message; [`collect`]: garbage collection.
 //! - [`versions_digest`]: whether two replicas hold the same versions.
 //! - [`view`]: what a client sees; [`client_context`]: what a client carries to its next put.
 //!
@@ -71,6 +71,7 @@ pub mod dot;
 pub mod dot_clock;
 pub mod dot_set;
 pub mod hybrid_clock;
+pub mod object_size;
 pub mod put;
 pub mod receive;
 pub mod record;
@@ -83,12 +84,13 @@ pub mod versions_digest;
 pub mod view;
 
 pub use client_context::{ClientContext, ContextError, ContextKey, SealContextError};
-pub use collect::{collectable, shrink};
+pub use collect::{collectable, replace_lost, shrink};
 pub use cursor::ReadFieldError;
 pub use dot::{Dot, DotMint};
 pub use dot_clock::{DecodeDotClockError, DotClock};
 pub use dot_set::{DecodeDotSetError, DotSet};
 pub use hybrid_clock::{Hlc, HybridClock};
+pub use object_size::{ObjectTooLarge, check_object_size};
 pub use put::{Applied, Put, TooManySiblings, apply_put};
 pub use receive::{Received, drop_refused, receive_delayed, receive_state};
 pub use record::{DecodeRecordError, Record, RecordPartsError};

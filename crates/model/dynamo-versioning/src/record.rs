@@ -139,6 +139,13 @@ impl Record {
         Some(&self.siblings[at])
     }
 
+    /// The version that counts where the last write wins: the one with the greatest timestamp and
+    /// dot.
+    #[must_use]
+    pub fn newest(&self) -> Option<&Sibling> {
+        self.siblings.iter().max_by_key(|s| (s.hlc, s.dot))
+    }
+
     /// Whether the record has neither siblings nor a context.
     #[must_use]
     pub fn is_empty(&self) -> bool {

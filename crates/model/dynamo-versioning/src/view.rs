@@ -35,15 +35,13 @@ impl<'a> View<'a> {
     #[must_use]
     pub fn of(record: &'a Record, reconciliation: Reconciliation, wall: WallTime) -> Self {
         let is_shown = |s: &&Sibling| !s.is_tombstone() && !s.is_expired(wall);
-        let siblings = record.siblings().iter();
         let visible: Vec<&Sibling> = match reconciliation {
             Reconciliation::Siblings => {
                 let mut puts = BTreeSet::new();
+                let siblings = record.siblings().iter();
                 siblings.filter(is_shown).filter(|s| puts.insert((s.request, s.digest))).collect()
             }
-            Reconciliation::LastWriteWins => {
-                siblings.max_by_key(|s| (s.hlc, s.dot)).into_iter().filter(is_shown).collect()
-            }
+            Reconciliation::LastWriteWins => record.newest().into_iter().filter(is_shown).collect(),
         };
         let context = if planted(PlantedBug::ViewCoversWhatItShows) {
             visible.iter().map(|sibling| sibling.dot).collect()

@@ -3,8 +3,9 @@
 //! A put is forwarded at most once: the node that receives it coordinates it or refuses. If that
 //! node stays silent for a short while, the next candidate gets the put. So a frozen node costs
 //! half a second, and not all the time that the client allows. The next attempt carries the same
-//! request id and is marked as a retry. The reply covers all attempts: the put has *failed* only if
-//! every attempt failed for certain.
+//! request id, and is marked as a retry if an earlier one may have made the version. The reply
+//! covers all attempts, those of the client included: the put has *failed* only if every attempt
+//! failed for certain.
 
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
@@ -64,6 +65,8 @@ pub enum ForwardEffect {
 pub struct Forward {
     plan: ForwardPlan,
     next: usize,
+    /// Whether an earlier attempt may have made the version, so that the next one is a retry.
+    retry: bool,
     /// Attempts that have neither answered nor failed for certain, the latest last.
     open: Vec<NodeId>,
     /// Whether an attempt was lost. If so, no later answer makes the failure of the put certain.
@@ -81,6 +84,7 @@ impl Forward {
     pub fn new(plan: ForwardPlan, now: Instant) -> Self {
         let uncertain = false;
         let mut forward = Self {
+            retry: plan.retry,
             plan,
             next: 0,
             open: Vec::new(),
@@ -103,7 +107,7 @@ impl Forward {
             ForwardEvent::Replied { from, reply } => self.replied(now, from, reply),
             ForwardEvent::Lost { node } => {
                 if self.close(node) {
-                    self.uncertain = true;
+                    (self.uncertain, self.retry) = (true, true);
                     self.try_next(now);
                 }
             }
@@ -119,6 +123,7 @@ impl Forward {
             self.give_up();
         } else if now >= self.hop_ends && self.next < self.plan.candidates.len() {
             // The silent coordinator's attempt stays open, so a late answer still counts.
+            self.retry = true;
             self.try_next(now);
         }
     }
@@ -164,6 +169,8 @@ impl Forward {
                 | Failure::StorageFailed
                 | Failure::NotEnoughReplicas { .. }),
             ) => {
+                // A coordinator also answers so if it has withdrawn the put for another attempt.
+                self.retry |= matches!(failure, Failure::Overloaded { .. });
                 self.failure = Some(failure);
                 // While another attempt is open, a further one might make a second version.
                 if self.open.is_empty() {
@@ -203,26 +210,23 @@ impl Forward {
             }
             return;
         };
-        let retry = self.plan.retry || self.next > 0;
         self.next += 1;
         self.open.push(node);
         self.hop_ends = now + self.plan.hop_timeout;
-        self.effects.push_back(ForwardEffect::Try { node, retry });
+        self.effects.push_back(ForwardEffect::Try { node, retry: self.retry });
     }
 
     /// Replies with what is certain when no candidate is left.
     fn give_up(&mut self) {
         let needed = self.plan.needed;
-        let certain = self.open.is_empty() && !self.uncertain;
-        let failure = match self.failure.take() {
-            Some(failure) if certain => failure,
-            None if certain => Failure::NotEnoughReplicas { reached: 0, needed },
-            Some(Failure::NotEnoughReplicas { reached, .. }) => {
-                Failure::OutcomeUnknown { reached, needed }
-            }
-            Some(_) | None => Failure::OutcomeUnknown { reached: 0, needed },
-        };
-        self.finish(Reply::Failed(failure));
+        let nobody = Failure::NotEnoughReplicas { reached: 0, needed };
+        let failure = self.failure.take().unwrap_or(nobody);
+        // Too few replicas were reached, so nobody knows what became of the client's earlier
+        // attempt (history 80).
+        let is_blind = self.plan.retry && matches!(failure, Failure::NotEnoughReplicas { .. });
+        let is_certain = self.open.is_empty() && !self.uncertain && !is_blind;
+        let unknown = Failure::OutcomeUnknown { reached: 0, needed };
+        self.finish(Reply::Failed(if is_certain { failure } else { unknown }));
     }
 
     fn finish(&mut self, reply: Reply) {
@@ -272,7 +276,43 @@ mod tests {
         effects(&mut put);
         let refused = Reply::Failed(Failure::NotEnoughReplicas { reached: 1, needed: 2 });
         put.handle(Instant(2), ForwardEvent::Replied { from: NodeId(2), reply: refused });
-        assert_eq!(effects(&mut put), failed(Failure::OutcomeUnknown { reached: 1, needed: 2 }));
+        let unknown = Failure::OutcomeUnknown { reached: 0, needed: 2 };
+        assert_eq!(effects(&mut put), failed(unknown), "a replica that was reached is no copy");
+    }
+
+    #[test]
+    fn after_a_certain_failure_the_next_attempt_is_no_retry() {
+        let mut put = forward(&[1, 2]);
+        effects(&mut put);
+        let reply = Reply::Failed(Failure::StorageFailed);
+        put.handle(Instant(1), ForwardEvent::Replied { from: NodeId(1), reply });
+        assert_eq!(effects(&mut put), [ForwardEffect::Try { node: NodeId(2), retry: false }]);
+    }
+
+    #[test]
+    fn history_80_a_retry_that_reaches_too_few_replicas_has_not_failed_for_certain() {
+        let retry = |candidates: &[u64]| {
+            let plan = ForwardPlan { retry: true, ..forward(candidates).plan };
+            Forward::new(plan, Instant::ZERO)
+        };
+        let unknown = failed(Failure::OutcomeUnknown { reached: 0, needed: 2 });
+        assert_eq!(effects(&mut retry(&[])), unknown);
+
+        let mut put = retry(&[1]);
+        assert_eq!(effects(&mut put), [ForwardEffect::Try { node: NodeId(1), retry: true }]);
+        let reply = Reply::Failed(Failure::NotEnoughReplicas { reached: 1, needed: 2 });
+        put.handle(Instant(1), ForwardEvent::Replied { from: NodeId(1), reply });
+        assert_eq!(effects(&mut put), unknown);
+
+        // A coordinator that names another reason has ruled an earlier attempt out, or was too busy
+        // to look at the put.
+        for reason in [Failure::StorageFull, Failure::Overloaded { retry_after_ms: 5 }] {
+            let mut put = retry(&[1]);
+            effects(&mut put);
+            let reply = Reply::Failed(reason.clone());
+            put.handle(Instant(1), ForwardEvent::Replied { from: NodeId(1), reply });
+            assert_eq!(effects(&mut put), failed(reason));
+        }
     }
 
     #[test]

@@ -57,6 +57,9 @@ pub struct GetPlan {
     pub deadline: Instant,
     /// How long repair waits for late answers after the client has its answer.
     pub repair_wait: Duration,
+    /// Whether the get needs long values. Otherwise they stay at the nodes, and the answer may lack
+    /// them.
+    pub values: bool,
 }
 
 /// What the owner reports to [`Get`].
@@ -313,13 +316,14 @@ impl Get {
         // The first node returns all values. So does every node beyond the first r, because it is
         // asked in place of one that is slow or failed.
         let everything = self.next == 0 || self.next >= usize::from(self.plan.needed);
-        let value_bytes_max = if everything { u32::MAX } else { INLINE_VALUE_BYTES };
         self.next += 1;
-        self.ask(node, value_bytes_max);
+        self.ask(node, everything);
         true
     }
 
-    fn ask(&mut self, node: NodeId, value_bytes_max: u32) {
+    fn ask(&mut self, node: NodeId, everything: bool) {
+        let everything = everything && self.plan.values;
+        let value_bytes_max = if everything { u32::MAX } else { INLINE_VALUE_BYTES };
         self.waiting.push(node);
         self.effects.push_back(GetEffect::Ask { node, value_bytes_max });
     }
@@ -467,7 +471,7 @@ impl Get {
     fn try_to_answer(&mut self, now: Instant) {
         let record = self.merged();
         let bare = |record: &Record| record.siblings().iter().any(|s| !self.has_value(s.dot));
-        if bare(&record) {
+        if self.plan.values && bare(&record) {
             let fetch: Vec<NodeId> = self
                 .whole()
                 .filter(|(node, answer)| {
@@ -476,7 +480,7 @@ impl Get {
                 .map(|(node, _)| node)
                 .collect();
             for node in fetch {
-                self.ask(node, u32::MAX);
+                self.ask(node, true);
             }
             return;
         }
@@ -536,7 +540,7 @@ impl Get {
             self.to_leave_out.insert(from, collected);
             self.answers.remove(&from);
             self.vetted.retain(|(node, _)| *node != from);
-            self.ask(from, u32::MAX);
+            self.ask(from, true);
         }
     }
 

@@ -63,6 +63,8 @@ pub enum KnownRequestEffect {
 #[derive(Debug)]
 pub struct KnownRequestCheck {
     plan: KnownRequestPlan,
+    /// How many nodes were asked.
+    asked: usize,
     waiting: Vec<NodeId>,
     answered: u8,
     members_answered: u8,
@@ -79,9 +81,10 @@ impl KnownRequestCheck {
     /// Starts the check. The caller asks all members and fallbacks of the plan.
     #[must_use]
     pub fn new(plan: KnownRequestPlan) -> Self {
-        let waiting = plan.members.iter().chain(&plan.stand_ins).copied().collect();
+        let waiting: Vec<NodeId> = plan.members.iter().chain(&plan.stand_ins).copied().collect();
         let mut check = Self {
             plan,
+            asked: waiting.len(),
             waiting,
             answered: 0,
             members_answered: 0,
@@ -151,6 +154,13 @@ impl KnownRequestCheck {
     pub fn poll_timeout(&self) -> Option<Instant> {
         let at = self.patience_ends.map_or(self.plan.deadline, |at| at.min(self.plan.deadline));
         (!self.done).then_some(at)
+    }
+
+    /// Whether every node that was asked has said whether it knows the request. If one has not, an
+    /// earlier attempt may have made its version there.
+    #[must_use]
+    pub fn all_answered(&self) -> bool {
+        usize::from(self.answered) == self.asked
     }
 
     /// The result of the check, returned once.
@@ -235,6 +245,15 @@ mod tests {
         assert_eq!(check.poll_effect(), None, "the third may know it");
         check.handle_timeout(check.poll_timeout().unwrap());
         assert_eq!(check.poll_effect(), Some(KnownRequestEffect::Unknown));
+        assert!(!check.all_answered());
+    }
+
+    #[test]
+    fn only_the_answers_of_all_rule_an_earlier_attempt_out() {
+        let mut check = check();
+        (1..=3).for_each(|node| missing(&mut check, node, None));
+        assert_eq!(check.poll_effect(), Some(KnownRequestEffect::Unknown));
+        assert!(check.all_answered());
     }
 
     /// Otherwise a retry could bring back a value that only the stalled members know to be deleted.
@@ -259,6 +278,7 @@ mod tests {
             missing(&mut check, node, None);
         }
         assert_eq!(check.poll_effect(), Some(KnownRequestEffect::Unknown));
+        assert!(!check.all_answered(), "it may hold the version, and not remember the request");
     }
 
     #[test]

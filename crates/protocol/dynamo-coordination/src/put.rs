@@ -21,6 +21,10 @@
 //! If a member refuses, disconnects or stays silent for a while, the machine asks its owner for a
 //! fallback. That fallback's hint counts towards w while the client waits. Afterwards it is a
 //! best-effort hint.
+//!
+//! With [`Zones`], w counts failure zones instead of members.
+
+mod zones;
 
 use alloc::collections::{BTreeSet, VecDeque};
 use alloc::vec::Vec;
@@ -29,6 +33,8 @@ use dynamo_messages::WriteOutcome;
 use dynamo_ring::ReplicaSet;
 use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_types::{Instant, NodeId};
+
+pub use zones::Zones;
 
 /// Where a copy was sent.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -70,8 +76,8 @@ pub struct PutPlan {
     pub stand_in_at: Instant,
     /// When the client stops waiting.
     pub deadline: Instant,
-    /// Whether an earlier attempt made the version. If so, copies of it may exist whatever the
-    /// holders answer now.
+    /// Whether an earlier attempt made the version, or may have made one. If so, copies may exist
+    /// whatever the holders answer now.
     pub made_before: bool,
 }
 
@@ -137,8 +143,8 @@ pub enum PutEffect {
         needed: u8,
     },
     /// Tell the client that nothing was applied: every holder refused for certain, because its
-    /// disk, its hint space or its queue is full. Never emitted if an earlier attempt made the
-    /// version.
+    /// disk, its hint space or its queue is full. Never emitted if an earlier attempt may have made
+    /// a version.
     Refused {
         /// Whether a disk or hint space was full, and not only queues.
         disk_full: bool,
@@ -169,6 +175,8 @@ pub struct PutAcknowledgements {
     stand_in_at: Option<Instant>,
     deadline: Instant,
     made_before: bool,
+    /// If copies count by zone: the zone of each node.
+    zones: Option<Zones>,
     /// At most one own copy and one hint for each member.
     standing: Vec<(Placement, Standing)>,
     /// Members for which a fallback has been asked for once, whether or not one was found.
@@ -196,6 +204,7 @@ impl PutAcknowledgements {
             stand_in_at: Some(plan.stand_in_at),
             deadline: plan.deadline,
             made_before: plan.made_before,
+            zones: None,
             stood_in: stood_in.collect(),
             without_fallback,
             standing: plan.placements.iter().map(|to| (*to, Standing::Waiting)).collect(),
@@ -204,6 +213,12 @@ impl PutAcknowledgements {
             deadline_passed: false,
             effects: VecDeque::new(),
         }
+    }
+
+    /// With zones, copies count by zone; without, by member.
+    #[must_use]
+    pub fn counting_by(self, zones: Option<Zones>) -> Self {
+        Self { zones, ..self }
     }
 
     /// Updates the count with an event.
@@ -411,7 +426,13 @@ impl PutAcknowledgements {
         if planted(PlantedBug::SetsCountTogether) {
             return copies.len();
         }
-        let in_set = |set: &ReplicaSet| self.counted_in(set, copies).len();
+        let in_set = |set: &ReplicaSet| {
+            let counted = self.counted_in(set, copies);
+            match &self.zones {
+                Some(zones) => zones.zones_to_lose(counted.iter().map(|copy| copy.placement)),
+                None => counted.len(),
+            }
+        };
         self.sets.iter().map(in_set).min().unwrap_or(0)
     }
 

@@ -30,7 +30,8 @@ pub struct FormatUpgrade {
     return_window: Duration,
     /// The newest format that both ends of each link know.
     links: BTreeMap<NodeId, Format>,
-    /// When this node started, or last had a link to a program that does not know the next format.
+    /// When this node started, or last had a link to a member whose program does not know the next
+    /// format.
     quiet_since: Instant,
 }
 
@@ -65,22 +66,13 @@ impl FormatUpgrade {
     }
 
     /// There is a new link, whose ends agreed on a format.
-    pub fn connected(&mut self, now: Instant, node: NodeId, agreed: Format) {
+    pub fn connected(&mut self, node: NodeId, agreed: Format) {
         self.links.insert(node, agreed);
-        self.notice_old_program(now, agreed);
     }
 
     /// A link is gone.
-    pub fn disconnected(&mut self, now: Instant, node: NodeId) {
-        if let Some(agreed) = self.links.remove(&node) {
-            self.notice_old_program(now, agreed);
-        }
-    }
-
-    fn notice_old_program(&mut self, now: Instant, agreed: Format) {
-        if self.next().is_some_and(|next| agreed < next) {
-            self.quiet_since = now;
-        }
+    pub fn disconnected(&mut self, node: NodeId) {
+        self.links.remove(&node);
     }
 
     /// The members for which the next format waits: those without a link, and those whose program
@@ -96,12 +88,15 @@ impl FormatUpgrade {
         self.return_window.saturating_sub(now.saturating_since(self.quiet_since))
     }
 
-    /// The next format, if this node may begin to use it. `others` are all members but this node.
-    pub fn is_due(&self, now: Instant, others: impl Iterator<Item = NodeId>) -> Option<Format> {
-        // Cheap questions first: a node asks this all the time.
+    /// The next format, if this node may begin to use it. Call this often, because it also notices
+    /// old programs. `others` are all members but this node.
+    pub fn review(&mut self, now: Instant, others: impl Iterator<Item = NodeId>) -> Option<Format> {
         let next = self.next()?;
-        let is_over = self.remaining_window(now).is_zero();
-        (is_over && self.awaited(others).is_empty()).then_some(next)
+        let awaited = self.awaited(others);
+        if awaited.iter().any(|member| self.links.contains_key(member)) {
+            self.quiet_since = now;
+        }
+        (awaited.is_empty() && self.remaining_window(now).is_zero()).then_some(next)
     }
 
     /// Uses a format from now on. Returns the nodes whose programs do not know it: their links must
@@ -133,41 +128,41 @@ mod tests {
         FormatUpgrade::new(at(0), formats, WINDOW)
     }
 
-    fn due(upgrade: &FormatUpgrade, seconds: u64) -> Option<Format> {
-        upgrade.is_due(at(seconds), [NodeId(1), NodeId(2)].into_iter())
+    fn due(upgrade: &mut FormatUpgrade, seconds: u64) -> Option<Format> {
+        upgrade.review(at(seconds), [NodeId(1), NodeId(2)].into_iter())
     }
 
     #[test]
     fn it_rises_once_all_members_knew_the_next_format_for_the_window() {
         let mut upgrade = upgrade();
-        upgrade.connected(at(1), NodeId(1), SECOND);
-        assert_eq!(due(&upgrade, 100), None, "a member is away");
-        upgrade.connected(at(100), NodeId(2), SECOND);
-        assert_eq!(due(&upgrade, 59), None, "the window since the start is not over");
-        assert_eq!(due(&upgrade, 100), Some(SECOND));
+        upgrade.connected(NodeId(1), SECOND);
+        assert_eq!(due(&mut upgrade, 100), None, "a member is away");
+        upgrade.connected(NodeId(2), SECOND);
+        assert_eq!(due(&mut upgrade, 59), None, "the window since the start is not over");
+        assert_eq!(due(&mut upgrade, 100), Some(SECOND));
         assert_eq!(upgrade.raise(at(100), SECOND), []);
         assert_eq!((upgrade.in_use(), upgrade.next()), (SECOND, None));
-        assert_eq!(due(&upgrade, 1000), None, "there is no newer format");
+        assert_eq!(due(&mut upgrade, 1000), None, "there is no newer format");
     }
 
     #[test]
-    fn an_old_program_begins_the_window_anew_when_it_comes_and_when_it_goes() {
+    fn an_old_program_begins_the_window_anew() {
         let mut upgrade = upgrade();
-        upgrade.connected(at(1), NodeId(1), SECOND);
-        upgrade.connected(at(50), NodeId(2), Format::FIRST);
-        assert_eq!(due(&upgrade, 1000), None);
+        upgrade.connected(NodeId(1), SECOND);
+        upgrade.connected(NodeId(2), Format::FIRST);
+        assert_eq!(due(&mut upgrade, 1000), None);
         assert_eq!(upgrade.awaited([NodeId(1), NodeId(2)].into_iter()), [NodeId(2)]);
-        upgrade.disconnected(at(1000), NodeId(2));
-        upgrade.connected(at(1001), NodeId(2), SECOND);
-        assert_eq!(due(&upgrade, 1059), None);
-        assert_eq!(due(&upgrade, 1060), Some(SECOND));
+        upgrade.disconnected(NodeId(2));
+        upgrade.connected(NodeId(2), SECOND);
+        assert_eq!(due(&mut upgrade, 1059), None);
+        assert_eq!(due(&mut upgrade, 1060), Some(SECOND));
     }
 
     #[test]
     fn whoever_hears_of_the_format_uses_it_at_once_and_drops_old_programs() {
         let mut upgrade = upgrade();
-        upgrade.connected(at(1), NodeId(1), SECOND);
-        upgrade.connected(at(1), NodeId(2), Format::FIRST);
+        upgrade.connected(NodeId(1), SECOND);
+        upgrade.connected(NodeId(2), Format::FIRST);
         assert_eq!(upgrade.raise(at(2), SECOND), [NodeId(2)]);
         assert_eq!(upgrade.carriers(Format::FIRST).collect::<Vec<_>>(), [NodeId(1)]);
         assert_eq!(upgrade.raise(at(3), Format(7)), [], "no program uses what it does not know");

@@ -1,11 +1,12 @@
 //! The cluster's members, genesis, bucket settings and the health of peers.
 //!
-//! Four kinds of facts stay apart:
+//! Five kinds of facts stay apart:
 //!
 //! - *Placement* is what operators decide about members: the [`Genesis`] that a cluster begins
 //!   with, and its [`Members`] since then.
 //! - *Settings* are what operators decide about buckets: the [`BucketTable`].
 //! - *Liveness* is the shared opinion of the nodes about each other ([`Swim`]).
+//! - *Time* is the median of the members' wall clocks, by which versions expire ([`ClusterClock`]).
 //! - *Health* is what one node has lately seen of its peers ([`PeerHealth`], [`LatencyTracker`]).
 //!   It is never passed on.
 //!
@@ -17,7 +18,7 @@
 //!
 //! Reading order: [`genesis`], [`members`], [`gossip`], [`bucket_entry`], [`bucket_table`],
 //! [`wanted_layout`], [`cluster_change`], [`peer_health`], [`latency_tracker`], [`swim`],
-//! [`format_upgrade`].
+//! [`cluster_clock`], [`format_upgrade`].
 //!
 //! **Not here:** sending any of this (the protocol crate), the text of a genesis file (the node),
 //! and the partition configurations by which a partition is transferred (`dynamo-register`).
@@ -31,6 +32,7 @@ mod bucket_digests;
 pub mod bucket_entry;
 pub mod bucket_table;
 pub mod cluster_change;
+pub mod cluster_clock;
 pub mod format_upgrade;
 pub mod genesis;
 pub mod gossip;
@@ -46,6 +48,7 @@ pub use bucket_table::{BucketTable, BucketTableError};
 pub use cluster_change::{
     ChangeError, ClusterState, PlannedChange, counted_on, find_member, plan_change,
 };
+pub use cluster_clock::{ClockOffset, ClusterClock, ClusterTime};
 pub use format_upgrade::{FormatUpgrade, Formats};
 pub use genesis::{Genesis, GenesisError, GenesisMember};
 pub use gossip::{DecodeGossipError, Gossip, GossipConfig, GossipEffect, GossipEvent};

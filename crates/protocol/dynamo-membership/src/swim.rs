@@ -147,6 +147,13 @@ impl Swim {
         }
     }
 
+    /// The latest incarnation of a member that this node has heard of.
+    #[must_use]
+    pub fn incarnation(&self, node: NodeId) -> Option<u64> {
+        let mut known = self.detector.iter_membership_state();
+        known.find(|member| member.id().node == node).map(|member| member.id().incarnation)
+    }
+
     /// Local health: 0 is healthy, 8 is worst.
     #[must_use]
     pub fn local_health(&self) -> u8 {

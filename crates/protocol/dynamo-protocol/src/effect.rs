@@ -124,6 +124,10 @@ pub enum Effect {
     /// writes, as [`Recovered::incomplete`](crate::Recovered::incomplete) said. The shell need not
     /// say so again at later starts.
     IncompletenessRecorded,
+    /// End this process at once, as a crash would, without any later effect, and start the node
+    /// again. The machine was reverted to a snapshot with the memory of this process, which would
+    /// give new versions the names of old ones (protocol rule 1). The new process will not.
+    EndProcess,
     /// Read rows of a range in key order and report [`Event::Scanned`](crate::Event::Scanned).
     Scan {
         /// The id to repeat in the event.

@@ -6,6 +6,7 @@ mod background;
 mod buckets;
 mod budget;
 mod changes;
+mod clocks;
 mod explains;
 mod figures;
 mod formats;
@@ -25,17 +26,21 @@ mod reads;
 mod registers;
 mod replication;
 mod reports;
+mod send_windows;
 mod timers;
 mod views;
 
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::string::{String, ToString};
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::time::Duration;
 
 use dynamo_coordination::hedge_budget::HedgeBudget;
+use dynamo_coordination::put::Zones;
 use dynamo_membership::{
-    BucketTable, DecodeGossipError, FormatUpgrade, LatencyTracker, PeerHealth,
+    BucketTable, ClusterClock, ClusterTime, DecodeGossipError, FormatUpgrade, LatencyTracker,
+    PeerHealth,
 };
 use dynamo_messages::{Envelope, Failure, Invalid, Needs, Options, PeerMessage, Reply, Request};
 use dynamo_repair::ReadRepair;
@@ -97,7 +102,11 @@ pub enum StartError {
 #[derive(Debug)]
 pub struct Node {
     config: NodeConfig,
+    /// The time of the last event. Its `wall` is `time.latest`.
     now: Now,
+    time: ClusterTime,
+    clocks: ClusterClock,
+    ask_clocks_at: Instant,
     context_key: ContextKey,
     formats: FormatUpgrade,
     replica: Replica,
@@ -107,6 +116,7 @@ pub struct Node {
     hedges: HedgeBudget,
     read_repair: ReadRepair,
     handoff: hints::Handoff,
+    send_windows: send_windows::SendWindows,
     repairs: anti_entropy::Repairs,
     reports: reports::Reports,
     background: background::Background,
@@ -123,7 +133,9 @@ pub struct Node {
     detector: liveness::Detector,
     /// Each partition's order of fallbacks, computed when first needed; see `preference`. At most Q
     /// entries.
-    fallback_orders: BTreeMap<PartitionId, Vec<NodeId>>,
+    fallback_orders: BTreeMap<PartitionId, Arc<[NodeId]>>,
+    /// The zone of each member, if copies count by zone; see `preference`.
+    zones: Option<Zones>,
     /// Nodes that hold a partition, or shall hold one under the target layout. Any other joining
     /// node is not admitted yet. Computed together with the first fallback order.
     let_in: Option<BTreeSet<NodeId>>,
@@ -174,10 +186,18 @@ impl Node {
         let removed = changes::removed(membership.members());
         let involved = registers.involving(config.node);
         let standings = involved.map(|id| (id, registers.standing(id, &removed))).collect();
-        let replica = Replica::new(&config, recovered, standings, actor, &mut counters);
+        let last_write = clocks::last_write(recovered);
+        // Journal rows carry the cluster's time. This node's own clock may be ahead of it, and would
+        // make all of them look old.
+        let wall = last_write.map_or(now.wall, |last| last.min(now.wall));
+        let started = Now { wall, ..now };
+        let replica = Replica::new(&config, recovered, standings, actor, started, &mut counters);
         let moves = moves::Moves::recover(&config, recovered, now.monotonic, &mut counters);
         let mut node = Self {
             now,
+            time: ClusterTime::UNKNOWN,
+            clocks: ClusterClock::new(config.node, now, last_write),
+            ask_clocks_at: now.monotonic,
             context_key: ContextKey::derive(&config.cluster_secret),
             formats: formats::begin(&config, now.monotonic),
             replica,
@@ -187,6 +207,7 @@ impl Node {
             hedges: HedgeBudget::new(),
             read_repair: ReadRepair::new(),
             handoff: hints::Handoff::new(HintedHandoff::new(HandoffConfig::default())),
+            send_windows: send_windows::SendWindows::default(),
             repairs: anti_entropy::Repairs::new(AntiEntropy::new(
                 AntiEntropyConfig {
                     interval: config.timing.anti_entropy_interval,
@@ -206,6 +227,7 @@ impl Node {
             strangers: BTreeSet::new(),
             detector,
             fallback_orders: BTreeMap::new(),
+            zones: None,
             let_in: None,
             operations: BTreeMap::new(),
             timers: Timers::default(),
@@ -238,14 +260,14 @@ impl Node {
 
     /// Takes in one event. Poll the effects afterwards.
     pub fn handle(&mut self, now: Now, event: Event) {
-        self.now = now;
+        let now = self.set_time(now);
         match event {
             Event::Connected { node, format } => {
                 self.format_agreed(node, format);
                 self.peer_connected(node);
             }
             Event::Disconnected { node } => {
-                self.formats.disconnected(now.monotonic, node);
+                self.formats.disconnected(node);
                 self.peer_lost(node);
             }
             Event::Received { from, envelope } => {
@@ -287,10 +309,10 @@ impl Node {
 
     /// Does the work that is due. Poll the effects afterwards.
     pub fn handle_timeout(&mut self, now: Now) {
-        self.now = now;
+        let now = self.set_time(now);
         if now.monotonic >= self.checkpoint_at {
             self.checkpoint_at = now.monotonic + self.config.timing.checkpoint_interval;
-            self.replica.checkpoint(now.wall, &mut self.counters);
+            self.replica.checkpoint(now, &mut self.counters);
             self.resend_reports();
         }
         if now.monotonic >= self.background_at {
@@ -310,6 +332,7 @@ impl Node {
         }
         self.budget_timeout();
         self.membership_timeout();
+        self.clocks_timeout();
         self.liveness_timeout();
         self.move_timeout();
         self.more_moves_timeout();
@@ -328,6 +351,7 @@ impl Node {
             self.detector.poll_timeout(),
         ];
         let regular = self.checkpoint_at.min(self.background_at).min(self.moves.poll_timeout());
+        let regular = regular.min(self.ask_clocks_at);
         Some(others.into_iter().flatten().fold(regular, Instant::min))
     }
 
@@ -339,7 +363,7 @@ impl Node {
             self.reshare();
             self.send_reports();
             self.settle();
-            self.replica.flush(self.now.wall);
+            self.replica.flush(self.now);
             self.settle();
         }
         self.effects.pop_front()
@@ -430,7 +454,9 @@ impl Node {
                 self.buckets_received(from, acknowledge, entries);
             }
             PeerMessage::BucketsStored { operation } => {
-                self.bucket_stored_at(operation, from);
+                if !self.piece_answered(from, operation) {
+                    self.bucket_stored_at(operation, from);
+                }
             }
             PeerMessage::AskBucket { bucket } => self.ask_bucket_received(from, &bucket),
             PeerMessage::Gossip { bytes } => self.gossip_received(from, bytes),
@@ -464,6 +490,10 @@ impl Node {
             PeerMessage::MoveProgress { partition, register, exchanged, compared } => {
                 self.move_progress_received(from, partition, register, &exchanged, &compared);
             }
+            PeerMessage::AskClock { asked_at, wall } => {
+                self.ask_clock_received(from, asked_at, wall);
+            }
+            PeerMessage::Clock { asked_at, wall } => self.clock_received(from, asked_at, wall),
             PeerMessage::Repair(message) => self.repair_received(from, message),
             PeerMessage::FormatInUse { format } => self.format_heard(format),
         }
@@ -474,6 +504,8 @@ impl Node {
             return self.stranger_connected(node);
         }
         self.health.connected(node, self.now.monotonic);
+        // First of all: what follows may make versions that expire.
+        self.ask_clock(node);
         self.handoff_event(HandoffEvent::Up(node));
         let shared = self.replica.shared_with(node);
         self.repair_event(AntiEntropyEvent::PeerConnected { node, shared });
@@ -516,6 +548,7 @@ impl Node {
             return;
         }
         self.health.disconnected(node, self.now.monotonic);
+        self.send_windows.peer_lost(node);
         self.handoff_event(HandoffEvent::Down(node));
         self.repair_event(AntiEntropyEvent::PeerLost { node });
         self.reports_lost(node);
@@ -576,6 +609,7 @@ impl Node {
                     self.repair_event(AntiEntropyEvent::Reset { partition });
                 }
                 ReplicaEffect::RolledBack { partition } => self.rolled_back(partition),
+                ReplicaEffect::MemoryReverted => self.effects.push_back(Effect::EndProcess),
                 ReplicaEffect::HasEverythingOf { partition, member, tag } => {
                     if tag == Some(self.registers.tag(partition)) {
                         self.has_everything_of(partition, member);

@@ -14,6 +14,7 @@ mod places;
 mod recovery;
 mod reports;
 mod retries;
+mod reverted;
 mod scrub;
 mod slot;
 mod store_batch;
@@ -22,15 +23,18 @@ mod turns;
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
+use core::time::Duration;
 
 use bytes::Bytes;
 use dynamo_merkle::TreeKey;
 use dynamo_messages::{KnownRequest, OperationId, WriteOutcome};
 use dynamo_types::{
-    ActorId, Bucket, Durability, Instant, NodeId, PartitionId, Position, RegisterTag, RequestId,
-    WallTime,
+    ActorId, Bucket, Durability, Instant, NodeId, Now, PartitionId, Position, RegisterTag,
+    RequestId, WallTime,
 };
-use dynamo_versioning::{Applied, Dot, DotClock, HybridClock, Put, Record, TooManySiblings};
+use dynamo_versioning::{
+    Applied, Dot, DotClock, HybridClock, ObjectTooLarge, Put, Record, TooManySiblings,
+};
 
 use crate::config::{NodeConfig, Recovered};
 use crate::counters::Counters;
@@ -158,6 +162,8 @@ pub(crate) enum MetaTag {
 pub(crate) enum PutRefusal {
     /// The key holds too many siblings.
     TooManySiblings(TooManySiblings),
+    /// The object would take too many bytes.
+    ObjectTooLarge(ObjectTooLarge),
     /// The request id was used for a different put.
     RequestIdReused,
     /// The deadline has passed, the key's queue is full, or this node cannot read the row or has
@@ -230,6 +236,9 @@ pub(crate) enum ReplicaEffect {
     RolledBack {
         partition: PartitionId,
     },
+    /// This machine was reverted to a snapshot with the memory of this process, which must end
+    /// before it makes another version.
+    MemoryReverted,
     /// This copy now has everything that another node of the partition had.
     HasEverythingOf {
         partition: PartitionId,
@@ -272,6 +281,8 @@ pub(crate) struct Replica {
     checkpoint_now: BTreeSet<PartitionId>,
     /// The number of names in all partitions' `dead`.
     dead_count: usize,
+    /// Buckets where the last write wins, as far as this node knows.
+    newest_wins: BTreeSet<Bucket>,
     /// Partitions that were incomplete at the start, until that is durably recorded.
     unrecorded: BTreeSet<PartitionId>,
     slots: BTreeMap<SlotKey, Slot>,
@@ -281,13 +292,14 @@ pub(crate) struct Replica {
     batch: StoreBatch,
     in_flight: VecDeque<StoreInFlight>,
     next_store: u64,
+    /// The number of the next journal row: above those of all rows and checkpoints on disk.
     next_journal: u64,
-    /// Journal rows on disk, with the time at which they were written, oldest first.
-    journal: VecDeque<(u64, WallTime)>,
+    /// Journal rows on disk, with the time until which retries need them, oldest first.
+    journal: VecDeque<(u64, Instant)>,
     retries: Retries,
     scrub: Scrub,
     hints: HintSpace,
-    retry_window_micros: u64,
+    retry_window: Duration,
     /// Whether a store was applied without a sync, and no sync has followed.
     unsynced: bool,
     stopped: bool,
@@ -295,6 +307,8 @@ pub(crate) struct Replica {
     bytes: usize,
     bytes_max: usize,
     pub(crate) clock: HybridClock,
+    /// A version may be removed only if it expired by this time.
+    pub(crate) expired_by: WallTime,
     effects: VecDeque<ReplicaEffect>,
 }
 
@@ -306,6 +320,7 @@ impl Replica {
         recovered: &Recovered,
         standings: Vec<(PartitionId, Standing)>,
         actor: ActorId,
+        now: Now,
         counters: &mut Counters,
     ) -> Self {
         let mut replica = Self {
@@ -320,6 +335,7 @@ impl Replica {
             leftovers: BTreeSet::new(),
             checkpoint_now: BTreeSet::new(),
             dead_count: 0,
+            newest_wins: BTreeSet::new(),
             unrecorded: BTreeSet::new(),
             slots: BTreeMap::new(),
             loads: BTreeMap::new(),
@@ -330,17 +346,17 @@ impl Replica {
             next_store: 0,
             next_journal: 0,
             journal: VecDeque::new(),
-            retries: Retries::new(config.timing.retry_window, config.retries_remembered_max),
+            retries: Retries::new(config.retries_remembered_max),
             scrub: Scrub::default(),
             hints: HintSpace::new(recovered.hints.clone(), config.hint_bytes_max),
-            retry_window_micros: u64::try_from(config.timing.retry_window.as_micros())
-                .unwrap_or(u64::MAX),
+            retry_window: config.timing.retry_window,
             // The previous process may have been killed between a buffered store and its sync.
             unsynced: true,
             stopped: false,
             bytes: 0,
             bytes_max: config.bytes_in_flight_max,
             clock: HybridClock::new(),
+            expired_by: WallTime(0),
             effects: VecDeque::new(),
         };
         for (id, standing) in standings {
@@ -356,7 +372,7 @@ impl Replica {
             partition.is_settled = standing.is_settled;
             partition.leavers = standing.leavers;
         }
-        replica.recover(recovered, counters);
+        replica.recover(now, recovered, counters);
         replica
     }
 
@@ -367,7 +383,7 @@ impl Replica {
     }
 
     /// Stores the turn's writes as one batch. Call it when no effect is left.
-    pub(crate) fn flush(&mut self, wall: WallTime) {
+    pub(crate) fn flush(&mut self, now: Now) {
         self.checkpoint_what_cannot_wait();
         if self.batch.is_empty() {
             return;
@@ -382,9 +398,9 @@ impl Replica {
             writes.push(StoreWrite::Put {
                 column: Column::Meta,
                 key: rows::journal_key(number),
-                value: batch.journal.encode(wall),
+                value: batch.journal.encode(now.wall),
             });
-            Some((number, wall))
+            Some((number, now.monotonic + self.retry_window))
         };
         let store = StoreId(self.next_store);
         self.next_store += 1;
@@ -393,6 +409,7 @@ impl Replica {
             slots: batch.slots,
             journal: batch.journal,
             journal_row,
+            journal_from: batch.journal_from,
             hints: batch.hints,
             barriers: batch.barriers,
             meta: batch.meta,
@@ -410,6 +427,12 @@ impl Replica {
         request: RequestId,
     ) -> Option<KnownRequest> {
         self.retries.find(position, request)
+    }
+
+    /// Whether every member has durably incorporated this version, or what replaced it: it is in
+    /// the horizon of this node's copy (protocol rule 5).
+    pub(crate) fn was_stable(&self, id: PartitionId, dot: Dot) -> bool {
+        self.partitions.get(id).is_some_and(|partition| partition.clock.horizon.contains(dot))
     }
 
     /// The number of puts that are remembered for retries.

@@ -17,6 +17,9 @@
 //! halves when it refuses a hint or takes long. So a node that returns after hours is not flooded
 //! by all its fallbacks at once.
 //!
+//! Other nodes may take some of a target's hints, for example once the target has left the replica
+//! set. For these, the owner asks for a pass without a link to the target.
+//!
 //! **Not here:** removing hints. The owner of the rows removes a hint once the target has synced
 //! the version, and only if the hint still equals what was sent: otherwise a newer hint would be
 //! lost (history 7).
@@ -84,7 +87,10 @@ pub enum HandoffEvent {
     Down(NodeId),
     /// There are hints for the target that the present pass may not have seen.
     Pending(NodeId),
-    /// The target took a hint, but this node could not remove it. The hint is sent again, after a
+    /// Other nodes may take some of the target's hints now: make one pass, even without a link to
+    /// the target.
+    Reroute(NodeId),
+    /// A hint was taken, but this node could not remove it. The hint is sent again, after a
     /// pause because the disk has a problem.
     NotRemoved(NodeId),
     /// The result of [`HandoffEffect::Scan`].
@@ -100,6 +106,8 @@ pub enum HandoffEvent {
     },
     /// [`HandoffEffect::Scan`] failed: the rows could not be read.
     ScanFailed(NodeId),
+    /// The target has synced a part of the hint. The rest may take as long again.
+    Progressed(DeliveryId),
     /// The target has synced the hint.
     Taken(DeliveryId),
     /// The target refused the hint, or could not store it.
@@ -138,6 +146,8 @@ struct Target {
     up: bool,
     /// There may be hints that the present pass does not see, or that it failed to hand over.
     pending: bool,
+    /// The next pass may begin without a link to the target, for hints that other nodes can take.
+    reroutes: bool,
     /// A pass is under way, and the rows after `after` are still to be read.
     passing: bool,
     scanning: bool,
@@ -191,17 +201,19 @@ impl HintedHandoff {
                 self.target(node).pending = true;
                 node
             }
+            HandoffEvent::Reroute(node) => {
+                self.target(node).reroutes = true;
+                node
+            }
             HandoffEvent::NotRemoved(node) => {
                 let pause = self.config.pause;
-                let target = self.target(node);
-                target.pending = true;
-                target.wait_until = now + pause;
+                self.target(node).pass_again(now + pause);
                 node
             }
             HandoffEvent::Scanned { target: node, rows, reached, end } => {
                 let target = self.target(node);
-                if target.scanning {
-                    target.scanning = false;
+                // If the link was lost meanwhile, the pass that asked for these rows has ended.
+                if core::mem::take(&mut target.scanning) && target.passing {
                     target.after = reached.or(target.after.take());
                     target.ready.extend(rows);
                     target.passing = !end;
@@ -213,9 +225,13 @@ impl HintedHandoff {
                 let target = self.target(node);
                 target.scanning = false;
                 target.passing = false;
-                target.pending = true;
-                target.wait_until = now + pause;
+                target.pass_again(now + pause);
                 node
+            }
+            HandoffEvent::Progressed(delivery) => {
+                let Some(node) = self.deliveries.get(&delivery).copied() else { return };
+                self.target(node).in_flight.insert(delivery, now);
+                return;
             }
             HandoffEvent::Taken(delivery) => {
                 let Some((node, sent)) = self.ended(delivery) else { return };
@@ -270,10 +286,9 @@ impl HintedHandoff {
     #[must_use]
     pub fn poll_timeout(&self) -> Option<Instant> {
         let of_target = |target: &Target| {
-            // Deliveries are numbered in the order of sending: the first is the oldest.
-            let oldest = target.in_flight.values().next();
+            let oldest = target.in_flight.values().min();
             let answer = oldest.map(|sent| *sent + self.config.patience);
-            let again = (target.up && target.has_work() && !target.scanning)
+            let again = (target.has_work() && !target.scanning)
                 .then_some(target.wait_until)
                 .filter(|_| target.in_flight.is_empty());
             answer.into_iter().chain(again).min()
@@ -296,6 +311,7 @@ impl HintedHandoff {
         self.targets.entry(node).or_insert_with(|| Target {
             up: false,
             pending: false,
+            reroutes: false,
             passing: false,
             scanning: false,
             after: None,
@@ -332,9 +348,8 @@ impl HintedHandoff {
     fn refused(&mut self, now: Instant, node: NodeId) {
         let pause = self.config.pause;
         let target = self.target(node);
-        target.pending = true;
         target.window = (target.window / 2).max(1);
-        target.wait_until = now + pause;
+        target.pass_again(now + pause);
     }
 
     /// Does what the target's state allows now.
@@ -343,7 +358,7 @@ impl HintedHandoff {
         loop {
             let target = self.target(node);
             let window = target.window.min(most);
-            if !target.up || now < target.wait_until || target.in_flight.len() >= window {
+            if now < target.wait_until || target.in_flight.len() >= window {
                 return;
             }
             if let Some(hint) = target.ready.pop_front() {
@@ -361,10 +376,12 @@ impl HintedHandoff {
             if !target.passing {
                 // A new pass must wait for all answers to the last one. Otherwise it would send
                 // hints twice.
-                if !target.pending || !target.in_flight.is_empty() {
+                if !target.wants_pass() || !target.in_flight.is_empty() {
                     return;
                 }
-                target.pending = false;
+                // Without a link, the target's own hints are still to be sent after the pass.
+                target.pending &= !target.up;
+                target.reroutes = false;
                 target.passing = true;
                 target.after = None;
             }
@@ -379,7 +396,18 @@ impl HintedHandoff {
 
 impl Target {
     fn has_work(&self) -> bool {
-        self.pending || self.passing || !self.ready.is_empty()
+        self.wants_pass() || self.passing || !self.ready.is_empty()
+    }
+
+    fn wants_pass(&self) -> bool {
+        self.up && self.pending || self.reroutes
+    }
+
+    /// Plans another pass for hints that this one could not hand over.
+    fn pass_again(&mut self, at: Instant) {
+        self.pending = true;
+        self.reroutes |= !self.up;
+        self.wait_until = at;
     }
 }
 

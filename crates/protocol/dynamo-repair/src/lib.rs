@@ -4,6 +4,7 @@
 //! - [`anti_entropy`]: the replicas of a partition find the records in which they differ, even
 //!   those that nobody reads, and exchange them.
 //! - [`hinted_handoff`]: a fallback hands its hints to the replicas that they are meant for.
+//! - [`send_window`]: bounds the bytes that are under way to a peer.
 //! - [`budget`]: limits this background work while clients wait.
 //!
 //! Repair decides what to send and to which node. It neither sends nor stores. The receiving
@@ -16,6 +17,7 @@ pub mod anti_entropy;
 pub mod budget;
 pub mod hinted_handoff;
 pub mod read_repair;
+pub mod send_window;
 
 pub use anti_entropy::{AntiEntropy, AntiEntropyConfig, AntiEntropyEffect, AntiEntropyEvent};
 pub use read_repair::{ReadRepair, RepairWrite};

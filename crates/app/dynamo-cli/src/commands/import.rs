@@ -19,7 +19,7 @@ const ERRORS_SHOWN: u64 = 20;
 
 /// How long to wait after each failed attempt at an object, beyond the retries of the client
 /// library. Meanwhile the cluster notices that a node is down.
-const PAUSES: [Duration; 3] =
+pub(super) const PAUSES: [Duration; 3] =
     [Duration::from_millis(300), Duration::from_secs(1), Duration::from_secs(3)];
 
 enum Imported {

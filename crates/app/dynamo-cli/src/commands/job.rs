@@ -4,6 +4,7 @@
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, Read};
 use std::path::Path;
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 
 use anyhow::Context as _;
 use dynamo_client::Key;
@@ -11,11 +12,13 @@ use tokio::sync::mpsc;
 
 use crate::ndjson::{self, Line, LineError, Value};
 
-/// The longest line that is read. The largest value in base64 fits in it, with its key.
-const LINE_BYTES_MAX: u64 = 32 << 20;
-/// Bound on the objects that are read ahead: enough to keep all workers busy. With values of 1 MiB,
-/// the largest by default, they take 256 MiB.
+/// The longest line that is read. The largest value fits in it with its key, even as a string of
+/// control characters, which take six bytes each.
+const LINE_BYTES_MAX: u64 = 97 << 20;
+/// Bound on the objects that are read ahead: enough to keep all workers busy.
 const READ_AHEAD: usize = 256;
+/// Bound on the bytes of all objects that are read and not finished, unless one alone is larger.
+const BYTES_MAX: usize = 256 << 20;
 
 /// An object of the file, with one value or several siblings.
 #[derive(Debug, Clone)]
@@ -24,6 +27,44 @@ pub(super) struct Job {
     pub(super) line: u64,
     pub(super) key: Key,
     pub(super) values: Vec<Value>,
+    /// The object's share of the memory, from when it is handed over.
+    _share: Option<Arc<Share>>,
+}
+
+/// Counts the bytes of the objects that are read and not finished.
+#[derive(Debug, Default)]
+struct Memory {
+    taken: Mutex<usize>,
+    freed: Condvar,
+}
+
+/// A share of the memory, given back when dropped.
+#[derive(Debug)]
+struct Share {
+    memory: Arc<Memory>,
+    bytes: usize,
+}
+
+impl Memory {
+    fn lock(&self) -> MutexGuard<'_, usize> {
+        // A number is sound even if a thread panicked while it held the lock.
+        self.taken.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Waits until there is room for an object.
+    fn share(self: &Arc<Self>, bytes: usize) -> Arc<Share> {
+        let is_full = |taken: &mut usize| *taken > 0 && *taken + bytes > BYTES_MAX;
+        let waited = self.freed.wait_while(self.lock(), is_full);
+        *waited.unwrap_or_else(PoisonError::into_inner) += bytes;
+        Arc::new(Share { memory: Arc::clone(self), bytes })
+    }
+}
+
+impl Drop for Share {
+    fn drop(&mut self) {
+        *self.memory.lock() -= self.bytes;
+        self.memory.freed.notify_one();
+    }
 }
 
 /// What a file holds next.
@@ -69,9 +110,19 @@ pub(super) fn count_lines(path: &Path) -> Option<u64> {
 fn read_all(mut reader: impl BufRead, found: &mpsc::Sender<Found>) {
     let mut number = 0;
     let mut job: Option<Job> = None;
+    let memory = Arc::new(Memory::default());
     // Returns false once the receiver is gone. The command has ended then, and needs no more
     // objects.
-    let hand_over = |found_next: Found| found.blocking_send(found_next).is_ok();
+    let hand_over = |found_next: Found| {
+        let found_next = match found_next {
+            Found::Job(job) => {
+                let bytes = job.values.iter().map(|value| value.bytes.len()).sum();
+                Found::Job(Job { _share: Some(memory.share(bytes)), ..job })
+            }
+            other @ (Found::Bad { .. } | Found::Broken(_)) => other,
+        };
+        found.blocking_send(found_next).is_ok()
+    };
     loop {
         let mut bytes = Vec::new();
         match reader.by_ref().take(LINE_BYTES_MAX).read_until(b'\n', &mut bytes) {
@@ -98,7 +149,7 @@ fn read_all(mut reader: impl BufRead, found: &mpsc::Sender<Found>) {
         match &mut job {
             Some(job) if job.key == key && sibling.is_some_and(|i| i > 0) => job.values.push(value),
             _ => {
-                let next = Job { line: number, key, values: vec![value] };
+                let next = Job { line: number, key, values: vec![value], _share: None };
                 if let Some(complete) = job.replace(next)
                     && !hand_over(Found::Job(complete))
                 {
@@ -126,6 +177,21 @@ pub(super) fn same_values(expected: &[Value], found: &[dynamo_client::SiblingRep
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_object_waits_for_memory_until_another_one_is_finished() {
+        let memory = Arc::new(Memory::default());
+        let alone = memory.share(BYTES_MAX * 2);
+        let (waits, next) = (Arc::clone(&memory), std::sync::mpsc::channel());
+        let waiting = std::thread::spawn(move || {
+            let _share = waits.share(1);
+            next.0.send(*waits.lock()).unwrap();
+        });
+        drop(alone);
+        assert_eq!(next.1.recv().unwrap(), 1, "the first one has given its share back");
+        waiting.join().unwrap();
+        assert_eq!(*memory.lock(), 0);
+    }
 
     #[test]
     fn lines_of_one_key_that_count_their_siblings_are_one_object() {

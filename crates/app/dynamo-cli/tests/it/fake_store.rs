@@ -43,6 +43,8 @@ struct Store {
     members: Vec<MemberView>,
     /// Objects that this node has lost.
     lost: Vec<(NodeId, Key)>,
+    /// Objects that fit into no reply.
+    too_large: Vec<Key>,
     /// Objects of which this node keeps a hint.
     hinted: Vec<(NodeId, Key)>,
     /// Changes that were committed, one after the other.
@@ -183,6 +185,11 @@ impl FakeStore {
         self.store.lock().unwrap().lost.push((NodeId(node), key));
     }
 
+    /// Lets an object fit into no reply.
+    pub(crate) fn outgrow_replies(&self, key: &str) {
+        self.store.lock().unwrap().too_large.push(Key::new(key.to_owned()).unwrap());
+    }
+
     /// Lets a node keep a hint of an object.
     pub(crate) fn keep_hint(&self, node: u64, key: &str) {
         let key = Key::new(key.to_owned()).unwrap();
@@ -263,6 +270,10 @@ impl Store {
         match request {
             Request::Get { name, .. } if self.lost.contains(&(node, name.key.clone())) => {
                 Reply::Object(ObjectReply { siblings: Vec::new(), context: String::new() })
+            }
+            Request::Get { name, .. } if self.too_large.contains(&name.key) => {
+                let (reason, detail) = (Invalid::ValueTooLarge, "it takes 40 MiB".into());
+                Reply::Failed(Failure::Invalid { reason, detail })
             }
             Request::Get { name, .. } => {
                 let siblings = self.objects.get(&name).cloned().unwrap_or_default();

@@ -6,4 +6,5 @@ mod changes;
 mod fake_store;
 mod files;
 mod help;
+mod large;
 mod objects;

@@ -14,7 +14,7 @@ use dynamo_versioning::Content;
 
 use super::{Context, Get, Stored};
 use crate::client::{Attempt, Client, Course, invalid, unexpected};
-use crate::error::{DeleteError, PutError};
+use crate::error::{DeleteError, GetError, PutError};
 use crate::outcome::Failed;
 
 /// What puts and deletes have in common.
@@ -86,8 +86,10 @@ impl Change {
     }
 
     async fn send(self, content: Content) -> Result<Stored, PutError> {
-        let id = self.request;
-        self.try_send(content).await.map_err(|failed| PutError::of(failed, id))
+        let (id, repeats) = (self.request, self.repeats);
+        self.try_send(content)
+            .await
+            .map_err(|failed| PutError::of(if repeats { failed.repeated() } else { failed }, id))
     }
 
     async fn try_send(self, content: Content) -> Result<Stored, Failed> {
@@ -136,8 +138,18 @@ macro_rules! change_options {
             self
         }
 
+        /// Sends the request under this id, which no other call has used. An application that
+        /// stores the id first can repeat the call after a crash: see [`again_as`](Self::again_as).
+        pub fn request_id(mut self, request: RequestId) -> Self {
+            self.change.request = request;
+            self
+        }
+
         /// Repeats an earlier call whose outcome is unknown, under its request id. The cluster then
         /// makes one version of both. Everything else must be the same as in the earlier call.
+        ///
+        /// An error also covers the earlier call: it says that the outcome is unknown, unless both
+        /// calls must have been refused for their content.
         pub fn again_as(mut self, request: RequestId) -> Self {
             self.change.request = request;
             self.change.repeats = true;
@@ -189,7 +201,10 @@ impl Delete {
     /// # Errors
     /// See [`DeleteError`].
     pub async fn send(mut self) -> Result<Stored, DeleteError> {
-        if self.change.contexts.is_empty() {
+        let (reads, repeats) = (self.change.contexts.is_empty(), self.change.repeats);
+        let unknown =
+            PutError::OutcomeUnknown { reached: 0, needed: 0, request: self.change.request };
+        if reads {
             let mut get = Get::new(&self.change.client, self.change.name.clone());
             if let Some(timeout) = self.change.course.timeout {
                 get = get.timeout(timeout);
@@ -197,10 +212,24 @@ impl Delete {
             if let Some(node) = self.change.course.only {
                 get = get.only_at(node);
             }
-            let seen = get.send().await.map_err(DeleteError::Read)?;
-            self.change.add_context(seen.context);
+            match get.send().await {
+                Ok(seen) => self.change.add_context(seen.context),
+                // The versions fit into no reply. Without a context, the node that coordinates the
+                // delete reads them itself.
+                Err(GetError::Invalid { reason: Invalid::ValueTooLarge, .. }) => {}
+                Err(error @ GetError::Invalid { .. }) => return Err(DeleteError::Read(error)),
+                // The earlier call may have been applied, whatever this one can read.
+                Err(_) if repeats => return Err(unknown.into()),
+                Err(error) => return Err(DeleteError::Read(error)),
+            }
         }
-        Ok(self.change.send(Content::Tombstone).await?)
+        match self.change.send(Content::Tombstone).await {
+            // The earlier call was applied somewhere. Its context was that of its own read.
+            Err(PutError::Invalid { reason: Invalid::RequestIdReused, .. }) if reads && repeats => {
+                Err(unknown.into())
+            }
+            result => Ok(result?),
+        }
     }
 }
 

@@ -4,5 +4,7 @@
 
 mod changes;
 mod fake_node;
+mod large;
 mod outcomes;
+mod repeated_calls;
 mod routing;

@@ -123,7 +123,9 @@ pub(super) async fn put(
     State(state): State<Arc<HttpState>>,
     request: Request<Body>,
 ) -> Response<Body> {
-    answer(put_object(&state, request).await)
+    let may_be_retry = request.headers().contains_key(IDEMPOTENCY_KEY);
+    let stored = put_object(&state, request).await;
+    answer(if may_be_retry { stored.map_err(Problem::of_retry) } else { stored })
 }
 
 async fn put_object(state: &HttpState, request: Request<Body>) -> Result<Response<Body>, Problem> {
@@ -147,10 +149,12 @@ pub(super) async fn delete(
     uri: Uri,
     headers: HeaderMap,
 ) -> Response<Body> {
-    answer(match MutationTarget::of(&state, &uri, &headers) {
+    let deleted = match MutationTarget::of(&state, &uri, &headers) {
         Ok(target) => mutate(&state, target, Content::Tombstone).await,
         Err(problem) => Err(problem),
-    })
+    };
+    let may_be_retry = headers.contains_key(IDEMPOTENCY_KEY);
+    answer(if may_be_retry { deleted.map_err(Problem::of_retry) } else { deleted })
 }
 
 /// What a put and a delete have in common.
@@ -190,6 +194,7 @@ async fn mutate(
             response.headers_mut().insert(RECEIPT, receipt_value(receipt));
             Ok(response)
         }
+        other if state.settings.distinct_zones => Err(unexpected(other).counted_by_zone()),
         other => Err(unexpected(other)),
     }
 }

@@ -91,13 +91,13 @@ problems! {
     /// Too few replicas; nothing was applied.
     NotEnoughReplicas = SERVICE_UNAVAILABLE, "not-enough-replicas",
         "Too few replicas can be reached";
-    /// The node is overloaded; nothing was applied.
+    /// The node is overloaded; this request was not applied.
     Overloaded = SERVICE_UNAVAILABLE, "overloaded", "The node has too much to do";
     /// The disk cannot be used; nothing was applied.
     StorageFailed = SERVICE_UNAVAILABLE, "storage-failed", "The node cannot use its disk";
     /// The node is not ready yet, or is stopping or has left the cluster.
     NotReady = SERVICE_UNAVAILABLE, "not-ready", "The node is not ready";
-    /// The node is stopping; nothing was applied.
+    /// The node is stopping; this request was not applied.
     Stopping = SERVICE_UNAVAILABLE, "stopping", "The node is stopping";
     /// It is not known whether the put takes effect.
     OutcomeUnknown = GATEWAY_TIMEOUT, "outcome-unknown", "The outcome is not known";
@@ -159,11 +159,13 @@ impl Problem {
                 Self::new(ProblemKind::NotEnoughReplicas, detail).counts(reached, needed)
             }
             Failure::OutcomeUnknown { reached, needed } => {
-                let detail = format!("{reached} of {needed} copies were confirmed in time");
+                let detail = format!(
+                    "{reached} of {needed} copies were confirmed; the change may take effect"
+                );
                 Self::new(ProblemKind::OutcomeUnknown, detail).counts(reached, needed)
             }
             Failure::Overloaded { retry_after_ms } => {
-                let detail = "refused before any work; nothing was applied";
+                let detail = "refused before any work; this request was not applied";
                 Self::retry(ProblemKind::Overloaded, detail, retry_after_ms)
             }
             Failure::StorageFull => Self::new(
@@ -190,6 +192,26 @@ impl Problem {
                 Self::retry(ProblemKind::Stopping, "the node is stopping; ask another one", 0)
             }
         }
+    }
+
+    /// Says that copies count by zone, if the problem is that there are too few.
+    #[must_use]
+    pub fn counted_by_zone(mut self) -> Self {
+        if self.needed.is_some() {
+            self.detail.push_str("; copies in one zone count once (writes.distinct_zones)");
+        }
+        self
+    }
+
+    /// The same problem for a write that may be a retry. A node that is overloaded or stopping has
+    /// not looked for earlier attempts, so it says that its answer leaves their outcome open
+    /// (history 80).
+    #[must_use]
+    pub fn of_retry(mut self) -> Self {
+        if matches!(self.kind, ProblemKind::Overloaded | ProblemKind::Stopping) {
+            self.detail += "; an earlier attempt with this Idempotency-Key may have been applied";
+        }
+        self
     }
 
     fn counts(mut self, reached: u8, needed: u8) -> Self {
@@ -296,5 +318,13 @@ mod tests {
         assert_eq!((&body["reached"], &body["needed"]), (&1.into(), &2.into()));
         assert_eq!(body["status"], 504);
         assert!(body.get("retry_after_ms").is_none());
+    }
+
+    #[test]
+    fn a_missed_quorum_names_zones_where_copies_count_by_zone() {
+        let missed = Failure::NotEnoughReplicas { reached: 1, needed: 2 };
+        let detail = |failure| Problem::of_failure(failure).counted_by_zone().detail;
+        assert!(detail(missed).contains("copies in one zone count once"));
+        assert!(!detail(Failure::StorageFull).contains("zone"));
     }
 }

@@ -181,7 +181,10 @@ fn add(plan: &NodePlan, machine: Option<(&Machine, &str)>) -> Result<AddedNode, 
                 return Err(AddNodeError::NoToken { path });
             }
             let token = read(path)?;
-            machine.add_files(&mut files, &genesis, &token);
+            // The same text as on the other nodes, so that the format is the one with which the
+            // cluster began.
+            let genesis_text = read(plan.directory.join("genesis.toml"))?;
+            machine.add_files(&mut files, &genesis_text, &token);
             machine.toml(data, &genesis.members)
         }
     };

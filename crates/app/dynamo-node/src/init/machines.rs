@@ -197,10 +197,11 @@ impl Machine {
         format!("scp -r {}/* root@{host}:/etc/dynamo/", shell_word(&directory.join(&self.name)))
     }
 
-    /// Adds what the node's directory holds beside its identity and its configuration.
-    pub(super) fn add_files(&self, files: &mut Files, genesis: &Genesis, token: &str) {
+    /// Adds what the node's directory holds beside its identity and its configuration. `genesis` is the
+    /// text of the cluster's genesis file.
+    pub(super) fn add_files(&self, files: &mut Files, genesis: &str, token: &str) {
         files.secret(&format!("{}/{TOKEN_FILE}", self.name), token);
-        files.public(&format!("{}/genesis.toml", self.name), &genesis_file::render(genesis));
+        files.public(&format!("{}/genesis.toml", self.name), genesis);
     }
 
     /// The configuration of the node in a cluster whose nodes have these addresses.
@@ -283,8 +284,9 @@ pub fn create_on_machines(plan: &MachinesPlan) -> Result<Genesis, InitError> {
     let genesis = draft.genesis(plan.replication, plan.partition_count, members)?;
     let token = format!("{}\n", random_text().map_err(InitError::Randomness)?);
     draft.files.secret(&format!("client/{TOKEN_FILE}"), &token);
+    let genesis_text = genesis_file::render(&genesis);
     for machine in &plan.machines {
-        machine.add_files(&mut draft.files, &genesis, &token);
+        machine.add_files(&mut draft.files, &genesis_text, &token);
         let toml = machine.toml(&plan.data, &genesis.members);
         draft.files.public(&format!("{}/dynamo.toml", machine.name), &toml);
     }

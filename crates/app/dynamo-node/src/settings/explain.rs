@@ -53,6 +53,7 @@ fn heading(key: &'static str) -> &'static str {
         Some(("storage", _)) => "Storage",
         Some(("log", _)) => "Log",
         Some(("limits", _)) => "Limits",
+        Some(("writes", _)) => "Writes",
         Some(("timing", _)) => "Timing",
         Some((table, _)) => table,
     }

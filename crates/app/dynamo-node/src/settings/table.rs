@@ -349,6 +349,17 @@ pub static SETTINGS: &[Setting] = &[
         apply: |s, g| g.bytes(0..=1 << 50).map(|v| s.hint_bytes_max = v),
     },
     Setting {
+        key: "writes.distinct_zones",
+        kind: Kind::Boolean,
+        default: "false",
+        reason: "Whether `w` counts zones instead of copies: copies in one zone count once, and \
+                 hints go to zones without a copy. An acknowledged write then survives the loss of \
+                 fewer than `w` zones, such as machines that run several nodes each. Set it the \
+                 same on all nodes. It is off because writes then fail while fewer than `w` zones \
+                 can be reached.",
+        apply: |s, g| g.boolean().map(|v| s.distinct_zones = v),
+    },
+    Setting {
         key: "timing.request_timeout",
         kind: Kind::Duration,
         default: "2s",

@@ -76,7 +76,7 @@ impl Session {
         let contexts = || writing.contexts.iter().cloned().map(Context::from);
         let outcome = if let Some(value) = &writing.value {
             let mut put = client.put(&name.bucket, &name.key, value.clone());
-            put = put.content_type("text/plain").again_as(request).timeout(self.patience);
+            put = put.content_type("text/plain").request_id(request).timeout(self.patience);
             put = contexts().fold(put, dynamo_client::Put::context);
             if let Some(w) = writing.query.w {
                 put = put.w(w);
@@ -84,7 +84,7 @@ impl Session {
             put.send().await.map_err(|error| of_put(&error))
         } else {
             let mut delete = client.delete(&name.bucket, &name.key);
-            delete = delete.again_as(request).timeout(self.patience);
+            delete = delete.request_id(request).timeout(self.patience);
             delete = contexts().fold(delete, dynamo_client::Delete::context);
             if let Some(w) = writing.query.w {
                 delete = delete.w(w);

@@ -11,6 +11,8 @@
 //! power after the write began: its receipt said that no copy was synced. And each lost disk may
 //! destroy one of the copies that the receipt counted.
 //!
+//! Values that expire during the run are not judged here.
+//!
 //! The simulator damages rows only within the limits of promise 1, so damaged rows excuse nothing
 //! here.
 
@@ -32,7 +34,7 @@ pub fn check(evidence: &Evidence) -> Result<u64, Violation> {
             continue;
         }
         let facts = evidence.history.key(write.key);
-        if evidence.may_be_lost(write, receipt) {
+        if evidence.may_be_lost(write, receipt) || evidence.lives.contains_key(&write.key) {
             continue;
         }
         for host in &facts.replicas {
@@ -59,7 +61,8 @@ fn survives(evidence: &Evidence, id: WriteId, write: &Write, held: &HeldRecord) 
             let deletes = collected().filter(of_key).filter_map(|other| evidence.hlc_of(other));
             held.versions.iter().any(|v| v.hlc >= hlc) || deletes.into_iter().any(|d| d >= hlc)
         };
-        evidence.history.key(write.key).last_write_wins && evidence.hlc_of(id).is_some_and(later)
+        evidence.history.key(write.key).last_write_wins
+            && evidence.least_hlc_of(id).is_some_and(later)
     };
     let deleted = || evidence.ancestry.any_covers(collected(), id);
     evidence.ancestry.any_covers(held.writes(), id) || deleted() || won_over()

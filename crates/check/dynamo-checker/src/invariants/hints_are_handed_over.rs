@@ -7,7 +7,8 @@
 //! - the target had stored the version, or something that replaced it, earlier;
 //! - what replaced the version was garbage-collected.
 //!
-//! Two kinds of buckets are exempt: those where the last write wins, because a greater timestamp
+//! Versions that may have expired are exempt: their target refuses what it would remove at once.
+//! So are two kinds of buckets: those where the last write wins, because a greater timestamp
 //! replaces a version without having seen it, and `buffered` ones after a power loss.
 
 use dynamo_types::Durability;
@@ -28,7 +29,11 @@ pub fn check(evidence: &Evidence) -> Result<u64, Violation> {
         let key = evidence.history.write(hint.write).key;
         let facts = evidence.history.key(key);
         let buffered = facts.durability == Durability::Buffered;
-        if facts.last_write_wins || (buffered && !evidence.power_losses.is_empty()) {
+        let write = evidence.history.write(hint.write);
+        if facts.last_write_wins
+            || (buffered && !evidence.power_losses.is_empty())
+            || evidence.may_have_expired(write, hint.at)
+        {
             continue;
         }
         checked += 1;

@@ -30,7 +30,8 @@ pub const NAME: &str = "no_false_overwrite";
 pub fn check(evidence: &Evidence) -> Result<u64, Violation> {
     let mut checked = 0;
     for ((key, host), record) in &evidence.disks {
-        if evidence.history.key(*key).last_write_wins {
+        // A context also covers what had expired before its client read.
+        if evidence.history.key(*key).last_write_wins || evidence.lives.contains_key(key) {
             continue;
         }
         // A record may still claim what a garbage-collected delete replaced, although no replica
@@ -83,7 +84,8 @@ fn check_reads(evidence: &Evidence, key: KeyIndex) -> Result<u64, Violation> {
             // from the other replicas.
             let forgotten = evidence.replicas_may_have_lost(write, *receipt)
                 || evidence.rollbacks.iter().any(|(at, _)| *at >= write.invoked)
-                || evidence.may_have_moved_past(write, read.r);
+                || evidence.may_have_moved_past(write, read.r)
+                || evidence.may_have_expired(write, read.ended);
             if !overlap || !before || forgotten || write.kind != WriteKind::Value {
                 continue;
             }

@@ -17,12 +17,13 @@
 //! - A power loss may make replicas of a `buffered` key forget the first version.
 //! - A wall clock that jumps ahead by minutes ends the time for which puts are remembered.
 //! - A node that lost its disk no longer remembers the put.
+//! - A replica mints a delete again, with the same timestamp, over values that lost against it.
 
 use dynamo_types::Durability;
 
 use super::Violation;
 use crate::evidence::{Evidence, Minted};
-use crate::history::{Write, WriteId};
+use crate::history::{Write, WriteId, WriteKind};
 
 /// The check's name.
 pub const NAME: &str = "one_version_per_put";
@@ -49,7 +50,13 @@ pub fn check(evidence: &Evidence) -> Result<u64, Violation> {
 }
 
 fn unexcused(evidence: &Evidence, id: WriteId, write: &Write, again: &Minted) -> Option<String> {
-    let first = evidence.minted.get(&id)?.first()?;
+    let minted = evidence.minted.get(&id)?;
+    let first = minted.first()?;
+    // Only a client's retry gets another timestamp (history 81).
+    let repeats = |earlier: &Minted| earlier.dot != again.dot && earlier.hlc == again.hlc;
+    if write.kind != WriteKind::Value && minted.iter().any(repeats) {
+        return None;
+    }
     let used = usize::from(first.by == again.by);
     let asked = evidence.asked.get(&(id, again.by))?.get(used).filter(|at| **at <= again.at)?;
     let replicas = &evidence.history.key(write.key).replicas;
@@ -120,6 +127,16 @@ mod tests {
     #[test]
     fn minting_again_what_every_replica_knew_is_found() {
         assert!(check(&retried(3)).is_err());
+    }
+
+    #[test]
+    fn a_delete_that_replaces_what_lost_against_it_is_no_retry() {
+        let mut evidence = retried(3);
+        let id = *evidence.minted.keys().next().unwrap();
+        evidence.history.writes[id.index()].kind = WriteKind::Delete;
+        assert_eq!(check(&evidence), Ok(1));
+        evidence.minted.get_mut(&id).unwrap()[1].hlc.0 += 1;
+        assert!(check(&evidence).is_err());
     }
 
     #[test]

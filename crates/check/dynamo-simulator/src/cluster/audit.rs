@@ -5,15 +5,16 @@ use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
 
 use dynamo_checker::causality::Ancestry;
-use dynamo_checker::evidence::HeldRecord;
+use dynamo_checker::evidence::{CLOCKS_DIFFER, HeldRecord};
 use dynamo_checker::history::{HostIndex, KeyIndex, Outcome, WriteId, WriteKind};
 use dynamo_messages::{Mutation, Options, Reply, Request};
 use dynamo_protocol::Column;
 use dynamo_types::{PartitionId, RequestId};
-use dynamo_versioning::{Content, Dot, DotSet, Record, StoredRecord};
+use dynamo_versioning::{Content, Dot, DotSet, Record, Sibling, StoredRecord};
 
 use super::{Answer, Attempt, Cluster, Happening};
 use crate::markers::Marker;
+use crate::wall_clock::WallClock;
 
 /// How many windows the replicas get to agree and fall silent; after that, they have failed to
 /// converge. In one window, anti-entropy and a checkpoint run at least once.
@@ -84,10 +85,14 @@ impl Cluster {
     /// Lets time pass without requests until the nodes have repaired each other and fall silent.
     fn await_silence(&mut self) {
         let timing = self.options.timing;
-        let window = timing.anti_entropy_interval
+        let mut window = timing.anti_entropy_interval
             + timing.anti_entropy_pause
             + timing.checkpoint_interval
             + Duration::from_secs(1);
+        if self.options.expiry.is_some() {
+            // Only the scrub finds values that have expired, and reads one partition at a time.
+            window += timing.scrub_interval * (self.options.partitions.get() / 8);
+        }
         for round in 1..=WINDOWS_MAX {
             let before = self.object_rows_written;
             self.advance_to(self.now + window);
@@ -108,6 +113,7 @@ impl Cluster {
 
     /// Why the nodes cannot be at rest yet; none if they can.
     fn unhealed(&self) -> Option<String> {
+        let expired_by = WallClock::default().at(self.now - CLOCKS_DIFFER);
         for host in self.host_indices() {
             let state = &self.hosts[host.index()];
             let Some(machine) = &state.machine else { return Some(format!("{host} does not run")) };
@@ -147,11 +153,12 @@ impl Cluster {
             }
             let dead = state.disk.rows(Column::Objects).filter_map(|(row, value)| {
                 let record = value.and_then(|value| StoredRecord::decode(value).ok())?.record;
-                record.siblings().iter().all(|s| s.is_tombstone()).then_some((row, record))
+                let is_dead = |s: &Sibling| s.is_tombstone() || s.is_expired(expired_by);
+                record.siblings().iter().all(is_dead).then_some((row, record))
             });
             let known = |record: &Record, row| self.all_have(row, record.context());
             if let Some((row, _)) = dead.into_iter().find(|(row, record)| known(record, row)) {
-                return Some(format!("{host} still holds a tombstone alone: {row:?}"));
+                return Some(format!("{host} still holds what was deleted or expired: {row:?}"));
             }
         }
         None

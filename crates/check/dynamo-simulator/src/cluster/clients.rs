@@ -20,6 +20,8 @@ use crate::workload::{Goal, Intent, Known, Operation, Standing, Then, draw_inten
 const UNSEEN_DELETES_REST: u16 = 3;
 /// Keys with this index modulo 4 also see writes with any w, and are never damaged.
 const ANY_QUORUM_REST: u16 = 1;
+/// More than a value needs besides its padding.
+const PROVENANCE_BYTES_MAX: usize = 64 << 10;
 
 impl Cluster {
     pub(super) fn key_of_name(&self, name: &ObjectName) -> Option<KeyIndex> {
@@ -165,9 +167,18 @@ impl Cluster {
         });
         let content = match kind {
             WriteKind::Value => {
+                let large_per_mille =
+                    if key == KeyIndex(0) { self.options.workload.large_per_mille } else { 0 };
+                let longest = self.options.limits.value_bytes_max - PROVENANCE_BYTES_MAX;
+                let longest = u64::try_from(longest).expect("a length fits 64 bits");
                 let random = &mut self.clients[client].random;
-                let padding =
-                    if random.chance(20) { random.below(20_000) } else { random.below(64) };
+                let padding = if large_per_mille > 0 && random.chance(large_per_mille) {
+                    random.magnitude(longest >> 8, longest)
+                } else if random.chance(20) {
+                    random.below(20_000)
+                } else {
+                    random.below(64)
+                };
                 let padding = usize::try_from(padding).expect("small");
                 let bytes = value::encode(&Provenance { write: id, key, parents }, padding);
                 Content::Value { bytes, content_type: "text/plain".into() }
@@ -227,7 +238,7 @@ impl Cluster {
         let Some(operation) = self.clients[client].current.as_mut() else { return };
         let mut request = operation.request.clone();
         if let Request::Mutate(mutation) = &mut request {
-            mutation.retry = !operation.attempts.is_empty();
+            mutation.retry = !operation.certainly_failed();
         }
         operation.attempts.insert(attempt, Standing::Open);
         let serial = operation.serial;

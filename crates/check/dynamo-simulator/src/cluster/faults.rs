@@ -313,6 +313,7 @@ impl Cluster {
         config.announcement = Some(self.announcement(host));
         config.joins = self.spare_info(host);
         config.formats = self.choose_program(host);
+        let by_zone = self.options.zones.is_some();
         let state = self.host(host);
         config.node = state.id;
         state.process = process;
@@ -328,7 +329,12 @@ impl Cluster {
             recovered.count_hint(key, value.map_or(0, Bytes::len));
         }
         match Node::new(config, &recovered, state.now(now), seed) {
-            Ok(machine) => state.machine = Some(machine),
+            Ok(mut machine) => {
+                if by_zone {
+                    machine.count_copies_by_zone();
+                }
+                state.machine = Some(machine);
+            }
             Err(error) => {
                 self.odd(format!("{host} does not start: {error}"));
                 return;

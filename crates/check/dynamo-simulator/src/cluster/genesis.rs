@@ -14,7 +14,7 @@ use dynamo_versioning::ContextKey;
 
 use super::{Cluster, Host, OperationCounts};
 use crate::disk::Disk;
-use crate::markers::Markers;
+use crate::markers::{Marker, Markers};
 use crate::network::Network;
 use crate::observer::Observer;
 use crate::options::SeedOptions;
@@ -22,7 +22,7 @@ use crate::queue::EventQueue;
 use crate::random::{Stream, nanoseconds};
 use crate::trace::Trace;
 use crate::wall_clock::WallClock;
-use crate::workload::{Client, WorkloadBucket, buckets};
+use crate::workload::{Client, WorkloadBucket, buckets, expire};
 
 impl Cluster {
     /// Builds the cluster that a seed decides. `readable` keeps the trace as text.
@@ -32,8 +32,19 @@ impl Cluster {
         let mut random = Stream::new(seed, "cluster");
         let nodes: Vec<NodeId> = (0..options.nodes).map(|_| NodeId(random.bits())).collect();
         let (config, genesis, spares) = configure(&options, &nodes, &mut random);
-        let buckets = buckets(options.replication, &mut random);
+        let mut buckets = buckets(options.replication, &mut random);
+        let mut evidence = Evidence::default();
+        let mut markers = Markers::default();
+        if let Some(knobs) = &options.expiry {
+            expire(&mut buckets, knobs);
+            markers.hit(Marker::WrongClock);
+        }
         let keys = name_keys(&options, &buckets);
+        for (index, (_, bucket, _)) in (0u16..).zip(&keys) {
+            let life = buckets[*bucket].settings.expiry;
+            let short = options.expiry.map(|knobs| knobs.short);
+            evidence.lives.extend(life.filter(|_| life == short).map(|l| (KeyIndex(index), l)));
+        }
         let history = History {
             keys: facts(&options, &keys, &buckets, &config, &nodes),
             ..History::default()
@@ -70,8 +81,8 @@ impl Cluster {
             taken_out: 0,
             epochs: BTreeMap::new(),
             history,
-            evidence: Evidence::default(),
-            markers: Markers::default(),
+            evidence,
+            markers,
             operations: OperationCounts::default(),
             machine_counters: BTreeMap::new(),
             trace: Trace::new(readable),
@@ -125,7 +136,8 @@ fn configure(
     nodes: &[NodeId],
     random: &mut Stream,
 ) -> (NodeConfig, Genesis, Vec<MemberInfo>) {
-    let zone_count = random.between(1, u64::from(options.nodes));
+    let drawn = random.between(1, u64::from(options.nodes));
+    let zone_count = options.zones.map_or(drawn, u64::from);
     let mut genesis_members: Vec<GenesisMember> = (0u64..)
         .zip(nodes)
         .map(|(index, node)| GenesisMember {
@@ -215,6 +227,8 @@ fn host(options: &SeedOptions, index: usize, id: NodeId) -> Host {
     let mut random = Stream::new(options.seed, &format!("host {index}"));
     let most = i64::try_from(nanoseconds(options.clock_offset_max) / 1000).expect("hours");
     let drawn = random.below(u64::try_from(2 * most + 1).expect("positive"));
+    let wrong = options.expiry.filter(|knobs| usize::from(knobs.wrong_host) == index);
+    let wrong = wrong.map_or(0, |knobs| knobs.offset_microseconds);
     Host {
         id,
         machine: None,
@@ -225,7 +239,7 @@ fn host(options: &SeedOptions, index: usize, id: NodeId) -> Host {
         armed: None,
         disk: Disk::new(options.disk.clone(), Stream::new(options.seed, &format!("disk {index}"))),
         wall: WallClock {
-            offset_microseconds: i64::try_from(drawn).expect("hours") - most,
+            offset_microseconds: i64::try_from(drawn).expect("hours") - most + wrong,
             drift_per_million: i64::try_from(random.below(400)).expect("small") - 200,
         },
         monotonic_base: 0,

@@ -23,7 +23,14 @@ impl Cluster {
 
     /// A node loses power and comes back with an empty disk.
     pub(crate) fn lose_disk(&mut self, host: HostIndex) {
-        if self.media_have_failed() || !self.crash(host, Crash::Power) {
+        if !self.media_have_failed() {
+            self.destroy_disk(host);
+        }
+    }
+
+    /// Like [`Cluster::lose_disk`], whatever else was lost in this run.
+    pub(crate) fn destroy_disk(&mut self, host: HostIndex) {
+        if !self.crash(host, Crash::Power) {
             return;
         }
         self.markers.hit(Marker::DiskLost);

@@ -113,6 +113,9 @@ impl Cluster {
         }
         for effect in effects.drain(..) {
             self.do_effect(host, effect, at_once);
+            if self.host(host).machine.is_none() {
+                return false;
+            }
         }
         if dies {
             self.markers.hit(Marker::CrashedMidTurn);
@@ -156,6 +159,11 @@ impl Cluster {
                 }
             }
             Effect::IncompletenessRecorded => self.host(host).disk_lost = false,
+            Effect::EndProcess => {
+                // No run reverts a machine with its memory.
+                self.odd(format!("{host} takes itself for a reverted process"));
+                self.crash(host, Crash::Process);
+            }
             Effect::Scan { scan, column, from, to, rows_max, bytes_max } => {
                 let limits = (index(rows_max), index(bytes_max));
                 let delay = self.host(host).disk.load_delay().unwrap_or_default();
@@ -427,6 +435,7 @@ fn effect_kind(effect: &Effect) -> u64 {
         Effect::Scan { scan, .. } => mix(5, scan.0, 0),
         Effect::IncompletenessRecorded => mix(9, 0, 0),
         Effect::FormatRaised { format } => mix(10, format.0.into(), 0),
+        Effect::EndProcess => mix(11, 0, 0),
     }
 }
 

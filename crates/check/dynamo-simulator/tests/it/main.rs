@@ -8,6 +8,8 @@ mod elastic_faults;
 #[cfg(not(planted_bugs))]
 mod elastic_histories;
 mod elastic_members;
+mod hints;
+mod large;
 mod moved;
 #[cfg(planted_bugs)]
 mod planted_bugs;
@@ -17,3 +19,4 @@ mod scenarios;
 mod seeds;
 #[cfg_attr(planted_bugs, expect(dead_code, reason = "other histories use the rest"))]
 mod steps;
+mod zones;

@@ -15,16 +15,21 @@ use crate::elastic_members::{
     history_24_a_dead_new_member_holds_a_leave_up_until_it_is_replaced,
     joiners_know_what_was_deleted_after_a_force,
 };
+use crate::hints::history_70_a_hint_is_not_left_to_a_replica_that_has_the_version;
+use crate::large::an_object_larger_than_a_lane_is_read_and_deleted_everywhere;
 use crate::moved::{
     a_copy_stands_in_where_no_fallback_is_left, a_get_of_who_is_behind_is_not_answered_by_a_leaver,
     a_joiner_is_filled_by_a_majority, a_put_of_who_is_behind_needs_both_sets,
     what_a_leaver_alone_has_beside_other_versions_is_kept,
 };
+use crate::zones::{
+    a_lost_zone_takes_no_acknowledged_write, a_lost_zone_takes_no_write_whose_hint_went_there,
+};
 
 /// A history that returns what it found if a promise is broken.
 type History = fn() -> Result<(), String>;
 
-const CAUGHT_BY: [(PlantedBug, History); 13] = [
+const CAUGHT_BY: [(PlantedBug, History); 17] = [
     (PlantedBug::HintsReadWithoutAsking, a_hint_is_not_shown_after_its_delete_was_collected),
     (PlantedBug::CollectDotsOnly, a_tombstone_stays_while_what_it_replaced_is_on_its_way),
     (PlantedBug::ReportBeforeSync, a_delete_that_one_replica_may_lose_is_not_collected),
@@ -35,11 +40,17 @@ const CAUGHT_BY: [(PlantedBug, History); 13] = [
     (PlantedBug::FormerMemberAnswers, a_get_of_who_is_behind_is_not_answered_by_a_leaver),
     (PlantedBug::JoinerCompleteAtOnce, a_joiner_is_filled_by_a_majority),
     (PlantedBug::LeftoversNotOffered, || played(history_21_double_force_then_heal)),
+    (PlantedBug::HintsTakenByOne, || {
+        played(history_70_a_hint_is_not_left_to_a_replica_that_has_the_version)
+    }),
     (PlantedBug::LeftoversTakenByOne, a_copy_stands_in_where_no_fallback_is_left),
     (PlantedBug::LeaverKeepsWhatBothHold, what_a_leaver_alone_has_beside_other_versions_is_kept),
+    (PlantedBug::SentWithoutWindow, an_object_larger_than_a_lane_is_read_and_deleted_everywhere),
     (PlantedBug::LeaverWipedAfterOne, || {
         played(history_24_a_dead_new_member_holds_a_leave_up_until_it_is_replaced)
     }),
+    (PlantedBug::EachNodeIsAZone, a_lost_zone_takes_no_acknowledged_write),
+    (PlantedBug::HintsStayInTheirZone, a_lost_zone_takes_no_write_whose_hint_went_there),
 ];
 
 /// Runs a history that panics if a promise is broken.

@@ -1,5 +1,6 @@
 //! The encoding of messages between nodes.
 
+mod clocks;
 mod registers;
 
 use alloc::vec::Vec;
@@ -397,6 +398,12 @@ pub(super) fn encode(hlc: u64, message: &PeerMessage) -> Bytes {
             head = Head::new(kind::FORMAT_IN_USE, hlc, 0);
             head.archive(&FormatInUseWire { format: format.0 });
         }
+        PeerMessage::AskClock { asked_at, wall } => {
+            return clocks::encode(kind::ASK_CLOCK, hlc, *asked_at, *wall);
+        }
+        PeerMessage::Clock { asked_at, wall } => {
+            return clocks::encode(kind::CLOCK, hlc, *asked_at, *wall);
+        }
     }
     head.finish()
 }
@@ -618,6 +625,14 @@ pub(super) fn decode(kind: u8, body: &[u8], frame: &Bytes) -> Result<PeerMessage
         kind::FORMAT_IN_USE => {
             let (wire, _) = read::<FormatInUseWire>("format in use", body, frame)?;
             Ok(PeerMessage::FormatInUse { format: Format(wire.format.to_native()) })
+        }
+        kind::ASK_CLOCK => {
+            let (asked_at, wall) = clocks::decode(body, frame)?;
+            Ok(PeerMessage::AskClock { asked_at, wall })
+        }
+        kind::CLOCK => {
+            let (asked_at, wall) = clocks::decode(body, frame)?;
+            Ok(PeerMessage::Clock { asked_at, wall })
         }
         kind if registers::is_about_registers(kind) => registers::decode(kind, body, frame),
         kind if repair::is_repair(kind) => {

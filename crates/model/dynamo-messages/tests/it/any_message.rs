@@ -12,6 +12,7 @@ use proptest::option;
 use proptest::prelude::*;
 
 use crate::change_messages::{change_reply, change_request};
+use crate::clock_messages::clock_message;
 use crate::register_messages::{register, register_message};
 use crate::repair_messages::repair_message;
 
@@ -316,7 +317,8 @@ fn known() -> impl Strategy<Value = Option<KnownRequest>> {
 
 fn peer_message() -> impl Strategy<Value = PeerMessage> {
     let repair = repair_message().prop_map(PeerMessage::Repair);
-    prop_oneof![8 => other_peer_message(), 3 => register_message(), 4 => repair]
+    let about_members = prop_oneof![3 => register_message(), 1 => clock_message()];
+    prop_oneof![8 => other_peer_message(), 4 => about_members, 4 => repair]
 }
 
 fn other_peer_message() -> impl Strategy<Value = PeerMessage> {

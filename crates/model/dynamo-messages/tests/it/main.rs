@@ -5,6 +5,7 @@
 
 mod any_message;
 mod change_messages;
+mod clock_messages;
 mod golden;
 mod junk;
 mod register_messages;

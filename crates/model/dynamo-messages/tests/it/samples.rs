@@ -8,7 +8,7 @@ use dynamo_messages::*;
 use dynamo_types::*;
 use dynamo_versioning::{BodyDigest, Content, Dot, DotSet, Hlc, Record, Sibling, VersionsDigest};
 
-use crate::{change_messages, register_messages, repair_messages};
+use crate::{change_messages, clock_messages, register_messages, repair_messages};
 
 pub(crate) fn name() -> ObjectName {
     ObjectName { bucket: Bucket::new("carts").unwrap(), key: Key::new("customer/42").unwrap() }
@@ -192,6 +192,7 @@ pub(crate) fn peer() -> Vec<(&'static str, PeerMessage)> {
         ("clock_reports_stored", PeerMessage::ClockReportsStored { number: 17 }),
         ("format_in_use", PeerMessage::FormatInUse { format: Format(0x0203) }),
     ];
+    messages.extend(clock_messages::samples());
     messages.extend(register_messages::samples());
     messages.extend(repair_messages::samples());
     messages

@@ -8,7 +8,11 @@ mod context_growth;
 mod histories;
 #[cfg(not(planted_bugs))]
 mod known_bugs;
+#[cfg(not(planted_bugs))]
+mod lost_values;
 mod model;
+#[cfg(not(planted_bugs))]
+mod object_size;
 #[cfg(planted_bugs)]
 mod planted_bugs;
 #[cfg(not(planted_bugs))]

@@ -24,6 +24,7 @@ fn plan(needed: u8, at_once: u8) -> GetPlan {
         stand_in_at: Instant(500_000_000),
         deadline: Instant(2_000_000_000),
         repair_wait: Duration::from_millis(100),
+        values: true,
     }
 }
 

@@ -63,11 +63,18 @@ impl Node {
                 .zip(value.as_ref().and_then(|value| BucketEntry::decode(value).ok()));
             match entry {
                 Some((bucket, entry)) => {
-                    self.buckets.merge_entry(bucket, entry);
+                    self.buckets.merge_entry(bucket.clone(), entry);
+                    self.reconciliation_known(&bucket);
                 }
                 None => self.counters.meta_rows_damaged += 1,
             }
         }
+    }
+
+    /// Tells the replica how the bucket reconciles versions, on which garbage collection depends.
+    fn reconciliation_known(&mut self, bucket: &Bucket) {
+        let settings = self.buckets.get(bucket).settings;
+        self.replica.reconciles_by(bucket, settings.reconciliation);
     }
 
     pub(super) fn bucket_reply(&self, bucket: &Bucket) -> Reply {
@@ -163,13 +170,17 @@ impl Node {
         let mut changed = Vec::new();
         for (bucket, bytes) in entries {
             let Ok(entry) = BucketEntry::decode(&bytes) else {
+                // A newer release may have written this entry. This node keeps nothing of it, so it
+                // must not confirm the message (history 82).
                 self.counters.messages_refused += 1;
+                acknowledge = None;
                 continue;
             };
             let merged = self.buckets.merge_entry(bucket.clone(), entry);
             let current = self.buckets.get(&bucket);
             if entry.supersedes(&current) {
                 // The table has no room for this entry, so this node must not confirm it as stored.
+                self.counters.messages_refused += 1;
                 acknowledge = None;
                 continue;
             }
@@ -257,6 +268,7 @@ impl Node {
     /// Applies changed settings: counts operations under way against the new r and w, then handles
     /// the answers that waited.
     fn settings_changed(&mut self, bucket: &Bucket) {
+        self.reconciliation_known(bucket);
         let of_bucket: Vec<OperationId> = self.operations.keys().copied().collect();
         for id in of_bucket {
             if self.bucket_of(id).as_ref() == Some(bucket) {

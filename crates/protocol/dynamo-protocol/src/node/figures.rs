@@ -106,7 +106,7 @@ impl Node {
         *self.registers.register(partition)
     }
 
-    /// Records that are known to hold only deletes, and that are not garbage-collected yet.
+    /// Records that are known to be deleted, and that are not garbage-collected yet.
     #[must_use]
     pub fn dead_records(&self) -> usize {
         self.replica.dead_records()

@@ -58,11 +58,12 @@ impl Node {
 
     /// There is a link to a node, whose ends agreed on a format.
     pub(super) fn format_agreed(&mut self, node: NodeId, agreed: Format) {
-        self.formats.connected(self.now.monotonic, node, agreed);
+        self.formats.connected(node, agreed);
         self.tell_format(node);
     }
 
-    fn tell_format(&mut self, node: NodeId) {
+    /// Tells a node which format this one uses. The message may get lost, so gossip repeats it.
+    pub(super) fn tell_format(&mut self, node: NodeId) {
         let is_known = self.may_ask(node, TOLD_FROM);
         if is_known || planted(PlantedBug::FormatToldToOldPrograms) {
             let format = self.formats.in_use();
@@ -80,12 +81,14 @@ impl Node {
 
     /// Begins to use the next format if all members know it.
     pub(super) fn review_format(&mut self) {
-        let now = self.now.monotonic;
-        let due = if planted(PlantedBug::FormatRisesAlone) {
-            self.formats.is_due(now, core::iter::empty())
-        } else {
-            self.formats.is_due(now, self.other_members())
-        };
+        if self.formats.next().is_none() {
+            return;
+        }
+        let mut others: Vec<NodeId> = self.other_members().collect();
+        if planted(PlantedBug::FormatRisesAlone) {
+            others.clear();
+        }
+        let due = self.formats.review(self.now.monotonic, others.into_iter());
         if let Some(next) = due {
             self.raise_format(next);
         }

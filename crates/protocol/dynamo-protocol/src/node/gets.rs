@@ -5,12 +5,11 @@ use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
 use dynamo_coordination::explain::ExplainEvent;
-use dynamo_coordination::get::{Get, GetEffect, GetEvent, GetPlan};
+use dynamo_coordination::get::{Get, GetEffect, GetEvent, GetPlan, INLINE_VALUE_BYTES};
 use dynamo_messages::{
     AskCollected, Failure, ObjectReply, OperationId, Options, PeerMessage, ReadOutcome,
-    ReplicaRead, ReplicaReadReply, ReplicaWrite, Reply, SiblingReply,
+    ReplicaRead, ReplicaReadReply, Reply, SiblingReply,
 };
-use dynamo_types::limits::TIMEOUT_MS_MAX;
 use dynamo_types::{Durability, Instant, NodeId, ObjectName, Position};
 use dynamo_versioning::{ClientContext, Content, Dot, Record, View};
 
@@ -62,10 +61,10 @@ impl Node {
             Err(failure) => return self.get_failed(purpose, failure),
         };
         let (partition, replicas) = self.reachable_replicas(Position::of_object(&name));
-        let mut fallbacks =
-            if options.strict { Vec::new() } else { self.healthy_fallbacks(partition) };
         // At most N fallbacks: no more of them can be among the first N healthy nodes.
-        fallbacks.truncate(usize::from(self.registers.replication().get()));
+        let n = usize::from(self.registers.replication().get());
+        let fallbacks =
+            if options.strict { Vec::new() } else { self.healthy_fallbacks(partition, n) };
         let asked: Vec<NodeId> = replicas.iter().chain(&fallbacks).copied().collect();
         if let Err(failure) = enough(&asked, needed) {
             return self.get_failed(purpose, failure);
@@ -83,6 +82,8 @@ impl Node {
             stand_in_at: self.now.monotonic + self.config.timing.stand_in_delay,
             deadline,
             repair_wait: self.config.timing.read_repair_wait,
+            // A delete needs only the context of what it covers.
+            values: matches!(purpose, GetPurpose::Answer(_)),
         };
         let machine = Get::new(plan, self.now.monotonic);
         let register = self.registers.tag(partition);
@@ -104,7 +105,7 @@ impl Node {
         self.counters.gets_failed += 1;
         match purpose {
             GetPurpose::Answer(origin) => self.fail(origin, failure),
-            GetPurpose::CoverForDelete(intent) => self.fail(intent.origin, failure),
+            GetPurpose::CoverForDelete(intent) => self.refuse(&intent, failure),
         }
     }
 
@@ -209,17 +210,24 @@ impl Node {
             VetVerdict::Newer(record) => pieces(record, u32::MAX),
             VetVerdict::Unsure => Vec::from([ReadOutcome::Unsure]),
         };
-        for outcome in outcomes {
-            match asker {
-                VetFor::Local(operation) => {
+        match asker {
+            VetFor::Local(operation) => {
+                for outcome in outcomes {
                     self.read_answered(operation, self.config.node, outcome, None);
                 }
-                VetFor::Peer { node, operation } => {
-                    let (known, settings_version, queue) = (None, 0, 0);
-                    let reply =
-                        ReplicaReadReply { operation, outcome, known, settings_version, queue };
-                    self.send(node, Lane::Foreground(0), PeerMessage::ReadReply(reply));
-                }
+            }
+            VetFor::Peer { node, operation } => {
+                let (known, settings_version, queue) = (None, 0, 0);
+                let reply = |outcome| ReplicaReadReply {
+                    operation,
+                    outcome,
+                    known,
+                    settings_version,
+                    queue,
+                };
+                let replies = outcomes.into_iter().map(reply).collect();
+                let until = self.now.monotonic + self.config.timing.request_timeout;
+                self.send_read_replies((node, Lane::Foreground(0)), replies, until);
             }
         }
     }
@@ -250,7 +258,7 @@ impl Node {
 
     fn object_reply(&mut self, name: &ObjectName, record: &Record, fastest: NodeId) -> Reply {
         let reconciliation = self.buckets.get(&name.bucket).settings.reconciliation;
-        let view = View::of(record, reconciliation, self.now.wall);
+        let view = View::of(record, reconciliation, self.time.likely);
         let siblings: Vec<SiblingReply> = view
             .visible
             .iter()
@@ -287,38 +295,22 @@ impl Node {
         let now = self.now.monotonic;
         for write in self.read_repair.plan(now, name, merged, answers, without_value) {
             self.counters.read_repairs_sent += 1;
-            // The replica that returned this version keeps it, so the repaired copy need not be
-            // synced at once.
-            let durability = Durability::Buffered;
-            if write.node == self.config.node {
-                let reply_to = ReplyTo::Nobody;
-                let pieces = write.pieces;
-                let job = IncomingWrite {
-                    reply_to,
-                    register: None,
-                    pieces,
-                    state_of: None,
-                    acknowledging: false,
-                    durability,
-                    deadline: None,
-                };
-                self.replica.submit(name, Place::Own, Job::Write(job));
-            } else {
-                // Send each sibling in a message of its own, so that no number of siblings outgrows
-                // a frame.
-                for piece in write.pieces {
-                    let message = PeerMessage::Write(ReplicaWrite {
-                        operation: None,
-                        name: name.clone(),
-                        register: None,
-                        hint: None,
-                        pieces: Vec::from([piece]),
-                        durability,
-                        remaining_ms: TIMEOUT_MS_MAX,
-                    });
-                    self.send(write.node, Lane::Background, message);
-                }
+            if write.node != self.config.node {
+                self.send_repair(write.node, name, write.pieces);
+                continue;
             }
+            let job = IncomingWrite {
+                reply_to: ReplyTo::Nobody,
+                register: None,
+                pieces: write.pieces,
+                state_of: None,
+                acknowledging: false,
+                // The replica that returned this version keeps it, so the repaired copy need not be
+                // synced at once.
+                durability: Durability::Buffered,
+                deadline: None,
+            };
+            self.replica.submit(name, Place::Own, Job::Write(job));
         }
     }
 
@@ -348,7 +340,9 @@ impl Node {
         let goes_on = get.resent < STALE_MAX && get.purpose.is_some();
         if goes_on && is_same && from != self.config.node {
             get.resent += 1;
-            self.ask_for_get(id, &mut get, from, u32::MAX);
+            let reads_values = matches!(get.purpose, Some(GetPurpose::Answer(_)));
+            let value_bytes_max = if reads_values { u32::MAX } else { INLINE_VALUE_BYTES };
+            self.ask_for_get(id, &mut get, from, value_bytes_max);
             return self.keep(id, Operation::Get(get));
         }
         if goes_on

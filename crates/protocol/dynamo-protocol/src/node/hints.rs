@@ -1,46 +1,60 @@
 //! Hinted handoff: delivers the hints that this node keeps for other nodes (Paper §4.6).
 //!
+//! A hint may be one of the w copies that acknowledged a write, and any member of the partition may
+//! have another one. So this node removes a hint only when one of these holds (protocol rule 7):
+//!
+//! - The node that the hint is for has taken it.
+//! - Every member of the partition has a copy, each on a node of its own: the member itself, or a
+//!   fallback that keeps a hint for the member. This is how a leaving node hands over hints for
+//!   members that are away, and how any node hands over hints for a former member (histories 70 to
+//!   73).
+//!
+//! A hint that cannot be handed over stays. A leaving node waits for that, and is not removed
+//! before.
+//!
 //! If a hint cannot be read, the handoff skips it, so that the hints behind it get through, and
 //! removes it. Otherwise every pass would meet it again, and it would count as waiting forever.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
+use core::time::Duration;
 
 use bytes::Bytes;
+use dynamo_coordination::put::Placement;
 use dynamo_membership::MemberStatus;
-use dynamo_messages::{OperationId, PeerMessage, ReplicaWrite, WriteOutcome};
+use dynamo_messages::{OperationId, WriteOutcome};
 use dynamo_repair::budget::Work;
 use dynamo_repair::hinted_handoff::{
     DeliveryId, HandoffEffect, HandoffEvent, HintRow, HintedHandoff,
 };
-use dynamo_types::limits::TIMEOUT_MS_MAX;
 use dynamo_types::planted::{PlantedBug, planted};
-use dynamo_types::{Durability, NodeId, ObjectName, Position};
+use dynamo_types::{Durability, Instant, NodeId, ObjectName, PartitionId, Position};
 use dynamo_versioning::Record;
 
 use super::Node;
 use super::budget::units_of_record;
-use crate::effect::{Column, Effect, Lane, ScanId};
+use crate::effect::{Column, Effect, ScanId};
 use crate::event::ScannedRow;
 use crate::replica::{IncomingWrite, Job, Place, ReplyTo};
 use crate::rows;
 
 /// Bytes of hints that one scan may read.
 const SCAN_BYTES_MAX: u32 = 1 << 20;
+/// How often to look for hints that other nodes can take, besides after each change of a replica
+/// set. A hint may have been on its way to the disk at that moment.
+const REROUTE_INTERVAL: Duration = Duration::from_secs(60);
 
-/// A hint that was sent, and that its target has not confirmed in full.
+/// A hint that was sent, and whose copies are not all confirmed.
 #[derive(Debug)]
 struct Delivery {
     /// The node that the hint is kept for.
     intended: NodeId,
-    /// The node that gets the hint: the intended node, or another holder of the partition in its
-    /// place.
-    target: NodeId,
     name: ObjectName,
     /// What was sent. The hint is removed only if it still equals this.
     record: Record,
-    /// The operations under which pieces were sent that the target has not confirmed.
-    open: Vec<OperationId>,
+    /// The copies that take the place of the hint and are not confirmed, with the operation of each
+    /// piece.
+    open: BTreeMap<OperationId, Placement>,
 }
 
 /// The state of hinted handoff.
@@ -52,6 +66,11 @@ pub(super) struct Handoff {
     pieces: BTreeMap<OperationId, DeliveryId>,
     /// The node whose hints each scan reads.
     scans: BTreeMap<ScanId, NodeId>,
+    /// When to look for hints that other nodes than the intended ones can take.
+    pub(super) reroute_at: Instant,
+    /// How often a fallback has refused a hint. Each time, the next fallback gets its turn, because
+    /// the first one may be full.
+    refused_by_fallbacks: usize,
 }
 
 impl Handoff {
@@ -61,7 +80,14 @@ impl Handoff {
             deliveries: BTreeMap::new(),
             pieces: BTreeMap::new(),
             scans: BTreeMap::new(),
+            reroute_at: Instant::ZERO,
+            refused_by_fallbacks: 0,
         }
+    }
+
+    /// Whether a piece of a hint was sent under this operation and is not confirmed.
+    pub(super) fn awaits(&self, operation: OperationId) -> bool {
+        self.pieces.contains_key(&operation)
     }
 }
 
@@ -93,9 +119,38 @@ impl Node {
         self.handoff.pieces.retain(|_, delivery| deliveries.contains_key(delivery));
     }
 
+    /// Offers hints to other nodes where the intended one is away. A leaving node does so in every
+    /// round, and other nodes after a replica set has changed.
+    pub(super) fn reroute_hints(&mut self) {
+        if !self.is_leaving() && self.now.monotonic < self.handoff.reroute_at {
+            return;
+        }
+        self.handoff.reroute_at = self.now.monotonic + REROUTE_INTERVAL;
+        let mut intended: Vec<NodeId> = self.hints().map(|(node, _)| node).collect();
+        intended.retain(|node| !self.is_reachable(*node));
+        for node in intended {
+            self.handoff_event(HandoffEvent::Reroute(node));
+        }
+    }
+
+    fn is_leaving(&self) -> bool {
+        let here = self.members().get(self.config.node);
+        here.is_some_and(|member| member.status == MemberStatus::Leaving)
+    }
+
+    /// Reads on, from the next partition whose hints can go somewhere now.
     fn scan_hints(&mut self, target: NodeId, after: Option<Bytes>, rows_max: u32) {
+        let count = self.registers.count();
+        let reached = after.as_ref().and_then(rows::parse_hint_key);
+        let reached = reached.map_or(0, |(_, position, _)| count.partition_of(position).0);
+        let mut others = count.partitions().skip(reached.into());
+        let Some(next) = others.find(|id| self.copies_for_hint(target, *id).is_some()) else {
+            let (rows, reached, end) = (Vec::new(), None, true);
+            return self.handoff_event(HandoffEvent::Scanned { target, rows, reached, end });
+        };
         let (first, to) = rows::hint_range(target);
-        let from = after.map_or(first, |row| rows::behind(&row));
+        let of_next = [&first[..], &rows::partition_range(count, next).0[..]].concat();
+        let from = after.map_or(first, |row| rows::behind(&row)).max(of_next.into());
         let scan = ScanId(self.replica.next_load().0);
         self.handoff.scans.insert(scan, target);
         let (column, bytes_max) = (Column::Hints, SCAN_BYTES_MAX);
@@ -120,11 +175,14 @@ impl Node {
         }
         let mut hints = Vec::new();
         for row in rows {
-            let Some((_, _, name)) = rows::parse_hint_key(&row.key) else {
+            let Some((_, position, name)) = rows::parse_hint_key(&row.key) else {
                 self.counters.rows_damaged += 1;
                 continue;
             };
+            let partition = self.registers.partition_of(position);
             match row.value.as_ref().and_then(rows::decode_hint) {
+                // The scan may reach into a partition whose hints have to wait.
+                Some(_) if self.copies_for_hint(target, partition).is_none() => {}
                 Some((_, stored)) => {
                     hints.push(HintRow { row: row.key.clone(), name, record: stored.record });
                 }
@@ -141,94 +199,87 @@ impl Node {
         true
     }
 
-    /// Sends a hint, each sibling in a message of its own.
-    fn deliver_hint(&mut self, delivery: DeliveryId, target: NodeId, hint: HintRow) {
+    /// Sends a hint to all nodes that get a copy of it, each sibling in a message of its own,
+    /// as fast as the nodes take them.
+    fn deliver_hint(&mut self, delivery: DeliveryId, intended: NodeId, hint: HintRow) {
         let HintRow { name, record, .. } = hint;
-        let intended = target;
-        let Some(target) = self.recipient_of(intended, &name) else {
+        let partition = self.registers.partition_of(Position::of_object(&name));
+        let Some(copies) = self.copies_for_hint(intended, partition) else {
             return self.handoff_event(HandoffEvent::Refused(delivery));
         };
-        if target == self.config.node {
-            return self.take_own_hint(delivery, intended, name, record);
+        let mut open = BTreeMap::new();
+        for copy in copies {
+            if copy.holder == self.config.node {
+                open.insert(self.keep_copy(copy, &name, &record), copy);
+                continue;
+            }
+            self.spend(Work::Upkeep, units_of_record(record.encoded_len()));
+            for piece in record.pieces() {
+                open.insert(self.send_delayed(copy, &name, piece), copy);
+            }
         }
-        self.spend(Work::Upkeep, units_of_record(record.encoded_len()));
-        let mut open = Vec::new();
-        for piece in record.pieces() {
-            let operation = self.send_delayed(target, &name, piece);
-            open.push(operation);
-            self.handoff.pieces.insert(operation, delivery);
-        }
-        let of = Delivery { intended, target, name, record, open };
-        self.handoff.deliveries.insert(delivery, of);
+        self.handoff.pieces.extend(open.keys().map(|operation| (*operation, delivery)));
+        self.handoff.deliveries.insert(delivery, Delivery { intended, name, record, open });
     }
 
-    /// Sends one piece of a record as a delayed message. This node removes its copy of the record
-    /// only after the target has confirmed the returned operation.
-    pub(super) fn send_delayed(
+    /// The copies that take the place of a hint, or `None` if the hint has to wait. They follow the
+    /// partition configuration at delivery (protocol rule 7).
+    fn copies_for_hint(
         &mut self,
-        to: NodeId,
-        name: &ObjectName,
-        piece: Record,
-    ) -> OperationId {
-        let operation = self.new_operation();
-        let message = PeerMessage::Write(ReplicaWrite {
-            operation: Some(operation),
-            name: name.clone(),
-            register: None,
-            hint: None,
-            pieces: Vec::from([piece]),
-            durability: Durability::Synced,
-            remaining_ms: TIMEOUT_MS_MAX,
-        });
-        self.send(to, Lane::Background, message);
-        operation
-    }
-
-    /// The node that gets a hint, or `None` if the hint has to wait. Hints go to the holders under
-    /// the partition configuration at delivery (protocol rule 7).
-    fn recipient_of(&self, intended: NodeId, name: &ObjectName) -> Option<NodeId> {
-        let partition = self.registers.partition_of(Position::of_object(name));
-        let is_holder = self.registers.is_holder(partition, intended) && !self.is_removed(intended);
-        if is_holder && self.is_reachable(intended) {
-            return Some(intended);
+        intended: NodeId,
+        partition: PartitionId,
+    ) -> Option<Vec<Placement>> {
+        let is_member = self.registers.is_holder(partition, intended);
+        if is_member && self.is_reachable(intended) {
+            return Some(Vec::from([Placement::own(intended)]));
         }
-        let here = self.members().get(self.config.node).map(|member| member.status);
-        // A leaving node does not wait for unreachable holders (history 24).
-        let leaves = here == Some(MemberStatus::Leaving);
-        if (is_holder || planted(PlantedBug::HintsWaitForFormerMembers)) && !leaves {
+        let leaves = self.is_leaving();
+        if (is_member || planted(PlantedBug::HintsWaitForFormerMembers)) && !leaves {
             return None;
         }
-        let holders = self.registers.holders(partition);
-        self.ranked(holders.into_iter()).into_iter().find(|node| self.is_healthy(*node))
+        let mut members = self.registers.holders(partition);
+        if planted(PlantedBug::HintsTakenByOne) {
+            members = self.ranked(members.into_iter());
+            members.truncate(1);
+        }
+        // All of them, because any may have no room.
+        let most = if leaves { usize::MAX } else { 0 };
+        let mut fallbacks = self.healthy_fallbacks(partition, most);
+        let turn = self.handoff.refused_by_fallbacks % fallbacks.len().max(1);
+        fallbacks.rotate_left(turn);
+        let mut fallbacks = fallbacks.into_iter();
+        let copy_for = |member| {
+            if self.is_reachable(member) {
+                return Some(Placement::own(member));
+            }
+            // This node may keep the hints for several members, because it removes none of them
+            // before the member has its copy. It cannot keep one for the intended node itself: that
+            // would be the hint that is about to be removed.
+            let holder = fallbacks.next().or((!is_member).then_some(self.config.node))?;
+            Some(Placement { member, holder })
+        };
+        members.into_iter().map(copy_for).collect()
     }
 
-    /// Moves a hint into this node's own copy: this node has become a holder of the partition.
-    fn take_own_hint(
-        &mut self,
-        delivery: DeliveryId,
-        intended: NodeId,
-        name: ObjectName,
-        record: Record,
-    ) {
+    /// Stores a copy of a hint here: as this node's own copy if this node has become a holder of
+    /// the partition, else as a hint for a member that is away.
+    fn keep_copy(&mut self, copy: Placement, name: &ObjectName, record: &Record) -> OperationId {
         let operation = self.new_operation();
-        self.handoff.pieces.insert(operation, delivery);
+        let place = if copy.is_hint() { Place::Hint(copy.member) } else { Place::Own };
         let job = IncomingWrite {
             reply_to: ReplyTo::Local(operation),
             register: None,
             pieces: record.pieces().collect(),
             state_of: None,
-            acknowledging: false,
+            acknowledging: copy.is_hint(),
             durability: Durability::Synced,
             deadline: None,
         };
-        let target = self.config.node;
-        let open = Vec::from([operation]);
-        let of = Delivery { intended, target, name: name.clone(), record, open };
-        self.handoff.deliveries.insert(delivery, of);
-        self.replica.submit(&name, Place::Own, Job::Write(job));
+        self.replica.submit(name, place, Job::Write(job));
+        operation
     }
 
-    /// A target answered a piece of a hint. Returns whether the operation belongs to a delivery.
+    /// A node answered a piece of a hint. Returns whether the operation belongs to a delivery.
     pub(super) fn hint_answered(
         &mut self,
         operation: OperationId,
@@ -241,18 +292,22 @@ impl Node {
         let Some(of) = self.handoff.deliveries.get_mut(&delivery) else {
             return true;
         };
-        if of.target != from {
+        let Some(copy) = of.open.get(&operation).copied().filter(|copy| copy.holder == from) else {
             return true;
-        }
+        };
         if outcome != (WriteOutcome::Stored { synced: true }) {
+            self.handoff.refused_by_fallbacks += usize::from(copy.is_hint());
             self.handoff_event(HandoffEvent::Refused(delivery));
             return true;
         }
-        of.open.retain(|open| *open != operation);
+        of.open.remove(&operation);
         self.handoff.pieces.remove(&operation);
-        if of.open.is_empty()
-            && let Some(Delivery { intended, name, record, .. }) =
-                self.handoff.deliveries.remove(&delivery)
+        if !of.open.is_empty() {
+            self.handoff_event(HandoffEvent::Progressed(delivery));
+            return true;
+        }
+        if let Some(Delivery { intended, name, record, .. }) =
+            self.handoff.deliveries.remove(&delivery)
         {
             self.counters.hints_delivered += 1;
             self.replica.submit(&name, Place::Hint(intended), Job::HintTaken { intended, record });

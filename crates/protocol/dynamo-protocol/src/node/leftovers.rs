@@ -16,6 +16,7 @@ use core::ops::Bound;
 use core::time::Duration;
 
 use bytes::Bytes;
+use dynamo_coordination::put::Placement;
 use dynamo_messages::{LeftOverView, OperationId, WriteOutcome};
 use dynamo_repair::budget::Work;
 use dynamo_types::planted::{PlantedBug, planted};
@@ -29,7 +30,7 @@ use crate::rows;
 
 /// Rows of a page.
 const ROWS_MAX: u32 = 64;
-/// Bytes of a page, and so of what is under way to a member at once.
+/// Bytes of a page, unless a single row is longer.
 const BYTES_MAX: u32 = 1 << 20;
 /// How long a page may take before another member gets an offer.
 const PATIENCE: Duration = Duration::from_secs(5);
@@ -46,6 +47,13 @@ pub(super) struct Sweep {
     reached: Option<Bytes>,
     is_last: bool,
     since: Instant,
+}
+
+impl Sweep {
+    /// Whether a piece of the page was sent under this operation and is not confirmed.
+    pub(super) fn awaits(&self, operation: OperationId) -> bool {
+        self.open.contains(&operation)
+    }
 }
 
 /// How much of a partition's orphaned data the members have taken.
@@ -205,7 +213,8 @@ impl Node {
             };
             self.counters.leftovers_offered += 1;
             for piece in stored.record.pieces() {
-                sweep.open.insert(self.send_delayed(sweep.target, &name, piece));
+                let copy = Placement::own(sweep.target);
+                sweep.open.insert(self.send_delayed(copy, &name, piece));
             }
         }
         self.sweep = Some(sweep);

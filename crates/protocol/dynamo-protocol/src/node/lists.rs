@@ -53,7 +53,7 @@ impl Node {
             partitions,
             needed,
             limit,
-            wall: self.now.wall,
+            wall: self.time.likely,
             deadline,
         });
         let id = self.new_operation();

@@ -39,6 +39,10 @@ impl Detector {
     pub(super) fn poll_timeout(&self) -> Option<Instant> {
         self.swim.poll_timeout().filter(|_| !self.is_stopping)
     }
+
+    pub(super) fn incarnation(&self, node: NodeId) -> Option<u64> {
+        self.swim.incarnation(node)
+    }
 }
 
 impl Node {
@@ -114,13 +118,16 @@ impl Node {
                     self.effects.push_back(Effect::Datagram { to, bytes });
                 }
                 SwimEffect::Send { .. } => {}
-                SwimEffect::BecameUp(node) => self.tell_liveness(node, Liveness::Up),
+                SwimEffect::BecameUp(node) => {
+                    self.member_started(node);
+                    self.tell_liveness(node, Liveness::Up);
+                }
                 SwimEffect::BecameDown(node) => {
                     self.counters.members_judged_down += 1;
                     self.tell_liveness(node, Liveness::Down);
                 }
                 // The member is up as before. Its broken link was noticed elsewhere.
-                SwimEffect::Returned(_) => {}
+                SwimEffect::Returned(node) => self.member_started(node),
                 SwimEffect::WasCalledDown => self.counters.called_down += 1,
                 SwimEffect::Refused { .. } => self.counters.datagrams_refused += 1,
             }

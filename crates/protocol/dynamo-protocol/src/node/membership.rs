@@ -111,8 +111,11 @@ impl Node {
         }
         let is_known = self.members().get(from).is_some();
         match message {
-            PeerMessage::Gossip { .. } | PeerMessage::FormatInUse { .. } => {
-                is_known || self.strangers.contains(&from)
+            PeerMessage::Gossip { .. } => is_known || self.strangers.contains(&from),
+            // Only a joining node takes the format of a node that it does not know yet.
+            PeerMessage::FormatInUse { .. } => {
+                let here = self.members().get(self.config.node);
+                here.is_some_and(|here| here.status == MemberStatus::Joining)
             }
             PeerMessage::Write(write) => {
                 is_known && write.register.is_none() && write.hint.is_none()
@@ -190,6 +193,7 @@ impl Node {
                     }
                     self.send(to, Lane::Background, PeerMessage::Gossip { bytes });
                     if is_rhythm {
+                        self.tell_format(to);
                         let fingerprint = self.buckets.fingerprint();
                         let message = PeerMessage::BucketsFingerprint { fingerprint };
                         self.send(to, Lane::Background, message);
@@ -275,6 +279,7 @@ impl Node {
         // Weights and zones determine the order of fallbacks.
         self.forget_fallbacks();
         let current: BTreeSet<NodeId> = self.current_members().map(|(node, _)| node).collect();
+        self.clocks.set_members(&current);
         self.probe_members(current);
         if removed.is_empty() {
             return;
@@ -290,16 +295,15 @@ impl Node {
         }
     }
 
-    /// Stops waiting for a removed node: for its reports, for its data, and for the chance to
-    /// deliver its hints.
+    /// Stops waiting for a removed node: for its reports, and for its data. The hints for it stay
+    /// until a change of their replica set gives them other recipients.
     fn member_removed(&mut self, node: NodeId) {
         self.moves.restless = true;
         if self.registers.involving(node).next().is_some() {
             self.moves.reshare.insert(node);
         }
-        if self.hints().any(|(intended, _)| intended == node) {
-            self.handoff_event(HandoffEvent::Up(node));
-        }
+        self.handoff_event(HandoffEvent::Down(node));
+        self.handoff.reroute_at = self.now.monotonic;
     }
 
     // Bucket settings.

@@ -9,9 +9,10 @@ use alloc::vec::Vec;
 use core::time::Duration;
 
 use dynamo_coordination::known_request::{KnownRequestCheck, KnownRequestEffect, KnownRequestPlan};
-use dynamo_messages::{Failure, Invalid, KnownRequest, OperationId, ReplicaRead};
+use dynamo_coordination::put::{Copy, Placement};
+use dynamo_messages::{Failure, Invalid, KnownRequest, OperationId, ReplicaRead, Reply};
 use dynamo_types::{Durability, Position, Reconciliation, WallTime};
-use dynamo_versioning::{ClientContext, Put, Record};
+use dynamo_versioning::{ClientContext, Hlc, Put, Record};
 
 use super::gets::GetPurpose;
 use super::operations::Operation;
@@ -31,8 +32,7 @@ impl Node {
         let n = self.registers.replication();
         // A sloppy quorum has at most N fallbacks. Ask them even if all members are reachable: a
         // member may have been down at the first attempt, or may have just died.
-        let mut stand_ins = self.stand_ins(partition);
-        stand_ins.truncate(usize::from(n.get()));
+        let stand_ins = self.stand_ins(partition);
         // If a member is known to be down, its fallback may answer for it. Otherwise two dead
         // members would make every retry fail.
         let is_whole = members.len() == usize::from(n.get());
@@ -64,12 +64,15 @@ impl Node {
         &mut self,
         id: OperationId,
         mut machine: KnownRequestCheck,
-        intent: PutIntent,
+        mut intent: PutIntent,
     ) {
         match machine.poll_effect() {
             None => self.keep(id, Operation::Check { machine, intent }),
             Some(KnownRequestEffect::Unknown) => {
                 self.timers.set(id, None);
+                // Any node may have coordinated an earlier attempt, as a fallback that was cut off.
+                intent.may_exist =
+                    !machine.all_answered() || !self.unreachable_members().is_empty();
                 self.cover_and_mint(intent);
             }
             Some(KnownRequestEffect::Known { known, record }) => {
@@ -78,8 +81,7 @@ impl Node {
             }
             Some(KnownRequestEffect::Failed { reached, needed }) => {
                 self.timers.set(id, None);
-                self.counters.puts_failed += 1;
-                self.fail(intent.origin, Failure::NotEnoughReplicas { reached, needed });
+                self.refuse(&intent, Failure::NotEnoughReplicas { reached, needed });
             }
         }
     }
@@ -104,8 +106,7 @@ impl Node {
         let register = self.registers.tag(partition);
         let holders = self.holders_at_hand(position, intent.options.strict);
         if let Err(failure) = enough(&holders, intent.needed) {
-            self.counters.puts_failed += 1;
-            return self.fail(intent.origin, failure);
+            return self.refuse(&intent, failure);
         }
         let settings = self.buckets.get(&intent.name.bucket).settings;
         let expires_at = settings.expiry.map(|expiry| {
@@ -172,11 +173,7 @@ impl Node {
         self.counters.retries_recognised += 1;
         // One piece is enough: the version, or what replaced it.
         let Some(piece) = record.pieces().find(|piece| piece.covers(known.dot)) else {
-            // A replica knows the request, but the record has neither: a store may still be under
-            // way. So the outcome is unknown.
-            let needed = intent.needed;
-            self.counters.puts_unknown += 1;
-            return self.fail(intent.origin, Failure::OutcomeUnknown { reached: 0, needed });
+            return self.answer_without_record(intent, known);
         };
         let position = Position::of_object(&intent.name);
         let register = self.registers.tag(self.registers.partition_of(position));
@@ -199,6 +196,26 @@ impl Node {
         self.replica.submit(&name, place, Job::Write(job));
     }
 
+    /// Finishes a put that an earlier attempt has made, if the record shows neither its version nor
+    /// what replaced it. If every member had the version, the record has been collected or
+    /// shortened since, and the put was stored (history 61). Otherwise a store may still be under
+    /// way, so the outcome is unknown.
+    fn answer_without_record(&mut self, intent: PutIntent, known: KnownRequest) {
+        let partition = self.registers.partition_of(Position::of_object(&intent.name));
+        if !self.replica.was_stable(partition, known.dot) {
+            let needed = intent.needed;
+            self.counters.puts_unknown += 1;
+            return self.fail(intent.origin, Failure::OutcomeUnknown { reached: 0, needed });
+        }
+        self.counters.puts_stored += 1;
+        let own_copy = |node| Copy { placement: Placement::own(node), synced: true };
+        let copies: Vec<Copy> = self.registers.read_set(partition).iter().map(own_copy).collect();
+        let here = Some(self.config.node);
+        let context = ClientContext::of_known(&intent.context, known.dot, Hlc::ZERO, here);
+        let context = self.seal(&context, &intent.name);
+        self.answer(intent.origin, Reply::Stored { context, receipt: self.receipt(&copies) });
+    }
+
     /// The slot refused the put: nothing was applied or sent.
     pub(super) fn mint_refused(&mut self, id: OperationId, refusal: PutRefusal) {
         let intent = match self.take(id) {
@@ -212,10 +229,12 @@ impl Node {
             self.counters.requests_stale += 1;
             return self.mint(intent);
         }
-        self.counters.puts_failed += 1;
         let failure = match refusal {
             PutRefusal::TooManySiblings(too_many) => {
                 invalid(Invalid::TooManySiblings, too_many.to_string())
+            }
+            PutRefusal::ObjectTooLarge(too_large) => {
+                invalid(Invalid::TooManySiblings, too_large.to_string())
             }
             PutRefusal::RequestIdReused => request_id_reused(),
             PutRefusal::Overloaded | PutRefusal::Stale => {
@@ -224,14 +243,13 @@ impl Node {
             PutRefusal::HintsFull => Failure::StorageFull,
             PutRefusal::Stopped => Failure::StorageFailed,
         };
-        self.fail(intent.origin, failure);
+        self.refuse(&intent, failure);
     }
 
     /// The deadline passed while the put waited for its slot. The slot skips it from now on, so it
     /// is never applied.
-    pub(super) fn minting_timed_out(&mut self, intent: PutIntent) {
-        self.counters.puts_failed += 1;
-        self.fail(intent.origin, Failure::Overloaded { retry_after_ms: RETRY_AFTER_MS });
+    pub(super) fn minting_timed_out(&mut self, intent: &PutIntent) {
+        self.refuse(intent, Failure::Overloaded { retry_after_ms: RETRY_AFTER_MS });
     }
 }
 

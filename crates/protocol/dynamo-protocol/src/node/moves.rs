@@ -24,7 +24,6 @@ use dynamo_membership::{MemberStatus, Stamp, WantedLayout};
 use dynamo_messages::{PeerMessage, Reply};
 use dynamo_register::{Answer, Driver, DriverEffect, Goal, Register, Stage};
 use dynamo_repair::budget::Work;
-use dynamo_repair::hinted_handoff::HandoffEvent;
 use dynamo_ring::{Layout, RingMember, rebalance};
 use dynamo_types::{Instant, NodeId, PartitionId, RegisterTag};
 
@@ -251,7 +250,7 @@ impl Node {
         }
         self.climb_own_status();
         self.sweep_leftovers();
-        self.hand_over_hints_of_the_removed();
+        self.reroute_hints();
         self.renew_plan();
     }
 
@@ -278,16 +277,6 @@ impl Node {
         self.counters.plans_renewed += 1;
         let sets = plan.layout.iter().map(|(_, set)| *set).collect();
         self.want_layout(self.next_wanted(Some(sets)), None);
-    }
-
-    /// Gives the hints for removed nodes to other members of their partitions: a removed node does
-    /// not come back for them.
-    fn hand_over_hints_of_the_removed(&mut self) {
-        let mut intended: Vec<NodeId> = self.hints().map(|(node, _)| node).collect();
-        intended.retain(|node| self.is_removed(*node));
-        for node in intended {
-            self.handoff_event(HandoffEvent::Up(node));
-        }
     }
 
     fn takes_part_in_move(&self, id: PartitionId) -> bool {

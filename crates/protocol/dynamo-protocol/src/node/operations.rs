@@ -159,7 +159,7 @@ impl Node {
                 get.machine.handle_timeout(now);
                 self.drive_get(id, get);
             }
-            Some(Operation::Minting { intent, .. }) => self.minting_timed_out(intent),
+            Some(Operation::Minting { intent, .. }) => self.minting_timed_out(&intent),
             Some(Operation::Put(mut put)) => {
                 put.machine.handle_timeout(now);
                 self.drive_put(id, put);

@@ -1,15 +1,26 @@
 //! Chooses the nodes that hold a key now: the first N healthy nodes of its preference list
 //! (Paper §4.6).
+//!
+//! If copies count by zone, a hint goes to a zone without a copy, at best to that of its member,
+//! where it will count after the handoff too. The fallbacks then have another order: nodes in the
+//! replicas' zones come first, and every zone comes once before any comes again. So all hints of a
+//! put are on the first N healthy fallbacks, which are those that gets ask.
 
+use alloc::collections::BTreeSet;
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-use dynamo_coordination::put::Placement;
+use dynamo_coordination::put::{Placement, Zones};
 use dynamo_membership::MemberStatus;
 use dynamo_ring::{RingMember, fallbacks};
 use dynamo_types::{NodeId, PartitionId, Position};
 
 use super::Node;
 use crate::replica::Place;
+
+/// How many fallbacks may be asked to coordinate a put. If so many healthy nodes refuse it, the
+/// cluster is full or overloaded, and more attempts would only add load.
+const COORDINATING_FALLBACKS_MAX: usize = 16;
 
 /// Where the copies of one put go.
 #[derive(Debug)]
@@ -21,17 +32,37 @@ pub(super) struct Placements {
 }
 
 impl Node {
-    /// The healthy fallbacks of a partition, in the order in which they stand in.
-    pub(super) fn healthy_fallbacks(&mut self, partition: PartitionId) -> Vec<NodeId> {
+    /// Makes w count failure zones in the puts that this node coordinates: copies in one zone count
+    /// once, and hints go to zones without a copy. An acknowledged write then survives the loss of
+    /// any w - 1 zones, and a put fails if fewer than w zones can be reached.
+    ///
+    /// Call this before the first event, and on all nodes of the cluster, because it also changes
+    /// where gets look for hints.
+    pub fn count_copies_by_zone(&mut self) {
+        self.zones = Some(self.zones_of_members());
+        self.forget_fallbacks();
+    }
+
+    fn zones_of_members(&self) -> Zones {
+        Zones::new(self.members().iter().map(|(node, m)| (node, m.details.zone.clone())))
+    }
+
+    /// The first healthy fallbacks of a partition, at most `most`, in the order in which they stand
+    /// in.
+    pub(super) fn healthy_fallbacks(&mut self, partition: PartitionId, most: usize) -> Vec<NodeId> {
         let order = self.fallback_order(partition);
-        order.into_iter().filter(|node| self.is_healthy(*node)).collect()
+        let healthy = order.iter().copied().filter(|node| self.is_healthy(*node));
+        match &self.zones {
+            None => healthy.take(most).collect(),
+            Some(zones) => zones.spread(healthy, most),
+        }
     }
 
     /// All fallbacks of a partition, in the order in which they stand in. The order is computed
     /// when first needed, and kept until the members or the partition's configuration change.
-    fn fallback_order(&mut self, partition: PartitionId) -> Vec<NodeId> {
+    fn fallback_order(&mut self, partition: PartitionId) -> Arc<[NodeId]> {
         if let Some(order) = self.fallback_orders.get(&partition) {
-            return order.clone();
+            return Arc::clone(order);
         }
         // Leaving nodes, and joining nodes that are not admitted yet, stand in for nobody.
         if self.let_in.is_none() {
@@ -51,7 +82,12 @@ impl Node {
         let set = self.registers.read_set(partition);
         let mut order: Vec<NodeId> = fallbacks(partition, &set, &members).collect();
         order.retain(|node| !self.registers.is_holder(partition, *node));
-        self.fallback_orders.insert(partition, order.clone());
+        if let Some(zones) = &self.zones {
+            let of_replicas: BTreeSet<NodeId> = set.iter().map(|node| zones.of(node)).collect();
+            order.sort_by_key(|node| !of_replicas.contains(&zones.of(*node)));
+        }
+        let order: Arc<[NodeId]> = order.into();
+        self.fallback_orders.insert(partition, Arc::clone(&order));
         order
     }
 
@@ -59,6 +95,9 @@ impl Node {
     pub(super) fn forget_fallbacks(&mut self) {
         self.fallback_orders.clear();
         self.let_in = None;
+        if self.zones.is_some() {
+            self.zones = Some(self.zones_of_members());
+        }
     }
 
     /// Whether to count on a node: it is this one, or it has a link and has answered lately.
@@ -74,43 +113,63 @@ impl Node {
         if !self.registers.takes_part(partition) {
             candidates.retain(|node| *node != self.config.node);
         }
-        let fallbacks = self.healthy_fallbacks(partition);
-        candidates.extend(fallbacks);
+        // A replica that runs coordinates by itself, and needs no fallback to do so.
+        if candidates.first() != Some(&self.config.node) || self.replica.is_stopped() {
+            candidates.extend(self.healthy_fallbacks(partition, COORDINATING_FALLBACKS_MAX));
+        }
         candidates
     }
 
-    /// Nodes that could keep a copy now, beginning with the read set: at most N.
+    /// Nodes that could keep a copy now, beginning with the read set: at most N. If copies count by
+    /// zone, there are only as many as would count.
     pub(super) fn holders_at_hand(&mut self, position: Position, strict: bool) -> Vec<NodeId> {
         let (partition, mut holders) = self.reachable_replicas(position);
         let n = usize::from(self.registers.replication().get());
         if !strict && holders.len() < n {
-            let stand_ins = self.stand_ins(partition);
-            holders.extend(stand_ins);
-            holders.truncate(n);
+            holders.extend(self.stand_ins(partition));
         }
-        holders
+        let Some(zones) = &self.zones else {
+            holders.truncate(n);
+            return holders;
+        };
+        // All copies end on replicas, so no more zones count than the replicas are in.
+        let sets = self.registers.write_sets(partition);
+        let of_sets = sets.iter().map(|set| zones.count(set));
+        let counted = of_sets.fold(zones.count(holders.iter().copied()), usize::min);
+        zones.spread(holders.iter().copied(), counted)
     }
 
-    /// Nodes that may stand in for members of the read set: fallbacks first, then nodes that belong
-    /// only to the other set of a reconfiguration.
+    /// Nodes that may stand in for members of the read set, at most N: fallbacks first, then nodes
+    /// that belong only to the other set of a reconfiguration.
     pub(super) fn stand_ins(&mut self, partition: PartitionId) -> Vec<NodeId> {
-        let mut nodes = self.healthy_fallbacks(partition);
+        let n = usize::from(self.registers.replication().get());
+        let mut nodes = self.healthy_fallbacks(partition, n);
         let set = self.registers.read_set(partition);
         let holders = self.registers.holders(partition).into_iter();
         nodes.extend(holders.filter(|node| !set.contains(*node) && self.is_reachable(*node)));
+        nodes.truncate(n);
         nodes
     }
 
     /// Where this node keeps its copy of a put that it coordinates. A replica uses its own copy; a
-    /// fallback keeps a hint for the first replica that is not healthy.
-    pub(super) fn own_place(&self, position: Position) -> Place {
+    /// fallback keeps a hint for the first replica that is not healthy. If copies count by zone, it
+    /// prefers a replica for which another coordinator would choose it.
+    pub(super) fn own_place(&mut self, position: Position) -> Place {
         let partition = self.registers.partition_of(position);
-        if self.registers.is_holder(partition, self.config.node) {
+        let here = self.config.node;
+        if self.registers.is_holder(partition, here) {
             return Place::Own;
         }
         let set = self.registers.read_set(partition);
-        let sick = set.iter().find(|node| !self.is_healthy(*node));
-        Place::Hint(sick.unwrap_or_else(|| set.first()))
+        let sick: Vec<NodeId> = set.iter().filter(|node| !self.is_healthy(*node)).collect();
+        if self.zones.is_some() {
+            for member in &sick {
+                if self.another_fallback(partition, *member, &[]) == Some(here) {
+                    return Place::Hint(*member);
+                }
+            }
+        }
+        Place::Hint(sick.first().copied().unwrap_or_else(|| set.first()))
     }
 
     /// Places the copies of a put that this node coordinates. Every reachable replica gets one. For
@@ -124,7 +183,6 @@ impl Node {
             Place::Hint(member) => Placement { member, holder: here },
         };
         let mut placements = Placements { list: Vec::from([first]), unplaced: Vec::new() };
-        let mut spare = None;
         for member in members.into_iter().filter(|member| *member != here) {
             // A replica that was silent lately may take the write all the same, and nobody waits
             // for it.
@@ -132,12 +190,9 @@ impl Node {
                 placements.list.push(Placement::own(member));
             }
             if !self.is_healthy(member) && member != first.member {
-                let spare = spare.get_or_insert_with(|| {
-                    let mut fallbacks = self.healthy_fallbacks(partition);
-                    fallbacks.retain(|node| *node != here);
-                    fallbacks.into_iter()
-                });
-                match spare.next() {
+                let holders: Vec<NodeId> =
+                    placements.list.iter().map(|placement| placement.holder).collect();
+                match self.another_fallback(partition, member, &holders) {
                     Some(holder) => placements.list.push(Placement { member, holder }),
                     None => placements.unplaced.push(member),
                 }
@@ -146,13 +201,24 @@ impl Node {
         placements
     }
 
-    /// A healthy fallback that keeps no copy yet.
+    /// A healthy fallback to keep a hint for this member, other than the nodes that hold a copy or
+    /// were asked to. If copies count by zone, it is in a zone without another replica or copy, if
+    /// there is such a fallback.
     pub(super) fn another_fallback(
         &mut self,
         partition: PartitionId,
+        member: NodeId,
         holders: &[NodeId],
     ) -> Option<NodeId> {
-        let fallbacks = self.healthy_fallbacks(partition);
-        fallbacks.into_iter().find(|node| !holders.contains(node))
+        let n = usize::from(self.registers.replication().get());
+        let mut free = self.healthy_fallbacks(partition, holders.len() + n);
+        free.retain(|node| !holders.contains(node));
+        let apart = self.zones.as_ref().and_then(|zones| {
+            let replicas = self.registers.holders(partition);
+            let others = replicas.iter().chain(holders).filter(|node| **node != member);
+            let used: BTreeSet<NodeId> = others.map(|node| zones.of(*node)).collect();
+            free.iter().find(|node| !used.contains(&zones.of(**node)))
+        });
+        apart.or(free.first()).copied()
     }
 }

@@ -28,6 +28,8 @@ pub(super) struct PutIntent {
     pub(super) request: RequestId,
     /// Digest of what the client sent. It is equal in all attempts.
     pub(super) digest: BodyDigest,
+    /// Whether an earlier attempt may have made the version at a node that could not be asked.
+    pub(super) may_exist: bool,
     /// What the put replaces.
     pub(super) context: ClientContext,
     /// Whether a delete came without any context. It then covers what it reads. A delete with the
@@ -55,8 +57,7 @@ impl Node {
         if let Err(failure) =
             enough(&self.holders_at_hand(position, mutation.options.strict), needed)
         {
-            self.counters.puts_failed += 1;
-            return self.fail(origin, failure);
+            return self.refuse_put(origin, mutation.retry, needed, failure);
         }
         let mut candidates = self.coordinators(position);
         // If this node's disk has failed, let another node coordinate: the others still accept
@@ -153,6 +154,7 @@ impl Node {
             content: mutation.content,
             request: mutation.request,
             digest,
+            may_exist: mutation.retry,
             context,
             covers_what_is_read,
             options: mutation.options,
@@ -164,5 +166,46 @@ impl Node {
         } else {
             self.cover_and_mint(intent);
         }
+    }
+
+    /// Refuses a put that its coordinator has not applied.
+    pub(super) fn refuse(&mut self, intent: &PutIntent, failure: Failure) {
+        self.refuse_put(intent.origin, intent.may_exist, intent.needed, failure);
+    }
+
+    /// Refuses a put that this attempt has not applied. If an earlier attempt may have made the
+    /// version, the put as a whole has not failed for certain (protocol rule 7, history 80).
+    fn refuse_put(&mut self, origin: Origin, may_exist: bool, needed: u8, failure: Failure) {
+        let failure = if may_exist { refusal_of_retry(failure, needed, origin) } else { failure };
+        if matches!(failure, Failure::OutcomeUnknown { .. }) {
+            self.counters.puts_unknown += 1;
+        } else {
+            self.counters.puts_failed += 1;
+        }
+        self.fail(origin, failure);
+    }
+}
+
+/// What to answer if this attempt is refused, and an earlier one may have made the version.
+fn refusal_of_retry(failure: Failure, needed: u8, origin: Origin) -> Failure {
+    match &failure {
+        // The number of siblings changes, so an earlier attempt may have found room.
+        Failure::Invalid { reason: Invalid::TooManySiblings, .. } => {
+            Failure::OutcomeUnknown { reached: 0, needed }
+        }
+        // All attempts have the same content, and were refused for the same reason.
+        Failure::Invalid { .. } => failure,
+        Failure::NotEnoughReplicas { .. }
+        | Failure::OutcomeUnknown { .. }
+        | Failure::Overloaded { .. }
+        | Failure::StorageFull
+        | Failure::StorageFailed => match origin {
+            Origin::Client(_) => Failure::OutcomeUnknown { reached: 0, needed },
+            // The node that forwarded the put tries the next coordinator, which may reach the
+            // replica that knows. If none does, that node answers that the outcome is unknown.
+            Origin::Peer { .. } | Origin::Forward(_) => {
+                Failure::NotEnoughReplicas { reached: 0, needed }
+            }
+        },
     }
 }

@@ -256,17 +256,24 @@ impl Node {
             let partition = self.registers.partition_of(position);
             self.tell_register(node, Self::lane_of(&read.name), partition);
         }
-        for outcome in outcomes {
-            match read.asker {
-                Asker::Here => {
-                    self.read_answered(read.operation, self.config.node, outcome, known);
+        let operation = read.operation;
+        match read.asker {
+            Asker::Here => {
+                for outcome in outcomes {
+                    self.read_answered(operation, self.config.node, outcome, known);
                 }
-                Asker::Peer(node) => {
-                    let operation = read.operation;
-                    let reply =
-                        ReplicaReadReply { operation, outcome, known, settings_version, queue };
-                    self.send(node, Self::lane_of(&read.name), PeerMessage::ReadReply(reply));
-                }
+            }
+            Asker::Peer(node) => {
+                let reply = |outcome| ReplicaReadReply {
+                    operation,
+                    outcome,
+                    known,
+                    settings_version,
+                    queue,
+                };
+                let replies = outcomes.into_iter().map(reply).collect();
+                let route = (node, Self::lane_of(&read.name));
+                self.send_read_replies(route, replies, read.deadline);
             }
         }
     }

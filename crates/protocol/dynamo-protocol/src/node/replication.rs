@@ -51,7 +51,7 @@ impl Node {
     }
 
     /// Sends pieces to the other holders, and counts copies, including this node's own at `place`.
-    /// `made_before` says that an earlier attempt made the version.
+    /// `made_before` says that an earlier attempt made this very version.
     pub(super) fn replicate(
         &mut self,
         id: OperationId,
@@ -74,8 +74,9 @@ impl Node {
             strict: intent.options.strict,
             stand_in_at,
             deadline: intent.deadline,
-            made_before,
-        });
+            made_before: made_before || intent.may_exist,
+        })
+        .counting_by(self.zones.clone());
         let mut put = PutOperation {
             machine,
             origin: intent.origin,
@@ -143,7 +144,7 @@ impl Node {
     ) {
         let partition = self.registers.partition_of(Position::of_object(&put.name));
         let holders: Vec<NodeId> = put.machine.holders().collect();
-        match self.another_fallback(partition, &holders) {
+        match self.another_fallback(partition, member, &holders) {
             Some(holder) if holder == self.config.node => {
                 // The coordinator keeps a copy already, and no node keeps two.
                 put.machine.handle(PutEvent::NoStandIn { member });
@@ -214,6 +215,7 @@ impl Node {
     }
 
     pub(super) fn write_reply_received(&mut self, from: NodeId, reply: ReplicaWriteReply) {
+        self.piece_answered(from, reply.operation);
         if self.hint_answered(reply.operation, from, reply.outcome)
             || self.leftover_answered(reply.operation, from, reply.outcome)
         {
@@ -294,7 +296,8 @@ impl Node {
             stand_in_at: self.now.monotonic + self.config.timing.stand_in_delay,
             deadline: put.deadline,
             made_before: true,
-        });
+        })
+        .counting_by(self.zones.clone());
         let mut again = PutOperation {
             machine,
             register,

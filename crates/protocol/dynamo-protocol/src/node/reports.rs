@@ -71,11 +71,14 @@ impl Node {
 
     /// Tells a member by which checkpoints this node knows it, even if by none: the member sends no
     /// reports until all others have told it.
+    ///
+    /// The message takes the lane of the answers to writes. So if the member's memory was reverted,
+    /// it learns that before this node's copy of a new version counts (history 60).
     pub(super) fn tell_known_checkpoints(&mut self, node: NodeId, partitions: &[PartitionId]) {
         for some in partitions.chunks(REPORTS_PER_MESSAGE) {
             let known = some.iter().map(|id| (*id, self.replica.checkpoints_of(*id, node)));
             let (known, wanted) = (known.collect(), Vec::new());
-            self.send(node, Lane::Bulk, PeerMessage::KnownCheckpoints { known, wanted });
+            self.send(node, Lane::Foreground(0), PeerMessage::KnownCheckpoints { known, wanted });
         }
     }
 

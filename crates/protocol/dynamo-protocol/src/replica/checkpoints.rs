@@ -2,7 +2,7 @@
 
 use alloc::vec::Vec;
 
-use dynamo_types::{Durability, PartitionId, WallTime};
+use dynamo_types::{Durability, Now, PartitionId};
 
 use super::partition::Durable;
 use super::store_batch::CheckpointTaken;
@@ -25,7 +25,7 @@ impl Replica {
     /// Checkpoints the clocks and hash trees that have changed, and deletes journal rows that are
     /// older than the retry window and covered by the checkpoints. The checkpoints are a synced
     /// store after that of the data, so they are never ahead of the data on disk.
-    pub(crate) fn checkpoint(&mut self, wall: WallTime, counters: &mut Counters) {
+    pub(crate) fn checkpoint(&mut self, now: Now, counters: &mut Counters) {
         if self.stopped {
             return;
         }
@@ -35,20 +35,18 @@ impl Replica {
         for id in changed {
             self.checkpoint_partition(id);
         }
-        let window = self.retry_window_micros;
-        let old = |(_, at): &(u64, WallTime)| at.0.saturating_add(window) < wall.0;
-        let mut keep_from = None;
-        while self.journal.front().is_some_and(old) {
-            keep_from = self.journal.pop_front().map(|(number, _)| number + 1);
-        }
-        if let Some(number) = keep_from {
+        // If the disk refuses the batch, the rows are still known, and the next checkpoint deletes
+        // them.
+        let old = self.journal.iter().take_while(|(_, until)| *until < now.monotonic);
+        self.batch.journal_from = old.last().map(|(number, _)| number + 1);
+        if let Some(number) = self.batch.journal_from {
             self.batch.writes.push(StoreWrite::DeleteRange {
                 column: Column::Meta,
                 from: rows::journal_key(0),
                 to: rows::journal_key(number),
             });
         }
-        if !self.batch.checkpoint.is_empty() || keep_from.is_some() {
+        if !self.batch.checkpoint.is_empty() || self.batch.journal_from.is_some() {
             self.batch.durability = Durability::Synced;
             counters.checkpoints += 1;
         }

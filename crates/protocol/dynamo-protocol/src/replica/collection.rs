@@ -1,12 +1,13 @@
 //! Collects records that are deleted everywhere, and shortens contexts (protocol rule 5).
 
-use dynamo_types::{ObjectName, Position, WallTime};
-use dynamo_versioning::{Record, collectable, shrink};
+use dynamo_types::{Bucket, ObjectName, Position, Reconciliation, WallTime};
+use dynamo_versioning::{Record, Sibling, collectable, replace_lost, shrink};
 
 use super::slot::Held;
 use super::turns::{At, SlotTurn};
 use super::{Job, Place, Replica};
 use crate::counters::Counters;
+use crate::rows::JournalEntry;
 
 /// Dead records that are remembered by name, over all partitions, at about 100 bytes each. The
 /// scrub finds further ones later.
@@ -15,9 +16,25 @@ const DEAD_MAX: usize = 1 << 18;
 const COLLECT_AT_ONCE: usize = 256;
 
 impl Replica {
-    /// Remembers a changed record if all its versions are deleted, and forgets it if not.
+    /// Takes in how a bucket reconciles concurrent versions.
+    pub(crate) fn reconciles_by(&mut self, bucket: &Bucket, reconciliation: Reconciliation) {
+        match reconciliation {
+            Reconciliation::LastWriteWins => self.newest_wins.insert(bucket.clone()),
+            Reconciliation::Siblings => self.newest_wins.remove(bucket),
+        };
+    }
+
+    /// Whether a delete hides the whole record: all its versions are tombstones, or the newest one
+    /// is, and the last write wins.
+    fn is_deleted(&self, name: &ObjectName, record: &Record) -> bool {
+        record.siblings().iter().all(Sibling::is_tombstone)
+            || record.newest().is_some_and(Sibling::is_tombstone)
+                && self.newest_wins.contains(&name.bucket)
+    }
+
+    /// Remembers a changed record if it is deleted, and forgets it if not.
     pub(super) fn note_dead(&mut self, at: At, name: &ObjectName, record: &Record) {
-        let dead = !record.is_empty() && record.siblings().iter().all(|s| s.is_tombstone());
+        let dead = !record.is_empty() && self.is_deleted(name, record);
         let partition = self.partitions.get_mut(at.partition);
         if dead && self.dead_count < DEAD_MAX {
             let is_new = partition.dead.insert(name.clone());
@@ -34,7 +51,8 @@ impl Replica {
     /// Remembers a record that the scrub or an exchange has read, if it may be possible to collect
     /// or shorten it.
     pub(crate) fn met_in_passing(&mut self, name: &ObjectName, record: &Record, wall: WallTime) {
-        let over = record.siblings().iter().all(|s| s.is_tombstone() || s.is_expired(wall));
+        let over = record.siblings().iter().all(|s| s.is_tombstone() || s.is_expired(wall))
+            || self.is_deleted(name, record);
         if !over && !is_wasteful(record) {
             return;
         }
@@ -82,20 +100,32 @@ impl Replica {
         turn: &mut SlotTurn,
         counters: &mut Counters,
     ) {
-        let record = &mut held.stored.record;
+        let newest_wins = self.newest_wins.contains(&name.bucket);
         let partition = self.partitions.get_mut(at.partition);
-        if record.is_empty() {
+        if held.stored.record.is_empty() {
             self.dead_count -= usize::from(partition.dead.remove(name));
             return;
         }
         if !partition.is_complete() {
             return;
         }
-        let before = record.context().clone();
-        if collectable(record, at.now.wall, &partition.cut) {
+        let before = held.stored.record.context().clone();
+        if collectable(&held.stored.record, self.expired_by, &partition.cut) {
             counters.records_collected += 1;
             *held = Held::default();
-        } else if is_wasteful(record) && shrink(record, &partition.cut) {
+        } else if newest_wins
+            && partition.holds
+            && let Some(dot) = replace_lost(&mut held.stored, &mut partition.mint, &partition.cut)
+        {
+            // The record is collected once all members have this version (history 81).
+            let delete = held.stored.record.sibling(dot).expect("it was just minted");
+            let (request, digest) = (delete.request, delete.digest);
+            let At { partition, position, .. } = at;
+            let entry = JournalEntry { hint: false, partition, dot, position, request, digest };
+            return turn.minted(entry);
+        } else if is_wasteful(&held.stored.record)
+            && shrink(&mut held.stored.record, &partition.cut)
+        {
             counters.contexts_cut += 1;
             self.dead_count -= usize::from(partition.dead.remove(name));
         } else {
@@ -113,7 +143,7 @@ impl Replica {
             && !piece.is_empty()
             // Otherwise this copy has lost the version.
             && piece.dots().all(|dot| partition.clock.horizon.contains(dot))
-            && collectable(piece, at.now.wall, &partition.cut)
+            && collectable(piece, self.expired_by, &partition.cut)
     }
 }
 

@@ -56,9 +56,13 @@ impl Replica {
             let partition = self.partitions.get_mut(*id);
             partition.collected(dots);
         }
+        if let Some(first) = ended.journal_from {
+            let deleted = self.journal.partition_point(|(number, _)| *number < first);
+            self.journal.drain(..deleted);
+        }
         self.journal.extend(ended.journal_row);
         self.checkpoints_stored(ended.checkpoint, synced);
-        self.records_at_rest(&ended.slots);
+        self.records_at_rest(&ended.slots, true);
         for change in ended.hints.iter().filter(|change| change.after.is_some()) {
             self.effects.push_back(ReplicaEffect::HintKept { intended: change.intended });
         }
@@ -100,7 +104,7 @@ impl Replica {
         for taken in ended.checkpoint {
             self.partitions.get_mut(taken.partition).changed = true;
         }
-        self.records_at_rest(&ended.slots);
+        self.records_at_rest(&ended.slots, false);
         // Barriers wait for a sync of earlier stores. Those stores were applied, but the sync has
         // failed.
         for reply_to in ended.barriers {
@@ -115,13 +119,17 @@ impl Replica {
         }
     }
 
-    /// Notes that stores of records have ended, so that the scrub knows.
-    fn records_at_rest(&mut self, slots: &[SlotKey]) {
+    /// Notes that stores of records have ended, so that the scrub knows. A store that was applied
+    /// has replaced its row, which may have been corrupt.
+    fn records_at_rest(&mut self, slots: &[SlotKey], applied: bool) {
         for key in slots.iter().filter(|key| key.place == Place::Own) {
             let id = self.partitions.count.partition_of(Position::of_object(&key.name));
             let partition = self.partitions.get_mut(id);
             partition.moves += 1;
             partition.in_flight -= 1;
+            if applied {
+                partition.rotten.remove(&key.name);
+            }
         }
     }
 

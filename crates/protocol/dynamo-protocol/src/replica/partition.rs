@@ -55,8 +55,8 @@ pub(super) struct Partition {
     pub(super) met: BTreeMap<NodeId, Vec<CheckpointName>>,
     /// The causally stable set: the dots that all members have durably incorporated.
     pub(super) cut: DotSet,
-    /// Records whose versions are all deleted, as far as this process has seen them. `DEAD_MAX`
-    /// bounds them over all partitions, and the scrub finds the others later.
+    /// Deleted records, as far as this process has seen them. `DEAD_MAX` bounds them over all
+    /// partitions, and the scrub finds the others later.
     pub(super) dead: BTreeSet<ObjectName>,
     /// The last dead record that was tried with the present causally stable set, or `Some(None)`
     /// before the first. `None` when all have been tried.

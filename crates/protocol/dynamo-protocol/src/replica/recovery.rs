@@ -2,9 +2,10 @@
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
+use core::time::Duration;
 
 use bytes::Bytes;
-use dynamo_types::PartitionId;
+use dynamo_types::{Instant, Now, PartitionId, WallTime};
 
 use super::partition::Counted;
 use super::{Replica, known_request};
@@ -19,7 +20,7 @@ impl Replica {
     /// Restores checkpoints and journal rows. If a row cannot be read, a part of a horizon is lost,
     /// and collected versions could come back. So every copy that the row may have been about
     /// becomes incomplete. The hash trees may then be wrong too, which the scrub corrects.
-    pub(super) fn recover(&mut self, recovered: &Recovered, counters: &mut Counters) {
+    pub(super) fn recover(&mut self, now: Now, recovered: &Recovered, counters: &mut Counters) {
         let mut covered = Covered::new();
         let mut incomplete = BTreeSet::new();
         for (key, value) in &recovered.meta {
@@ -33,7 +34,7 @@ impl Replica {
                     read
                 }
                 Some(&rows::JOURNAL) => {
-                    let read = self.recover_journal(key, value, &covered);
+                    let read = self.recover_journal(now, key, value, &covered);
                     if read.is_none() {
                         let number = rows::parse_journal_key(key).unwrap_or(u64::MAX);
                         let own = self.own_partitions.iter().copied();
@@ -117,6 +118,9 @@ impl Replica {
         let id = rows::parse_checkpoint_key(key)?;
         let checkpoint = Checkpoint::decode(value?, self.partitions.count)?;
         covered.insert(id, checkpoint.journal);
+        // The rows that the checkpoint covers may all be deleted. A new row under one of their
+        // numbers would count as covered too (history 63).
+        self.next_journal = self.next_journal.max(checkpoint.journal);
         if checkpoint.incomplete {
             incomplete.insert(id);
         }
@@ -134,14 +138,17 @@ impl Replica {
     /// Applies a journal row. Checkpoints have smaller keys, so all of them are restored by now.
     fn recover_journal(
         &mut self,
+        now: Now,
         key: &Bytes,
         value: Option<&Bytes>,
         covered: &Covered,
     ) -> Option<()> {
         let number = rows::parse_journal_key(key)?;
         self.next_journal = self.next_journal.max(number + 1);
-        let (wall, journal) = JournalRow::decode(value?)?;
-        self.journal.push_back((number, wall));
+        let row = value.and_then(|value| JournalRow::decode(value));
+        let until = self.needed_until(now, row.as_ref().map_or(now.wall, |(wall, _)| *wall));
+        self.journal.push_back((number, until));
+        let (_, journal) = row?;
         for entry in &journal.entries {
             // The row may be older than the checkpoint, which may have dropped dots on purpose.
             if !entry.hint && is_news(covered, entry.partition, number) {
@@ -149,7 +156,7 @@ impl Replica {
                 partition.clock.dots.insert(entry.dot);
                 partition.changed = true;
             }
-            self.retries.remember(wall, entry.position, known_request(entry));
+            self.retries.remember(now.monotonic, until, entry.position, known_request(entry));
         }
         for change in &journal.changes {
             let id = self.partitions.count.partition_of(change.position);
@@ -162,6 +169,15 @@ impl Replica {
             partition.collected(dots);
         }
         Some(())
+    }
+
+    /// Until when retries need a journal row that was written at this wall time. The wall clock may
+    /// have jumped since, or have been wrong then (history 62). So a row from the future counts as
+    /// written now, and no row counts as older than the one before it.
+    fn needed_until(&self, now: Now, written: WallTime) -> Instant {
+        let age = Duration::from_micros(now.wall.0.saturating_sub(written.0));
+        let until = now.monotonic + self.retry_window.saturating_sub(age);
+        self.journal.back().map_or(until, |(_, before)| until.max(*before))
     }
 }
 

@@ -92,6 +92,7 @@ impl Replica {
     /// Judges a member's report. If it is news, this node knows the member by the report's
     /// checkpoint at once.
     pub(crate) fn judge_report(&mut self, from: NodeId, report: &ClockReport) -> ReportVerdict {
+        self.check_own_dots(report.partition, &report.dots);
         let kept = self.partitions.get_mut(report.partition).reports.entry(from).or_default();
         let has_said = |known: &CheckpointName| {
             report.checkpoint.includes(*known)
@@ -184,6 +185,7 @@ impl Replica {
         names: &[CheckpointName],
         counters: &mut Counters,
     ) -> bool {
+        self.check_own_checkpoints(names);
         if !self.has_taken_all(id, names) {
             counters.rollbacks_noticed += 1;
             self.become_incomplete(id, counters);

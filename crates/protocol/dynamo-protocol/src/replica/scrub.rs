@@ -20,9 +20,9 @@ use dynamo_merkle::{NodePath, Sum};
 use dynamo_types::{Now, PartitionId};
 use dynamo_versioning::StoredRecord;
 
-use super::Replica;
 use super::partition::{Counted, Recount};
 use super::turns::{item_digest, record_bytes};
+use super::{Job, Place, Replica};
 use crate::counters::Counters;
 use crate::event::ScannedRow;
 use crate::rows;
@@ -233,6 +233,10 @@ impl Replica {
         let stored = row.value.as_ref().and_then(|value| StoredRecord::decode(value).ok());
         let Some(stored) = stored else {
             self.row_rotted(&name, counters);
+            if self.is_complete(cursor.partition) {
+                // No other member could replace the row. Its slot refused to delete it then.
+                self.submit(&name, Place::Own, Job::DropRotten);
+            }
             return;
         };
         let digest = item_digest(&self.partitions.tree_key, &row.key, &stored.record);
@@ -321,7 +325,8 @@ mod tests {
         let recovered = Recovered { incomplete: true, ..Recovered::default() };
         let registers = Registers::recover(&config, &recovered, counters);
         let standings = Vec::from([(P, registers.standing(P, &BTreeSet::new()))]);
-        Replica::new(&config, &recovered, standings, ActorId(5), counters)
+        let now = Now { monotonic: Instant(1), wall: WallTime(1) };
+        Replica::new(&config, &recovered, standings, ActorId(5), now, counters)
     }
 
     fn row(name: &ObjectName, counter: u64) -> ScannedRow {

@@ -2,7 +2,7 @@
 
 use alloc::vec::Vec;
 
-use dynamo_types::{CheckpointName, Durability, PartitionId, WallTime};
+use dynamo_types::{CheckpointName, Durability, Instant, PartitionId};
 
 use super::hint_space::HintChange;
 use super::partition::Durable;
@@ -19,6 +19,8 @@ pub(super) struct StoreBatch {
     pub(super) durability: Durability,
     pub(super) slots: Vec<SlotKey>,
     pub(super) journal: JournalRow,
+    /// The first journal row that the batch keeps, if it deletes those before.
+    pub(super) journal_from: Option<u64>,
     /// Hint rows that the batch adds, changes or removes.
     pub(super) hints: Vec<HintChange>,
     /// Answers that wait until earlier stores are synced.
@@ -48,6 +50,7 @@ impl Default for StoreBatch {
             durability: Durability::Buffered,
             slots: Vec::new(),
             journal: JournalRow::default(),
+            journal_from: None,
             hints: Vec::new(),
             barriers: Vec::new(),
             meta: Vec::new(),
@@ -70,8 +73,10 @@ pub(super) struct StoreInFlight {
     pub(super) store: StoreId,
     pub(super) slots: Vec<SlotKey>,
     pub(super) journal: JournalRow,
-    /// The number and time of its journal row, if it has one.
-    pub(super) journal_row: Option<(u64, WallTime)>,
+    /// The number of its journal row, if it has one, and the time until which retries need it.
+    pub(super) journal_row: Option<(u64, Instant)>,
+    /// The first journal row that it keeps, if it deletes those before.
+    pub(super) journal_from: Option<u64>,
     pub(super) hints: Vec<HintChange>,
     pub(super) barriers: Vec<ReplyTo>,
     pub(super) meta: Vec<MetaTag>,

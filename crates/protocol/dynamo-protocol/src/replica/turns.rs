@@ -9,8 +9,8 @@ use dynamo_messages::{KnownRequest, WriteOutcome};
 use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_types::{Durability, NodeId, Now, ObjectName, PartitionId, Position, RequestId};
 use dynamo_versioning::{
-    Content, Dot, DotClock, DotSet, Record, StoredRecord, apply_put, drop_refused, receive_delayed,
-    receive_state,
+    Content, Dot, DotClock, DotSet, Record, StoredRecord, apply_put, check_object_size,
+    drop_refused, receive_delayed, receive_state,
 };
 
 use super::hint_space::HintChange;
@@ -199,7 +199,7 @@ impl Replica {
                 outcome: WriteOutcome::Overloaded,
             },
             // A record to collect is tried again with the next causally stable set, and by the
-            // scrub. A corrupt row is tried again the next time that the copy becomes complete.
+            // scrub. A corrupt row is tried again when the scrub meets it.
             Job::Collect | Job::DropRotten => return,
         });
     }
@@ -280,7 +280,6 @@ impl Replica {
         if at.place == Place::Own {
             self.note_dead(at, &key.name, &after.stored.record);
             let partition = self.partitions.get_mut(at.partition);
-            partition.rotten.remove(&key.name);
             partition.moves += 1;
             partition.in_flight += 1;
             if !partition.tag_is_synced {
@@ -461,6 +460,8 @@ impl Replica {
         if now.monotonic >= job.deadline || !self.takes_part(partition, place) {
             return self.effects.push_back(refused(PutRefusal::Overloaded));
         }
+        // The client may have its context from a time that this machine was reverted from.
+        self.check_own_dots(partition, &job.put.context);
         let (request, digest) = (job.put.request, job.put.digest);
         if let Some(known) = self.retries.find(position, request)
             && !planted(PlantedBug::RetryMintsAgain)
@@ -471,6 +472,9 @@ impl Replica {
             } else {
                 refused(PutRefusal::RequestIdReused)
             });
+        }
+        if let Err(too_large) = check_object_size(&held.stored.record, &job.put) {
+            return self.effects.push_back(refused(PutRefusal::ObjectTooLarge(too_large)));
         }
         let mint = &mut self.partitions.get_mut(partition).mint;
         match apply_put(
@@ -483,7 +487,9 @@ impl Replica {
         ) {
             Ok(applied) => {
                 let dot = applied.dot;
-                self.retries.remember(now.wall, position, KnownRequest { request, digest, dot });
+                let until = now.monotonic + self.retry_window;
+                let known = KnownRequest { request, digest, dot };
+                self.retries.remember(now.monotonic, until, position, known);
                 turn.changed = true;
                 let hint = place != Place::Own;
                 held.acknowledging |= hint;
@@ -537,9 +543,11 @@ impl Replica {
         }
         // A fallback collects nothing, so no version of a hint is refused as collected.
         let nothing = DotClock::new();
+        let until = now.monotonic + self.retry_window;
         let mut refused = Vec::new();
         for piece in &job.pieces {
             self.clock.observe(piece.hlc_max());
+            self.check_own_dots(partition, piece.context());
             if !hint && self.is_collectable_here(at, held, piece) {
                 counters.versions_obsolete += piece.siblings().len() as u64;
                 refused.extend(piece.dots());
@@ -565,7 +573,8 @@ impl Replica {
                     let entry = JournalEntry { hint, partition, dot, position, request, digest };
                     turn.entries.push(entry);
                 }
-                self.retries.remember(now.wall, position, KnownRequest { request, digest, dot });
+                let known = KnownRequest { request, digest, dot };
+                self.retries.remember(now.monotonic, until, position, known);
             }
         }
         if let ReplyTo::State { collected, .. } = &mut job.reply_to {
@@ -609,6 +618,12 @@ pub(super) struct SlotTurn {
 }
 
 impl SlotTurn {
+    /// Notes a version that this replica has minted without a client's put.
+    pub(super) fn minted(&mut self, entry: JournalEntry) {
+        self.changed = true;
+        self.entries.push(entry);
+    }
+
     /// Notes that a record with this context was collected or shortened.
     pub(super) fn collected(&mut self, context: &DotSet) {
         self.changed = true;

@@ -30,6 +30,9 @@ pub(crate) fn connected(node: NodeId) -> Event {
 /// A copy of a node's disk.
 pub(crate) struct DiskImage(Rows);
 
+/// A node's disk at the start of a process, and the seed from which the process's memory follows.
+pub(crate) struct MachineSnapshot(DiskImage, u64);
+
 /// Clock reports that were taken from a link.
 pub(crate) struct HeldReports(VecDeque<(NodeId, NodeId, Event)>);
 
@@ -45,8 +48,15 @@ pub(crate) struct Cluster {
     members: BTreeMap<NodeId, Member>,
     infos: Vec<MemberInfo>,
     replication: Replication,
+    /// Whether copies count by zone.
+    by_zone: bool,
     /// Messages on their way: the sender, the receiver, and the event that the receiver will get.
     wire: VecDeque<(NodeId, NodeId, Event)>,
+    /// How many bytes may be on their way between two nodes; a link loses what exceeds them.
+    pub(crate) link_bytes_max: usize,
+    /// Bytes on their way, if `link_bytes_max` bounds them, and the number of lost messages.
+    under_way: BTreeMap<(NodeId, NodeId), usize>,
+    pub(crate) overflowed: u64,
     /// Links that lose every message, as (from, to), although their connection stays open.
     pub(crate) cut_links: BTreeSet<(NodeId, NodeId)>,
     /// Links whose clock reports are held back.
@@ -63,13 +73,17 @@ pub(crate) struct Cluster {
     /// Nodes whose reads are held.
     pub(crate) held_loads: BTreeSet<NodeId>,
     loads: Vec<(NodeId, LoadId, LoadedRow)>,
+    /// Nodes whose reads of single rows fail.
+    pub(crate) failing_loads: BTreeSet<NodeId>,
     /// Nodes whose disks refuse every store.
     pub(crate) full_disks: BTreeSet<NodeId>,
     /// Nodes whose disks fail, so that a store may be on disk or not.
     pub(crate) failing_disks: BTreeSet<NodeId>,
     /// Rows that cannot be read, until they are written again.
     damaged: BTreeSet<(NodeId, Column, Bytes)>,
-    /// The bound on hints and the depths of hash trees that nodes use from their next start on.
+    /// The limits, the bound on hints and the depths of hash trees that nodes use from their next
+    /// start on.
+    pub(crate) limits: Limits,
     pub(crate) hint_bytes_max: u64,
     pub(crate) tree_depths: BTreeMap<NodeId, u8>,
     /// How far nodes' wall clocks are ahead of the others'.
@@ -79,6 +93,8 @@ pub(crate) struct Cluster {
     /// Messages by which replicas compare their data, except those with only the roots of hash
     /// trees.
     pub(crate) comparisons: u64,
+    /// Confirmations of bucket settings that were sent.
+    pub(crate) confirmations: u64,
     /// Bytes of the longest message that was sent.
     pub(crate) longest_message: usize,
     replies: BTreeMap<ClientId, Reply>,
@@ -91,6 +107,8 @@ pub(crate) struct Cluster {
     now: Now,
     next_client: u64,
     next_seed: u64,
+    /// The seed of the next start, if a process comes back with its memory.
+    reverted_seed: Option<u64>,
     /// Rows of objects written so far.
     pub(crate) object_writes: u64,
 }
@@ -104,8 +122,18 @@ pub(crate) fn name(key: &'static str) -> ObjectName {
 }
 
 impl Cluster {
-    /// `count` connected nodes, numbered from 1.
+    /// `count` connected nodes, numbered from 1, each in a zone of its own.
     pub(crate) fn new(count: u64, n: u8) -> Self {
+        Self::of(count, n, None)
+    }
+
+    /// Like [`Cluster::new`], but with few zones, by which copies count. The nodes are dealt out to
+    /// the zones in turn.
+    pub(crate) fn in_zones(count: u64, n: u8, zones: u64) -> Self {
+        Self::of(count, n, Some(zones))
+    }
+
+    fn of(count: u64, n: u8, zones: Option<u64>) -> Self {
         let infos: Vec<MemberInfo> = (1..=count)
             .map(|number| MemberInfo {
                 node: NodeId(number),
@@ -113,14 +141,18 @@ impl Cluster {
                 address: format!("host-{number}:7100"),
                 http_address: format!("host-{number}:8100"),
                 weight: 1,
-                zone: format!("zone-{number}"),
+                zone: format!("zone-{}", zones.map_or(number, |zones| number % zones)),
             })
             .collect();
         let mut cluster = Self {
             members: BTreeMap::new(),
             infos,
             replication: Replication::new(n).unwrap(),
+            by_zone: zones.is_some(),
             wire: VecDeque::new(),
+            link_bytes_max: usize::MAX,
+            under_way: BTreeMap::new(),
+            overflowed: 0,
             cut_links: BTreeSet::new(),
             held_reports: BTreeSet::new(),
             reports: VecDeque::new(),
@@ -130,14 +162,17 @@ impl Cluster {
             held_disks: BTreeSet::new(),
             held_loads: BTreeSet::new(),
             loads: Vec::new(),
+            failing_loads: BTreeSet::new(),
             full_disks: BTreeSet::new(),
             failing_disks: BTreeSet::new(),
             damaged: BTreeSet::new(),
+            limits: Limits { value_bytes_max: 1024, siblings_max: 4 },
             hint_bytes_max: 64 << 10,
             tree_depths: BTreeMap::new(),
             wall_ahead: BTreeMap::new(),
             dies_after: None,
             comparisons: 0,
+            confirmations: 0,
             longest_message: 0,
             replies: BTreeMap::new(),
             announcements: BTreeMap::new(),
@@ -146,6 +181,7 @@ impl Cluster {
             now: Now { monotonic: Instant(1), wall: WallTime(1_700_000_000_000_000) },
             next_client: 0,
             next_seed: 0,
+            reverted_seed: None,
             object_writes: 0,
         };
         for number in 1..=count {
@@ -189,7 +225,7 @@ impl Cluster {
             joins: None,
             announcement: self.announcements.get(&id).cloned(),
             layout: self.layout(),
-            limits: Limits { value_bytes_max: 1024, siblings_max: 4 },
+            limits: self.limits,
             timing: Timing::default(),
             requests_max: 64,
             bytes_in_flight_max: 64 << 10,
@@ -203,14 +239,20 @@ impl Cluster {
         let damaged = |key: &Bytes| self.damaged.contains(&(id, Column::Meta, key.clone()));
         let readable = |key: &Bytes, value: &Bytes| (!damaged(key)).then(|| value.clone());
         let meta = meta.map(|((_, key), value)| (key.clone(), readable(key, value))).collect();
-        self.next_seed += 1;
+        let seed = self.reverted_seed.take().unwrap_or_else(|| {
+            self.next_seed += 1;
+            self.next_seed
+        });
         let mut recovered = Recovered { meta, ..Recovered::default() };
         for ((column, key), value) in &disk {
             if *column == Column::Hints {
                 recovered.count_hint(key, value.len());
             }
         }
-        let node = Node::new(config, &recovered, self.now_at(id), self.next_seed).unwrap();
+        let mut node = Node::new(config, &recovered, self.now_at(id), seed).unwrap();
+        if self.by_zone {
+            node.count_copies_by_zone();
+        }
         self.members.insert(id, Member { node, disk, held: VecDeque::new() });
     }
 
@@ -223,6 +265,7 @@ impl Cluster {
             self.event(*other, Event::Disconnected { node: id });
         }
         self.wire.retain(|(from, to, _)| *from != id && *to != id);
+        self.under_way.retain(|(from, to), _| *from != id && *to != id);
         self.start(id, disk);
         others.retain(|other| !self.isolated.contains(other) && !self.isolated.contains(&id));
         for other in others {
@@ -240,6 +283,19 @@ impl Cluster {
     pub(crate) fn set_back(&mut self, id: NodeId, image: DiskImage) {
         self.members.get_mut(&id).unwrap().disk = image.0;
         self.restart(id);
+    }
+
+    /// Restarts a node, and takes a snapshot of its machine at that moment.
+    pub(crate) fn restart_and_snapshot(&mut self, id: NodeId) -> MachineSnapshot {
+        let image = self.image(id);
+        self.restart(id);
+        MachineSnapshot(image, self.next_seed)
+    }
+
+    /// Reverts a node's machine to a snapshot, with its memory.
+    pub(crate) fn revert(&mut self, id: NodeId, MachineSnapshot(image, seed): MachineSnapshot) {
+        self.reverted_seed = Some(seed);
+        self.set_back(id, image);
     }
 
     /// Delivers the clock reports of a link that were held back.
@@ -413,8 +469,13 @@ impl Cluster {
                     member.node.check_invariants();
                 }
             }
-            if let Some((_, to, event)) = self.wire.pop_front() {
+            if let Some((from, to, event)) = self.wire.pop_front() {
                 moved = true;
+                if let (Some(bytes), Event::Received { envelope, .. }) =
+                    (self.under_way.get_mut(&(from, to)), &event)
+                {
+                    *bytes -= encode_peer(envelope).len();
+                }
                 let now = self.now_at(to);
                 if let Some(member) = self.members.get_mut(&to) {
                     member.node.handle(now, event);
@@ -426,16 +487,31 @@ impl Cluster {
         }
     }
 
+    /// Counts a message that is sent, unless the link has no room for it.
+    fn has_room(&mut self, link: (NodeId, NodeId), length: usize) -> bool {
+        if self.link_bytes_max == usize::MAX {
+            return true;
+        }
+        let bytes = self.under_way.entry(link).or_default();
+        let fits = *bytes + length <= self.link_bytes_max;
+        *bytes += if fits { length } else { 0 };
+        self.overflowed += u64::from(!fits);
+        fits
+    }
+
     fn carry_out(&mut self, id: NodeId, effect: Effect) {
         let now = self.now_at(id);
         match effect {
             Effect::Send { to, envelope, .. } => {
-                self.longest_message = self.longest_message.max(encode_peer(&envelope).len());
+                let length = encode_peer(&envelope).len();
+                self.longest_message = self.longest_message.max(length);
                 if let PeerMessage::Repair(message) = &envelope.message {
                     let roots =
                         matches!(message, RepairMessage::Roots(_) | RepairMessage::RootsAnswer(_));
                     self.comparisons += u64::from(!roots);
                 }
+                self.confirmations +=
+                    u64::from(matches!(envelope.message, PeerMessage::BucketsStored { .. }));
                 if let PeerMessage::Read(read) = &envelope.message {
                     self.last_reads.insert(to, read.operation);
                 }
@@ -450,7 +526,7 @@ impl Cluster {
                 let event = Event::Received { from: id, envelope };
                 if held {
                     self.reports.push_back((id, to, event));
-                } else if !self.cut_links.contains(&(id, to)) {
+                } else if !self.cut_links.contains(&(id, to)) && self.has_room((id, to), length) {
                     self.wire.push_back((id, to, event));
                 }
             }
@@ -473,6 +549,7 @@ impl Cluster {
                 let member = self.members.get_mut(&id).unwrap();
                 let row = member.disk.get(&(column, key)).cloned();
                 let row = match row {
+                    _ if self.failing_loads.contains(&id) => LoadedRow::Failed,
                     Some(_) if damaged => LoadedRow::Damaged,
                     row => row.map_or(LoadedRow::Absent, LoadedRow::Found),
                 };
@@ -505,6 +582,7 @@ impl Cluster {
             }
             Effect::FormatRaised { format } => panic!("no node knows {format}"),
             Effect::IncompletenessRecorded => {}
+            Effect::EndProcess => self.restart(id),
             Effect::Scan { scan, column, from, to, rows_max, bytes_max } => {
                 let member = self.members.get_mut(&id).unwrap();
                 let inside = |key: &Bytes| *key >= from && to.as_ref().is_none_or(|to| key < to);

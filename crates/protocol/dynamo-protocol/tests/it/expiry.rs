@@ -7,7 +7,7 @@ use dynamo_messages::{Mutation, Options, Reply, Request};
 use dynamo_protocol::Column;
 use dynamo_types::{Bucket, BucketSettings, NodeId, Profile, Replication};
 
-use crate::cluster::{Cluster, name, node};
+use crate::cluster::{Cluster, node};
 
 const MINUTE: Duration = Duration::from_secs(60);
 
@@ -41,26 +41,18 @@ fn rows(cluster: &Cluster) -> usize {
 }
 
 #[test]
-fn history_15_a_replica_an_hour_ahead_hides_early_and_removes_nothing_of_others() {
+fn history_15_a_replica_an_hour_ahead_removes_nothing_before_its_time() {
     let (mut cluster, replicas, _) = cluster();
-    let [right, also_right, ahead] = replicas[..] else { panic!("three replicas") };
+    let [right, _, ahead] = replicas[..] else { panic!("three replicas") };
     cluster.wall_ahead.insert(ahead, Duration::from_secs(3600));
     cluster.put(right, "k", "v", "");
-    assert!(cluster.get(ahead, "k").0.is_empty(), "its clock says that this is long over");
     cluster.pass(Duration::from_secs(15));
     let written = cluster.object_writes;
     cluster.pass(Duration::from_secs(40));
     assert_eq!(cluster.object_writes, written, "replicas that do not agree on the time are silent");
-    assert!(!cluster.holds(ahead, "k"), "it has collected it");
-    for at in [right, also_right] {
-        assert!(cluster.holds(at, "k"), "{at} lost it to a clock that is wrong");
-        // A get that also asked the replica that is ahead would find the value expired, so ask only
-        // one replica.
-        let options = Options { r: Some(1), ..Options::default() };
-        let reply = cluster.request(at, Request::Get { name: name("k"), options });
-        assert!(matches!(&reply, Reply::Object(object) if object.siblings.len() == 1), "{reply:?}");
-    }
-    // By every clock the value has expired now. All nodes remove it, and it does not come back.
+    assert!(replicas.iter().all(|at| cluster.holds(*at, "k")), "a wrong clock has removed it");
+    assert_eq!(cluster.get(ahead, "k").0, ["v"], "nor is it hidden");
+    // The value has expired now. All nodes remove it, and it does not come back.
     cluster.pass(2 * MINUTE);
     assert_eq!(rows(&cluster), 0);
     let before = (cluster.object_writes, cluster.comparisons);

@@ -3,13 +3,17 @@
 #![expect(clippy::unwrap_used, reason = "a test may panic")]
 
 mod buckets;
+mod clock_histories;
 mod cluster;
 mod expiry;
 mod explains;
 mod gets;
 mod golden;
 mod hints;
+mod journal_histories;
 mod known;
+mod large;
+mod leaving;
 mod membership;
 mod outcomes;
 #[cfg(planted_bugs)]
@@ -17,5 +21,7 @@ mod planted_bugs;
 mod puts;
 mod reports;
 mod restarts;
+mod retry_histories;
 mod stores;
 mod version_skew;
+mod zones;

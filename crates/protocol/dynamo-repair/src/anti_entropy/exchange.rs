@@ -78,6 +78,8 @@ pub(super) struct Exchange {
     /// bytes.
     in_flight: BTreeMap<u32, (Vec<ObjectName>, usize)>,
     in_flight_bytes: usize,
+    /// Whether the lane to the other side is too full for more records.
+    is_held_back: bool,
     /// Records that the other side owes.
     expected: BTreeSet<NameKey>,
     next_received: u32,
@@ -157,6 +159,27 @@ impl Exchange {
     /// The other side has agreed to take part.
     pub(super) fn opened(&mut self, there_incomplete: bool) {
         self.there_incomplete = there_incomplete;
+    }
+
+    /// Sets whether the lane to the other side is too full for more records. Returns whether the
+    /// exchange goes on now.
+    pub(super) fn hold_back(&mut self, is_held_back: bool) -> bool {
+        let goes_on = self.is_held_back && !is_held_back;
+        self.is_held_back = is_held_back;
+        if goes_on {
+            self.go_on();
+        }
+        goes_on
+    }
+
+    /// Whether records wait only for room on the lane.
+    pub(super) fn waits_for_room(&self) -> bool {
+        self.is_held_back && !self.outgoing.is_empty()
+    }
+
+    /// Bytes that were sent and that the other side has not stored yet.
+    pub(super) fn bytes_in_flight(&self) -> usize {
+        self.in_flight_bytes
     }
 
     /// Whether the other side is incomplete.
@@ -383,6 +406,7 @@ impl Exchange {
             self.effects.push_back(ExchangeEffect::Send(StateMessage::Held { records }));
         }
         while self.in_flight_bytes < WINDOW_BYTES
+            && !self.is_held_back
             && !self.outgoing.is_empty()
             && (self.reading == 0
                 || self.outgoing_bytes >= BATCH_BYTES

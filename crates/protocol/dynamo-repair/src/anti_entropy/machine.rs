@@ -29,6 +29,9 @@ use crate::budget::part_of;
 /// initiators of four peers have as many under way at most. Beyond this bound, a leaf is refused,
 /// and the next session compares it.
 const LEAVES_ANSWERED_MAX: usize = 256;
+/// While all sessions with a peer together have this many bytes of records under way, they send no
+/// more. The peer's lane holds 35 MiB and drops the rest, and a session that loses a message fails.
+const PEER_BYTES_MAX: usize = 16 << 20;
 
 /// The state machine of a node's anti-entropy:
 ///
@@ -50,6 +53,8 @@ pub struct AntiEntropy {
     next_id: u64,
     next_roots_number: u32,
     budget: u8,
+    /// Whether a session may wait for room on a peer's lane.
+    is_room_short: bool,
     counters: AntiEntropyCounters,
     /// When the next timeout is due, calculated once after each call.
     next_timeout: Option<Instant>,
@@ -88,6 +93,7 @@ impl AntiEntropy {
             next_id: 0,
             next_roots_number: 0,
             budget: 100,
+            is_room_short: false,
             counters: AntiEntropyCounters::default(),
             next_timeout: None,
             effects: VecDeque::new(),
@@ -144,6 +150,7 @@ impl AntiEntropy {
             }
             AntiEntropyEvent::Budget(share) => self.budget = share.min(100),
         }
+        self.share_room(now, partitions);
         self.begin_sessions(now, partitions);
         self.find_next_timeout();
     }
@@ -169,6 +176,7 @@ impl AntiEntropy {
         for node in due {
             self.ask_roots(now, node, partitions);
         }
+        self.share_room(now, partitions);
         self.begin_sessions(now, partitions);
         self.find_next_timeout();
     }
@@ -635,12 +643,36 @@ impl AntiEntropy {
         event: SessionEvent,
         partitions: &dyn Partitions,
     ) {
+        let is_full = self.is_lane_full(key.peer);
         match self.sessions.get_mut(&key) {
             Some(session) => {
+                self.is_room_short |= is_full;
+                session.hold_back(now, is_full);
                 session.handle(now, event);
                 self.carry_out(now, key, partitions);
             }
             None => self.counters.messages_ignored += 1,
+        }
+    }
+
+    fn is_lane_full(&self, peer: NodeId) -> bool {
+        let with = self.sessions.iter().filter(|(key, _)| key.peer == peer);
+        with.map(|(_, session)| session.bytes_in_flight()).sum::<usize>() >= PEER_BYTES_MAX
+    }
+
+    /// Lets sessions that were held back send records again, as far as there is room.
+    fn share_room(&mut self, now: Instant, partitions: &dyn Partitions) {
+        if !core::mem::take(&mut self.is_room_short) {
+            return;
+        }
+        let waiting = self.sessions.iter().filter(|(_, session)| session.waits_for_room());
+        for key in waiting.map(|(key, _)| *key).collect::<Vec<_>>() {
+            if self.is_lane_full(key.peer) {
+                self.is_room_short = true;
+            } else if let Some(session) = self.sessions.get_mut(&key) {
+                session.hold_back(now, false);
+                self.carry_out(now, key, partitions);
+            }
         }
     }
 

@@ -324,6 +324,24 @@ impl Session {
         }
     }
 
+    /// Sets whether the lane to the peer is too full for more records. All sessions with the peer
+    /// share it.
+    pub(super) fn hold_back(&mut self, now: Instant, is_held_back: bool) {
+        if self.exchange.hold_back(is_held_back) {
+            self.go_on(now);
+        }
+    }
+
+    /// Whether records of this session wait only for room on the lane.
+    pub(super) fn waits_for_room(&self) -> bool {
+        self.exchange.waits_for_room()
+    }
+
+    /// Bytes of records that the peer has not stored yet.
+    pub(super) fn bytes_in_flight(&self) -> usize {
+        self.exchange.bytes_in_flight()
+    }
+
     /// What finding differences has come to so far.
     pub(super) fn outcome(&self) -> Outcome {
         match &self.role {

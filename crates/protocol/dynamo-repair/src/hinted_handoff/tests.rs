@@ -151,3 +151,31 @@ fn within_a_budget_fewer_hints_are_under_way_but_always_one() {
     handoff.handle(at(1), HandoffEvent::Budget(100));
     assert_eq!(delivered(&effects(&mut handoff)).len(), 4, "what the target's answers allow: 8");
 }
+
+#[test]
+fn without_a_link_one_pass_goes_to_other_nodes() {
+    let mut handoff = HintedHandoff::new(HandoffConfig::default());
+    handoff.handle(at(0), HandoffEvent::Pending(T));
+    handoff.handle(at(1), HandoffEvent::Reroute(T));
+    assert_eq!(effects(&mut handoff), [scan(None)]);
+    // New hints wait for the target, and begin no further pass.
+    handoff.handle(at(2), HandoffEvent::Pending(T));
+    handoff.handle(at(3), scanned(vec![row(1)], true));
+    let sent = delivered(&effects(&mut handoff));
+    handoff.handle(at(4), HandoffEvent::Taken(sent[0]));
+    assert_eq!((effects(&mut handoff), handoff.poll_timeout()), (vec![], None));
+    handoff.handle(at(5), HandoffEvent::Up(T));
+    assert_eq!(effects(&mut handoff), [scan(None)], "the target's own hints are still there");
+}
+
+#[test]
+fn what_other_nodes_refuse_is_offered_to_them_again() {
+    let mut handoff = HintedHandoff::new(HandoffConfig::default());
+    handoff.handle(at(1), HandoffEvent::Reroute(T));
+    handoff.handle(at(2), scanned(vec![row(1)], true));
+    let sent = delivered(&effects(&mut handoff));
+    handoff.handle(at(10), HandoffEvent::Refused(sent[0]));
+    assert_eq!(handoff.poll_timeout(), Some(at(510)));
+    handoff.handle_timeout(at(510));
+    assert_eq!(effects(&mut handoff), [scan(None)]);
+}

@@ -8,6 +8,8 @@
 mod finding;
 mod histories;
 #[cfg(not(planted_bugs))]
+mod lanes;
+#[cfg(not(planted_bugs))]
 mod members;
 #[cfg(planted_bugs)]
 mod planted_bugs;

@@ -1,12 +1,10 @@
 //! Changes of this node's own status: a joining node becomes active, a leaving node becomes
 //! removed.
 
-use alloc::vec::Vec;
 use core::time::Duration;
 
 use dynamo_membership::MemberStatus;
-use dynamo_repair::hinted_handoff::HandoffEvent;
-use dynamo_types::{NodeId, PartitionId};
+use dynamo_types::PartitionId;
 
 use super::Node;
 
@@ -29,7 +27,6 @@ impl Node {
                 (self.moves.let_in_by.is_some() && has_all).then_some(MemberStatus::Active)
             }
             MemberStatus::Leaving => {
-                self.hand_over_all_hints();
                 let free = !count.partitions().any(|id| self.registers.is_involved(id, here));
                 let empty = self.replica.leftovers().is_empty()
                     && self.replica.hints_are_at_rest()
@@ -52,15 +49,6 @@ impl Node {
             let mut members = self.members().clone();
             members.climb(here, to);
             self.decide_members(members);
-        }
-    }
-
-    /// Gives all hints to members that are up. A leaving node does not wait for the nodes that the
-    /// hints are meant for.
-    fn hand_over_all_hints(&mut self) {
-        let intended: Vec<NodeId> = self.hints().map(|(node, _)| node).collect();
-        for node in intended {
-            self.handoff_event(HandoffEvent::Up(node));
         }
     }
 

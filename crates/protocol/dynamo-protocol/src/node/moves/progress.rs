@@ -167,6 +167,7 @@ impl Node {
         self.moves.restless = true;
         self.moves.has_everything_of.remove(&id);
         self.forget_taken(id);
+        self.handoff.reroute_at = now;
         let handed_to = self.moves.handed_to.remove(&id).unwrap_or_default();
         self.moves.partings.remove(&id);
         self.moves.handed_over.remove(&id);

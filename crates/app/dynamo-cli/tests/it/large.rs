@@ -1,0 +1,18 @@
+//! Objects that fit into no reply.
+
+use crate::fake_store::{FakeStore, text};
+
+#[test]
+fn an_object_that_fits_into_no_reply_ends_no_export() {
+    let store = FakeStore::start(1);
+    for key in ["a", "b", "c"] {
+        store.add("bucket", key.as_bytes(), "1", "application/json");
+    }
+    store.outgrow_replies("b");
+    let export = store.dynamo(&["export", "bucket"]);
+    assert_eq!(text(&export.stdout), "{\"key\":\"a\",\"value\":1}\n{\"key\":\"c\",\"value\":1}\n");
+    assert_eq!(export.status.code(), Some(1));
+    let said = text(&export.stderr);
+    assert!(said.contains("bucket/b: refused: it takes 40 MiB"), "{said}");
+    assert!(said.contains("1 objects are missing"), "{said}");
+}

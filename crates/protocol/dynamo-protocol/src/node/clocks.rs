@@ -1,0 +1,105 @@
+//! The cluster's time, by which versions expire (protocol rule 5), and the questions by which nodes
+//! learn it.
+//!
+//! [`ClusterClock`] knows the clocks of the members. Nothing else in the node looks at the shell's
+//! wall clock, except the failure detector, which needs a new number for each start.
+//!
+//! [`ClusterClock`]: dynamo_membership::ClusterClock
+
+use core::time::Duration;
+
+use dynamo_membership::{ClockOffset, ClusterTime};
+use dynamo_messages::PeerMessage;
+use dynamo_types::{Format, Instant, NodeId, Now, WallTime};
+
+use super::Node;
+use crate::config::Recovered;
+use crate::effect::Lane;
+use crate::rows::{self, JournalRow};
+
+/// How often a node asks each member for its clock. A clock that is set counts everywhere after
+/// this time.
+const ASK_EVERY: Duration = Duration::from_secs(5);
+/// The format that introduced questions for clocks.
+const KNOWN_FROM: Format = Format(2);
+/// The lane for clocks. Behind hints or exchanges, an answer would take too long to count.
+const LANE: Lane = Lane::Foreground(0);
+
+impl Node {
+    /// The cluster's time as this node knew it at the last event.
+    #[must_use]
+    pub fn cluster_time(&self) -> ClusterTime {
+        self.time
+    }
+
+    /// How far a member's wall clock is ahead of the cluster's time, as this node knows it. `None`
+    /// if it has not read that clock, or too few others.
+    #[must_use]
+    pub fn clock_offset(&self, member: NodeId) -> Option<ClockOffset> {
+        self.clocks.offset(member)
+    }
+
+    /// Takes in the shell's clocks, and returns them with the cluster's time as the wall clock.
+    pub(super) fn set_time(&mut self, now: Now) -> Now {
+        let was_sure = self.clocks.is_sure();
+        self.time = self.clocks.time(now);
+        if was_sure && !self.clocks.is_sure() {
+            // This node's clock has jumped ahead, and only the others can tell whether it is right.
+            self.ask_clocks_at = now.monotonic;
+        }
+        self.replica.expired_by = self.time.earliest;
+        // Hybrid clocks and journal rows take the latest time too: a new version must not seem to
+        // be older than it is.
+        self.now = Now { wall: self.time.latest, ..now };
+        self.now
+    }
+
+    /// The failure detector has heard of a new start of a member. It counts starts by the
+    /// milliseconds of the member's wall clock, which therefore shows at least that.
+    pub(super) fn member_started(&mut self, member: NodeId) {
+        if let Some(incarnation) = self.detector.incarnation(member) {
+            let wall = WallTime(incarnation.saturating_mul(1000));
+            self.clocks.heard(self.now.monotonic, member, wall, None);
+        }
+    }
+
+    pub(super) fn clocks_timeout(&mut self) {
+        if self.now.monotonic >= self.ask_clocks_at {
+            self.ask_clocks_at = self.now.monotonic + ASK_EVERY;
+            for member in self.connected_members() {
+                self.ask_clock(member);
+            }
+        }
+    }
+
+    pub(super) fn ask_clock(&mut self, member: NodeId) {
+        if self.is_reachable(member) && self.may_ask(member, KNOWN_FROM) {
+            let asked_at = self.now.monotonic;
+            let wall = self.clocks.own(asked_at);
+            self.send(member, LANE, PeerMessage::AskClock { asked_at, wall });
+        }
+    }
+
+    pub(super) fn ask_clock_received(&mut self, from: NodeId, asked_at: Instant, wall: WallTime) {
+        let now = self.now.monotonic;
+        self.clocks.heard(now, from, wall, None);
+        let wall = self.clocks.own(now);
+        self.send(from, LANE, PeerMessage::Clock { asked_at, wall });
+    }
+
+    pub(super) fn clock_received(&mut self, from: NodeId, asked_at: Instant, wall: WallTime) {
+        let now = self.now.monotonic;
+        if asked_at > now {
+            self.counters.messages_refused += 1;
+            return;
+        }
+        self.clocks.heard(now, from, wall, Some(now.saturating_since(asked_at)));
+    }
+}
+
+/// When the previous process wrote its last journal row, if the database still has the row.
+pub(super) fn last_write(recovered: &Recovered) -> Option<WallTime> {
+    let is_journal = |key: &[u8]| rows::parse_journal_key(key).is_some();
+    let (_, row) = recovered.meta.iter().rev().find(|(key, _)| is_journal(key))?;
+    JournalRow::decode(row.as_ref()?).map(|(wall, _)| wall)
+}

@@ -1,0 +1,42 @@
+//! Notices that this machine was reverted to a snapshot that includes the memory of the process
+//! (protocol rule 1, history 60).
+//!
+//! Such a process goes on under its old actor, and would give out numbers a second time. The other
+//! nodes would take each new version for the old one of that name, and keep the old one. So the
+//! process ends as soon as it learns of a checkpoint or a version that has its actor and that it
+//! never made. The next process is a new actor, and finds that its disk was rolled back
+//! (history 11).
+
+use dynamo_types::planted::{PlantedBug, planted};
+use dynamo_types::{CheckpointName, PartitionId};
+use dynamo_versioning::DotSet;
+
+use super::{Replica, ReplicaEffect};
+
+impl Replica {
+    /// Ends the process if another member knows it by a checkpoint that it never took.
+    pub(super) fn check_own_checkpoints(&mut self, names: &[CheckpointName]) {
+        let actor = self.partitions.actor;
+        let never_taken =
+            |name: &CheckpointName| name.process == actor && !self.names.contains(*name);
+        if names.iter().any(never_taken) {
+            self.end_process();
+        }
+    }
+
+    /// Ends the process if these dots, which came from outside, include one of its own that it
+    /// never made.
+    pub(super) fn check_own_dots(&mut self, id: PartitionId, dots: &DotSet) {
+        let Some((_, last)) = dots.last_interval(self.partitions.actor) else { return };
+        if last > self.partitions.get(id).map_or(0, |partition| partition.mint.last()) {
+            self.end_process();
+        }
+    }
+
+    fn end_process(&mut self) {
+        // With this bug every process has the actor of the one before it.
+        if !planted(PlantedBug::ActorReusedAfterRestart) {
+            self.effects.push_back(ReplicaEffect::MemoryReverted);
+        }
+    }
+}

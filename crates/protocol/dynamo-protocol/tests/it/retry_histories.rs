@@ -1,0 +1,216 @@
+//! Histories in which a node claims too much: that a retried put was not applied, that it has
+//! stored settings which it cannot read, or that a value which lost against a delete must stay.
+
+use std::time::Duration;
+
+use dynamo_membership::BucketEntry;
+use dynamo_messages::{
+    Envelope, Failure, Invalid, Mutation, OperationId, PeerMessage, Reply, Request,
+};
+use dynamo_protocol::{Column, Event};
+use dynamo_types::{Bucket, BucketSettings, NodeId, Profile, Replication};
+use dynamo_versioning::{Hlc, Record};
+
+use crate::cluster::{Cluster, name, node};
+
+const MINUTE: Duration = Duration::from_secs(60);
+
+fn is_unknown(reply: &Reply) -> bool {
+    matches!(reply, Reply::Failed(Failure::OutcomeUnknown { .. }))
+}
+
+fn too_many_siblings(reply: &Reply) -> bool {
+    matches!(reply, Reply::Failed(Failure::Invalid { reason: Invalid::TooManySiblings, .. }))
+}
+
+/// Five nodes. The first replica of "k" has stored a put, and none of its messages has arrived, so
+/// the client was told that the outcome is unknown. Also returns the retry, and all other nodes:
+/// first the replicas, then the fallbacks.
+fn stored_by_one() -> (Cluster, Mutation, NodeId, Vec<NodeId>) {
+    let mut cluster = Cluster::new(5, 3);
+    let (replicas, fallbacks) = cluster.replicas_of("k");
+    let (first, others) = (replicas[0], [&replicas[1..], &fallbacks].concat());
+    cluster.cut_links.extend(others.iter().map(|to| (first, *to)));
+    let put = cluster.mutation("k", Some("v"), "");
+    let client = cluster.ask(first, Request::Mutate(put.clone()));
+    cluster.pass(Duration::from_secs(3));
+    assert!(cluster.answer(client).is_some_and(is_unknown), "{:?}", cluster.answer(client));
+    assert!(cluster.holds(first, "k"));
+    (cluster, Mutation { retry: true, ..put }, first, others)
+}
+
+/// Heals the network, and checks that the first attempt takes effect.
+fn takes_effect(mut cluster: Cluster, cut_off: &[NodeId]) {
+    cluster.cut_links.clear();
+    cut_off.iter().for_each(|at| cluster.rejoin(*at));
+    cluster.pass(MINUTE);
+    for at in (1..=5).map(node) {
+        assert!(cluster.get(at, "k").0.contains(&"v".into()), "the first attempt was applied");
+    }
+}
+
+#[test]
+fn history_80_a_retry_at_a_node_that_reaches_nobody_has_an_unknown_outcome() {
+    let (mut cluster, retry, _, others) = stored_by_one();
+    for at in [others[0], others[3]] {
+        cluster.isolate(at);
+        let reply = cluster.request(at, Request::Mutate(retry.clone()));
+        assert!(is_unknown(&reply), "{at}: {reply:?}");
+    }
+    takes_effect(cluster, &[others[0], others[3]]);
+}
+
+#[test]
+fn history_80_a_retry_whose_question_is_not_answered_has_an_unknown_outcome() {
+    let (mut cluster, retry, _, others) = stored_by_one();
+    // The other two replicas cannot talk either, so none of them learns what a second one knows.
+    cluster.cut_links.insert((others[0], others[1]));
+    // A replica coordinates the retry itself, and a fallback forwards it to one.
+    for at in [others[0], others[2]] {
+        let client = cluster.ask(at, Request::Mutate(retry.clone()));
+        cluster.pass(Duration::from_secs(3));
+        let reply = cluster.answer(client);
+        assert!(reply.is_some_and(is_unknown), "{at}: {reply:?}");
+    }
+    assert!((0..2).all(|at| !cluster.holds(others[at], "k")), "and no second version was made");
+    takes_effect(cluster, &[]);
+}
+
+#[test]
+fn history_80_a_retry_that_finds_no_room_has_an_unknown_outcome_while_a_node_is_away() {
+    let (mut cluster, retry, first, others) = stored_by_one();
+    cluster.isolate(first);
+    // The key reaches its sibling limit before the retry.
+    for _ in 0..4 {
+        cluster.put(others[0], "k", "w", "");
+    }
+    let reply = cluster.request(others[0], Request::Mutate(retry.clone()));
+    assert!(is_unknown(&reply), "{reply:?}");
+    let reply = cluster.request(others[3], Request::Mutate(retry));
+    assert!(is_unknown(&reply), "through another node: {reply:?}");
+    takes_effect(cluster, &[first]);
+}
+
+/// Over HTTP, a put with an `Idempotency-Key` is always marked as a retry. If all nodes say that
+/// they have seen no earlier attempt, its client learns the reason of a refusal.
+#[test]
+fn a_put_that_no_node_has_seen_before_is_refused_for_certain() {
+    let mut cluster = Cluster::new(5, 3);
+    for _ in 0..4 {
+        cluster.put(node(1), "k", "w", "");
+    }
+    for at in (1..=5).map(node) {
+        let put = Mutation { retry: true, ..cluster.mutation("k", Some("v"), "") };
+        let reply = cluster.request(at, Request::Mutate(put));
+        assert!(too_many_siblings(&reply), "{at}: {reply:?}");
+    }
+    cluster.full_disks.extend((1..=5).map(node));
+    let put = Mutation { retry: true, ..cluster.mutation("l", Some("v"), "") };
+    let reply = cluster.request(cluster.replicas_of("l").0[0], Request::Mutate(put));
+    assert_eq!(reply, Reply::Failed(Failure::StorageFull));
+}
+
+fn timestamp_bucket(cluster: &mut Cluster) {
+    let settings = BucketSettings::of_profile(Profile::Timestamp, Replication::new(3).unwrap());
+    let bucket = Bucket::new("carts").unwrap();
+    let reply = cluster.request(node(1), Request::PutBucket { bucket, settings });
+    assert!(matches!(reply, Reply::Bucket { .. }), "{reply:?}");
+}
+
+/// A session is refreshed at one node and deleted at another at the same time, and the delete is
+/// later. Returns what a replica then holds.
+fn refreshed_and_deleted(cluster: &mut Cluster) -> Record {
+    let context = cluster.put(node(1), "k", "logged in", "");
+    let (_, seen) = cluster.get(node(2), "k");
+    // The delete waits for the disk when the other put comes.
+    cluster.held_loads.insert(node(2));
+    let delete = cluster.mutation("k", None, &seen);
+    let delete = cluster.ask(node(2), Request::Mutate(delete));
+    cluster.put(node(1), "k", "refreshed", &context);
+    cluster.release_loads();
+    assert!(matches!(cluster.answer(delete), Some(Reply::Stored { .. })));
+    assert!((1..=3).all(|at| cluster.get(node(at), "k").0.is_empty()), "the delete was later");
+    cluster.stored(node(3), "k")
+}
+
+#[test]
+fn history_81_a_value_that_lost_against_a_delete_leaves_the_disks() {
+    let mut cluster = Cluster::new(3, 3);
+    timestamp_bucket(&mut cluster);
+    let raced = refreshed_and_deleted(&mut cluster);
+    assert_eq!(raced.siblings().len(), 2);
+    let waiting = (1..=3).map(|at| cluster.node(node(at)).dead_records());
+    assert_eq!(waiting.collect::<Vec<_>>(), [1; 3], "the metric counts it");
+    cluster.pass(10 * MINUTE);
+    for at in (1..=3).map(node) {
+        assert!(!cluster.has_row(at, &name("k")), "{at} still holds {:?}", cluster.stored(at, "k"));
+        assert_eq!(cluster.node(at).dead_records(), 0);
+    }
+    let before = (cluster.object_writes, cluster.comparisons);
+    cluster.pass(10 * MINUTE);
+    assert_eq!((cluster.object_writes, cluster.comparisons), before, "and all is silent");
+    // Copies that were on their way all the time bring nothing back.
+    for at in (1..=3).map(node) {
+        let from = if at == node(1) { node(2) } else { node(1) };
+        cluster.write_late(from, at, "k", raced.clone());
+        assert!(cluster.get(at, "k").0.is_empty(), "at {at}");
+    }
+}
+
+#[test]
+fn history_81_a_value_that_lost_stays_while_a_member_is_away() {
+    let mut cluster = Cluster::new(3, 3);
+    timestamp_bucket(&mut cluster);
+    refreshed_and_deleted(&mut cluster);
+    cluster.isolate(node(3));
+    cluster.pass(10 * MINUTE);
+    assert!((1..=3).all(|at| cluster.holds(node(at), "k")), "nothing is collected without node 3");
+    cluster.rejoin(node(3));
+    cluster.pass(10 * MINUTE);
+    for at in (1..=3).map(node) {
+        assert!(!cluster.holds(at, "k"), "{at} still holds it");
+        assert!(cluster.get(at, "k").0.is_empty());
+    }
+}
+
+/// The bucket kept siblings while the two versions were written. After a restart, the nodes find the
+/// record when they read all their rows.
+#[test]
+fn history_81_a_bucket_that_becomes_a_timestamp_bucket_loses_its_hidden_values() {
+    let mut cluster = Cluster::new(3, 3);
+    let context = cluster.put(node(1), "k", "first", "");
+    cluster.put(node(1), "k", "beside", "");
+    cluster.delete(node(2), "k", &context);
+    assert_eq!(cluster.get(node(3), "k").0, ["beside"]);
+    timestamp_bucket(&mut cluster);
+    assert!(cluster.get(node(3), "k").0.is_empty(), "the delete is the newest version");
+    (1..=3).for_each(|at| cluster.restart(node(at)));
+    cluster.pass(30 * MINUTE);
+    let rows = |at| cluster.row_keys(node(at), Column::Objects).len();
+    assert_eq!((1..=3).map(rows).sum::<usize>(), 0);
+}
+
+/// A newer release sets two buckets at once. One entry is of a format that this node cannot read.
+#[test]
+fn history_82_settings_that_a_node_cannot_read_are_counted_and_not_confirmed() {
+    let mut cluster = Cluster::new(3, 3);
+    let [readable, newer] = ["readable", "newer"].map(|name| Bucket::new(name).unwrap());
+    let settings = BucketSettings::of_profile(Profile::Timestamp, Replication::new(3).unwrap());
+    let entry = BucketEntry { settings, version: 1 }.encode();
+    let mut unreadable = entry.to_vec();
+    unreadable[0] = 2;
+    let mut send = |entries| {
+        let (at, from) = (node(2), node(3));
+        let before = cluster.counters(at).messages_refused;
+        let message = PeerMessage::Buckets { acknowledge: Some(OperationId(1)), entries };
+        let confirmed = cluster.confirmations;
+        cluster.event(at, Event::Received { from, envelope: Envelope { hlc: Hlc::ZERO, message } });
+        let refused = cluster.counters(at).messages_refused - before;
+        (cluster.confirmations - confirmed, refused)
+    };
+    let both = [(newer, unreadable.into()), (readable.clone(), entry.clone())];
+    assert_eq!(send(both.to_vec()), (0, 1));
+    assert_eq!(send(both.into_iter().rev().collect()), (0, 1), "in any order");
+    assert_eq!(send(vec![(readable.clone(), entry)]), (1, 0));
+    assert!(cluster.stored_settings(node(2), &readable));
+}
