@@ -7,7 +7,7 @@
 mod archive;
 mod compile;
 mod large_units;
-mod toolchain;
+pub(crate) mod toolchain;
 
 use anyhow::Result;
 

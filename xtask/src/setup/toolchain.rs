@@ -14,12 +14,12 @@ use crate::workspace::{cargo_program, must_succeed};
 /// The oldest compiler that builds the workspace: `rust-version` in Cargo.toml.
 const RUST_MINIMUM: (u32, u32) = (1, 95);
 
-/// Something outside Rust that the build needs.
-struct Need {
-    name: &'static str,
-    why: &'static str,
-    debian_package: &'static str,
-    is_there: fn() -> bool,
+/// Something outside Rust that a task needs.
+pub(crate) struct Need {
+    pub(crate) name: &'static str,
+    pub(crate) why: &'static str,
+    pub(crate) debian_package: &'static str,
+    pub(crate) is_there: fn() -> bool,
 }
 
 const NEEDS: [Need; 4] = [
@@ -31,7 +31,7 @@ const NEEDS: [Need; 4] = [
     },
     Need {
         name: "libclang",
-        why: "to generate the bindings to RocksDB",
+        why: "to generate the bindings to RocksDB; LIBCLANG_PATH names an unusual place",
         debian_package: "libclang-dev",
         is_there: libclang_is_there,
     },
@@ -49,7 +49,7 @@ const NEEDS: [Need; 4] = [
     },
 ];
 
-/// Checks all; installs what is missing where that needs no question (root on Debian).
+/// Checks Rust, and provides everything else that the build needs.
 pub(super) fn ensure() -> Result<()> {
     let rustc = version_line("rustc", &["--version"])?;
     check_rust(&rustc)?;
@@ -60,7 +60,13 @@ pub(super) fn ensure() -> Result<()> {
             bail!("{component} is missing; run `rustup component add {component}`");
         }
     }
-    let missing: Vec<&Need> = NEEDS.iter().filter(|need| !(need.is_there)()).collect();
+    provide(&NEEDS)
+}
+
+/// Installs what is missing where that needs no question (root on Debian). Elsewhere it fails with the
+/// command that installs it.
+pub(crate) fn provide(needs: &[Need]) -> Result<()> {
+    let missing: Vec<&Need> = needs.iter().filter(|need| !(need.is_there)()).collect();
     if missing.is_empty() {
         return Ok(());
     }
@@ -103,7 +109,7 @@ fn request(missing: &[&Need]) -> String {
     let packages: Vec<&str> = missing.iter().map(|need| need.debian_package).collect();
     format!(
         "{}; on Debian or Ubuntu run `sudo apt-get install -y {}`, elsewhere install the same by \
-         its own name, and set LIBCLANG_PATH if libclang is in an unusual place",
+         its own name",
         reasons.join("; "),
         packages.join(" ")
     )
@@ -187,7 +193,7 @@ fn has_libclang(place: &Path) -> bool {
 }
 
 /// The file that a program's name stands for: a path as it is, a bare name by `PATH`.
-fn find_program(name: &str) -> Option<PathBuf> {
+pub(crate) fn find_program(name: &str) -> Option<PathBuf> {
     if name.contains('/') {
         return Some(PathBuf::from(name)).filter(|path| path.is_file());
     }
@@ -223,7 +229,11 @@ mod tests {
     #[test]
     fn what_is_missing_is_named_with_the_exact_command() {
         let text = request(&[&NEEDS[1]]);
-        assert!(text.contains("libclang is missing (to generate the bindings to RocksDB)"));
+        assert!(
+            text.contains(
+                "libclang is missing (to generate the bindings to RocksDB; LIBCLANG_PATH"
+            )
+        );
         assert!(text.contains("`sudo apt-get install -y libclang-dev`"));
     }
 
