@@ -28,6 +28,7 @@ const MACHINES: &[&str] =
     &["dynamo-membership", "dynamo-coordination", "dynamo-repair", "dynamo-register"];
 const PROTOCOL: &[&str] = &["dynamo-protocol"];
 const STORAGE: &[&str] = &["dynamo-storage"];
+const TEXT: &[&str] = &["dynamo-text"];
 const TRANSPORT: &[&str] = &["dynamo-transport"];
 const CLIENT: &[&str] = &["dynamo-client"];
 const BENCH: &[&str] = &["dynamo-bench"];
@@ -37,13 +38,14 @@ const ALL: &[&[&str]] = &[
     MACHINES,
     PROTOCOL,
     STORAGE,
+    TEXT,
     TRANSPORT,
     CLIENT,
     BENCH,
     &["dynamo-node", "dynamo-cli", "dynamo-checker", "dynamo-simulator", "dynamo-chaos"],
 ];
 
-const TABLE: [Row; 20] = [
+const TABLE: [Row; 21] = [
     row("model", "dynamo-types", &[]),
     row("model", "dynamo-ring", &[TYPES]),
     row("model", "dynamo-versioning", &[TYPES]),
@@ -55,11 +57,12 @@ const TABLE: [Row; 20] = [
     row("protocol", "dynamo-register", &[MODEL]),
     row("protocol", "dynamo-protocol", &[MODEL, MACHINES]),
     row("io", "dynamo-storage", &[]),
+    row("io", "dynamo-text", &[]),
     row("io", "dynamo-transport", &[]),
-    row("app", "dynamo-client", &[MODEL, TRANSPORT]),
-    row("app", "dynamo-node", &[MODEL, MACHINES, PROTOCOL, STORAGE, TRANSPORT]),
+    row("app", "dynamo-client", &[MODEL, TEXT, TRANSPORT]),
+    row("app", "dynamo-node", &[MODEL, MACHINES, PROTOCOL, STORAGE, TEXT, TRANSPORT]),
     // The one look upwards: `dynamo bench` is how people start the load generator.
-    row("app", "dynamo-cli", &[MODEL, TRANSPORT, CLIENT, BENCH]),
+    row("app", "dynamo-cli", &[MODEL, TEXT, TRANSPORT, CLIENT, BENCH]),
     // What judges a history knows nobody who runs a cluster.
     row("check", "dynamo-checker", &[MODEL]),
     row("check", "dynamo-simulator", ALL),

@@ -66,17 +66,7 @@ fn typed(name: &ObjectArguments) -> String {
     } else if key.starts_with('-') || key.contains(char::is_control) {
         format!("--key-base64 {bucket} {}", STANDARD.encode(key))
     } else {
-        format!("{bucket} {}", quoted(key))
-    }
-}
-
-/// A text as a shell reads it as one word.
-fn quoted(text: &str) -> String {
-    let is_plain = |c: char| c.is_ascii_alphanumeric() || "-_./:@%+=,".contains(c);
-    if !text.is_empty() && text.chars().all(is_plain) {
-        text.to_owned()
-    } else {
-        format!("'{}'", text.replace('\'', r"'\''"))
+        format!("{bucket} {}", dynamo_text::shell_word(key))
     }
 }
 

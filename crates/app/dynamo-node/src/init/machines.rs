@@ -329,9 +329,7 @@ Keep {ca} secret and safe: its key makes further nodes and clients of this clust
 
 /// Quotes a path so that a shell reads it as one word.
 fn shell_word(path: &Path) -> String {
-    let text = path.display().to_string();
-    let is_plain = |b: u8| b.is_ascii_alphanumeric() || b"/._-+,@%".contains(&b);
-    if text.bytes().all(is_plain) { text } else { format!("'{}'", text.replace('\'', r"'\''")) }
+    dynamo_text::shell_word(&path.to_string_lossy())
 }
 
 #[cfg(test)]
