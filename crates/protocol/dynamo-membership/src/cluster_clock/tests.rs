@@ -142,12 +142,12 @@ fn a_machine_that_slept_makes_no_version_that_has_expired_already() {
 }
 
 #[test]
-fn who_is_no_member_has_no_say() {
+fn the_clock_of_a_former_member_does_not_count() {
     let mut clock = informed(&[0, HOUR, HOUR]);
     clock.set_members(&[NodeId(0), NodeId(2)].into());
-    assert_eq!(offs(clock.time(now(0, seconds(9))), seconds(9)), [0; 3]);
+    assert_eq!(offs(clock.time(now(0, seconds(9))), seconds(9)), [0, 0, HOUR]);
     clock.heard(seconds(9), NodeId(1), shows(-DAY, seconds(9)), Some(Duration::ZERO));
-    assert_eq!(offs(clock.time(now(0, seconds(9))), seconds(9)), [0; 3]);
+    assert_eq!(offs(clock.time(now(0, seconds(9))), seconds(9)), [0, 0, HOUR]);
 }
 
 #[test]

@@ -153,7 +153,7 @@ impl Node {
 
     /// Where this node keeps its copy of a put that it coordinates. A replica uses its own copy; a
     /// fallback keeps a hint for the first replica that is not healthy. If copies count by zone, it
-    /// prefers a replica for which another coordinator would choose it.
+    /// prefers a replica of its own zone, then one for which another coordinator would choose it.
     pub(super) fn own_place(&mut self, position: Position) -> Place {
         let partition = self.registers.partition_of(position);
         let here = self.config.node;
@@ -162,7 +162,10 @@ impl Node {
         }
         let set = self.registers.read_set(partition);
         let sick: Vec<NodeId> = set.iter().filter(|node| !self.is_healthy(*node)).collect();
-        if self.zones.is_some() {
+        if let Some(zones) = &self.zones {
+            if let Some(beside) = sick.iter().find(|member| zones.of(**member) == zones.of(here)) {
+                return Place::Hint(*beside);
+            }
             for member in &sick {
                 if self.another_fallback(partition, *member, &[]) == Some(here) {
                     return Place::Hint(*member);
@@ -176,8 +179,15 @@ impl Node {
     /// each unhealthy replica, a separate fallback gets one too. No node keeps two.
     pub(super) fn place_copies(&mut self, position: Position, own: Place) -> Placements {
         let partition = self.registers.partition_of(position);
-        let members = self.registers.holders(partition);
+        let mut members = self.registers.holders(partition);
         let here = self.config.node;
+        if let Some(zones) = self.zones.clone() {
+            // A member with a fallback in its own zone chooses first. Otherwise another member
+            // could take that fallback, where its hint would count for neither zone.
+            let fallbacks = self.healthy_fallbacks(partition, members.len());
+            let at_hand: BTreeSet<NodeId> = fallbacks.iter().map(|node| zones.of(*node)).collect();
+            members.sort_by_key(|member| !at_hand.contains(&zones.of(*member)));
+        }
         let first = match own {
             Place::Own => Placement::own(here),
             Place::Hint(member) => Placement { member, holder: here },

@@ -24,7 +24,7 @@ type Rows = BTreeMap<(Column, Bytes), Bytes>;
 
 /// There is a link to a node.
 pub(crate) fn connected(node: NodeId) -> Event {
-    Event::Connected { node, format: Format::FIRST }
+    Event::Connected { node, format: Format::NEWEST }
 }
 
 /// A copy of a node's disk.
@@ -232,7 +232,7 @@ impl Cluster {
             retries_remembered_max: 1000,
             hint_bytes_max: self.hint_bytes_max,
             background: BudgetConfig::default(),
-            formats: Formats { in_use: Format::FIRST, newest: Format::FIRST },
+            formats: Formats { in_use: Format::NEWEST, newest: Format::NEWEST },
             tree_depth: self.tree_depths.get(&id).copied().unwrap_or(1),
         };
         let meta = disk.iter().filter(|((column, _), _)| *column == Column::Meta);

@@ -63,8 +63,8 @@ fn history_80_a_retry_at_a_node_that_reaches_nobody_has_an_unknown_outcome() {
 #[test]
 fn history_80_a_retry_whose_question_is_not_answered_has_an_unknown_outcome() {
     let (mut cluster, retry, _, others) = stored_by_one();
-    // The other two replicas cannot talk either, so none of them learns what a second one knows.
-    cluster.cut_links.insert((others[0], others[1]));
+    // A second replica is silent too, so no coordinator hears from a majority.
+    cluster.cut_links.extend(others.iter().map(|to| (others[1], *to)));
     // A replica coordinates the retry itself, and a fallback forwards it to one.
     for at in [others[0], others[2]] {
         let client = cluster.ask(at, Request::Mutate(retry.clone()));
