@@ -11,7 +11,7 @@ use crate::console::{progress, say, table};
 use crate::simulate::{self, SimulateOptions};
 use crate::workspace::{Workspace, must_succeed};
 use crate::{
-    chaos, clock, examples, model, package, programs, release, scripts, setup, test, tidy,
+    alerts, chaos, clock, examples, model, package, programs, release, scripts, setup, test, tidy,
 };
 
 /// Seeds of a full run, which take about a quarter of an hour on two idle processors, and of a quick one.
@@ -60,6 +60,7 @@ pub(crate) fn run(workspace: &Workspace, options: &Options) -> Result<()> {
         }),
         step("tidy", tidy::run),
         step("scripts", |workspace| scripts::run(workspace, &scripts::Options::default())),
+        step("alerts", alerts::run),
         step("clippy", clippy),
         step("test", |workspace| test::run(workspace, &test::Options::default())),
         step("examples", |workspace| examples::run(workspace, &examples::Options::default())),

@@ -3,11 +3,12 @@
 //! Depends on none of the project's crates, so that it builds in seconds and works while they do
 //! not compile. This file is the table of contents; each subcommand is the file of its name:
 //! [`setup`], [`test`], [`ci`], [`fix`], [`tidy`], [`scripts`], [`model`], [`simulate`] (with
-//! `replay`), [`chaos`], [`cluster`], [`bench`], [`examples`], [`package`], [`paper`].
+//! `replay`), [`chaos`], [`cluster`], [`bench`], [`examples`], [`package`], [`paper`], [`alerts`].
 //! Beneath them: [`workspace`] finds the tree and runs Cargo, [`programs`] builds others,
 //! [`release`] builds those of the last release, [`shared_cache`] keeps what all clones share,
 //! [`clock`] waits on conditions, [`console`] prints.
 
+mod alerts;
 mod bench;
 mod chaos;
 mod ci;
@@ -56,6 +57,8 @@ enum Task {
     Tidy,
     /// Check the format, the style and the types of the Python files.
     Scripts(scripts::Options),
+    /// Check and test the alert rules for Prometheus.
+    Alerts,
     /// Run seeded clusters in one thread under faults, and check every promise.
     Simulate(simulate::SimulateOptions),
     /// Play random histories of the rules of replication, with and without each rule.
@@ -90,6 +93,7 @@ fn main() -> ExitCode {
         Task::Fix => fix::run(&workspace),
         Task::Tidy => tidy::run(&workspace),
         Task::Scripts(options) => scripts::run(&workspace, &options),
+        Task::Alerts => alerts::run(&workspace),
         Task::Simulate(options) => simulate::run(&workspace, &options),
         Task::Model(options) => model::run(&workspace, &options),
         Task::Replay(options) => simulate::replay(&workspace, &options),

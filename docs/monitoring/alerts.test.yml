@@ -1,0 +1,166 @@
+# In each test, the alert must fire for the instance `bad` and stay quiet for `good`.
+rule_files: [alerts.yml]
+tests:
+  - name: DynamoRequestsFail
+    interval: 1m
+    input_series:
+      - {series: 'dynamo_request_seconds_count{job="dynamo", instance="bad", outcome="ok"}', values: '0+1000x90'}
+      - {series: 'dynamo_request_seconds_count{job="dynamo", instance="bad", outcome="failed"}', values: '0+7x90'}
+      - {series: 'dynamo_request_seconds_count{job="dynamo", instance="bad", outcome="unknown"}', values: '0+7x90'}
+      - {series: 'dynamo_request_seconds_count{job="dynamo", instance="bad", outcome="invalid"}', values: '0+900x90'}
+      - {series: 'dynamo_request_seconds_count{job="dynamo", instance="good", outcome="ok"}', values: '0+1000x90'}
+      - {series: 'dynamo_request_seconds_count{job="dynamo", instance="good", outcome="failed"}', values: '0+7x90'}
+      - {series: 'dynamo_request_seconds_count{job="dynamo", instance="good", outcome="unknown"}', values: '0x90'}
+      - {series: 'dynamo_request_seconds_count{job="dynamo", instance="good", outcome="invalid"}', values: '0+900x90'}
+    promql_expr_test:
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 80m
+        exp_samples: [{labels: '{alertname="DynamoRequestsFail", instance="bad"}', value: 1}]
+
+  - name: DynamoStorageStopped
+    interval: 1m
+    input_series:
+      - {series: 'dynamo_storage_stopped{job="dynamo", instance="bad"}', values: '1x90'}
+      - {series: 'dynamo_storage_stopped{job="dynamo", instance="good"}', values: '0x90'}
+    promql_expr_test:
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 80m
+        exp_samples: [{labels: '{alertname="DynamoStorageStopped", instance="bad"}', value: 1}]
+
+  - name: DynamoNodeDown
+    interval: 1m
+    input_series:
+      - {series: 'up{job="dynamo", instance="bad"}', values: '0x90'}
+      - {series: 'up{job="dynamo", instance="good"}', values: '1x78 0 0 1x10'}
+    promql_expr_test:
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 80m
+        exp_samples: [{labels: '{alertname="DynamoNodeDown", instance="bad"}', value: 1}]
+
+  - name: DynamoMemberUnreachable
+    interval: 1m
+    input_series:
+      - {series: 'dynamo_members_unreachable{job="dynamo", instance="bad"}', values: '1x90'}
+      - {series: 'dynamo_members{job="dynamo", instance="bad", liveness="down"}', values: '0x90'}
+      - {series: 'dynamo_members_unreachable{job="dynamo", instance="good"}', values: '1x90'}
+      - {series: 'dynamo_members{job="dynamo", instance="good", liveness="down"}', values: '1x90'}
+    promql_expr_test:
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 80m
+        exp_samples: [{labels: '{alertname="DynamoMemberUnreachable", instance="bad"}', value: 1}]
+
+  - name: DynamoRequestsSlow
+    interval: 1m
+    input_series:
+      - {series: 'dynamo_request_seconds_bucket{job="dynamo", instance="bad", outcome="ok", le="0.25"}', values: '0+980x90'}
+      - {series: 'dynamo_request_seconds_bucket{job="dynamo", instance="bad", outcome="ok", le="0.5"}', values: '0+1000x90'}
+      - {series: 'dynamo_request_seconds_bucket{job="dynamo", instance="bad", outcome="ok", le="+Inf"}', values: '0+1000x90'}
+      - {series: 'dynamo_request_seconds_bucket{job="dynamo", instance="good", outcome="ok", le="0.25"}', values: '0+995x90'}
+      - {series: 'dynamo_request_seconds_bucket{job="dynamo", instance="good", outcome="ok", le="0.5"}', values: '0+1000x90'}
+      - {series: 'dynamo_request_seconds_bucket{job="dynamo", instance="good", outcome="ok", le="+Inf"}', values: '0+1000x90'}
+    promql_expr_test:
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 80m
+        exp_samples: [{labels: '{alertname="DynamoRequestsSlow", instance="bad"}', value: 1}]
+
+  - name: DynamoDiskFillsUp
+    interval: 1m
+    input_series:
+      - {series: 'dynamo_storage_free_bytes{job="dynamo", instance="bad"}', values: '4000-10x90'}
+      - {series: 'dynamo_storage_free_bytes_min{job="dynamo", instance="bad"}', values: '100x90'}
+      - {series: 'dynamo_storage_free_bytes{job="dynamo", instance="good"}', values: '4000-1x90'}
+      - {series: 'dynamo_storage_free_bytes_min{job="dynamo", instance="good"}', values: '100x90'}
+    promql_expr_test:
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 80m
+        exp_samples: [{labels: '{alertname="DynamoDiskFillsUp", instance="bad"}', value: 1}]
+
+  - name: DynamoHintSpaceHalfFull
+    interval: 1m
+    input_series:
+      - {series: 'dynamo_hint_space_bytes{job="dynamo", instance="bad"}', values: '51x90'}
+      - {series: 'dynamo_hint_space_bytes_max{job="dynamo", instance="bad"}', values: '100x90'}
+      - {series: 'dynamo_hint_space_bytes{job="dynamo", instance="good"}', values: '50x90'}
+      - {series: 'dynamo_hint_space_bytes_max{job="dynamo", instance="good"}', values: '100x90'}
+    promql_expr_test:
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 80m
+        exp_samples: [{labels: '{alertname="DynamoHintSpaceHalfFull", instance="bad"}', value: 1}]
+
+  - name: DynamoHintsNotDelivered
+    interval: 1m
+    input_series:
+      - {series: 'dynamo_hints{job="dynamo", instance="bad", node="c"}', values: '5x90'}
+      - {series: 'dynamo_hints_delivered_total{job="dynamo", instance="bad"}', values: '0x90'}
+      - {series: 'dynamo_members_unreachable{job="dynamo", instance="bad"}', values: '0x90'}
+      - {series: 'dynamo_hints{job="dynamo", instance="good", node="c"}', values: '5x90'}
+      - {series: 'dynamo_hints_delivered_total{job="dynamo", instance="good"}', values: '0x90'}
+      - {series: 'dynamo_members_unreachable{job="dynamo", instance="good"}', values: '1x90'}
+    promql_expr_test:
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 80m
+        exp_samples: [{labels: '{alertname="DynamoHintsNotDelivered", instance="bad"}', value: 1}]
+
+  - name: DynamoRefillStalled
+    interval: 1m
+    input_series:
+      - {series: 'dynamo_incomplete_partitions{job="dynamo", instance="bad"}', values: '5x90'}
+      - {series: 'dynamo_members_unreachable{job="dynamo", instance="bad"}', values: '0x90'}
+      - {series: 'dynamo_incomplete_partitions{job="dynamo", instance="good"}', values: '100-1x90'}
+      - {series: 'dynamo_members_unreachable{job="dynamo", instance="good"}', values: '0x90'}
+    promql_expr_test:
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 80m
+        exp_samples: [{labels: '{alertname="DynamoRefillStalled", instance="bad"}', value: 1}]
+
+  - name: DynamoTransfersStalled
+    interval: 1m
+    input_series:
+      - {series: 'dynamo_unsettled_partitions{job="dynamo", instance="bad"}', values: '5x90'}
+      - {series: 'dynamo_unsettled_partitions{job="dynamo", instance="good"}', values: '100-1x90'}
+    promql_expr_test:
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 80m
+        exp_samples: [{labels: '{alertname="DynamoTransfersStalled", instance="bad"}', value: 1}]
+
+  - name: DynamoCorruptRows
+    interval: 1m
+    input_series:
+      - {series: 'dynamo_rows_damaged_total{job="dynamo", instance="bad"}', values: '0x50 1x40'}
+      - {series: 'dynamo_rows_damaged_total{job="dynamo", instance="good"}', values: '1x90'}
+    promql_expr_test:
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 80m
+        exp_samples: [{labels: '{alertname="DynamoCorruptRows", instance="bad"}', value: 1}]
+
+  - name: DynamoDamagedMessages
+    interval: 1m
+    input_series:
+      - {series: 'dynamo_gossip_refused_total{job="dynamo", instance="bad"}', values: '1x90'}
+      - {series: 'dynamo_datagrams_refused_total{job="dynamo", instance="bad"}', values: '0+1x90'}
+      - {series: 'dynamo_gossip_refused_total{job="dynamo", instance="good"}', values: '1x90'}
+      - {series: 'dynamo_datagrams_refused_total{job="dynamo", instance="good"}', values: '1x90'}
+    promql_expr_test:
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 80m
+        exp_samples: [{labels: '{alertname="DynamoDamagedMessages", instance="bad"}', value: 1}]
+
+  - name: DynamoClockWrong
+    interval: 1m
+    input_series:
+      - {series: 'dynamo_clock_offset_seconds{job="dynamo", instance="bad"}', values: '-2x90'}
+      - {series: 'dynamo_clock_offset_seconds{job="dynamo", instance="good"}', values: '0.5x90'}
+    promql_expr_test:
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 80m
+        exp_samples: [{labels: '{alertname="DynamoClockWrong", instance="bad"}', value: 1}]
+
+  - name: DynamoNodeLagging
+    interval: 1m
+    input_series:
+      - {series: 'dynamo_local_health{job="dynamo", instance="bad"}', values: '1x90'}
+      - {series: 'dynamo_local_health{job="dynamo", instance="good"}', values: '0x75 3x5 0x10'}
+    promql_expr_test:
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 80m
+        exp_samples: [{labels: '{alertname="DynamoNodeLagging", instance="bad"}', value: 1}]

@@ -1,0 +1,139 @@
+# Alert rules for Dynamo. README.md explains how to load them.
+groups:
+  - name: dynamo
+    rules:
+      - alert: DynamoRequestsFail
+        expr: |
+          sum by (job, instance) (rate(dynamo_request_seconds_count{outcome=~"failed|unknown"}[5m]))
+          / sum by (job, instance) (rate(dynamo_request_seconds_count{outcome!="invalid"}[5m])) > 0.01
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "More than 1 % of reads and writes fail at {{ $labels.instance }}."
+          reason: Quorums hide the loss of one node, so failures mean several faults or overload.
+          first_step: Find the most frequent kind in dynamo_request_problems_total, and look it up in ERRORS.md.
+
+      - alert: DynamoStorageStopped
+        expr: dynamo_storage_stopped == 1
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} has stopped writing."
+          reason: A write or sync failed, and the node stores nothing until it restarts.
+          first_step: Read the error in the node's log. Repair or replace the disk, then restart the node.
+
+      - alert: DynamoNodeDown
+        expr: up{job="dynamo"} == 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "Prometheus cannot scrape {{ $labels.instance }}."
+          reason: If the node is down, its keys have one replica fewer, and a second failure can make reads fail.
+          first_step: Run `dynamo cluster`. Start the node if it is down; otherwise check the address and the token.
+
+      - alert: DynamoMemberUnreachable
+        expr: dynamo_members_unreachable > on (job, instance) dynamo_members{liveness="down"}
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} cannot reach a member that is not down."
+          reason: Other nodes reach the member, so a single link is broken.
+          first_step: Ask the node's /readyz for the member's name, and check that UDP passes in both directions.
+
+      - alert: DynamoRequestsSlow
+        expr: |
+          histogram_quantile(0.99, sum by (job, instance, le) (
+            rate(dynamo_request_seconds_bucket{outcome="ok", operation!="list"}[5m]))) > 0.25
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "More than 1 % of reads and writes take over 250 ms at {{ $labels.instance }}."
+          reason: Latency rises before requests time out.
+          first_step: Compare the nodes. Check the disk and CPU of a single slow node; add a node if all are slow.
+
+      # A trend counts only once there is an hour of samples.
+      - alert: DynamoDiskFillsUp
+        expr: |
+          dynamo_storage_free_bytes < 2 * dynamo_storage_free_bytes_min
+          or predict_linear(dynamo_storage_free_bytes[6h], 6 * 3600) < dynamo_storage_free_bytes_min
+            and dynamo_storage_free_bytes offset 1h
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "The disk of {{ $labels.instance }} is nearly full, or will be within six hours."
+          reason: Below storage.free_bytes_min the node refuses writes.
+          first_step: Free space, or add a node.
+
+      - alert: DynamoHintSpaceHalfFull
+        expr: dynamo_hint_space_bytes > dynamo_hint_space_bytes_max / 2
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The hint space of {{ $labels.instance }} is more than half full."
+          reason: When the space is full, the node refuses writes that need a hint.
+          first_step: Bring back or replace the members that dynamo_hints names.
+
+      - alert: DynamoHintsNotDelivered
+        expr: |
+          sum by (job, instance) (dynamo_hints) > 0
+          and on (job, instance) rate(dynamo_hints_delivered_total[5m]) == 0
+          and on (job, instance) dynamo_members_unreachable == 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} hands over none of its hints although it reaches all members."
+          reason: A replica lacks acknowledged writes, and the hints keep their space.
+          first_step: Read the log of the member that dynamo_hints names; its disk may be full.
+
+      - alert: DynamoRefillStalled
+        expr: |
+          dynamo_incomplete_partitions > 0 and changes(dynamo_incomplete_partitions[15m]) == 0
+          and on (job, instance) dynamo_members_unreachable == 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} does not refill its incomplete partitions."
+          reason: An incomplete copy does not count towards a read quorum.
+          first_step: Read the node's log, and check whether the other replicas are incomplete too.
+
+      - alert: DynamoTransfersStalled
+        expr: dynamo_unsettled_partitions > 0 and changes(dynamo_unsettled_partitions[15m]) == 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has seen no transfer finish for 30 minutes."
+          reason: A membership change ends only with its last transfer.
+          first_step: Run `dynamo transfers`, which names the nodes that the transfers wait for.
+
+      - alert: DynamoCorruptRows
+        expr: increase(dynamo_rows_damaged_total[1h]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has found corrupt rows."
+          reason: Other replicas repair the rows, but the disk or memory may be failing.
+          first_step: Read the machine's kernel log and the disk's SMART data.
+
+      - alert: DynamoDamagedMessages
+        expr: increase(dynamo_gossip_refused_total[15m]) + increase(dynamo_datagrams_refused_total[15m]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} receives damaged messages about members."
+          reason: QUIC rules out the network, so the sender's memory or software is broken.
+          first_step: Check the node that was changed last, or the only one without this alert.
+
+      - alert: DynamoClockWrong
+        expr: abs(dynamo_clock_offset_seconds) > 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The clock of {{ $labels.instance }} differs from the cluster's time by more than a second."
+          reason: The cluster tolerates wrong clocks only while they are a minority.
+          first_step: Synchronize the machine's clock, for example by NTP.
+
+      - alert: DynamoNodeLagging
+        expr: dynamo_local_health > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} runs late or misses answers."
+          reason: The node detects failures more slowly, and the others may judge it down.
+          first_step: Check the machine for CPU overload, swapping and packet loss.

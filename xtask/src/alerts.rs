@@ -1,0 +1,25 @@
+//! `cargo xtask alerts`: checks and tests the alert rules of `docs/monitoring` with promtool.
+
+use std::process::Command;
+
+use anyhow::Result;
+
+use crate::setup::toolchain::{Need, find_program, provide};
+use crate::workspace::{Workspace, must_succeed};
+
+const PROMTOOL: Need = Need {
+    name: "promtool",
+    why: "to check the alert rules",
+    debian_package: "prometheus",
+    is_there: || find_program("promtool").is_some(),
+};
+
+/// Checks the configuration with its rules, then runs the tests of the rules.
+pub(crate) fn run(workspace: &Workspace) -> Result<()> {
+    provide(&[PROMTOOL])?;
+    let directory = workspace.root().join("docs/monitoring");
+    for arguments in [["check", "config", "prometheus.yml"], ["test", "rules", "alerts.test.yml"]] {
+        must_succeed(Command::new("promtool").args(arguments).current_dir(&directory))?;
+    }
+    Ok(())
+}
