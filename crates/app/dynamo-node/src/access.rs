@@ -1,7 +1,12 @@
-//! Access control for HTTP: tokens and their permissions.
+//! Access control: permissions, and the tokens that grant them over HTTP.
+
+mod permissions;
 
 use std::collections::BTreeSet;
 use std::fmt;
+use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard};
+
+use thiserror::Error;
 
 /// What a credential allows.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -60,6 +65,19 @@ impl fmt::Debug for Credential {
     }
 }
 
+/// Refuses a token that no client could send in a header. The reason never quotes the token.
+pub(crate) fn check_token(token: &str) -> Result<(), &'static str> {
+    if token.trim_ascii() != token {
+        Err("the token begins or ends with white space; remove it")
+    } else if token.contains(['\r', '\n']) {
+        Err("the token has several lines; write one token on one line")
+    } else if token.chars().any(|c| c.is_ascii_control() && c != '\t') {
+        Err("the token has control characters; make one with `openssl rand -hex 32`")
+    } else {
+        Ok(())
+    }
+}
+
 /// Whether a request may proceed, and if not, why.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Access {
@@ -74,30 +92,60 @@ pub enum Access {
     },
 }
 
-/// All credentials of a server.
+/// A running node refuses to give up its last token: a truncated configuration file must not open
+/// it to everyone.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
+#[error("cannot remove all of http.tokens while the node runs; restart it to serve without tokens")]
+pub struct LastTokenRemoved;
+
+/// All credentials of a server. Clones share them.
 #[derive(Debug, Clone, Default)]
 pub struct AccessTable {
-    credentials: Vec<Credential>,
+    credentials: Arc<RwLock<Vec<Credential>>>,
 }
 
 impl AccessTable {
     /// Without credentials, the table grants every request.
     #[must_use]
     pub fn new(credentials: Vec<Credential>) -> Self {
-        Self { credentials }
+        Self { credentials: Arc::new(RwLock::new(credentials)) }
+    }
+
+    /// Replaces all credentials at once. Requests that were already admitted continue.
+    ///
+    /// # Errors
+    /// The table has credentials and the new list is empty. The table then stays as it is.
+    pub fn replace(&self, credentials: Vec<Credential>) -> Result<(), LastTokenRemoved> {
+        let mut current = self.credentials.write().unwrap_or_else(PoisonError::into_inner);
+        if credentials.is_empty() && !current.is_empty() {
+            return Err(LastTokenRemoved);
+        }
+        *current = credentials;
+        Ok(())
+    }
+
+    /// Whether the table has no credentials, and so grants every request.
+    #[must_use]
+    pub fn is_open(&self) -> bool {
+        self.credentials().is_empty()
+    }
+
+    fn credentials(&self) -> RwLockReadGuard<'_, Vec<Credential>> {
+        self.credentials.read().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Decides whether a request may proceed. It compares the token's digest with every entry in
     /// constant time, so that the duration reveals nothing about any token.
     #[must_use]
     pub fn decide(&self, bearer: Option<&[u8]>, needed: Permission) -> Access {
-        if self.credentials.is_empty() {
+        let credentials = self.credentials();
+        if credentials.is_empty() {
             return Access::Granted;
         }
         let Some(bearer) = bearer else { return Access::Unknown };
         let digest = blake3::hash(bearer);
         let mut found = None;
-        for credential in &self.credentials {
+        for credential in credentials.iter() {
             if credential.digest == digest {
                 found = Some(credential);
             }

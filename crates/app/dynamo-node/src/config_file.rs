@@ -9,7 +9,7 @@ use thiserror::Error;
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
-use crate::access::{Credential, Permission};
+use crate::access::{Credential, Permission, check_token};
 use crate::settings::{Given, Kind, SETTINGS, Setting, Settings};
 
 /// Shorter tokens could be guessed.
@@ -278,6 +278,7 @@ impl FileReader<'_> {
             let reason = format!("a token needs at least {TOKEN_BYTES_MIN} characters");
             return Err(self.refuse(&whole, key, reason));
         }
+        check_token(&token).map_err(|reason| self.refuse(&whole, key, reason))?;
         if permissions.is_empty() {
             return Err(missing("permissions"));
         }
@@ -286,7 +287,7 @@ impl FileReader<'_> {
 
     fn token_file(&self, path: &str, span: &Range<usize>) -> Result<String, ConfigError> {
         let path = self.base.join(path);
-        let token = std::fs::read_to_string(&path).map_err(|error| {
+        let token = dynamo_text::read(&path).map_err(|error| {
             let reason = format!("cannot read {}: {error}", path.display());
             self.refuse(span, "http.tokens.token_file", reason)
         })?;
@@ -376,6 +377,26 @@ mod tests {
         assert!(refused.contains("environment variable DYNAMO_DTA"), "{refused}");
         let refused = load_text("", &[], &["http.port=3"]).unwrap_err().to_string();
         assert!(refused.contains("argument --set: there is no setting `http.port`"), "{refused}");
+    }
+
+    #[test]
+    fn a_token_file_is_read_however_it_was_saved_or_refused_with_the_cause() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let entry = format!(
+            "[[http.tokens]]\nprincipal = 'a'\npermissions = ['read']\ntoken_file = '{}'",
+            file.path().display()
+        );
+        let read = |bytes: &[u8]| {
+            std::fs::write(file.path(), bytes).unwrap();
+            load_text(&entry, &[], &[]).map(|settings| settings.http.credentials)
+        };
+        let marked = "\u{feff}0123456789abcdef\r\n";
+        let utf16: Vec<u8> = marked.encode_utf16().flat_map(u16::to_le_bytes).collect();
+        for saved in [marked.as_bytes(), &utf16] {
+            assert_eq!(read(saved).unwrap(), read(b"0123456789abcdef").unwrap());
+        }
+        let refused = read(b"0123456789abcdef\n0123\n").unwrap_err().to_string();
+        assert!(refused.contains("several lines") && !refused.contains("abcdef"), "{refused}");
     }
 
     #[test]

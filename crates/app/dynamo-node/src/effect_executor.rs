@@ -17,8 +17,10 @@ use tokio::sync::mpsc;
 
 use crate::formats::DataFormat;
 use crate::links::Links;
-use crate::native;
+use crate::native::NativeServer;
 use crate::peers::Peers;
+use crate::read_memory::ReadMemory;
+use crate::settings::Settings;
 use crate::waiters::{Waiter, Waiters};
 
 /// Bound of the queue of results from the storage threads, 32 times what the event loop takes in a
@@ -62,6 +64,8 @@ pub(crate) struct EffectExecutor {
     commit: GroupCommit,
     reads: ReadPool,
     results: mpsc::Sender<Vec<Event>>,
+    pub(crate) read_memory: ReadMemory,
+    pub(crate) native: NativeServer,
     pub(crate) links: Links,
     pub(crate) peers: Peers,
     pub(crate) waiters: Waiters,
@@ -73,7 +77,8 @@ impl EffectExecutor {
     pub(crate) fn start(
         engine: Arc<dyn StorageEngine>,
         acknowledge_recovery: AcknowledgeRecovery,
-        read_threads: usize,
+        settings: &Settings,
+        native: NativeServer,
         peers: Peers,
         format: DataFormat,
     ) -> std::io::Result<(Self, mpsc::Receiver<Vec<Event>>)> {
@@ -83,7 +88,7 @@ impl EffectExecutor {
             GroupCommit::start(Arc::clone(&engine), GroupCommitLimits::default(), move |done| {
                 report(&commit_results, done.into_iter().map(stored).collect())
             })?;
-        let limits = ReadPoolLimits { threads: read_threads, ..ReadPoolLimits::default() };
+        let limits = ReadPoolLimits { threads: settings.read_threads, ..ReadPoolLimits::default() };
         let reads = ReadPool::start(&engine, limits)?;
         let executor = Self {
             engine,
@@ -91,6 +96,8 @@ impl EffectExecutor {
             commit,
             reads,
             results,
+            read_memory: ReadMemory::new(settings.bytes_in_flight_max),
+            native,
             links: Links::default(),
             peers,
             waiters: Waiters::default(),
@@ -132,14 +139,12 @@ impl EffectExecutor {
                             self.links.counters.replies_lost += 1;
                         }
                     }
-                    Some(Waiter::Native { link, id }) => {
-                        native::reply(&mut self.links, link, id, reply);
-                    }
+                    Some(Waiter::Native(call)) => self.native.reply(&mut self.links, call, reply),
                     None => tracing::error!(?client, "a reply that nobody waits for"),
                 }
                 None
             }
-            Effect::Load { load, column, key } => self.load(load, column, key),
+            Effect::Load { load, column, key } => self.load(load, column, key, LoadedRow::Found),
             Effect::Store { store, writes, durability } => self.store(store, writes, durability),
             Effect::FormatRaised { format } => {
                 self.links.drop_older(format);
@@ -164,20 +169,35 @@ impl EffectExecutor {
         }
     }
 
+    /// Carries out an [`Effect::Load`] within the memory for reads.
+    pub(crate) fn load_for_read(
+        &mut self,
+        load: LoadId,
+        column: Column,
+        key: Bytes,
+    ) -> Option<Event> {
+        let memory = self.read_memory.clone();
+        self.load(load, column, key, move |row| memory.admit(row))
+    }
+
     /// Answers at once if the value is in memory. Otherwise a thread of the pool reads the disk.
-    fn load(&mut self, load: LoadId, column: Column, key: Bytes) -> Option<Event> {
+    fn load(
+        &mut self,
+        load: LoadId,
+        column: Column,
+        key: Bytes,
+        found: impl FnOnce(Bytes) -> LoadedRow + Send + 'static,
+    ) -> Option<Event> {
         let column = storage_column(column);
         match self.engine.get_cached(column, &key) {
-            Ok(CachedRead::Found(value)) => {
-                Some(Event::Loaded { load, row: LoadedRow::Found(value) })
-            }
+            Ok(CachedRead::Found(value)) => Some(Event::Loaded { load, row: found(value) }),
             Ok(CachedRead::Absent) => Some(Event::Loaded { load, row: LoadedRow::Absent }),
             Err(error) => Some(Event::Loaded { load, row: unreadable(&error) }),
             Ok(CachedRead::NotCached) => {
                 let results = self.results.clone();
                 let queued = self.reads.submit(Box::new(move |engine| {
                     let row = match engine.get(column, &key) {
-                        Ok(Some(value)) => LoadedRow::Found(value),
+                        Ok(Some(value)) => found(value),
                         Ok(None) => LoadedRow::Absent,
                         Err(error) => unreadable(&error),
                     };
@@ -360,9 +380,10 @@ mod tests {
     use dynamo_types::NodeId;
 
     use super::*;
+    use crate::clock::Clock;
     use crate::database;
     use crate::http::MemberNames;
-    use crate::settings::Settings;
+    use crate::metrics::RequestMetrics;
 
     fn settings(place: &Path) -> Settings {
         Settings { data: place.join("data"), free_bytes_min: 0, ..Settings::defaults(place) }
@@ -387,8 +408,9 @@ mod tests {
         let owner = DirectoryStamp { cluster: "c".into(), node: "n".into() };
         let claimed = owner.claim(&place.path().join("claimed")).unwrap();
         let format = DataFormat::begin(claimed, Format::FIRST).unwrap();
+        let native = NativeServer::new(&settings, Clock::start(), RequestMetrics::default());
         let (mut executor, _results) =
-            EffectExecutor::start(engine, acknowledge, 1, peers, format).unwrap();
+            EffectExecutor::start(engine, acknowledge, &settings, native, peers, format).unwrap();
         assert_eq!(executor.execute(Effect::IncompletenessRecorded), None);
         assert_eq!(executor.execute(Effect::IncompletenessRecorded), None, "twice does no harm");
         executor.finish();

@@ -10,8 +10,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use dynamo_membership::{ClockOffset, Liveness, Member, MemberStatus};
-use dynamo_messages::encoding::decode_peer;
-use dynamo_protocol::{Event, Node};
+use dynamo_protocol::{Effect, Event, Node};
 use dynamo_transport::{Events, LinkId, PeerIdentity, Role};
 use dynamo_types::{Format, Instant, NodeId, Now};
 use tokio::sync::mpsc;
@@ -41,12 +40,6 @@ const STRANGERS_MAX: usize = 16;
 /// delay.
 const STOP_CHECK: Duration = Duration::from_millis(5);
 
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct LoopLimits {
-    /// Most requests of one native client in progress at once.
-    pub(crate) native_requests_max: usize,
-}
-
 /// Where the loop's inputs come from.
 pub(crate) struct Sources {
     /// Requests over HTTP, queries of the node's state, and the order to stop.
@@ -63,7 +56,6 @@ pub(crate) struct EventLoop {
     node: Box<Node>,
     clock: Clock,
     executor: EffectExecutor,
-    limits: LoopLimits,
     /// How long the last turn took. Inputs that arrived meanwhile waited up to this long.
     last_turn: Duration,
     /// When to stop at the latest. Set by [`Input::Stop`].
@@ -72,15 +64,10 @@ pub(crate) struct EventLoop {
 }
 
 impl EventLoop {
-    pub(crate) fn new(
-        node: Node,
-        clock: Clock,
-        executor: EffectExecutor,
-        limits: LoopLimits,
-    ) -> Self {
+    pub(crate) fn new(node: Node, clock: Clock, executor: EffectExecutor) -> Self {
         let node = Box::new(node);
         let (last_turn, clock_warning) = (Duration::ZERO, ClockWarning::new());
-        Self { node, clock, executor, limits, last_turn, stop_at: None, clock_warning }
+        Self { node, clock, executor, last_turn, stop_at: None, clock_warning }
     }
 
     /// Runs until [`Input::Stop`] has arrived and no request is in progress, or until the time to
@@ -193,6 +180,7 @@ impl EventLoop {
             local_health: self.node.local_health(),
             clock_offset: self.clock_offset(),
             requests_waiting: self.executor.waiters.len(),
+            read_memory_bytes: self.executor.read_memory.bytes(),
             client_links: self.executor.links.client_count(),
             hints: self.node.hints().collect(),
             hint_bytes: self.node.hint_bytes(),
@@ -364,7 +352,7 @@ impl Turn<'_> {
     }
 
     fn peer_frame(&mut self, from: NodeId, frame: Bytes) {
-        match decode_peer(frame) {
+        match self.event_loop.executor.read_memory.decode(frame) {
             Ok(envelope) => self.handle(Event::Received { from, envelope }),
             Err(error) => {
                 // The checksum was correct, so the sender wrote these bytes: it has a newer version
@@ -376,14 +364,14 @@ impl Turn<'_> {
     }
 
     fn client_frame(&mut self, link: LinkId, frame: Bytes) {
-        let limit = self.event_loop.limits.native_requests_max;
-        let links = &mut self.event_loop.executor.links;
-        let Some((id, request)) = native::accept(links, link, frame, limit) else { return };
+        let now = self.now().monotonic;
+        let EffectExecutor { native: server, links, .. } = &mut self.event_loop.executor;
+        let Some((call, request)) = server.accept(links, link, frame, now) else { return };
         if self.event_loop.stop_at.is_some() {
-            native::reply(links, link, id, native::overloaded());
+            server.reply(links, call, native::overloaded());
             return;
         }
-        let client = self.event_loop.executor.waiters.add(Waiter::Native { link, id });
+        let client = self.event_loop.executor.waiters.add(Waiter::Native(call));
         self.handle(Event::Requested { client, request });
     }
 
@@ -399,6 +387,11 @@ impl Turn<'_> {
                 self.handle(event);
             }
             match self.event_loop.node.poll_effect() {
+                Some(Effect::Load { load, column, key })
+                    if self.event_loop.node.loads_for_read(load) =>
+                {
+                    known.extend(self.event_loop.executor.load_for_read(load, column, key));
+                }
                 Some(effect) => known.extend(self.event_loop.executor.execute(effect)),
                 None => break,
             }

@@ -4,6 +4,8 @@
 //!   and [`health`] serve them.
 //! - [`problem`] defines all errors and their bodies. [`target`] parses paths and queries, [`body`]
 //!   receives request bodies, and [`limits`] bounds how much is in progress at once.
+//! - [`browsers`] keeps foreign web pages out, [`write_headers`] refuses headers that a write cannot
+//!   honour, and [`pace`] gives up on slow clients.
 //! - [`server`] accepts connections. [`watched`] adds a problem body to the refusals that the HTTP
 //!   library sends by itself.
 //!
@@ -11,6 +13,7 @@
 //! [`dynamo_messages::Request`], and its reply to a response.
 
 mod body;
+mod browsers;
 mod buckets;
 mod changes;
 mod cluster;
@@ -18,12 +21,14 @@ mod explain;
 mod health;
 mod limits;
 mod objects;
+mod pace;
 pub mod problem;
 mod router;
 mod server;
 mod state;
 mod target;
 mod watched;
+mod write_headers;
 
 pub use server::HttpServer;
 pub use state::{HttpFacts, HttpState, MemberNames};

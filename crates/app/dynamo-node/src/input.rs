@@ -9,6 +9,8 @@ use dynamo_types::{Instant, NodeId};
 use thiserror::Error;
 use tokio::sync::{mpsc, oneshot};
 
+use crate::metrics::RequestMetrics;
+
 /// An input of the event loop.
 #[derive(Debug)]
 pub enum Input {
@@ -54,6 +56,8 @@ pub struct NodeStatus {
     pub clock_offset: Option<ClockOffset>,
     /// Requests that wait for an answer.
     pub requests_waiting: usize,
+    /// Bytes of the large records that reads in progress hold.
+    pub read_memory_bytes: usize,
     /// Links to native clients.
     pub client_links: usize,
     /// Hints that this node keeps, by the member that they are for. Members without hints are
@@ -100,6 +104,8 @@ pub enum AskError {
 #[derive(Debug, Clone)]
 pub struct NodeHandle {
     inputs: mpsc::Sender<Input>,
+    /// Shared by the HTTP server and the event loop, which each count their own clients.
+    pub(crate) metrics: RequestMetrics,
 }
 
 impl NodeHandle {
@@ -107,7 +113,7 @@ impl NodeHandle {
     #[must_use]
     pub fn channel(inputs_max: usize) -> (Self, mpsc::Receiver<Input>) {
         let (inputs, receiver) = mpsc::channel(inputs_max.max(1));
-        (Self { inputs }, receiver)
+        (Self { inputs, metrics: RequestMetrics::default() }, receiver)
     }
 
     /// Sends a request and waits for the reply, which the node gives within the request's timeout.

@@ -41,6 +41,8 @@ pub mod logging;
 pub mod metrics;
 mod native;
 mod peers;
+mod quota;
+mod read_memory;
 pub mod run;
 pub mod run_marker;
 mod service_manager;

@@ -5,6 +5,7 @@
 
 mod histogram;
 mod process;
+mod requests;
 mod text;
 
 use std::collections::BTreeMap;
@@ -12,16 +13,20 @@ use std::fmt;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use dynamo_messages::{Mutation, Request};
 use dynamo_protocol::{AntiEntropyCounters, Counters, HintCount};
 use dynamo_storage::StorageEngine;
+use dynamo_versioning::Content;
 use http::{Method, StatusCode};
 
 use crate::input::NodeStatus;
 use crate::links::LinkCounters;
-use histogram::Histogram;
+pub use histogram::Histogram;
+pub(crate) use requests::Protocol;
+pub use requests::{Outcome, RequestMetrics, Series};
 use text::TextFormat;
 
-/// The kinds of HTTP requests that metrics distinguish.
+/// The kinds of requests that metrics distinguish.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Route {
     Get,
@@ -55,6 +60,17 @@ impl Route {
             "/v1/cluster" | "/v1/ring" | "/v1/transfers" => Self::Cluster,
             _ if path.starts_with("/v1/cluster/") => Self::Cluster,
             "/healthz" | "/readyz" | "/metrics" => Self::Health,
+            _ => Self::Other,
+        }
+    }
+
+    /// Of native requests, metrics distinguish only those that read or write objects.
+    pub(crate) fn of_native(request: &Request) -> Self {
+        match request {
+            Request::Get { .. } => Self::Get,
+            Request::Mutate(Mutation { content: Content::Tombstone, .. }) => Self::Delete,
+            Request::Mutate(_) => Self::Put,
+            Request::List { .. } => Self::List,
             _ => Self::Other,
         }
     }
@@ -146,6 +162,10 @@ pub(crate) struct Figures<'a> {
     pub(crate) hints: Vec<(String, HintCount)>,
     /// Bytes that all hints may take.
     pub(crate) hint_bytes_max: u64,
+    /// Free disk space below which the node refuses writes.
+    pub(crate) free_bytes_min: u64,
+    /// Reads and writes of all clients.
+    pub(crate) requests: &'a RequestMetrics,
     /// HTTP requests being served.
     pub(crate) http_in_flight: usize,
 }
@@ -216,6 +236,11 @@ pub(crate) fn render(http: &HttpMetrics, sources: &NodeSources, figures: &Figure
     if let Some(engine) = &sources.engine {
         render_storage(&mut page, engine.as_ref());
     }
+    let help = "Free bytes on the disk below which the node refuses writes.";
+    page.gauge("dynamo_storage_free_bytes_min", help, figures.free_bytes_min);
+    let help = "Bytes of the large records that reads in progress hold.";
+    page.gauge("dynamo_read_memory_bytes", help, status.read_memory_bytes);
+    figures.requests.render(&mut page);
     render_http(&mut page, http);
     process::render(&mut page);
     page.into_text()
@@ -293,7 +318,7 @@ fn render_http(page: &mut TextFormat, http: &HttpMetrics) {
     let name = "dynamo_http_request_seconds";
     page.head(name, "histogram", "Seconds from the end of a request's head to its response.");
     for (route, histogram) in &counts.latencies {
-        histogram.render(page, name, route.name());
+        histogram.render(page, name, &[("route", route.name())]);
     }
 }
 
@@ -330,8 +355,14 @@ mod tests {
             ("node-2".to_owned(), HintCount { rows: 4, bytes: 640 }),
             ("the \"old\" one".to_owned(), HintCount { rows: 1, bytes: 60 }),
         ];
-        let figures =
-            Figures { status: &status, hints, hint_bytes_max: 1 << 30, http_in_flight: 1 };
+        let figures = Figures {
+            status: &status,
+            hints,
+            hint_bytes_max: 1 << 30,
+            free_bytes_min: 0,
+            requests: &RequestMetrics::default(),
+            http_in_flight: 1,
+        };
         let page = render(&http, &sources, &figures);
         for expected in [
             "# HELP dynamo_puts_stored_total Puts that reached their quorum.",

@@ -7,9 +7,16 @@
 use bytes::Bytes;
 use dynamo_messages::encoding::{ClientFrame, decode_client, encode_client};
 use dynamo_messages::{Failure, Invalid, Reply, Request};
-use dynamo_transport::{Lane, LinkId, Role, SendError};
+use dynamo_transport::{Lane, LinkId, SendError};
+use dynamo_types::Instant;
 
+use crate::access::Permission;
+use crate::clock::Clock;
+use crate::http::problem::Problem;
 use crate::links::Links;
+use crate::metrics::{Protocol, RequestMetrics, Route};
+use crate::quota::{Quota, Share};
+use crate::settings::Settings;
 
 /// All replies use one lane, because a link serves only one client.
 const REPLY_LANE: Lane = Lane::Foreground(0);
@@ -21,67 +28,111 @@ const SPARE_LANE: Lane = Lane::Background;
 /// will have ended by then.
 const RETRY_AFTER_MS: u32 = 20;
 
-/// Decodes a client's frame. Returns the request if it is for the state machine, and answers it
-/// here if not.
-pub(crate) fn accept(
-    links: &mut Links,
-    link: LinkId,
-    frame: Bytes,
+/// Admits and answers the requests of all native clients.
+#[derive(Debug)]
+pub(crate) struct NativeServer {
+    clock: Clock,
+    pub(crate) metrics: RequestMetrics,
+    /// Most requests of one client in progress at once.
     requests_max: usize,
-) -> Option<(u64, Request)> {
-    let (id, request) = match decode_client(frame) {
-        Ok(ClientFrame::Request { id, request }) => (id, request),
-        Ok(ClientFrame::Reply { .. }) => {
-            refuse_link(links, link, &"a client sent a reply");
-            return None;
-        }
-        Err(error) => {
-            refuse_link(links, link, &error);
-            return None;
-        }
-    };
-    let client = links.client(link)?;
-    if client.in_flight >= requests_max {
-        links.counters.client_requests_over_cap += 1;
-        send(links, link, id, overloaded());
-        return None;
-    }
-    if client.role != Role::Admin
-        && let Some(refusal) = admins_only(&request)
-    {
-        send(links, link, id, refusal);
-        return None;
-    }
-    client.in_flight += 1;
-    Some((id, request))
+    request_bytes: Quota,
+    /// Apart from `request_bytes`, so that slow readers cannot block writes.
+    reply_bytes: Quota,
 }
 
-/// Answers a request that [`accept`] let through.
-pub(crate) fn reply(links: &mut Links, link: LinkId, id: u64, reply: Reply) {
-    if let Some(client) = links.client(link) {
-        client.in_flight = client.in_flight.saturating_sub(1);
-    }
-    send(links, link, id, reply);
+/// A request that awaits its reply.
+#[derive(Debug)]
+pub(crate) struct Call {
+    /// The client's link, which may close before the reply.
+    link: LinkId,
+    /// The client's own id for the request.
+    id: u64,
+    route: Route,
+    begun: Instant,
+    /// `None` if there was no room for the request.
+    memory: Option<Share>,
 }
 
-/// Sends a reply. If no frame or lane has room for an object, the client learns why it gets none.
-fn send(links: &mut Links, link: LinkId, id: u64, reply: Reply) {
-    let is_object = matches!(reply, Reply::Object(_));
-    let frame = encode_client(&ClientFrame::Reply { id, reply });
-    let sent = links.client(link).map(|client| {
-        let error = match client.sender.send(REPLY_LANE, frame.clone()) {
-            Err(error @ (SendError::TooLong { .. } | SendError::QueueFull)) => error,
-            sent => return sent,
+impl NativeServer {
+    pub(crate) fn new(settings: &Settings, clock: Clock, metrics: RequestMetrics) -> Self {
+        Self {
+            clock,
+            metrics,
+            requests_max: settings.native_requests_max,
+            request_bytes: Quota::new(settings.bytes_in_flight_max),
+            reply_bytes: Quota::new(settings.bytes_in_flight_max),
+        }
+    }
+
+    /// Decodes a client's frame. Returns the request if it is for the state machine, and answers it
+    /// here if not.
+    pub(crate) fn accept(
+        &self,
+        links: &mut Links,
+        link: LinkId,
+        frame: Bytes,
+        now: Instant,
+    ) -> Option<(Call, Request)> {
+        let memory = self.request_bytes.take_for_buffer(frame.len());
+        let (id, request) = match decode_client(frame) {
+            Ok(ClientFrame::Request { id, request }) => (id, request),
+            Ok(ClientFrame::Reply { .. }) => {
+                refuse_link(links, link, &"a client sent a reply");
+                return None;
+            }
+            Err(error) => {
+                refuse_link(links, link, &error);
+                return None;
+            }
         };
-        // A put keeps its own reply, which is short: its client must learn that it was stored.
-        let frame = match refusal(error).filter(|_| is_object) {
-            Some(reply) => encode_client(&ClientFrame::Reply { id, reply }),
-            None => frame,
+        let call = Call { link, id, route: Route::of_native(&request), begun: now, memory };
+        let client = links.client(link)?;
+        client.in_flight += 1;
+        let refusal = if client.in_flight > self.requests_max {
+            links.counters.client_requests_over_cap += 1;
+            overloaded()
+        } else if !Permission::for_native(&request).is_held_by(client.role) {
+            forbidden(&request)
+        } else if call.memory.is_none() {
+            overloaded()
+        } else {
+            return Some((call, request));
         };
-        client.sender.send(SPARE_LANE, frame)
-    });
-    if !matches!(sent, Some(Ok(()))) {
-        links.counters.replies_lost += 1;
+        self.reply(links, call, refusal);
+        None
+    }
+
+    /// Sends a reply. If there is no room for an object in memory, in a frame or on the lane, the
+    /// client learns why it gets none.
+    pub(crate) fn reply(&self, links: &mut Links, call: Call, reply: Reply) {
+        let is_object = matches!(reply, Reply::Object(_));
+        let mut problem = None;
+        // The metrics count the reply that was encoded last.
+        let mut encode = |reply: Reply| {
+            if let Reply::Failed(failure) = &reply {
+                problem = Some(Problem::of_failure(failure.clone()).kind);
+            }
+            encode_client(&ClientFrame::Reply { id: call.id, reply })
+        };
+        let mut frame = encode(reply);
+        if matches!(call.route, Route::Get | Route::List) {
+            frame = self.reply_bytes.hold(frame).unwrap_or_else(|| encode(overloaded()));
+        }
+        let sent = links.client(call.link).map(|client| {
+            client.in_flight = client.in_flight.saturating_sub(1);
+            let error = match client.sender.send(REPLY_LANE, frame.clone()) {
+                Err(error @ (SendError::TooLong { .. } | SendError::QueueFull)) => error,
+                sent => return sent,
+            };
+            // A put keeps its own reply, which is short: its client must learn that it was stored.
+            let frame = refusal(error).filter(|_| is_object).map_or(frame, encode);
+            client.sender.send(SPARE_LANE, frame)
+        });
+        if !matches!(sent, Some(Ok(()))) {
+            links.counters.replies_lost += 1;
+        }
+        let took = self.clock.monotonic().saturating_since(call.begun);
+        self.metrics.record(call.route, Protocol::Native, problem, took);
     }
 }
 
@@ -102,7 +153,7 @@ fn refusal(error: SendError) -> Option<Reply> {
 }
 
 fn refuse_link(links: &mut Links, link: LinkId, error: &dyn std::fmt::Display) {
-    tracing::warn!(%link, %error, "a client does not keep to the protocol");
+    tracing::warn!(%link, %error, "closing the link of a client that violates the protocol");
     links.counters.undecodable_client_frames += 1;
     links.drop_client(link);
 }
@@ -112,27 +163,15 @@ pub(crate) fn overloaded() -> Reply {
     Reply::Failed(Failure::Overloaded { retry_after_ms: RETRY_AFTER_MS })
 }
 
-/// The refusal of a request that needs role `admin`; `None` for requests that every client may
-/// make.
-fn admins_only(request: &Request) -> Option<Reply> {
-    let (reason, what) = match request {
-        Request::PutBucket { .. } => (Invalid::Settings, "settings of buckets need"),
-        Request::PlanChange { .. }
-        | Request::CommitChange { .. }
-        | Request::CancelMoves
-        | Request::ForceMoves { .. } => (Invalid::Change, "changes of the members need"),
-        Request::Get { .. }
-        | Request::Mutate(_)
-        | Request::List { .. }
-        | Request::GetBucket { .. }
-        | Request::ListBuckets
-        | Request::Cluster
-        | Request::Ring
-        | Request::Transfers
-        | Request::Explain { .. } => return None,
+/// The answer to a client that lacks the role `admin`.
+fn forbidden(request: &Request) -> Reply {
+    let (reason, what) = if matches!(request, Request::PutBucket { .. }) {
+        (Invalid::Settings, "changing bucket settings")
+    } else {
+        (Invalid::Change, "a membership change")
     };
-    let detail = format!("{what} a certificate of role admin");
-    Some(Reply::Failed(Failure::Invalid { reason, detail }))
+    let detail = format!("{what} needs a certificate of role admin");
+    Reply::Failed(Failure::Invalid { reason, detail })
 }
 
 #[cfg(test)]

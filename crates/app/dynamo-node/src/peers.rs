@@ -73,6 +73,7 @@ impl Peers {
             "a member"
         );
         self.names.set(node, details.name.clone());
+        self.names.set_addresses(node, [details.address.clone(), details.http_address.clone()]);
         if node == self.own && self.own_status.replace(member.status) != Some(member.status) {
             log_own_status(&details.name, member.status);
         }

@@ -26,13 +26,14 @@ use tokio::sync::watch;
 use crate::clock::Clock;
 use crate::database;
 use crate::effect_executor::EffectExecutor;
-use crate::event_loop::{EventLoop, LoopLimits, Sources};
+use crate::event_loop::{EventLoop, Sources};
 use crate::formats::{DataFormat, FormatError};
 use crate::genesis_file::{self, GenesisFile, GenesisFileError};
 use crate::http::{HttpFacts, HttpServer, HttpState, MemberNames};
 use crate::identity_files::{self, ClusterSecret, IdentityError, NodeIdentity};
 use crate::input::NodeHandle;
 use crate::metrics::NodeSources;
+use crate::native::NativeServer;
 use crate::peers::Peers;
 use crate::run_marker::{RunMarker, RunMarkerError};
 use crate::service_manager;
@@ -359,13 +360,13 @@ async fn run_within(settings: Settings) -> Result<(), RunError> {
     let (executor, results) = EffectExecutor::start(
         Arc::<RocksDbEngine>::clone(&engine),
         acknowledge,
-        settings.read_threads,
+        &settings,
+        NativeServer::new(&settings, clock, handle.metrics.clone()),
         peers,
         format,
     )
     .map_err(system("start the threads of the disk"))?;
-    let limits = LoopLimits { native_requests_max: settings.native_requests_max };
-    let event_loop = EventLoop::new(machine, clock, executor, limits);
+    let event_loop = EventLoop::new(machine, clock, executor);
 
     let counters = Arc::clone(&endpoint);
     let sources = NodeSources {

@@ -86,6 +86,10 @@ pub struct HttpSettings {
     /// Tokens and their permissions. Without any, everybody may do everything, which only a
     /// loopback address or `insecure` allows.
     pub credentials: Vec<Credential>,
+    /// Host names that a node without credentials answers to, besides the advertised ones.
+    pub hosts: Vec<String>,
+    /// Bytes a second that a client must send or read while a body is in transit.
+    pub body_rate_min: u64,
     /// How long a request's head may take.
     pub header_timeout: Duration,
     /// How long the body of a request, or a response, may make no progress.
@@ -180,6 +184,8 @@ impl Settings {
                 address: ListenAddress::FromGenesis,
                 insecure: false,
                 credentials: Vec::new(),
+                hosts: Vec::new(),
+                body_rate_min: 0,
                 header_timeout: zero,
                 body_timeout: zero,
                 idle_timeout: zero,

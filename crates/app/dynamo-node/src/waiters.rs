@@ -4,8 +4,9 @@ use std::collections::BTreeMap;
 
 use dynamo_messages::Reply;
 use dynamo_protocol::ClientId;
-use dynamo_transport::LinkId;
 use tokio::sync::oneshot;
+
+use crate::native::Call;
 
 /// A client that waits for a reply.
 #[derive(Debug)]
@@ -13,12 +14,7 @@ pub(crate) enum Waiter {
     /// A task of this process, which serves an HTTP request.
     Task(oneshot::Sender<Reply>),
     /// A native client.
-    Native {
-        /// The client's link, which may have closed by then.
-        link: LinkId,
-        /// The client's own id for the request.
-        id: u64,
-    },
+    Native(Call),
 }
 
 /// All waiting clients. The state machine bounds their number: it refuses requests beyond a

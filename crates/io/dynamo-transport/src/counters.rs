@@ -72,11 +72,11 @@ counters! {
     refused_links,
     /// Frames handed to QUIC.
     frames_sent,
-    /// Bytes of these frames, with headers.
+    /// Bytes of the frames sent, with headers.
     bytes_sent,
     /// Frames received with a correct checksum.
     frames_received,
-    /// Bytes of these frames, with headers.
+    /// Bytes of the frames received, with headers.
     bytes_received,
     /// Frames refused because the lane's queue was full.
     queue_full,

@@ -1,37 +1,50 @@
-//! Receives request bodies, with a bound on their size and on pauses.
+//! Receives request bodies, with a maximum size and a minimum rate.
 
-use std::time::Duration;
+use std::future::poll_fn;
 
 use axum::body::Body;
 use bytes::{Bytes, BytesMut};
+use http::header::{CONNECTION, EXPECT};
+use http::{HeaderValue, Request};
 use http_body_util::BodyExt as _;
 use hyper::body::Body as _;
+use serde::de::DeserializeOwned;
 
+use super::pace::Pace;
 use super::problem::{Problem, ProblemKind};
+use super::state::HttpState;
 
 /// How much of an oversized body the server reads and discards. Some clients read the response only
 /// after they have sent the whole body, and would otherwise miss the refusal. If the body is still
 /// longer, the server closes the connection.
 const DISCARDED_BYTES_MAX: usize = 32 << 20;
 
-/// The declared size of a body, or `bytes_max` if the size is larger or not declared.
+/// The most memory that [`receive`] needs for a body: none if it is declared too large.
 pub(super) fn expected_bytes(body: &Body, bytes_max: usize) -> usize {
-    let declared = body.size_hint().exact().and_then(|bytes| usize::try_from(bytes).ok());
-    declared.unwrap_or(bytes_max).min(bytes_max)
+    declared_bytes(body).map_or(bytes_max, |bytes| if bytes > bytes_max { 0 } else { bytes })
 }
 
-/// Receives a body of at most `bytes_max`. Fails if no data arrives for `idle`.
+/// Receives a body of at most `bytes_max`.
 pub(super) async fn receive(
-    mut body: Body,
+    state: &HttpState,
+    request: Request<Body>,
     bytes_max: usize,
-    idle: Duration,
 ) -> Result<Bytes, Problem> {
-    let declared = body.size_hint().exact().and_then(|bytes| usize::try_from(bytes).ok());
-    if declared.is_some_and(|bytes| bytes > bytes_max) {
-        discard(body, idle).await;
+    let awaits_continue = request.headers().contains_key(EXPECT);
+    let declared = declared_bytes(request.body());
+    let pace = Pace::new(&state.settings.http, state.clock);
+    let mut upload = Upload { body: request.into_body(), pace };
+    if let Some(bytes) = declared.filter(|bytes| *bytes > bytes_max) {
+        // The first read of the body would send `100 Continue`, which starts the upload.
+        if awaits_continue || bytes > DISCARDED_BYTES_MAX {
+            return Err(
+                too_large(bytes_max).with_header(CONNECTION, HeaderValue::from_static("close"))
+            );
+        }
+        upload.discard().await;
         return Err(too_large(bytes_max));
     }
-    let Some(first) = next(&mut body, idle).await? else { return Ok(Bytes::new()) };
+    let Some(first) = upload.next().await? else { return Ok(Bytes::new()) };
     if declared == Some(first.len()) {
         return Ok(first);
     }
@@ -39,46 +52,70 @@ pub(super) async fn receive(
     let mut piece = Some(first);
     while let Some(bytes) = piece {
         if whole.len() + bytes.len() > bytes_max {
-            discard(body, idle).await;
+            upload.discard().await;
             return Err(too_large(bytes_max));
         }
         whole.extend_from_slice(&bytes);
-        piece = next(&mut body, idle).await?;
+        piece = upload.next().await?;
     }
     Ok(whole.freeze())
 }
 
-async fn next(body: &mut Body, idle: Duration) -> Result<Option<Bytes>, Problem> {
-    loop {
-        let frame = tokio::time::timeout(idle, body.frame()).await.map_err(|_| {
-            Problem::new(ProblemKind::RequestTimeout, "the body stood still for too long")
-        })?;
-        match frame {
-            None => return Ok(None),
-            Some(Err(error)) => {
-                let detail = format!("the body broke off: {error}");
-                return Err(Problem::new(ProblemKind::MalformedRequest, detail));
-            }
+/// Parses a JSON body, which may come from a file with a byte order mark or in UTF-16.
+pub(super) fn parse_json<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, String> {
+    let text =
+        dynamo_text::decode(bytes).map_err(|error| format!("cannot read the body: {error}"))?;
+    serde_json::from_str(&text).map_err(|error| error.to_string())
+}
+
+struct Upload {
+    body: Body,
+    pace: Pace,
+}
+
+impl Upload {
+    async fn next(&mut self) -> Result<Option<Bytes>, Problem> {
+        loop {
+            let frame = tokio::select! {
+                biased;
+                frame = self.body.frame() => frame,
+                () = poll_fn(|cx| self.pace.poll_exhausted(cx)) => return Err(too_slow()),
+            };
+            let Some(frame) = frame else { return Ok(None) };
+            let frame = frame.map_err(|error| {
+                let detail = format!("cannot read the body: {error}");
+                Problem::new(ProblemKind::MalformedRequest, detail)
+            })?;
             // A frame without data holds trailers, which have no meaning here.
-            Some(Ok(frame)) => {
-                if let Ok(data) = frame.into_data() {
-                    return Ok(Some(data));
-                }
+            if let Ok(data) = frame.into_data() {
+                self.pace.advance(data.len());
+                return Ok(Some(data));
+            }
+        }
+    }
+
+    async fn discard(mut self) {
+        let mut discarded = 0;
+        while discarded < DISCARDED_BYTES_MAX {
+            match self.next().await {
+                Ok(Some(bytes)) => discarded += bytes.len(),
+                Ok(None) | Err(_) => return,
             }
         }
     }
 }
 
-async fn discard(mut body: Body, idle: Duration) {
-    let mut discarded = 0;
-    while discarded < DISCARDED_BYTES_MAX {
-        match next(&mut body, idle).await {
-            Ok(Some(bytes)) => discarded += bytes.len(),
-            Ok(None) | Err(_) => return,
-        }
-    }
+fn declared_bytes(body: &Body) -> Option<usize> {
+    body.size_hint().exact().map(|bytes| usize::try_from(bytes).unwrap_or(usize::MAX))
 }
 
 fn too_large(bytes_max: usize) -> Problem {
-    Problem::new(ProblemKind::ValueTooLarge, format!("at most {bytes_max} bytes are taken"))
+    let detail = format!("the body exceeds the limit of {bytes_max} bytes; send a smaller one");
+    Problem::new(ProblemKind::ValueTooLarge, detail)
+}
+
+fn too_slow() -> Problem {
+    let detail = "the body stalled or arrived too slowly; send it faster, or change \
+                  http.body_timeout and http.body_rate_min";
+    Problem::new(ProblemKind::RequestTimeout, detail)
 }

@@ -1,5 +1,6 @@
 //! Shows, lists and changes the settings of buckets.
 
+use std::fmt::Display;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -33,7 +34,8 @@ struct BucketBody<'a> {
     version: u64,
 }
 
-#[derive(Serialize)]
+#[derive(Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
 struct LimitsBody {
     value_bytes_max: usize,
     siblings_max: usize,
@@ -67,7 +69,7 @@ struct BucketsBody<'a> {
 
 /// The body of a change. Missing fields take the defaults of the profile.
 #[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
+#[serde(deny_unknown_fields, expecting = "an object with bucket settings")]
 struct SettingsBody {
     profile: Option<String>,
     reconciliation: Option<String>,
@@ -75,6 +77,37 @@ struct SettingsBody {
     w: Option<u8>,
     durability: Option<String>,
     expiry_ms: Option<u64>,
+    // A client may send back the body of a GET, which also has the fields below.
+    bucket: Option<String>,
+    n: Option<u8>,
+    limits: Option<LimitsBody>,
+    /// The cluster numbers the versions, so that saved settings can be restored at any time.
+    #[serde(rename = "version")]
+    _version: Option<u64>,
+}
+
+impl SettingsBody {
+    /// Refuses a body that differs in a field which a PUT cannot change.
+    fn check_fixed_fields(&self, bucket: &Bucket, facts: &HttpFacts) -> Result<(), String> {
+        fn check<T: PartialEq + Display>(
+            field: &str,
+            given: Option<T>,
+            fixed: T,
+        ) -> Result<(), String> {
+            given.filter(|given| *given != fixed).map_or(Ok(()), |given| {
+                Err(format!("cannot change `{field}` from {fixed} to {given}; correct or omit it"))
+            })
+        }
+        check("bucket", self.bucket.as_deref(), bucket.as_str())?;
+        check("n", self.n, facts.replication.get())?;
+        let Some(limits) = &self.limits else { return Ok(()) };
+        check(
+            "limits.value_bytes_max",
+            Some(limits.value_bytes_max),
+            facts.limits.value_bytes_max,
+        )?;
+        check("limits.siblings_max", Some(limits.siblings_max), facts.limits.siblings_max)
+    }
 }
 
 /// `GET /v1/buckets/{bucket}`.
@@ -100,22 +133,27 @@ pub(super) async fn put(
 async fn put_bucket(state: &HttpState, request: Request<Body>) -> Result<Response<Body>, Problem> {
     let bucket = target::bucket(request.uri().path(), "/v1/buckets/")?;
     Query::parse(request.uri().query())?.finish()?;
-    let idle = state.settings.http.body_timeout;
-    let bytes = body::receive(request.into_body(), SETTINGS_BYTES_MAX, idle).await?;
-    let settings = parse_settings(&bytes, &state.facts)
+    let bytes = body::receive(state, request, SETTINGS_BYTES_MAX).await?;
+    let settings = parse_settings(&bytes, &bucket, &state.facts)
         .map_err(|detail| Problem::new(ProblemKind::InvalidSettings, detail))?;
     let reply = state.node.ask(StoreRequest::PutBucket { bucket, settings }).await;
     bucket_response(state, reply.map_err(|error| Problem::of_ask(error, true))?)
 }
 
-fn parse_settings(bytes: &[u8], facts: &HttpFacts) -> Result<BucketSettings, String> {
-    let body: SettingsBody = serde_json::from_slice(bytes).map_err(|error| error.to_string())?;
+fn parse_settings(
+    bytes: &[u8],
+    bucket: &Bucket,
+    facts: &HttpFacts,
+) -> Result<BucketSettings, String> {
+    let body: SettingsBody = body::parse_json(bytes)?;
+    body.check_fixed_fields(bucket, facts)?;
     fn named<T>(
         what: &str,
         name: Option<String>,
         find: fn(&str) -> Option<T>,
     ) -> Result<Option<T>, String> {
-        let known = |name: String| find(&name).ok_or_else(|| format!("no {what} `{name}`"));
+        let known =
+            |name: String| find(&name).ok_or_else(|| format!("there is no {what} `{name}`"));
         name.map(known).transpose()
     }
     let profile = named("profile", body.profile, Profile::from_name)?.unwrap_or_default();
@@ -130,7 +168,7 @@ fn parse_settings(bytes: &[u8], facts: &HttpFacts) -> Result<BucketSettings, Str
     let quorum = Quorum::new(facts.replication, r, w).map_err(|error| error.to_string())?;
     (settings.r, settings.w) = (quorum.r(), quorum.w());
     if body.expiry_ms == Some(0) {
-        return Err("expiry_ms is at least 1".to_owned());
+        return Err("expiry_ms must be at least 1, or null".to_owned());
     }
     settings.expiry = body.expiry_ms.map(Duration::from_millis);
     Ok(settings)
@@ -172,6 +210,10 @@ mod tests {
     use crate::http::MemberNames;
     use crate::identity_files::ClusterSecret;
 
+    fn bucket() -> Bucket {
+        Bucket::new("b").unwrap()
+    }
+
     fn facts() -> HttpFacts {
         HttpFacts {
             node: NodeId(1),
@@ -184,10 +226,15 @@ mod tests {
 
     #[test]
     fn what_is_left_out_is_the_profiles_default() {
-        let settings = parse_settings(br#"{"profile":"read-engine"}"#, &facts()).unwrap();
-        assert_eq!((settings.r, settings.w), (1, 3));
         let settings =
-            parse_settings(br#"{"w":1,"expiry_ms":5,"durability":"buffered"}"#, &facts()).unwrap();
+            parse_settings(br#"{"profile":"read-engine"}"#, &bucket(), &facts()).unwrap();
+        assert_eq!((settings.r, settings.w), (1, 3));
+        let settings = parse_settings(
+            br#"{"w":1,"expiry_ms":5,"durability":"buffered"}"#,
+            &bucket(),
+            &facts(),
+        )
+        .unwrap();
         assert_eq!((settings.profile, settings.r, settings.w), (Profile::BusinessLogic, 2, 1));
         assert_eq!(settings.expiry, Some(Duration::from_millis(5)));
         assert_eq!(settings.durability, Durability::Buffered);
@@ -198,17 +245,20 @@ mod tests {
         for (body, expected) in [
             ("", "EOF"),
             ("[]", "invalid"),
-            (r#"{"n":3}"#, "unknown field `n`"),
-            (r#"{"version":1}"#, "unknown field `version`"),
+            (r#"{"n":5}"#, "cannot change `n` from 3 to 5"),
+            (r#"{"bucket":"c"}"#, "cannot change `bucket` from b to c"),
+            (r#"{"limits":{"value_bytes_max":1,"siblings_max":100}}"#, "`limits.value_bytes_max`"),
+            (r#"{"limits":{"value_bytes_max":1048576,"siblings_max":1}}"#, "`limits.siblings_max`"),
+            (r#"{"expiry":1}"#, "unknown field `expiry`"),
             (r#"{"r":0}"#, "r is from 1 to n=3"),
             (r#"{"w":4}"#, "w is from 1 to n=3"),
             (r#"{"w":-1}"#, "invalid value"),
             (r#"{"profile":"fast"}"#, "no profile `fast`"),
             (r#"{"durability":"maybe"}"#, "no durability `maybe`"),
-            (r#"{"expiry_ms":0}"#, "expiry_ms is at least 1"),
+            (r#"{"expiry_ms":0}"#, "expiry_ms must be at least 1, or null"),
             (r#"{"r":1} x"#, "trailing characters"),
         ] {
-            let refused = parse_settings(body.as_bytes(), &facts()).unwrap_err();
+            let refused = parse_settings(body.as_bytes(), &bucket(), &facts()).unwrap_err();
             assert!(refused.contains(expected), "{body}: {refused}");
         }
     }

@@ -280,7 +280,7 @@ async fn cancel_moves(
     request: Request<Body>,
 ) -> Result<Response<Body>, Problem> {
     let bytes = receive(state, request).await?;
-    if !bytes.is_empty() {
+    if !bytes.trim_ascii().is_empty() {
         let CancelRequestBody {} = parse(&bytes)?;
     }
     match ask(state, StoreRequest::CancelMoves, true).await? {
@@ -300,8 +300,8 @@ pub(super) async fn force(
 async fn force_moves(state: &HttpState, request: Request<Body>) -> Result<Response<Body>, Problem> {
     let bytes = receive(state, request).await?;
     let ForceRequestBody { given_up, commit } = parse(&bytes)?;
-    if given_up.is_empty() {
-        return Err(malformed("`given_up` names the nodes that are gone for good"));
+    if !(1..=CHANGES_MAX).contains(&given_up.len()) {
+        return Err(malformed(format!("`given_up` must name 1 to {CHANGES_MAX} nodes")));
     }
     plan_response(ask(state, StoreRequest::ForceMoves { given_up, commit }, commit).await?)
 }
@@ -321,8 +321,7 @@ async fn list_transfers(state: &HttpState, uri: &Uri) -> Result<Response<Body>, 
 
 async fn receive(state: &HttpState, request: Request<Body>) -> Result<Bytes, Problem> {
     Query::parse(request.uri().query())?.finish()?;
-    let idle = state.settings.http.body_timeout;
-    body::receive(request.into_body(), CHANGES_BYTES_MAX, idle).await
+    body::receive(state, request, CHANGES_BYTES_MAX).await
 }
 
 async fn ask(state: &HttpState, request: StoreRequest, changes: bool) -> Result<Reply, Problem> {
@@ -341,7 +340,7 @@ fn malformed(detail: impl Into<String>) -> Problem {
 }
 
 fn parse<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Problem> {
-    serde_json::from_slice(bytes).map_err(|error| malformed(error.to_string()))
+    body::parse_json(bytes).map_err(malformed)
 }
 
 fn understood(changes: Vec<ChangeBody>) -> Result<Vec<ClusterChange>, Problem> {
@@ -354,7 +353,7 @@ fn understood(changes: Vec<ChangeBody>) -> Result<Vec<ClusterChange>, Problem> {
 fn parse_plan(text: &str) -> Result<u128, Problem> {
     let is_digest = text.len() == PLAN_DIGITS && text.bytes().all(|b| b.is_ascii_hexdigit());
     let plan = is_digest.then(|| u128::from_str_radix(text, 16).ok()).flatten();
-    plan.ok_or_else(|| malformed(format!("`plan` is {PLAN_DIGITS} hexadecimal digits")))
+    plan.ok_or_else(|| malformed(format!("`plan` must have {PLAN_DIGITS} hexadecimal digits")))
 }
 
 #[cfg(test)]

@@ -83,6 +83,8 @@ pub(super) async fn metrics(State(state): State<Arc<HttpState>>) -> Response<Bod
                 hints: hints.collect(),
                 status: &status,
                 hint_bytes_max: state.settings.hint_bytes_max,
+                free_bytes_min: state.settings.free_bytes_min,
+                requests: &state.node.metrics,
                 http_in_flight: state.in_flight.requests(),
             };
             let text = metrics::render(&state.metrics, &state.sources, &figures);

@@ -1,8 +1,7 @@
 //! Bounds the requests that are served at once, and the bytes of their bodies.
 
-use std::sync::atomic::{AtomicUsize, Ordering};
-
 use super::problem::{Problem, ProblemKind};
+use crate::quota::{Quota, Share};
 
 /// When a refused client should try again, in milliseconds: a few requests take this long.
 const RETRY_AFTER_MS: u32 = 50;
@@ -10,63 +9,55 @@ const RETRY_AFTER_MS: u32 = 50;
 /// Counts the requests in progress and the bytes of their bodies.
 #[derive(Debug)]
 pub(super) struct InFlight {
-    requests: Counter,
-    bytes: Counter,
-}
-
-#[derive(Debug)]
-struct Counter {
-    taken: AtomicUsize,
-    max: usize,
-}
-
-/// A share of a counter, given back when dropped.
-#[derive(Debug)]
-pub(super) struct Share<'a> {
-    counter: &'a Counter,
-    amount: usize,
+    requests: Quota,
+    request_bytes: Quota,
+    /// Apart from `request_bytes`, so that slow readers cannot block writes.
+    response_bytes: Quota,
 }
 
 impl InFlight {
     pub(super) fn new(requests_max: usize, bytes_max: usize) -> Self {
-        let counter = |max| Counter { taken: AtomicUsize::new(0), max };
-        Self { requests: counter(requests_max), bytes: counter(bytes_max) }
+        Self {
+            requests: Quota::new(requests_max),
+            request_bytes: Quota::new(bytes_max),
+            response_bytes: Quota::new(bytes_max),
+        }
     }
 
     /// Reserves a place for one request.
-    pub(super) fn request(&self) -> Result<Share<'_>, Problem> {
-        self.requests.take(1).ok_or_else(|| overloaded("too many requests are under way"))
+    pub(super) fn request(&self) -> Result<Share, Problem> {
+        self.requests.take(1).ok_or_else(|| overloaded("requests", "http.requests_max"))
     }
 
-    /// Reserves room for a body of this many bytes. A body larger than the whole bound is accepted
-    /// only while no other body is in progress.
-    pub(super) fn body(&self, bytes: usize) -> Result<Share<'_>, Problem> {
-        self.bytes.take(bytes.min(self.bytes.max)).ok_or_else(|| {
-            overloaded("the bodies under way take all the memory that there is for them")
-        })
+    /// Reserves memory for the body of a request.
+    pub(super) fn body(&self, bytes: usize) -> Result<Share, Problem> {
+        let share = self.request_bytes.take(bytes);
+        share.ok_or_else(|| overloaded("uploads", "limits.bytes_in_flight_max"))
+    }
+
+    /// Reserves memory for the body of a response.
+    pub(super) fn response(&self, bytes: usize) -> Result<Share, Problem> {
+        let share = self.response_bytes.take_for_buffer(bytes);
+        share.ok_or_else(|| overloaded("responses", "limits.bytes_in_flight_max"))
     }
 
     /// How many requests are in progress.
     pub(super) fn requests(&self) -> usize {
-        self.requests.taken.load(Ordering::Relaxed)
+        self.requests.taken()
     }
 }
 
-impl Counter {
-    fn take(&self, amount: usize) -> Option<Share<'_>> {
-        let update = |taken: usize| taken.checked_add(amount).filter(|sum| *sum <= self.max);
-        self.taken.fetch_update(Ordering::Relaxed, Ordering::Relaxed, update).ok()?;
-        Some(Share { counter: self, amount })
-    }
+/// The answer to a connection beyond `http.connections_max`. Connections last longer than requests,
+/// so the client should wait a second.
+pub(super) fn too_many_connections() -> Problem {
+    let detail =
+        "the node has reached http.connections_max; close idle connections, or ask another node";
+    Problem::retry(ProblemKind::Overloaded, detail, 1000)
 }
 
-impl Drop for Share<'_> {
-    fn drop(&mut self) {
-        self.counter.taken.fetch_sub(self.amount, Ordering::Relaxed);
-    }
-}
-
-fn overloaded(detail: &str) -> Problem {
+fn overloaded(what: &str, setting: &str) -> Problem {
+    let detail =
+        format!("the {what} in progress have reached {setting}; try again, or ask another node");
     Problem::retry(ProblemKind::Overloaded, detail, RETRY_AFTER_MS)
 }
 

@@ -14,15 +14,16 @@ use dynamo_messages::{
 use dynamo_types::limits::{CONTENT_TYPE_BYTES_MAX, CONTEXT_TEXT_BYTES_MAX, CONTEXTS_PER_PUT_MAX};
 use dynamo_types::{Key, ObjectName, RequestId, WallTime};
 use dynamo_versioning::Content;
-use http::header::CONTENT_TYPE;
+use http::header::{CONTENT_SECURITY_POLICY, CONTENT_TYPE};
 use http::{HeaderMap, HeaderName, HeaderValue, Request, Response, StatusCode, Uri};
 use serde::Serialize;
 
-use super::body;
 use super::problem::{Problem, ProblemKind};
-use super::router::{answer, json, unexpected};
+use super::router::{answer, json_holding, unexpected};
 use super::state::HttpState;
 use super::target::{self, Query};
+use super::{body, browsers};
+use crate::quota::Share;
 
 const CONTEXT: HeaderName = HeaderName::from_static("dynamo-context");
 const SIBLINGS: HeaderName = HeaderName::from_static("dynamo-siblings");
@@ -46,7 +47,7 @@ async fn get_object(state: &HttpState, uri: &Uri) -> Result<Response<Body>, Prob
     query.finish()?;
     let reply = state.node.ask(StoreRequest::Get { name, options }).await;
     match reply.map_err(|error| Problem::of_ask(error, false))? {
-        Reply::Object(object) => object_response(object),
+        Reply::Object(object) => object_response(state, object),
         other => Err(unexpected(other)),
     }
 }
@@ -67,28 +68,37 @@ struct SiblingBody {
     expires_at: Option<String>,
 }
 
-fn object_response(mut object: ObjectReply) -> Result<Response<Body>, Problem> {
+fn object_response(state: &HttpState, mut object: ObjectReply) -> Result<Response<Body>, Problem> {
     let count = object.siblings.len();
     let mut response = match count {
-        0 => Problem::new(ProblemKind::NoSuchObject, "the key has no value").into_response(),
+        0 => Problem::new(
+            ProblemKind::NoSuchObject,
+            "the key was never written, was deleted or has expired",
+        )
+        .into_response(),
         1 => {
             let sibling = object.siblings.remove(0);
             let content_type = HeaderValue::from_bytes(&sibling.content_type).ok();
             let content_type = content_type.filter(|value| !value.is_empty());
-            let mut response = Response::new(Body::from(sibling.value));
+            let memory = state.in_flight.response(sibling.value.len())?;
+            let mut response = Response::new(Body::from(memory.tie_to(sibling.value)));
             let content_type = content_type.unwrap_or(DEFAULT_CONTENT_TYPE);
             response.headers_mut().insert(CONTENT_TYPE, content_type);
             response
         }
         _ => {
+            // Base64 turns three bytes into four.
+            let encoded = object.siblings.iter().map(|sibling| sibling.value.len().div_ceil(3) * 4);
+            let memory = state.in_flight.response(encoded.sum())?;
             let siblings = object.siblings.iter().map(sibling_body).collect();
             let body = SiblingsBody { context: &object.context, siblings };
-            let mut response = json(&body);
+            let mut response = json_holding(memory, &body);
             *response.status_mut() = StatusCode::MULTIPLE_CHOICES;
             response
         }
     };
     let headers = response.headers_mut();
+    headers.insert(CONTENT_SECURITY_POLICY, browsers::VALUE_POLICY);
     headers.insert(SIBLINGS, HeaderValue::from(count));
     // Send the context even without a value: a put after a delete must cover the tombstone.
     headers.insert(CONTEXT, context_value(object.context)?);
@@ -115,7 +125,7 @@ pub(super) fn timestamp(at: WallTime) -> String {
 
 fn context_value(context: String) -> Result<HeaderValue, Problem> {
     HeaderValue::try_from(context)
-        .map_err(|_| Problem::new(ProblemKind::Internal, "a context that no header can carry"))
+        .map_err(|_| Problem::new(ProblemKind::Internal, "the context is not a valid header value"))
 }
 
 /// `PUT /v1/kv/{bucket}/{key}`.
@@ -132,14 +142,13 @@ async fn put_object(state: &HttpState, request: Request<Body>) -> Result<Respons
     let target = MutationTarget::of(state, request.uri(), request.headers())?;
     let content_type = request.headers().get(CONTENT_TYPE).map_or(&b""[..], HeaderValue::as_bytes);
     if content_type.len() > CONTENT_TYPE_BYTES_MAX {
-        let detail = format!("Content-Type has at most {CONTENT_TYPE_BYTES_MAX} bytes");
+        let detail = format!("Content-Type exceeds {CONTENT_TYPE_BYTES_MAX} bytes");
         return Err(Problem::new(ProblemKind::InvalidHeader, detail));
     }
     let content_type = Bytes::copy_from_slice(content_type);
     let bytes_max = state.facts.limits.value_bytes_max;
-    let body = request.into_body();
-    let _room = state.in_flight.body(body::expected_bytes(&body, bytes_max))?;
-    let bytes = body::receive(body, bytes_max, state.settings.http.body_timeout).await?;
+    let _room = state.in_flight.body(body::expected_bytes(request.body(), bytes_max))?;
+    let bytes = body::receive(state, request, bytes_max).await?;
     mutate(state, target, Content::Value { bytes, content_type }).await
 }
 
@@ -211,10 +220,11 @@ fn contexts(headers: &HeaderMap) -> Result<Vec<String>, Problem> {
     let refused = |detail: String| Problem::new(ProblemKind::InvalidContext, detail);
     let mut contexts = Vec::new();
     for header in headers.get_all(CONTEXT) {
-        let text = header.to_str().map_err(|_| refused("not the text of a context".to_owned()))?;
+        let text =
+            header.to_str().map_err(|_| refused("Dynamo-Context is not ASCII text".to_owned()))?;
         for context in text.split(',').map(str::trim).filter(|context| !context.is_empty()) {
             if context.len() > CONTEXT_TEXT_BYTES_MAX {
-                let detail = format!("a context has at most {CONTEXT_TEXT_BYTES_MAX} bytes");
+                let detail = format!("a context exceeds {CONTEXT_TEXT_BYTES_MAX} bytes");
                 return Err(refused(detail));
             }
             contexts.push(context.to_owned());
@@ -237,13 +247,13 @@ fn request_id(
     let Some(key) = given.next() else {
         let mut id = [0; 16];
         getrandom::fill(&mut id).map_err(|error| {
-            Problem::new(ProblemKind::Internal, format!("no randomness: {error}"))
+            Problem::new(ProblemKind::Internal, format!("cannot generate a request id: {error}"))
         })?;
         return Ok((RequestId(u128::from_be_bytes(id)), false));
     };
     let key = key.as_bytes();
     if given.next().is_some() || !(1..=IDEMPOTENCY_KEY_BYTES_MAX).contains(&key.len()) {
-        let detail = format!("one Idempotency-Key of 1 to {IDEMPOTENCY_KEY_BYTES_MAX} bytes");
+        let detail = format!("send one Idempotency-Key of 1 to {IDEMPOTENCY_KEY_BYTES_MAX} bytes");
         return Err(Problem::new(ProblemKind::InvalidHeader, detail));
     }
     // The hash is keyed with the cluster's secret, so that nobody can guess the id of another
@@ -269,7 +279,7 @@ async fn list_keys(state: &HttpState, uri: &Uri) -> Result<Response<Body>, Probl
     let bucket = target::bucket(uri.path(), target::OBJECTS)?;
     let mut query = Query::parse(uri.query())?;
     let limit = query.limit()?;
-    let prefix = query.take("prefix").unwrap_or_default();
+    let prefix = query.prefix()?;
     let after = query.take("after").map(Key::new).transpose();
     let after = after.map_err(|error| {
         Problem::new(ProblemKind::InvalidParameter, format!("`after`: {error}"))
@@ -278,7 +288,10 @@ async fn list_keys(state: &HttpState, uri: &Uri) -> Result<Response<Body>, Probl
     query.finish()?;
     let asked = StoreRequest::List { bucket, after, prefix, limit, options };
     match state.node.ask(asked).await.map_err(|error| Problem::of_ask(error, false))? {
-        Reply::Page(page) => Ok(page_response(&page)),
+        Reply::Page(page) => {
+            let bytes = page.keys.iter().map(|key| key.as_bytes().len()).sum();
+            Ok(page_response(state.in_flight.response(bytes)?, &page))
+        }
         other => Err(unexpected(other)),
     }
 }
@@ -310,14 +323,14 @@ struct PageBody<'a> {
     next: Option<String>,
 }
 
-fn page_response(page: &ListPage) -> Response<Body> {
+fn page_response(memory: Share, page: &ListPage) -> Response<Body> {
     let keys = page.keys.iter().map(KeyBody::of);
     let last = page.keys.last().filter(|_| page.more);
     let next = last.map(|key| {
         percent_encoding::percent_encode(key.as_bytes(), percent_encoding::NON_ALPHANUMERIC)
             .to_string()
     });
-    json(&PageBody { keys: keys.collect(), more: page.more, next })
+    json_holding(memory, &PageBody { keys: keys.collect(), more: page.more, next })
 }
 
 #[cfg(test)]
@@ -328,7 +341,7 @@ mod tests {
     fn a_page_shows_text_as_text_and_bytes_as_base64() {
         let key = |bytes: &'static [u8]| Key::new(bytes).unwrap();
         let page = ListPage { keys: vec![key(b"a b"), key(b"\xff/")], more: true };
-        let response = page_response(&page);
+        let response = page_response(Share::default(), &page);
         assert_eq!(response.status(), 200);
         let body = PageBody {
             keys: vec![KeyBody::Text("a b"), KeyBody::Bytes { base64: "/y8=".into() }],

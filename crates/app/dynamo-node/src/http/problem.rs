@@ -50,34 +50,41 @@ problems! {
     InvalidKey = BAD_REQUEST, "invalid-key", "The key is invalid";
     /// A query parameter that is unknown, doubled, malformed or out of range.
     InvalidParameter = BAD_REQUEST, "invalid-parameter", "A parameter is invalid";
-    /// A header that is malformed.
+    /// A header that is malformed, or that the node cannot honour.
     InvalidHeader = BAD_REQUEST, "invalid-header", "A header is invalid";
     /// A context that is garbled, foreign or for another key.
     InvalidContext = BAD_REQUEST, "invalid-context", "The context is invalid";
     /// Bucket settings that are malformed or impossible.
     InvalidSettings = BAD_REQUEST, "invalid-settings", "The bucket settings are invalid";
     /// A malformed membership change.
-    InvalidChange = BAD_REQUEST, "invalid-change", "The change of the members is malformed";
+    InvalidChange = BAD_REQUEST, "invalid-change", "The membership change is malformed";
     /// No credential, or an unknown one.
     Unauthorized = UNAUTHORIZED, "unauthorized", "A valid credential is needed";
     /// A credential that does not allow this.
     Forbidden = FORBIDDEN, "forbidden", "The credential does not allow this";
+    /// A request from a web page of another origin.
+    ForeignOrigin = FORBIDDEN, "foreign-origin", "Requests from other web sites are not allowed";
+    /// A host name that a node without tokens does not answer to.
+    UnknownHost = FORBIDDEN, "unknown-host", "The node does not answer to this host name";
     /// A path that does not exist.
     NotFound = NOT_FOUND, "not-found", "There is no such path";
     /// A key without a value.
     NoSuchObject = NOT_FOUND, "no-such-object", "The key has no value";
     /// A method that the path does not have.
-    MethodNotAllowed = METHOD_NOT_ALLOWED, "method-not-allowed", "The path has no such method";
+    MethodNotAllowed = METHOD_NOT_ALLOWED, "method-not-allowed", "The method is not allowed";
     /// A request that did not arrive in time.
     RequestTimeout = REQUEST_TIMEOUT, "request-timeout", "The request did not arrive in time";
     /// A key with as many siblings as it may hold.
     TooManySiblings = CONFLICT, "too-many-siblings", "The key holds too many siblings";
     /// A membership change that is not possible, or a plan made before the cluster changed.
-    ChangeRefused = CONFLICT, "change-refused", "The members cannot be changed so";
+    ChangeRefused = CONFLICT, "change-refused", "This membership change is not possible";
     /// A value over the limit.
     ValueTooLarge = PAYLOAD_TOO_LARGE, "value-too-large", "The value is too large";
     /// A request line over the limit.
     UriTooLong = URI_TOO_LONG, "uri-too-long", "The path and query are too long";
+    /// A body with a `Content-Encoding`.
+    UnsupportedEncoding = UNSUPPORTED_MEDIA_TYPE, "unsupported-encoding",
+        "The content encoding is not supported";
     /// An idempotency key that was used for another put.
     RequestIdReused = UNPROCESSABLE_ENTITY, "request-id-reused",
         "The idempotency key was used for another put";
@@ -85,14 +92,14 @@ problems! {
     HeadersTooLarge = REQUEST_HEADER_FIELDS_TOO_LARGE, "headers-too-large",
         "The headers are too large";
     /// A bug in the node.
-    Internal = INTERNAL_SERVER_ERROR, "internal", "The node made a mistake";
+    Internal = INTERNAL_SERVER_ERROR, "internal", "The node had an internal error";
     /// Something that this build cannot do.
-    Unsupported = NOT_IMPLEMENTED, "unsupported", "This build cannot do that";
+    Unsupported = NOT_IMPLEMENTED, "unsupported", "This release lacks the feature";
     /// Too few replicas; nothing was applied.
     NotEnoughReplicas = SERVICE_UNAVAILABLE, "not-enough-replicas",
         "Too few replicas can be reached";
     /// The node is overloaded; this request was not applied.
-    Overloaded = SERVICE_UNAVAILABLE, "overloaded", "The node has too much to do";
+    Overloaded = SERVICE_UNAVAILABLE, "overloaded", "The node is overloaded";
     /// The disk cannot be used; nothing was applied.
     StorageFailed = SERVICE_UNAVAILABLE, "storage-failed", "The node cannot use its disk";
     /// The node is not ready yet, or is stopping or has left the cluster.
@@ -100,9 +107,9 @@ problems! {
     /// The node is stopping; this request was not applied.
     Stopping = SERVICE_UNAVAILABLE, "stopping", "The node is stopping";
     /// It is not known whether the put takes effect.
-    OutcomeUnknown = GATEWAY_TIMEOUT, "outcome-unknown", "The outcome is not known";
+    OutcomeUnknown = GATEWAY_TIMEOUT, "outcome-unknown", "The outcome is unknown";
     /// A disk, or the space for hints, is full; nothing was applied.
-    StorageFull = INSUFFICIENT_STORAGE, "storage-full", "There is no room to store it";
+    StorageFull = INSUFFICIENT_STORAGE, "storage-full", "The storage is full";
 }
 
 /// An error, ready to become a response.
@@ -155,7 +162,7 @@ impl Problem {
         match failure {
             Failure::Invalid { reason, detail } => Self::new(kind_of_invalid(reason), detail),
             Failure::NotEnoughReplicas { reached, needed } => {
-                let detail = format!("{reached} of {needed} replicas; nothing was applied");
+                let detail = format!("reached {reached} of {needed} replicas; nothing was applied");
                 Self::new(ProblemKind::NotEnoughReplicas, detail).counts(reached, needed)
             }
             Failure::OutcomeUnknown { reached, needed } => {
@@ -165,7 +172,8 @@ impl Problem {
                 Self::new(ProblemKind::OutcomeUnknown, detail).counts(reached, needed)
             }
             Failure::Overloaded { retry_after_ms } => {
-                let detail = "refused before any work; this request was not applied";
+                let detail =
+                    "the node is busy or leaving and did not apply this request; try again";
                 Self::retry(ProblemKind::Overloaded, detail, retry_after_ms)
             }
             Failure::StorageFull => Self::new(
@@ -242,6 +250,11 @@ impl Problem {
         serde_json::to_vec(&body).expect("strings and numbers can be written")
     }
 
+    /// The value of `Retry-After`, which takes whole seconds only.
+    pub(super) fn retry_after_seconds(&self) -> Option<u32> {
+        self.retry_after_ms.map(|milliseconds| milliseconds.div_ceil(1000).max(1))
+    }
+
     /// The complete response: status, headers and body.
     #[must_use]
     pub fn into_response(self) -> Response<Body> {
@@ -251,9 +264,8 @@ impl Problem {
         response.extensions_mut().insert(self.kind);
         let headers = response.headers_mut();
         headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/problem+json"));
-        if let Some(milliseconds) = self.retry_after_ms {
-            // The header takes whole seconds only.
-            headers.insert(RETRY_AFTER, HeaderValue::from(milliseconds.div_ceil(1000).max(1)));
+        if let Some(seconds) = self.retry_after_seconds() {
+            headers.insert(RETRY_AFTER, HeaderValue::from(seconds));
         }
         if self.kind == ProblemKind::Unauthorized {
             headers.insert(WWW_AUTHENTICATE, HeaderValue::from_static("Bearer"));

@@ -8,18 +8,20 @@ use axum::body::Body;
 use axum::extract::Request as AxumRequest;
 use axum::routing::{get, post};
 use dynamo_messages::Reply;
-use http::header::{AUTHORIZATION, CONTENT_TYPE};
-use http::{HeaderValue, Method, Request, Response};
+use http::header::{AUTHORIZATION, CONTENT_TYPE, X_CONTENT_TYPE_OPTIONS};
+use http::{HeaderValue, Request, Response};
 use hyper::body::Incoming;
 use hyper::service::Service as _;
 use hyper_util::service::TowerToHyperService;
 use serde::Serialize;
 
+use super::limits::too_many_connections;
 use super::problem::{Problem, ProblemKind};
 use super::state::HttpState;
-use super::{buckets, changes, cluster, explain, health, objects, target};
+use super::{browsers, buckets, changes, cluster, explain, health, objects, target, write_headers};
 use crate::access::{Access, Permission};
-use crate::metrics::Route;
+use crate::metrics::{Protocol, Route};
+use crate::quota::Share;
 
 /// Assigns a handler to each path and method.
 pub(super) fn router(state: &Arc<HttpState>) -> Router {
@@ -49,7 +51,7 @@ pub(super) fn router(state: &Arc<HttpState>) -> Router {
 
 /// The router adds the `Allow` header.
 async fn method_not_allowed(request: AxumRequest) -> Response<Body> {
-    let detail = format!("{} cannot be used here", request.method());
+    let detail = format!("this path does not support {}; see `Allow`", request.method());
     std::future::ready(Problem::new(ProblemKind::MethodNotAllowed, detail).into_response()).await
 }
 
@@ -60,45 +62,88 @@ async fn no_such_path(request: AxumRequest) -> Response<Body> {
     let prefixes = [target::OBJECTS, target::EXPLAIN];
     let below = prefixes.into_iter().find(|prefix| path.starts_with(prefix) && path != *prefix);
     let problem = below.and_then(|prefix| target::object(path, prefix).err());
-    let problem =
-        problem.unwrap_or_else(|| Problem::new(ProblemKind::NotFound, format!("no path `{path}`")));
+    let problem = problem.unwrap_or_else(|| {
+        Problem::new(ProblemKind::NotFound, format!("no route matches `{path}`"))
+    });
     std::future::ready(problem.into_response()).await
+}
+
+/// The requests that a connection may make.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Admission {
+    Regular,
+    /// The connection is beyond `http.connections_max`: it may ask for health and metrics.
+    HealthOnly,
 }
 
 /// Serves one request: admission, credentials, the route, and the metrics.
 pub(super) async fn serve(
     state: Arc<HttpState>,
     router: Router,
+    admission: Admission,
     request: Request<Incoming>,
 ) -> Result<Response<Body>, Infallible> {
     let begun = state.clock.monotonic();
     let route = Route::of(request.method(), request.uri().path());
-    let response = match admit(&state, &request) {
+    let mut response = match admit(&state, admission, route, &request) {
         Err(problem) => problem.into_response(),
         Ok(_place) => TowerToHyperService::new(router).call(request).await?,
     };
+    response.headers_mut().insert(X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
     let took = state.clock.monotonic().saturating_since(begun);
-    let problem = response.extensions().get::<ProblemKind>().map(|kind| kind.slug());
-    state.metrics.record(route, response.status(), took, problem);
+    let problem = response.extensions().get::<ProblemKind>().copied();
+    state.metrics.record(route, response.status(), took, problem.map(ProblemKind::slug));
+    state.node.metrics.record(route, Protocol::Http, problem, took);
     Ok(response)
 }
 
-fn admit<'a>(
-    state: &'a HttpState,
+/// Runs the checks that precede every handler. Returns the request's place among
+/// `http.requests_max`.
+fn admit(
+    state: &HttpState,
+    admission: Admission,
+    route: Route,
     request: &Request<Incoming>,
-) -> Result<Option<super::limits::Share<'a>>, Problem> {
+) -> Result<Share, Problem> {
+    let is_health = route == Route::Health;
+    if admission == Admission::HealthOnly && !is_health {
+        return Err(too_many_connections());
+    }
+    let needed = Permission::for_http(request.method(), request.uri().path());
+    browsers::check_origin(request.headers())?;
+    // Load balancers probe under host names of their own.
+    let is_probe = is_health && needed.is_none();
+    if !is_probe {
+        browsers::check_host(state, request.headers())?;
+    }
+    if let Some(needed) = needed {
+        authorize(state, request, needed)?;
+    }
+    if !request.method().is_safe() {
+        write_headers::check(request.headers())?;
+    }
+    // Monitoring matters most when the node is overloaded.
+    if is_health { Ok(Share::default()) } else { state.in_flight.request() }
+}
+
+fn authorize(
+    state: &HttpState,
+    request: &Request<Incoming>,
+    needed: Permission,
+) -> Result<(), Problem> {
     let path = request.uri().path();
-    let Some(needed) = needed_permission(request.method(), path) else { return Ok(None) };
     let bearer = request.headers().get(AUTHORIZATION).map(HeaderValue::as_bytes);
     match state.access.decide(bearer.and_then(bearer_token), needed) {
-        Access::Granted => state.in_flight.request().map(Some),
+        Access::Granted => Ok(()),
         Access::Unknown => {
-            Err(Problem::new(ProblemKind::Unauthorized, "send `Authorization: Bearer TOKEN`"))
+            let detail = "the token is missing or unknown; send `Authorization: Bearer TOKEN`";
+            Err(Problem::new(ProblemKind::Unauthorized, detail))
         }
         Access::Forbidden { principal } => {
             let needed = needed.name();
             tracing::warn!(principal, needed, path, "a credential was refused");
-            let detail = format!("`{principal}` has no permission `{needed}`");
+            let detail =
+                format!("`{principal}` lacks the permission `{needed}`; use another token");
             Err(Problem::new(ProblemKind::Forbidden, detail))
         }
     }
@@ -110,22 +155,6 @@ fn bearer_token(header: &[u8]) -> Option<&[u8]> {
     scheme.eq_ignore_ascii_case(b"bearer ").then(|| token.trim_ascii())
 }
 
-/// The permission that a request needs. `/healthz` and `/readyz` need none, because they tell
-/// nothing about the data.
-fn needed_permission(method: &Method, path: &str) -> Option<Permission> {
-    if path == "/healthz" || path == "/readyz" {
-        return None;
-    }
-    let reads = matches!(*method, Method::GET | Method::HEAD | Method::OPTIONS);
-    Some(if reads {
-        Permission::Read
-    } else if path.starts_with("/v1/kv/") {
-        Permission::Write
-    } else {
-        Permission::Admin
-    })
-}
-
 /// Turns the result of a handler into a response.
 pub(super) fn answer(result: Result<Response<Body>, Problem>) -> Response<Body> {
     result.unwrap_or_else(Problem::into_response)
@@ -133,9 +162,14 @@ pub(super) fn answer(result: Result<Response<Body>, Problem>) -> Response<Body> 
 
 /// A 200 with JSON.
 pub(super) fn json(body: &impl Serialize) -> Response<Body> {
+    json_holding(Share::default(), body)
+}
+
+/// A 200 with JSON, which keeps its share of memory until the body is sent.
+pub(super) fn json_holding(memory: Share, body: &impl Serialize) -> Response<Body> {
     let bytes =
         serde_json::to_vec(body).expect("our own types have string keys and finite numbers");
-    let mut response = Response::new(Body::from(bytes));
+    let mut response = Response::new(Body::from(memory.tie_to(bytes.into())));
     response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
     response
 }
@@ -145,8 +179,8 @@ pub(super) fn unexpected(reply: Reply) -> Problem {
     match reply {
         Reply::Failed(failure) => Problem::of_failure(failure),
         other => {
-            tracing::error!(?other, "a reply of another kind than the request");
-            Problem::new(ProblemKind::Internal, "a reply of another kind than the request")
+            tracing::error!(?other, "the reply does not match the request");
+            Problem::new(ProblemKind::Internal, "the reply does not match the request")
         }
     }
 }

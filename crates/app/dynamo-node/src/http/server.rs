@@ -14,13 +14,22 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
+use super::limits::too_many_connections;
+use super::pace::Pace;
 use super::problem::{Problem, ProblemKind};
-use super::router::{router, serve};
+use super::router::{Admission, router, serve};
 use super::state::HttpState;
-use super::watched::{Exchange, Patience, WatchedIo, closing_response};
+use super::watched::{Exchange, WatchedIo, closing_response};
 
 /// Bound on the head of a request: room for sixteen contexts of 4 KiB and a key of 1 KiB, encoded.
 const HEAD_BYTES_MAX: usize = 128 << 10;
+
+/// Connections beyond `http.connections_max` that serve one health check each: enough for several
+/// load balancers and monitors at once.
+const RESERVED_CONNECTIONS_MAX: usize = 16;
+
+/// How long a reserved connection may take to send its request. A health check sends it at once.
+const RESERVED_HEAD_TIME: Duration = Duration::from_secs(1);
 
 /// How long to wait for the peer to close its side of a connection.
 const CLOSING_TIME: Duration = Duration::from_secs(1);
@@ -58,22 +67,33 @@ impl HttpServer {
     pub async fn run(self, mut stop: watch::Receiver<bool>) {
         let app = router(&self.state);
         let stop_connection = stop.clone();
-        let mut connections = JoinSet::new();
+        let task = |socket, admission| {
+            serve_connection(
+                Arc::clone(&self.state),
+                app.clone(),
+                socket,
+                admission,
+                stop_connection.clone(),
+            )
+        };
+        let connections_max = self.state.settings.http.connections_max;
+        let (mut connections, mut reserved) = (JoinSet::new(), JoinSet::new());
         loop {
             tokio::select! {
                 biased;
                 () = told_to_stop(&mut stop) => break,
                 Some(ended) = connections.join_next() => report_panic(ended),
+                Some(ended) = reserved.join_next() => report_panic(ended),
                 accepted = self.listener.accept() => match accepted {
-                    Ok((socket, _)) if connections.len() >= self.state.settings.http.connections_max => {
-                        refuse(&socket);
+                    Ok((socket, _)) if connections.len() < connections_max => {
+                        connections.spawn(task(socket, Admission::Regular));
                     }
-                    Ok((socket, _)) => {
-                        let (state, app) = (Arc::clone(&self.state), app.clone());
-                        connections.spawn(serve_connection(state, app, socket, stop_connection.clone()));
+                    Ok((socket, _)) if reserved.len() < RESERVED_CONNECTIONS_MAX => {
+                        reserved.spawn(task(socket, Admission::HealthOnly));
                     }
+                    Ok((socket, _)) => refuse(&socket),
                     Err(error) => {
-                        tracing::warn!(%error, "a connection was not accepted");
+                        tracing::warn!(%error, "cannot accept a connection");
                         tokio::time::sleep(ACCEPT_PAUSE).await;
                     }
                 },
@@ -87,7 +107,7 @@ impl HttpServer {
             }
         };
         if tokio::time::timeout(grace, all_end).await.is_err() {
-            tracing::warn!("connections are cut: the grace is over");
+            tracing::warn!("closing the remaining connections: timing.shutdown_grace has passed");
         }
     }
 }
@@ -99,16 +119,15 @@ async fn told_to_stop(stop: &mut watch::Receiver<bool>) {
 
 fn report_panic(ended: Result<(), tokio::task::JoinError>) {
     if let Err(error) = ended {
-        tracing::error!(%error, "the task of a connection ended badly");
+        tracing::error!(%error, "the task of a connection panicked");
     }
 }
 
 /// Answers a connection beyond the bound with a 503, if the socket takes the response at once.
 fn refuse(socket: &TcpStream) {
-    let detail = "too many connections";
-    let response = closing_response(&Problem::retry(ProblemKind::Overloaded, detail, 1000));
+    let response = closing_response(&too_many_connections());
     if let Err(error) = socket.try_write(&response) {
-        tracing::debug!(%error, "a refused connection was not told");
+        tracing::debug!(%error, "cannot send the refusal of a connection");
     }
 }
 
@@ -116,24 +135,23 @@ async fn serve_connection(
     state: Arc<HttpState>,
     app: axum::Router,
     socket: TcpStream,
+    admission: Admission,
     mut stop: watch::Receiver<bool>,
 ) {
     if let Err(error) = socket.set_nodelay(true) {
-        tracing::debug!(%error, "a socket without options");
+        tracing::debug!(%error, "cannot set TCP_NODELAY");
     }
     let exchange = Arc::new(Exchange::default());
     let http = &state.settings.http;
-    let socket = WatchedIo::new(
-        socket,
-        Arc::clone(&exchange),
-        Patience { head: http.header_timeout, stall: http.body_timeout },
-    );
+    let is_regular = admission == Admission::Regular;
+    let pace = Pace::new(http, state.clock);
+    let socket = WatchedIo::new(socket, Arc::clone(&exchange), http.header_timeout, pace);
     let service_exchange = Arc::clone(&exchange);
     let service_state = Arc::clone(&state);
     let service = service_fn(move |request| {
         service_exchange.request();
         let exchange = Arc::clone(&service_exchange);
-        let served = serve(Arc::clone(&service_state), app.clone(), request);
+        let served = serve(Arc::clone(&service_state), app.clone(), admission, request);
         // Boxed, because `poll_without_shutdown` needs a future that is `Unpin`.
         Box::pin(async move {
             let response = served.await;
@@ -145,7 +163,8 @@ async fn serve_connection(
         .timer(TokioTimer::new())
         // This timer also runs between requests, so it is the idle timeout. `WatchedIo` limits the
         // time for the head of a request.
-        .header_read_timeout(http.idle_timeout)
+        .header_read_timeout(if is_regular { http.idle_timeout } else { RESERVED_HEAD_TIME })
+        .keep_alive(is_regular)
         .max_buf_size(HEAD_BYTES_MAX)
         .serve_connection(TokioIo::new(socket), service);
     let mut stopping = false;
@@ -164,8 +183,10 @@ async fn serve_connection(
         tracing::debug!(%error, "an HTTP connection ended");
         state.metrics.connection_error(&error, exchange.timed_out());
         let too_late = exchange.timed_out() || (error.is_timeout() && exchange.was_cut_short());
-        if too_late {
-            let detail = "the head of the request did not arrive in time";
+        if !is_regular && error.is_timeout() {
+            last_words = closing_response(&too_many_connections());
+        } else if too_late {
+            let detail = "the head of the request did not arrive within http.header_timeout";
             last_words = closing_response(&Problem::new(ProblemKind::RequestTimeout, detail));
         }
     }
@@ -176,7 +197,7 @@ async fn serve_connection(
     let socket = connection.into_parts().io.into_inner();
     match tokio::time::timeout(CLOSING_TIME, close(socket, &last_words)).await {
         Ok(Ok(())) => {}
-        Ok(Err(error)) => tracing::debug!(%error, "a connection was not closed in peace"),
+        Ok(Err(error)) => tracing::debug!(%error, "cannot close a connection cleanly"),
         Err(_) => tracing::debug!("a peer did not close its side"),
     }
 }

@@ -7,27 +7,45 @@ use std::sync::{Arc, Mutex, PoisonError};
 use dynamo_types::{Limits, NodeId, Replication};
 
 use super::limits::InFlight;
-use crate::access::AccessTable;
+use crate::access::{AccessTable, Credential, LastTokenRemoved};
 use crate::clock::Clock;
 use crate::identity_files::ClusterSecret;
 use crate::input::NodeHandle;
 use crate::metrics::{HttpMetrics, NodeSources};
 use crate::settings::Settings;
 
-/// The members' names for people. They change while the node runs, and all clones share them.
+/// The members' names and addresses. They change while the node runs, and all clones share them.
 #[derive(Debug, Clone, Default)]
-pub struct MemberNames(Arc<Mutex<BTreeMap<NodeId, String>>>);
+pub struct MemberNames {
+    names: Arc<Mutex<BTreeMap<NodeId, String>>>,
+    addresses: Arc<Mutex<BTreeMap<NodeId, [String; 2]>>>,
+}
 
 impl MemberNames {
     /// Sets a member's name.
     pub fn set(&self, node: NodeId, name: String) {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).insert(node, name);
+        self.names.lock().unwrap_or_else(PoisonError::into_inner).insert(node, name);
+    }
+
+    /// Sets the addresses that a member advertises for QUIC and HTTP, each as `host:port`.
+    pub fn set_addresses(&self, node: NodeId, addresses: [String; 2]) {
+        self.addresses.lock().unwrap_or_else(PoisonError::into_inner).insert(node, addresses);
+    }
+
+    /// Whether some member advertises an address that matches.
+    pub(super) fn any_address(&self, matches: impl Fn(&String) -> bool) -> bool {
+        self.addresses
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .values()
+            .flatten()
+            .any(matches)
     }
 
     /// A member's name; its id if it has none.
     #[must_use]
     pub fn of(&self, node: NodeId) -> String {
-        let names = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let names = self.names.lock().unwrap_or_else(PoisonError::into_inner);
         names.get(&node).cloned().unwrap_or_else(|| node.to_string())
     }
 }
@@ -85,6 +103,17 @@ impl HttpState {
             was_ready: AtomicBool::new(false),
             stopping: AtomicBool::new(false),
         })
+    }
+
+    /// Replaces all tokens, also for further requests on open connections.
+    ///
+    /// # Errors
+    /// The node has tokens and the new list is empty. The old tokens then stay valid.
+    pub fn replace_credentials(
+        &self,
+        credentials: Vec<Credential>,
+    ) -> Result<(), LastTokenRemoved> {
+        self.access.replace(credentials)
     }
 
     /// From now on `/readyz` says 503.

@@ -7,13 +7,15 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use dynamo_messages::Options;
-use dynamo_types::limits::{LIST_LIMIT_MAX, TIMEOUT_MS_MAX};
+use dynamo_types::limits::{KEY_BYTES_MAX, LIST_LIMIT_MAX, TIMEOUT_MS_MAX};
 use dynamo_types::{Bucket, Key, ObjectName, Replication};
 
 use super::problem::{Problem, ProblemKind};
 
 /// Keys in a page if the request sets no `limit`.
 const LIST_LIMIT_DEFAULT: u32 = 100;
+
+const BROKEN_ESCAPE: &str = "`%` needs two hexadecimal digits; write a percent sign as `%25`";
 
 /// Path prefix of objects.
 pub(super) const OBJECTS: &str = "/v1/kv/";
@@ -26,7 +28,7 @@ pub(super) fn object(path: &str, prefix: &str) -> Result<ObjectName, Problem> {
     let (bucket, key) = rest.split_once('/').unwrap_or((rest, ""));
     let bucket = parse_bucket(bucket)?;
     let key = percent_decode(key, false)
-        .ok_or_else(|| Problem::new(ProblemKind::InvalidKey, "a `%` without two digits"))?;
+        .ok_or_else(|| Problem::new(ProblemKind::InvalidKey, BROKEN_ESCAPE))?;
     let key =
         Key::new(key).map_err(|error| Problem::new(ProblemKind::InvalidKey, error.to_string()))?;
     Ok(ObjectName { bucket, key })
@@ -39,7 +41,7 @@ pub(super) fn bucket(path: &str, prefix: &str) -> Result<Bucket, Problem> {
 
 fn parse_bucket(encoded: &str) -> Result<Bucket, Problem> {
     let name = percent_decode(encoded, false)
-        .ok_or_else(|| Problem::new(ProblemKind::InvalidBucket, "a `%` without two digits"))?;
+        .ok_or_else(|| Problem::new(ProblemKind::InvalidBucket, BROKEN_ESCAPE))?;
     Bucket::new(name).map_err(|error| Problem::new(ProblemKind::InvalidBucket, error.to_string()))
 }
 
@@ -120,6 +122,17 @@ impl Query {
         self.number("timeout_ms", 1, TIMEOUT_MS_MAX)
     }
 
+    /// The bytes with which listed keys must begin.
+    pub(super) fn prefix(&mut self) -> Result<Bytes, Problem> {
+        let prefix = self.take("prefix").unwrap_or_default();
+        if prefix.len() > KEY_BYTES_MAX {
+            return Err(invalid(format!(
+                "`prefix` exceeds {KEY_BYTES_MAX} bytes, the longest key"
+            )));
+        }
+        Ok(prefix)
+    }
+
     /// How many keys a page may have.
     pub(super) fn limit(&mut self) -> Result<u32, Problem> {
         Ok(self.number("limit", 1, LIST_LIMIT_MAX)?.unwrap_or(LIST_LIMIT_DEFAULT))
@@ -129,7 +142,7 @@ impl Query {
     pub(super) fn finish(self) -> Result<(), Problem> {
         match self.parameters.into_keys().next() {
             None => Ok(()),
-            Some(name) => Err(invalid(format!("there is no parameter `{name}` here"))),
+            Some(name) => Err(invalid(format!("this route has no parameter `{name}`"))),
         }
     }
 }

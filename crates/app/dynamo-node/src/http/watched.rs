@@ -15,6 +15,7 @@ use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::Sleep;
 
+use super::pace::Pace;
 use super::problem::{Problem, ProblemKind};
 
 /// What a connection is doing.
@@ -75,27 +76,23 @@ pub(super) struct WatchedIo<T> {
     /// The problem to write in place of a bare refusal; empty without one.
     substitute: Vec<u8>,
     substituted: usize,
-    patience: Patience,
+    /// How long a head may take from its first byte to its last.
+    head_timeout: Duration,
     /// Runs while the head of a request is incomplete.
     hearing: Option<Pin<Box<Sleep>>>,
-    /// Runs while the peer reads nothing of a response.
-    stalled: Option<Pin<Box<Sleep>>>,
-}
-
-/// How long a peer may take.
-#[derive(Debug, Clone, Copy)]
-pub(super) struct Patience {
-    /// From the first byte of a head to its last.
-    pub(super) head: Duration,
-    /// Between two parts of a response that the peer reads.
-    pub(super) stall: Duration,
+    /// How fast the peer reads responses.
+    pace: Pace,
 }
 
 impl<T> WatchedIo<T> {
-    pub(super) fn new(socket: T, exchange: Arc<Exchange>, patience: Patience) -> Self {
-        let (hearing, stalled) = (None, None);
+    pub(super) fn new(
+        socket: T,
+        exchange: Arc<Exchange>,
+        head_timeout: Duration,
+        pace: Pace,
+    ) -> Self {
         let substitute = Vec::new();
-        Self { socket, exchange, substitute, substituted: 0, patience, hearing, stalled }
+        Self { socket, exchange, substitute, substituted: 0, head_timeout, hearing: None, pace }
     }
 }
 
@@ -104,7 +101,8 @@ impl<T: AsyncWrite + Unpin> WatchedIo<T> {
     fn poll_substitute(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         while self.substituted < self.substitute.len() {
             let rest = &self.substitute[self.substituted..];
-            let written = ready!(Pin::new(&mut self.socket).poll_write(cx, rest))?;
+            let written = Pin::new(&mut self.socket).poll_write(cx, rest);
+            let written = ready!(self.watch_pace(cx, written))?;
             if written == 0 {
                 return Poll::Ready(Err(io::ErrorKind::WriteZero.into()));
             }
@@ -128,21 +126,17 @@ impl<T: AsyncWrite + Unpin> WatchedIo<T> {
         }
     }
 
-    /// Fails a write if the peer reads nothing for too long.
-    fn watch_stall<R>(
+    /// Fails a write if the peer reads too slowly.
+    fn watch_pace(
         &mut self,
         cx: &mut Context<'_>,
-        result: Poll<io::Result<R>>,
-    ) -> Poll<io::Result<R>> {
-        if result.is_ready() {
-            self.stalled = None;
-            return result;
-        }
-        let stall = self.patience.stall;
-        let sleep = self.stalled.get_or_insert_with(|| Box::pin(tokio::time::sleep(stall)));
-        match sleep.as_mut().poll(cx) {
-            Poll::Ready(()) => Poll::Ready(Err(io::ErrorKind::TimedOut.into())),
-            Poll::Pending => Poll::Pending,
+        written: Poll<io::Result<usize>>,
+    ) -> Poll<io::Result<usize>> {
+        match written {
+            Poll::Ready(result) => Poll::Ready(result.inspect(|bytes| self.pace.advance(*bytes))),
+            Poll::Pending => {
+                self.pace.poll_exhausted(cx).map(|()| Err(io::ErrorKind::TimedOut.into()))
+            }
         }
     }
 }
@@ -151,9 +145,11 @@ impl<T: AsyncWrite + Unpin> WatchedIo<T> {
 fn refusal_of(bytes: &[u8]) -> Option<Problem> {
     let status = bytes.strip_prefix(b"HTTP/1.1 ").or_else(|| bytes.strip_prefix(b"HTTP/1.0 "))?;
     let (kind, detail) = match status.get(..3)? {
-        b"431" => (ProblemKind::HeadersTooLarge, "the head of the request is too large"),
-        b"414" => (ProblemKind::UriTooLong, "the request line is too long"),
-        b"400" => (ProblemKind::MalformedRequest, "this is not HTTP/1.1"),
+        b"431" => (ProblemKind::HeadersTooLarge, "the head exceeds 128 KiB or 100 headers"),
+        b"414" => (ProblemKind::UriTooLong, "the path and query exceed 64 KiB"),
+        b"400" => {
+            (ProblemKind::MalformedRequest, "cannot parse the request; use HTTP/1.1 without TLS")
+        }
         _ => return None,
     };
     Some(Problem::new(kind, detail))
@@ -164,8 +160,12 @@ pub(super) fn closing_response(problem: &Problem) -> Vec<u8> {
     let status = problem.kind.status();
     let reason = status.canonical_reason().unwrap_or("Error");
     let body = problem.body();
+    let retry_after = problem
+        .retry_after_seconds()
+        .map_or_else(String::new, |seconds| format!("retry-after: {seconds}\r\n"));
     let mut response = format!(
         "HTTP/1.1 {} {reason}\r\ncontent-type: application/problem+json\r\n\
+         x-content-type-options: nosniff\r\n{retry_after}\
          content-length: {}\r\nconnection: close\r\n\r\n",
         status.as_u16(),
         body.len()
@@ -189,7 +189,7 @@ impl<T: AsyncRead + Unpin> AsyncRead for WatchedIo<T> {
         if !self.exchange.is_hearing() {
             self.hearing = None;
         } else if read.is_pending() {
-            let patience = self.patience.head;
+            let patience = self.head_timeout;
             let sleep = self.hearing.get_or_insert_with(|| Box::pin(tokio::time::sleep(patience)));
             if sleep.as_mut().poll(cx).is_ready() {
                 self.exchange.change(HEARING, TIMED_OUT);
@@ -210,7 +210,7 @@ impl<T: AsyncWrite + Unpin> AsyncWrite for WatchedIo<T> {
             return Poll::Ready(Ok(bytes.len()));
         }
         let written = Pin::new(&mut self.socket).poll_write(cx, bytes);
-        self.watch_stall(cx, written)
+        self.watch_pace(cx, written)
     }
 
     fn poll_write_vectored(
@@ -223,7 +223,7 @@ impl<T: AsyncWrite + Unpin> AsyncWrite for WatchedIo<T> {
             return Poll::Ready(Ok(slices.iter().map(|slice| slice.len()).sum()));
         }
         let written = Pin::new(&mut self.socket).poll_write_vectored(cx, slices);
-        self.watch_stall(cx, written)
+        self.watch_pace(cx, written)
     }
 
     fn is_write_vectored(&self) -> bool {
@@ -231,16 +231,14 @@ impl<T: AsyncWrite + Unpin> AsyncWrite for WatchedIo<T> {
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        let substituted = self.poll_substitute(cx);
-        ready!(self.watch_stall(cx, substituted))?;
+        ready!(self.poll_substitute(cx))?;
         ready!(Pin::new(&mut self.socket).poll_flush(cx))?;
         self.exchange.change(ANSWERED, QUIET);
         Poll::Ready(Ok(()))
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        let substituted = self.poll_substitute(cx);
-        ready!(self.watch_stall(cx, substituted))?;
+        ready!(self.poll_substitute(cx))?;
         Pin::new(&mut self.socket).poll_shutdown(cx)
     }
 }

@@ -24,8 +24,8 @@ const STEPS: [(u64, &str); 14] = [
 ];
 
 /// How many requests took how long.
-#[derive(Debug, Default)]
-pub(super) struct Histogram {
+#[derive(Debug, Clone, Default)]
+pub struct Histogram {
     steps: [u64; STEPS.len()],
     count: u64,
     sum: Duration,
@@ -41,15 +41,35 @@ impl Histogram {
         self.sum += took;
     }
 
-    pub(super) fn render(&self, page: &mut TextFormat, name: &str, route: &str) {
-        let bucket = format!("{name}_bucket");
-        let mut below = 0;
-        for (count, (_, end)) in self.steps.iter().zip(STEPS) {
-            below += count;
-            page.sample(&bucket, &[("route", route), ("le", end)], below);
+    pub(super) fn add(&mut self, other: &Self) {
+        for (own, other) in self.steps.iter_mut().zip(other.steps) {
+            *own += other;
         }
-        page.sample(&bucket, &[("route", route), ("le", "+Inf")], self.count);
-        page.sample(&format!("{name}_sum"), &[("route", route)], self.sum.as_secs_f64());
-        page.sample(&format!("{name}_count"), &[("route", route)], self.count);
+        self.count += other.count;
+        self.sum += other.sum;
+    }
+
+    /// All requests, including those slower than the last bucket.
+    #[must_use]
+    pub fn count(&self) -> u64 {
+        self.count
+    }
+
+    /// Each upper bound, with the number of requests that took at most that long.
+    pub fn buckets(&self) -> impl Iterator<Item = (Duration, u64)> {
+        STEPS.iter().zip(self.steps).scan(0, |below, ((end, _), count)| {
+            *below += count;
+            Some((Duration::from_micros(*end), *below))
+        })
+    }
+
+    pub(super) fn render(&self, page: &mut TextFormat, name: &str, labels: &[(&str, &str)]) {
+        let bucket = format!("{name}_bucket");
+        let finite = self.buckets().zip(STEPS).map(|((_, below), (_, end))| (end, below));
+        for (end, below) in finite.chain([("+Inf", self.count)]) {
+            page.sample(&bucket, &[labels, &[("le", end)]].concat(), below);
+        }
+        page.sample(&format!("{name}_sum"), labels, self.sum.as_secs_f64());
+        page.sample(&format!("{name}_count"), labels, self.count);
     }
 }

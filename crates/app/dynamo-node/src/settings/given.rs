@@ -73,6 +73,17 @@ impl Given<'_> {
         if is_sound { Ok(Some(text)) } else { Err(format!("`{text}` is not host:port")) }
     }
 
+    /// Host names, separated by commas.
+    pub(super) fn hosts(&self) -> Result<Vec<String>, String> {
+        let checked = |name: &str| {
+            if name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b".-_".contains(&byte)) {
+                return Ok(name.to_owned());
+            }
+            Err(format!("`{name}` is not a host name; write it without scheme, port or wildcard"))
+        };
+        self.text.split(',').map(str::trim).filter(|name| !name.is_empty()).map(checked).collect()
+    }
+
     pub(super) fn boolean(&self) -> Result<bool, String> {
         match self.text {
             "true" => Ok(true),

@@ -188,6 +188,14 @@ pub static SETTINGS: &[Setting] = &[
         apply: |s, g| g.boolean().map(|v| s.http.insecure = v),
     },
     Setting {
+        key: "http.hosts",
+        kind: Kind::Text,
+        default: "",
+        reason: "Further host names that a node without tokens answers to, separated by commas, \
+                 such as that of a load balancer. IP addresses and advertised names need no entry.",
+        apply: |s, g| g.hosts().map(|v| s.http.hosts = v),
+    },
+    Setting {
         key: "http.header_timeout",
         kind: Kind::Duration,
         default: "10s",
@@ -203,18 +211,26 @@ pub static SETTINGS: &[Setting] = &[
         apply: |s, g| g.duration(MILLISECOND..=HOUR).map(|v| s.http.body_timeout = v),
     },
     Setting {
+        key: "http.body_rate_min",
+        kind: Kind::Bytes,
+        default: "4KiB",
+        reason: "Bytes a second at which a client must send or read a body. The node gives up on a \
+                 client that falls behind this rate by `http.body_timeout`.",
+        apply: |s, g| g.bytes(1..=1 << 30).map(|v| s.http.body_rate_min = v),
+    },
+    Setting {
         key: "http.idle_timeout",
         kind: Kind::Duration,
-        default: "75s",
-        reason: "How long a connection may stay open without a request: a little longer than \
-                 clients commonly keep one, so that they close first.",
+        default: "120s",
+        reason: "How long a connection may stay open without a request: longer than the 90 s for \
+                 which common clients keep one, so that they close first.",
         apply: |s, g| g.duration(MILLISECOND..=HOUR).map(|v| s.http.idle_timeout = v),
     },
     Setting {
         key: "http.connections_max",
         kind: Kind::Count,
         default: "1024",
-        reason: "Connections served at once; further ones are closed immediately. Each takes about \
+        reason: "Connections served at once; 16 more serve only health checks. Each takes about \
                  20 KiB and an open file, and the database has up to 512 files open.",
         apply: |s, g| g.count(1..=100_000).map(|v| s.http.connections_max = v),
     },
@@ -328,7 +344,8 @@ pub static SETTINGS: &[Setting] = &[
         key: "limits.bytes_in_flight_max",
         kind: Kind::Bytes,
         default: "256MiB",
-        reason: "Bytes of values in the requests and replica writes that are under way at once.",
+        reason: "Bytes of values in progress at once. Requests, replica writes, reads and responses \
+                 each have this much.",
         apply: |s, g| g.bytes_in_memory(1 << 20..=1 << 40).map(|v| s.bytes_in_flight_max = v),
     },
     Setting {

@@ -63,6 +63,7 @@ fn what_cannot_be_understood_is_refused_with_the_reason() {
         ("advertise.address", "host", "not host:port"),
         ("advertise.http_address", "host:0", "not host:port"),
         ("advertise.name", "a\nb", "printable"),
+        ("http.hosts", "a.example, b.example:80", "`b.example:80` is not a host name"),
         ("join.zone", "a b", "a zone has 1 to 64 letters"),
         ("join.weight", "0", "is not from 1 to"),
     ] {

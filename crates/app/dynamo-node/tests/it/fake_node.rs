@@ -5,14 +5,15 @@ use std::path::Path;
 use std::sync::Arc;
 use std::thread::JoinHandle;
 
-use dynamo_messages::{Reply, Request};
+use dynamo_messages::{ObjectReply, Reply, Request, SiblingReply};
 use dynamo_node::clock::Clock;
 use dynamo_node::http::{HttpFacts, HttpServer, HttpState, MemberNames};
 use dynamo_node::identity_files::ClusterSecret;
 use dynamo_node::input::{Input, NodeHandle, NodeStatus};
 use dynamo_node::metrics::NodeSources;
 use dynamo_node::settings::Settings;
-use dynamo_types::{NodeId, Replication};
+use dynamo_types::{ActorId, NodeId, Replication, WallTime};
+use dynamo_versioning::Dot;
 use tokio::sync::{oneshot, watch};
 
 /// A running server; dropping it stops it.
@@ -26,6 +27,18 @@ pub(crate) struct FakeNode {
 /// The default settings, which a test may change before it starts the server.
 pub(crate) fn settings() -> Settings {
     Settings::defaults(Path::new("/nowhere"))
+}
+
+/// The reply to a get of a key with this many siblings of this size.
+pub(crate) fn object(siblings: usize, bytes: usize) -> Reply {
+    let sibling = SiblingReply {
+        value: vec![0; bytes].into(),
+        content_type: "text/html".into(),
+        dot: Dot { actor: ActorId(1), counter: 1 },
+        written_at: WallTime(0),
+        expires_at: None,
+    };
+    Reply::Object(ObjectReply { siblings: vec![sibling; siblings], context: "AA".into() })
 }
 
 impl FakeNode {
@@ -59,6 +72,7 @@ impl FakeNode {
                 let sources = NodeSources { engine: None, transport: None };
                 let names = MemberNames::default();
                 (1..=3).for_each(|i| names.set(NodeId(i), format!("node-{i}")));
+                names.set_addresses(NodeId(1), ["a.test:7101".into(), "db.test:8101".into()]);
                 let facts = HttpFacts {
                     node: NodeId(1),
                     names,

@@ -94,3 +94,18 @@ fn other_schemes_and_half_headers_are_no_credential() {
         assert_eq!(response.problem(), "unauthorized", "{value}");
     }
 }
+
+#[test]
+fn new_tokens_apply_at_once_and_the_last_token_cannot_be_removed() {
+    let node = protected();
+    let status = |token: &str| {
+        // With tokens, a node answers to any host name.
+        let headers = [("authorization", &*format!("Bearer {token}")), ("host", "any.test")];
+        request(node.address, "GET", "/v1/kv/b", &headers, None).status
+    };
+    assert_eq!((status(READER), status("new")), (200, 401));
+    let new = Credential::new("shop".into(), b"new", [Permission::Read].into());
+    node.state.replace_credentials(vec![new]).unwrap();
+    node.state.replace_credentials(Vec::new()).unwrap_err();
+    assert_eq!((status(READER), status("new")), (401, 200));
+}

@@ -80,7 +80,10 @@ impl Connection {
         headers: &[(&str, &str)],
         body: Option<&[u8]>,
     ) -> std::io::Result<Response> {
-        let mut head = format!("{method} {target} HTTP/1.1\r\nhost: test\r\n");
+        let mut head = format!("{method} {target} HTTP/1.1\r\n");
+        if !headers.iter().any(|(name, _)| *name == "host") {
+            head.push_str("host: test\r\n");
+        }
         for (name, value) in headers {
             head.push_str(&format!("{name}: {value}\r\n"));
         }
@@ -92,6 +95,14 @@ impl Connection {
         bytes.extend_from_slice(body.unwrap_or_default());
         self.stream.write_all(&bytes)?;
         self.try_response(method == "HEAD")
+    }
+
+    /// Waits for the next response, even an interim one, and returns its status without taking it.
+    pub(crate) fn peek_status(&mut self) -> u16 {
+        while self.unread.len() < 12 {
+            self.read_more().unwrap();
+        }
+        str::from_utf8(&self.unread[9..12]).unwrap().parse().unwrap()
     }
 
     /// Receives the next response.

@@ -2,12 +2,10 @@
 
 use std::time::Duration;
 
-use dynamo_messages::{Failure, Invalid, ListPage, ObjectReply, Reply, Request, SiblingReply};
-use dynamo_types::{ActorId, WallTime};
-use dynamo_versioning::Dot;
+use dynamo_messages::{Failure, Invalid, ListPage, Reply, Request};
 
 use crate::cluster::until;
-use crate::fake_node::{FakeNode, settings};
+use crate::fake_node::{FakeNode, object, settings};
 use crate::http_client::{Connection, get, request};
 
 /// A fake node that would accept every request.
@@ -59,7 +57,7 @@ fn every_bad_request_gets_its_problem() {
         (head("PUT /v1/kv/b", ""), 405, "method-not-allowed"),
         (head("DELETE /v1/buckets/b", ""), 405, "method-not-allowed"),
         (head("PUT /v1/cluster", ""), 405, "method-not-allowed"),
-        (head("PUT /v1/buckets/b", "content-length: 7\r\n\r\n{\"n\":3}"), 400, "invalid-settings"),
+        (head("PUT /v1/buckets/b", "content-length: 7\r\n\r\n{\"n\":5}"), 400, "invalid-settings"),
         (head("GET /v1/cluster/plan", ""), 405, "method-not-allowed"),
         (head("POST /v1/transfers", ""), 405, "method-not-allowed"),
         (head("GET /v1/transfers?x=1", ""), 400, "invalid-parameter"),
@@ -180,22 +178,13 @@ fn who_does_not_take_its_responses_is_cut_off() {
     let mut settings = settings();
     settings.http.body_timeout = Duration::from_millis(300);
     settings.http.connections_max = 1;
-    let large: &'static [u8] = vec![0; 16 << 20].leak();
-    let node = FakeNode::start_with(&settings, Vec::new(), move |_| {
-        let sibling = SiblingReply {
-            value: large.into(),
-            content_type: "".into(),
-            dot: Dot { actor: ActorId(1), counter: 1 },
-            written_at: WallTime(0),
-            expires_at: None,
-        };
-        Some(Reply::Object(ObjectReply { siblings: vec![sibling], context: "AA".into() }))
-    });
+    let large = 16 << 20;
+    let node = FakeNode::start_with(&settings, Vec::new(), move |_| Some(object(1, large)));
     let mut deaf = Connection::open(node.address);
     deaf.send(head("GET /v1/kv/b/k", ""));
     // The server cuts off the client that does not read, and another client gets its place.
-    until("somebody else is served", || get(node.address, "/healthz").status == 200);
-    assert!(deaf.read_to_end() < large.len());
+    until("somebody else is served", || get(node.address, "/v1/nothing").status == 404);
+    assert!(deaf.read_to_end() < large);
 }
 
 #[test]
@@ -233,6 +222,7 @@ fn beyond_the_bounds_requests_are_refused_before_their_body_is_read() {
     assert_eq!(refused.problem(), "overloaded");
     assert!(refused.header("retry-after").is_some());
     assert_eq!(get(node.address, "/healthz").status, 200, "health is not counted");
+    assert_eq!(get(node.address, "/metrics").status, 200);
 }
 
 #[test]

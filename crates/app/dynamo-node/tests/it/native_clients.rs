@@ -183,3 +183,24 @@ async fn changes_of_the_members_need_the_role_admin() {
     let mut operator = NativeClient::connect(&cluster, 2, operator(&cluster)).await;
     assert!(matches!(operator.ask(1, plan()).await, Reply::Plan(_)));
 }
+
+#[tokio::test]
+async fn requests_of_both_protocols_are_timed_by_outcome() {
+    let cluster = Cluster::start(3);
+    let mut client = NativeClient::connect(&cluster, 1, application(&cluster)).await;
+    let Request::Mutate(mut oversized) = put("k") else { panic!("a put is a mutation") };
+    oversized.content =
+        Content::Value { bytes: vec![0; (1 << 20) + 1].into(), content_type: Bytes::new() };
+    client.ask(1, Request::Mutate(oversized)).await;
+    client.ask(2, put("k")).await;
+    assert_eq!(try_get(cluster.http(1), "/v1/kv/b/missing").unwrap().status, 404);
+    let page = String::from_utf8(try_get(cluster.http(1), "/metrics").unwrap().body).unwrap();
+    for expected in [
+        r#"seconds_count{operation="put",protocol="native",outcome="ok"} 1"#,
+        r#"seconds_count{operation="put",protocol="native",outcome="invalid"} 1"#,
+        r#"seconds_count{operation="get",protocol="http",outcome="ok"} 1"#,
+        r#"problems_total{operation="put",protocol="native",kind="value-too-large"} 1"#,
+    ] {
+        assert!(page.lines().any(|line| line.ends_with(expected)), "{expected}");
+    }
+}

@@ -15,7 +15,7 @@ use dynamo_types::{
 use dynamo_versioning::{Record, StoredRecord};
 
 use super::{Node, PEER_READS_MAX};
-use crate::effect::{Column, Effect, ScanId};
+use crate::effect::{Column, Effect, LoadId, ScanId};
 use crate::event::{LoadedRow, ScannedRow};
 use crate::rows;
 
@@ -73,6 +73,13 @@ enum Asker {
 }
 
 impl Node {
+    /// Whether a load serves a read, and no change of a record. A shell that is short of memory may
+    /// fail such a load: the coordinator then asks another replica.
+    #[must_use]
+    pub fn loads_for_read(&self, load: LoadId) -> bool {
+        self.reads.contains_key(&load)
+    }
+
     /// Asks a replica, which may be this node, what it has of an object.
     pub(super) fn ask_replica(&mut self, to: NodeId, question: ReplicaRead) {
         if to == self.config.node {
