@@ -59,6 +59,7 @@ impl PeerMessage {
             | Self::RegisterAnswer { .. }
             | Self::MoveProgress { .. }
             | Self::Repair(_) => Needs::Cluster(Format::FIRST),
+            Self::Replaced { .. } => Needs::Cluster(Format(2)),
             Self::FormatInUse { .. } | Self::AskClock { .. } | Self::Clock { .. } => {
                 Needs::Link(Format(2))
             }

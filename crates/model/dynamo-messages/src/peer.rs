@@ -206,6 +206,17 @@ pub enum PeerMessage {
         /// The sender's wall clock.
         wall: WallTime,
     },
+    /// Names versions that a fallback minted, and that were replaced before it handed them over.
+    /// The receiver takes those that its record covers into its dot clock, and answers with
+    /// `WriteReply`. The names replace nothing.
+    Replaced {
+        /// The sender's operation.
+        operation: OperationId,
+        /// The object.
+        name: ObjectName,
+        /// Exactly the versions: unlike a context, the set has no number of another object.
+        dots: DotSet,
+    },
     /// A message of anti-entropy, by which two members find and exchange the records that differ.
     Repair(RepairMessage),
     /// Tells which format the sender uses. The receiver uses it too from now on.

@@ -184,6 +184,30 @@ planted_bugs! {
     CutsChangeNoSize = "cuts_change_no_size" by Simulator,
     /// The pieces of a large record are all sent at once, and the lane drops those that exceed it.
     SentWithoutWindow = "sent_without_window" by Scripts,
+    /// A fallback does not name the versions that it minted and that were replaced in its hint.
+    ReplacedNotNamed = "replaced_not_named" by Scripts,
+    /// A version that arrives after its replacement does not enter the dot clock.
+    LateVersionsStayOpen = "late_versions_stay_open" by Scripts,
+    /// A plan that loses against a later one takes the admission of its joining nodes with it.
+    AdmissionLostWithPlan = "admission_lost_with_plan" by Scripts,
+    /// A process whose memory was reverted goes on under its old actor.
+    RevertedProcessGoesOn = "reverted_process_goes_on" by Scripts,
+    /// A member with an empty disk is complete after one exchange, even with another empty disk.
+    RefilledFromOne = "refilled_from_one" by Scripts,
+    /// A refused retry fails for certain, whatever became of the earlier attempts.
+    RetryFailsForCertain = "retry_fails_for_certain" by Simulator,
+    /// Journal rows stay after the retry window.
+    JournalKept = "journal_kept" by Simulator,
+    /// A value that lost against a delete stays on the disks.
+    LostValuesStay = "lost_values_stay" by Scripts,
+    /// Each request postpones all exchanges, so nothing heals while clients work.
+    RepairWaitsForQuiet = "repair_waits_for_quiet" by Simulator,
+    /// Coordinators do not apply a w that an operator has raised.
+    RaisedQuorumIgnored = "raised_quorum_ignored" by Simulator,
+    /// A node without any link refuses puts, even if it is the whole cluster.
+    LoneNodeRefusesPuts = "lone_node_refuses_puts" by Simulator,
+    /// A put is sent to five replicas at most.
+    FiveCopiesAtMost = "five_copies_at_most" by Simulator,
 }
 
 #[cfg(planted_bugs)]

@@ -494,6 +494,9 @@ impl Node {
                 self.ask_clock_received(from, asked_at, wall);
             }
             PeerMessage::Clock { asked_at, wall } => self.clock_received(from, asked_at, wall),
+            PeerMessage::Replaced { operation, name, dots } => {
+                self.replaced_received(from, operation, &name, dots);
+            }
             PeerMessage::Repair(message) => self.repair_received(from, message),
             PeerMessage::FormatInUse { format } => self.format_heard(format),
         }
@@ -657,7 +660,10 @@ impl Node {
 
     /// r and w of a request: the request's own values, else the bucket's.
     fn quorum(&self, bucket: &Bucket, options: &Options) -> Result<Quorum, Failure> {
-        let settings = self.buckets.get(bucket).settings;
+        let mut settings = self.buckets.get(bucket).settings;
+        if planted(PlantedBug::RaisedQuorumIgnored) && self.buckets.get(bucket).version > 1 {
+            settings.w = (settings.w - 1).max(1);
+        }
         let (r, w) = (options.r.unwrap_or(settings.r), options.w.unwrap_or(settings.w));
         Quorum::new(self.config.layout.replication(), r, w)
             .map_err(|error| invalid(Invalid::Option, error.to_string()))

@@ -29,11 +29,11 @@ use bytes::Bytes;
 use dynamo_merkle::TreeKey;
 use dynamo_messages::{KnownRequest, OperationId, WriteOutcome};
 use dynamo_types::{
-    ActorId, Bucket, Durability, Instant, NodeId, Now, PartitionId, Position, RegisterTag,
+    ActorId, Bucket, Durability, Format, Instant, NodeId, Now, PartitionId, Position, RegisterTag,
     RequestId, WallTime,
 };
 use dynamo_versioning::{
-    Applied, Dot, DotClock, HybridClock, ObjectTooLarge, Put, Record, TooManySiblings,
+    Applied, Dot, DotClock, DotSet, HybridClock, ObjectTooLarge, Put, Record, TooManySiblings,
 };
 
 use crate::config::{NodeConfig, Recovered};
@@ -66,6 +66,8 @@ pub(crate) struct LocalPut {
     /// The job does not start after this time.
     pub(crate) deadline: Instant,
     pub(crate) siblings_max: usize,
+    /// The format that the stored row may have.
+    pub(crate) format: Format,
 }
 
 /// Versions to merge into a row of this node.
@@ -127,6 +129,11 @@ pub(crate) enum Job {
     /// Drop versions that other members have collected, because this copy is incomplete.
     DropVersions {
         dots: Vec<Dot>,
+        reply_to: ReplyTo,
+    },
+    /// Take versions into the dot clock that were replaced before any member had them.
+    Replaced {
+        dots: DotSet,
         reply_to: ReplyTo,
     },
     /// Delete a corrupt row that no other member could replace.

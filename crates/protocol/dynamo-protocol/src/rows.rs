@@ -3,7 +3,7 @@
 //! | column | key | value |
 //! |---|---|---|
 //! | objects | position (16, big endian), bucket length (1), bucket, key | `StoredRecord` |
-//! | hints | intended node (8), then as the key of an object | [`encode_hint`] |
+//! | hints | intended node (8), then as the key of an object | [`Hint`] |
 //! | meta | `b`, bucket | settings of the bucket |
 //! | meta | `c`, partition (2) | [`Checkpoint`] |
 //! | meta | `j`, number (8) | [`JournalRow`] |
@@ -20,7 +20,6 @@
 
 use bytes::{BufMut, Bytes, BytesMut};
 use dynamo_types::{Bucket, Key, NodeId, ObjectName, PartitionCount, PartitionId, Position};
-use dynamo_versioning::StoredRecord;
 
 /// First byte of a row with the settings of a bucket.
 pub const BUCKET: u8 = b'b';
@@ -44,12 +43,14 @@ pub const WANTED_LAYOUT: u8 = b'w';
 mod checkpoint;
 mod checkpoint_names;
 mod formats;
+mod hint;
 mod journal;
 mod report;
 
 pub use checkpoint::Checkpoint;
 pub use checkpoint_names::CheckpointNames;
 pub use formats::format_of;
+pub use hint::{Hint, decode_hint, encode_hint};
 pub use journal::{JournalEntry, JournalRow, RecordChange};
 pub use report::Report;
 
@@ -260,33 +261,12 @@ pub fn hint_range(intended: NodeId) -> (Bytes, Option<Bytes>) {
     (first, behind.map(|node| Bytes::copy_from_slice(&node.to_be_bytes())))
 }
 
-/// The value of a hint's row: whether the hint counted towards w, then the record as a replica
-/// would store it.
-#[must_use]
-pub fn encode_hint(acknowledging: bool, stored: &StoredRecord) -> Bytes {
-    let record = stored.encode();
-    let mut row = BytesMut::with_capacity(1 + record.len());
-    row.put_u8(u8::from(acknowledging));
-    row.put_slice(&record);
-    row.freeze()
-}
-
-/// What [`encode_hint`] wrote; `None` if the row is not that.
-#[must_use]
-pub fn decode_hint(row: &Bytes) -> Option<(bool, StoredRecord)> {
-    let acknowledging = match row.first()? {
-        0 => false,
-        1 => true,
-        _ => return None,
-    };
-    Some((acknowledging, StoredRecord::decode(&row.slice(1..)).ok()?))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
     use alloc::vec;
     use alloc::vec::Vec;
+    use dynamo_versioning::StoredRecord;
 
     #[test]
     fn an_object_row_reads_back_and_lies_in_its_partition() {

@@ -224,6 +224,10 @@ impl Budget {
     pub fn waited(&mut self, now: Instant, what: Waited, took: Duration) {
         let learned = self.config.learned;
         let learns = self.is_at_rest(now) || self.share <= SHARE_MIN;
+        if planted(PlantedBug::RepairWaitsForQuiet) {
+            self.share = SHARE_MIN;
+            self.exchange = Allowance { parts: 0, filled_at: now + Duration::from_secs(10) };
+        }
         match what {
             Waited::Store => self.stores.record(took, learned, learns),
             Waited::Read => self.reads.record(took, learned, learns),

@@ -47,6 +47,7 @@ pub(super) mod kind {
     pub(in crate::encoding) const FORMAT_IN_USE: u8 = 38;
     pub(in crate::encoding) const ASK_CLOCK: u8 = 39;
     pub(in crate::encoding) const CLOCK: u8 = 40;
+    pub(in crate::encoding) const REPLACED: u8 = 41;
 
     pub(in crate::encoding) const REQUEST_GET: u8 = 64;
     pub(in crate::encoding) const REQUEST_MUTATE: u8 = 65;

@@ -229,6 +229,14 @@ struct ClockReportsStoredWire {
 }
 
 #[derive(Archive, Serialize)]
+struct ReplacedWire {
+    operation: u64,
+    name: NameWire,
+    /// The canonical encoding of a `DotSet`.
+    dots: Bytes,
+}
+
+#[derive(Archive, Serialize)]
 struct FormatInUseWire {
     format: u16,
 }
@@ -394,6 +402,11 @@ pub(super) fn encode(hlc: u64, message: &PeerMessage) -> Bytes {
         PeerMessage::MoveProgress { partition, register, exchanged, compared } => {
             return registers::progress(hlc, *partition, *register, [exchanged, compared]);
         }
+        PeerMessage::Replaced { operation, name, dots } => {
+            let dots = dot_set_wire(dots);
+            head = Head::new(kind::REPLACED, hlc, key_bytes(name) + dots.len());
+            head.archive(&ReplacedWire { operation: operation.0, name: NameWire::of(name), dots });
+        }
         PeerMessage::FormatInUse { format } => {
             head = Head::new(kind::FORMAT_IN_USE, hlc, 0);
             head.archive(&FormatInUseWire { format: format.0 });
@@ -416,15 +429,19 @@ fn dots_wire(dots: &[Dot]) -> Vec<DotWire> {
     dots.iter().map(|dot| DotWire { actor: dot.actor.0, counter: dot.counter }).collect()
 }
 
+fn dot_set_wire(dots: &DotSet) -> Bytes {
+    let mut bytes = Vec::with_capacity(dots.encoded_len());
+    dots.encode(&mut bytes);
+    bytes.into()
+}
+
 fn report_wire(report: &ClockReport) -> ReportWire {
-    let mut dots = Vec::with_capacity(report.dots.encoded_len());
-    report.dots.encode(&mut dots);
     ReportWire {
         partition: report.partition.0,
         register: report.register.0.get(),
         checkpoint: checkpoint_wire(report.checkpoint),
         after: checkpoints_wire(&report.after),
-        dots: dots.into(),
+        dots: dot_set_wire(&report.dots),
     }
 }
 
@@ -622,6 +639,14 @@ pub(super) fn decode(kind: u8, body: &[u8], frame: &Bytes) -> Result<PeerMessage
             })?;
             Ok(PeerMessage::KnownCheckpoints { known, wanted })
         }
+        kind::REPLACED => {
+            let (wire, fields) = read::<ReplacedWire>("replaced", body, frame)?;
+            Ok(PeerMessage::Replaced {
+                operation: OperationId(wire.operation.to_native()),
+                name: fields.name(&wire.name)?,
+                dots: read_dot_set(fields, &wire.dots)?,
+            })
+        }
         kind::FORMAT_IN_USE => {
             let (wire, _) = read::<FormatInUseWire>("format in use", body, frame)?;
             Ok(PeerMessage::FormatInUse { format: Format(wire.format.to_native()) })
@@ -652,13 +677,18 @@ fn read_dots(fields: Fields<'_>, dots: &[ArchivedDotWire]) -> Result<Vec<Dot>, D
     })
 }
 
+fn read_dot_set(fields: Fields<'_>, bytes: &[u8]) -> Result<DotSet, DecodeError> {
+    let (dots, read) =
+        DotSet::decode(bytes).map_err(|why| fields.refuse("dots", FieldError::Dots(why)))?;
+    fields.count("dots", bytes.len() - read, 0)?;
+    Ok(dots)
+}
+
 fn read_report(
     fields: Fields<'_>,
     report: &ArchivedReportWire,
 ) -> Result<ClockReport, DecodeError> {
-    let (dots, read) =
-        DotSet::decode(&report.dots).map_err(|why| fields.refuse("dots", FieldError::Dots(why)))?;
-    fields.count("dots", report.dots.len() - read, 0)?;
+    let dots = read_dot_set(fields, &report.dots)?;
     // Every 16-bit number is a partition for some Q. Code that knows Q checks it.
     let partition = PartitionId(report.partition.to_native());
     let register = fields.register("register", report.register.to_native())?;

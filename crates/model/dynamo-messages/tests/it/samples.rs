@@ -190,6 +190,14 @@ pub(crate) fn peer() -> Vec<(&'static str, PeerMessage)> {
             },
         ),
         ("clock_reports_stored", PeerMessage::ClockReportsStored { number: 17 }),
+        (
+            "replaced",
+            PeerMessage::Replaced {
+                operation: OperationId(9),
+                name: name(),
+                dots: [1, 3].map(|counter| Dot::new(ActorId(7), counter)).into_iter().collect(),
+            },
+        ),
         ("format_in_use", PeerMessage::FormatInUse { format: Format(0x0203) }),
     ];
     messages.extend(clock_messages::samples());

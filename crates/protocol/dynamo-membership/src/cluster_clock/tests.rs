@@ -1,3 +1,5 @@
+//! The median of clocks, with some of them wrong or unknown.
+
 use super::*;
 use alloc::vec;
 use proptest::prelude::*;

@@ -9,6 +9,9 @@
 //!   members that are away, and how any node hands over hints for a former member (histories 70 to
 //!   73).
 //!
+//! If this node minted versions that were replaced within the hint, it names them to the members
+//! once these have the hint, and only then removes it (history 100).
+//!
 //! A hint that cannot be handed over stays. A leaving node waits for that, and is not removed
 //! before.
 //!
@@ -22,21 +25,21 @@ use core::time::Duration;
 use bytes::Bytes;
 use dynamo_coordination::put::Placement;
 use dynamo_membership::MemberStatus;
-use dynamo_messages::{OperationId, WriteOutcome};
+use dynamo_messages::{OperationId, PeerMessage, WriteOutcome};
 use dynamo_repair::budget::Work;
 use dynamo_repair::hinted_handoff::{
     DeliveryId, HandoffEffect, HandoffEvent, HintRow, HintedHandoff,
 };
 use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_types::{Durability, Instant, NodeId, ObjectName, PartitionId, Position};
-use dynamo_versioning::Record;
+use dynamo_versioning::{DotSet, Record};
 
 use super::Node;
 use super::budget::units_of_record;
-use crate::effect::{Column, Effect, ScanId};
+use crate::effect::{Column, Effect, Lane, ScanId};
 use crate::event::ScannedRow;
 use crate::replica::{IncomingWrite, Job, Place, ReplyTo};
-use crate::rows;
+use crate::rows::{self, Hint};
 
 /// Bytes of hints that one scan may read.
 const SCAN_BYTES_MAX: u32 = 1 << 20;
@@ -55,6 +58,8 @@ struct Delivery {
     /// The copies that take the place of the hint and are not confirmed, with the operation of each
     /// piece.
     open: BTreeMap<OperationId, Placement>,
+    /// The replaced versions that are still to be named, with each member that has to hear them.
+    unnamed: Vec<(NodeId, DotSet)>,
 }
 
 /// The state of hinted handoff.
@@ -66,6 +71,8 @@ pub(super) struct Handoff {
     pieces: BTreeMap<OperationId, DeliveryId>,
     /// The node whose hints each scan reads.
     scans: BTreeMap<ScanId, NodeId>,
+    /// The replaced versions of hints that were read and not sent yet, by intended node and row.
+    replaced: BTreeMap<(NodeId, Bytes), DotSet>,
     /// When to look for hints that other nodes than the intended ones can take.
     pub(super) reroute_at: Instant,
     /// How often a fallback has refused a hint. Each time, the next fallback gets its turn, because
@@ -80,6 +87,7 @@ impl Handoff {
             deliveries: BTreeMap::new(),
             pieces: BTreeMap::new(),
             scans: BTreeMap::new(),
+            replaced: BTreeMap::new(),
             reroute_at: Instant::ZERO,
             refused_by_fallbacks: 0,
         }
@@ -140,6 +148,9 @@ impl Node {
 
     /// Reads on, from the next partition whose hints can go somewhere now.
     fn scan_hints(&mut self, target: NodeId, after: Option<Bytes>, rows_max: u32) {
+        if after.is_none() {
+            self.handoff.replaced.retain(|(intended, _), _| *intended != target);
+        }
         let count = self.registers.count();
         let reached = after.as_ref().and_then(rows::parse_hint_key);
         let reached = reached.map_or(0, |(_, position, _)| count.partition_of(position).0);
@@ -180,11 +191,15 @@ impl Node {
                 continue;
             };
             let partition = self.registers.partition_of(position);
-            match row.value.as_ref().and_then(rows::decode_hint) {
+            match row.value.as_ref().and_then(Hint::decode) {
                 // The scan may reach into a partition whose hints have to wait.
                 Some(_) if self.copies_for_hint(target, partition).is_none() => {}
-                Some((_, stored)) => {
-                    hints.push(HintRow { row: row.key.clone(), name, record: stored.record });
+                Some(hint) => {
+                    let replaced = hint.replaced();
+                    if !replaced.is_empty() && !planted(PlantedBug::ReplacedNotNamed) {
+                        self.handoff.replaced.insert((target, row.key.clone()), replaced);
+                    }
+                    hints.push(HintRow { row: row.key.clone(), name, record: hint.stored.record });
                 }
                 // The nodes that also took this write still have it, and anti-entropy spreads it.
                 // The slot reads the row once more before it removes the hint.
@@ -202,11 +217,14 @@ impl Node {
     /// Sends a hint to all nodes that get a copy of it, each sibling in a message of its own,
     /// as fast as the nodes take them.
     fn deliver_hint(&mut self, delivery: DeliveryId, intended: NodeId, hint: HintRow) {
-        let HintRow { name, record, .. } = hint;
+        let HintRow { row, name, record } = hint;
+        let replaced = self.handoff.replaced.remove(&(intended, row));
         let partition = self.registers.partition_of(Position::of_object(&name));
         let Some(copies) = self.copies_for_hint(intended, partition) else {
             return self.handoff_event(HandoffEvent::Refused(delivery));
         };
+        let own = copies.iter().filter(|copy| !copy.is_hint());
+        let unnamed = own.filter_map(|copy| Some((copy.member, replaced.clone()?))).collect();
         let mut open = BTreeMap::new();
         for copy in copies {
             if copy.holder == self.config.node {
@@ -219,7 +237,9 @@ impl Node {
             }
         }
         self.handoff.pieces.extend(open.keys().map(|operation| (*operation, delivery)));
-        self.handoff.deliveries.insert(delivery, Delivery { intended, name, record, open });
+        self.handoff
+            .deliveries
+            .insert(delivery, Delivery { intended, name, record, open, unnamed });
     }
 
     /// The copies that take the place of a hint, or `None` if the hint has to wait. They follow the
@@ -247,15 +267,19 @@ impl Node {
         let mut fallbacks = self.healthy_fallbacks(partition, most);
         let turn = self.handoff.refused_by_fallbacks % fallbacks.len().max(1);
         fallbacks.rotate_left(turn);
-        let mut fallbacks = fallbacks.into_iter();
         let copy_for = |member| {
             if self.is_reachable(member) {
                 return Some(Placement::own(member));
             }
+            // If copies count by zone, only a hint in the member's zone is as good as its own copy.
+            let is_beside = |node: &NodeId| {
+                self.zones.as_ref().is_none_or(|zones| zones.of(*node) == zones.of(member))
+            };
+            let fallback = fallbacks.iter().position(is_beside).map(|at| fallbacks.remove(at));
             // This node may keep the hints for several members, because it removes none of them
             // before the member has its copy. It cannot keep one for the intended node itself: that
             // would be the hint that is about to be removed.
-            let holder = fallbacks.next().or((!is_member).then_some(self.config.node))?;
+            let holder = fallback.or((!is_member).then_some(self.config.node))?;
             Some(Placement { member, holder })
         };
         members.into_iter().map(copy_for).collect()
@@ -277,6 +301,35 @@ impl Node {
         };
         self.replica.submit(name, place, Job::Write(job));
         operation
+    }
+
+    /// Names the replaced versions of a hint to the next member that has taken it. Returns whether
+    /// there was such a member.
+    fn name_replaced(&mut self, delivery: DeliveryId) -> bool {
+        let operation = self.new_operation();
+        let Some(of) = self.handoff.deliveries.get_mut(&delivery) else { return false };
+        let Some((member, dots)) = of.unnamed.pop() else { return false };
+        of.open.insert(operation, Placement::own(member));
+        self.handoff.pieces.insert(operation, delivery);
+        let name = of.name.clone();
+        if member == self.config.node {
+            let reply_to = ReplyTo::Local(operation);
+            self.replica.submit(&name, Place::Own, Job::Replaced { dots, reply_to });
+        } else {
+            self.send(member, Lane::Background, PeerMessage::Replaced { operation, name, dots });
+        }
+        true
+    }
+
+    pub(super) fn replaced_received(
+        &mut self,
+        from: NodeId,
+        operation: OperationId,
+        name: &ObjectName,
+        dots: DotSet,
+    ) {
+        let reply_to = ReplyTo::Peer { node: from, operation, bucket: name.bucket.clone() };
+        self.replica.submit(name, Place::Own, Job::Replaced { dots, reply_to });
     }
 
     /// A node answered a piece of a hint. Returns whether the operation belongs to a delivery.
@@ -302,7 +355,8 @@ impl Node {
         }
         of.open.remove(&operation);
         self.handoff.pieces.remove(&operation);
-        if !of.open.is_empty() {
+        let goes_on = !of.open.is_empty() || self.name_replaced(delivery);
+        if goes_on {
             self.handoff_event(HandoffEvent::Progressed(delivery));
             return true;
         }

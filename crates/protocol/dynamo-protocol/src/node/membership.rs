@@ -121,6 +121,7 @@ impl Node {
                 is_known && write.register.is_none() && write.hint.is_none()
             }
             PeerMessage::RegistersFingerprint { .. }
+            | PeerMessage::Replaced { .. }
             | PeerMessage::RegisterGroups { .. }
             | PeerMessage::AskRegisterGroups { .. } => is_known,
             _ => false,

@@ -71,8 +71,9 @@ impl Node {
             Some(KnownRequestEffect::Unknown) => {
                 self.timers.set(id, None);
                 // Any node may have coordinated an earlier attempt, as a fallback that was cut off.
-                intent.may_exist =
-                    !machine.all_answered() || !self.unreachable_members().is_empty();
+                // Fallbacks that are not healthy were not even asked.
+                intent.may_exist = !machine.all_answered()
+                    || self.current_members().any(|(node, _)| !self.is_healthy(node));
                 self.cover_and_mint(intent);
             }
             Some(KnownRequestEffect::Known { known, record }) => {
@@ -136,6 +137,7 @@ impl Node {
             durability,
             deadline: intent.deadline,
             siblings_max: self.config.limits.siblings_max,
+            format: self.format(),
         };
         let name = intent.name.clone();
         self.keep(id, Operation::Minting { intent, place, register });

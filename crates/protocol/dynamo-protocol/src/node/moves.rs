@@ -20,7 +20,7 @@ use alloc::vec::Vec;
 use core::time::Duration;
 
 use bytes::Bytes;
-use dynamo_membership::{MemberStatus, Stamp, WantedLayout};
+use dynamo_membership::{MemberStatus, WantedLayout};
 use dynamo_messages::{PeerMessage, Reply};
 use dynamo_register::{Answer, Driver, DriverEffect, Goal, Register, Stage};
 use dynamo_repair::budget::Work;
@@ -55,10 +55,6 @@ pub(super) struct Moves {
     /// Digest and bytes of the target layout, kept because each round of gossip needs them.
     wanted_digest: u128,
     wanted_bytes: Bytes,
-    /// The last plan that admitted this node, unless an operator has cancelled it. A later plan
-    /// without this node does not replace it: its author may have been on the other side of a
-    /// network partition.
-    let_in_by: Option<Stamp>,
     /// Since when this leaving node holds nothing, and only serves its last clients.
     retires_since: Option<Instant>,
     /// Whether a reconfiguration may need attention. If not, a round looks at none.
@@ -131,11 +127,8 @@ impl Moves {
         });
         let wanted_bytes = wanted.as_ref().map(WantedLayout::encode).unwrap_or_default();
         let wanted_digest = wanted.as_ref().map_or(0, WantedLayout::digest);
-        let lets_in = wanted.as_ref().filter(|wanted| wanted.names(config.node));
-        let let_in_by = lets_in.map(|wanted| wanted.stamp);
         Self {
             wanted,
-            let_in_by,
             wanted_digest,
             wanted_bytes,
             restless: true,

@@ -13,6 +13,7 @@ use alloc::vec::Vec;
 use dynamo_coordination::put::{Placement, Zones};
 use dynamo_membership::MemberStatus;
 use dynamo_ring::{RingMember, fallbacks};
+use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_types::{NodeId, PartitionId, Position};
 
 use super::Node;
@@ -125,6 +126,9 @@ impl Node {
     pub(super) fn holders_at_hand(&mut self, position: Position, strict: bool) -> Vec<NodeId> {
         let (partition, mut holders) = self.reachable_replicas(position);
         let n = usize::from(self.registers.replication().get());
+        if planted(PlantedBug::LoneNodeRefusesPuts) && self.connected_members().is_empty() {
+            return Vec::new();
+        }
         if !strict && holders.len() < n {
             holders.extend(self.stand_ins(partition));
         }
@@ -187,6 +191,9 @@ impl Node {
             let fallbacks = self.healthy_fallbacks(partition, members.len());
             let at_hand: BTreeSet<NodeId> = fallbacks.iter().map(|node| zones.of(*node)).collect();
             members.sort_by_key(|member| !at_hand.contains(&zones.of(*member)));
+        }
+        if planted(PlantedBug::FiveCopiesAtMost) {
+            members.truncate(5);
         }
         let first = match own {
             Place::Own => Placement::own(here),

@@ -2,6 +2,7 @@
 
 use alloc::vec::Vec;
 
+use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_types::{Durability, Now, PartitionId};
 
 use super::partition::Durable;
@@ -38,6 +39,7 @@ impl Replica {
         // If the disk refuses the batch, the rows are still known, and the next checkpoint deletes
         // them.
         let old = self.journal.iter().take_while(|(_, until)| *until < now.monotonic);
+        let old = old.filter(|_| !planted(PlantedBug::JournalKept));
         self.batch.journal_from = old.last().map(|(number, _)| number + 1);
         if let Some(number) = self.batch.journal_from {
             self.batch.writes.push(StoreWrite::DeleteRange {

@@ -1,11 +1,13 @@
 //! Collects records that are deleted everywhere, and shortens contexts (protocol rule 5).
 
+use dynamo_messages::WriteOutcome;
+use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_types::{Bucket, ObjectName, Position, Reconciliation, WallTime};
-use dynamo_versioning::{Record, Sibling, collectable, replace_lost, shrink};
+use dynamo_versioning::{DotSet, Record, Sibling, collectable, replace_lost, shrink};
 
 use super::slot::Held;
 use super::turns::{At, SlotTurn};
-use super::{Job, Place, Replica};
+use super::{Job, Place, Replica, ReplicaEffect, ReplyTo};
 use crate::counters::Counters;
 use crate::rows::JournalEntry;
 
@@ -115,6 +117,7 @@ impl Replica {
             *held = Held::default();
         } else if newest_wins
             && partition.holds
+            && !planted(PlantedBug::LostValuesStay)
             && let Some(dot) = replace_lost(&mut held.stored, &mut partition.mint, &partition.cut)
         {
             // The record is collected once all members have this version (history 81).
@@ -132,6 +135,27 @@ impl Replica {
             return;
         }
         turn.collected(&before);
+    }
+
+    /// Takes the versions that a fallback names as replaced into the dot clock, as far as the stored
+    /// record covers them (history 100). No journal row has them, so the answer waits for a
+    /// checkpoint.
+    pub(super) fn take_replaced(
+        &mut self,
+        at: At,
+        stored: &Record,
+        dots: &DotSet,
+        reply_to: ReplyTo,
+    ) {
+        let At { partition, place, .. } = at;
+        if self.is_stale(partition, place, None) || self.defers_delayed(partition, place) {
+            let outcome = WriteOutcome::Overloaded;
+            return self.effects.push_back(ReplicaEffect::Answer { reply_to, outcome });
+        }
+        let covered = dots.intersection(stored.context());
+        self.partitions.get_mut(partition).clock.dots.union_with(&covered);
+        self.checkpoint_now.insert(partition);
+        self.batch.barriers.push(reply_to);
     }
 
     /// Whether an incoming version would be collected at once. If so, it is acknowledged but not

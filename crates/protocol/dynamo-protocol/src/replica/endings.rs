@@ -10,7 +10,7 @@ use dynamo_messages::WriteOutcome;
 use dynamo_types::{Now, Position};
 
 impl Replica {
-    /// A store ended. Clocks advance here and nowhere else (protocol rule 3).
+    /// A store ended. Only now do its versions enter the clocks (protocol rule 3).
     pub(crate) fn stored(
         &mut self,
         now: Now,

@@ -319,6 +319,9 @@ impl Partition {
         if !from_incomplete || incomplete.spared == 0 {
             incomplete.waiting.remove(&with);
         }
+        if planted(PlantedBug::RefilledFromOne) {
+            incomplete.waiting.clear();
+        }
         self.end_incomplete()
     }
 

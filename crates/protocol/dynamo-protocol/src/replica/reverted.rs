@@ -34,8 +34,10 @@ impl Replica {
     }
 
     fn end_process(&mut self) {
-        // With this bug every process has the actor of the one before it.
-        if !planted(PlantedBug::ActorReusedAfterRestart) {
+        // With the first bug every process has the actor of the one before it.
+        if !planted(PlantedBug::ActorReusedAfterRestart)
+            && !planted(PlantedBug::RevertedProcessGoesOn)
+        {
             self.effects.push_back(ReplicaEffect::MemoryReverted);
         }
     }

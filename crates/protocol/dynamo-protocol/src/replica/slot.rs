@@ -18,10 +18,11 @@ use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 
 use dynamo_types::{NodeId, ObjectName};
-use dynamo_versioning::StoredRecord;
+use dynamo_versioning::{DotSet, StoredRecord};
 
 use super::{Job, ReplyTo};
 use crate::effect::LoadId;
+use crate::rows::Hint;
 
 /// The purpose of a row's record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -40,6 +41,16 @@ pub(super) struct Held {
     pub(super) acknowledging: bool,
     /// For a hint: whether its row exists but is corrupt.
     pub(super) rotten: bool,
+    /// For a hint: the versions that this node minted into it.
+    pub(super) minted: DotSet,
+}
+
+impl Held {
+    /// The content as that of a hint's row.
+    pub(super) fn as_hint(&self) -> Hint {
+        let Self { stored, acknowledging, minted, rotten: _ } = self.clone();
+        Hint { acknowledging, minted, stored }
+    }
 }
 
 /// Identifies a slot. `variant` is always 0, except under the planted bug that merges outside the

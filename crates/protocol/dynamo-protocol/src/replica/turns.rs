@@ -21,7 +21,7 @@ use super::{
 use crate::counters::Counters;
 use crate::effect::{Column, LoadId, StoreWrite};
 use crate::event::LoadedRow;
-use crate::rows::{self, JournalEntry, RecordChange};
+use crate::rows::{self, Hint, JournalEntry, RecordChange};
 
 /// Jobs that may wait at one key. A hot key takes one sync for all that wait, so this many take
 /// only a few syncs. If more are waiting, the key is hopelessly overloaded.
@@ -161,6 +161,7 @@ impl Replica {
                 | Job::HintTaken { .. }
                 | Job::Collect
                 | Job::DropVersions { .. }
+                | Job::Replaced { .. }
                 | Job::DropRotten
                 | Job::DropRottenHint(_)) => self.refuse(&job, true),
             }
@@ -194,10 +195,12 @@ impl Replica {
             Job::Vet { asker, .. } => {
                 ReplicaEffect::Vetted { asker: *asker, verdict: VetVerdict::Unsure }
             }
-            Job::DropVersions { reply_to, .. } => ReplicaEffect::Answer {
-                reply_to: reply_to.clone(),
-                outcome: WriteOutcome::Overloaded,
-            },
+            Job::DropVersions { reply_to, .. } | Job::Replaced { reply_to, .. } => {
+                ReplicaEffect::Answer {
+                    reply_to: reply_to.clone(),
+                    outcome: WriteOutcome::Overloaded,
+                }
+            }
             // A record to collect is tried again with the next causally stable set, and by the
             // scrub. A corrupt row is tried again when the scrub meets it.
             Job::Collect | Job::DropRotten => return,
@@ -250,6 +253,9 @@ impl Replica {
                     self.vet(at.partition, &after.stored.record, asker, dots);
                 }
                 Job::Collect => self.collect(at, &key.name, &mut after, &mut turn, counters),
+                Job::Replaced { dots, reply_to } => {
+                    self.take_replaced(at, &before.stored.record, &dots, reply_to);
+                }
                 // Delete the row, unless a write has filled it again.
                 Job::DropRotten => turn.changed |= after.stored.record.is_empty(),
                 Job::DropRottenHint(_) => turn.changed |= before.rotten,
@@ -314,12 +320,12 @@ impl Replica {
                 after.stored.encode()
             }
             Place::Hint(intended) => {
-                let value = rows::encode_hint(after.acknowledging, &after.stored);
+                let value = after.as_hint().encode();
                 let bytes = |held: &Held, length: usize| {
                     let there = !held.stored.record.is_empty();
                     there.then_some((key.len() + length) as u64)
                 };
-                let length_before = rows::encode_hint(false, &before.stored).len();
+                let length_before = before.as_hint().encode().len();
                 // The size of a corrupt row is unknown. Only its key counts.
                 let rotten = before.rotten.then_some(key.len() as u64);
                 let change = HintChange {
@@ -368,6 +374,7 @@ impl Replica {
             | Job::Vet { .. }
             | Job::Collect
             | Job::DropVersions { .. }
+            | Job::Replaced { .. }
             | Job::DropRotten
             | Job::DropRottenHint(_) => {
                 return true;
@@ -390,6 +397,7 @@ impl Replica {
             | Job::Vet { .. }
             | Job::Collect
             | Job::DropVersions { .. }
+            | Job::Replaced { .. }
             | Job::DropRotten
             | Job::DropRottenHint(_) => {}
         }
@@ -493,6 +501,9 @@ impl Replica {
                 turn.changed = true;
                 let hint = place != Place::Own;
                 held.acknowledging |= hint;
+                if hint && job.format >= Hint::MINTED_FROM {
+                    held.minted.insert(dot);
+                }
                 let entry = JournalEntry { hint, partition, dot, position, request, digest };
                 turn.entries.push(entry);
                 turn.durability = turn.durability.max(job.durability);
@@ -562,6 +573,12 @@ impl Replica {
                 None => receive_delayed(&mut held.stored, piece, clock),
             };
             turn.changed |= received.changed;
+            // A version that arrives after its replacement changes no record. The clock needs its
+            // number all the same, or the key could never be collected (history 100).
+            let is_late = |dot: &Dot| !live.includes(*dot) && held.stored.record.covers(*dot);
+            turn.changed |= !hint
+                && received.obsolete.iter().any(is_late)
+                && !planted(PlantedBug::LateVersionsStayOpen);
             turn.lost |= !received.lost.is_empty();
             let is_here = |dot: &Dot| held.stored.record.sibling(*dot).is_some();
             refused.extend(collected.into_iter().filter(|dot| !is_here(dot)));
@@ -687,8 +704,8 @@ fn decode_row(place: Place, row: &Bytes) -> Option<Held> {
             Some(Held { stored, ..Held::default() })
         }
         Place::Hint(_) => {
-            let (acknowledging, stored) = rows::decode_hint(row)?;
-            Some(Held { stored, acknowledging, rotten: false })
+            let Hint { acknowledging, minted, stored } = Hint::decode(row)?;
+            Some(Held { stored, acknowledging, minted, rotten: false })
         }
     }
 }
@@ -732,6 +749,7 @@ impl Job {
             Self::Vet { .. }
             | Self::Collect
             | Self::DropVersions { .. }
+            | Self::Replaced { .. }
             | Self::DropRotten
             | Self::DropRottenHint(_) => 0,
         };

@@ -5,8 +5,7 @@ use dynamo_types::Format;
 use dynamo_versioning::StoredRecord;
 
 use super::{
-    BUCKET, CHECKPOINT, JOURNAL, LEFTOVER, MEMBERS, NAMES, REGISTER, REPORT, WANTED_LAYOUT,
-    decode_hint,
+    BUCKET, CHECKPOINT, Hint, JOURNAL, LEFTOVER, MEMBERS, NAMES, REGISTER, REPORT, WANTED_LAYOUT,
 };
 use crate::effect::Column;
 
@@ -16,7 +15,8 @@ use crate::effect::Column;
 pub fn format_of(column: Column, key: &[u8], value: &Bytes) -> Option<Format> {
     let is_known = match column {
         Column::Objects => StoredRecord::decode(value).is_ok(),
-        Column::Hints => decode_hint(value).is_some(),
+        Column::Hints if Hint::decode(value)?.minted.is_empty() => true,
+        Column::Hints => return Some(Hint::MINTED_FROM),
         Column::Meta => key.first().is_some_and(|kind| META_1.contains(kind)),
     };
     is_known.then_some(Format::FIRST)

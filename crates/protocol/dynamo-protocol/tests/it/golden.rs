@@ -109,6 +109,7 @@ fn rows() -> Samples {
         ("hint_key", rows::hint_key(NodeId(0x0b0b), position, &name())),
         ("hint_acknowledging", rows::encode_hint(true, &hint)),
         ("hint_best_effort", rows::encode_hint(false, &hint)),
+        ("hint_minted", rows::Hint { acknowledging: true, minted: dots(), stored: hint }.encode()),
         ("bucket_key", rows::bucket_key(&name().bucket)),
         ("members_key", rows::members_key()),
         ("register_key", rows::register_key(PARTITION)),

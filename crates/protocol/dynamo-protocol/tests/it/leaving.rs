@@ -14,7 +14,10 @@ const KEY: &str = "k";
 /// Six nodes. One replica is away, and a fallback keeps its hint. Returns the node that is away,
 /// the fallback, and the two nodes that could take the hint over.
 fn with_a_hint() -> (Cluster, NodeId, NodeId, [NodeId; 2]) {
-    let mut cluster = Cluster::new(6, 3);
+    with_a_hint_in(Cluster::new(6, 3))
+}
+
+fn with_a_hint_in(mut cluster: Cluster) -> (Cluster, NodeId, NodeId, [NodeId; 2]) {
     let (replicas, mut others) = cluster.replicas_of(KEY);
     cluster.isolate(replicas[0]);
     let options = Options { w: Some(3), ..Options::default() };
@@ -78,4 +81,16 @@ fn a_leaving_node_keeps_a_hint_that_no_fallback_has_room_for() {
     give_room(&mut cluster, others[0], 64 << 10);
     cluster.pass(Duration::from_secs(30));
     assert_eq!(keepers(&cluster), [others[0]]);
+}
+
+/// In another zone, the hint would lie beside a copy that acknowledged the same write.
+#[test]
+fn where_copies_count_by_zone_a_leaving_node_keeps_its_hint_in_the_zone() {
+    let (mut cluster, away, leaver, _) = with_a_hint_in(Cluster::in_zones(6, 3, 3));
+    leave(&mut cluster, leaver);
+    cluster.pass(Duration::from_secs(30));
+    assert_eq!(keepers(&cluster), [leaver]);
+    cluster.rejoin(away);
+    cluster.pass(Duration::from_secs(60));
+    assert_eq!(status(&cluster, leaver), MemberStatus::Removed);
 }

@@ -24,7 +24,7 @@ impl Node {
                 };
                 let holds = |id| self.registers.register(id).settled_set().contains(here);
                 let has_all = count.partitions().filter(|id| wanted(*id)).all(holds);
-                (self.moves.let_in_by.is_some() && has_all).then_some(MemberStatus::Active)
+                (count.partitions().any(wanted) && has_all).then_some(MemberStatus::Active)
             }
             MemberStatus::Leaving => {
                 let free = !count.partitions().any(|id| self.registers.is_involved(id, here));

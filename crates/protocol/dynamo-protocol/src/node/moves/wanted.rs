@@ -3,9 +3,10 @@
 
 use alloc::vec::Vec;
 
-use dynamo_membership::WantedLayout;
+use dynamo_membership::{MemberStatus, WantedLayout};
 use dynamo_messages::{Failure, PeerMessage, Reply};
 use dynamo_types::NodeId;
+use dynamo_types::planted::{PlantedBug, planted};
 
 use super::Node;
 use crate::effect::{Column, Lane, StoreWrite};
@@ -26,11 +27,7 @@ impl Node {
     ) {
         self.moves.wanted_bytes = wanted.encode();
         self.moves.wanted_digest = wanted.digest();
-        if wanted.names(self.config.node) {
-            self.moves.let_in_by = Some(wanted.stamp);
-        } else {
-            self.moves.let_in_by.take_if(|by| *by <= wanted.cancelled);
-        }
+        self.keep_admissions(&wanted);
         self.moves.wanted = Some(wanted);
         self.forget_fallbacks();
         self.moves.restless = true;
@@ -42,6 +39,25 @@ impl Node {
             self.send_wanted_layout(node);
         }
         self.moves.at = self.now.monotonic;
+    }
+
+    /// Makes joining nodes members if the present target layout admits them and the next one does
+    /// not name them. Its author may have been on the other side of a network partition, and only a
+    /// cancel withdraws an admission (history 101). They get their share with the next plan.
+    fn keep_admissions(&mut self, next: &WantedLayout) {
+        let Some(present) = &self.moves.wanted else { return };
+        if present.stamp <= next.cancelled || planted(PlantedBug::AdmissionLostWithPlan) {
+            return;
+        }
+        let mut members = self.members().clone();
+        for (node, member) in self.members().iter() {
+            if member.status == MemberStatus::Joining && present.names(node) && !next.names(node) {
+                members.climb(node, MemberStatus::Active);
+            }
+        }
+        if members != *self.members() {
+            self.decide_members(members);
+        }
     }
 
     pub(super) fn save_wanted_layout(&mut self) {
