@@ -97,6 +97,17 @@ pub struct RemovedHint {
     pub there: bool,
 }
 
+/// One attempt at a write, made after an attempt with an open outcome, that failed for certain.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct RefusedRetry {
+    /// The write.
+    pub write: WriteId,
+    /// When the client sent this attempt.
+    pub sent: Instant,
+    /// When the client got the refusal.
+    pub answered: Instant,
+}
+
 /// How far right clocks may differ, with the errors of reading them.
 pub const CLOCKS_DIFFER: Duration = Duration::from_secs(3);
 
@@ -150,6 +161,10 @@ pub struct Evidence {
     /// When each node's wall clock jumped so far ahead that the node may have forgotten puts it
     /// remembered for retries.
     pub forgetting_jumps: Vec<(Instant, HostIndex)>,
+    /// How long nodes remember puts for retries, if retries may outlast that.
+    pub retry_window: Option<Duration>,
+    /// Retries that a node refused with a reason that says "never applied".
+    pub refused_retries: Vec<RefusedRetry>,
     /// Keys whose values expire during the run, with how long they live. At the end of the run all
     /// of them have expired. Values of other keys must not expire.
     pub lives: BTreeMap<KeyIndex, Duration>,
@@ -190,6 +205,12 @@ impl Evidence {
         let unsynced_are_lost = buffered && since(write, &self.power_losses) > 0;
         let left = if unsynced_are_lost { receipt.synced } else { receipt.copies };
         usize::from(left) <= since(write, &self.lost_disks)
+    }
+
+    /// Whether nodes may have forgotten a write by this time, because its retry window has passed.
+    #[must_use]
+    pub fn outlived_window(&self, write: &Write, by: Instant) -> bool {
+        self.retry_window.is_some_and(|window| by >= write.invoked + window)
     }
 
     /// Whether a value may have expired by this time, and its key's other values too that are not

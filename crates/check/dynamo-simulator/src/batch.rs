@@ -129,7 +129,9 @@ impl BatchReport {
             found.push(format!("`{}` happened {count} times, not {least}", marker.name()));
         }
         if self.runs >= 20 {
-            let idle = invariants::ALL.iter().filter(|i| !self.checked.contains_key(i.name));
+            let idle = invariants::ALL
+                .iter()
+                .filter(|i| self.checked.get(i.name).is_none_or(|count| *count == 0));
             found.extend(idle.map(|i| format!("{} never looked at anything", i.name)));
         }
         found

@@ -12,6 +12,8 @@ mod formats;
 mod genesis;
 mod media;
 mod membership;
+mod quorums;
+mod snapshots;
 mod turn;
 
 use core::time::Duration;
@@ -177,7 +179,11 @@ pub(crate) struct Host {
     /// When the armed timer fires.
     armed: Option<Instant>,
     pub(crate) disk: Disk,
-    wall: WallClock,
+    pub(crate) wall: WallClock,
+    /// The seed of the process.
+    seed: u64,
+    /// The seed of the process of which a snapshot was taken.
+    snapshot: Option<u64>,
     /// What the process's monotonic clock showed when the run began.
     monotonic_base: u64,
     dies_mid_turn: bool,
@@ -236,6 +242,10 @@ pub struct Cluster {
     context_key: ContextKey,
     cluster_id: ClusterId,
     storm: bool,
+    /// Whether clients begin further operations.
+    clients_work: bool,
+    /// The buckets whose quorums an operator has raised, by index.
+    raised: BTreeMap<usize, quorums::Raised>,
     healed_at: Instant,
     /// The node whose `meta` rows were damaged.
     meta_damaged_at: Option<HostIndex>,

@@ -322,6 +322,12 @@ impl Disk {
         self.visible.get(&row).filter(|_| !self.damaged.contains(&row))
     }
 
+    /// A row as it would be after a power loss.
+    #[must_use]
+    pub fn synced(&self, column: Column, key: &Bytes) -> Option<&Bytes> {
+        self.durable.get(&(column, key.clone()))
+    }
+
     /// Whether the disk fails all stores until a restart.
     #[must_use]
     pub fn is_stopped(&self) -> bool {
@@ -330,7 +336,8 @@ impl Disk {
 
     /// All rows of a column; a damaged one has no value.
     pub fn rows(&self, column: Column) -> impl Iterator<Item = (&Bytes, Option<&Bytes>)> {
-        self.visible.iter().filter(move |(row, _)| row.0 == column).map(|(row, value)| {
+        let from_first = self.visible.range((column, Bytes::new())..);
+        from_first.take_while(move |(row, _)| row.0 == column).map(|(row, value)| {
             (&row.1, if self.damaged.contains(row) { None } else { Some(value) })
         })
     }

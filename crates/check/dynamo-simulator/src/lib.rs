@@ -33,6 +33,7 @@ pub mod queue;
 pub mod random;
 pub mod run;
 pub mod script;
+pub mod theme;
 pub mod trace;
 pub mod wall_clock;
 mod wire;

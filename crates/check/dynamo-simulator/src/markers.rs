@@ -90,6 +90,14 @@ markers! {
     RestartedElsewhere = "restart elsewhere", at_least 200;
     /// An operator set a bucket in the storm.
     BucketSet = "bucket set", at_least 200;
+    /// A client relied on quorums that an operator had raised during the run.
+    RaisedQuorumUsed = "raised quorum used", at_least 500;
+    /// A second disk was lost in one run.
+    SecondDiskLost = "second lost disk", at_least 10;
+    /// A client sent a retry after the retry window.
+    RetriedLate = "retry after its window", at_least 100;
+    /// A cluster healed while its clients went on.
+    HealedUnderLoad = "healed under load", at_least 40;
     /// A message arrived twice.
     MessageDoubled = "message doubled", at_least 1000;
     /// A message was lost because its lane was full.

@@ -14,6 +14,7 @@ use dynamo_types::{Limits, PartitionCount, Replication};
 use crate::disk::DiskKnobs;
 use crate::network::NetworkKnobs;
 use crate::random::Stream;
+use crate::theme::Theme;
 
 /// A class of faults that the simulator causes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -193,6 +194,8 @@ pub struct SeedOptions {
     pub programs: Programs,
     /// Only some seeds have values that expire. All clocks but one are right in them.
     pub expiry: Option<ExpiryKnobs>,
+    /// The situation that the seed concentrates on.
+    pub theme: Option<Theme>,
 }
 
 impl SeedOptions {
@@ -278,8 +281,12 @@ impl SeedOptions {
             ]),
             programs,
             expiry,
+            theme: Theme::of_seed(seed),
         };
-        if expiry.is_some() {
+        if let Some(theme) = options.theme {
+            theme.arrange(&mut options);
+        }
+        if options.expiry.is_some() {
             // Old programs do not tell each other their clocks.
             options.programs = Programs::New;
             options.faults.retain(|class| *class != FaultClass::ClockJump);
@@ -323,8 +330,8 @@ fn odds(random: &mut Stream, harsh: bool, most: u64) -> u32 {
 fn draw_programs(seed: u64) -> (Programs, Duration) {
     let mut random = Stream::new(seed, "programs");
     let programs = match random.below(10) {
-        0..4 => Programs::Old,
-        4..7 => Programs::New,
+        0..2 => Programs::Old,
+        2..7 => Programs::New,
         _ => Programs::Mixed,
     };
     (programs, random.duration_by_magnitude(Duration::from_millis(500), Duration::from_secs(20)))

@@ -255,6 +255,34 @@ impl Script {
         self.set_bucket(BucketSettings::of_profile(profile, n));
     }
 
+    /// Lets values expire that are put from now on.
+    ///
+    /// # Panics
+    /// If the node does not accept the settings.
+    pub fn expire_after(&mut self, life: Duration) {
+        let n = self.cluster.config.layout.replication();
+        let settings = BucketSettings::of_profile(Profile::BusinessLogic, n);
+        self.set_bucket(BucketSettings { expiry: Some(life), ..settings });
+    }
+
+    /// Moves a node's wall clock ahead, or back if the number is negative.
+    pub fn shift_clock(&mut self, host: HostIndex, seconds: i64) {
+        self.cluster.host(host).wall.offset_microseconds += seconds * 1_000_000;
+    }
+
+    /// Restarts a node, and takes a snapshot of its machine with the memory of the new process.
+    pub fn take_snapshot(&mut self, host: HostIndex) {
+        self.cluster.take_snapshot(host);
+    }
+
+    /// Sets a node's disk and memory back to its snapshot.
+    ///
+    /// # Panics
+    /// If no snapshot was taken.
+    pub fn revert_to_snapshot(&mut self, host: HostIndex) {
+        self.cluster.revert_to_snapshot(host);
+    }
+
     fn set_bucket(&mut self, settings: BucketSettings) {
         let bucket = name("any").bucket;
         let reply = self.cluster.ask_one(HostIndex(0), Request::PutBucket { bucket, settings });
@@ -806,7 +834,8 @@ fn calm(nodes: u8) -> SeedOptions {
         drain_each_event: false,
         check_encoding: true,
         clock_offset_max: Duration::ZERO,
-        programs: Programs::Old,
+        programs: Programs::New,
         expiry: None,
+        theme: None,
     }
 }

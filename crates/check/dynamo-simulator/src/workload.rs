@@ -177,6 +177,8 @@ pub struct Operation {
     pub began: Instant,
     /// The state of each attempt so far, by the attempt's number.
     pub attempts: BTreeMap<u64, Standing>,
+    /// When each attempt was sent that was marked as a retry, by the attempt's number.
+    pub retries: BTreeMap<u64, Instant>,
     /// The most attempts.
     pub attempts_max: usize,
     /// The node of the first attempt.

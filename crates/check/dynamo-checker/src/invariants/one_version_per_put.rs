@@ -16,6 +16,7 @@
 //! - A fallback may mint again: it coordinates only when no replica can be reached.
 //! - A power loss may make replicas of a `buffered` key forget the first version.
 //! - A wall clock that jumps ahead by minutes ends the time for which puts are remembered.
+//! - A retry that comes after the retry window is a new put.
 //! - A node that lost its disk no longer remembers the put.
 //! - A replica mints a delete again, with the same timestamp, over values that lost against it.
 
@@ -54,7 +55,8 @@ fn unexcused(evidence: &Evidence, id: WriteId, write: &Write, again: &Minted) ->
     let first = minted.first()?;
     // Only a client's retry gets another timestamp (history 81).
     let repeats = |earlier: &Minted| earlier.dot != again.dot && earlier.hlc == again.hlc;
-    if write.kind != WriteKind::Value && minted.iter().any(repeats) {
+    let newest_wins = evidence.history.key(write.key).last_write_wins;
+    if newest_wins && write.kind != WriteKind::Value && minted.iter().any(repeats) {
         return None;
     }
     let used = usize::from(first.by == again.by);
@@ -80,12 +82,13 @@ fn unexcused(evidence: &Evidence, id: WriteId, write: &Write, again: &Minted) ->
         .forgetting_jumps
         .iter()
         .any(|(at, host)| replicas.contains(host) && write.invoked <= *at && *at <= again.at);
+    let outlived = evidence.outlived_window(write, again.at);
     // A node remembers puts on its disk.
     let lost = evidence
         .lost_disks
         .iter()
         .any(|(at, host)| *host == again.by && write.invoked <= *at && *at <= again.at);
-    (known_everywhere && !forgotten && !expired && !lost).then(|| {
+    (known_everywhere && !forgotten && !expired && !lost && !outlived).then(|| {
         format!("{id} was minted again as {again:?} although all of {replicas:?} had stored it")
     })
 }

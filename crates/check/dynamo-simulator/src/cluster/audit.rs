@@ -8,12 +8,13 @@ use dynamo_checker::causality::Ancestry;
 use dynamo_checker::evidence::{CLOCKS_DIFFER, HeldRecord};
 use dynamo_checker::history::{HostIndex, KeyIndex, Outcome, WriteId, WriteKind};
 use dynamo_messages::{Mutation, Options, Reply, Request};
-use dynamo_protocol::Column;
+use dynamo_protocol::{Column, rows};
 use dynamo_types::{PartitionId, RequestId};
-use dynamo_versioning::{Content, Dot, DotSet, Record, Sibling, StoredRecord};
+use dynamo_versioning::{Content, Dot, DotSet, Sibling, StoredRecord};
 
 use super::{Answer, Attempt, Cluster, Happening};
 use crate::markers::Marker;
+use crate::theme::Theme;
 use crate::wall_clock::WallClock;
 
 /// How many windows the replicas get to agree and fall silent; after that, they have failed to
@@ -113,7 +114,6 @@ impl Cluster {
 
     /// Why the nodes cannot be at rest yet; none if they can.
     fn unhealed(&self) -> Option<String> {
-        let expired_by = WallClock::default().at(self.now - CLOCKS_DIFFER);
         for host in self.host_indices() {
             let state = &self.hosts[host.index()];
             let Some(machine) = &state.machine else { return Some(format!("{host} does not run")) };
@@ -151,17 +151,40 @@ impl Cluster {
             if let Some(row) = vanished.find(|row| is_replica(row) && elsewhere(row)) {
                 return Some(format!("{host} does not miss {row:?}"));
             }
-            let dead = state.disk.rows(Column::Objects).filter_map(|(row, value)| {
-                let record = value.and_then(|value| StoredRecord::decode(value).ok())?.record;
-                let is_dead = |s: &Sibling| s.is_tombstone() || s.is_expired(expired_by);
-                record.siblings().iter().all(is_dead).then_some((row, record))
-            });
-            let known = |record: &Record, row| self.all_have(row, record.context());
-            if let Some((row, _)) = dead.into_iter().find(|(row, record)| known(record, row)) {
-                return Some(format!("{host} still holds what was deleted or expired: {row:?}"));
+            if let Some(why) = self.needless_row(host) {
+                return Some(why);
             }
         }
         None
+    }
+
+    /// Describes a row of a node that nothing needs any more: a record of which no client can see
+    /// anything, or a journal row after its retry window.
+    fn needless_row(&self, host: HostIndex) -> Option<String> {
+        let disk = &self.hosts[host.index()].disk;
+        let expired_by = WallClock::default().at(self.now - CLOCKS_DIFFER);
+        let nothing_was_lost = self.options.theme == Some(Theme::NetworkOnly);
+        for (row, value) in disk.rows(Column::Objects) {
+            let Some(Ok(StoredRecord { record, .. })) = value.map(StoredRecord::decode) else {
+                continue;
+            };
+            let key = self.key_of_row.get(row);
+            let newest_wins = key.is_some_and(|key| self.history.key(*key).last_write_wins);
+            let is_hidden =
+                record.siblings().iter().all(|s| s.is_tombstone() || s.is_expired(expired_by))
+                    || newest_wins && record.newest().is_some_and(Sibling::is_tombstone);
+            let is_known = self.all_have(row, record.context());
+            if is_hidden && is_known {
+                return Some(format!("{host} still holds what was deleted or expired: {row:?}"));
+            }
+            if nothing_was_lost && !is_known {
+                return Some(format!("{host} could never collect {row:?}: {:?}", record.context()));
+            }
+        }
+        let is_journal = |(row, _): (&bytes::Bytes, _)| rows::parse_journal_key(row).is_some();
+        let is_due = self.options.theme == Some(Theme::ShortRetryWindow);
+        (is_due && disk.rows(Column::Meta).any(is_journal))
+            .then(|| format!("{host} still holds journal rows"))
     }
 
     /// Whether all replicas of a row's key have incorporated all of these dots. A crash between two

@@ -16,6 +16,8 @@ use crate::markers::Marker;
 
 /// How long transfers may take after healing.
 const MOVES_WITHIN: Duration = Duration::from_secs(120);
+/// After this time without progress, nodes let an operator force a partition.
+const STUCK_AFTER: Duration = Duration::from_secs(30);
 /// How often to check whether the transfers are done.
 const LOOK_EVERY: Duration = Duration::from_millis(500);
 
@@ -153,6 +155,9 @@ impl Cluster {
     /// Waits until every partition is where operators want it, and records each key's replicas from
     /// then on.
     pub(super) fn await_moves(&mut self) {
+        if self.evidence.lost_disks.len() > 1 {
+            self.force_after_lost_disks();
+        }
         self.await_rest(MOVES_WITHIN);
         // A cancel leaves every partition where it is, so an operator has to plan the rest again.
         if self.moves_are_under_way() {
@@ -181,6 +186,14 @@ impl Cluster {
         for (facts, replicas) in self.history.keys.iter_mut().zip(sets) {
             facts.replicas = replicas;
         }
+    }
+
+    /// A majority of a partition may have forgotten its votes. An operator then forces the next
+    /// epoch, at a node that has lost its disk.
+    fn force_after_lost_disks(&mut self) {
+        self.advance_to(self.now + STUCK_AFTER);
+        let &(_, host) = self.evidence.lost_disks.last().expect("disks were lost");
+        self.force(host);
     }
 
     fn await_rest(&mut self, within: Duration) {

@@ -2,6 +2,7 @@
 
 use core::time::Duration;
 
+use dynamo_checker::evidence::RefusedRetry;
 use dynamo_checker::history::{
     HostIndex, KeyIndex, Outcome, Read, Seen, Write, WriteId, WriteKind, seconds,
 };
@@ -42,7 +43,7 @@ impl Cluster {
     }
 
     pub(super) fn client_wakes(&mut self, client: usize) {
-        if !self.storm || self.clients[client].current.is_some() {
+        if !self.clients_work || self.clients[client].current.is_some() {
             return;
         }
         let key = self.draw_key(client);
@@ -128,9 +129,9 @@ impl Cluster {
     fn begin_read(&mut self, client: usize, key: KeyIndex, then: Then) {
         let mut options = self.draw_options(client, true);
         options.strict |= self.clients[client].random.chance(300);
-        let (name, bucket, _) = &self.keys[usize::from(key.0)];
-        let r = options.r.unwrap_or(self.buckets[*bucket].settings.r);
-        let request = Request::Get { name: name.clone(), options };
+        let (name, bucket, _) = self.keys[usize::from(key.0)].clone();
+        let r = options.r.unwrap_or(self.settings_in_force(bucket).r);
+        let request = Request::Get { name, options };
         let strict = options.strict;
         self.begin(client, Goal::Read { key, r, strict, then }, request);
     }
@@ -154,12 +155,13 @@ impl Cluster {
             known.iter().flat_map(|known| known.parents.iter().copied()).collect();
         parents.sort_unstable();
         parents.dedup();
+        let w = options.w.unwrap_or(self.settings_in_force(bucket).w);
         let id = self.history.begin_write(Write {
             key,
             client: u16::try_from(client).expect("few clients"),
             kind,
             parents: parents.clone(),
-            w: options.w.unwrap_or(self.buckets[bucket].settings.w),
+            w,
             invoked: self.now,
             ended: None,
             attempts: Vec::new(),
@@ -221,6 +223,7 @@ impl Cluster {
             request,
             began: now,
             attempts: std::collections::BTreeMap::new(),
+            retries: std::collections::BTreeMap::new(),
             attempts_max,
             first_host: host,
         });
@@ -239,6 +242,10 @@ impl Cluster {
         let mut request = operation.request.clone();
         if let Request::Mutate(mutation) = &mut request {
             mutation.retry = !operation.certainly_failed();
+            operation.retries.extend(mutation.retry.then_some((attempt, now)));
+            if now >= operation.began + self.options.timing.retry_window {
+                self.markers.hit(Marker::RetriedLate);
+            }
         }
         operation.attempts.insert(attempt, Standing::Open);
         let serial = operation.serial;
@@ -337,9 +344,23 @@ impl Cluster {
             Answer::Broken => self.settle(client, attempt, Standing::Unknown),
             Answer::Reply(Reply::Failed(failure)) => {
                 let standing = self.judge_failure(&failure, host);
+                // An overloaded node has not looked at the request, and speaks for this attempt only.
+                if standing == Standing::Failed && !matches!(failure, Failure::Overloaded { .. }) {
+                    self.note_refusal(client, attempt);
+                }
                 self.settle(client, attempt, standing);
             }
             Answer::Reply(reply) => self.succeed(client, host, reply),
+        }
+    }
+
+    /// Records a certain failure if the attempt was a retry, for the checker to judge by itself.
+    fn note_refusal(&mut self, client: usize, attempt: u64) {
+        if let Some(operation) = &self.clients[client].current
+            && let Goal::Write(write) = operation.goal
+            && let Some(&sent) = operation.retries.get(&attempt)
+        {
+            self.evidence.refused_retries.push(RefusedRetry { write, sent, answered: self.now });
         }
     }
 

@@ -5,12 +5,13 @@ use core::time::Duration;
 use bytes::Bytes;
 use dynamo_checker::history::HostIndex;
 use dynamo_protocol::{Column, Node, Recovered};
-use dynamo_types::Instant;
+use dynamo_types::{Format, Instant};
 
-use super::{Cluster, Happening};
+use super::{Cluster, Happening, Host};
 use crate::disk::Crash;
 use crate::markers::Marker;
 use crate::options::FaultClass;
+use crate::theme::Theme;
 
 /// The end of a fault.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -33,7 +34,7 @@ pub enum FaultEnd {
 
 impl Cluster {
     pub(super) fn begin_storm(&mut self) {
-        self.storm = true;
+        (self.storm, self.clients_work) = (true, true);
         self.network.begin_storm();
         for client in 0..self.clients.len() {
             self.schedule(Duration::from_millis(1), Happening::ClientWakes(client));
@@ -57,6 +58,11 @@ impl Cluster {
         self.trace.note(self.now, 5, [class as u64, 0]);
         self.trace.line(self.now, || format!("FAULT {class:?}"));
         self.strike(class);
+        // Operators go on with their upgrade, so that the format may rise amid the faults.
+        let old = self.host_indices().find(|host| self.hosts[host.index()].newest < Format::NEWEST);
+        if let Some(host) = old.filter(|_| self.format_random.chance(400)) {
+            self.end_old_program(host);
+        }
         self.schedule_fault();
     }
 
@@ -303,10 +309,14 @@ impl Cluster {
     }
 
     pub(super) fn start(&mut self, host: HostIndex) {
+        let seed = self.random.bits();
+        self.start_with_seed(host, seed);
+    }
+
+    pub(super) fn start_with_seed(&mut self, host: HostIndex, seed: u64) {
         let now = self.now;
         self.process_counter += 1;
         let process = self.process_counter;
-        let seed = self.random.bits();
         // Monotonic clocks of different processes are unrelated.
         let monotonic_base = self.random.below(1 << 50);
         let mut config = self.config.clone();
@@ -316,7 +326,7 @@ impl Cluster {
         let by_zone = self.options.zones.is_some();
         let state = self.host(host);
         config.node = state.id;
-        state.process = process;
+        (state.process, state.seed) = (process, seed);
         state.addresses.clear();
         state.monotonic_base = monotonic_base;
         let meta = state.disk.rows(Column::Meta);
@@ -355,6 +365,7 @@ impl Cluster {
     /// Ends all faults, and waits until the cluster has settled.
     pub(super) fn heal(&mut self) {
         self.storm = false;
+        self.clients_work = self.options.theme == Some(Theme::HealingUnderLoad);
         self.healed_at = self.now;
         self.trace.line(self.now, || "HEAL".to_owned());
         for host in self.host_indices() {
@@ -376,7 +387,28 @@ impl Cluster {
             self.restart(host);
         }
         self.advance_to(settled + SETTLING);
+        if self.clients_work {
+            self.heal_under_load();
+        }
         self.await_moves();
+    }
+
+    /// Demands that all copies become complete while the clients go on. Then lets the clients end.
+    fn heal_under_load(&mut self) {
+        let until = self.now + HEALS_UNDER_LOAD_WITHIN;
+        let is_whole = |host: &Host| {
+            host.machine.as_ref().is_some_and(|node| node.incomplete_partitions() == 0)
+        };
+        while let Some(host) = self.hosts.iter().position(|host| !is_whole(host)) {
+            if self.now >= until {
+                self.evidence.strays.push(format!("n{host} stays incomplete while clients work"));
+                break;
+            }
+            self.advance_to(self.now + Duration::from_secs(1));
+        }
+        self.markers.hit(Marker::HealedUnderLoad);
+        self.clients_work = false;
+        self.advance_to(self.now + SETTLING);
     }
 }
 
@@ -384,6 +416,9 @@ impl Cluster {
 /// within seconds if none is cut. Until then the node uses the defaults. With N = 1, no other
 /// replica could tell it sooner.
 const HEARS_WITHIN: Duration = Duration::from_secs(5);
+
+/// How long an empty disk may take to fill at the smallest background budget of any seed.
+const HEALS_UNDER_LOAD_WITHIN: Duration = Duration::from_secs(300);
 
 /// How long a healed cluster gets before it must serve: connections time out and come back, and
 /// requests under way end.

@@ -65,6 +65,10 @@ impl Cluster {
         self.markers.hit(Marker::FormatRaised);
         if self.hosts.iter().all(|other| other.disk.format < format) {
             self.check_first_rise(host, format);
+            // Another node restarts at this very moment, perhaps with the old program.
+            if let Some(other) = self.host_indices().find(|other| self.storm && *other != host) {
+                self.crash(other, Crash::Process);
+            }
         }
         self.host(host).disk.format = format;
         for (peer, event) in self.network.raise(host, format) {

@@ -33,7 +33,8 @@ impl Cluster {
         let nodes: Vec<NodeId> = (0..options.nodes).map(|_| NodeId(random.bits())).collect();
         let (config, genesis, spares) = configure(&options, &nodes, &mut random);
         let mut buckets = buckets(options.replication, &mut random);
-        let mut evidence = Evidence::default();
+        let retry_window = Some(options.timing.retry_window);
+        let mut evidence = Evidence { retry_window, ..Evidence::default() };
         let mut markers = Markers::default();
         if let Some(knobs) = &options.expiry {
             expire(&mut buckets, knobs);
@@ -70,6 +71,8 @@ impl Cluster {
             context_key: ContextKey::derive(&config.cluster_secret),
             cluster_id: genesis.cluster,
             storm: false,
+            clients_work: false,
+            raised: BTreeMap::new(),
             healed_at: dynamo_types::Instant::ZERO,
             meta_damaged_at: None,
             rows_damaged_in: BTreeMap::new(),
@@ -242,6 +245,8 @@ fn host(options: &SeedOptions, index: usize, id: NodeId) -> Host {
             offset_microseconds: i64::try_from(drawn).expect("hours") - most + wrong,
             drift_per_million: i64::try_from(random.below(400)).expect("small") - 200,
         },
+        seed: 0,
+        snapshot: None,
         monotonic_base: 0,
         dies_mid_turn: false,
         disk_lost: false,

@@ -11,6 +11,7 @@ use dynamo_types::{Durability, PartitionId};
 use super::Cluster;
 use crate::disk::Crash;
 use crate::markers::Marker;
+use crate::theme::Theme;
 
 impl Cluster {
     /// Whether this run has lost a disk or damaged a row. If so, no disk may be lost: both failures
@@ -23,7 +24,11 @@ impl Cluster {
 
     /// A node loses power and comes back with an empty disk.
     pub(crate) fn lose_disk(&mut self, host: HostIndex) {
+        let lost = self.evidence.lost_disks.len();
         if !self.media_have_failed() {
+            self.destroy_disk(host);
+        } else if self.options.theme == Some(Theme::TwoLostDisks) && lost == 1 {
+            self.markers.hit(Marker::SecondDiskLost);
             self.destroy_disk(host);
         }
     }

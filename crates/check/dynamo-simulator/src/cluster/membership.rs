@@ -14,6 +14,7 @@ use dynamo_types::{Bucket, BucketSettings, NodeId, Profile};
 
 use super::{Cluster, Host};
 use crate::markers::Marker;
+use crate::theme::Theme;
 
 /// How many restarts in a thousand give the node another address.
 const MOVES_PER_MILLE: u32 = 200;
@@ -53,6 +54,9 @@ impl Cluster {
     /// An operator sets a bucket's settings at a node, and does not wait for the answer.
     pub(super) fn operator_sets_bucket(&mut self, host: HostIndex) {
         self.markers.hit(Marker::BucketSet);
+        if self.options.theme == Some(Theme::RaisedQuorums) {
+            return self.operator_raises_quorums(host);
+        }
         let number = self.fault_random.below(SPARE_BUCKETS);
         let n = self.options.replication;
         let profile = *self.fault_random.pick(&Profile::ALL);

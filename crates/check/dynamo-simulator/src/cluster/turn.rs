@@ -159,11 +159,7 @@ impl Cluster {
                 }
             }
             Effect::IncompletenessRecorded => self.host(host).disk_lost = false,
-            Effect::EndProcess => {
-                // No run reverts a machine with its memory.
-                self.odd(format!("{host} takes itself for a reverted process"));
-                self.crash(host, Crash::Process);
-            }
+            Effect::EndProcess => self.process_ends_itself(host),
             Effect::Scan { scan, column, from, to, rows_max, bytes_max } => {
                 let limits = (index(rows_max), index(bytes_max));
                 let delay = self.host(host).disk.load_delay().unwrap_or_default();

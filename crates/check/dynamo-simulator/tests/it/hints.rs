@@ -96,6 +96,7 @@ fn history_71_a_hint_outlives_the_removal_of_its_replica() {
     let [taker, dead, missed, fallback, new] = hosts[..] else { panic!("five nodes") };
     for other in [taker, fallback] {
         script.cut(missed, other, true);
+        script.cut(new, other, true);
     }
     pause(&mut script, &[dead]);
     has_copies(&script.put(taker, KEY, "kept", &[]), 2, 1);
@@ -106,6 +107,7 @@ fn history_71_a_hint_outlives_the_removal_of_its_replica() {
     assert!(script.damage(taker, KEY));
     for other in [taker, fallback] {
         script.cut(missed, other, false);
+        script.cut(new, other, false);
     }
     script.wait(SETTLED);
     script.await_rest(AT_REST * 2);

@@ -10,7 +10,9 @@ mod elastic_histories;
 mod elastic_members;
 mod hints;
 mod large;
+mod machines;
 mod moved;
+mod needless_rows;
 #[cfg(planted_bugs)]
 mod planted_bugs;
 #[cfg(not(planted_bugs))]

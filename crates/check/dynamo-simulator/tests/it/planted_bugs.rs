@@ -13,6 +13,7 @@ use crate::collected::{
 use crate::elastic_members::{
     history_21_double_force_then_heal,
     history_24_a_dead_new_member_holds_a_leave_up_until_it_is_replaced,
+    history_101_a_joiner_that_never_heard_of_its_plan_becomes_a_member,
     joiners_know_what_was_deleted_after_a_force,
 };
 use crate::hints::history_70_a_hint_is_not_left_to_a_replica_that_has_the_version;
@@ -25,11 +26,12 @@ use crate::moved::{
 use crate::zones::{
     a_lost_zone_takes_no_acknowledged_write, a_lost_zone_takes_no_write_whose_hint_went_there,
 };
+use crate::{machines, needless_rows};
 
 /// A history that returns what it found if a promise is broken.
 type History = fn() -> Result<(), String>;
 
-const CAUGHT_BY: [(PlantedBug, History); 17] = [
+const CAUGHT_BY: &[(PlantedBug, History)] = &[
     (PlantedBug::HintsReadWithoutAsking, a_hint_is_not_shown_after_its_delete_was_collected),
     (PlantedBug::CollectDotsOnly, a_tombstone_stays_while_what_it_replaced_is_on_its_way),
     (PlantedBug::ReportBeforeSync, a_delete_that_one_replica_may_lose_is_not_collected),
@@ -49,6 +51,24 @@ const CAUGHT_BY: [(PlantedBug, History); 17] = [
     (PlantedBug::LeaverWipedAfterOne, || {
         played(history_24_a_dead_new_member_holds_a_leave_up_until_it_is_replaced)
     }),
+    (PlantedBug::ReplacedNotNamed, || {
+        played(needless_rows::history_100_a_tombstone_over_what_a_fallback_replaced_is_collected)
+    }),
+    (PlantedBug::LateVersionsStayOpen, || {
+        played(needless_rows::history_100_a_tombstone_over_a_hint_that_came_late_is_collected)
+    }),
+    (PlantedBug::LostValuesStay, || {
+        played(needless_rows::history_81_a_value_that_lost_against_a_delete_is_collected)
+    }),
+    (PlantedBug::AdmissionLostWithPlan, || {
+        played(history_101_a_joiner_that_never_heard_of_its_plan_becomes_a_member)
+    }),
+    (PlantedBug::RevertedProcessGoesOn, || {
+        played(machines::history_60_a_reverted_machine_loses_no_later_write)
+    }),
+    (PlantedBug::RefilledFromOne, || {
+        played(machines::a_write_with_three_copies_survives_two_lost_disks)
+    }),
     (PlantedBug::EachNodeIsAZone, a_lost_zone_takes_no_acknowledged_write),
     (PlantedBug::HintsStayInTheirZone, a_lost_zone_takes_no_write_whose_hint_went_there),
 ];
@@ -61,7 +81,7 @@ fn played(history: fn()) -> Result<(), String> {
 /// This is one test because a planted bug is on for the whole process.
 #[test]
 fn scripts_catch_their_planted_bugs_and_nothing_else() {
-    for (bug, history) in CAUGHT_BY {
+    for &(bug, history) in CAUGHT_BY {
         plant(Some(bug));
         let outcome = history();
         plant(None);

@@ -1,0 +1,35 @@
+//! Snapshots of a machine with its memory.
+//!
+//! A process that has just started consists of its seed and what it read from its disk. So a snapshot
+//! is taken at a start, and a revert starts from the same disk with the same seed.
+
+use dynamo_checker::history::HostIndex;
+
+use super::Cluster;
+use crate::disk::Crash;
+
+impl Cluster {
+    pub(crate) fn take_snapshot(&mut self, host: HostIndex) {
+        self.crash(host, Crash::Power);
+        self.host(host).disk.put_aside();
+        self.start(host);
+        let state = self.host(host);
+        state.snapshot = Some(state.seed);
+    }
+
+    pub(crate) fn revert_to_snapshot(&mut self, host: HostIndex) {
+        let seed = self.host(host).snapshot.expect("a snapshot was taken");
+        self.crash(host, Crash::Power);
+        self.host(host).disk.roll_back();
+        self.start_with_seed(host, seed);
+    }
+
+    /// A process has found that its memory was reverted, and ends.
+    pub(super) fn process_ends_itself(&mut self, host: HostIndex) {
+        let state = self.host(host);
+        if state.snapshot != Some(state.seed) {
+            self.odd(format!("{host} takes itself for a reverted process"));
+        }
+        self.crash(host, Crash::Process);
+    }
+}

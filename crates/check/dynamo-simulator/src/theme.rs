@@ -1,0 +1,111 @@
+//! Situations that independent draws would hardly ever produce. A seed has at most one.
+
+use core::time::Duration;
+
+use dynamo_types::Replication;
+
+use crate::options::{FaultClass, Programs, SeedOptions};
+use crate::random::Stream;
+
+/// A situation that a seed concentrates on, beside the faults that it has drawn.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Theme {
+    /// The cluster has one or two nodes.
+    TinyCluster,
+    /// N is 5 or 7.
+    ManyReplicas,
+    /// Two disks are lost, which writes with three copies survive.
+    TwoLostDisks,
+    /// Retries outlast the time for which nodes remember puts. No journal row may stay at the end.
+    ShortRetryWindow,
+    /// Only the network fails, so no version is lost. No tombstone may stay at the end.
+    NetworkOnly,
+    /// Clients go on after the faults, and the cluster has to heal meanwhile.
+    HealingUnderLoad,
+    /// Operators raise r and w of buckets that clients use.
+    RaisedQuorums,
+    /// A disk is set back. Among other faults of media that is rare, because it takes two steps.
+    OlderDisk,
+}
+
+/// Themes take turns, so that a small batch has each. The other seeds of a round have none.
+const SEEDS_PER_ROUND: u64 = 16;
+
+impl Theme {
+    const ALL: [Self; 8] = [
+        Self::TinyCluster,
+        Self::ManyReplicas,
+        Self::TwoLostDisks,
+        Self::ShortRetryWindow,
+        Self::NetworkOnly,
+        Self::HealingUnderLoad,
+        Self::RaisedQuorums,
+        Self::OlderDisk,
+    ];
+
+    pub(crate) fn of_seed(seed: u64) -> Option<Self> {
+        Self::ALL.get(usize::try_from(seed % SEEDS_PER_ROUND).expect("small")).copied()
+    }
+
+    /// Changes what a seed has drawn, so that the situation occurs.
+    pub(crate) fn arrange(self, options: &mut SeedOptions) {
+        use FaultClass as Fault;
+        let mut random = Stream::new(options.seed, "theme");
+        match self {
+            Self::TinyCluster => {
+                let (nodes, n) = *random.pick(&[(1, 1), (1, 1), (2, 1), (2, 2)]);
+                resize(options, nodes, n);
+                // A wrong clock needs two right ones beside it, and a split needs two groups.
+                options.expiry = None;
+                options.faults.retain(|fault| *fault != Fault::SplitGroups);
+                if nodes == 1 {
+                    // The only disk also has the only copy of the buckets' settings.
+                    keep_disks(options);
+                }
+            }
+            Self::ManyReplicas => resize(options, 7, *random.pick(&[5, 7])),
+            Self::TwoLostDisks => {
+                resize(options, options.founders, options.replication.get().max(3));
+                options.faults.retain(|fault| *fault != Fault::OldDisk);
+                options.faults.extend([Fault::LostDisk; 2]);
+            }
+            Self::ShortRetryWindow => {
+                options.timing.retry_window = Duration::from_millis(random.magnitude(200, 5_000));
+                // After a restart, wall clocks measure the window.
+                options.faults.retain(|fault| *fault != Fault::ClockJump);
+                (options.clock_offset_max, options.expiry) = (Duration::ZERO, None);
+            }
+            Self::NetworkOnly => {
+                resize(options, options.founders, options.replication.get());
+                options.programs = Programs::New;
+                options.faults =
+                    vec![Fault::Isolate, Fault::CutLinks, Fault::SplitGroups, Fault::ClogLinks];
+            }
+            Self::HealingUnderLoad => {
+                resize(options, options.founders, options.replication.get());
+                options.faults.extend([Fault::LostDisk; 2]);
+            }
+            Self::OlderDisk => {
+                keep_disks(options);
+                options.faults.extend([Fault::OldDisk; 3]);
+            }
+            Self::RaisedQuorums => {
+                // A node without its disk applies the default quorums until it hears of others.
+                keep_disks(options);
+                options.faults.extend([Fault::OperatorSetsBucket; 4]);
+            }
+        }
+    }
+}
+
+/// Gives the cluster a fixed number of members, and this N.
+fn resize(options: &mut SeedOptions, nodes: u8, n: u8) {
+    (options.nodes, options.founders) = (nodes, nodes);
+    options.replication = Replication::new(n).expect("1 to 7");
+    options.zones = options.zones.map(|zones| zones.clamp(n, nodes));
+    options.faults.retain(|fault| *fault != FaultClass::OperatorsChangeMembers);
+}
+
+fn keep_disks(options: &mut SeedOptions) {
+    options.faults.retain(|fault| !matches!(fault, FaultClass::LostDisk | FaultClass::OldDisk));
+}

@@ -1,0 +1,65 @@
+//! What no client can see any more leaves the disks (protocol rule 5).
+
+use dynamo_checker::history::HostIndex;
+use dynamo_simulator::disk::Crash;
+use dynamo_simulator::script::Script;
+use dynamo_types::Profile;
+
+use crate::steps::{COLLECTED, SETTLED, one_copy, stored};
+
+const KEY: &str = "cart";
+
+/// A fallback that is cut off takes a put. Returns a member, that fallback, and the put's context.
+fn put_at_a_lone_fallback() -> (Script, HostIndex, HostIndex, String) {
+    let mut script = Script::new(5);
+    let hosts = script.replicas_first(KEY);
+    let (member, fallback) = (hosts[0], hosts[3]);
+    script.isolate(fallback, true);
+    script.wait(SETTLED);
+    let context = stored(&script.mutate(fallback, KEY, Some("first"), &[], one_copy()));
+    (script, member, fallback, context)
+}
+
+fn the_second_value_is_deleted_for_good(mut script: Script, at: HostIndex) {
+    script.wait(SETTLED);
+    let shown = script.read(at, KEY);
+    assert_eq!(shown.values, ["second"]);
+    stored(&script.mutate(at, KEY, None, &[&shown.context], one_copy()));
+    script.wait(COLLECTED * 2);
+    assert_eq!(script.holders(KEY), []);
+}
+
+#[cfg_attr(not(planted_bugs), test)]
+pub(crate) fn history_100_a_tombstone_over_what_a_fallback_replaced_is_collected() {
+    let (mut script, member, fallback, first) = put_at_a_lone_fallback();
+    stored(&script.mutate(fallback, KEY, Some("second"), &[&first], one_copy()));
+    // The next process has another actor, and knows of the first put only from the hint's row.
+    script.crash(fallback, Crash::PowerAtWorst);
+    script.wait(SETTLED);
+    script.isolate(fallback, false);
+    the_second_value_is_deleted_for_good(script, member);
+}
+
+#[cfg_attr(not(planted_bugs), test)]
+pub(crate) fn history_100_a_tombstone_over_a_hint_that_came_late_is_collected() {
+    let (mut script, member, fallback, first) = put_at_a_lone_fallback();
+    stored(&script.put(member, KEY, "second", &[&first]));
+    script.isolate(fallback, false);
+    the_second_value_is_deleted_for_good(script, member);
+}
+
+#[cfg_attr(not(planted_bugs), test)]
+pub(crate) fn history_81_a_value_that_lost_against_a_delete_is_collected() {
+    let mut script = Script::new(3);
+    script.set_profile(Profile::Timestamp);
+    let [one, other, _] = script.hosts()[..] else { panic!("three nodes") };
+    let seen = stored(&script.put(one, KEY, "logged in", &[]));
+    script.isolate(one, true);
+    script.wait(SETTLED);
+    stored(&script.mutate(one, KEY, Some("refreshed"), &[&seen], one_copy()));
+    script.wait(SETTLED);
+    stored(&script.mutate(other, KEY, None, &[&seen], one_copy()));
+    script.isolate(one, false);
+    script.wait(COLLECTED * 3);
+    assert_eq!(script.holders(KEY), []);
+}
