@@ -31,6 +31,8 @@ use crate::upkeep::{Cluster, Upkeep};
 const MEMBERS_TIMEOUT: Duration = Duration::from_millis(500);
 /// How long a reply may travel, on top of the time that the node had for the request.
 const TRANSIT: Duration = Duration::from_millis(200);
+/// Longer timeouts count as this one, a year, so that no deadline overflows the clock.
+const TIMEOUT_MAX: Duration = Duration::from_secs(365 * 24 * 3600);
 
 /// A client of one cluster. Clones share their connections and limits. Dropping the last clone
 /// closes the connections. A client needs a tokio runtime.
@@ -73,6 +75,8 @@ pub(crate) struct Course {
     pub(crate) only: Option<NodeId>,
     /// How long all attempts together may take. `None` stands for the client's timeout.
     pub(crate) timeout: Option<Duration>,
+    /// How long one attempt may take. `None` stands for the client's attempt timeout.
+    pub(crate) attempt_timeout: Option<Duration>,
     /// Whether the request changes anything.
     pub(crate) changes: bool,
     /// Whether the request must not be repeated after an attempt that may have taken effect. Its
@@ -135,7 +139,9 @@ impl Client {
             upkeep: OnceLock::new(),
         };
         first_contact(&upkeep, deadline).await?;
-        upkeep.connect_members(deadline.min(clock::now() + MEMBERS_TIMEOUT)).await;
+        // A silent member must not use up a short timeout.
+        let spare = deadline.saturating_duration_since(clock::now()) / 4;
+        upkeep.connect_members(clock::now() + spare.min(MEMBERS_TIMEOUT)).await;
         let upkeep = tokio::spawn(upkeep.run()).abort_handle();
         inner.upkeep.set(upkeep).expect("set here only");
         Ok(Self { inner: Arc::new(inner) })
@@ -187,7 +193,10 @@ impl Client {
         settings: BucketSettings,
     ) -> Result<BucketInfo, SettingsError> {
         let request = Request::PutBucket { bucket: bucket.clone(), settings };
-        let course = Course { changes: true, ..Course::default() };
+        // This request cannot tell the node how long to try. A long attempt hears the node's own
+        // verdict, and still leaves time for a second one.
+        let attempt_timeout = Some(self.inner.attempt_timeout.max(self.inner.timeout / 2));
+        let course = Course { attempt_timeout, changes: true, ..Course::default() };
         let id = RequestId(0);
         match self.call(course, |_| request.clone()).await {
             Ok((_, Reply::Bucket { bucket, settings, version })) => {
@@ -375,10 +384,13 @@ impl Client {
         request: impl Fn(Attempt) -> Request,
     ) -> Result<(NodeId, Reply), Failed> {
         let inner = &*self.inner;
-        let deadline = clock::now() + course.timeout.unwrap_or(inner.timeout);
+        let deadline = clock::now() + course.timeout.unwrap_or(inner.timeout).min(TIMEOUT_MAX);
+        let attempt_timeout = course.attempt_timeout.unwrap_or(inner.attempt_timeout);
         let mut failed = Failed::none_yet();
         let Ok(Ok(_turn)) = timeout_at(deadline, inner.in_flight.acquire()).await else {
-            failed.add(AttemptError::NotSent);
+            if inner.connections.count() > 0 {
+                failed.add(AttemptError::QUEUE_FULL);
+            }
             return Err(failed);
         };
         inner.budget().earn();
@@ -391,10 +403,13 @@ impl Client {
             };
             attempts += 1;
             let left = deadline.saturating_duration_since(clock::now());
-            let wait = if course.once { left } else { left.min(inner.attempt_timeout) };
+            // The node gives up a little before the deadline, so that its reason arrives in time.
+            let transit = TRANSIT.min(left / 10);
+            let longest = left - transit;
+            let wait = if course.once { longest } else { longest.min(attempt_timeout) };
             let timeout_ms = u32::try_from(wait.as_millis()).unwrap_or(u32::MAX).max(1);
             let attempt = Attempt { again: !failed.certain, timeout_ms };
-            let error = match link.ask(request(attempt), wait + TRANSIT).await {
+            let error = match link.ask(request(attempt), left.min(wait + TRANSIT)).await {
                 Ok(Reply::Failed(failure)) => AttemptError::Refused(failure),
                 Ok(reply) => return Ok((link.node, reply)),
                 Err(error) => error,
@@ -460,7 +475,7 @@ async fn first_contact(upkeep: &Upkeep, deadline: Instant) -> Result<(), Connect
     while clock::now() < deadline {
         // The endpoint reports the connection a moment after the dial has returned.
         let connected = upkeep.connections.connected.notified();
-        if upkeep.refresh().await {
+        if timeout_at(deadline, upkeep.refresh()).await == Ok(true) {
             return Ok(());
         }
         let soon = clock::now() + Duration::from_millis(100);

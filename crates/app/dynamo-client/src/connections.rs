@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use dynamo_messages::{ClientFrame, Reply, Request, decode_client, encode_client};
-use dynamo_transport::{Event, Events, Lane, Link, LinkId, LinkSender, PeerName, Role};
+use dynamo_transport::{Event, Events, Lane, Link, LinkId, LinkSender, PeerName, Role, SendError};
 use dynamo_types::NodeId;
 use dynamo_versioning::Content;
 use tokio::sync::{Notify, oneshot};
@@ -80,7 +80,10 @@ impl NodeLink {
         // Removes the request from `waiting` in every case, even if the caller drops the future.
         let _forget = Forget { link: self, id };
         let frame = encode_client(&ClientFrame::Request { id, request });
-        self.sender.send(lane, frame).map_err(|_| AttemptError::NotSent)?;
+        self.sender.send(lane, frame).map_err(|error| match error {
+            SendError::QueueFull => AttemptError::QUEUE_FULL,
+            SendError::Gone | SendError::TooLong { .. } => AttemptError::NotSent,
+        })?;
         let result = match tokio::time::timeout(wait, answered).await {
             Ok(Ok(reply)) => Ok(reply),
             Ok(Err(_)) => Err(AttemptError::Lost),

@@ -79,7 +79,7 @@ macro_rules! reading_error {
                 /// How many the quorum needs.
                 needed: u8,
             },
-            /// The cluster is overloaded. Try again after the given time.
+            /// A node or this client has too many requests. Try again after the given time.
             #[error("overloaded")]
             Overloaded {
                 /// How long to wait before the next attempt.
@@ -88,8 +88,7 @@ macro_rules! reading_error {
             /// The nodes that were asked cannot use their disks. Try again later.
             #[error("storage failed")]
             StorageFailed,
-            /// The request never left the client: no node is connected, or too many requests are
-            /// waiting. Try again later.
+            /// The request never left the client: no node is connected. Try again later.
             #[error("no node is connected")]
             Unreachable,
             /// No reply arrived: it took too long, or the connection broke. Try again, or with a
@@ -166,7 +165,8 @@ macro_rules! writing_error {
                 /// How many the quorum needs.
                 needed: u8,
             },
-            /// Not applied. The cluster is overloaded. Try again after the given time.
+            /// Not applied. A node or this client has too many requests. Try again after the given
+            /// time.
             #[error("not applied: overloaded")]
             Overloaded {
                 /// How long to wait before the next attempt.
@@ -179,13 +179,12 @@ macro_rules! writing_error {
             /// Not applied. The nodes that were asked cannot use their disks.
             #[error("not applied: storage failed")]
             StorageFailed,
-            /// Not applied. The request never left the client: no node is connected, or too many
-            /// requests are waiting. Try again later.
+            /// Not applied. The request never left the client: no node is connected. Try again later.
             #[error("not applied: no node is connected")]
             Unreachable,
             /// The change may have been applied, or may still be. Read to find out, or repeat the
             /// call under the same request id.
-            #[error("outcome unknown: {reached} of {needed} copies were confirmed")]
+            #[error("outcome unknown: {}", confirmed(*.reached, *.needed))]
             OutcomeUnknown {
                 /// How many copies were confirmed.
                 reached: u8,
@@ -235,6 +234,13 @@ macro_rules! writing_error {
     };
 }
 
+fn confirmed(reached: u8, needed: u8) -> String {
+    match needed {
+        0 => "no node confirmed the write in time".to_owned(),
+        _ => format!("{reached} of {needed} copies were confirmed"),
+    }
+}
+
 writing_error! {
     /// Why a put failed, or was not confirmed.
     PutError
@@ -279,7 +285,7 @@ pub enum ChangeError {
         /// How many are needed.
         needed: u8,
     },
-    /// Not done. The cluster is overloaded. Try again after the given time.
+    /// Not done. A node or this client has too many requests. Try again after the given time.
     #[error("not done: overloaded")]
     Overloaded {
         /// How long to wait before the next attempt.
@@ -291,8 +297,7 @@ pub enum ChangeError {
     /// Not done. The nodes that were asked cannot use their disks.
     #[error("not done: storage failed")]
     StorageFailed,
-    /// Not done. The request never left the client: no node is connected, or too many requests are
-    /// waiting. Try again later.
+    /// Not done. The request never left the client: no node is connected. Try again later.
     #[error("not done: no node is connected")]
     Unreachable,
     /// The change may have been done, or may still be. The client did not repeat it. Look at the

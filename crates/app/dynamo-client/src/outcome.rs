@@ -13,7 +13,7 @@ use dynamo_messages::{Failure, Invalid};
 pub(crate) enum AttemptError {
     /// No node that could be asked is connected.
     Unreachable,
-    /// The request never left the client, because the connection was gone or its queue was full.
+    /// The request never left the client, because the connection was gone.
     NotSent,
     /// The connection broke before the reply arrived.
     Lost,
@@ -37,6 +37,10 @@ pub(crate) enum Next {
 }
 
 impl AttemptError {
+    /// The request never left the client, because too many others were ahead of it. The remedy is
+    /// the same as for an overloaded node.
+    pub(crate) const QUEUE_FULL: Self = Self::Refused(Failure::Overloaded { retry_after_ms: 10 });
+
     /// Whether this attempt certainly changed nothing, and never will.
     pub(crate) fn is_certain(&self) -> bool {
         match self {

@@ -14,6 +14,7 @@ use dynamo_versioning::Content;
 
 use super::{Context, Get, Stored};
 use crate::client::{Attempt, Client, Course, invalid, unexpected};
+use crate::clock;
 use crate::error::{DeleteError, GetError, PutError};
 use crate::outcome::Failed;
 
@@ -212,7 +213,12 @@ impl Delete {
             if let Some(node) = self.change.course.only {
                 get = get.only_at(node);
             }
-            match get.send().await {
+            let began = clock::now();
+            let read = get.send().await;
+            if let Some(timeout) = &mut self.change.course.timeout {
+                *timeout = timeout.saturating_sub(clock::now() - began);
+            }
+            match read {
                 Ok(seen) => self.change.add_context(seen.context),
                 // The versions fit into no reply. Without a context, the node that coordinates the
                 // delete reads them itself.

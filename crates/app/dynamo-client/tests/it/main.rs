@@ -8,3 +8,4 @@ mod large;
 mod outcomes;
 mod repeated_calls;
 mod routing;
+mod timeouts;

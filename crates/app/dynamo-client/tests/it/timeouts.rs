@@ -1,0 +1,48 @@
+//! What a request does with its time, and what it reports when the time is up.
+
+use std::time::Duration;
+
+use dynamo_client::{Client, GetError, PutError};
+use dynamo_messages::Request;
+
+use crate::fake_node::{Behaviour, FakeCluster, object, obliging, until};
+
+#[tokio::test]
+async fn a_request_that_never_gets_its_turn_reports_overload() {
+    let cluster = FakeCluster::start(1, |_, _| Behaviour::Silence);
+    let mut config = cluster.config();
+    config.in_flight_max = 1;
+    (config.timeout, config.attempt_timeout) = (Duration::MAX, Duration::MAX);
+    let client = Client::connect(config).await.unwrap();
+    let (bucket, key) = object(1);
+    tokio::spawn(client.get(&bucket, &key).send());
+    until("the first request is in flight", || cluster.asked().len() == 1).await;
+
+    let short = Duration::from_millis(10);
+    let get = client.get(&bucket, &key).timeout(short).await;
+    assert!(matches!(get, Err(GetError::Overloaded { .. })), "{get:?}");
+    let put = client.put(&bucket, &key, "v").timeout(short).await;
+    assert!(matches!(put, Err(PutError::Overloaded { .. })), "{put:?}");
+    assert_eq!(cluster.asked().len(), 1);
+}
+
+#[tokio::test]
+async fn the_way_of_the_reply_is_part_of_the_timeout() {
+    let cluster = FakeCluster::start(1, |_, request| obliging(request));
+    let mut config = cluster.config();
+    config.attempt_timeout = Duration::MAX;
+    let client = Client::connect(config).await.unwrap();
+    let (bucket, key) = object(1);
+    client.get(&bucket, &key).timeout(Duration::from_secs(30)).await.unwrap();
+    let [(_, Request::Get { options, .. })] = &cluster.asked()[..] else { panic!("one get") };
+    assert!(options.timeout_ms.unwrap() <= 29_800, "{options:?}");
+}
+
+#[tokio::test]
+async fn a_write_that_no_node_answers_counts_no_copies() {
+    let cluster = FakeCluster::start(1, |_, _| Behaviour::Silence);
+    let (bucket, key) = object(1);
+    let put = cluster.client().await.put(&bucket, &key, "v").timeout(Duration::from_millis(10));
+    let said = put.await.unwrap_err().to_string();
+    assert_eq!(said, "outcome unknown: no node confirmed the write in time");
+}
