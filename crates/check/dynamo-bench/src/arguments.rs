@@ -60,7 +60,7 @@ pub struct BenchArguments {
     /// Does not write the records first: they are there from an earlier run.
     #[arg(long)]
     pub no_load: bool,
-    /// Processes of the nodes, for their CPU time; found by themselves for a local cluster.
+    /// Reads the nodes' CPU time from these processes instead of from /metrics.
     #[arg(long, value_delimiter = ',')]
     pub pids: Vec<u32>,
     /// Prints JSON.

@@ -1,14 +1,13 @@
 //! The nodes' CPU time, from `/proc/<pid>/stat` or from the nodes' own metrics.
 
-use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use crate::http::HttpTarget;
 
 /// Clock ticks per second in `/proc`: 100 on every Linux.
 const TICKS_PER_SECOND: u64 = 100;
-/// The directory of a local cluster's nodes, relative to the project's root.
-const LOCAL: &str = "target/cluster";
+/// A node that hangs must not keep the benchmark from ending.
+const METRICS_TIMEOUT: Duration = Duration::from_secs(5);
 /// The metric with a node's CPU time.
 const METRIC: &str = "process_cpu_seconds_total";
 
@@ -20,12 +19,17 @@ pub(crate) enum CpuSource {
 }
 
 impl CpuSource {
+    /// The processes that the user named, or else the metrics of the measured cluster's nodes.
+    pub(crate) fn new(pids: &[u32], nodes: HttpTarget) -> Self {
+        if pids.is_empty() { Self::Metrics(nodes) } else { Self::Processes(pids.to_vec()) }
+    }
+
     /// The CPU time of all nodes together; none if it cannot be read for one of them.
     pub(crate) async fn read(&self) -> Option<Duration> {
         match self {
             Self::Processes(pids) => pids.iter().map(|pid| of_process(&pid.to_string())).sum(),
             Self::Metrics(http) => {
-                let texts = http.metrics().await?;
+                let texts = tokio::time::timeout(METRICS_TIMEOUT, http.metrics()).await.ok()??;
                 texts.iter().map(|text| in_metrics(text)).sum()
             }
         }
@@ -67,28 +71,15 @@ fn in_metrics(text: &str) -> Option<Duration> {
     Duration::try_from_secs_f64(value).ok()
 }
 
-/// The running processes of a local cluster, searched for in `current` and its parent directories.
-pub(crate) fn local_cluster(current: &Path) -> Option<Vec<u32>> {
-    let cluster: PathBuf =
-        current.ancestors().map(|folder| folder.join(LOCAL)).find(|path| path.is_dir())?;
-    let mut pids: Vec<u32> = Vec::new();
-    for entry in std::fs::read_dir(cluster).ok()?.flatten() {
-        if let Ok(text) = std::fs::read_to_string(entry.path().join("pid")) {
-            let digits: String = text
-                .chars()
-                .skip_while(|c| !c.is_ascii_digit())
-                .take_while(char::is_ascii_digit)
-                .collect();
-            pids.push(digits.parse().ok()?);
-        }
-    }
-    pids.retain(|pid| of_process(&pid.to_string()).is_some());
-    (!pids.is_empty()).then_some(pids)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_measured_nodes_are_asked_unless_the_user_names_processes() {
+        let source = |pids| CpuSource::new(pids, HttpTarget::new(Vec::new())).name();
+        assert_eq!((source(&[]), source(&[7])), ("/metrics", "/proc"));
+    }
 
     #[test]
     fn a_stat_file_is_read_whatever_the_process_is_called() {

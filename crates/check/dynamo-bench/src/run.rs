@@ -82,19 +82,8 @@ pub async fn run(
         let written = write_records(target, values, arguments.records, arguments.clients).await;
         target = written.map_err(|kind| BenchError::Records { kind })?;
     }
-    let cpu = cpu_source(&arguments, http);
+    let cpu = CpuSource::new(&arguments.pids, http);
     Ok(measure(&arguments, target, workload(arguments.seed), &cpu).await)
-}
-
-fn cpu_source(arguments: &BenchArguments, http: HttpTarget) -> CpuSource {
-    if !arguments.pids.is_empty() {
-        return CpuSource::Processes(arguments.pids.clone());
-    }
-    let current = std::env::current_dir().ok();
-    match current.and_then(|current| process_cpu::local_cluster(&current)) {
-        Some(pids) => CpuSource::Processes(pids),
-        None => CpuSource::Metrics(http),
-    }
 }
 
 async fn measure(
