@@ -34,7 +34,7 @@ pub(super) struct Options {
 /// Returns when the join is committed.
 pub(super) fn run(workspace: &Workspace, directory: &Directory, options: &Options) -> Result<()> {
     directory.read()?.with_context(|| directory.absence())?;
-    let programs = options.launch.programs(workspace)?;
+    let programs = options.launch.programs(workspace, directory)?;
     let mut cluster = directory.lock()?;
     let mut grown = cluster.description.clone();
     grown.added += 1;
@@ -61,6 +61,7 @@ pub(super) fn run(workspace: &Workspace, directory: &Directory, options: &Option
         )
     })?;
     if options.wait_moves {
+        super::warn_of_stopped_members(&cluster)?;
         change::wait_for_moves(&cluster, at, Duration::from_secs(options.moves_wait))?;
     }
     let address = cluster.description.http(node);

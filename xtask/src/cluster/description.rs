@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
+use std::path::PathBuf;
 
 use anyhow::{Context, Result, bail};
 use serde_json::{Value, json};
@@ -27,6 +28,23 @@ pub(super) struct Description {
     pub(super) http_base: u16,
     /// `dynamo-node init` ended well; until then what lies around is half a cluster.
     pub(super) complete: bool,
+    /// The programs that the last `up` ran.
+    pub(super) programs: Programs,
+}
+
+/// Where the nodes' programs come from.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) enum Programs {
+    /// Built from the workspace with this Cargo profile.
+    Profile(String),
+    /// Taken from this directory.
+    Binaries(PathBuf),
+}
+
+impl Default for Programs {
+    fn default() -> Self {
+        Self::Profile(crate::programs::RELEASE.to_owned())
+    }
 }
 
 impl Description {
@@ -91,7 +109,7 @@ impl Description {
 
     /// The text of `cluster.json`.
     pub(super) fn to_json(&self) -> String {
-        let fields = json!({
+        let mut fields = json!({
             "nodes": self.nodes,
             "added": self.added,
             "removed": self.removed,
@@ -102,6 +120,10 @@ impl Description {
             "http_base": self.http_base,
             "complete": self.complete,
         });
+        match &self.programs {
+            Programs::Profile(profile) => fields["profile"] = json!(profile),
+            Programs::Binaries(path) => fields["binaries"] = json!(path.to_string_lossy()),
+        }
         format!("{fields:#}\n")
     }
 
@@ -134,6 +156,11 @@ impl Description {
             quic_base: port("quic_base")?,
             http_base: port("http_base")?,
             complete: fields["complete"].as_bool().context("`complete` is missing")?,
+            programs: match (fields["binaries"].as_str(), fields["profile"].as_str()) {
+                (Some(path), _) => Programs::Binaries(path.into()),
+                (None, Some(profile)) => Programs::Profile(profile.to_owned()),
+                (None, None) => Programs::default(),
+            },
         };
         description.check()?;
         Ok(description)
@@ -157,6 +184,7 @@ mod tests {
             quic_base: 7100,
             http_base: 8100,
             complete: true,
+            programs: super::Programs::Profile("dev".to_owned()),
         }
     }
 

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
 
+use super::description::Programs;
 use super::directory::{Directory, Locked};
 use super::process::{Process, State};
 use super::{Description, http, logs, stop};
@@ -29,9 +30,9 @@ const LOG_LINES_SHOWN: usize = 20;
 /// What is run, and how long it may take.
 #[derive(Debug, clap::Args)]
 pub(super) struct Launch {
-    /// The Cargo profile of the nodes.
-    #[arg(long, default_value = programs::RELEASE)]
-    profile: String,
+    /// The Cargo profile of the nodes [default: what the last `up` ran, else release].
+    #[arg(long)]
+    profile: Option<String>,
     /// Run `dynamo-node` from this directory and build nothing.
     #[arg(long, value_name = "DIRECTORY", conflicts_with = "profile")]
     binaries: Option<PathBuf>,
@@ -41,17 +42,27 @@ pub(super) struct Launch {
 }
 
 impl Launch {
-    /// Builds unless told where the programs are; answers with their directory.
-    pub(super) fn programs(&self, workspace: &Workspace) -> Result<PathBuf> {
-        if let Some(directory) = &self.binaries {
-            let directory = directory.canonicalize();
-            let directory = directory.context("--binaries names no directory")?;
-            if !directory.join("dynamo-node").is_file() {
-                bail!("there is no dynamo-node in {}", directory.display());
-            }
-            return Ok(directory);
+    /// Returns the directory of the programs, after building them if they come from the workspace.
+    pub(super) fn programs(&self, workspace: &Workspace, directory: &Directory) -> Result<PathBuf> {
+        match self.choose(directory)? {
+            Programs::Profile(profile) => programs::build(workspace, &[NODE, COMMAND], &profile),
+            Programs::Binaries(path) if path.join("dynamo-node").is_file() => Ok(path),
+            Programs::Binaries(path) => bail!(
+                "there is no dynamo-node in {}; choose other programs with --binaries or --profile",
+                path.display()
+            ),
         }
-        programs::build(workspace, &[NODE, COMMAND], &self.profile)
+    }
+
+    /// The programs that the options name, or else those of the cluster.
+    fn choose(&self, directory: &Directory) -> Result<Programs> {
+        Ok(match (&self.binaries, &self.profile) {
+            (Some(path), _) => {
+                Programs::Binaries(path.canonicalize().context("--binaries names no directory")?)
+            }
+            (None, Some(profile)) => Programs::Profile(profile.clone()),
+            (None, None) => directory.read()?.map(|found| found.programs).unwrap_or_default(),
+        })
     }
 
     pub(super) fn patience(&self) -> Duration {
@@ -96,6 +107,7 @@ impl Options {
             quic_base: self.quic_base.unwrap_or(QUIC_BASE),
             http_base: self.http_base.unwrap_or(HTTP_BASE),
             complete: false,
+            programs: Programs::default(),
         }
     }
 
@@ -141,9 +153,12 @@ pub(super) fn run(workspace: &Workspace, directory: &Directory, options: &Option
         Some(found) => options.check_against(&found)?,
         None => options.description().check()?,
     }
-    let programs = options.launch.programs(workspace)?;
+    let programs = options.launch.programs(workspace, directory)?;
+    let chosen = options.launch.choose(directory)?;
     let mut cluster = directory.lock_or_begin(|| Ok(options.description()))?;
     options.check_against(&cluster.description)?;
+    cluster.description.programs = chosen;
+    cluster.save()?;
     if !cluster.description.complete {
         initialise(&mut cluster, &programs)?;
     }
@@ -175,7 +190,7 @@ pub(super) fn restart(
     } else {
         bail!("{}", directory.absence());
     }
-    let programs = options.launch.programs(workspace)?;
+    let programs = options.launch.programs(workspace, directory)?;
     let cluster = directory.lock()?;
     let node = cluster.check_node(options.node)?;
     stop::gently(&cluster, &[node])?;

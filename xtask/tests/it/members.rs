@@ -122,3 +122,30 @@ fn without_any_node_that_answers_nothing_is_begun() {
     let error = here.must_fail("remove 9");
     assert!(error.contains("there is no node 9: this cluster has 1 to 4"), "{error}");
 }
+
+#[test]
+fn a_cluster_remembers_its_programs_and_builds_no_others() {
+    let here = Playground::new();
+    here.must("up --nodes 3");
+    fs::remove_file(here.folder().join("bin/dynamo-node")).unwrap();
+    for line in ["restart 1", "add", "up"] {
+        let error = here.must_fail(line);
+        assert!(error.contains("bin; choose other programs with --binaries"), "{error}");
+    }
+}
+
+#[test]
+fn the_manual_replaces_a_dead_node_without_waiting_for_it() {
+    let here = Playground::new();
+    here.must("up --nodes 3");
+    let manual = include_str!("../../../docs/OPERATIONS.md");
+    let (_, section) = manual.split_once("### Replace a dead node").unwrap();
+    let script = section.split("```").nth(1).unwrap();
+    for line in script.lines().filter_map(|line| line.strip_prefix("cargo xtask cluster ")) {
+        let ran = here.cluster(line.split('#').next().unwrap());
+        assert!(ran.succeeded && !ran.stderr.contains("transfers wait for"), "{ran:?}");
+    }
+    assert_eq!(here.states(), [READY, DEAD, READY, READY]);
+    here.must("kill 3");
+    assert!(here.cluster("add --wait-moves").stderr.contains("transfers wait for node 3"));
+}

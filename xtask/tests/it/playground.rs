@@ -58,13 +58,11 @@ impl Playground {
     pub(crate) fn cluster(&self, line: &str) -> Ran {
         let mut command = Command::new(env!("CARGO_BIN_EXE_xtask"));
         command.arg("cluster").args(line.split_whitespace()).arg("--dir").arg(self.directory());
-        let starts = ["up", "restart", "add"].iter().any(|word| line.starts_with(word));
-        if starts {
-            command.arg("--binaries").arg(self.folder.path().join("bin"));
-        }
         let description = fs::read_to_string(self.directory().join("cluster.json"));
         let is_made = description.is_ok_and(|text| text.contains("\"complete\": true"));
         if line.starts_with("up") && !is_made {
+            // Later commands must remember the programs.
+            command.arg("--binaries").arg(self.folder.path().join("bin"));
             let quic_base = (self.http_base - 1000).to_string();
             command.args(["--host", &self.host.to_string(), "--quic-base", &quic_base]);
             command.args(["--http-base", &self.http_base.to_string()]);
