@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+use anyhow::Context as _;
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use clap::{Args, Parser, Subcommand};
 use clap_complete::Shell;
@@ -54,7 +55,7 @@ pub enum Command {
     Transfers(TransfersArguments),
     /// Shows how many partitions each node holds; with --json, the nodes of each partition.
     Ring(JsonArguments),
-    /// Shows which versions each replica of an object holds, and which replicas are behind.
+    /// Shows which versions each replica of an object holds, and which replicas are stale.
     Explain(ExplainArguments),
     /// Writes newline-delimited JSON into a bucket.
     ///
@@ -100,7 +101,7 @@ pub struct RequestArguments {
     /// Counts only the key's own replicas, not the fallbacks that stand in for them.
     #[arg(long)]
     pub strict: bool,
-    /// How long to try, such as 500ms or 3s.
+    /// How long to try, connecting included, such as 500ms or 3s.
     #[arg(long, value_parser = humantime::parse_duration)]
     pub timeout: Option<Duration>,
     /// Prints JSON.
@@ -188,6 +189,12 @@ pub struct ListArguments {
     /// Prints each key in base64, for keys that are not text.
     #[arg(long)]
     pub key_base64: bool,
+    /// Prints a JSON object per key, with the field `key` or `key_base64`.
+    #[arg(long)]
+    pub json: bool,
+    /// Ends each key with a zero byte instead of a line feed, for `xargs -0`.
+    #[arg(long, short = '0', conflicts_with = "json")]
+    pub null: bool,
 }
 
 /// `dynamo bucket`.
@@ -266,7 +273,7 @@ pub enum ClusterCommand {
     Commit(CommitArguments),
     /// Cancels the transfers that can still be cancelled.
     Cancel(JsonArguments),
-    /// Gives up nodes that are lost for good, where most replicas of a partition were on them.
+    /// Gives up nodes that are lost for good and held the majority of a partition's replicas.
     Force(ForceArguments),
 }
 
@@ -279,7 +286,7 @@ pub struct ChangeArguments {
     /// Moves this node's data to the others, then removes it.
     #[arg(long, value_name = "NODE")]
     pub leave: Vec<String>,
-    /// Removes this node at once, with its data: for one that is lost for good.
+    /// Removes this node at once, with its data. Use it for a node that is lost for good.
     #[arg(long, value_name = "NODE")]
     pub remove: Vec<String>,
     /// Lets NEW join, and OLD leave; OLD is removed at once if it is down.
@@ -311,7 +318,7 @@ pub struct CommitArguments {
     #[command(flatten)]
     pub change: ChangeArguments,
     /// Commits without asking, but only if the plan is still the one that `dynamo cluster plan` showed
-    /// with this id.
+    /// with this id. Repeat the changes of that plan.
     #[arg(long, value_name = "ID", value_parser = plan_id)]
     pub plan: Option<u128>,
     /// Commits without asking.
@@ -385,8 +392,15 @@ pub struct ExportArguments {
     /// The bucket.
     #[arg(value_parser = bucket)]
     pub bucket: Bucket,
-    /// The file to write; stdout if it is left out.
+    /// The file to write; stdout if it is left out. Only a complete export replaces an existing
+    /// file.
     pub file: Option<PathBuf>,
+    /// Begins with a line that holds the bucket's settings, which `dynamo import` restores.
+    #[arg(long)]
+    pub settings: bool,
+    /// Replaces an existing file even if the bucket is empty.
+    #[arg(long)]
+    pub allow_empty: bool,
     /// Objects to read at once.
     #[arg(long, value_name = "COUNT", default_value_t = 64, value_parser = clap::value_parser!(u16).range(1..=1024))]
     pub concurrency: u16,
@@ -446,6 +460,19 @@ fn bucket(text: &str) -> Result<Bucket, dynamo_types::BucketError> {
     Bucket::new(text.to_owned())
 }
 
+impl Command {
+    /// The value of `--timeout`, if the command is a single request and has one.
+    pub(crate) fn timeout_mut(&mut self) -> Option<&mut Duration> {
+        let (Self::Put(PutArguments { request, .. })
+        | Self::Get(GetArguments { request, .. })
+        | Self::Delete(DeleteArguments { request, .. })) = self
+        else {
+            return None;
+        };
+        request.timeout.as_mut()
+    }
+}
+
 impl ObjectArguments {
     /// The key as typed or decoded.
     ///
@@ -454,7 +481,9 @@ impl ObjectArguments {
     pub fn key(&self) -> anyhow::Result<Key> {
         use base64::Engine as _;
         let bytes = if self.key_base64 {
-            base64::engine::general_purpose::STANDARD.decode(&self.key)?
+            base64::engine::general_purpose::STANDARD
+                .decode(&self.key)
+                .context("the key is not standard base64")?
         } else {
             self.key.clone().into_bytes()
         };

@@ -9,7 +9,7 @@
 
 use std::path::{Path, PathBuf};
 
-use anyhow::Context as _;
+use anyhow::{Context as _, ensure};
 use dynamo_client::{ClientConfig, Identity, Trust};
 use serde::Deserialize;
 
@@ -72,19 +72,27 @@ In Dynamo's source tree, `cargo xtask cluster up` starts one that dynamo finds b
 /// A file cannot be read or is not what it should be; the message names it.
 pub fn load(path: &Path) -> anyhow::Result<ClientConfig> {
     let read = |path: &Path| {
-        std::fs::read(path).with_context(|| format!("cannot read {}", path.display()))
+        dynamo_text::read(path).with_context(|| format!("cannot read {}", path.display()))
     };
-    let text = String::from_utf8(read(path)?)
-        .with_context(|| format!("{} is not text", path.display()))?;
+    let text = read(path)?;
     let file: File =
         toml::from_str(&text).with_context(|| format!("cannot use {}", path.display()))?;
+    for seed in &file.seeds {
+        let port = seed.rsplit_once(':').and_then(|(_, port)| port.parse::<u16>().ok());
+        ensure!(
+            port.is_some() && !seed.contains(['/', ',', ' ']),
+            "cannot use {}: the seed {seed:?} is not HOST:PORT; use the QUIC address of one node, \
+             such as \"10.0.0.1:7100\"",
+            path.display()
+        );
+    }
     let folder = path.parent().unwrap_or(Path::new("."));
     let (certificate, key) = (folder.join(file.certificate), folder.join(file.key));
-    let identity = Identity::from_pem(&read(&certificate)?, &read(&key)?)
+    let identity = Identity::from_pem(read(&certificate)?.as_bytes(), read(&key)?.as_bytes())
         .with_context(|| format!("cannot use {} with {}", certificate.display(), key.display()))?;
     let ca = folder.join(file.ca);
-    let trust =
-        Trust::from_pem(&read(&ca)?).with_context(|| format!("cannot use {}", ca.display()))?;
+    let trust = Trust::from_pem(read(&ca)?.as_bytes())
+        .with_context(|| format!("cannot use {}", ca.display()))?;
     Ok(ClientConfig::new(file.seeds, identity, trust))
 }
 

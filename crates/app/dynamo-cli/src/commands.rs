@@ -22,7 +22,7 @@ use dynamo_bench::BenchArguments;
 use dynamo_client::{Client, ClientConfig};
 
 use crate::arguments::{Arguments, Command};
-use crate::{client_file, help, output};
+use crate::{client_file, clock, help, output};
 
 /// How long the client may take to say goodbye to the nodes.
 const GOODBYE: Duration = Duration::from_millis(20);
@@ -31,7 +31,7 @@ const GOODBYE: Duration = Duration::from_millis(20);
 ///
 /// # Errors
 /// The command failed. The message is written for people.
-pub async fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
+pub async fn run(mut arguments: Arguments) -> anyhow::Result<ExitCode> {
     match &arguments.command {
         Command::Completions { shell } => {
             help::completions(*shell)?;
@@ -46,12 +46,22 @@ pub async fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
     let home = std::env::var_os("HOME").map(PathBuf::from);
     let current = std::env::current_dir().context("there is no current directory")?;
     let path = client_file::find(arguments.config.as_deref(), &current, home.as_deref())?;
-    let config = client_file::load(&path)?;
+    let mut config = client_file::load(&path)?;
     if let Command::Bench(arguments) = arguments.command {
         return bench(arguments, config).await;
     }
+    let (timeout, began) = (arguments.command.timeout_mut(), clock::now());
+    if let Some(timeout) = timeout.as_deref() {
+        config.connect_timeout = config.connect_timeout.min(*timeout);
+    }
+    let patience = humantime::format_duration(config.connect_timeout);
     let client = Client::connect(config).await;
-    let client = client.with_context(|| format!("cannot connect as {} says", path.display()))?;
+    if let Some(timeout) = timeout {
+        *timeout = timeout.saturating_sub(clock::now() - began);
+    }
+    let client = client.with_context(|| {
+        format!("cannot connect within {patience} to the cluster of {}", path.display())
+    })?;
     let result = match arguments.command {
         Command::Put(put) => object::put(&client, put).await,
         Command::Get(get) => object::get(&client, get, arguments.config.as_deref()).await,

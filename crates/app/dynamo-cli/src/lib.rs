@@ -3,7 +3,8 @@
 //! - [`arguments`] defines the command line.
 //! - [`client_file`] finds and reads the file that says how to reach a cluster.
 //! - [`commands`] has a module for each kind of command.
-//! - [`ndjson`] is the format of `import`, `export` and `verify`.
+//! - [`ndjson`] is the format of `import`, `export` and `verify`. [`import_file`] reads such a
+//!   file, and `export_file` replaces one safely.
 //! - [`help`] writes shell completions and man pages.
 //! - [`output`] prints results and messages. [`progress`] shows the progress of long commands.
 //!
@@ -13,7 +14,9 @@ pub mod arguments;
 pub mod client_file;
 pub mod clock;
 pub mod commands;
+mod export_file;
 pub mod help;
+pub mod import_file;
 pub mod ndjson;
 pub mod output;
 pub mod progress;
@@ -39,7 +42,10 @@ pub fn run() -> ExitCode {
         Ok(runtime) => runtime,
         Err(error) => return output::failure(&error.into()),
     };
-    match runtime.block_on(commands::run(arguments)) {
+    let result = runtime.block_on(commands::run(arguments));
+    // A name lookup that hangs must not outlast the timeout.
+    runtime.shutdown_background();
+    match result {
         Ok(code) => code,
         Err(error) => output::failure(&error),
     }

@@ -6,14 +6,20 @@
 //! | `value` | a JSON string: the value is its UTF-8 text, `text/plain; charset=utf-8`. Any other JSON: the value is that JSON without white space, `application/json` |
 //! | `value_base64` | the value as standard base64, in place of `value` |
 //! | `content_type` | the content type of the value, in place of the default |
-//! | `sibling` | 0, 1, 2 …, if the key has several versions, which are on successive lines |
+//! | `content_type_base64` | the exact content type, if it is not UTF-8 |
+//! | `sibling` | 0, 1, 2 …, if the key has several versions |
+//!
+//! A line with the single field `settings` holds the settings of the bucket.
 //!
 //! [`read_line`] gives back exactly what [`write_line`] was given, byte for byte.
 
+use std::time::Duration;
+
+use anyhow::Context as _;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
-use dynamo_client::Key;
+use dynamo_client::{BucketSettings, Durability, Key, Profile, Reconciliation};
 use dynamo_types::KeyError;
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::value::RawValue;
@@ -87,7 +93,55 @@ struct LineJson<'a> {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     content_type: Option<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    content_type_base64: Option<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     sibling: Option<u32>,
+}
+
+/// The line that holds a bucket's settings.
+#[derive(Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct SettingsLine<T> {
+    pub(crate) settings: T,
+}
+
+/// A bucket's settings, in an export and in `bucket show --json`.
+#[derive(Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct SettingsJson {
+    profile: String,
+    reconciliation: String,
+    r: u8,
+    w: u8,
+    durability: String,
+    expiry_ms: Option<u64>,
+}
+
+impl From<BucketSettings> for SettingsJson {
+    fn from(settings: BucketSettings) -> Self {
+        Self {
+            profile: settings.profile.name().to_owned(),
+            reconciliation: settings.reconciliation.name().to_owned(),
+            r: settings.r,
+            w: settings.w,
+            durability: settings.durability.name().to_owned(),
+            expiry_ms: settings.expiry.map(|e| u64::try_from(e.as_millis()).unwrap_or(u64::MAX)),
+        }
+    }
+}
+
+/// Reads the value of the field `settings`.
+pub(crate) fn read_settings(json: &RawValue) -> anyhow::Result<BucketSettings> {
+    let json: SettingsJson = serde_json::from_str(json.get())?;
+    Ok(BucketSettings {
+        profile: Profile::from_name(&json.profile).context("unknown `profile`")?,
+        reconciliation: Reconciliation::from_name(&json.reconciliation)
+            .context("unknown `reconciliation`")?,
+        r: json.r,
+        w: json.w,
+        durability: Durability::from_name(&json.durability).context("unknown `durability`")?,
+        expiry: json.expiry_ms.map(Duration::from_millis),
+    })
 }
 
 /// Makes `null` a value like any other JSON, and not a missing field.
@@ -119,7 +173,10 @@ pub fn read_line(line: &[u8]) -> Result<Line, LineError> {
         (None, Some(base64)) => (decode("value_base64", &base64)?, BINARY),
         _ => return Err(LineError::OneOf("value")),
     };
-    let content_type = json.content_type.unwrap_or_else(|| content_type.to_owned());
+    let content_type = match json.content_type_base64 {
+        Some(base64) => decode("content_type_base64", &base64)?,
+        None => json.content_type.unwrap_or_else(|| content_type.to_owned()).into_bytes(),
+    };
     let value = Value { bytes: bytes.into(), content_type: content_type.into() };
     Ok(Line { key: Key::new(key)?, value, sibling: json.sibling })
 }
@@ -139,7 +196,7 @@ pub fn write_line(line: &Line) -> String {
         Some(raw) => json.value = Some(raw),
         None => {
             json.value_base64 = Some(STANDARD.encode(bytes));
-            // A content type that is no text cannot come from an HTTP header.
+            json.content_type_base64 = said.is_none().then(|| STANDARD.encode(content_type));
             json.content_type = Some(String::from_utf8_lossy(content_type).into_owned());
         }
     }
@@ -230,7 +287,7 @@ mod tests {
             ],
             content_type in prop_oneof![
                 Just(TEXT.to_owned()), Just(JSON.to_owned()), Just(BINARY.to_owned()), "[a-z/]{0,9}"
-            ],
+            ].prop_map(String::into_bytes).boxed().prop_union(Just(vec![b'a', 0xe9]).boxed()),
             sibling in prop::option::of(any::<u32>()),
         ) {
             let value = Value { bytes: bytes.into(), content_type: content_type.into() };

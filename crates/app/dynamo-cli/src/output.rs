@@ -1,9 +1,9 @@
 //! Prints results to stdout, and everything else to stderr.
 
-#![expect(clippy::print_stderr, reason = "a command line program talks to people here")]
-
 use std::io::{self, IsTerminal, Write};
 use std::process::ExitCode;
+
+use unicode_width::UnicodeWidthStr as _;
 
 /// The exit code of a command that failed.
 pub const FAILED: u8 = 1;
@@ -21,14 +21,32 @@ pub fn failure(error: &anyhow::Error) -> ExitCode {
         io.is_some_and(|io| io.kind() == io::ErrorKind::BrokenPipe)
     };
     if !error.chain().any(pipe_closed) {
-        eprintln!("error: {error:#}");
+        note(&format!("error: {error:#}"));
     }
     ExitCode::from(FAILED)
 }
 
 /// Prints a line for people, to stderr.
 pub fn note(text: &str) {
-    eprintln!("{text}");
+    let lines: Vec<String> = text.lines().map(harmless).collect();
+    // If stderr is gone, nobody can be told. The command still finishes its work.
+    drop(writeln!(io::stderr(), "{}", lines.join("\n")));
+}
+
+/// Escapes control characters, which could steer a terminal, and bytes that are not UTF-8.
+pub(crate) fn harmless(text: impl AsRef<[u8]>) -> String {
+    let mut shown = String::new();
+    for chunk in text.as_ref().utf8_chunks() {
+        for c in chunk.valid().chars() {
+            if c.is_control() {
+                shown.extend(c.escape_debug());
+            } else {
+                shown.push(c);
+            }
+        }
+        shown.extend(chunk.invalid().escape_ascii().map(char::from));
+    }
+    shown
 }
 
 /// Prints a line of a result, to stdout.
@@ -66,10 +84,10 @@ fn lay_out(head: &[&str], rows: &[Vec<String>]) -> String {
     let cells = |column: usize| rows.iter().filter_map(move |row| row.get(column));
     let columns: Vec<(usize, bool)> = (head.iter().enumerate())
         .map(|(column, title)| {
-            let widest = cells(column).map(|cell| cell.chars().count()).max().unwrap_or(0);
+            let widest = cells(column).map(|cell| harmless(cell).width()).max().unwrap_or(0);
             let numbers = cells(column).all(|cell| cell.starts_with(|c: char| c.is_ascii_digit()))
                 && cells(column).any(|_| true);
-            (widest.max(title.chars().count()), numbers)
+            (widest.max(title.width()), numbers)
         })
         .collect();
     let mut text = String::new();
@@ -77,8 +95,9 @@ fn lay_out(head: &[&str], rows: &[Vec<String>]) -> String {
     for row in std::iter::once(&head).chain(rows) {
         let mut line = String::new();
         for ((width, right), cell) in columns.iter().zip(row) {
-            let cell = if *right { format!("{cell:>width$}") } else { format!("{cell:<width$}") };
-            line.push_str(&cell);
+            let cell = harmless(cell);
+            let padding = " ".repeat(width - cell.width());
+            line.push_str(&if *right { padding + &cell } else { cell + &padding });
             line.push_str("  ");
         }
         text.push_str(line.trim_end());
@@ -90,6 +109,12 @@ fn lay_out(head: &[&str], rows: &[Vec<String>]) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn wide_combining_and_control_characters_shift_no_column() {
+        let rows = ["東京", "e\u{301}", "\n"].map(|zone| vec![zone.to_owned(), "x".to_owned()]);
+        assert_eq!(lay_out(&["z", "n"], &rows), "z     n\n東京  x\ne\u{301}     x\n\\n    x\n");
+    }
 
     #[test]
     fn columns_line_up() {

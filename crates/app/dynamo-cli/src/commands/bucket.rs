@@ -3,10 +3,12 @@
 use std::process::ExitCode;
 use std::time::Duration;
 
-use dynamo_client::{BucketInfo, BucketSettings, Client};
+use anyhow::bail;
+use dynamo_client::{Bucket, BucketInfo, BucketSettings, Client, SettingsError};
 use serde_json::json;
 
 use crate::arguments::{BucketCommand, BucketSetArguments};
+use crate::ndjson::SettingsJson;
 use crate::output;
 
 pub(super) async fn run(client: &Client, command: BucketCommand) -> anyhow::Result<ExitCode> {
@@ -37,25 +39,38 @@ async fn set(client: &Client, arguments: BucketSetArguments) -> anyhow::Result<B
             Some(seconds) => Some(Duration::from_secs(seconds)),
         },
     };
-    Ok(client.set_bucket(&bucket, settings).await?)
+    store(client, &bucket, settings).await
+}
+
+/// Stores a bucket's settings at a majority of the members.
+pub(super) async fn store(
+    client: &Client,
+    bucket: &Bucket,
+    settings: BucketSettings,
+) -> anyhow::Result<BucketInfo> {
+    match client.set_bucket(bucket, settings).await {
+        Err(SettingsError::OutcomeUnknown { reached, needed, .. }) => {
+            let count = if needed == 0 {
+                String::new()
+            } else {
+                format!(" (only {reached} of the {needed} needed)")
+            };
+            bail!(
+                "outcome unknown: no majority of the members confirmed the settings{count}, but they \
+                 may still spread; start the nodes that `dynamo cluster` shows as down, then try again"
+            )
+        }
+        stored => Ok(stored?),
+    }
 }
 
 fn print(buckets: &[BucketInfo], as_json: bool) -> anyhow::Result<()> {
     if as_json {
-        let json = buckets.iter().map(|info| {
-            json!({
-                "bucket": info.bucket.as_str(),
-                "profile": info.settings.profile.name(),
-                "reconciliation": info.settings.reconciliation.name(),
-                "r": info.settings.r,
-                "w": info.settings.w,
-                "durability": info.settings.durability.name(),
-                "expiry_ms": info.settings.expiry.map(|e| u64::try_from(e.as_millis()).unwrap_or(u64::MAX)),
-                "version": info.version,
-            })
-        });
-        for bucket in json {
-            output::line(&bucket.to_string())?;
+        for info in buckets {
+            let mut json = json!(SettingsJson::from(info.settings));
+            json["bucket"] = json!(info.bucket.as_str());
+            json["version"] = json!(info.version);
+            output::line(&json.to_string())?;
         }
         return Ok(());
     }

@@ -1,10 +1,10 @@
 //! `cluster plan`, `cluster commit`, `cluster cancel` and `cluster force`.
 
-use std::io;
+use std::io::{self, IsTerminal as _};
 use std::process::ExitCode;
 use std::time::Duration;
 
-use anyhow::{Context as _, bail};
+use anyhow::{Context as _, bail, ensure};
 use dynamo_client::{ChangeError, Client, ClusterChange, ClusterView, MemberView, PlanView};
 use indicatif::HumanBytes;
 use serde_json::{Value, json};
@@ -46,17 +46,24 @@ async fn commit(client: &Client, arguments: CommitArguments) -> anyhow::Result<E
     let planned = client.plan_change(changes(&change, &view)?).await?;
     let plan = &planned.view;
     if let Some(wanted) = wanted.filter(|wanted| *wanted != plan.plan) {
+        if planned.changes.is_empty() {
+            bail!(
+                "nothing was changed: this command names no changes; repeat those of plan \
+                 {wanted:032x}, such as --join NODE, or plan again if it had none"
+            );
+        }
         bail!(
-            "nothing was changed: the cluster has changed since plan {wanted:032x} was made; see the \
-             new plan with `dynamo cluster plan{}`",
+            "nothing was changed: the cluster has changed since plan {wanted:032x} was made, or \
+             that plan had other changes; see the new plan with `dynamo cluster plan{}`",
             typed(&change)
         );
     }
     if wanted.is_none() && !yes {
         show(plan, &view)?;
-        if !agreed("commit this?")? {
-            bail!("nothing was changed");
-        }
+        confirm("commit this?").await?;
+    }
+    if !yes {
+        confirm_reachable(&change.remove, &view).await?;
     }
     let done = client.commit_change(&planned).await;
     committed(&advised(done)?, &view, json)
@@ -67,7 +74,9 @@ async fn cancel(client: &Client, arguments: &JsonArguments) -> anyhow::Result<Ex
     if arguments.json {
         output::line(&json!({ "moves": moves }).to_string())?;
     } else {
-        output::line(&format!("{moves} moves cancelled; those that were decided go on"))?;
+        output::line(&format!(
+            "{moves} transfers cancelled; transfers that were already decided continue"
+        ))?;
     }
     Ok(ExitCode::SUCCESS)
 }
@@ -79,12 +88,11 @@ async fn force(client: &Client, arguments: ForceArguments) -> anyhow::Result<Exi
         let plan = advised(client.force_moves(given_up.clone(), false).await)?;
         show(&plan, &view)?;
         output::line(&format!(
-            "what was acknowledged by {} alone is lost until they return",
+            "every write acknowledged by {} alone is lost until these nodes return",
             given_up.join(", ")
         ))?;
-        if !agreed("give them up?")? {
-            bail!("nothing was changed");
-        }
+        confirm("give them up?").await?;
+        confirm_reachable(&given_up, &view).await?;
     }
     let done = client.force_moves(given_up, true).await;
     committed(&advised(done)?, &view, json)
@@ -107,19 +115,51 @@ fn committed(plan: &PlanView, view: &ClusterView, as_json: bool) -> anyhow::Resu
         return Ok(ExitCode::SUCCESS);
     }
     output::line(&format!(
-        "committed: {} of {} partitions change, {} copies move; `dynamo transfers --watch` shows how \
-         far they are",
+        "committed: {} of {} partitions change, {} copies move; `dynamo transfers --watch` shows the \
+         progress",
         plan.partitions_changed, view.partition_count, plan.copies_moved
     ))?;
     Ok(ExitCode::SUCCESS)
 }
 
-/// Asks the user. Any answer but yes means no.
-fn agreed(question: &str) -> anyhow::Result<bool> {
-    output::note(&format!("{question} [y/N]"));
-    let mut answer = String::new();
-    io::stdin().read_line(&mut answer).context("cannot read the answer")?;
-    Ok(matches!(answer.trim().to_ascii_lowercase().as_str(), "y" | "yes"))
+/// Fails unless the user answers yes.
+async fn confirm(question: &str) -> anyhow::Result<()> {
+    let answer = ask(&format!("{question} [y/N]")).await?.to_ascii_lowercase();
+    ensure!(answer == "y" || answer == "yes", "nothing was changed");
+    Ok(())
+}
+
+/// On a terminal, fails unless the user types the name of each reachable node among `removed`.
+/// Removing a node that runs is usually a typing error.
+async fn confirm_reachable(removed: &[String], view: &ClusterView) -> anyhow::Result<()> {
+    if !io::stdin().is_terminal() {
+        return Ok(());
+    }
+    for member in &view.members {
+        if is_reachable(member, view) && removed.iter().any(|name| called(name)(&member)) {
+            let name = &member.name;
+            let question = format!(
+                "{name} is running. Removing it gives up its data; `--leave {name}` hands the data \
+                 over first.\nTo remove it anyway, type its name:"
+            );
+            ensure!(
+                ask(&question).await? == *name,
+                "nothing was changed: the answer is not {name}"
+            );
+        }
+    }
+    Ok(())
+}
+
+async fn ask(question: &str) -> anyhow::Result<String> {
+    output::note(question);
+    // On another thread, so that the connections stay alive while the user thinks.
+    let answer = tokio::task::spawn_blocking(|| io::stdin().lines().next().transpose()).await?;
+    Ok(answer.context("cannot read the answer")?.unwrap_or_default().trim().to_owned())
+}
+
+fn is_reachable(member: &MemberView, view: &ClusterView) -> bool {
+    member.reachable || member.node == view.answered_by
 }
 
 /// Converts the options to the changes that the nodes understand.
@@ -159,7 +199,7 @@ fn departure(old: &str, view: &ClusterView) -> anyhow::Result<ClusterChange> {
         bail!("there is no member {old} to replace; `dynamo cluster` lists the members");
     };
     let node = old.to_owned();
-    if member.reachable || member.node == view.answered_by {
+    if is_reachable(member, view) {
         Ok(ClusterChange::Leave { node })
     } else if member.liveness == "down" {
         Ok(ClusterChange::Remove { node })
@@ -220,8 +260,8 @@ fn show(plan: &PlanView, view: &ClusterView) -> anyhow::Result<()> {
     output::table(&["name", "id", "before", "after", "received", "sent"], &rows)?;
     if plan.out_of_reach > 0 {
         output::line(&format!(
-            "no node that is up has a copy of {} partitions: their data is given up until one that \
-             has returns",
+            "no node that is up has a copy of {} partitions: their data is given up until a node \
+             with a copy returns",
             plan.out_of_reach
         ))?;
     }

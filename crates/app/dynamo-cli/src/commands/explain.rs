@@ -29,8 +29,10 @@ pub(super) async fn explain(
         return Ok(ExitCode::SUCCESS);
     }
     output::line(&format!(
-        "{}/{key} lies in partition {}",
-        arguments.object.bucket, explanation.partition.0
+        "{}/{} lies in partition {}",
+        arguments.object.bucket,
+        output::harmless(key.as_bytes()),
+        explanation.partition.0
     ))?;
     let head = ["node", "state", "digest", "dot", "version", "bytes", "written at"];
     let replicas = explanation.replicas.iter().flat_map(|replica| replica_rows(replica, &names));
@@ -119,7 +121,7 @@ fn verdict(explanation: &Explanation, names: &Names) -> String {
     if explanation.behind().next().is_some() {
         parts.push(format!("behind: {}", names.list(explanation.behind())));
     } else if explanation.replicas.iter().any(told) {
-        parts.push("those that answered agree".to_owned());
+        parts.push("the replicas that answered agree".to_owned());
     }
     let silent = explanation.replicas.iter().filter(|replica| !told(replica));
     let silent = names.list(silent.map(|replica| replica.node));

@@ -1,19 +1,19 @@
 //! `export`.
 
 use std::collections::VecDeque;
-use std::fs::File;
 use std::io::{self, BufWriter, Write};
 use std::process::ExitCode;
 
-use anyhow::Context as _;
+use anyhow::{Context as _, bail};
 use dynamo_client::{Bucket, Client, GetError, Key, Object};
+use tokio::signal::unix::{SignalKind, signal};
 use tokio::task::JoinHandle;
 
 use super::import::PAUSES;
 use crate::arguments::ExportArguments;
-use crate::ndjson::{Line, Value, write_line};
-use crate::output;
+use crate::ndjson::{Line, SettingsJson, SettingsLine, Value, write_line};
 use crate::progress::Progress;
+use crate::{export_file, output};
 
 /// Bytes of the objects that are read at once: half of what a node lets wait for one client.
 const AT_ONCE_BYTES: usize = 16 << 20;
@@ -37,15 +37,62 @@ pub(super) async fn export(
     client: &Client,
     arguments: ExportArguments,
 ) -> anyhow::Result<ExitCode> {
-    let ExportArguments { bucket, file, concurrency } = arguments;
-    let out: Box<dyn Write> = match &file {
-        None => Box::new(BufWriter::new(io::stdout().lock())),
-        Some(path) => {
-            let created = File::create(path);
-            let created = created.with_context(|| format!("cannot write {}", path.display()))?;
-            Box::new(BufWriter::new(created))
-        }
+    let Some(path) = arguments.file.as_deref().filter(|path| *path != "-") else {
+        return Ok(write_all(client, &arguments, io::stdout()).await?.exit_code());
     };
+    let name = path.display();
+    let cannot_write = || format!("cannot write {name}");
+    let (file, replacement) = export_file::create(path).with_context(cannot_write)?;
+    let Some(replacement) = replacement else {
+        return Ok(write_all(client, &arguments, file).await?.exit_code());
+    };
+    // These signals would end the process before it has removed its partial file.
+    let mut interrupt = signal(SignalKind::interrupt())?;
+    let mut terminate = signal(SignalKind::terminate())?;
+    let written = tokio::select! {
+        written = write_all(client, &arguments, file) => written,
+        _ = interrupt.recv() => bail!("{name} is unchanged: the export was interrupted"),
+        _ = terminate.recv() => bail!("{name} is unchanged: the export was terminated"),
+    };
+    let written = written.with_context(|| format!("{name} is unchanged"))?;
+    if replacement.would_lose_objects() {
+        if written.missing > 0 {
+            let beside = replacement.keep_beside().with_context(cannot_write)?;
+            bail!("{name} is unchanged: the incomplete export is in {}", beside.display());
+        }
+        if written.objects == 0 && !arguments.allow_empty {
+            bail!("{name} is unchanged: check the bucket's name, or use --allow-empty");
+        }
+    }
+    replacement.commit().with_context(cannot_write)?;
+    Ok(written.exit_code())
+}
+
+struct Written {
+    objects: u64,
+    missing: u64,
+}
+
+impl Written {
+    fn exit_code(&self) -> ExitCode {
+        ExitCode::from(if self.missing == 0 { 0 } else { output::FAILED })
+    }
+}
+
+async fn write_all(
+    client: &Client,
+    arguments: &ExportArguments,
+    out: impl Write + 'static,
+) -> anyhow::Result<Written> {
+    let bucket = arguments.bucket.clone();
+    let mut out = Box::new(BufWriter::new(out));
+    let info = client.bucket(&bucket).await?;
+    if arguments.settings {
+        let line = SettingsLine { settings: SettingsJson::from(info.settings) };
+        writeln!(out, "{}", serde_json::to_string(&line)?)?;
+    } else if info.version > 0 {
+        output::note(&format!("{bucket} has settings of its own; --settings exports them too"));
+    }
     let mut list = client.list(&bucket);
     let mut export = Export {
         client,
@@ -56,9 +103,9 @@ pub(super) async fn export(
         typical_bytes: 0,
         missing: 0,
     };
-    while let Some(keys) = list.next_page().await? {
+    while let Some(keys) = list.next_page().await.context("cannot list the keys")? {
         for key in keys {
-            while !export.has_room(usize::from(concurrency)) {
+            while !export.has_room(usize::from(arguments.concurrency)) {
                 export.finish_first().await?;
             }
             export.begin(key);
@@ -69,13 +116,14 @@ pub(super) async fn export(
     }
     export.out.flush()?;
     export.progress.finish();
-    let Export { progress, missing, .. } = export;
+    let Export { bucket, progress, missing, .. } = export;
     output::note(&format!("{} objects, {:.0}/s", progress.done(), progress.rate()));
     if missing > 0 {
         output::note(&format!("{missing} objects are missing in the export, see above"));
-        return Ok(ExitCode::from(output::FAILED));
+    } else if progress.done() == 0 {
+        output::note(&format!("the bucket {bucket} is empty"));
     }
-    Ok(ExitCode::SUCCESS)
+    Ok(Written { objects: progress.done(), missing })
 }
 
 impl Export<'_> {
@@ -102,7 +150,10 @@ impl Export<'_> {
             tokio::time::sleep(pause).await;
             object = self.client.get(&self.bucket, &key).await;
         }
+        let name = || format!("{}/{}", self.bucket, output::harmless(key.as_bytes()));
         match object {
+            // The key was deleted or has expired since the listing.
+            Ok(object) if object.siblings.is_empty() => {}
             Ok(object) => {
                 self.write(&key, object)?;
                 self.progress.step();
@@ -111,17 +162,21 @@ impl Export<'_> {
             Err(error @ GetError::Invalid { .. }) => {
                 self.missing += 1;
                 if self.missing <= ERRORS_SHOWN {
-                    self.progress.note(&format!("{}/{key}: {error}", self.bucket));
+                    self.progress.note(&format!("{}: {error}", name()));
                 }
             }
             Err(error) => {
-                return Err(error).with_context(|| format!("cannot read {}/{key}", self.bucket));
+                return Err(error).with_context(|| format!("cannot read {}", name()));
             }
         }
         Ok(())
     }
 
-    fn write(&mut self, key: &Key, object: Object) -> io::Result<()> {
+    fn write(&mut self, key: &Key, mut object: Object) -> io::Result<()> {
+        // Nodes order siblings by their dots, which an import does not preserve.
+        object
+            .siblings
+            .sort_by_key(|sibling| (sibling.value.clone(), sibling.content_type.clone()));
         let several = object.siblings.len() > 1;
         let bytes = object.siblings.iter().map(|sibling| sibling.value.len()).sum();
         self.typical_bytes = (self.typical_bytes / 2).max(bytes);

@@ -1,21 +1,27 @@
 //! `import`.
 
 use std::collections::BTreeSet;
+use std::hash::{BuildHasher as _, RandomState};
 use std::process::ExitCode;
 use std::time::Duration;
 
-use anyhow::bail;
-use dynamo_client::{Bucket, Client, Context, GetError, Key, Put, PutError};
-use tokio::task::{JoinError, JoinSet};
+use anyhow::Context as _;
+use dynamo_client::{
+    Bucket, BucketSettings, Client, Context, GetError, Key, Put, PutError, Reconciliation,
+};
 
-use super::job::{self, Found, Job, same_values};
+use super::bucket;
+use super::job::{self, Jobs, same_values};
 use crate::arguments::ImportArguments;
+use crate::import_file::Object;
 use crate::ndjson::Value;
 use crate::output;
 use crate::progress::Progress;
 
 /// Errors that are printed; the others are only counted.
 const ERRORS_SHOWN: u64 = 20;
+/// Keys that are remembered to warn of repetitions, at about 16 bytes each.
+const KEYS_REMEMBERED_MAX: usize = 1_000_000;
 
 /// How long to wait after each failed attempt at an object, beyond the retries of the client
 /// library. Meanwhile the cluster notices that a node is down.
@@ -27,14 +33,15 @@ enum Imported {
     Unchanged,
 }
 
-type Ended = (Key, u64, anyhow::Result<Imported>);
-
 struct Import {
+    client: Client,
+    bucket: Bucket,
+    blind: bool,
     progress: Progress,
-    /// Keys in progress. Another line of the same key waits, so that the later line replaces the
-    /// earlier one.
-    keys: BTreeSet<Key>,
-    tasks: JoinSet<Ended>,
+    hasher: RandomState,
+    key_hashes: BTreeSet<u64>,
+    repeated: u64,
+    with_siblings: u64,
     unchanged: u64,
     failed: u64,
 }
@@ -44,89 +51,101 @@ pub(super) async fn import(
     arguments: ImportArguments,
 ) -> anyhow::Result<ExitCode> {
     let ImportArguments { bucket, file, blind, concurrency } = arguments;
-    let mut lines = job::read(&file)?;
     let mut import = Import {
+        client: client.clone(),
+        bucket,
+        blind,
         progress: Progress::new("objects", job::count_lines(&file)),
-        keys: BTreeSet::new(),
-        tasks: JoinSet::new(),
+        hasher: RandomState::new(),
+        key_hashes: BTreeSet::new(),
+        repeated: 0,
+        with_siblings: 0,
         unchanged: 0,
         failed: 0,
     };
-    while let Some(found) = lines.recv().await {
-        match found {
-            Found::Job(job) => {
-                while import.tasks.len() >= usize::from(concurrency)
-                    || import.keys.contains(&job.key)
-                {
-                    import.wait_for_one().await?;
-                }
-                import.keys.insert(job.key.clone());
-                let (client, bucket) = (client.clone(), bucket.clone());
-                import.tasks.spawn(async move {
-                    let (key, line) = (job.key.clone(), job.line);
-                    (key, line, write_at_last(&client, &bucket, job, blind).await)
-                });
-            }
-            Found::Bad { line, error } => import.fail(line, &error.into()),
-            Found::Broken(error) => bail!("cannot read the rest of {}: {error}", file.display()),
-        }
+    let read = job::run(&file, concurrency, &mut import).await;
+    let Import { bucket, progress, repeated, with_siblings, unchanged, failed, .. } = import;
+    progress.finish();
+    let written = progress.done() - unchanged;
+    read.with_context(|| format!("the import stopped after writing {written} objects"))?;
+    if repeated > 0 {
+        let effect = if blind { "with --blind all values stay" } else { "the last one counts" };
+        output::note(&format!("warning: {repeated} objects repeat an earlier key; {effect}"));
     }
-    while !import.tasks.is_empty() {
-        import.wait_for_one().await?;
+    if with_siblings > 0
+        && client.bucket(&bucket).await?.settings.reconciliation != Reconciliation::Siblings
+    {
+        output::note(&format!(
+            "warning: {with_siblings} objects have siblings, but a get in {bucket} returns only one; \
+             see `dynamo bucket set --reconciliation siblings`"
+        ));
     }
-    import.progress.finish();
-    let done = import.progress.done();
     output::note(&format!(
-        "{} objects written, {} unchanged, {} lines failed, in {:.1} s: {:.0} objects/s",
-        done - import.unchanged,
-        import.unchanged,
-        import.failed,
-        import.progress.elapsed().as_secs_f64(),
-        import.progress.rate(),
+        "{written} objects written, {unchanged} unchanged, {failed} lines failed, in {:.1} s: \
+         {:.0} objects/s",
+        progress.elapsed().as_secs_f64(),
+        progress.rate(),
     ));
-    Ok(ExitCode::from(if import.failed == 0 { 0 } else { output::FAILED }))
+    Ok(ExitCode::from(if failed == 0 { 0 } else { output::FAILED }))
 }
 
-impl Import {
-    async fn wait_for_one(&mut self) -> Result<(), JoinError> {
-        let Some(ended) = self.tasks.join_next().await else { return Ok(()) };
-        let (key, line, result) = ended?;
-        self.keys.remove(&key);
-        match result {
-            Ok(imported) => {
-                self.unchanged += u64::from(matches!(imported, Imported::Unchanged));
-                self.progress.step();
-            }
-            Err(error) => self.fail(line, &error),
+impl Jobs for Import {
+    type Outcome = anyhow::Result<Imported>;
+
+    async fn settings(&mut self, settings: BucketSettings) -> anyhow::Result<()> {
+        if self.client.bucket(&self.bucket).await?.settings != settings {
+            let stored = bucket::store(&self.client, &self.bucket, settings).await;
+            stored.context("cannot restore the bucket's settings")?;
+            self.progress.note(&format!("{} now has the settings of the file", self.bucket));
         }
         Ok(())
     }
 
-    fn fail(&mut self, line: u64, error: &anyhow::Error) {
+    fn bad_line(&mut self, message: &str) {
         self.failed += 1;
         if self.failed <= ERRORS_SHOWN {
-            self.progress.note(&format!("line {line}: {error:#}"));
+            self.progress.note(message);
         }
+    }
+
+    fn job(&self, object: Object) -> impl Future<Output = Self::Outcome> + Send + 'static {
+        let (client, bucket, blind) = (self.client.clone(), self.bucket.clone(), self.blind);
+        async move { write_with_retries(&client, &bucket, object, blind).await }
+    }
+
+    fn ended(&mut self, object: &Object, outcome: Self::Outcome) {
+        match outcome {
+            Ok(Imported::Written) => {}
+            Ok(Imported::Unchanged) => self.unchanged += 1,
+            Err(error) => return self.bad_line(&format!("line {}: {error:#}", object.line)),
+        }
+        let hash = self.hasher.hash_one(&object.key);
+        self.repeated += u64::from(self.key_hashes.contains(&hash));
+        if self.key_hashes.len() < KEYS_REMEMBERED_MAX {
+            self.key_hashes.insert(hash);
+        }
+        self.with_siblings += u64::from(object.values.len() > 1);
+        self.progress.step();
     }
 }
 
 /// Writes an object, with retries. Each attempt reads the object first, and so notices if an
 /// earlier one took effect after all. A blind write cannot notice that, so it has no retries.
-async fn write_at_last(
+async fn write_with_retries(
     client: &Client,
     bucket: &Bucket,
-    job: Job,
+    object: Object,
     blind: bool,
 ) -> anyhow::Result<Imported> {
     let pauses = if blind { &[] } else { &PAUSES[..] };
     for pause in pauses {
-        match write(client, bucket, job.clone(), blind).await {
+        match write(client, bucket, object.clone(), blind).await {
             Ok(imported) => return Ok(imported),
             Err(error) if is_refusal(&error) => return Err(error),
             Err(_) => tokio::time::sleep(*pause).await,
         }
     }
-    write(client, bucket, job, blind).await
+    write(client, bucket, object, blind).await
 }
 
 /// Whether the cluster refused the object as invalid, so that a retry cannot help.
@@ -140,20 +159,20 @@ fn is_refusal(error: &anyhow::Error) -> bool {
 async fn write(
     client: &Client,
     bucket: &Bucket,
-    job: Job,
+    object: Object,
     blind: bool,
 ) -> anyhow::Result<Imported> {
     let mut context: Option<Context> = None;
     if !blind {
-        let seen = client.get(bucket, &job.key).await?;
-        if same_values(&job.values, &seen.siblings) {
+        let seen = client.get(bucket, &object.key).await?;
+        if same_values(&object.values, &seen.siblings) {
             return Ok(Imported::Unchanged);
         }
         context = Some(seen.context);
     }
-    for value in job.values {
+    for value in object.values {
         // The first value replaces what was seen, the others stand beside it.
-        let put = put(client, bucket, &job.key, value);
+        let put = put(client, bucket, &object.key, value);
         match context.take() {
             Some(context) => put.context(context).await?,
             None => put.await?,

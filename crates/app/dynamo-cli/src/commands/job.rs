@@ -1,34 +1,79 @@
-//! Reads the objects of a file ahead, on a thread of its own, so that a slow file never delays the
-//! connections.
+//! Runs a job for each object of an import file, many at once.
+//!
+//! A thread of its own reads the file ahead, so that a slow file never delays the connections.
 
+use std::collections::BTreeSet;
 use std::fs::File;
-use std::io::{self, BufRead, BufReader, Read};
+use std::io::{self, Read};
 use std::path::Path;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 
 use anyhow::Context as _;
-use dynamo_client::Key;
+use dynamo_client::{BucketSettings, Key};
 use tokio::sync::mpsc;
+use tokio::task::JoinSet;
 
-use crate::ndjson::{self, Line, LineError, Value};
+use crate::import_file::{self, Entry, Object};
+use crate::ndjson::Value;
 
-/// The longest line that is read. The largest value fits in it with its key, even as a string of
-/// control characters, which take six bytes each.
-const LINE_BYTES_MAX: u64 = 97 << 20;
 /// Bound on the objects that are read ahead: enough to keep all workers busy.
 const READ_AHEAD: usize = 256;
 /// Bound on the bytes of all objects that are read and not finished, unless one alone is larger.
-const BYTES_MAX: usize = 256 << 20;
+/// It is what the queue of one connection holds.
+const BYTES_MAX: usize = 32 << 20;
 
-/// An object of the file, with one value or several siblings.
-#[derive(Debug, Clone)]
-pub(super) struct Job {
-    /// The number of the object's first line, from 1.
-    pub(super) line: u64,
-    pub(super) key: Key,
-    pub(super) values: Vec<Value>,
-    /// The object's share of the memory, from when it is handed over.
-    _share: Option<Arc<Share>>,
+/// What a command does with the entries of a file.
+pub(super) trait Jobs {
+    type Outcome: Send + 'static;
+
+    /// Runs before the job of any later object begins.
+    async fn settings(&mut self, settings: BucketSettings) -> anyhow::Result<()>;
+    fn bad_line(&mut self, message: &str);
+    fn job(&self, object: Object) -> impl Future<Output = Self::Outcome> + Send + 'static;
+    fn ended(&mut self, object: &Object, outcome: Self::Outcome);
+}
+
+/// Reads a file, or stdin for `-`, and runs its jobs. Jobs of one key run in the order of the file.
+pub(super) async fn run(path: &Path, concurrency: u16, jobs: &mut impl Jobs) -> anyhow::Result<()> {
+    let file: Box<dyn Read + Send> = if path == Path::new("-") {
+        Box::new(io::stdin())
+    } else {
+        Box::new(File::open(path).with_context(|| format!("cannot read {}", path.display()))?)
+    };
+    let (sender, mut entries) = mpsc::channel(READ_AHEAD);
+    let reading = tokio::task::spawn_blocking(move || {
+        let memory = Arc::new(Memory::default());
+        import_file::read(file, |entry| {
+            let bytes = if let Entry::Object(object) = &entry { object.value_bytes() } else { 0 };
+            Ok(sender.blocking_send((entry, memory.share(bytes)))?)
+        })
+    });
+    let (mut running, mut keys) = (JoinSet::new(), BTreeSet::<Key>::new());
+    let mut waiting: Option<(Object, Share)> = None;
+    loop {
+        let has_room = running.len() < usize::from(concurrency);
+        if let Some((object, share)) =
+            waiting.take_if(|(object, _)| has_room && !keys.contains(&object.key))
+        {
+            keys.insert(object.key.clone());
+            let job = jobs.job(object.clone());
+            running.spawn(async move { (job.await, object, share) });
+        }
+        tokio::select! {
+            Some(ended) = running.join_next() => {
+                let (outcome, object, _share) = ended?;
+                keys.remove(&object.key);
+                jobs.ended(&object, outcome);
+            }
+            Some((entry, share)) = entries.recv(), if waiting.is_none() => match entry {
+                Entry::Object(object) => waiting = Some((object, share)),
+                Entry::Settings(settings) => jobs.settings(settings).await?,
+                Entry::Bad(message) => jobs.bad_line(&message),
+            },
+            else => break,
+        }
+    }
+    reading.await?.with_context(|| format!("cannot use {}", path.display()))
 }
 
 /// Counts the bytes of the objects that are read and not finished.
@@ -52,11 +97,11 @@ impl Memory {
     }
 
     /// Waits until there is room for an object.
-    fn share(self: &Arc<Self>, bytes: usize) -> Arc<Share> {
+    fn share(self: &Arc<Self>, bytes: usize) -> Share {
         let is_full = |taken: &mut usize| *taken > 0 && *taken + bytes > BYTES_MAX;
         let waited = self.freed.wait_while(self.lock(), is_full);
         *waited.unwrap_or_else(PoisonError::into_inner) += bytes;
-        Arc::new(Share { memory: Arc::clone(self), bytes })
+        Share { memory: Arc::clone(self), bytes }
     }
 }
 
@@ -67,35 +112,10 @@ impl Drop for Share {
     }
 }
 
-/// What a file holds next.
-#[derive(Debug)]
-pub(super) enum Found {
-    Job(Job),
-    Bad {
-        line: u64,
-        error: LineError,
-    },
-    /// The rest of the file cannot be read.
-    Broken(io::Error),
-}
-
-/// Reads a file, or stdin for `-`.
-pub(super) fn read(path: &Path) -> anyhow::Result<mpsc::Receiver<Found>> {
-    let reader: Box<dyn Read + Send> = if path == Path::new("-") {
-        Box::new(io::stdin())
-    } else {
-        Box::new(File::open(path).with_context(|| format!("cannot read {}", path.display()))?)
-    };
-    let (found, receiver) = mpsc::channel(READ_AHEAD);
-    std::thread::spawn(move || read_all(BufReader::with_capacity(1 << 16, reader), &found));
-    Ok(receiver)
-}
-
 /// Counts the lines of a file, or returns `None` if it is no regular file.
 pub(super) fn count_lines(path: &Path) -> Option<u64> {
-    let mut file = File::open(path)
-        .ok()
-        .filter(|file| file.metadata().is_ok_and(|metadata| metadata.is_file()))?;
+    // Opening and closing a named pipe would end its writer.
+    let mut file = path.is_file().then(|| File::open(path))?.ok()?;
     let (mut count, mut buffer) = (0u64, vec![0; 1 << 16]);
     loop {
         let read = file.read(&mut buffer).ok()?;
@@ -104,62 +124,6 @@ pub(super) fn count_lines(path: &Path) -> Option<u64> {
         }
         let ends = buffer[..read].iter().filter(|byte| **byte == b'\n').count();
         count += u64::try_from(ends).ok()?;
-    }
-}
-
-fn read_all(mut reader: impl BufRead, found: &mpsc::Sender<Found>) {
-    let mut number = 0;
-    let mut job: Option<Job> = None;
-    let memory = Arc::new(Memory::default());
-    // Returns false once the receiver is gone. The command has ended then, and needs no more
-    // objects.
-    let hand_over = |found_next: Found| {
-        let found_next = match found_next {
-            Found::Job(job) => {
-                let bytes = job.values.iter().map(|value| value.bytes.len()).sum();
-                Found::Job(Job { _share: Some(memory.share(bytes)), ..job })
-            }
-            other @ (Found::Bad { .. } | Found::Broken(_)) => other,
-        };
-        found.blocking_send(found_next).is_ok()
-    };
-    loop {
-        let mut bytes = Vec::new();
-        match reader.by_ref().take(LINE_BYTES_MAX).read_until(b'\n', &mut bytes) {
-            Ok(0) => break,
-            Ok(_) => number += 1,
-            Err(error) => {
-                hand_over(Found::Broken(error));
-                break;
-            }
-        }
-        if bytes.iter().all(u8::is_ascii_whitespace) {
-            continue;
-        }
-        let line = match ndjson::read_line(&bytes) {
-            Ok(line) => line,
-            Err(error) => {
-                if !hand_over(Found::Bad { line: number, error }) {
-                    return;
-                }
-                continue;
-            }
-        };
-        let Line { key, value, sibling } = line;
-        match &mut job {
-            Some(job) if job.key == key && sibling.is_some_and(|i| i > 0) => job.values.push(value),
-            _ => {
-                let next = Job { line: number, key, values: vec![value], _share: None };
-                if let Some(complete) = job.replace(next)
-                    && !hand_over(Found::Job(complete))
-                {
-                    return;
-                }
-            }
-        }
-    }
-    if let Some(last) = job {
-        hand_over(Found::Job(last));
     }
 }
 
@@ -191,34 +155,5 @@ mod tests {
         assert_eq!(next.1.recv().unwrap(), 1, "the first one has given its share back");
         waiting.join().unwrap();
         assert_eq!(*memory.lock(), 0);
-    }
-
-    #[test]
-    fn lines_of_one_key_that_count_their_siblings_are_one_object() {
-        let text = concat!(
-            r#"{"key":"a","value":"1","sibling":0}"#,
-            "\n",
-            r#"{"key":"a","value":"2","sibling":1}"#,
-            "\n\n",
-            "nonsense\n",
-            r#"{"key":"b","value":"3"}"#,
-            "\n",
-            r#"{"key":"b","value":"4"}"#,
-        );
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("lines");
-        std::fs::write(&path, text).unwrap();
-        let mut receiver = read(&path).unwrap();
-        let mut found = Vec::new();
-        while let Some(next) = receiver.blocking_recv() {
-            found.push(match next {
-                Found::Job(job) => (job.line, job.values.len()),
-                Found::Bad { line, .. } => (line, 0),
-                Found::Broken(error) => panic!("{error}"),
-            });
-        }
-        found.sort_unstable();
-        assert_eq!(found, [(1, 2), (4, 0), (5, 1), (6, 1)]);
-        assert_eq!(count_lines(&path), Some(5));
     }
 }

@@ -1,23 +1,32 @@
 //! `put`, `get` and `delete`.
 
+use std::fs::File;
 use std::io::{self, IsTerminal, Read};
 use std::path::Path;
 use std::process::ExitCode;
 use std::time::{Duration, UNIX_EPOCH};
 
-use anyhow::Context as _;
+use anyhow::{Context as _, ensure};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use dynamo_client::{Client, Context, Get, Object, Stored, WallTime};
+use dynamo_types::limits::VALUE_BYTES_CEILING;
 use serde_json::json;
 
 use super::versions;
 use crate::arguments::{DeleteArguments, GetArguments, PutArguments, RequestArguments};
-use crate::output;
+use crate::{clock, output};
+
+/// How long a put looks for other versions of its key. A warning is not worth a longer wait.
+const SIBLINGS_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub(super) async fn put(client: &Client, arguments: PutArguments) -> anyhow::Result<ExitCode> {
-    let value = read_value(&arguments.value)?;
     let key = arguments.object.key()?;
+    // On another thread, so that the connections stay alive while stdin is slow.
+    let value = tokio::task::spawn_blocking(move || read_value(&arguments.value)).await??;
+    let began = clock::now();
+    let time_left = || Some(arguments.request.timeout?.saturating_sub(clock::now() - began));
+    let is_blind = !arguments.replace && arguments.context.is_empty();
     let mut put = client
         .put(&arguments.object.bucket, &key, value)
         .content_type(arguments.content_type.into_bytes());
@@ -35,10 +44,28 @@ pub(super) async fn put(client: &Client, arguments: PutArguments) -> anyhow::Res
     if arguments.request.strict {
         put = put.strict();
     }
-    if let Some(timeout) = arguments.request.timeout {
+    if let Some(timeout) = time_left() {
         put = put.timeout(timeout);
     }
-    print_stored(&put.await?, arguments.request.json)
+    let code = print_stored(&put.await?, arguments.request.json)?;
+    if is_blind {
+        let get = client.get(&arguments.object.bucket, &key);
+        warn_of_siblings(get.timeout(time_left().unwrap_or(SIBLINGS_TIMEOUT))).await;
+    }
+    Ok(code)
+}
+
+/// Warns if a put left other versions beside its own. The put has succeeded in any case.
+async fn warn_of_siblings(get: Get) {
+    match get.await.map(|object| object.siblings.len()) {
+        Ok(0 | 1) => {}
+        Ok(count) => output::note(&format!(
+            "warning: the key now has {count} versions; `dynamo put --replace` replaces them all"
+        )),
+        Err(error) => output::note(&format!(
+            "warning: cannot tell whether the key has other versions: {error}"
+        )),
+    }
 }
 
 pub(super) async fn delete(
@@ -85,7 +112,11 @@ pub(super) async fn get(
     let is_shown_as_is =
         |value: &[u8]| arguments.raw || !for_a_person || versions::text(value).is_some();
     match &object.siblings[..] {
-        [] if !as_json => output::note(&format!("no value: {}/{key}", arguments.object.bucket)),
+        [] if !as_json => output::note(&format!(
+            "no value: {}/{}",
+            arguments.object.bucket,
+            output::harmless(key.as_bytes())
+        )),
         [one] if !as_json && is_shown_as_is(&one.value) => {
             output::bytes(&one.value, !arguments.raw)?;
         }
@@ -111,15 +142,21 @@ fn prepared(mut get: Get, request: &RequestArguments) -> Get {
 
 /// The value that was typed: text, `-` for stdin, `@file` for a file.
 fn read_value(typed: &str) -> anyhow::Result<Vec<u8>> {
+    let (mut value, limit) = (Vec::new(), VALUE_BYTES_CEILING as u64 + 1);
     if typed == "-" {
-        let mut value = Vec::new();
-        io::stdin().lock().read_to_end(&mut value).context("cannot read stdin")?;
-        return Ok(value);
+        io::stdin().take(limit).read_to_end(&mut value).context("cannot read stdin")?;
+    } else if let Some(path) = typed.strip_prefix('@') {
+        let read = File::open(path).and_then(|file| file.take(limit).read_to_end(&mut value));
+        read.with_context(|| format!("cannot read {path}"))?;
+    } else {
+        value.extend(typed.bytes());
     }
-    match typed.strip_prefix('@') {
-        Some(file) => std::fs::read(file).with_context(|| format!("cannot read {file}")),
-        None => Ok(typed.as_bytes().to_vec()),
-    }
+    ensure!(
+        value.len() <= VALUE_BYTES_CEILING,
+        "nothing was written: no node accepts a value of more than {} MiB; split the value",
+        VALUE_BYTES_CEILING >> 20
+    );
+    Ok(value)
 }
 
 fn print_stored(stored: &Stored, as_json: bool) -> anyhow::Result<ExitCode> {

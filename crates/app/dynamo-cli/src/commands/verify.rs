@@ -4,23 +4,34 @@ use std::collections::BTreeMap;
 use std::process::ExitCode;
 
 use anyhow::bail;
-use dynamo_client::{Bucket, Client, NodeId};
-use tokio::task::{JoinError, JoinSet};
+use dynamo_client::{Bucket, BucketSettings, Client, GetError, Key, NodeId};
 
-use super::job::{self, Found, Job, same_values};
+use super::job::{self, Jobs, same_values};
 use crate::arguments::VerifyArguments;
+use crate::import_file::Object;
 use crate::output;
 use crate::progress::Progress;
 
 /// Differences that are printed; the others are only counted.
 const DIFFERENCES_SHOWN: u64 = 20;
+/// Bytes of the differences that wait for the end of the file: those of some hundred thousand keys.
+const PENDING_BYTES_MAX: usize = 128 << 20;
+
+/// The nodes that differ from the file, each with the number of versions that it returned.
+type Differences = Vec<(NodeId, Result<usize, GetError>)>;
 
 struct Verification {
+    client: Client,
+    bucket: Bucket,
     progress: Progress,
     names: BTreeMap<NodeId, String>,
-    tasks: JoinSet<Result<(), Vec<(NodeId, String)>>>,
+    /// Differences with their line. They count unless a later line repeats the key.
+    pending: BTreeMap<Key, (u64, Differences)>,
+    pending_bytes: usize,
+    has_overflowed: bool,
     /// Per node: objects that differ or could not be read.
     differences: BTreeMap<NodeId, u64>,
+    settings_differ: bool,
     bad_lines: u64,
     shown: u64,
 }
@@ -43,53 +54,89 @@ pub(super) async fn verify(
              --reachable"
         );
     }
-    let nodes: Vec<NodeId> = names.keys().copied().collect();
-    let mut lines = job::read(&file)?;
     let mut verification = Verification {
+        client: client.clone(),
+        bucket,
         progress: Progress::new("objects", job::count_lines(&file)),
         names,
-        tasks: JoinSet::new(),
-        differences: nodes.iter().map(|node| (*node, 0)).collect(),
+        pending: BTreeMap::new(),
+        pending_bytes: 0,
+        has_overflowed: false,
+        differences: BTreeMap::new(),
+        settings_differ: false,
         bad_lines: 0,
         shown: 0,
     };
-    while let Some(found) = lines.recv().await {
-        match found {
-            Found::Job(job) => {
-                while verification.tasks.len() >= usize::from(concurrency) {
-                    verification.wait_for_one().await?;
+    job::run(&file, concurrency, &mut verification).await?;
+    verification.count_pending();
+    verification.report()
+}
+
+impl Jobs for Verification {
+    type Outcome = Differences;
+
+    async fn settings(&mut self, settings: BucketSettings) -> anyhow::Result<()> {
+        self.settings_differ = self.client.bucket(&self.bucket).await?.settings != settings;
+        Ok(())
+    }
+
+    fn bad_line(&mut self, message: &str) {
+        self.bad_lines += 1;
+        self.show(message);
+    }
+
+    fn job(&self, object: Object) -> impl Future<Output = Differences> + Send + 'static {
+        let get = self.client.get(&self.bucket, &object.key);
+        let nodes: Vec<NodeId> = self.names.keys().copied().collect();
+        async move {
+            let mut differences = Vec::new();
+            for node in nodes {
+                match get.clone().only_at(node).await {
+                    Ok(found) if same_values(&object.values, &found.siblings) => {}
+                    found => differences.push((node, found.map(|found| found.siblings.len()))),
                 }
-                let (client, bucket, nodes) = (client.clone(), bucket.clone(), nodes.clone());
-                verification
-                    .tasks
-                    .spawn(async move { compare(&client, &bucket, &nodes, &job).await });
             }
-            Found::Bad { line, error } => {
-                verification.bad_lines += 1;
-                let error = anyhow::Error::from(error);
-                verification.show(&format!("line {line}: {error:#}"));
-            }
-            Found::Broken(error) => bail!("cannot read the rest of {}: {error}", file.display()),
+            differences
         }
     }
-    while !verification.tasks.is_empty() {
-        verification.wait_for_one().await?;
+
+    fn ended(&mut self, object: &Object, differences: Differences) {
+        let bytes = |differences: &Differences| {
+            size_of::<(Key, u64, Differences)>()
+                + object.key.as_bytes().len()
+                + size_of_val(&differences[..])
+        };
+        if let Some((_, outdated)) = self.pending.remove(&object.key) {
+            self.pending_bytes -= bytes(&outdated);
+        }
+        if !differences.is_empty() {
+            self.pending_bytes += bytes(&differences);
+            self.pending.insert(object.key.clone(), (object.line, differences));
+        }
+        if self.pending_bytes > PENDING_BYTES_MAX {
+            self.has_overflowed = true;
+            self.count_pending();
+        }
+        self.progress.step();
     }
-    verification.report(nodes.len())
 }
 
 impl Verification {
-    async fn wait_for_one(&mut self) -> Result<(), JoinError> {
-        let Some(ended) = self.tasks.join_next().await else { return Ok(()) };
-        if let Err(differences) = ended? {
-            for (node, text) in differences {
+    fn count_pending(&mut self) {
+        self.pending_bytes = 0;
+        for (key, (line, differences)) in std::mem::take(&mut self.pending) {
+            let key = output::harmless(key.as_bytes());
+            for (node, versions) in differences {
                 *self.differences.entry(node).or_default() += 1;
-                let name = self.names.get(&node).cloned().unwrap_or_default();
-                self.show(&format!("{name}: {text}"));
+                let found = match versions {
+                    Ok(0) => "is absent".to_owned(),
+                    Ok(1) => "has another value".to_owned(),
+                    Ok(several) => format!("has {several} versions"),
+                    Err(error) => format!("cannot be read: {error}"),
+                };
+                self.show(&format!("{}: line {line}: {key} {found}", self.names[&node]));
             }
         }
-        self.progress.step();
-        Ok(())
     }
 
     fn show(&mut self, text: &str) {
@@ -99,46 +146,28 @@ impl Verification {
         }
     }
 
-    fn report(&self, nodes: usize) -> anyhow::Result<ExitCode> {
+    fn report(&self) -> anyhow::Result<ExitCode> {
         self.progress.finish();
-        let different: u64 = self.differences.values().sum();
+        let nodes = self.names.len();
+        let different = self.differences.values().sum::<u64>() + u64::from(self.settings_differ);
         output::line(&format!(
             "{} objects compared at {nodes} nodes: {different} differences, {} bad lines",
             self.progress.done(),
             self.bad_lines
         ))?;
-        for (node, count) in self.differences.iter().filter(|(_, count)| **count > 0) {
+        for (node, count) in &self.differences {
             let name = self.names.get(node).cloned().unwrap_or_default();
             output::line(&format!("{name}: {count} differences"))?;
+        }
+        if self.settings_differ {
+            output::line("the bucket's settings differ from those of the file")?;
+        }
+        if self.has_overflowed {
+            output::note(
+                "warning: with this many differences, lines that a later line replaces may count too",
+            );
         }
         let sound = different == 0 && self.bad_lines == 0;
         Ok(ExitCode::from(if sound { 0 } else { output::FAILED }))
     }
-}
-
-/// Reads an object through each node and compares it with the file.
-async fn compare(
-    client: &Client,
-    bucket: &Bucket,
-    nodes: &[NodeId],
-    job: &Job,
-) -> Result<(), Vec<(NodeId, String)>> {
-    let mut differences = Vec::new();
-    for node in nodes {
-        match client.get(bucket, &job.key).only_at(*node).await {
-            Ok(object) if same_values(&job.values, &object.siblings) => {}
-            Ok(object) => {
-                let found = match object.siblings.len() {
-                    0 => "is absent".to_owned(),
-                    1 => "has another value".to_owned(),
-                    several => format!("has {several} versions"),
-                };
-                differences.push((*node, format!("line {}: {} {found}", job.line, job.key)));
-            }
-            Err(error) => {
-                differences.push((*node, format!("line {}: {}: {error}", job.line, job.key)));
-            }
-        }
-    }
-    if differences.is_empty() { Ok(()) } else { Err(differences) }
 }

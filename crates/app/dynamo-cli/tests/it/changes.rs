@@ -2,7 +2,7 @@
 
 use dynamo_messages::ClusterChange;
 
-use crate::fake_store::{FakeStore, text};
+use crate::fake_store::{FakeStore, assert_says, text};
 
 fn json(output: &[u8]) -> serde_json::Value {
     serde_json::from_slice(output).unwrap()
@@ -131,12 +131,39 @@ fn a_node_that_is_replaced_leaves_if_it_can_and_is_removed_if_it_is_down() {
 }
 
 #[test]
+fn a_plan_id_without_its_changes_says_what_is_missing() {
+    let store = FakeStore::start(2);
+    let commit = store.dynamo(&["cluster", "commit", "--plan", &format!("feed{:028x}", 1)]);
+    assert_says(&commit, 1, "this command names no changes");
+}
+
+#[test]
+fn on_a_terminal_removing_a_reachable_node_needs_its_name() {
+    let store = FakeStore::start(3);
+    let typing = |answers: &str, line: &str| {
+        let terminal = nix::pty::openpty(None, None).unwrap();
+        nix::unistd::write(&terminal.master, format!("{answers}\n\n\n").as_bytes()).unwrap();
+        store.command(&["cluster"]).args(line.split(' ')).stdin(terminal.slave).output().unwrap()
+    };
+    let planned = format!("commit --remove 0000000000000002 --plan feed{:028x}", 1);
+    for line in ["commit --remove node-2", &planned, "force --given-up node-2"] {
+        assert_says(&typing("y\ny", line), 1, "the answer is not node-2");
+    }
+    assert_eq!(store.changes(), []);
+    assert_says(&typing("y\nnode-2", "commit --remove node-2"), 0, "type its name");
+    assert_says(&typing("", "commit --remove node-2 --yes"), 0, "");
+    store.see(3, false, "down");
+    assert_says(&typing("y", "commit --remove node-3"), 0, "");
+    assert_eq!(store.changes().len(), 3);
+}
+
+#[test]
 fn moves_are_cancelled_and_forced() {
     let store = FakeStore::start(3);
     store.begin_moves(5);
     let cancelled = store.dynamo(&["cluster", "cancel"]);
     assert!(
-        text(&cancelled.stdout).starts_with("5 moves cancelled"),
+        text(&cancelled.stdout).starts_with("5 transfers cancelled"),
         "{}",
         text(&cancelled.stdout)
     );

@@ -53,6 +53,8 @@ struct Store {
     moving: u32,
     /// Whether the answer to a commit or a force gets lost.
     forgetful: bool,
+    /// Whether listings fail.
+    unlistable: bool,
     /// What another client writes to an object after its next read.
     rival: Option<(ObjectName, SiblingReply)>,
 }
@@ -98,6 +100,18 @@ impl FakeStore {
         self.folder.path().join(name)
     }
 
+    /// The command, configured for this store.
+    pub(crate) fn command(&self, arguments: &[&str]) -> Command {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_dynamo"));
+        command.arg("--config").arg(self.path("client.toml")).args(arguments);
+        command
+    }
+
+    /// Lets every listing fail, and asks the client to try again after three seconds.
+    pub(crate) fn refuse_listings(&self) {
+        self.store.lock().unwrap().unlistable = true;
+    }
+
     /// Runs the command.
     pub(crate) fn dynamo(&self, arguments: &[&str]) -> Output {
         self.dynamo_with_input(arguments, b"")
@@ -105,10 +119,8 @@ impl FakeStore {
 
     /// Runs the command with this on stdin.
     pub(crate) fn dynamo_with_input(&self, arguments: &[&str], input: &[u8]) -> Output {
-        let mut child = Command::new(env!("CARGO_BIN_EXE_dynamo"))
-            .arg("--config")
-            .arg(self.path("client.toml"))
-            .args(arguments)
+        let mut child = self
+            .command(arguments)
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .stderr(Stdio::piped())
@@ -122,14 +134,8 @@ impl FakeStore {
     /// terminal received.
     pub(crate) fn dynamo_on_terminal(&self, arguments: &[&str]) -> (Option<i32>, String) {
         let terminal = openpty(None, None).unwrap();
-        let mut child = Command::new(env!("CARGO_BIN_EXE_dynamo"))
-            .arg("--config")
-            .arg(self.path("client.toml"))
-            .args(arguments)
-            .stdin(Stdio::null())
-            .stdout(terminal.slave)
-            .spawn()
-            .unwrap();
+        let mut child =
+            self.command(arguments).stdin(Stdio::null()).stdout(terminal.slave).spawn().unwrap();
         // Once the command has ended, Linux reports an error instead of the end of the file.
         let mut shown = Vec::new();
         drop(File::from(terminal.master).read_to_end(&mut shown));
@@ -207,6 +213,17 @@ fn object_name(bucket: &str, key: &[u8]) -> ObjectName {
 /// What the command printed.
 pub(crate) fn text(output: &[u8]) -> &str {
     std::str::from_utf8(output).unwrap()
+}
+
+/// Checks a command's exit code, and a part of what it printed to stderr.
+#[track_caller]
+pub(crate) fn assert_says(output: &Output, code: i32, words: &str) {
+    let said = text(&output.stderr);
+    assert!(
+        output.status.code() == Some(code) && said.contains(words),
+        "{}: {said}",
+        output.status
+    );
 }
 
 /// The path as an argument.
@@ -293,6 +310,12 @@ impl Store {
                     reply
                 }
             },
+            Request::List { .. } if self.unlistable => {
+                Reply::Failed(Failure::Overloaded { retry_after_ms: 3000 })
+            }
+            Request::PutBucket { .. } if self.forgetful => {
+                Reply::Failed(Failure::OutcomeUnknown { reached: 1, needed: 2 })
+            }
             Request::List { bucket, after, limit, .. } => {
                 let keys: Vec<Key> = (self.objects.iter())
                     .filter(|(name, siblings)| name.bucket == bucket && !siblings.is_empty())

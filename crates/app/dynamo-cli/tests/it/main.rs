@@ -2,9 +2,11 @@
 
 #![expect(clippy::unwrap_used, reason = "a failed test is meant to panic")]
 
+mod backups;
 mod changes;
 mod fake_store;
 mod files;
 mod help;
 mod large;
 mod objects;
+mod saved_files;

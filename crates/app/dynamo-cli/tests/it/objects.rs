@@ -1,6 +1,6 @@
 //! `put`, `get`, `delete`, `list`, `bucket`, `cluster`, `ring`, `explain`.
 
-use crate::fake_store::{FakeStore, argument, text};
+use crate::fake_store::{FakeStore, argument, assert_says, text};
 
 #[test]
 fn a_value_comes_back_to_the_byte() {
@@ -240,4 +240,52 @@ fn an_explanation_has_a_line_for_each_hint() {
     assert_eq!(with["hints"][0]["digest"], format!("cafe{}", "0".repeat(28)));
     assert_eq!(with["hints"][0]["siblings"], with["replicas"][1]["siblings"]);
     assert!(with["verified_until"].as_str().unwrap().ends_with('Z'));
+}
+
+#[test]
+fn a_put_warns_if_other_versions_stay_beside_it() {
+    let store = FakeStore::start(1);
+    assert_eq!(text(&store.dynamo(&["put", "b", "k", "x"]).stderr), "");
+    assert_says(&store.dynamo(&["put", "b", "k", "y"]), 0, "the key now has 2 versions");
+    assert_eq!(text(&store.dynamo(&["put", "--replace", "b", "k", "z"]).stderr), "");
+}
+
+#[test]
+fn an_endless_value_is_refused() {
+    let store = FakeStore::start(1);
+    assert_says(&store.dynamo(&["put", "b", "k", "@/dev/zero"]), 1, "more than 16 MiB");
+}
+
+#[test]
+fn keys_are_listed_exactly_in_a_pipe_and_harmlessly_on_a_terminal() {
+    let store = FakeStore::start(1);
+    for key in [&b"a'\\"[..], b"b\nc", b"\xff\x07"] {
+        store.add("b", key, "v", "text/plain");
+    }
+    let lines = store.dynamo(&["list", "b"]);
+    assert_eq!(lines.stdout, b"a'\\\nb\\nc\n\xff\x07\n");
+    assert_says(&lines, 0, "1 keys are escaped");
+    assert_eq!(store.dynamo(&["list", "b", "-0"]).stdout, b"a'\\\0b\nc\0\xff\x07\0");
+    let json = [r#"{"key":"a'\\"}"#, r#"{"key":"b\nc"}"#, r#"{"key_base64":"/wc="}"#, ""];
+    assert_eq!(text(&store.dynamo(&["list", "b", "--json"]).stdout), json.join("\n"));
+    assert_eq!(store.dynamo_on_terminal(&["list", "b"]).1, "a'\\\nb\\nc\n\\xff\\u{7}\n");
+}
+
+#[test]
+fn the_timeout_covers_connecting() {
+    let store = FakeStore::start(1);
+    let silent = std::net::UdpSocket::bind("127.0.0.1:0").unwrap();
+    let file = std::fs::read_to_string(store.path("client.toml")).unwrap();
+    let file = format!("seeds = [\"{}\"]\n#{file}", silent.local_addr().unwrap());
+    std::fs::write(store.path("client.toml"), file).unwrap();
+    let get = store.dynamo(&["get", "b", "k", "--timeout", "50ms"]);
+    assert_says(&get, 1, "cannot connect within 50ms");
+}
+
+#[test]
+fn settings_without_a_majority_say_so() {
+    let store = FakeStore::start(1);
+    store.forget_outcomes();
+    let set = store.dynamo(&["bucket", "set", "b", "-r", "1"]);
+    assert_says(&set, 1, "no majority of the members confirmed the settings (only 1 of the 2");
 }

@@ -1,0 +1,133 @@
+//! Reads an import file of any size as a stream of objects.
+//!
+//! `dynamo-text` decodes the text, `records` cuts it into JSON objects, [`ndjson`] parses each of
+//! them, and `siblings` gathers the versions of each key.
+
+mod records;
+mod siblings;
+
+use std::io::Read;
+
+use anyhow::bail;
+use dynamo_client::{BucketSettings, Key};
+
+use crate::ndjson::{self, LineError, SettingsLine, Value};
+use records::{RECORD_BYTES_MAX, Records};
+use siblings::Siblings;
+
+/// A file that begins with this many unusable records has another format. No title is that long.
+const BAD_AT_START_MAX: usize = 1000;
+/// Characters of a parser's message, which may quote a whole value.
+const MESSAGE_CHARS_MAX: usize = 300;
+
+/// An object of the file, with one value or several siblings.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Object {
+    /// The number of the object's first line, from 1.
+    pub line: u64,
+    /// A later object with the same key replaces this one.
+    pub key: Key,
+    /// At least one value.
+    pub values: Vec<Value>,
+}
+
+impl Object {
+    pub(crate) fn value_bytes(&self) -> usize {
+        self.values.iter().map(|value| value.bytes.len() + value.content_type.len()).sum()
+    }
+}
+
+/// What a file holds next.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Entry {
+    /// The settings of the exported bucket.
+    Settings(BucketSettings),
+    /// An object with all its values.
+    Object(Object),
+    /// An unusable record. The message names its line and the cause.
+    Bad(String),
+}
+
+/// Passes each entry of a file to `take`. Objects with siblings come last, because their lines may
+/// be anywhere in the file.
+///
+/// # Errors
+/// The file has another format, the rest of it cannot be read, or `take` fails.
+pub fn read(
+    file: impl Read,
+    mut take: impl FnMut(Entry) -> anyhow::Result<()>,
+) -> anyhow::Result<()> {
+    let mut records = Records::new(dynamo_text::Decoder::new(file));
+    let mut siblings = Siblings::new(siblings::HELD_BYTES_MAX);
+    // Entries wait here until one record is usable, so that a file of another format causes one
+    // message instead of one per line.
+    let (mut entries, mut is_recognised) = (Vec::new(), false);
+    while is_recognised || entries.len() < BAD_AT_START_MAX {
+        let Some((line, text)) = records.next()? else { break };
+        let bad = |cause: &str| Entry::Bad(format!("line {line}: {cause}"));
+        if text.len() > RECORD_BYTES_MAX {
+            entries
+                .push(bad(&format!("longer than {} MiB; split the value", RECORD_BYTES_MAX >> 20)));
+        } else {
+            match ndjson::read_line(&text) {
+                Ok(parsed) => {
+                    siblings.add(line, parsed, &mut entries);
+                    is_recognised = true;
+                }
+                Err(error) => match serde_json::from_slice(&text) {
+                    Ok(SettingsLine { settings }) if text.starts_with(b"{") => {
+                        match ndjson::read_settings(settings) {
+                            Ok(settings) => entries.push(Entry::Settings(settings)),
+                            Err(error) => {
+                                bail!("line {line}: unusable settings: {}", shortened(&error))
+                            }
+                        }
+                        is_recognised = true;
+                    }
+                    _ => entries.push(bad(&cause(&text, error))),
+                },
+            }
+        }
+        if is_recognised {
+            entries.drain(..).try_for_each(&mut take)?;
+        }
+    }
+    if let Some(Entry::Bad(first)) = entries.first() {
+        bail!("found no usable record; {first}");
+    }
+    siblings.finish(&mut entries);
+    entries.into_iter().try_for_each(take)
+}
+
+/// Why a record is unusable, with the remedy for the usual mistakes.
+fn cause(text: &[u8], error: LineError) -> String {
+    const EXAMPLE: &str = r#"{"key":"k","value":"v"}"#;
+    if !text.starts_with(b"{") {
+        let is_row = text.iter().any(|byte| b",;\t|".contains(byte)) && !text.ends_with(b"}");
+        return if is_row {
+            format!("looks like a row of a table (CSV); convert each row to JSON such as {EXAMPLE}")
+        } else {
+            format!("not a JSON object such as {EXAMPLE}")
+        };
+    }
+    if str::from_utf8(text).is_err() {
+        return "not UTF-8; save the file as UTF-8, or convert it with iconv".to_owned();
+    }
+    let LineError::Json(error) = error else { return format!("{:#}", anyhow::Error::from(error)) };
+    let message = shortened(&error);
+    if error.is_eof() {
+        "the JSON object is cut off".to_owned()
+    } else if message.starts_with("unknown field") {
+        format!(
+            "{message}; for the rows of a table, try jq -c '{{key: (.id | tostring), value: .}}'"
+        )
+    } else {
+        message
+    }
+}
+
+fn shortened(error: &impl ToString) -> String {
+    let message: String = error.to_string().chars().take(MESSAGE_CHARS_MAX).collect();
+    // The parser counts lines from the start of the record.
+    message.replace(" at line 1 column", " at column").replace(" at line ", " at its line ")
+}
