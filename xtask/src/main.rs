@@ -3,7 +3,8 @@
 //! Depends on none of the project's crates, so that it builds in seconds and works while they do
 //! not compile. This file is the table of contents; each subcommand is the file of its name:
 //! [`setup`], [`test`], [`ci`], [`fix`], [`tidy`], [`scripts`], [`model`], [`simulate`] (with
-//! `replay`), [`chaos`], [`cluster`], [`bench`], [`examples`], [`package`], [`paper`], [`alerts`].
+//! `replay`), [`chaos`], [`cluster`], [`bench`], [`examples`], [`package`], [`paper`], [`alerts`],
+//! [`fuzz`].
 //! Beneath them: [`workspace`] finds the tree and runs Cargo, [`programs`] builds others,
 //! [`release`] builds those of the last release, [`shared_cache`] keeps what all clones share,
 //! [`clock`] waits on conditions, [`console`] prints.
@@ -17,6 +18,7 @@ mod cluster;
 mod console;
 mod examples;
 mod fix;
+mod fuzz;
 mod model;
 mod package;
 mod paper;
@@ -65,6 +67,8 @@ enum Task {
     Model(model::Options),
     /// Run one recorded event log, or one seed, again, step by step.
     Replay(simulate::ReplayOptions),
+    /// Feed mutated inputs to every parser.
+    Fuzz(fuzz::Options),
     /// Run real nodes under faults, and check every promise.
     Chaos(chaos::Options),
     /// Start, hurt and stop a local cluster of real processes.
@@ -97,6 +101,7 @@ fn main() -> ExitCode {
         Task::Simulate(options) => simulate::run(&workspace, &options),
         Task::Model(options) => model::run(&workspace, &options),
         Task::Replay(options) => simulate::replay(&workspace, &options),
+        Task::Fuzz(options) => fuzz::run(&workspace, &options),
         Task::Chaos(options) => chaos::run(&workspace, &options),
         Task::Cluster(options) => cluster::run(&workspace, options),
         Task::Bench(options) => bench::run(&workspace, &options),

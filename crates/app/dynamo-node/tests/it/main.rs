@@ -3,12 +3,14 @@
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 #![expect(clippy::print_stderr, reason = "a failed test shows the logs of its nodes")]
 
+mod backups;
 mod cluster;
 mod fake_node;
 mod http_client;
 
 mod commands;
 mod format_1;
+mod fuzz;
 mod hints;
 mod http_access;
 mod http_browsers;
