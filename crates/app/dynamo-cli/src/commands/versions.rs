@@ -21,8 +21,9 @@ pub(super) fn for_a_person(
 ) -> String {
     let name = typed(name);
     // Without the file, the command could reach another cluster.
-    let config = config
-        .map_or_else(String::new, |file| format!("--config {} ", quoted(&file.to_string_lossy())));
+    let config = config.map_or_else(String::new, |file| {
+        format!("--config {} ", dynamo_text::shell_word(&file.to_string_lossy()))
+    });
     if let [one] = siblings {
         return format!("{}\nSave it with: dynamo {config}get {name} > FILE\n", described(one));
     }
