@@ -86,6 +86,10 @@ pub fn load(path: &Path) -> anyhow::Result<ClientConfig> {
             path.display()
         );
     }
+    for (name, value) in [("certificate", &file.certificate), ("key", &file.key), ("ca", &file.ca)]
+    {
+        ensure!(value != "", "cannot use {}: `{name}` is empty; name a PEM file", path.display());
+    }
     let folder = path.parent().unwrap_or(Path::new("."));
     let (certificate, key) = (folder.join(file.certificate), folder.join(file.key));
     let identity = Identity::from_pem(read(&certificate)?.as_bytes(), read(&key)?.as_bytes())

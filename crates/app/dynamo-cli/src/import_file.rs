@@ -117,6 +117,8 @@ fn cause(text: &[u8], error: LineError) -> String {
     let message = shortened(&error);
     if error.is_eof() {
         "the JSON object is cut off".to_owned()
+    } else if error.is_syntax() {
+        format!("not valid JSON: {message}")
     } else if message.starts_with("unknown field") {
         format!(
             "{message}; for the rows of a table, try jq -c '{{key: (.id | tostring), value: .}}'"

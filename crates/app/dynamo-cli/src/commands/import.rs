@@ -68,6 +68,9 @@ pub(super) async fn import(
     progress.finish();
     let written = progress.done() - unchanged;
     read.with_context(|| format!("the import stopped after writing {written} objects"))?;
+    if progress.done() + failed == 0 {
+        output::note(&format!("warning: {} holds no objects", file.display()));
+    }
     if repeated > 0 {
         let effect = if blind { "with --blind all values stay" } else { "the last one counts" };
         output::note(&format!("warning: {repeated} objects repeat an earlier key; {effect}"));

@@ -42,7 +42,10 @@ pub(super) async fn verify(
 ) -> anyhow::Result<ExitCode> {
     let VerifyArguments { bucket, file, concurrency, reachable } = arguments;
     let view = client.cluster().await?;
-    let present = view.members.into_iter().filter(|member| member.state == "member");
+    // Joining and leaving nodes count while they hold data.
+    let present = view.members.into_iter().filter(|member| {
+        member.state == "member" || member.state != "removed" && member.replicas_held > 0
+    });
     let mut names: BTreeMap<NodeId, String> = present.map(|m| (m.node, m.name)).collect();
     let connected = client.connected_nodes();
     if reachable {

@@ -180,6 +180,13 @@ impl FakeStore {
         (member.reachable, member.liveness) = (reachable, liveness.to_owned());
     }
 
+    /// Sets the states of the members, from node 1 on.
+    pub(crate) fn set_states(&self, states: &[&str]) {
+        for (member, state) in self.store.lock().unwrap().members.iter_mut().zip(states) {
+            member.state = (*state).to_owned();
+        }
+    }
+
     /// Lets nobody know from now on what became of a change.
     pub(crate) fn forget_outcomes(&self) {
         self.store.lock().unwrap().forgetful = true;

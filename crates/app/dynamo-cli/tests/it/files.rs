@@ -88,3 +88,11 @@ fn verify_finds_the_node_that_lost_an_object() {
     assert!(text(&differs.stdout).contains("node-2: 1 differences"), "{}", text(&differs.stdout));
     assert!(text(&differs.stderr).contains("k00007"), "{}", text(&differs.stderr));
 }
+
+#[test]
+fn verify_asks_every_node_that_holds_data() {
+    let store = FakeStore::start(4);
+    store.set_states(&["member", "joining", "leaving", "removed"]);
+    let verify = store.dynamo(&["verify", "b", "-"]);
+    assert!(text(&verify.stdout).contains("compared at 3 nodes"), "{verify:?}");
+}

@@ -72,6 +72,7 @@ fn a_file_of_another_format_gets_one_message_that_names_the_cause() {
         (b"{\"id\":7,\"name\":\"tea\"}\n", "unknown field `id`"),
         (b"{\"key\":7,\"value\":1}\n", "expected a string"),
         (b"{\"key\":\"caf\xe9\",\"value\":1}\n", "not UTF-8"),
+        (b"{\"key\":\"k\",\"value\":NaN}\n", "not valid JSON"),
         (b"[[", "expected a JSON object"),
         (b"\x1f\x8b\x08\0", "gzip"),
         (b"SQLite format 3\0", "binary"),
@@ -107,9 +108,19 @@ fn the_client_file_and_its_certificates_work_in_every_encoding() {
 }
 
 #[test]
-fn a_seed_that_is_a_url_is_named() {
+fn a_mistake_in_the_client_file_is_named() {
     let store = FakeStore::start(1);
     let path = store.path("client.toml");
-    fs::write(&path, fs::read_to_string(&path).unwrap().replace("[\"", "[\"http://")).unwrap();
-    assert_says(&store.dynamo(&["cluster"]), 1, "is not HOST:PORT");
+    let text = fs::read_to_string(&path).unwrap();
+    for (right, wrong, cause) in
+        [("[\"", "[\"http://", "is not HOST:PORT"), ("ca.pem", "", "`ca` is empty")]
+    {
+        fs::write(&path, text.replace(right, wrong)).unwrap();
+        assert_says(&store.dynamo(&["cluster"]), 1, cause);
+    }
+}
+
+#[test]
+fn an_empty_import_file_causes_a_warning() {
+    assert_says(&FakeStore::start(1).dynamo(&["import", "b", "-"]), 0, "holds no objects");
 }
