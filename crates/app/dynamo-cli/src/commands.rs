@@ -26,6 +26,9 @@ use crate::{client_file, clock, help, output};
 
 /// How long the client may take to say goodbye to the nodes.
 const GOODBYE: Duration = Duration::from_millis(20);
+/// How long an attempt of `import`, `export` or `verify` may take. It waits behind megabytes of
+/// other objects, and repeating it early would only lengthen that queue.
+const BULK_ATTEMPT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Runs a command.
 ///
@@ -49,6 +52,9 @@ pub async fn run(mut arguments: Arguments) -> anyhow::Result<ExitCode> {
     let mut config = client_file::load(&path)?;
     if let Command::Bench(arguments) = arguments.command {
         return bench(arguments, config).await;
+    }
+    if matches!(arguments.command, Command::Import(_) | Command::Export(_) | Command::Verify(_)) {
+        (config.attempt_timeout, config.timeout) = (BULK_ATTEMPT_TIMEOUT, 3 * BULK_ATTEMPT_TIMEOUT);
     }
     let (timeout, began) = (arguments.command.timeout_mut(), clock::now());
     if let Some(timeout) = timeout.as_deref() {

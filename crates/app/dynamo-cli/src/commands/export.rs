@@ -100,7 +100,8 @@ async fn write_all(
         out,
         progress: Progress::new("objects", None),
         reads: VecDeque::new(),
-        typical_bytes: 0,
+        // Begin with one read at a time: the objects may be large.
+        typical_bytes: AT_ONCE_BYTES,
         missing: 0,
     };
     while let Some(keys) = list.next_page().await.context("cannot list the keys")? {

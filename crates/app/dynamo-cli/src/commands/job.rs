@@ -19,8 +19,8 @@ use crate::ndjson::Value;
 /// Bound on the objects that are read ahead: enough to keep all workers busy.
 const READ_AHEAD: usize = 256;
 /// Bound on the bytes of all objects that are read and not finished, unless one alone is larger.
-/// It is what the queue of one connection holds.
-const BYTES_MAX: usize = 32 << 20;
+/// A link of 20 Mbit/s carries them within the timeout of an attempt.
+const BYTES_MAX: usize = 8 << 20;
 
 /// What a command does with the entries of a file.
 pub(super) trait Jobs {

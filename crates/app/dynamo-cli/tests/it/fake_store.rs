@@ -107,7 +107,7 @@ impl FakeStore {
         command
     }
 
-    /// Lets every listing fail, and asks the client to try again after three seconds.
+    /// Lets every listing fail, and asks the client to try again after a second.
     pub(crate) fn refuse_listings(&self) {
         self.store.lock().unwrap().unlistable = true;
     }
@@ -318,7 +318,7 @@ impl Store {
                 }
             },
             Request::List { .. } if self.unlistable => {
-                Reply::Failed(Failure::Overloaded { retry_after_ms: 3000 })
+                Reply::Failed(Failure::Overloaded { retry_after_ms: 1000 })
             }
             Request::PutBucket { .. } if self.forgetful => {
                 Reply::Failed(Failure::OutcomeUnknown { reached: 1, needed: 2 })
