@@ -333,7 +333,8 @@ pub struct CommitArguments {
 #[derive(Debug, Args)]
 pub struct ForceArguments {
     /// The nodes that are lost for good. Writes that only they acknowledged are lost until they return.
-    #[arg(long, value_name = "NODE", required = true, num_args = 1..)]
+    /// Leave it out if the nodes run again, but most replicas of a partition lost their disks.
+    #[arg(long, value_name = "NODE", num_args = 1..)]
     pub given_up: Vec<String>,
     /// Goes on without asking.
     #[arg(long, short = 'y')]
@@ -532,7 +533,7 @@ mod tests {
             &["plan", "--zone", "a="],
             &["commit", "--plan", "beef"],
             &["commit", "--plan", "+feed00000000000000000000000beef"],
-            &["force"],
+            &["force", "--given-up"],
             &["--json", "plan"],
         ] {
             assert!(cluster(wrong).is_err(), "{wrong:?}");

@@ -87,11 +87,15 @@ async fn force(client: &Client, arguments: ForceArguments) -> anyhow::Result<Exi
     if !yes {
         let plan = advised(client.force_moves(given_up.clone(), false).await)?;
         show(&plan, &view)?;
-        output::line(&format!(
-            "every write acknowledged by {} alone is lost until these nodes return",
-            given_up.join(", ")
-        ))?;
-        confirm("give them up?").await?;
+        if given_up.is_empty() {
+            confirm("force the stuck partitions, without giving up a node?").await?;
+        } else {
+            output::line(&format!(
+                "every write acknowledged by {} alone is lost until these nodes return",
+                given_up.join(", ")
+            ))?;
+            confirm("give them up?").await?;
+        }
         confirm_reachable(&given_up, &view).await?;
     }
     let done = client.force_moves(given_up, true).await;

@@ -131,6 +131,15 @@ fn a_node_that_is_replaced_leaves_if_it_can_and_is_removed_if_it_is_down() {
 }
 
 #[test]
+fn partitions_can_be_forced_without_giving_up_a_node() {
+    let store = FakeStore::start(3);
+    let forced = store.dynamo_with_input(&["cluster", "force"], b"y\n");
+    assert_says(&forced, 0, "without giving up a node?");
+    assert!(text(&forced.stdout).contains("committed: "), "{forced:?}");
+    assert_eq!(store.changes(), []);
+}
+
+#[test]
 fn a_plan_id_without_its_changes_says_what_is_missing() {
     let store = FakeStore::start(2);
     let commit = store.dynamo(&["cluster", "commit", "--plan", &format!("feed{:028x}", 1)]);

@@ -300,8 +300,8 @@ pub(super) async fn force(
 async fn force_moves(state: &HttpState, request: Request<Body>) -> Result<Response<Body>, Problem> {
     let bytes = receive(state, request).await?;
     let ForceRequestBody { given_up, commit } = parse(&bytes)?;
-    if !(1..=CHANGES_MAX).contains(&given_up.len()) {
-        return Err(malformed(format!("`given_up` must name 1 to {CHANGES_MAX} nodes")));
+    if given_up.len() > CHANGES_MAX {
+        return Err(malformed(format!("`given_up` may name at most {CHANGES_MAX} nodes")));
     }
     plan_response(ask(state, StoreRequest::ForceMoves { given_up, commit }, commit).await?)
 }

@@ -102,6 +102,7 @@ fn moves_are_cancelled_forced_and_shown() {
     for body in ["", "{}"] {
         assert_eq!(post(&node, "/v1/cluster/cancel", body).json()["moves"], 5);
     }
+    assert_eq!(post(&node, "/v1/cluster/force", r#"{"given_up":[]}"#).status, 200);
     let force = post(&node, "/v1/cluster/force", r#"{"given_up":["node-2"]}"#).json();
     assert_eq!(force["committed"], false, "nothing is done unless that is said");
     let force = post(&node, "/v1/cluster/force", r#"{"given_up":["node-2"],"commit":true}"#);
@@ -149,7 +150,7 @@ fn what_cannot_be_done_is_a_conflict_and_what_cannot_be_meant_a_bad_request() {
         ("/v1/cluster/plan", r#"{"changes":[{"join":1}]}"#),
         ("/v1/cluster/commit", r#"{"changes":[],"plan":"beef"}"#),
         ("/v1/cluster/commit", r#"{"changes":[]}"#),
-        ("/v1/cluster/force", r#"{"given_up":[]}"#),
+        ("/v1/cluster/force", "{}"),
         ("/v1/cluster/force", r#"{"commit":true}"#),
     ] {
         let refused = post(&node, target, body);
