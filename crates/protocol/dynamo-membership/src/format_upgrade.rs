@@ -1,14 +1,15 @@
 //! When a node begins to use a newer format.
 //!
 //! All nodes of a cluster store and send one format. It rises by one as soon as a single node has
-//! links to all members, each with a program that knows the next format, and has seen no older
-//! program for the return window. Until then, every node can go back to the older program. The node
-//! then tells the others, and each uses the new format before it handles anything else.
+//! links to all members, each with a program that knows the next format, and the return
+//! window has passed since it saw the last of them upgraded. Until then, every node can go back to
+//! the older program. The node then tells the others, and each uses the new format before it handles
+//! anything else.
 //!
 //! A node that uses a format notes it on its disk and keeps no links to programs that do not know
 //! it. So nothing of a new format ever reaches an old program, although no node waits for another.
 
-use alloc::collections::BTreeMap;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 use core::time::Duration;
 
@@ -30,8 +31,9 @@ pub struct FormatUpgrade {
     return_window: Duration,
     /// The newest format that both ends of each link know.
     links: BTreeMap<NodeId, Format>,
-    /// When this node started, or last had a link to a member whose program does not know the next
-    /// format.
+    /// The members whose programs knew the next format when this node last had a link to them.
+    upgraded: BTreeSet<NodeId>,
+    /// When this node started, or last knew of a member that is not among those.
     quiet_since: Instant,
 }
 
@@ -39,7 +41,13 @@ impl FormatUpgrade {
     /// Starts without links.
     #[must_use]
     pub fn new(now: Instant, formats: Formats, return_window: Duration) -> Self {
-        Self { formats, return_window, links: BTreeMap::new(), quiet_since: now }
+        Self {
+            formats,
+            return_window,
+            links: BTreeMap::new(),
+            upgraded: BTreeSet::new(),
+            quiet_since: now,
+        }
     }
 
     /// The format that this node uses.
@@ -92,11 +100,22 @@ impl FormatUpgrade {
     /// old programs. `others` are all members but this node.
     pub fn review(&mut self, now: Instant, others: impl Iterator<Item = NodeId>) -> Option<Format> {
         let next = self.next()?;
-        let awaited = self.awaited(others);
-        if awaited.iter().any(|member| self.links.contains_key(member)) {
-            self.quiet_since = now;
+        let mut all_know_it = true;
+        for member in others {
+            if self.carries(member, next) {
+                self.upgraded.insert(member);
+                continue;
+            }
+            all_know_it = false;
+            if self.links.contains_key(&member) {
+                self.upgraded.remove(&member);
+            }
+            // A member that is away may be upgraded only now, and must be able to go back too.
+            if !self.upgraded.contains(&member) {
+                self.quiet_since = now;
+            }
         }
-        (awaited.is_empty() && self.remaining_window(now).is_zero()).then_some(next)
+        (all_know_it && self.remaining_window(now).is_zero()).then_some(next)
     }
 
     /// Uses a format from now on. Returns the nodes whose programs do not know it: their links must
@@ -104,6 +123,7 @@ impl FormatUpgrade {
     pub fn raise(&mut self, now: Instant, format: Format) -> Vec<NodeId> {
         self.formats.in_use = self.formats.in_use.max(format.min(self.formats.newest));
         self.quiet_since = now;
+        self.upgraded.clear();
         let in_use = self.formats.in_use;
         let old = self.links.iter().filter(|(_, agreed)| **agreed < in_use);
         let old: Vec<NodeId> = old.map(|(node, _)| *node).collect();
@@ -136,9 +156,11 @@ mod tests {
     fn it_rises_once_all_members_knew_the_next_format_for_the_window() {
         let mut upgrade = upgrade();
         upgrade.connected(NodeId(1), SECOND);
-        assert_eq!(due(&mut upgrade, 100), None, "a member is away");
         upgrade.connected(NodeId(2), SECOND);
         assert_eq!(due(&mut upgrade, 59), None, "the window since the start is not over");
+        upgrade.disconnected(NodeId(2));
+        assert_eq!(due(&mut upgrade, 100), None, "a member is away");
+        upgrade.connected(NodeId(2), SECOND);
         assert_eq!(due(&mut upgrade, 100), Some(SECOND));
         assert_eq!(upgrade.raise(at(100), SECOND), []);
         assert_eq!((upgrade.in_use(), upgrade.next()), (SECOND, None));
@@ -156,6 +178,23 @@ mod tests {
         upgrade.connected(NodeId(2), SECOND);
         assert_eq!(due(&mut upgrade, 1059), None);
         assert_eq!(due(&mut upgrade, 1060), Some(SECOND));
+    }
+
+    #[test]
+    fn a_member_that_returns_upgraded_has_the_whole_window_to_go_back() {
+        for seen in [&[][..], &[Format::FIRST], &[SECOND, Format::FIRST]] {
+            let mut upgrade = upgrade();
+            upgrade.connected(NodeId(1), SECOND);
+            for format in seen {
+                upgrade.connected(NodeId(2), *format);
+                assert_eq!(due(&mut upgrade, 1), None);
+                upgrade.disconnected(NodeId(2));
+            }
+            assert_eq!(due(&mut upgrade, 1000), None);
+            upgrade.connected(NodeId(2), SECOND);
+            assert_eq!(due(&mut upgrade, 1059), None, "seen with {seen:?}");
+            assert_eq!(due(&mut upgrade, 1060), Some(SECOND));
+        }
     }
 
     #[test]
