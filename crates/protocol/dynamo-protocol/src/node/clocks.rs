@@ -6,9 +6,10 @@
 //!
 //! [`ClusterClock`]: dynamo_membership::ClusterClock
 
+use alloc::collections::BTreeSet;
 use core::time::Duration;
 
-use dynamo_membership::{ClockOffset, ClusterTime};
+use dynamo_membership::{ClockOffset, ClusterTime, MemberStatus};
 use dynamo_messages::PeerMessage;
 use dynamo_types::{Format, Instant, NodeId, Now, WallTime};
 
@@ -63,10 +64,28 @@ impl Node {
         }
     }
 
+    /// Counts the clocks of all members, except joining nodes that no plan has admitted. Such a
+    /// node may have vanished, and its unknown clock would hold up the removal of expired versions.
+    pub(super) fn choose_clocks(&mut self) {
+        let mut admitted = None;
+        let counted = self.current_members().filter(|(node, member)| {
+            member.status != MemberStatus::Joining
+                || admitted.get_or_insert_with(|| self.let_in()).contains(node)
+        });
+        let counted: BTreeSet<NodeId> = counted.map(|(node, _)| node).collect();
+        self.clocks.set_members(&counted);
+    }
+
     pub(super) fn clocks_timeout(&mut self) {
         if self.now.monotonic >= self.ask_clocks_at {
             self.ask_clocks_at = self.now.monotonic + ASK_EVERY;
+            self.choose_clocks();
             for member in self.connected_members() {
+                // A member may have started before its clock counted. Of an older program, nothing
+                // else is known.
+                if !self.may_ask(member, KNOWN_FROM) {
+                    self.member_started(member);
+                }
                 self.ask_clock(member);
             }
         }

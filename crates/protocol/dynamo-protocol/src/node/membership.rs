@@ -280,7 +280,7 @@ impl Node {
         // Weights and zones determine the order of fallbacks.
         self.forget_fallbacks();
         let current: BTreeSet<NodeId> = self.current_members().map(|(node, _)| node).collect();
-        self.clocks.set_members(&current);
+        self.choose_clocks();
         self.probe_members(current);
         if removed.is_empty() {
             return;

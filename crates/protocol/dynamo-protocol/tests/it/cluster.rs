@@ -50,6 +50,8 @@ pub(crate) struct Cluster {
     replication: Replication,
     /// Whether copies count by zone.
     by_zone: bool,
+    /// The only format that the nodes know.
+    format: Format,
     /// Messages on their way: the sender, the receiver, and the event that the receiver will get.
     wire: VecDeque<(NodeId, NodeId, Event)>,
     /// How many bytes may be on their way between two nodes; a link loses what exceeds them.
@@ -124,16 +126,21 @@ pub(crate) fn name(key: &'static str) -> ObjectName {
 impl Cluster {
     /// `count` connected nodes, numbered from 1, each in a zone of its own.
     pub(crate) fn new(count: u64, n: u8) -> Self {
-        Self::of(count, n, None)
+        Self::at_format(count, n, Format::NEWEST)
+    }
+
+    /// Like [`Cluster::new`], but no link carries a message of a later format.
+    pub(crate) fn at_format(count: u64, n: u8, format: Format) -> Self {
+        Self::of(count, n, None, format)
     }
 
     /// Like [`Cluster::new`], but with few zones, by which copies count. The nodes are dealt out to
     /// the zones in turn.
     pub(crate) fn in_zones(count: u64, n: u8, zones: u64) -> Self {
-        Self::of(count, n, Some(zones))
+        Self::of(count, n, Some(zones), Format::NEWEST)
     }
 
-    fn of(count: u64, n: u8, zones: Option<u64>) -> Self {
+    fn of(count: u64, n: u8, zones: Option<u64>, format: Format) -> Self {
         let infos: Vec<MemberInfo> = (1..=count)
             .map(|number| MemberInfo {
                 node: NodeId(number),
@@ -149,6 +156,7 @@ impl Cluster {
             infos,
             replication: Replication::new(n).unwrap(),
             by_zone: zones.is_some(),
+            format,
             wire: VecDeque::new(),
             link_bytes_max: usize::MAX,
             under_way: BTreeMap::new(),
@@ -189,7 +197,7 @@ impl Cluster {
         }
         for a in 1..=count {
             for b in (1..=count).filter(|b| *b != a) {
-                cluster.event(NodeId(a), connected(NodeId(b)));
+                cluster.event(NodeId(a), Event::Connected { node: NodeId(b), format });
             }
         }
         cluster
@@ -232,7 +240,7 @@ impl Cluster {
             retries_remembered_max: 1000,
             hint_bytes_max: self.hint_bytes_max,
             background: BudgetConfig::default(),
-            formats: Formats { in_use: Format::NEWEST, newest: Format::NEWEST },
+            formats: Formats { in_use: self.format, newest: self.format },
             tree_depth: self.tree_depths.get(&id).copied().unwrap_or(1),
         };
         let meta = disk.iter().filter(|((column, _), _)| *column == Column::Meta);
@@ -269,8 +277,7 @@ impl Cluster {
         self.start(id, disk);
         others.retain(|other| !self.isolated.contains(other) && !self.isolated.contains(&id));
         for other in others {
-            self.event(other, connected(id));
-            self.event(id, connected(other));
+            self.rejoin_pair(id, other);
         }
     }
 
@@ -343,8 +350,8 @@ impl Cluster {
 
     /// Connects two nodes.
     pub(crate) fn rejoin_pair(&mut self, one: NodeId, other: NodeId) {
-        self.event(other, connected(one));
-        self.event(one, connected(other));
+        self.event(other, Event::Connected { node: one, format: self.format });
+        self.event(one, Event::Connected { node: other, format: self.format });
     }
 
     /// Kills a node and starts it again under another address.
@@ -613,9 +620,17 @@ impl Cluster {
 
     /// Sends a request to a node. Returns the id that the reply will have.
     pub(crate) fn ask(&mut self, at: NodeId, request: Request) -> ClientId {
+        let client = self.ask_later(at, request);
+        self.run();
+        client
+    }
+
+    /// Like [`Cluster::ask`], but the effects wait for the next event, so that requests overlap.
+    pub(crate) fn ask_later(&mut self, at: NodeId, request: Request) -> ClientId {
         self.next_client += 1;
         let client = ClientId(self.next_client);
-        self.event(at, Event::Requested { client, request });
+        let now = self.now_at(at);
+        self.members.get_mut(&at).unwrap().node.handle(now, Event::Requested { client, request });
         client
     }
 

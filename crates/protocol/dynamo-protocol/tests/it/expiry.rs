@@ -3,9 +3,11 @@
 
 use std::time::Duration;
 
-use dynamo_messages::{Mutation, Options, Reply, Request};
-use dynamo_protocol::Column;
-use dynamo_types::{Bucket, BucketSettings, NodeId, Profile, Replication};
+use dynamo_membership::{Member, MemberStatus, Members};
+use dynamo_messages::{Envelope, Mutation, Options, PeerMessage, Reply, Request};
+use dynamo_protocol::{Column, Event};
+use dynamo_types::{Bucket, BucketSettings, Format, NodeId, Profile, Replication};
+use dynamo_versioning::Hlc;
 
 use crate::cluster::{Cluster, node};
 
@@ -13,8 +15,8 @@ const MINUTE: Duration = Duration::from_secs(60);
 
 /// Five nodes with a bucket whose values expire after a minute, the replicas of "k", and the other
 /// nodes.
-fn cluster() -> (Cluster, Vec<NodeId>, Vec<NodeId>) {
-    let mut cluster = Cluster::new(5, 3);
+fn cluster(format: Format) -> (Cluster, Vec<NodeId>, Vec<NodeId>) {
+    let mut cluster = Cluster::at_format(5, 3, format);
     let n = Replication::new(3).unwrap();
     let mut settings = BucketSettings::of_profile(Profile::BusinessLogic, n);
     settings.expiry = Some(MINUTE);
@@ -42,7 +44,7 @@ fn rows(cluster: &Cluster) -> usize {
 
 #[test]
 fn history_15_a_replica_an_hour_ahead_removes_nothing_before_its_time() {
-    let (mut cluster, replicas, _) = cluster();
+    let (mut cluster, replicas, _) = cluster(Format::NEWEST);
     let [right, _, ahead] = replicas[..] else { panic!("three replicas") };
     cluster.wall_ahead.insert(ahead, Duration::from_secs(3600));
     cluster.put(right, "k", "v", "");
@@ -62,7 +64,7 @@ fn history_15_a_replica_an_hour_ahead_removes_nothing_before_its_time() {
 
 #[test]
 fn history_15_a_hint_that_comes_after_its_value_expired_brings_nothing_back() {
-    let (mut cluster, replicas, others) = cluster();
+    let (mut cluster, replicas, others) = cluster(Format::NEWEST);
     let away = replicas[2];
     cluster.isolate(away);
     cluster.cut_links.extend(others.iter().map(|other| (*other, away)));
@@ -89,4 +91,39 @@ fn history_15_a_hint_that_comes_after_its_value_expired_brings_nothing_back() {
     assert_eq!(rows(&cluster), 0);
     assert_eq!(cluster.object_writes, before, "nothing was stored again");
     assert!((1..=5).all(|at| cluster.get(node(at), "k").0.is_empty()));
+}
+
+/// Puts a value, and checks that all replicas keep it for its minute and then remove it.
+fn assert_lives_and_expires(cluster: &mut Cluster, at: NodeId) {
+    cluster.put(at, "k", "v", "");
+    cluster.pass(Duration::from_secs(55));
+    assert_eq!(cluster.get(at, "k").0, ["v"]);
+    assert_eq!(rows(cluster), 3);
+    cluster.pass(2 * MINUTE);
+    assert_eq!(rows(cluster), 0);
+}
+
+/// Format 1 has no questions for clocks, so nodes know only when the others started.
+#[test]
+fn values_expire_on_time_at_format_1_beside_a_clock_that_is_ahead() {
+    let (mut cluster, replicas, _) = cluster(Format::FIRST);
+    cluster.wall_ahead.insert(replicas[2], 60 * MINUTE);
+    assert_lives_and_expires(&mut cluster, replicas[0]);
+}
+
+#[test]
+fn nodes_that_announced_themselves_and_vanished_hold_up_no_expiry() {
+    let (mut cluster, replicas, _) = cluster(Format::NEWEST);
+    let template = cluster.node(node(1)).members().get(node(1)).unwrap();
+    let mut announced = Members::new();
+    for number in 6..=10 {
+        let mut member = Member { status: MemberStatus::Joining, ..template.clone() };
+        member.details.name = format!("node-{number}");
+        announced.merge_member(node(number), &member);
+    }
+    let message = PeerMessage::Gossip { bytes: announced.encode() };
+    let envelope = Envelope { hlc: Hlc::ZERO, message };
+    cluster.event(node(1), Event::Received { from: node(2), envelope });
+    assert_lives_and_expires(&mut cluster, replicas[0]);
+    assert_eq!(cluster.node(replicas[0]).members().iter().count(), 10);
 }
