@@ -166,6 +166,11 @@ impl Node {
         mut acknowledge: Option<OperationId>,
         entries: Vec<(Bucket, Bytes)>,
     ) {
+        if let (Some(operation), []) = (acknowledge, entries.as_slice()) {
+            // The sender only asks whether a piece has arrived (`send_windows`). A get waits for
+            // the next piece, so the answer waits for neither the disk nor background messages.
+            return self.send(from, Lane::Foreground(0), PeerMessage::BucketsStored { operation });
+        }
         let mut writes = Vec::new();
         let mut changed = Vec::new();
         for (bucket, bytes) in entries {
@@ -297,7 +302,8 @@ impl Node {
             }
             Some(Operation::Put(mut put)) => {
                 if let Ok(quorum) = self.quorum(&put.name.bucket, &put.options) {
-                    put.machine.handle(PutEvent::Needed(quorum.w()));
+                    put.needed = quorum.w();
+                    put.machine.handle(PutEvent::Needed(put.needed));
                 }
                 self.drive_put(id, put);
             }

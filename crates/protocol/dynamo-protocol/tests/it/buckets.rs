@@ -12,6 +12,7 @@ use dynamo_types::{Bucket, BucketSettings, Profile, Replication};
 use dynamo_versioning::Hlc;
 
 use crate::cluster::{Cluster, name, node};
+use crate::leaving::leave;
 
 fn set(profile: Profile) -> Request {
     let n = Replication::new(3).unwrap();
@@ -80,6 +81,26 @@ fn history_28_a_coordinator_that_is_behind_evaluates_w_again() {
     let mutation = cluster.mutation("k", Some("v"), "");
     let client = cluster.ask(node(1), Request::Mutate(mutation));
     assert_eq!(cluster.answer(client), None, "two copies are not enough any more");
+    cluster.release_disks();
+    assert!(matches!(cluster.answer(client), Some(Reply::Stored { .. })));
+}
+
+#[test]
+fn history_28_a_put_that_begins_again_keeps_a_raised_w() {
+    let mut cluster = Cluster::new(4, 3);
+    let [at, slow, leaver] = cluster.replicas_of("k").0[..] else { panic!("three replicas") };
+    cluster.held_loads.extend([slow, leaver]);
+    let options = Options { strict: true, timeout_ms: Some(20_000), ..Options::default() };
+    let put = Mutation { options, ..cluster.mutation("k", Some("v"), "") };
+    let client = cluster.ask(at, Request::Mutate(put));
+    cluster.request(at, set(Profile::ReadEngine));
+    // The partition's configuration advances, so the waiting replicas answer that the put is stale.
+    leave(&mut cluster, leaver);
+    cluster.pass(Duration::from_secs(5));
+    cluster.held_disks.insert(slow);
+    cluster.release_loads();
+    assert!(cluster.counters(at).requests_stale > 0);
+    assert_eq!(cluster.answer(client), None, "w is 3 now");
     cluster.release_disks();
     assert!(matches!(cluster.answer(client), Some(Reply::Stored { .. })));
 }

@@ -40,7 +40,7 @@ fn give_room(cluster: &mut Cluster, at: NodeId, bytes: u64) {
     cluster.restart(at);
 }
 
-fn leave(cluster: &mut Cluster, leaver: NodeId) {
+pub(crate) fn leave(cluster: &mut Cluster, leaver: NodeId) {
     let changes = vec![ClusterChange::Leave { node: format!("node-{}", leaver.0) }];
     let reply = cluster.request(leaver, Request::PlanChange { changes: changes.clone() });
     let Reply::Plan(view) = reply else { panic!("{reply:?}") };
