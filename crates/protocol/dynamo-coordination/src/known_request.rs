@@ -4,7 +4,8 @@
 //! A retry may reach a coordinator that never saw the first attempt, long after a newer version
 //! replaced the one that the first attempt made. If the coordinator minted again, the old value
 //! would come back. So it asks all replicas whether they know the request id. The replicas also
-//! send their records of the key, so that the coordinator can send the existing version again.
+//! send their records of the key, so that the coordinator can send the existing version again. Most
+//! checks find nothing, so large values travel only in a second check, once the request is known.
 //!
 //! Fallbacks are asked too, because the first attempt may have reached only a fallback. But a
 //! fallback that does not know the request proves little. So some of the answers must come from
@@ -47,7 +48,7 @@ pub enum KnownRequestEffect {
     Known {
         /// The request and its version.
         known: KnownRequest,
-        /// The merged records of the key from all nodes that answered.
+        /// The merged records of the key from all nodes that answered with their values.
         record: Record,
     },
     /// Too few nodes answered, so the coordinator must not mint.
@@ -70,6 +71,8 @@ pub struct KnownRequestCheck {
     members_answered: u8,
     known: Option<KnownRequest>,
     record: Record,
+    /// Whether an answer left its values out, and is therefore not in `record`.
+    lacks_values: bool,
     /// The pieces of each node's answer that have arrived.
     pieces: BTreeMap<NodeId, PieceTally>,
     patience_ends: Option<Instant>,
@@ -81,6 +84,13 @@ impl KnownRequestCheck {
     /// Starts the check. The caller asks all members and fallbacks of the plan.
     #[must_use]
     pub fn new(plan: KnownRequestPlan) -> Self {
+        Self::knowing(plan, None)
+    }
+
+    /// Starts a check with the finding of an earlier one. A known request stays known, whichever
+    /// nodes answer this time.
+    #[must_use]
+    pub fn knowing(plan: KnownRequestPlan, known: Option<KnownRequest>) -> Self {
         let waiting: Vec<NodeId> = plan.members.iter().chain(&plan.stand_ins).copied().collect();
         let mut check = Self {
             plan,
@@ -88,8 +98,9 @@ impl KnownRequestCheck {
             waiting,
             answered: 0,
             members_answered: 0,
-            known: None,
+            known,
             record: Record::new(),
+            lacks_values: false,
             pieces: BTreeMap::new(),
             patience_ends: None,
             effect: None,
@@ -112,8 +123,12 @@ impl KnownRequestCheck {
         }
         self.known = self.known.or(known);
         let whole = match outcome {
-            ReadOutcome::Piece { record, at, .. } => {
-                self.record.merge(record);
+            ReadOutcome::Piece { record, without_values, at } => {
+                if *without_values {
+                    self.lacks_values = true;
+                } else {
+                    self.record.merge(record);
+                }
                 self.pieces.entry(from).or_default().count(*at)
             }
             // A fallback without a hint of the key still answers whether it remembers the request.
@@ -161,6 +176,12 @@ impl KnownRequestCheck {
     #[must_use]
     pub fn all_answered(&self) -> bool {
         usize::from(self.answered) == self.asked
+    }
+
+    /// Whether a node left its values out, so that the merged record may lack the version.
+    #[must_use]
+    pub fn lacks_values(&self) -> bool {
+        self.lacks_values
     }
 
     /// The result of the check, returned once.

@@ -8,6 +8,7 @@ use alloc::string::ToString;
 use alloc::vec::Vec;
 use core::time::Duration;
 
+use dynamo_coordination::get::INLINE_VALUE_BYTES;
 use dynamo_coordination::known_request::{KnownRequestCheck, KnownRequestEffect, KnownRequestPlan};
 use dynamo_coordination::put::{Copy, Placement};
 use dynamo_messages::{Failure, Invalid, KnownRequest, OperationId, ReplicaRead, Reply};
@@ -26,8 +27,8 @@ const KNOWN_REQUEST_PATIENCE: Duration = Duration::from_millis(100);
 
 impl Node {
     /// Asks all replicas, and the fallbacks that may have stood in, whether an earlier attempt
-    /// reached them (protocol rule 7).
-    pub(super) fn check_known(&mut self, intent: PutIntent) {
+    /// reached them (protocol rule 7). They send large values only if the attempt is `known`.
+    pub(super) fn check_known(&mut self, intent: PutIntent, known: Option<KnownRequest>) {
         let (partition, members) = self.reachable_replicas(Position::of_object(&intent.name));
         let n = self.registers.replication();
         // A sloppy quorum has at most N fallbacks. Ask them even if all members are reachable: a
@@ -42,22 +43,22 @@ impl Node {
             let question = ReplicaRead {
                 operation: id,
                 name: intent.name.clone(),
-                value_bytes_max: u32::MAX,
+                value_bytes_max: if known.is_some() { u32::MAX } else { INLINE_VALUE_BYTES },
                 register: None,
                 known: Some(intent.request),
                 remaining_ms: self.remaining_ms(intent.deadline),
             };
             self.ask_replica(*node, question);
         }
-        let machine = KnownRequestCheck::new(KnownRequestPlan {
+        let plan = KnownRequestPlan {
             members,
             stand_ins,
             needed: intent.needed,
             members_needed,
             patience: KNOWN_REQUEST_PATIENCE,
             deadline: intent.deadline,
-        });
-        self.drive_check(id, machine, intent);
+        };
+        self.drive_check(id, KnownRequestCheck::knowing(plan, known), intent);
     }
 
     pub(super) fn drive_check(
@@ -78,7 +79,11 @@ impl Node {
             }
             Some(KnownRequestEffect::Known { known, record }) => {
                 self.timers.set(id, None);
-                self.send_known_again(intent, known, &record);
+                if machine.lacks_values() && self.now.monotonic < intent.deadline {
+                    self.check_known(intent, Some(known));
+                } else {
+                    self.send_known_again(intent, known, &record);
+                }
             }
             Some(KnownRequestEffect::Failed { reached, needed }) => {
                 self.timers.set(id, None);

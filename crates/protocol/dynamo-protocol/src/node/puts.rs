@@ -162,7 +162,7 @@ impl Node {
             needed,
         };
         if mutation.retry && !planted(PlantedBug::RetryMintsAgain) {
-            self.check_known(intent);
+            self.check_known(intent, None);
         } else {
             self.cover_and_mint(intent);
         }

@@ -7,7 +7,7 @@
 //! | pieces of | their answer |
 //! |---|---|
 //! | hints, orphaned data, large read repairs | the reply to the write |
-//! | answers to reads that are too large for a lane | the confirmation of a message without bucket settings, which is sent behind each piece |
+//! | large answers to reads | the confirmation of a message without bucket settings, which is sent behind each piece |
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -19,7 +19,7 @@ use dynamo_messages::{
 };
 use dynamo_repair::send_window::SendWindow;
 use dynamo_types::limits::{OBJECT_BYTES_MAX, TIMEOUT_MS_MAX};
-use dynamo_types::{Durability, Instant, NodeId, ObjectName};
+use dynamo_types::{Durability, Format, Instant, NodeId, ObjectName};
 use dynamo_versioning::Record;
 
 use super::Node;
@@ -28,8 +28,11 @@ use crate::effect::Lane;
 /// Bytes of pieces under way to one peer on a lane, unless one piece is longer. The lane holds 35
 /// MiB, and must have room for other messages.
 const WINDOW_BYTES: usize = 8 << 20;
-/// A read repair up to this size is sent at once and not answered, like most repairs.
-const REPAIR_AT_ONCE_BYTES: usize = 256 << 10;
+/// A read repair or an answer to a read up to this size is sent at once and not confirmed. A lane
+/// has room for a hundred of them beside the window.
+const AT_ONCE_BYTES: usize = 256 << 10;
+/// Programs that know this format confirm a piece of an answer without a sync of their disk.
+const CONFIRMED_QUICKLY_FROM: Format = Format(2);
 /// While more bytes of answers to reads wait for a peer, further large answers are refused. They
 /// hold memory, and the peer can ask another replica.
 const ANSWERS_WAITING_BYTES_MAX: usize = 64 << 20;
@@ -89,7 +92,7 @@ impl Node {
         // synced at once.
         let durability = Durability::Buffered;
         let route = (to, Lane::Background);
-        if pieces.iter().map(Record::encoded_len).sum::<usize>() <= REPAIR_AT_ONCE_BYTES {
+        if pieces.iter().map(Record::encoded_len).sum::<usize>() <= AT_ONCE_BYTES {
             for piece in pieces {
                 let write = delayed(None, name, piece, durability);
                 self.send(to, route.1, PeerMessage::Write(write));
@@ -109,8 +112,9 @@ impl Node {
         }
     }
 
-    /// Sends the pieces of an answer to a read. A lane has room for an object within the limit. A
-    /// larger object waits for confirmations, until the asking node gives up.
+    /// Sends the pieces of an answer to a read. Those of a large answer wait for confirmations,
+    /// until the asking node gives up. An older program confirms slowly, so it gets any object
+    /// within the limit at once: a lane has room for two.
     pub(super) fn send_read_replies(
         &mut self,
         (to, lane): (NodeId, Lane),
@@ -118,7 +122,9 @@ impl Node {
         until: Instant,
     ) {
         let total: usize = replies.iter().map(value_bytes).sum();
-        if total <= OBJECT_BYTES_MAX {
+        let is_quick = self.may_ask(to, CONFIRMED_QUICKLY_FROM);
+        let at_once = if is_quick { AT_ONCE_BYTES } else { OBJECT_BYTES_MAX };
+        if total <= at_once {
             for reply in replies {
                 self.send(to, lane, PeerMessage::ReadReply(reply));
             }

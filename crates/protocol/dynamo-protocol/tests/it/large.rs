@@ -143,3 +143,87 @@ fn a_replica_that_was_away_gets_an_object_that_is_larger_than_a_lane_by_anti_ent
     cluster.pass(Duration::from_secs(40));
     assert_eq!((versions(&cluster, replicas[2]), cluster.overflowed), (VERSIONS, 0));
 }
+
+/// Puts a large value without a context. Returns the retry of that put.
+fn put_large(cluster: &mut Cluster, at: NodeId, retry: bool) -> Request {
+    let put = Mutation { content: value(), retry, ..cluster.mutation("k", None, "") };
+    let reply = cluster.request(at, Request::Mutate(put.clone()));
+    assert!(matches!(reply, Reply::Stored { .. }), "{reply:?}");
+    Request::Mutate(Mutation { retry: true, ..put })
+}
+
+#[test]
+fn history_30_concurrent_gets_of_a_large_object_share_a_lane() {
+    let mut cluster = cluster();
+    let (replicas, outsiders) = cluster.replicas_of("k");
+    for _ in 0..4 {
+        put_large(&mut cluster, replicas[0], false);
+    }
+    replicas[1..].iter().for_each(|replica| cluster.isolate(*replica));
+    let options = Options { r: Some(1), ..Options::default() };
+    let get = Request::Get { name: name("k"), options };
+    let clients = [(); 3].map(|()| cluster.ask_later(outsiders[0], get.clone()));
+    cluster.pass(Duration::ZERO);
+    assert_eq!(cluster.overflowed, 0);
+    for client in clients {
+        let reply = cluster.answer(client);
+        assert!(matches!(reply, Some(Reply::Object(object)) if object.siblings.len() == 4));
+    }
+}
+
+#[test]
+fn a_node_with_a_full_disk_reads_an_object_that_is_larger_than_a_lane() {
+    let mut cluster = cluster();
+    let (replicas, outsiders) = cluster.replicas_of("k");
+    for replica in &replicas {
+        take_versions(&mut cluster, *replica, outsiders[0], None);
+    }
+    cluster.full_disks.insert(outsiders[0]);
+    assert_eq!(cluster.get(outsiders[0], "k").0.len() as u64, VERSIONS);
+}
+
+#[test]
+fn a_retry_that_no_node_knows_fetches_no_large_value() {
+    let mut cluster = cluster();
+    let at = cluster.replicas_of("k").0[0];
+    put_large(&mut cluster, at, true);
+    cluster.longest_message = 0;
+    let put = Mutation { retry: true, ..cluster.mutation("k", Some("small"), "") };
+    assert!(matches!(cluster.request(at, Request::Mutate(put)), Reply::Stored { .. }));
+    assert!(cluster.longest_message < VALUE_BYTES, "{} bytes", cluster.longest_message);
+}
+
+/// A large put that one replica has missed. Returns its retry, that replica and the other two.
+fn missed_by_one() -> (Cluster, Request, NodeId, [NodeId; 2]) {
+    let mut cluster = cluster();
+    let [first, second, missed] = cluster.replicas_of("k").0[..] else { panic!("three replicas") };
+    cluster.cut_links.insert((first, missed));
+    let retry = put_large(&mut cluster, first, false);
+    cluster.cut_links.clear();
+    assert_eq!(versions(&cluster, missed), 0);
+    (cluster, retry, missed, [first, second])
+}
+
+#[test]
+fn a_retry_of_a_large_put_sends_its_version_again_with_the_value() {
+    let (mut cluster, retry, missed, [first, _]) = missed_by_one();
+    assert!(matches!(cluster.request(missed, retry), Reply::Stored { .. }));
+    assert_eq!(versions(&cluster, missed), 1);
+    assert!(cluster.stored(missed, "k") == cluster.stored(first, "k"));
+}
+
+#[test]
+fn a_retry_mints_nothing_if_the_replicas_that_know_it_vanish_before_they_send_the_value() {
+    let (mut cluster, retry, missed, others) = missed_by_one();
+    cluster.held_loads.insert(missed);
+    let client = cluster.ask(missed, retry);
+    for replica in others {
+        // The first attempt is still under way, and must leave no hint behind.
+        cluster.cut_links.extend((1..=5).map(|to| (replica, node(to))));
+        cluster.isolate(replica);
+    }
+    cluster.release_loads();
+    let reply = cluster.answer(client);
+    assert!(matches!(reply, Some(Reply::Failed(Failure::OutcomeUnknown { .. }))), "{reply:?}");
+    assert_eq!(versions(&cluster, missed), 0);
+}
