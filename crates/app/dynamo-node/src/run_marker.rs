@@ -9,16 +9,16 @@
 //! on a copy of the data. The other members would count both processes as one replica, although
 //! each of them would hold only a part of the writes.
 
-use std::fs::{self, File, OpenOptions, TryLockError};
-use std::io::{self, Write as _};
+use std::fs::{self, File, TryLockError};
+use std::io;
 use std::path::{Path, PathBuf};
 
+use dynamo_storage::files;
 use dynamo_types::{ClusterId, NodeId};
 use thiserror::Error;
 
 /// The name of the marker's file.
 pub const FILE: &str = "has-run";
-const FILE_NEW: &str = "has-run.new";
 const LOCK: &str = "has-run.lock";
 const FIRST_LINE: &str = "dynamo node has run 1";
 
@@ -143,13 +143,10 @@ impl RunMarker {
     /// Another process holds the lock, or the file system refuses.
     pub fn lock(&self) -> Result<IdentityLock, RunMarkerError> {
         let path = self.path.with_file_name(LOCK);
-        let failed = |source| RunMarkerError::Lock { path: path.clone(), source };
-        let mut options = OpenOptions::new();
-        let file = options.create(true).truncate(false).write(true).open(&path).map_err(failed)?;
-        match file.try_lock() {
-            Ok(()) => Ok(IdentityLock { _file: file }),
+        match files::lock(&path) {
+            Ok(file) => Ok(IdentityLock { _file: file }),
             Err(TryLockError::WouldBlock) => Err(RunMarkerError::InUse { path }),
-            Err(TryLockError::Error(source)) => Err(failed(source)),
+            Err(TryLockError::Error(source)) => Err(RunMarkerError::Lock { path, source }),
         }
     }
 
@@ -159,16 +156,8 @@ impl RunMarker {
     /// # Errors
     /// The file system refuses.
     pub fn leave(&self) -> Result<(), RunMarkerError> {
-        self.write().map_err(|source| RunMarkerError::Write { path: self.path.clone(), source })
-    }
-
-    fn write(&self) -> io::Result<()> {
-        let new = self.path.with_file_name(FILE_NEW);
-        let mut file = File::create(&new)?;
-        file.write_all(self.text().as_bytes())?;
-        file.sync_all()?;
-        fs::rename(&new, &self.path)?;
-        self.path.parent().map_or(Ok(()), |directory| File::open(directory)?.sync_all())
+        files::replace(&self.path, self.text().as_bytes())
+            .map_err(|source| RunMarkerError::Write { path: self.path.clone(), source })
     }
 
     fn text(&self) -> String {
@@ -199,7 +188,7 @@ mod tests {
     fn it_is_there_once_it_was_left_and_whoever_cut_that_short_left_nothing() {
         let identity = tempfile::tempdir().unwrap();
         assert!(!marker(identity.path(), 1).is_there().unwrap());
-        fs::write(identity.path().join(FILE_NEW), "dynamo no").unwrap();
+        fs::write(identity.path().join("has-run.new"), "dynamo no").unwrap();
         assert!(!marker(identity.path(), 1).is_there().unwrap());
         marker(identity.path(), 1).leave().unwrap();
         assert!(marker(identity.path(), 1).is_there().unwrap());

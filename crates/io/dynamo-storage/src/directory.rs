@@ -4,11 +4,13 @@
 //! Without them, a node could serve the data of a disk that was swapped, mounted twice or restored
 //! to the wrong machine, and its answers would count in quorums.
 
-use std::fs::{self, File, OpenOptions, TryLockError};
-use std::io::{self, Write as _};
+use std::fs::{self, File, TryLockError};
+use std::io;
 use std::path::{Path, PathBuf};
 
 use thiserror::Error;
+
+use crate::files;
 
 const STAMP: &str = "STAMP";
 const STAMP_NEW: &str = "STAMP.new";
@@ -171,19 +173,10 @@ impl DirectoryStamp {
         // Check before locking, so that not even a lock file is left in a foreign directory. Check
         // again under the lock, because another process may have stamped the directory meanwhile.
         self.check(directory)?;
-        let lock = OpenOptions::new()
-            .create(true)
-            .truncate(false)
-            .write(true)
-            .open(directory.join(LOCK))
-            .map_err(failed("create the lock file"))?;
-        match lock.try_lock() {
-            Ok(()) => {}
-            Err(TryLockError::WouldBlock) => {
-                return Err(StampError::InUse { path: directory.to_path_buf() });
-            }
-            Err(TryLockError::Error(source)) => return Err(failed("lock the lock file")(source)),
-        }
+        let lock = files::lock(&directory.join(LOCK)).map_err(|error| match error {
+            TryLockError::WouldBlock => StampError::InUse { path: directory.to_path_buf() },
+            TryLockError::Error(source) => failed("take the lock")(source),
+        })?;
         let locked = |format| DirectoryLock {
             _file: lock,
             directory: directory.to_path_buf(),
@@ -232,18 +225,9 @@ impl DirectoryStamp {
 
     /// Writes the stamp atomically: after a crash, there is either no stamp or a complete one.
     fn write(&self, directory: &Path, format: &DirectoryFormat) -> io::Result<()> {
-        let new = directory.join(STAMP_NEW);
-        let mut file = File::create(&new)?;
-        file.write_all(&self.encode(format))?;
-        file.sync_all()?;
-        fs::rename(&new, directory.join(STAMP))?;
-        File::open(directory)?.sync_all()?;
-        // The directory may be new, so sync its entry in the parent too.
-        let absolute = fs::canonicalize(directory)?;
-        match absolute.parent() {
-            Some(parent) => File::open(parent)?.sync_all(),
-            None => Ok(()),
-        }
+        files::replace(&directory.join(STAMP), &self.encode(format))?;
+        // The directory itself may be new.
+        files::sync_parent(directory)
     }
 
     fn encode(&self, format: &DirectoryFormat) -> Vec<u8> {

@@ -37,6 +37,7 @@ pub mod directory;
 pub mod disk;
 pub mod engine;
 pub mod error;
+pub mod files;
 pub mod group_commit;
 pub mod memory;
 pub mod range;

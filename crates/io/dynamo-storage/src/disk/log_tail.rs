@@ -12,6 +12,8 @@ use std::fs::{self, File};
 use std::io::{self, Read as _, Seek as _, SeekFrom};
 use std::path::Path;
 
+use crc32c::crc32c;
+
 const BLOCK_BYTES: u64 = 32 << 10;
 const HEADER_BYTES: usize = 7;
 
@@ -67,28 +69,6 @@ fn checksum_fits(fragment: &[u8], length: usize) -> bool {
     // RocksDB masks a checksum that is stored next to its data.
     let crc = stored.wrapping_sub(0xa282_ead8).rotate_left(15);
     crc == crc32c(&fragment[HEADER_BYTES - 1..HEADER_BYTES + length])
-}
-
-/// CRC-32C. Speed does not matter: it covers only one block per log file, and only after a crash.
-fn crc32c(bytes: &[u8]) -> u32 {
-    const TABLE: [u32; 256] = table();
-    !bytes.iter().fold(!0, |crc, byte| (crc >> 8) ^ TABLE[usize::from(crc as u8 ^ byte)])
-}
-
-const fn table() -> [u32; 256] {
-    let mut table = [0; 256];
-    let mut at = 0;
-    while at < 256 {
-        let mut crc = at as u32;
-        let mut bit = 0;
-        while bit < 8 {
-            crc = if crc & 1 == 1 { (crc >> 1) ^ 0x82f6_3b78 } else { crc >> 1 };
-            bit += 1;
-        }
-        table[at] = crc;
-        at += 1;
-    }
-    table
 }
 
 #[cfg(test)]

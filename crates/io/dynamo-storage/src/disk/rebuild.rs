@@ -114,7 +114,7 @@ impl Places {
 
     fn put_new_in_place(&self) -> io::Result<()> {
         fs::rename(&self.new, &self.current)?;
-        recovery::sync_parent(&self.current)
+        crate::files::sync_parent(&self.current)
     }
 
     fn remove_old(&self) -> io::Result<()> {

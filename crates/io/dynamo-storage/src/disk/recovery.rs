@@ -13,6 +13,7 @@ use rocksdb::{Cache, DBRecoveryMode, ErrorKind};
 use thiserror::Error;
 
 use super::{Database, OpenOptions, log_tail};
+use crate::files::sync_parent;
 
 /// A file in the database's directory that records a loss. It is written before a damaged log is
 /// cut, or before a new database replaces a lost one. It stays until the owner acknowledges the
@@ -171,12 +172,6 @@ fn marked(directory: &Path) -> io::Result<Option<Recovery>> {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
         Err(error) => Err(error),
     }
-}
-
-/// Syncs the parent, so that the directory itself survives a power loss.
-pub(super) fn sync_parent(directory: &Path) -> io::Result<()> {
-    let absolute = fs::canonicalize(directory)?;
-    absolute.parent().map_or(Ok(()), |parent| File::open(parent)?.sync_all())
 }
 
 fn check_names(options: &OpenOptions) -> Result<(), OpenError> {
