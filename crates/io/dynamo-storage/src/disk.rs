@@ -7,7 +7,7 @@
 //! - `status` classifies RocksDB's errors.
 //! - `scan` continues past damage. `statistics` reads estimates.
 //! - `free_space` keeps a reserve of disk space. `removal` frees the space of deleted files in
-//!   small steps.
+//!   small steps. `reclaim` compacts a full disk.
 
 use std::fmt;
 use std::path::Path;
@@ -33,6 +33,7 @@ mod free_space;
 mod log_tail;
 mod options;
 mod rebuild;
+mod reclaim;
 mod recovery;
 mod removal;
 mod scan;
@@ -44,7 +45,12 @@ pub use recovery::{OpenError, Recovery};
 
 use columns::{Columns, Database, Handle};
 use free_space::Reserve;
+use reclaim::Reclaimer;
 use removal::GradualRemoval;
+
+/// Decides whether a put may use the reserved disk space. It gets the engine, which still holds the
+/// old row, and the put's column, key and value.
+pub type ReserveRule = fn(&dyn StorageEngine, Column, &[u8], &Bytes) -> bool;
 
 /// A [`StorageEngine`] that keeps its rows in a RocksDB database.
 ///
@@ -61,6 +67,7 @@ pub struct RocksDbEngine {
     cache: Cache,
     recovery: Recovery,
     reserve: Reserve,
+    reserve_rule: ReserveRule,
     buffered: WriteOptions,
     synced: WriteOptions,
     cached: ReadOptions,
@@ -83,7 +90,9 @@ impl RocksDbEngine {
         removal::finish(&options.directory);
         rebuild::run_if_requested(options)?;
         let mut engine = Self::open_as_it_is(options, true)?;
-        let removal = GradualRemoval::start(&options.directory, engine.reserve.clone());
+        let (db, reserve) = (Arc::clone(&engine.db), engine.reserve.clone());
+        let mut reclaimer = Reclaimer::new(db, reserve.clone(), options.write_buffer_bytes);
+        let removal = GradualRemoval::start(&options.directory, reserve, move || reclaimer.tick());
         engine._removal = Some(removal.map_err(|error| OpenError::Io {
             path: options.directory.clone(),
             detail: error.to_string(),
@@ -109,11 +118,19 @@ impl RocksDbEngine {
             cache,
             recovery,
             reserve: Reserve::new(options.directory.clone(), options.reserve_bytes),
+            reserve_rule: |_, _, _, _| false,
             buffered: WriteOptions::default(),
             synced,
             cached,
             stopped: AtomicBool::new(false),
         })
+    }
+
+    /// Lets some puts use the reserve, for an owner that deletes by writing tombstones. The rule
+    /// runs only when a write would otherwise be refused, and must admit all puts of that write.
+    #[must_use]
+    pub fn with_reserve_rule(self, reserve_rule: ReserveRule) -> Self {
+        Self { reserve_rule, ..self }
     }
 
     /// What opening the database found. A loss is reported again at every opening until
@@ -152,6 +169,19 @@ impl RocksDbEngine {
         self.columns.get(column).family()
     }
 
+    fn check_space(&self, batches: &[Batch]) -> Result<(), WriteError> {
+        let bytes = batches.iter().map(Batch::encoded_bytes).sum();
+        let Err(refusal) = self.reserve.check(bytes) else { return Ok(()) };
+        let is_admitted = |write: &Write| match write {
+            Write::Put { column, key, value } => (self.reserve_rule)(self, *column, key, value),
+            Write::Delete { .. } | Write::DeleteRange { .. } => true,
+        };
+        if !batches.iter().flat_map(|batch| &batch.0).all(is_admitted) {
+            return Err(refusal);
+        }
+        self.reserve.check_within(bytes, self.options.write_buffer_bytes)
+    }
+
     fn encode(&self, batches: &[Batch]) -> WriteBatch {
         let estimate = batches.iter().map(Batch::encoded_bytes).sum();
         let mut encoded = WriteBatch::with_capacity_bytes(estimate);
@@ -183,7 +213,7 @@ impl RocksDbEngine {
             return error;
         }
         self.stopped.store(true, Ordering::Release);
-        tracing::error!(%error, "writes stop until a restart");
+        tracing::error!(%error, "the database has stopped all writes; check the disk, then restart");
         if status::is_damage(cause)
             && let Err(error) = rebuild::request(self.db.path())
         {
@@ -234,8 +264,7 @@ impl StorageEngine for RocksDbEngine {
             return Err(WriteError::Stopped);
         }
         if adds_rows(batches) {
-            let bytes = batches.iter().map(Batch::encoded_bytes).sum();
-            self.reserve.check(bytes)?;
+            self.check_space(batches)?;
         }
         let options = match durability {
             Durability::Buffered => &self.buffered,

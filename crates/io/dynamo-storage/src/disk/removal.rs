@@ -46,7 +46,12 @@ pub(super) struct GradualRemoval {
 }
 
 impl GradualRemoval {
-    pub(super) fn start(directory: &Path, reserve: Reserve) -> io::Result<Self> {
+    /// The thread also calls `when_idle` before each [`LOOK_PAUSE`].
+    pub(super) fn start(
+        directory: &Path,
+        reserve: Reserve,
+        mut when_idle: impl FnMut() + Send + 'static,
+    ) -> io::Result<Self> {
         let stop = Arc::new(Stop::default());
         let seen_by_thread = Arc::clone(&stop);
         let files = HeldFiles::new(directory);
@@ -68,6 +73,9 @@ impl GradualRemoval {
                     );
                 }
                 told = failed;
+                if !freed {
+                    when_idle();
+                }
             }
         })?;
         Ok(Self { stop, thread: Some(thread) })

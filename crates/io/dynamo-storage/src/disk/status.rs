@@ -10,6 +10,19 @@ use crate::error::{ReadError, WriteError};
 const FAILED_SYNCS: [&str; 4] =
     ["While fdatasync", "While fsync", "While sync_file_range", "While closing file after fsync"];
 
+/// Phrases that mean that a read failed. A failed write says nothing about the existing files.
+const FAILED_READS: [&str; 6] = [
+    "While pread",
+    "While reading",
+    "While prefetching",
+    "for random read:",
+    "for sequentially read",
+    "stat a file for size",
+];
+
+/// The phrase that means that a file could not be created.
+const FAILED_CREATION: &str = "While open a file for appending";
+
 /// Whether the data is lost and not merely unreachable: a checksum does not match, a file is
 /// truncated or missing, or the disk cannot read a sector.
 pub(super) fn is_damage(error: &rocksdb::Error) -> bool {
@@ -29,15 +42,20 @@ pub(super) fn write_error(error: &rocksdb::Error) -> WriteError {
 }
 
 fn tells_of_damage(text: &str) -> bool {
-    let gone = ["Input/output error", "No such file or directory"];
+    let is_unreadable =
+        text.contains("Input/output error") && FAILED_READS.iter().any(|read| text.contains(read));
+    let is_missing = text.contains("No such file or directory") && !text.contains(FAILED_CREATION);
     text.starts_with("Corruption: ")
-        || text.starts_with("IO error: ") && gone.iter().any(|cause| text.contains(cause))
+        || text.starts_with("IO error: ") && (is_unreadable || is_missing)
 }
 
 fn judged(detail: String) -> WriteError {
     // Check for failed syncs first: a sync that fails for lack of space has still lost data.
     if FAILED_SYNCS.iter().any(|sync| detail.contains(sync)) {
         WriteError::SyncFailed { detail }
+    } else if detail.contains(FAILED_CREATION) && detail.contains(".log: ") {
+        // RocksDB never resumes after it failed to create its next log, even if space returns.
+        WriteError::Io { detail }
     } else if detail.starts_with("IO error: No space left on device") {
         WriteError::DiskFull { detail }
     } else {
@@ -86,5 +104,13 @@ mod tests {
         ));
         assert!(!tells_of_damage("IO error: While open a file: /d/9.sst: Too many open files"));
         assert!(!tells_of_damage("Result incomplete: no block cache"));
+    }
+
+    #[test]
+    fn a_failed_write_is_not_damage() {
+        for step in ["While appending to file", "While fdatasync", "While fsync", FAILED_CREATION] {
+            let text = format!("IO error: {step}: /d/000012.log: Input/output error");
+            assert!(!tells_of_damage(&text), "{text}");
+        }
     }
 }

@@ -6,15 +6,19 @@ use std::process::{Command, Stdio};
 use std::thread;
 use std::time::Duration;
 
-use dynamo_storage::conformance::{COLUMNS, ROWS};
+use dynamo_storage::conformance::{OBJECTS, ROWS};
 use dynamo_storage::{
-    Batch, Durability, OpenOptions, Recovery, RocksDbEngine, StorageEngine, WriteError,
+    Batch, Column, Durability, OpenOptions, Recovery, RocksDbEngine, StorageEngine, WriteError,
 };
 use tempfile::TempDir;
 
 use super::options;
 
 fn put(key: u32) -> [Batch; 1] {
+    put_into(ROWS, key)
+}
+
+fn put_into(column: Column, key: u32) -> [Batch; 1] {
     let mut batch = Batch::new();
     // The value does not compress, so files take as much space as the writes ask for.
     let mut state = key | 1;
@@ -22,7 +26,7 @@ fn put(key: u32) -> [Batch; 1] {
         state = state.wrapping_mul(1_664_525).wrapping_add(1_013_904_223);
         (state >> 24) as u8
     });
-    batch.put(ROWS, key.to_be_bytes().to_vec(), value.collect::<Vec<u8>>());
+    batch.put(column, key.to_be_bytes().to_vec(), value.collect::<Vec<u8>>());
     [batch]
 }
 
@@ -52,14 +56,30 @@ struct Small {
 
 impl Small {
     /// `None` if this process may not mount file systems.
-    fn mount(bytes: u64) -> Option<Self> {
+    #[expect(clippy::print_stdout, reason = "a test says what it could not check")]
+    fn mount(limits: &str) -> Option<Self> {
         let place = tempfile::tempdir().unwrap();
         let mounted = Command::new("mount")
-            .args(["-t", "tmpfs", "-o", &format!("size={bytes}"), "none"])
+            .args(["-t", "tmpfs", "-o", limits, "none"])
             .arg(place.path())
             .stderr(Stdio::null())
             .status();
-        mounted.is_ok_and(|status| status.success()).then_some(Self { place })
+        if !mounted.is_ok_and(|status| status.success()) {
+            println!("not checked: this process may not mount a small file system");
+            return None;
+        }
+        Some(Self { place })
+    }
+
+    fn options(&self, reserve_bytes: u64) -> OpenOptions {
+        OpenOptions { write_buffer_bytes: 2 << 20, reserve_bytes, ..options(&self.place) }
+    }
+
+    /// Uses up all inodes, until the returned directory is dropped.
+    fn take_inodes(&self) -> TempDir {
+        let taken = tempfile::tempdir_in(self.path()).unwrap();
+        (0..1_000).find(|name| File::create(taken.path().join(name.to_string())).is_err()).unwrap();
+        taken
     }
 
     fn path(&self) -> &Path {
@@ -76,16 +96,8 @@ impl Drop for Small {
 
 #[test]
 fn a_disk_that_is_really_full_refuses_whole_writes_and_recovers_by_itself() {
-    let Some(disk) = Small::mount(32 << 20) else {
-        println!("not checked: this process may not mount a small file system");
-        return;
-    };
-    let options = OpenOptions {
-        cache_bytes: 1 << 20,
-        write_buffer_bytes: 2 << 20,
-        reserve_bytes: 0,
-        ..OpenOptions::new(disk.path().join("rows"), &COLUMNS)
-    };
+    let Some(disk) = Small::mount("size=32m") else { return };
+    let options = disk.options(0);
     let engine = RocksDbEngine::open(&options).unwrap();
     let ballast = disk.path().join("ballast");
     let mut file = File::create(&ballast).unwrap();
@@ -125,6 +137,16 @@ fn a_disk_that_is_really_full_refuses_whole_writes_and_recovers_by_itself() {
 
     std::fs::remove_file(ballast).unwrap();
     // RocksDB checks for free space only every few seconds.
+    wait_for_writes(&engine);
+    check(&engine);
+    drop(engine);
+    let engine = RocksDbEngine::open(&options).unwrap();
+    assert_ne!(engine.recovery(), Recovery::Shortened);
+    check(&engine);
+    assert!(engine.get(ROWS, &(1_u32 << 20).to_be_bytes()).unwrap().is_some());
+}
+
+fn wait_for_writes(engine: &RocksDbEngine) {
     let mut waits = 0;
     while let Err(error) = engine.write(&put(1 << 20), Durability::Synced) {
         assert!(matches!(error, WriteError::DiskFull { .. }), "{error}");
@@ -132,10 +154,53 @@ fn a_disk_that_is_really_full_refuses_whole_writes_and_recovers_by_itself() {
         assert!(waits < 600, "writes do not come back");
         thread::park_timeout(Duration::from_millis(50));
     }
-    check(&engine);
-    drop(engine);
-    let engine = RocksDbEngine::open(&options).unwrap();
-    assert_ne!(engine.recovery(), Recovery::Shortened);
-    check(&engine);
-    assert!(engine.get(ROWS, &(1_u32 << 20).to_be_bytes()).unwrap().is_some());
+}
+
+/// Writes until the engine refuses. Returns the refused key and the reason.
+fn fill(engine: &RocksDbEngine, column: Column) -> (u32, WriteError) {
+    let refusal = |key| engine.write(&put_into(column, key), Durability::Synced).err();
+    (0..10_000).find_map(|key| Some((key, refusal(key)?))).expect("the disk fills up")
+}
+
+#[test]
+fn tombstones_use_the_reserve_and_free_the_space_of_their_values() {
+    let Some(disk) = Small::mount("size=32m") else { return };
+    let engine = RocksDbEngine::open(&disk.options(20 << 20)).unwrap();
+    let engine = engine.with_reserve_rule(|_, _, _, value| value.is_empty());
+    let (count, _) = fill(&engine, OBJECTS);
+    // Another program takes more space than the end of a log or a compaction could give back.
+    let free = engine.statistics().unwrap().free_bytes.unwrap();
+    let ballast = vec![1; usize::try_from(free - (15 << 20)).unwrap()];
+    std::fs::write(disk.path().join("ballast"), ballast).unwrap();
+    for key in 0..count {
+        let mut tombstone = Batch::new();
+        tombstone.put(OBJECTS, key.to_be_bytes().to_vec(), "");
+        engine.write(&[tombstone], Durability::Synced).unwrap();
+    }
+    wait_for_writes(&engine);
+}
+
+#[test]
+fn writes_pause_while_inodes_are_short() {
+    let Some(disk) = Small::mount("size=32m,nr_inodes=200") else { return };
+    let engine = RocksDbEngine::open(&disk.options(1)).unwrap();
+    let taken = disk.take_inodes();
+    let (_, refusal) = fill(&engine, ROWS);
+    assert!(refusal.is_certain() && refusal.to_string().contains("inodes"), "{refusal}");
+    drop(taken);
+    engine.write(&put(0), Durability::Synced).unwrap();
+}
+
+#[test]
+fn a_log_that_cannot_be_created_stops_writes_visibly_and_loses_nothing() {
+    let Some(disk) = Small::mount("size=32m,nr_inodes=200") else { return };
+    let engine = RocksDbEngine::open(&disk.options(0)).unwrap();
+    let taken = disk.take_inodes();
+    let (count, refusal) = fill(&engine, ROWS);
+    assert!(engine.statistics().unwrap().stopped, "{refusal}");
+    drop((taken, engine));
+    let engine = RocksDbEngine::open(&disk.options(0)).unwrap();
+    assert_eq!(engine.recovery(), Recovery::Clean);
+    assert!((0..count).all(|key| engine.get(ROWS, &key.to_be_bytes()).unwrap().is_some()));
+    engine.write(&put(count), Durability::Synced).unwrap();
 }

@@ -1,0 +1,87 @@
+//! Turns deletes into free space while the disk is full.
+//!
+//! A delete frees space only when compaction brings it together with the old value. Usually new
+//! writes drive compaction, but a full disk accepts none. So this module flushes the deletes and
+//! lowers RocksDB's `ttl`, the age at which a table moves down a level. Unlike a manual compaction,
+//! that rewrites a few tables at a time, and closing the database interrupts it.
+
+use std::sync::Arc;
+
+use rocksdb::{FlushOptions, Options};
+
+use super::columns::{Database, Handle};
+use super::free_space::Reserve;
+
+/// Calls of [`Reclaimer::tick`] per step: a flushed table must outlive [`URGENT_TTL`] by the next
+/// step.
+const TICKS_PER_STEP: u64 = 3;
+/// In seconds.
+const URGENT_TTL: &str = "1";
+/// RocksDB's default of 30 days, in seconds.
+const USUAL_TTL: &str = "2592000";
+
+pub(super) struct Reclaimer {
+    db: Arc<Database>,
+    reserve: Reserve,
+    buffer_bytes: usize,
+    ticks: u64,
+    state: State,
+}
+
+/// `up_to` is the sequence number of the last write that was flushed.
+#[derive(Clone, Copy)]
+enum State {
+    Idle,
+    Flushed { up_to: u64 },
+    Compacting { up_to: u64 },
+}
+
+impl Reclaimer {
+    pub(super) fn new(db: Arc<Database>, reserve: Reserve, buffer_bytes: usize) -> Self {
+        Self { db, reserve, buffer_bytes, ticks: 0, state: State::Idle }
+    }
+
+    /// To be called about once a second.
+    pub(super) fn tick(&mut self) {
+        self.ticks += 1;
+        if self.ticks.is_multiple_of(TICKS_PER_STEP) {
+            match self.step() {
+                Ok(state) => self.state = state,
+                Err(error) => tracing::warn!(%error, "cannot reclaim the space of deleted rows"),
+            }
+        }
+    }
+
+    fn step(&self) -> Result<State, rocksdb::Error> {
+        let latest = self.db.latest_sequence_number();
+        match (self.state, self.reserve.is_reached(self.buffer_bytes)) {
+            (State::Idle, false) => Ok(State::Idle),
+            (_, false) => self.set_ttl(USUAL_TTL).map(|()| State::Idle),
+            // Setting an option also makes RocksDB look for tables that are due.
+            (State::Flushed { up_to }, true) => {
+                self.set_ttl(URGENT_TTL).map(|()| State::Compacting { up_to })
+            }
+            (State::Compacting { up_to }, true) if up_to == latest => Ok(self.state),
+            (State::Idle | State::Compacting { .. }, true) => {
+                self.flush().map(|()| State::Flushed { up_to: latest })
+            }
+        }
+    }
+
+    /// Flushes all columns together, as recovery requires.
+    fn flush(&self) -> Result<(), rocksdb::Error> {
+        let mut options = FlushOptions::default();
+        options.set_wait(false);
+        self.db.flush_cfs_opt(&self.families()?.iter().collect::<Vec<_>>(), &options)
+    }
+
+    fn set_ttl(&self, seconds: &str) -> Result<(), rocksdb::Error> {
+        let families = self.families()?;
+        families.iter().try_for_each(|family| self.db.set_options_cf(family, &[("ttl", seconds)]))
+    }
+
+    fn families(&self) -> Result<Vec<Handle<'_>>, rocksdb::Error> {
+        let names = Database::list_cf(&Options::default(), self.db.path())?;
+        Ok(names.iter().filter_map(|name| self.db.cf_handle(name)).collect())
+    }
+}
