@@ -1,7 +1,6 @@
 //! The client: connecting, and all operations on a cluster.
 
 use std::future::Future;
-use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
@@ -105,7 +104,7 @@ impl Client {
         }
         let deadline = clock::now() + config.connect_timeout;
         let (endpoint, events) = Endpoint::bind(EndpointConfig {
-            listen: SocketAddr::from((Ipv4Addr::UNSPECIFIED, 0)),
+            listen: crate::upkeep::local_address(),
             identity: config.identity,
             trust: config.trust,
             hello: HelloConfig {

@@ -1,7 +1,7 @@
 //! Keeps members, partition table and connections up to date.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::SocketAddr;
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
@@ -202,8 +202,17 @@ impl Upkeep {
     }
 }
 
+/// The address of a client's socket: one that reaches IPv6 and IPv4, unless the machine lacks IPv6.
+pub(crate) fn local_address() -> SocketAddr {
+    let both = SocketAddr::from((Ipv6Addr::UNSPECIFIED, 0));
+    if UdpSocket::bind(both).is_ok() { both } else { (Ipv4Addr::UNSPECIFIED, 0).into() }
+}
+
+/// Lists IPv4 addresses first, because a node with a host name listens on IPv4 by default.
 async fn resolve(address: &str) -> std::io::Result<Vec<SocketAddr>> {
-    Ok(tokio::net::lookup_host(address).await?.collect())
+    let mut addresses: Vec<_> = tokio::net::lookup_host(address).await?.collect();
+    addresses.sort_by_key(SocketAddr::is_ipv6);
+    Ok(addresses)
 }
 
 async fn dial_member(endpoint: &Endpoint, node: NodeId, address: &str) {

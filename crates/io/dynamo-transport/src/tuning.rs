@@ -120,6 +120,10 @@ pub(crate) fn endpoint(identity: &Identity, limits: &Limits) -> quinn::EndpointC
 /// Opens the UDP socket.
 pub(crate) fn socket(listen: SocketAddr, limits: &Limits) -> io::Result<UdpSocket> {
     let socket = Socket::new(Domain::for_address(listen), Type::DGRAM, Some(Protocol::UDP))?;
+    if listen.is_ipv6() {
+        // A socket on `[::]` must reach IPv4 too, whatever the system's default.
+        socket.set_only_v6(false)?;
+    }
     // The kernel may refuse such large buffers. Then bursts may lose packets, but nothing else
     // changes.
     if let Err(error) = socket.set_recv_buffer_size(limits.socket_buffer_bytes) {

@@ -64,6 +64,12 @@ impl FakeCluster {
         cluster
     }
 
+    /// Starts one more node, on an address of the caller's choice.
+    pub(crate) fn add(&mut self, node: NodeId, listen: SocketAddr) {
+        self.start_node(node, listen);
+        self.describe();
+    }
+
     fn start_node(&mut self, node: NodeId, listen: SocketAddr) {
         let name = PeerName::new(&node.to_string()).unwrap();
         let issued = self.authority.issue(Role::Node, &name).unwrap();

@@ -105,6 +105,19 @@ async fn listing_asks_for_pages_until_there_are_no_more() {
 }
 
 #[tokio::test]
+async fn a_client_reaches_nodes_over_ipv4_and_ipv6() {
+    let listen = "[::1]:0".parse().unwrap();
+    if std::net::UdpSocket::bind(listen).is_err() {
+        println!("not checked: this machine has no IPv6");
+        return;
+    }
+    let mut cluster = FakeCluster::start(2, |_, request| obliging(request));
+    cluster.add(NodeId(3), listen);
+    let client = cluster.client().await;
+    until("all nodes are connected", || client.connected_nodes().len() == 3).await;
+}
+
+#[tokio::test]
 async fn one_seed_that_answers_is_enough_and_names_the_others() {
     let mut cluster = FakeCluster::start(3, |_, request| obliging(request));
     cluster.stop(NodeId(1)).await;
