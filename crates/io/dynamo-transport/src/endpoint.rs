@@ -295,6 +295,28 @@ impl Endpoint {
         dialler::connect(&self.shared, Protocol::Client, address, expected_name).await
     }
 
+    /// Finds out which node listens at an address. This makes no link, so it does not replace an
+    /// existing one. The answer may be this endpoint's own name.
+    ///
+    /// # Errors
+    /// [`DialError`] names the step that failed.
+    pub async fn identify(&self, address: SocketAddr) -> Result<PeerName, DialError> {
+        dialler::identify(&self.shared, address).await
+    }
+
+    /// Whether there is a link to this node.
+    #[must_use]
+    pub fn is_linked(&self, name: &PeerName) -> bool {
+        self.shared.registry().node_link_ended(name).is_some()
+    }
+
+    /// Why one side refused the other at the last dial to a node of [`add_peer`](Self::add_peer).
+    /// `None` if the node has connected since, or merely does not answer.
+    #[must_use]
+    pub fn refusal(&self, name: &PeerName) -> Option<String> {
+        self.shared.registry().refusal(name)
+    }
+
     /// From now on, nodes need at least this version, as if [`HelloConfig::version_min`] had said
     /// so. Closes the links to nodes that agreed on an older one. Clients are served as before.
     pub fn require_node_version(&self, version: u16) {
@@ -334,13 +356,10 @@ impl Endpoint {
 impl DialError {
     /// Whether one of the two sides refuses the other, so that dialling again does not help.
     fn is_refusal(&self) -> bool {
-        use quinn::ConnectionError::{ConnectionClosed, TransportError};
         match self {
             Self::RoleRefused { .. } | Self::NameMismatch { .. } => true,
-            Self::HelloRefused { code, .. } => *code != Some(CloseCode::Shutdown),
-            Self::Handshake { source, .. } => {
-                matches!(source, ConnectionClosed(_) | TransportError(_))
-            }
+            Self::HelloRefused { code, .. } => code.is_none_or(refusals::is_lasting),
+            Self::Handshake { source, .. } => refusals::tls_alert(source).is_some(),
             Self::Start { .. } | Self::Timeout { .. } => false,
         }
     }

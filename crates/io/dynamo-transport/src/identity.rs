@@ -8,7 +8,8 @@ use std::fmt;
 
 use rustls::RootCertStore;
 use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
+use rustls::server::WebPkiClientVerifier;
 use thiserror::Error;
 
 /// What a peer may do. The role decides which protocol it may speak.
@@ -153,6 +154,9 @@ pub enum CertificateError {
     /// The certificate cannot serve as an authority.
     #[error("certificate cannot serve as an authority")]
     Authority(#[source] rustls::Error),
+    /// The certificate has expired, is not valid yet, or comes from another authority.
+    #[error("peers would refuse the certificate")]
+    Refused(#[source] Box<dyn std::error::Error + Send + Sync>),
 }
 
 /// This process's certificate and private key.
@@ -212,6 +216,20 @@ impl Trust {
             roots.add(certificate).map_err(CertificateError::Authority)?;
         }
         Ok(Self { roots: roots.into() })
+    }
+
+    /// Checks a certificate as a peer with this trust and this machine's clock would.
+    ///
+    /// # Errors
+    /// [`CertificateError::Refused`], with the reason as its source.
+    pub fn verify(&self, identity: &Identity) -> Result<(), CertificateError> {
+        let refused = CertificateError::Refused;
+        let provider = rustls::crypto::ring::default_provider().into();
+        let verifier = WebPkiClientVerifier::builder_with_provider(self.roots.clone(), provider);
+        let verifier = verifier.build().map_err(|error| refused(error.into()))?;
+        let (own, issuers) = identity.certificate_chain.split_at(1);
+        let verified = verifier.verify_client_cert(&own[0], issuers, UnixTime::now());
+        verified.map(drop).map_err(|error| refused(error.into()))
     }
 }
 

@@ -3,14 +3,14 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use quinn::ConnectionError::{ConnectionClosed, TransportError};
 use quinn::Incoming;
 use tokio::time::timeout;
 use tracing::{debug, warn};
 
 use super::greeting::{self, GreetingError};
+use super::refusals;
 use super::shared::Shared;
-use crate::close::CloseCode;
+use crate::close::{CloseCode, DisconnectReason};
 use crate::counters;
 
 /// Accepts connections until the endpoint shuts down.
@@ -74,8 +74,10 @@ async fn take(shared: &Arc<Shared>, incoming: Incoming) {
     let connection = match timeout(deadline, handshake).await {
         Ok(Ok(connection)) => connection,
         Ok(Err(error)) => {
-            let is_refusal = matches!(error, ConnectionClosed(_) | TransportError(_));
-            if is_refusal && shared.refusals.is_news(address.ip(), &error.to_string()) {
+            // The alert identifies the refusal, because the error's text may hold the current time.
+            let alert = refusals::tls_alert(&error);
+            if alert.is_some_and(|alert| shared.refusals.is_news(address.ip(), &alert.to_string()))
+            {
                 warn!(%address, %error, "a peer cannot connect");
             } else {
                 debug!(%address, %error, "handshake failed");
@@ -97,14 +99,16 @@ async fn take(shared: &Arc<Shared>, incoming: Incoming) {
         },
         Ok(Err(GreetingError::Lost(error))) => {
             debug!(%address, %error, "peer left before it was greeted");
-            counters::add(&shared.tally.handshakes_failed, 1);
+            // A peer that only asked for this node's name has not failed.
+            if DisconnectReason::from_error(&error) != DisconnectReason::Peer(CloseCode::Unwanted) {
+                counters::add(&shared.tally.handshakes_failed, 1);
+            }
             return;
         }
         Ok(Err(error)) => error.close_code().unwrap_or(CloseCode::Dropped),
         Err(_) => CloseCode::HelloTimeout,
     };
-    let passes = matches!(refusal, CloseCode::Shutdown | CloseCode::HelloTimeout);
-    if !passes && shared.refusals.is_news(address.ip(), refusal.text()) {
+    if refusals::is_lasting(refusal) && shared.refusals.is_news(address.ip(), refusal.text()) {
         warn!(%address, reason = %refusal, "a peer was refused");
     } else {
         debug!(%address, reason = %refusal, "peer refused");

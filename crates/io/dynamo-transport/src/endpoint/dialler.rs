@@ -19,7 +19,7 @@ use super::shared::Shared;
 use crate::clock;
 use crate::close::{CloseCode, DisconnectReason};
 use crate::counters;
-use crate::identity::PeerName;
+use crate::identity::{PeerName, Role};
 use crate::link::Link;
 use crate::tls::Protocol;
 
@@ -39,6 +39,14 @@ pub(super) async fn connect(
         greet(shared, protocol, connection, expected_name).await
     };
     in_time(shared, address, attempt).await
+}
+
+/// Reads the name in the certificate of the node at an address, and leaves before the hello.
+pub(super) async fn identify(shared: &Shared, address: SocketAddr) -> Result<PeerName, DialError> {
+    let connection = in_time(shared, address, shake_hands(shared, Protocol::Node, address)).await?;
+    let node = greeting::certified_peer(&connection).filter(|peer| peer.role == Role::Node);
+    connection.close(CloseCode::Unwanted.wire(), CloseCode::Unwanted.text().as_bytes());
+    node.map(|node| node.name).ok_or(DialError::RoleRefused { address })
 }
 
 /// Connects to a node, unless that node connects first.
@@ -102,7 +110,9 @@ async fn greet(
     connection: Connection,
     expected_name: Option<&PeerName>,
 ) -> Result<Link, DialError> {
-    let address = connection.remote_address();
+    let mut address = connection.remote_address();
+    // An IPv6 socket reports IPv4 peers in a mapped form that nobody has typed.
+    address.set_ip(address.ip().to_canonical());
     let hello = shared.hello(protocol);
     let greeted = greeting::as_dialler(&connection, protocol, &shared.own, &hello, expected_name);
     let installed = match greeted.await {
@@ -173,6 +183,11 @@ async fn dial_forever(shared: &Arc<Shared>, name: &PeerName) {
             ended.wait().await;
         } else if let Err(error) = connect_first(shared, name, target, linked).await {
             let reason = &error as &dyn std::error::Error;
+            let refusal = error.is_refusal().then(|| match reason.source() {
+                Some(cause) => format!("{error}: {cause}"),
+                None => error.to_string(),
+            });
+            shared.registry().set_refusal(name, refusal);
             if error.is_refusal() && shared.refusals.is_news(target.ip(), &error.to_string()) {
                 warn!(peer = %name, address = %target, error = reason, "cannot connect to a node");
             } else {

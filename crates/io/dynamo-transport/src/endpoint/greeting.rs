@@ -110,7 +110,7 @@ fn agree(
 }
 
 /// The peer's identity from its certificate, which TLS has verified.
-fn certified_peer(connection: &Connection) -> Option<PeerIdentity> {
+pub(super) fn certified_peer(connection: &Connection) -> Option<PeerIdentity> {
     let chain = connection.peer_identity()?.downcast::<Vec<CertificateDer<'static>>>().ok()?;
     match PeerIdentity::from_certificate(chain.first()?) {
         Ok(peer) => Some(peer),

@@ -5,9 +5,11 @@ use std::net::IpAddr;
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
+use quinn::ConnectionError;
 use tokio::time::Instant;
 
 use crate::clock;
+use crate::close::CloseCode;
 
 /// The same refusal is news again after this long.
 const PAUSE: Duration = Duration::from_secs(60);
@@ -33,6 +35,23 @@ impl Refusals {
         }
         is_news
     }
+}
+
+/// Whether a greeting that ended with this code would end so again.
+pub(super) fn is_lasting(code: CloseCode) -> bool {
+    use CloseCode::{Dropped, HelloTimeout, Replaced, Shutdown};
+    !matches!(code, Dropped | HelloTimeout | Replaced | Shutdown)
+}
+
+/// The TLS alert with which either side ended a handshake (RFC 9001, 4.8). A peer that is merely
+/// busy or stopping sends none.
+pub(super) fn tls_alert(error: &ConnectionError) -> Option<u8> {
+    let code = match error {
+        ConnectionError::ConnectionClosed(close) => close.error_code,
+        ConnectionError::TransportError(error) => error.code,
+        _ => return None,
+    };
+    u8::try_from(u64::from(code).checked_sub(0x100)?).ok()
 }
 
 #[cfg(test)]

@@ -33,6 +33,8 @@ struct Peer {
     linked: watch::Sender<u64>,
     /// The task that dials.
     dialler: Option<AbortHandle>,
+    /// Why the last dial was refused. `None` after any other outcome, and after a new link.
+    refusal: Option<String>,
 }
 
 #[derive(Debug)]
@@ -53,7 +55,8 @@ impl Registry {
             return false;
         }
         let linked = watch::Sender::new(0);
-        let peer = Peer { address: watch::Sender::new(address), linked, dialler: None };
+        let peer =
+            Peer { address: watch::Sender::new(address), linked, dialler: None, refusal: None };
         self.peers.insert(name.clone(), peer);
         true
     }
@@ -81,6 +84,16 @@ impl Registry {
     /// Notifications of new links to a node. `None` if the node was removed.
     pub(super) fn linked(&self, name: &PeerName) -> Option<watch::Receiver<u64>> {
         self.peers.get(name).map(|peer| peer.linked.subscribe())
+    }
+
+    pub(super) fn set_refusal(&mut self, name: &PeerName, refusal: Option<String>) {
+        if let Some(peer) = self.peers.get_mut(name) {
+            peer.refusal = refusal;
+        }
+    }
+
+    pub(super) fn refusal(&self, name: &PeerName) -> Option<String> {
+        self.peers.get(name)?.refusal.clone()
     }
 
     pub(super) fn remove_peer(&mut self, name: &PeerName) {
@@ -131,7 +144,8 @@ impl Registry {
             }
             Protocol::Node => {
                 let name = link.peer.name.clone();
-                if let Some(peer) = self.peers.get(&name) {
+                if let Some(peer) = self.peers.get_mut(&name) {
+                    peer.refusal = None;
                     peer.linked.send_modify(|links| *links += 1);
                 }
                 let earlier = self.node_links.insert(name.clone(), link.id);
