@@ -10,7 +10,7 @@ use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
 use crate::access::{Credential, Permission, check_token};
-use crate::settings::{Given, Kind, SETTINGS, Setting, Settings};
+use crate::settings::{Given, Kind, SETTINGS, Setting, Settings, nearest};
 
 /// Shorter tokens could be guessed.
 const TOKEN_BYTES_MIN: usize = 16;
@@ -85,11 +85,12 @@ pub enum ConfigError {
 }
 
 fn hint(nearest: &Option<&'static str>) -> String {
-    nearest.map_or(String::new(), |key| format!("; is `{key}` meant?"))
+    nearest.map_or(String::new(), |key| format!("; did you mean `{key}`?"))
 }
 
 /// Reads the settings: defaults, then the file, then the variables, then the arguments
 /// (`key=value`). `working` is where relative paths of the last two begin.
+/// Variables that name no setting are left to [`unknown_variables`].
 ///
 /// # Errors
 /// The first thing that is wrong, with its place.
@@ -99,16 +100,17 @@ pub fn load(
     arguments: &[String],
     working: &Path,
 ) -> Result<Settings, ConfigError> {
-    let text = std::fs::read_to_string(file)
+    let text = dynamo_text::read(file)
         .map_err(|source| ConfigError::Read { path: file.to_owned(), source })?;
     let base = file.parent().unwrap_or(Path::new(""));
     let base = if base.is_absolute() { base.to_owned() } else { working.join(base) };
     let mut settings = Settings::defaults(&base);
+    settings.private_files.push(working.join(file));
     FileReader { path: file, text: &text, base: &base }.apply(&mut settings)?;
     apply_variables(&mut settings, variables, working)?;
     for argument in arguments {
         let (key, text) = argument.split_once('=').unwrap_or((argument, ""));
-        let setting = Setting::find(key).ok_or_else(|| unknown(Origin::Argument, key))?;
+        let setting = Setting::find(key.trim()).ok_or_else(|| unknown(Origin::Argument, key))?;
         apply(&mut settings, setting, Given { text, base: working }, || Origin::Argument)?;
     }
     Ok(settings)
@@ -120,7 +122,10 @@ fn apply(
     given: Given<'_>,
     origin: impl FnOnce() -> Origin,
 ) -> Result<(), ConfigError> {
-    (setting.apply)(settings, given).map_err(|reason| ConfigError::Value {
+    // A file of variables with CRLF line ends leaves a CR on each value. Only paths may have spaces
+    // at their ends.
+    let text = if setting.kind == Kind::Path { given.text } else { given.text.trim() };
+    (setting.apply)(settings, Given { text, ..given }).map_err(|reason| ConfigError::Value {
         origin: origin(),
         key: setting.key.to_owned(),
         reason,
@@ -133,15 +138,25 @@ fn apply_variables(
     working: &Path,
 ) -> Result<(), ConfigError> {
     for (name, text) in variables {
-        if !name.starts_with("DYNAMO_") || OTHER_VARIABLES.contains(&name.as_str()) {
-            continue;
+        if let Some(setting) = setting_of(&name) {
+            let given = Given { text: &text, base: working };
+            apply(settings, setting, given, || Origin::Variable(name))?;
         }
-        let origin = || Origin::Variable(name.clone());
-        let setting = SETTINGS.iter().find(|setting| setting.variable() == name);
-        let setting = setting.ok_or_else(|| unknown(origin(), &name))?;
-        apply(settings, setting, Given { text: &text, base: working }, origin)?;
     }
     Ok(())
+}
+
+/// The variables that begin with `DYNAMO_` and name no setting. They deserve only a warning, because
+/// Kubernetes sets `DYNAMO_PORT` and others for a service named `dynamo`.
+pub fn unknown_variables(names: impl IntoIterator<Item = String>) -> Vec<ConfigError> {
+    let ours = names.into_iter().filter(|name| name.starts_with("DYNAMO_"));
+    ours.filter(|name| setting_of(name).is_none() && !OTHER_VARIABLES.contains(&name.as_str()))
+        .map(|name| unknown(Origin::Variable(name.clone()), &name))
+        .collect()
+}
+
+fn setting_of(variable: &str) -> Option<&'static Setting> {
+    SETTINGS.iter().find(|setting| setting.variable() == variable)
 }
 
 /// Variables with our prefix that belong to other programs of the project.
@@ -155,12 +170,9 @@ const OTHER_VARIABLES: [&str; 6] = [
 ];
 
 fn unknown(origin: Origin, key: &str) -> ConfigError {
-    let wanted = key.trim_start_matches("DYNAMO_").to_ascii_lowercase().replace('_', ".");
-    let last = wanted.rsplit('.').next().unwrap_or(&wanted);
-    let nearest = SETTINGS.iter().map(|s| s.key).find(|k| {
-        let flat = k.replace('_', ".");
-        flat.contains(&wanted) || wanted.contains(&flat) || flat.ends_with(last)
-    });
+    let keys = SETTINGS.iter().map(|setting| setting.key).chain(["http.tokens"]);
+    let tables = keys.clone().filter_map(|key| Some(key.split_once('.')?.0));
+    let nearest = nearest(key, keys.chain(tables).filter(|name| *name != key));
     ConfigError::UnknownKey { origin, key: key.to_owned(), nearest }
 }
 
@@ -199,6 +211,7 @@ impl FileReader<'_> {
             let key = format!("{prefix}{}", name.get_ref());
             if key == "http.tokens" {
                 settings.http.credentials = self.tokens(value)?;
+                settings.private_files.extend(self.token_files(value));
             } else if let Some(setting) = Setting::find(&key) {
                 let text = self.scalar(setting, value)?;
                 let given = Given { text: &text, base: self.base };
@@ -222,12 +235,24 @@ impl FileReader<'_> {
     ) -> Result<String, ConfigError> {
         let wanted = match (setting.kind, value.get_ref()) {
             (Kind::Boolean, DeValue::Boolean(flag)) => return Ok(flag.to_string()),
-            (Kind::Count | Kind::Bytes, DeValue::Integer(number)) if number.radix() == 10 => {
-                return Ok(number.as_str().to_owned());
+            (Kind::Count | Kind::Bytes, DeValue::Integer(number)) => {
+                match i128::from_str_radix(number.as_str(), number.radix()) {
+                    Ok(number) => return Ok(number.to_string()),
+                    Err(_) => "a smaller number",
+                }
+            }
+            (Kind::List, DeValue::Array(items)) => {
+                match items.iter().map(|item| item.get_ref().as_str()).collect::<Option<Vec<_>>>() {
+                    Some(texts) => return Ok(texts.join(",")),
+                    None => "only strings in the list",
+                }
             }
             (Kind::Bytes | Kind::Path | Kind::Address, DeValue::String(text))
-            | (Kind::Text | Kind::Duration, DeValue::String(text)) => return Ok(text.to_string()),
+            | (Kind::Text | Kind::Duration | Kind::List, DeValue::String(text)) => {
+                return Ok(text.to_string());
+            }
             (Kind::Boolean, _) => "`true` or `false`",
+            (Kind::List, _) => "a list of strings",
             (Kind::Count, _) => "a whole number",
             (Kind::Bytes, _) => "a whole number or a string like \"64MiB\"",
             (Kind::Duration, _) => "a string like \"500ms\"",
@@ -242,6 +267,13 @@ impl FileReader<'_> {
         let entries = value.get_ref().as_array();
         let entries = entries.ok_or_else(|| self.refuse(&value.span(), key, "expected a list"))?;
         entries.iter().map(|entry| self.token(entry)).collect()
+    }
+
+    fn token_files(&self, tokens: &Spanned<DeValue<'_>>) -> Vec<PathBuf> {
+        let entries = tokens.get_ref().as_array().into_iter().flatten();
+        let paths =
+            entries.filter_map(|entry| entry.get_ref().get("token_file")?.get_ref().as_str());
+        paths.map(|path| self.base.join(path)).collect()
     }
 
     fn token(&self, entry: &Spanned<DeValue<'_>>) -> Result<Credential, ConfigError> {
@@ -267,7 +299,9 @@ impl FileReader<'_> {
                 other => {
                     let key = format!("{key}.{other}");
                     let origin = self.origin(&name.span());
-                    return Err(ConfigError::UnknownKey { origin, key, nearest: None });
+                    let nearest =
+                        nearest(other, ["principal", "token", "token_file", "permissions"]);
+                    return Err(ConfigError::UnknownKey { origin, key, nearest });
                 }
             }
         }
@@ -373,7 +407,7 @@ mod tests {
             let refused = load_text(text, &[], &[]).unwrap_err().to_string();
             assert!(refused.contains(expected), "{text:?}: {refused}");
         }
-        let refused = load_text("", &[("DYNAMO_DTA", "x")], &[]).unwrap_err().to_string();
+        let refused = unknown_variables(["DYNAMO_DTA".to_owned()])[0].to_string();
         assert!(refused.contains("environment variable DYNAMO_DTA"), "{refused}");
         let refused = load_text("", &[], &["http.port=3"]).unwrap_err().to_string();
         assert!(refused.contains("argument --set: there is no setting `http.port`"), "{refused}");
@@ -397,6 +431,57 @@ mod tests {
         }
         let refused = read(b"0123456789abcdef\n0123\n").unwrap_err().to_string();
         assert!(refused.contains("several lines") && !refused.contains("abcdef"), "{refused}");
+    }
+
+    #[test]
+    fn a_misspelt_or_misplaced_key_gets_the_nearest_name() {
+        for (key, expected) in [
+            ("limits.value_byte_max", Some("limits.value_bytes_max")),
+            ("limits.siblng_max", Some("limits.siblings_max")),
+            ("http.adress", Some("http.address")),
+            ("http.token", Some("http.tokens")),
+            ("limit", Some("limits")),
+            ("limits.cache_bytes", Some("storage.cache_bytes")),
+            ("advertise.seeds", Some("seeds")),
+            ("DYNAMO_LOG_FILTR", Some("log.filter")),
+            ("DYNAMO_SERVICE_HOST", None),
+            ("colour", None),
+        ] {
+            let found = unknown(Origin::Argument, key);
+            assert!(found.to_string().ends_with(&format!("`{key}`{}", hint(&expected))), "{found}");
+        }
+    }
+
+    #[test]
+    fn other_spellings_give_the_same_value_and_ambiguous_ones_are_refused() {
+        let size = |text| load_text(&format!("storage.cache_bytes = {text}"), &[], &[]);
+        for text in ["1_048_576", "+1048576", "0x10_0000", "'1 mib'", "'1024Ki'", "' 1048576B '"] {
+            assert_eq!(size(text).unwrap().cache_bytes, 1 << 20, "{text}");
+        }
+        for text in ["'2MB'", "'1.024MiB'", "'1,024MiB'", "2e6"] {
+            assert!(size(text).unwrap_err().to_string().contains("a whole number"), "{text}");
+        }
+        for text in ["1.5s", "1s 500ms", "1500 ms\r"] {
+            let settings = load_text("", &[("DYNAMO_TIMING_HOP_TIMEOUT", text)], &[]).unwrap();
+            assert_eq!(settings.timing.hop_timeout.as_millis(), 1500, "{text}");
+        }
+        for text in ["seeds = ['a:1', '[::1]:2']", "seeds = 'a:1, [::1]:2'"] {
+            assert_eq!(load_text(text, &[], &[]).unwrap().seeds, ["a:1", "[::1]:2"]);
+        }
+    }
+
+    #[test]
+    fn input_past_a_limit_is_refused() {
+        for (text, expected) in [
+            (format!("data = {}", "[".repeat(10_000)), "dynamo.toml:1:"),
+            (format!("{}b = 1", "a.".repeat(10_000)), "dynamo.toml:1:"),
+            (format!("join.weight = {}", "9".repeat(100)), "a smaller number"),
+            (format!("seeds = [{}]", "'a:1',".repeat(65)), "more than 64"),
+            ("#".repeat(dynamo_text::FILE_BYTES_MAX + 1), "larger than 4 MiB"),
+        ] {
+            let refused = anyhow::Error::from(load_text(&text, &[], &[]).unwrap_err());
+            assert!(format!("{refused:#}").contains(expected), "{refused:#}");
+        }
     }
 
     #[test]

@@ -10,6 +10,7 @@ use dynamo_storage::{
 use dynamo_types::Format;
 
 use crate::effect_executor::{columns, storage_column};
+use crate::reserve;
 use crate::settings::Settings;
 
 /// The database lies in the data directory, which also holds the stamp, and so needs a directory of
@@ -28,9 +29,10 @@ pub(crate) fn open(
         cache_bytes: settings.cache_bytes,
         write_buffer_bytes: settings.write_buffer_bytes,
         reserve_bytes: settings.free_bytes_min,
+        open_files_max: settings.open_tables_max,
         ..OpenOptions::new(settings.data.join(DIRECTORY), &columns(format))
     };
-    let engine = RocksDbEngine::open(&options)?;
+    let engine = RocksDbEngine::open(&options)?.with_reserve_rule(reserve::adds_no_value);
     match engine.recovery() {
         Recovery::Clean => {}
         Recovery::TornTail => {

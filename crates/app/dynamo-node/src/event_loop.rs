@@ -176,6 +176,7 @@ impl EventLoop {
             background_share: self.node.background_share(),
             unreachable: self.node.unreachable_members(),
             awaited: self.node.awaited_members(),
+            shut_out: self.executor.peers.shut_out(),
             members_by_liveness,
             local_health: self.node.local_health(),
             clock_offset: self.clock_offset(),

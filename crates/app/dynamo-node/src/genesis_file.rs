@@ -140,7 +140,7 @@ pub fn read(path: &Path) -> Result<Genesis, GenesisFileError> {
 /// # Errors
 /// The error names the file and what is wrong with it.
 pub fn read_whole(path: &Path) -> Result<GenesisFile, GenesisFileError> {
-    let text = std::fs::read_to_string(path)
+    let text = dynamo_text::read(path)
         .map_err(|source| GenesisFileError::Read { path: path.to_owned(), source })?;
     parse(&text, path)
 }

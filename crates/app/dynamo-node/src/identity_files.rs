@@ -1,6 +1,5 @@
 //! A node's identity directory: certificate, key and cluster secret.
 
-use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 
 use dynamo_transport::certificates::{IssueError, PeerKey};
@@ -8,6 +7,8 @@ use dynamo_transport::identity::CertificateError;
 use dynamo_transport::{Identity, Role, Trust, public_key_digest};
 use dynamo_types::NodeId;
 use thiserror::Error;
+
+use crate::permissions::warn_if_exposed;
 
 /// Bytes of a cluster secret.
 pub const SECRET_BYTES: usize = 32;
@@ -38,6 +39,14 @@ pub enum IdentityError {
     /// A certificate or key is invalid.
     #[error("{} holds no usable certificate or key", path.display())]
     Certificate {
+        /// The file.
+        path: PathBuf,
+        /// The cause.
+        source: CertificateError,
+    },
+    /// The certificate has expired, is not valid yet, or comes from another authority.
+    #[error("{} is not valid (check this machine's clock, or renew the file)", path.display())]
+    Invalid {
         /// The file.
         path: PathBuf,
         /// The cause.
@@ -153,20 +162,21 @@ pub fn read(directory: &Path, ca_fingerprint: &[u8; 32]) -> Result<NodeIdentity,
     Ok(NodeIdentity { node, identity, trust, secret })
 }
 
-fn read_file(directory: &Path, name: &str) -> Result<(PathBuf, Vec<u8>), IdentityError> {
-    let path = directory.join(name);
-    match std::fs::read(&path) {
-        Ok(bytes) => Ok((path, bytes)),
-        Err(source) => Err(IdentityError::Read { path, source }),
-    }
+/// Checks that peers would accept the certificate of this directory now.
+pub(crate) fn verify(
+    directory: &Path,
+    identity: &Identity,
+    trust: &Trust,
+) -> Result<(), IdentityError> {
+    let path = directory.join(names::CERTIFICATE);
+    trust.verify(identity).map_err(|source| IdentityError::Invalid { path, source })
 }
 
-/// Warns if other users than the owner may read a secret. The operator may have a reason, so it is
-/// no error.
-fn warn_if_exposed(path: &Path) {
-    let mode = path.metadata().map(|metadata| metadata.permissions().mode());
-    if mode.is_ok_and(|mode| mode & 0o077 != 0) {
-        tracing::warn!(path = %path.display(), "others may read this secret: make it mode 0600");
+fn read_file(directory: &Path, name: &str) -> Result<(PathBuf, Vec<u8>), IdentityError> {
+    let path = directory.join(name);
+    match dynamo_text::read(&path) {
+        Ok(text) => Ok((path, text.into_bytes())),
+        Err(source) => Err(IdentityError::Read { path, source }),
     }
 }
 

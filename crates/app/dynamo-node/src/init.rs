@@ -129,7 +129,7 @@ pub fn create(plan: &ClusterPlan) -> Result<Genesis, InitError> {
     let mut members = Vec::with_capacity(usize::from(plan.nodes));
     for number in 1..=plan.nodes {
         let node = draft.identity(&format!("node-{number}"))?;
-        draft.files.public(&format!("node-{number}/dynamo.toml"), NODE_TOML);
+        draft.files.secret(&format!("node-{number}/dynamo.toml"), NODE_TOML);
         members.push(member(plan, number, node));
     }
     let genesis = draft.genesis(plan.replication, plan.partition_count, members)?;

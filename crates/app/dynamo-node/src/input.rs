@@ -47,6 +47,8 @@ pub struct NodeStatus {
     /// The unreachable members that are not judged down. A starting node is not ready until there
     /// are none.
     pub awaited: Vec<NodeId>,
+    /// A member with which the handshake was refused, and why. Set only while no member is connected.
+    pub shut_out: Option<(NodeId, String)>,
     /// The number of members in each state of liveness, this node included.
     pub members_by_liveness: BTreeMap<&'static str, usize>,
     /// How unreliable this node's judgement of others is: 0 is healthy, 8 is worst.

@@ -1,7 +1,6 @@
 //! The `dynamo-node` program.
-#![expect(clippy::print_stdout, reason = "a command prints what it was asked for")]
 
-use std::io::Write as _;
+use std::io::{self, Write as _, stdout};
 use std::path::Path;
 use std::process::ExitCode;
 
@@ -33,6 +32,7 @@ fn main() -> ExitCode {
     };
     match execute(arguments.command) {
         Ok(()) => ExitCode::SUCCESS,
+        Err(error) if is_closed_pipe(&error) => ExitCode::SUCCESS,
         Err(error) => {
             // Only here is an error printed, with all its causes.
             let remedy = error.chain().find_map(|e| e.downcast_ref::<run::RunError>()?.remedy());
@@ -43,17 +43,23 @@ fn main() -> ExitCode {
     }
 }
 
-#[expect(clippy::print_stderr, reason = "the one place where a failure is printed")]
+/// Whether the reader of standard output has seen enough, as `head` does.
+fn is_closed_pipe(error: &anyhow::Error) -> bool {
+    error.downcast_ref::<io::Error>().is_some_and(|error| error.kind() == io::ErrorKind::BrokenPipe)
+}
+
 fn report(error: &str) {
-    eprintln!("dynamo-node: {error}");
+    // If standard error cannot be written, the exit code still reports the failure.
+    let _written = writeln!(io::stderr(), "dynamo-node: {error}");
 }
 
 fn execute(command: Command) -> Result<()> {
     match command {
         Command::Run(arguments) => {
             let settings = load(&arguments.config, &arguments.overrides)?;
-            logging::start(&settings);
-            run::run(settings).context("the node cannot run")
+            start_log(&settings);
+            let reload = move || load(&arguments.config, &arguments.overrides);
+            run::run_with_reload(settings, reload).context("the node cannot run")
         }
         Command::Init(arguments) if arguments.machines.is_empty() => create(arguments),
         Command::Init(arguments) => create_on_machines(arguments),
@@ -69,32 +75,44 @@ fn load(file: &Path, overrides: &[String]) -> Result<settings::Settings> {
         bail!("there is no {INSTALLED_CONFIG}, and --config names no other file\n{FIRST_STEPS}");
     }
     let working = std::env::current_dir().context("there is no working directory")?;
-    // Variables that are not UTF-8 cannot be settings.
-    let variables = std::env::vars_os()
-        .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)));
-    Ok(config_file::load(file, variables, overrides, &working)?)
+    Ok(config_file::load(file, variables(), overrides, &working)?)
+}
+
+/// The environment, without variables that are not UTF-8 and so cannot be settings.
+fn variables() -> impl Iterator<Item = (String, String)> {
+    std::env::vars_os()
+        .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)))
+}
+
+fn start_log(settings: &settings::Settings) {
+    logging::start(settings);
+    for unknown in config_file::unknown_variables(variables().map(|(name, _)| name)) {
+        tracing::warn!("ignoring {unknown}");
+    }
 }
 
 fn create(arguments: InitArguments) -> Result<()> {
     let plan = init::ClusterPlan::from(arguments);
     let genesis = init::create(&plan)?;
     let directory = plan.directory.display();
-    println!("cluster {} in {directory}", genesis.cluster);
+    writeln!(stdout(), "cluster {} in {directory}", genesis.cluster)?;
     for member in &genesis.members {
         let (name, node, quic, http) =
             (&member.name, member.node, &member.address, &member.http_address);
-        println!("  {name}  {node}  QUIC {quic}  HTTP {http}");
+        writeln!(stdout(), "  {name}  {node}  QUIC {quic}  HTTP {http}")?;
     }
-    println!("start each with: dynamo-node run --config {directory}/node-1/dynamo.toml");
-    println!(
+    writeln!(stdout(), "start each with: dynamo-node run --config {directory}/node-1/dynamo.toml")?;
+    writeln!(
+        stdout(),
         "then use them with: dynamo --config {directory}/client/client.toml put carts alice milk"
-    );
+    )?;
     if !plan.host.is_loopback() {
-        println!(
+        writeln!(
+            stdout(),
             "{} is not loopback: HTTP needs `http.tokens` or `http.insecure` in each dynamo.toml; for a \
              cluster of several machines, use --node instead of --host",
             plan.host
-        );
+        )?;
     }
     Ok(())
 }
@@ -102,13 +120,16 @@ fn create(arguments: InitArguments) -> Result<()> {
 fn create_on_machines(arguments: InitArguments) -> Result<()> {
     let plan = init::MachinesPlan::from(arguments);
     let genesis = init::create_on_machines(&plan)?;
-    println!("cluster {} in {}", genesis.cluster, plan.directory.display());
+    writeln!(stdout(), "cluster {} in {}", genesis.cluster, plan.directory.display())?;
     for member in &genesis.members {
         let (name, node, zone, weight) = (&member.name, member.node, &member.zone, member.weight);
         let (quic, http) = (&member.address, &member.http_address);
-        println!("  {name}  {node}  QUIC {quic}  HTTP {http}  zone {zone}  weight {weight}");
+        writeln!(
+            stdout(),
+            "  {name}  {node}  QUIC {quic}  HTTP {http}  zone {zone}  weight {weight}"
+        )?;
     }
-    print!("\n{}", init::next_steps(&plan));
+    write!(stdout(), "\n{}", init::next_steps(&plan))?;
     Ok(())
 }
 
@@ -120,20 +141,29 @@ fn add_node(arguments: AddNodeArguments) -> Result<()> {
         None => init::add_node(&plan)?,
     };
     let (name, quic, http) = (&plan.name, &plan.address, &plan.http_address);
-    println!("{name}  {node}  QUIC {quic}  HTTP {http}  zone {zone}  weight {}", plan.weight);
+    writeln!(
+        stdout(),
+        "{name}  {node}  QUIC {quic}  HTTP {http}  zone {zone}  weight {}",
+        plan.weight
+    )?;
     match machine {
         Some(machine) => {
-            println!(
+            writeln!(
+                stdout(),
                 "copy its files to its machine with: {}",
                 machine.copy_command(&plan.directory)
-            );
-            println!("start it there, as root, with:\n{}", init::START_COMMANDS);
+            )?;
+            writeln!(stdout(), "start it there, as root, with:\n{}", init::START_COMMANDS)?;
         }
         None => {
-            println!("start it with: dynamo-node run --config {}/dynamo.toml", directory.display())
+            writeln!(
+                stdout(),
+                "start it with: dynamo-node run --config {}/dynamo.toml",
+                directory.display()
+            )?;
         }
     }
-    println!("let it join with: dynamo cluster commit --join {name}");
+    writeln!(stdout(), "let it join with: dynamo cluster commit --join {name}")?;
     Ok(())
 }
 
@@ -144,13 +174,20 @@ fn config(arguments: &ConfigArguments) -> Result<()> {
         } else {
             settings::explain_text()
         };
-        print!("{text}");
+        write!(stdout(), "{text}")?;
         return Ok(());
     }
     let file = arguments.config.as_deref().unwrap_or(Path::new(INSTALLED_CONFIG));
     let settings = load(file, &arguments.overrides)?;
+    start_log(&settings::Settings { log_filter: "warn".to_owned(), ..settings.clone() });
     let checked = run::check(&settings)?;
-    println!("{}: sound, node {} of cluster {}", file.display(), checked.node, checked.cluster);
+    writeln!(
+        stdout(),
+        "{}: sound, node {} of cluster {}",
+        file.display(),
+        checked.node,
+        checked.cluster
+    )?;
     Ok(())
 }
 
@@ -158,7 +195,7 @@ fn completions(shell: Shell) -> Result<()> {
     // Write to memory first, because the generator panics if a pipe is closed early.
     let mut script = Vec::new();
     clap_complete::generate(shell, &mut command(), "dynamo-node", &mut script);
-    std::io::stdout().write_all(&script).context("cannot print the completions")
+    stdout().write_all(&script).context("cannot print the completions")
 }
 
 fn man(directory: &Path) -> Result<()> {

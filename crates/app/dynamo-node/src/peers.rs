@@ -65,6 +65,16 @@ impl Peers {
         self.names.of(node)
     }
 
+    /// A member with which the handshake was refused, and why. `None` while any member is connected,
+    /// because the fault then lies with the other side.
+    pub(crate) fn shut_out(&self) -> Option<(NodeId, String)> {
+        let endpoint = self.endpoint.upgrade()?;
+        if self.known.keys().any(|node| endpoint.is_linked(&peer_name(*node))) {
+            return None;
+        }
+        self.known.keys().find_map(|node| Some((*node, endpoint.refusal(&peer_name(*node))?)))
+    }
+
     /// Takes in what has changed about a member. Must be called within the runtime.
     pub(crate) fn changed(&mut self, node: NodeId, member: &Member) {
         let details = &member.details;

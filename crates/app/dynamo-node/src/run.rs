@@ -9,8 +9,10 @@
 
 use std::io;
 use std::net::{SocketAddr, ToSocketAddrs as _};
+use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 
 use dynamo_membership::{Formats, Genesis};
 use dynamo_protocol::{Announcement, BudgetConfig, MemberInfo, Node, NodeConfig, StartError};
@@ -21,7 +23,9 @@ use dynamo_storage::{
 use dynamo_transport::{BindError, Endpoint, EndpointConfig, Events, HelloConfig, Identity, Trust};
 use dynamo_types::{ClusterId, Format, NodeId};
 use thiserror::Error;
+use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
+use tokio::task::JoinSet;
 
 use crate::clock::Clock;
 use crate::database;
@@ -35,10 +39,11 @@ use crate::input::NodeHandle;
 use crate::metrics::NodeSources;
 use crate::native::NativeServer;
 use crate::peers::Peers;
+use crate::reload::{LoadSettings, Reloader};
 use crate::run_marker::{RunMarker, RunMarkerError};
-use crate::service_manager;
 use crate::settings::{ListenAddress, Settings};
 use crate::shutdown::StopSignals;
+use crate::{logging, open_files, permissions, seeds, service_manager};
 
 /// Bound of the event loop's input queue: more than a turn takes, and less than a tenth of a
 /// second's work.
@@ -47,6 +52,10 @@ const INPUTS_MAX: usize = 2048;
 /// Depth 2 gives each partition a hash tree of 256 leaves and 4.4 KB. At a million records in a
 /// partition, a leaf covers about 4,096 of them.
 const TREE_DEPTH: u8 = 2;
+
+/// How long a stopped node waits for threads that resolve names. They cannot be interrupted, and
+/// may take minutes if DNS does not answer.
+const BLOCKED_THREADS_WAIT: Duration = Duration::from_millis(100);
 
 /// Why a node does not start.
 #[derive(Debug, Error)]
@@ -225,8 +234,17 @@ pub struct Checked {
 /// Reads and checks everything that a start needs, without changing anything.
 ///
 /// # Errors
-/// The first problem that would keep the node from starting.
+/// The first problem that would keep the node from starting, or its peers from accepting it.
 pub fn check(settings: &Settings) -> Result<Checked, RunError> {
+    let checked = read_files(settings)?;
+    identity_files::verify(&settings.identity, &checked.identity, &checked.trust)?;
+    Ok(checked)
+}
+
+fn read_files(settings: &Settings) -> Result<Checked, RunError> {
+    for path in settings.private_files.iter().chain([&settings.data]) {
+        permissions::warn_if_exposed(path);
+    }
     let GenesisFile { genesis, format } = genesis_file::read_whole(&settings.genesis)?;
     let NodeIdentity { node, identity, trust, secret } =
         identity_files::read(&settings.identity, &genesis.ca_fingerprint)?;
@@ -303,27 +321,53 @@ fn listen_address(chosen: ListenAddress, advertised: &str) -> Result<SocketAddr,
     }
 }
 
-/// Runs a node until SIGTERM or SIGINT.
+/// Runs a node until SIGTERM or SIGINT. SIGHUP reloads its certificate.
 ///
 /// # Errors
 /// The node could not start.
 pub fn run(settings: Settings) -> Result<(), RunError> {
+    run_with_reload(settings.clone(), move || Ok(settings.clone()))
+}
+
+/// Like [`run`], but SIGHUP also takes the tokens and the log filter from `load`.
+///
+/// # Errors
+/// The node could not start.
+pub fn run_with_reload(
+    settings: Settings,
+    load: impl Fn() -> anyhow::Result<Settings> + Send + Sync + 'static,
+) -> Result<(), RunError> {
+    permissions::create_private_files();
+    block_on(run_within(settings, Arc::new(load)))?
+}
+
+fn block_on<T>(work: impl Future<Output = T>) -> Result<T, RunError> {
     // One thread does everything except disk access: waking another thread costs more than the work
     // itself.
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()
         .map_err(system("start the runtime"))?;
-    runtime.block_on(run_within(settings))
+    let result = runtime.block_on(work);
+    runtime.shutdown_timeout(BLOCKED_THREADS_WAIT);
+    Ok(result)
 }
 
-async fn run_within(settings: Settings) -> Result<(), RunError> {
+async fn run_within(at_start: Settings, load: LoadSettings) -> Result<(), RunError> {
     let clock = Clock::start();
+    let hangups = signal(SignalKind::hangup()).map_err(system("catch signals"))?;
+    let mut settings = at_start.clone();
+    open_files::fit(&mut settings).map_err(system("read the limit on open files"))?;
+    // This may wait for DNS and changes nothing, so SIGTERM still ends the process at once.
+    let checked = read_files(&settings)?;
     let mut signals = StopSignals::catch().map_err(system("catch signals"))?;
-    let checked = check(&settings)?;
     let Checked { node, cluster, has_run, marker, genesis, joins, announcement, .. } = checked;
     let Checked { identity, trust, secret, quic, http, format, .. } = checked;
     tracing::info!(%node, %cluster, has_run, "starting");
+    // Start anyway: the clock of a machine that has just booted may soon be set.
+    if let Err(error) = identity_files::verify(&settings.identity, &identity, &trust) {
+        tracing::warn!("{:#}", anyhow::Error::from(error));
+    }
 
     let stamp = DirectoryStamp { cluster: cluster.to_string(), node: node.to_string() };
     let mut format = DataFormat::begin(stamp.claim(&settings.data)?, format)?;
@@ -379,6 +423,21 @@ async fn run_within(settings: Settings) -> Result<(), RunError> {
         .map_err(|source| RunError::Http { address: http, source })?;
     announce(&endpoint, &server, &settings).map_err(system("write the ready file"))?;
 
+    let mut background = JoinSet::new();
+    background.spawn(logging::keep_reporting_repeats());
+    for seed in &settings.seeds {
+        background.spawn(seeds::watch(Arc::clone(&endpoint), seed.clone()));
+    }
+    let reloader = Reloader {
+        load,
+        at_start,
+        ca_fingerprint: genesis.ca_fingerprint,
+        secret,
+        endpoint: Arc::clone(&endpoint),
+        http: Arc::clone(&state),
+    };
+    background.spawn(reloader.run(hangups));
+
     let (stop, stopped) = watch::channel(false);
     let server = tokio::spawn(server.run(stopped));
     service_manager::ready();
@@ -399,8 +458,10 @@ async fn run_within(settings: Settings) -> Result<(), RunError> {
     if let Err(error) = stopping.await {
         tracing::error!(%error, "stopping went wrong");
     }
+    background.shutdown().await;
     endpoint.shutdown().await;
     drop(events);
+    logging::report_repeats();
     tracing::info!("stopped");
     Ok(())
 }
@@ -481,5 +542,28 @@ fn announce(endpoint: &Endpoint, server: &HttpServer, settings: &Settings) -> io
     // Write another file and rename it, so that nobody ever reads a part of the ready file.
     let aside: &Path = &settings.ready_file.with_extension("new");
     std::fs::write(aside, format!("quic = \"{quic}\"\nhttp = \"{http}\"\n"))?;
+    // The program that waits for the file may run as another user.
+    std::fs::set_permissions(aside, std::fs::Permissions::from_mode(0o644))?;
     std::fs::rename(aside, &settings.ready_file)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_thread_that_waits_for_dns_does_not_keep_the_process_alive() {
+        let (answer, waiting) = std::sync::mpsc::channel::<()>();
+        let (begin, begun) = tokio::sync::oneshot::channel();
+        let resolve = move || {
+            begin.send(()).unwrap();
+            waiting.recv_timeout(Duration::from_secs(60))
+        };
+        let node = async {
+            tokio::task::spawn_blocking(resolve);
+            begun.await.unwrap();
+        };
+        block_on(node).unwrap();
+        answer.send(()).expect("the thread still waits");
+    }
 }

@@ -6,6 +6,7 @@
 
 mod explain;
 mod given;
+mod nearest;
 mod table;
 
 use std::net::SocketAddr;
@@ -20,6 +21,7 @@ use crate::access::Credential;
 
 pub use explain::{explain_markdown, explain_text};
 pub use given::Given;
+pub(crate) use nearest::nearest;
 pub(crate) use table::WEIGHT_MAX;
 pub use table::{Kind, SETTINGS, Setting};
 
@@ -117,6 +119,10 @@ pub struct Settings {
     pub advertise: Advertise,
     /// What the node announces in addition when it joins.
     pub join: Join,
+    /// Further addresses at which to look for members, `host:port`.
+    pub seeds: Vec<String>,
+    /// The configuration file and its token files, which other users should not read.
+    pub private_files: Vec<PathBuf>,
     /// Where QUIC listens.
     pub listen: ListenAddress,
     /// The HTTP server.
@@ -133,6 +139,8 @@ pub struct Settings {
     pub write_buffer_bytes: usize,
     /// Disk space below which writes are refused.
     pub free_bytes_min: u64,
+    /// Tables that the database keeps open.
+    pub open_tables_max: u32,
     /// Threads for reads that miss the cache.
     pub read_threads: usize,
     /// How log lines look.
@@ -179,6 +187,8 @@ impl Settings {
             ready_file: PathBuf::new(),
             advertise: Advertise::default(),
             join: Join { weight: 0, zone: None },
+            seeds: Vec::new(),
+            private_files: Vec::new(),
             listen: ListenAddress::FromGenesis,
             http: HttpSettings {
                 address: ListenAddress::FromGenesis,
@@ -198,6 +208,7 @@ impl Settings {
             cache_bytes: 0,
             write_buffer_bytes: 0,
             free_bytes_min: 0,
+            open_tables_max: 0,
             read_threads: 0,
             log_format: LogFormat::Text,
             log_filter: String::new(),

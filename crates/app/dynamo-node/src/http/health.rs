@@ -58,6 +58,14 @@ async fn readiness(state: &HttpState) -> Result<Response<Body>, Problem> {
         let detail = "this node has handed over everything and leaves the cluster: ask other nodes";
         return Err(Problem::new(ProblemKind::NotReady, detail));
     }
+    if let Some((node, reason)) = &status.shut_out {
+        let detail = format!(
+            "this node reaches no member, and cannot connect to {}: {reason}; compare the clocks, \
+             certificates, releases and genesis files of both nodes",
+            state.name_of(*node)
+        );
+        return Err(Problem::retry(ProblemKind::NotReady, detail, READY_RETRY_MS));
+    }
     let names = |nodes: &[NodeId]| -> Vec<String> {
         nodes.iter().map(|node| state.name_of(*node)).collect()
     };

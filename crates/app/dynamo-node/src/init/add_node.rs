@@ -189,7 +189,7 @@ fn add(plan: &NodePlan, machine: Option<(&Machine, &str)>) -> Result<AddedNode, 
         }
     };
     // The configuration is written last: a node does not start without it.
-    files.public(&format!("{}/dynamo.toml", plan.name), &(toml + &joining_toml(plan, &zone)));
+    files.secret(&format!("{}/dynamo.toml", plan.name), &(toml + &joining_toml(plan, &zone)));
     write_all(&files.files)?;
     Ok(AddedNode { node, zone, directory })
 }
@@ -239,7 +239,7 @@ fn zone_of_its_own(name: &str, members: &[GenesisMember]) -> Result<String, AddN
 }
 
 fn read(path: PathBuf) -> Result<String, AddNodeError> {
-    match std::fs::read_to_string(&path) {
+    match dynamo_text::read(&path) {
         Ok(text) => Ok(text),
         Err(source) => Err(AddNodeError::Read { path, source }),
     }

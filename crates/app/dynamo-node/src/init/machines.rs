@@ -90,14 +90,17 @@ impl FromStr for Machine {
 
     fn from_str(text: &str) -> Result<Self, MachineError> {
         let (name, rest) = text.split_once('=').ok_or(MachineError::Form)?;
+        // A line that a shell took from a file may carry a byte order mark, spaces or a CR.
+        let name = name.trim_start_matches('\u{feff}').trim();
         if !is_directory_name(name) {
             return Err(MachineError::Name(name.to_owned()));
         }
-        let mut parts = rest.split(',');
+        let mut parts = rest.split(',').map(str::trim);
         let host = parts.next().unwrap_or_default();
         let mut options = BTreeMap::new();
         for part in parts {
             let (key, value) = part.split_once('=').unwrap_or((part, ""));
+            let (key, value) = (key.trim(), value.trim());
             if !["zone", "weight", "quic", "http"].contains(&key) {
                 return Err(MachineError::Option(part.to_owned()));
             }
@@ -288,7 +291,7 @@ pub fn create_on_machines(plan: &MachinesPlan) -> Result<Genesis, InitError> {
     for machine in &plan.machines {
         machine.add_files(&mut draft.files, &genesis_text, &token);
         let toml = machine.toml(&plan.data, &genesis.members);
-        draft.files.public(&format!("{}/dynamo.toml", machine.name), &toml);
+        draft.files.secret(&format!("{}/dynamo.toml", machine.name), &toml);
     }
     draft.write(&genesis)?;
     Ok(genesis)
@@ -459,5 +462,11 @@ mod tests {
             assert!(client.join(file[key].as_str().unwrap()).is_file(), "{key}");
         }
         assert_eq!(file["seeds"].as_array().unwrap().len(), 3);
+    }
+
+    #[test]
+    fn a_line_from_a_saved_list_describes_the_same_machine() {
+        let clean: Machine = "a=10.0.0.1,weight=2".parse().unwrap();
+        assert_eq!("\u{feff}a = 10.0.0.1, weight = 2\r".parse(), Ok(clean));
     }
 }

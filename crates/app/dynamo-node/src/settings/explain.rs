@@ -83,7 +83,8 @@ cache_bytes = "1GiB"
 | check a configuration without starting the node | `dynamo-node config --config FILE --check` |
 | print all settings in a terminal | `dynamo-node config --explain` |
 | override a setting for one start | `dynamo-node run --config FILE --set storage.cache_bytes=1GiB` |
-| apply a changed setting | restart the nodes, [one at a time](DEPLOY.md#restart-and-upgrade) |
+| apply changed tokens, certificates or `log.filter` | [reload](#reload) the node |
+| apply any other setting | restart the nodes, [one at a time](DEPLOY.md#restart-and-upgrade) |
 
 ## Where a value comes from
 
@@ -94,6 +95,29 @@ cache_bytes = "1GiB"
 4. else the default.
 
 An unknown key or a value out of range is an error, which names the file, line and column.
+An unknown variable causes only a warning, because Kubernetes sets `DYNAMO_PORT` and others for a service named `dynamo`.
+
+## Reload
+
+At SIGHUP, or `systemctl reload dynamo`, a node reads `http.tokens` with their files, `log.filter` and its certificate
+again. Connections stay open. The log reports the result:
+
+| the log says | meaning |
+|---|---|
+| `reloaded tokens, certificate and log filter` | All three are in use. |
+| `cannot reload` | Nothing has changed. A file is invalid, the key or the cluster secret differs, or the last token was removed. |
+| `other settings have changed too` | Those settings apply after a restart. |
+
+## Files
+
+These rules hold for `dynamo.toml`, `genesis.toml`, certificates, keys, the cluster secret and token files.
+
+| property | rule |
+|---|---|
+| encoding | UTF-8 or UTF-16, with or without a byte order mark |
+| line ends | LF, CRLF or CR |
+| limits | 4 MiB a file, and 80 levels of nesting in TOML |
+| permissions | Secrets, `dynamo.toml` and the data are created for their owner alone. A start or a check warns if other users have access. |
 
 ## Forms of values
 
@@ -101,11 +125,12 @@ An unknown key or a value out of range is an error, which names the file, line a
 |---|---|
 | path | `"data"`, `"/var/lib/dynamo/data"`. A relative path in the file starts at the directory of the file, and one in a variable or an argument at the working directory. |
 | address | `"0.0.0.0:7100"`, or `"genesis"` for the address that the cluster knows |
-| duration | `"500ms"`, `"2s"`, `"10min"` |
-| bytes | `1048576`, `"64KiB"`, `"64MiB"`, `"1GiB"` |
+| duration | `"500ms"`, `"1.5s"`, `"10min"`, `"1h 30min"` |
+| bytes | `1048576`, `"64KiB"`, `"64MiB"`, `"1GiB"`, `"1Gi"`, `"2TiB"`. The number is whole. `MB` and `M` are ambiguous, and refused. |
 | count | `1024` |
 | boolean | `true`, `false` |
 | text | `"info"` |
+| list | `["a:7100", "b:7100"]`; in a variable or an argument, `a:7100,b:7100` |
 
 ## Settings
 
@@ -119,7 +144,7 @@ To give an application a token of its own:
 
 1. Make a file with a random text, for example by `openssl rand -hex 32 > shop-token`.
 2. Copy the file to the directory of `dynamo.toml` on each node. The user that runs the node must be able to read it.
-3. Add an entry to `dynamo.toml` on each node, and restart the nodes [one at a time](DEPLOY.md#restart-and-upgrade):
+3. Add an entry to `dynamo.toml` on each node, and [reload](#reload) the nodes:
 
 ```toml
 [[http.tokens]]

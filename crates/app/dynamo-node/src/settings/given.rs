@@ -12,6 +12,9 @@ use super::{ListenAddress, LogFormat};
 /// The longest name or address of a member, in bytes.
 const TEXT_BYTES_MAX: usize = 260;
 
+/// The longest list of addresses. Each is watched by a task, and one that answers is enough.
+const ADDRESSES_MAX: usize = 64;
+
 /// The text of a setting, and the directory at which its relative paths start.
 #[derive(Debug, Clone, Copy)]
 pub struct Given<'a> {
@@ -68,7 +71,9 @@ impl Given<'_> {
         let Some(text) = self.name_or_none()? else { return Ok(None) };
         let parts = text.rsplit_once(':');
         let is_sound = parts.is_some_and(|(host, port)| {
-            !host.is_empty() && port.parse::<u16>().is_ok_and(|port| port > 0)
+            !host.is_empty()
+                && !host.contains([' ', '/'])
+                && port.parse::<u16>().is_ok_and(|port| port > 0)
         });
         if is_sound { Ok(Some(text)) } else { Err(format!("`{text}` is not host:port")) }
     }
@@ -84,8 +89,17 @@ impl Given<'_> {
         self.text.split(',').map(str::trim).filter(|name| !name.is_empty()).map(checked).collect()
     }
 
+    /// Addresses separated by commas.
+    pub(super) fn hosts_and_ports(&self) -> Result<Vec<String>, String> {
+        let parts = self.text.split(',').map(|text| Given { text: text.trim(), ..*self });
+        if parts.clone().count() > ADDRESSES_MAX {
+            return Err(format!("the list has more than {ADDRESSES_MAX} addresses; keep a few"));
+        }
+        parts.filter_map(|part| part.host_and_port_or_none().transpose()).collect()
+    }
+
     pub(super) fn boolean(&self) -> Result<bool, String> {
-        match self.text {
+        match self.text.to_ascii_lowercase().as_str() {
             "true" => Ok(true),
             "false" => Ok(false),
             other => Err(format!("`{other}` is neither `true` nor `false`")),
@@ -105,17 +119,21 @@ impl Given<'_> {
 
     /// A number of bytes: `1048576` or `1MiB`.
     pub(super) fn bytes(&self, allowed: RangeInclusive<u64>) -> Result<u64, String> {
+        let refused =
+            || format!("`{}` is not a size; use a whole number of KiB, MiB, GiB or TiB", self.text);
         let digits = self.text.trim_end_matches(|c: char| c.is_ascii_alphabetic());
         let unit = match self.text[digits.len()..].to_ascii_lowercase().as_str() {
-            "" => 1,
-            "kib" => 1 << 10,
-            "mib" => 1 << 20,
-            "gib" => 1 << 30,
-            _ => return Err(format!("`{}` is not a size like 64MiB (KiB, MiB, GiB)", self.text)),
+            "" | "b" => 1,
+            "kib" | "ki" => 1 << 10,
+            "mib" | "mi" => 1 << 20,
+            "gib" | "gi" => 1 << 30,
+            "tib" | "ti" => 1 << 40,
+            // Programs disagree on whether MB and M are decimal or binary.
+            _ => return Err(refused()),
         };
         let number = digits.trim().replace('_', "").parse::<u64>().ok();
         let value = number.and_then(|number| number.checked_mul(unit));
-        let value = value.ok_or_else(|| format!("`{}` is not a size like 64MiB", self.text))?;
+        let value = value.ok_or_else(refused)?;
         within(value, &allowed, |v| format!("{v} bytes"))
     }
 
@@ -132,7 +150,7 @@ impl Given<'_> {
     }
 
     pub(super) fn log_format(&self) -> Result<LogFormat, String> {
-        match self.text {
+        match self.text.to_ascii_lowercase().as_str() {
             "text" => Ok(LogFormat::Text),
             "json" => Ok(LogFormat::Json),
             other => Err(format!("`{other}` is neither `text` nor `json`")),
@@ -140,8 +158,7 @@ impl Given<'_> {
     }
 
     pub(super) fn log_filter(&self) -> Result<String, String> {
-        let checked = tracing_subscriber::EnvFilter::try_new(self.text);
-        checked.map_err(|error| format!("`{}` is no log filter: {error}", self.text))?;
+        crate::logging::parse_filter(self.text)?;
         Ok(self.text.to_owned())
     }
 }

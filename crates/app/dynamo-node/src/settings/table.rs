@@ -23,6 +23,8 @@ pub enum Kind {
     Bytes,
     /// A duration with its unit: `500ms`, `2s`, `10min`.
     Duration,
+    /// Several texts: an array in the file, separated by commas elsewhere.
+    List,
 }
 
 impl Kind {
@@ -37,6 +39,7 @@ impl Kind {
             Self::Count => "count",
             Self::Bytes => "bytes",
             Self::Duration => "duration",
+            Self::List => "list",
         }
     }
 }
@@ -128,6 +131,15 @@ pub static SETTINGS: &[Setting] = &[
         apply: |s, g| g.address().map(|v| s.listen = v),
     },
     Setting {
+        key: "seeds",
+        kind: Kind::List,
+        default: "",
+        reason: "Up to 64 further QUIC addresses, `host:port`, at which the node looks for \
+                 members. They are needed only if all nodes get new addresses at once. The list \
+                 may include the node itself.",
+        apply: |s, g| g.hosts_and_ports().map(|v| s.seeds = v),
+    },
+    Setting {
         key: "advertise.name",
         kind: Kind::Text,
         default: "",
@@ -189,7 +201,7 @@ pub static SETTINGS: &[Setting] = &[
     },
     Setting {
         key: "http.hosts",
-        kind: Kind::Text,
+        kind: Kind::List,
         default: "",
         reason: "Further host names that a node without tokens answers to, separated by commas, \
                  such as that of a load balancer. IP addresses and advertised names need no entry.",
@@ -286,9 +298,21 @@ pub static SETTINGS: &[Setting] = &[
         key: "storage.free_bytes_min",
         kind: Kind::Bytes,
         default: "256MiB",
-        reason: "Writes are refused as `storage full` while the disk has less free space than \
-                 this. The database needs the rest to write out its buffer and to merge files.",
+        reason: "Puts are refused as `storage full` while the disk has less free space than this. \
+                 The rest is for deletes, bucket settings and compaction.",
         apply: |s, g| g.bytes(0..=1 << 50).map(|v| s.free_bytes_min = v),
+    },
+    Setting {
+        key: "storage.open_files_max",
+        kind: Kind::Count,
+        default: "512",
+        reason: "Files that the database keeps open; it opens others as it reads them. If the \
+                 process's hard limit on open files is too low, the node lowers this and \
+                 `http.connections_max`.",
+        apply: |s, g| {
+            let files = g.integer(32..=1_000_000)?;
+            u32::try_from(files).map(|v| s.open_tables_max = v).map_err(|error| error.to_string())
+        },
     },
     Setting {
         key: "storage.read_threads",
@@ -309,7 +333,10 @@ pub static SETTINGS: &[Setting] = &[
         key: "log.filter",
         kind: Kind::Text,
         default: "info",
-        reason: "Which lines are logged: a level, or `target=level` pairs separated by commas.",
+        reason: "Which lines are logged: `off`, `error`, `warn`, `info`, `debug` or `trace`, and \
+                 `target=level` pairs, separated by commas. Without a level for all targets, the \
+                 others log at `warn`. A warning or error appears at most 30 times a minute, and \
+                 one line counts the rest.",
         apply: |s, g| g.log_filter().map(|v| s.log_filter = v),
     },
     Setting {

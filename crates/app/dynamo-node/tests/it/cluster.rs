@@ -213,6 +213,27 @@ impl Cluster {
         std::fs::read_to_string(self.path(&format!("node-{number}/log"))).unwrap_or_default()
     }
 
+    /// Sends SIGHUP, and waits until the node has logged `expected` once more.
+    pub(crate) fn reload(&self, number: usize, expected: &str) {
+        let count = || self.log(number).matches(expected).count();
+        let before = count();
+        let process = self.nodes[number - 1].as_ref().unwrap().id();
+        kill(Pid::from_raw(i32::try_from(process).unwrap()), Signal::SIGHUP).unwrap();
+        until(expected, || count() > before);
+    }
+
+    /// The status of a request that needs a token.
+    pub(crate) fn status_with_token(&self, number: usize, token: &str) -> u16 {
+        let headers = [("authorization", &*format!("Bearer {token}"))];
+        Connection::open(self.http(number)).request("GET", "/v1/cluster", &headers, None).status
+    }
+
+    /// Runs `config --check` for a node.
+    pub(crate) fn check(&self, number: usize) -> Output {
+        let config = self.path(&format!("node-{number}/dynamo.toml"));
+        run(&["config", "--check", "--config", config.to_str().unwrap()])
+    }
+
     /// SIGKILL.
     pub(crate) fn kill(&mut self, number: usize) {
         if let Some(mut child) = self.nodes[number - 1].take() {

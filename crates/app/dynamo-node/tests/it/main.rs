@@ -9,6 +9,7 @@ mod fake_node;
 mod http_client;
 
 mod commands;
+mod environment;
 mod format_1;
 mod fuzz;
 mod hints;
@@ -24,6 +25,7 @@ mod joining;
 mod machines;
 mod metrics;
 mod native_clients;
+mod reloading;
 mod replication;
 mod restarts;
 mod service;

@@ -176,10 +176,10 @@ fn nodes_of_different_geneses_refuse_each_other() {
         let detail = response.json()["detail"].clone();
         unreachable == serde_json::json!(["node-3"]) || detail == "no connection yet to node-3"
     });
-    cluster.wait(3, "ready alone once it has judged the others down", |response| {
-        response.status == 200
-            && response.json()["unreachable"].as_array().is_some_and(|missing| missing.len() == 2)
+    cluster.wait(3, "not ready, and says why", |response| {
+        response.status == 503 && response.json().to_string().contains("different fingerprint")
     });
+    cluster.wait_ready(1);
     // Only the node that notices the difference first counts a refusal.
     let refusals: u64 = (1..=3).map(|number| fingerprints_refused(&cluster, number)).sum();
     assert!(refusals > 0, "nobody counted a refusal");

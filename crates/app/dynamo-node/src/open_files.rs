@@ -1,0 +1,28 @@
+//! Divides the limit on open files, so that connections never take the files of the database.
+
+use nix::sys::resource::{Resource, getrlimit, setrlimit};
+
+use crate::settings::Settings;
+
+/// Files for everything else: the database's logs and compactions, health checks, name resolution.
+const OTHERS: u32 = 128;
+
+/// Raises the soft limit to the hard one, and lowers the settings to what fits into it.
+pub(crate) fn fit(settings: &mut Settings) -> std::io::Result<()> {
+    let (soft, hard) = getrlimit(Resource::RLIMIT_NOFILE)?;
+    let limit = setrlimit(Resource::RLIMIT_NOFILE, hard, hard).map_or(soft, |()| hard);
+    let available = u32::try_from(limit).unwrap_or(u32::MAX).saturating_sub(OTHERS).max(2);
+    let tables = settings.open_tables_max.min(available / 2);
+    settings.open_tables_max = tables;
+    let connections_max = usize::try_from(available - tables).unwrap_or(usize::MAX);
+    if connections_max < settings.http.connections_max {
+        tracing::warn!(
+            limit,
+            connections_max,
+            "the limit on open files allows fewer connections than `http.connections_max`; raise \
+             it with `ulimit -n` or LimitNOFILE="
+        );
+        settings.http.connections_max = connections_max;
+    }
+    Ok(())
+}

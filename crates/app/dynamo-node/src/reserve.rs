@@ -1,0 +1,33 @@
+//! Decides which rows may use the disk's reserve, so that users can free a full disk.
+
+use bytes::Bytes;
+use dynamo_protocol::{Column, rows};
+use dynamo_storage::StorageEngine;
+use dynamo_versioning::{Record, StoredRecord};
+
+use crate::effect_executor::storage_column;
+
+/// Whether a row brings no new value to the disk. That holds for deletes, and for the rows that
+/// collection and operators need: bucket settings, clocks and members.
+pub(crate) fn adds_no_value(
+    engine: &dyn StorageEngine,
+    column: dynamo_storage::Column,
+    key: &[u8],
+    row: &Bytes,
+) -> bool {
+    let decode: fn(&Bytes) -> Option<Record> = if column == storage_column(Column::Objects) {
+        |row| Some(StoredRecord::decode(row).ok()?.record)
+    } else if column == storage_column(Column::Hints) {
+        |row| Some(rows::decode_hint(row)?.1.record)
+    } else {
+        return true;
+    };
+    let Some(new) = decode(row) else { return false };
+    let mut values = new.siblings().iter().filter(|sibling| !sibling.is_tombstone()).peekable();
+    if values.peek().is_none() {
+        return true;
+    }
+    // A delete leaves concurrent values in the row. They are not new if the old row has them.
+    let old = engine.get(column, key).ok().flatten().as_ref().and_then(decode);
+    old.is_some_and(|old| values.all(|value| old.sibling(value.dot).is_some()))
+}

@@ -1,0 +1,50 @@
+//! Finds members at the addresses of the setting `seeds`.
+//!
+//! A seed only tells which node listens at its address. The transport then dials that node like any
+//! other, and gossip brings the addresses of the remaining members.
+
+use std::collections::btree_map::{BTreeMap, Entry};
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use dynamo_transport::{DialError, Endpoint, PeerName};
+
+/// The pause before each round. Members at their known addresses connect within the first one.
+const PAUSE: Duration = Duration::from_secs(2);
+
+/// Addresses of one host name that a round tries. A single node that answers is enough.
+const ADDRESSES_MAX: usize = 8;
+
+/// Watches one seed until the future is dropped. A connected node is not asked again.
+pub(crate) async fn watch(endpoint: Arc<Endpoint>, seed: String) {
+    let is_missing =
+        |name: &PeerName| *name != endpoint.identity().name && !endpoint.is_linked(name);
+    let mut found: BTreeMap<SocketAddr, PeerName> = BTreeMap::new();
+    loop {
+        tokio::time::sleep(PAUSE).await;
+        let addresses: Vec<_> = match tokio::net::lookup_host(&seed).await {
+            Ok(addresses) => addresses.take(ADDRESSES_MAX).collect(),
+            Err(error) => {
+                tracing::warn!(seed, %error, "cannot resolve a seed; check `seeds` and DNS");
+                continue;
+            }
+        };
+        found.retain(|address, name| addresses.contains(address) && !is_missing(name));
+        for address in addresses {
+            let Entry::Vacant(entry) = found.entry(address) else { continue };
+            match endpoint.identify(address).await.map(|name| entry.insert(name)) {
+                Ok(name) if is_missing(name) => endpoint.add_peer(name, address),
+                Ok(_) => {}
+                // The node is down, or the address is of a family that this node does not use.
+                Err(error @ (DialError::Timeout { .. } | DialError::Start { .. })) => {
+                    tracing::debug!(seed, %error, "cannot reach a seed");
+                }
+                Err(error) => {
+                    let error: &dyn std::error::Error = &error;
+                    tracing::warn!(seed, error, "cannot connect to a seed; check `seeds`");
+                }
+            }
+        }
+    }
+}

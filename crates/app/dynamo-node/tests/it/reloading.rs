@@ -1,0 +1,64 @@
+//! SIGHUP: tokens, certificate and log filter change while the node runs.
+
+use std::fs;
+use std::time::Duration;
+
+use dynamo_transport::certificates::{Authority, PeerKey};
+use dynamo_transport::{Identity, Role};
+
+use crate::cluster::{Cluster, errors, replace, until};
+
+#[test]
+fn tokens_and_log_filter_are_reloaded_together_or_not_at_all() {
+    let mut cluster = Cluster::create_on_machines(3);
+    let (config, token) = (cluster.path("node-1/dynamo.toml"), cluster.path("node-1/http-token"));
+    replace(&config, "genesis =", "log.filter = 'error'\ngenesis =");
+    cluster.run(1);
+    cluster.wait(1, "there", |_| true);
+    let (old, new) = (fs::read_to_string(&token).unwrap(), "a-new-token-of-some-length");
+    let statuses = || [old.trim(), new].map(|token| cluster.status_with_token(1, token));
+
+    fs::write(&token, new).unwrap();
+    replace(&config, "'error'", "'verbose'");
+    cluster.reload(1, "`verbose` is not a log filter");
+    assert_eq!(statuses(), [200, 401]);
+
+    replace(&config, "'verbose'", "'info'");
+    cluster.reload(1, "reloaded tokens");
+    assert_eq!(statuses(), [401, 200]);
+    assert!(!cluster.log(1).contains("restart the node"));
+
+    replace(&config, "genesis =", "limits.siblings_max = 7\ngenesis =");
+    cluster.reload(1, "restart the node");
+
+    fs::write(&config, "").unwrap();
+    cluster.reload(1, "cannot reload");
+    assert_eq!(statuses(), [401, 200], "an emptied file opens the node to nobody");
+}
+
+#[test]
+fn an_expired_certificate_is_reported_and_renewed_without_a_restart() {
+    let mut cluster = Cluster::create(3);
+    let read = |name| fs::read_to_string(cluster.path(name)).unwrap();
+    let certificate = "node-1/identity/certificate.pem";
+    let (valid, key) = (read(certificate), read("node-1/identity/key.pem"));
+    let name = Identity::from_pem(valid.as_bytes(), key.as_bytes()).unwrap().peer().name.clone();
+    let authority = Authority::from_pem(&read("ca/certificate.pem"), &read("ca/key.pem")).unwrap();
+    let key = PeerKey::from_pem(&key).unwrap();
+    let expired = authority.issue_for(&key, Role::Node, &name, Duration::ZERO).unwrap();
+    fs::write(cluster.path(certificate), expired.certificate_pem).unwrap();
+    until("the check fails", || !cluster.check(1).status.success());
+    assert!(errors(&cluster.check(1)).contains("expired"));
+
+    (1..=3).for_each(|number| cluster.run(number));
+    cluster.wait(1, "not ready, and says why", |response| {
+        response.status == 503 && response.json().to_string().contains("expired")
+    });
+    cluster.wait_ready(2);
+    until("a peer warns", || cluster.log(2).contains("expired"));
+    cluster.reload(1, "cannot reload");
+
+    fs::write(cluster.path(certificate), valid).unwrap();
+    cluster.reload(1, "reloaded");
+    cluster.wait(1, "connected", |ready| ready.json()["unreachable"] == serde_json::json!([]));
+}
