@@ -36,17 +36,15 @@ pub(crate) fn open(
     match engine.recovery() {
         Recovery::Clean => {}
         Recovery::TornTail => {
-            tracing::info!("the log ended within a write that nobody was told of");
+            tracing::info!("the log ends in an unacknowledged write; nothing is lost");
         }
         Recovery::Shortened => tracing::error!(
             "the log was damaged: this node's data is that of an earlier moment. It starts \
-             incomplete: it says of no key that it has no value, and does not count in reads, until \
-             the other replicas have filled it again"
+             incomplete, and does not count in reads until the other replicas have refilled it"
         ),
         Recovery::Missing => tracing::error!(
             "this node ran before and its database is gone: its disk was replaced or wiped. It starts \
-             empty and incomplete: it says of no key that it has no value, and does not count in \
-             reads, until the other replicas have filled it again"
+             empty, and does not count in reads until the other replicas have refilled it"
         ),
     }
     Ok(engine)
@@ -63,11 +61,11 @@ pub(crate) fn recover(engine: &RocksDbEngine) -> Result<Recovered, ScanError> {
                 meta.push((Bytes::copy_from_slice(key), Some(Bytes::copy_from_slice(value))));
             }
             ScanItem::DamagedRow { key } => {
-                tracing::error!(?key, "a row that the node starts with is damaged");
+                tracing::error!(?key, "a metadata row is damaged");
                 meta.push((Bytes::copy_from_slice(key), None));
             }
             ScanItem::DamagedRange { from, until } => {
-                tracing::error!(?from, ?until, "rows that the node starts with cannot be read");
+                tracing::error!(?from, ?until, "cannot read a range of metadata rows");
                 meta.push((Bytes::copy_from_slice(from), None));
             }
         }

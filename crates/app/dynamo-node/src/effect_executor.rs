@@ -129,7 +129,7 @@ impl EffectExecutor {
             }
             Effect::LivenessChanged { node, liveness } => {
                 let name = self.peers.name(node);
-                tracing::info!(%node, name, liveness = liveness.name(), "what is thought of a member changed");
+                tracing::info!(%node, name, liveness = liveness.name(), "a member's liveness changed");
                 None
             }
             Effect::Reply { client, reply } => {
@@ -140,7 +140,7 @@ impl EffectExecutor {
                         }
                     }
                     Some(Waiter::Native(call)) => self.native.reply(&mut self.links, call, reply),
-                    None => tracing::error!(?client, "a reply that nobody waits for"),
+                    None => tracing::error!(?client, "no client waits for this reply"),
                 }
                 None
             }
@@ -245,10 +245,7 @@ impl EffectExecutor {
         let Some(acknowledge) = self.acknowledge_recovery.take() else { return };
         // This syncs a directory, so a thread of the pool does it and not the event loop.
         let queued = self.reads.submit(Box::new(move |_| match acknowledge() {
-            Ok(()) => tracing::info!(
-                "it is noted durably which partitions lack what was acknowledged: a restart goes on \
-                 from there"
-            ),
+            Ok(()) => tracing::info!("recorded which partitions are incomplete"),
             Err(error) => tracing::warn!(
                 %error,
                 "cannot confirm to the database that its loss was noted: the next start begins \
@@ -313,7 +310,7 @@ impl ScanRequest {
         let scanned = engine.scan(storage_column(self.column), &range, visit);
         let failed = match scanned {
             Err(error) => Some(error.to_string()),
-            Ok(()) if damaged_range => Some("a stretch of the range is damaged".to_owned()),
+            Ok(()) if damaged_range => Some("part of the range is damaged".to_owned()),
             Ok(()) => None,
         };
         Event::Scanned { scan: self.scan, rows, end: end && failed.is_none(), failed }
@@ -330,11 +327,11 @@ fn stored(done: Done) -> Event {
     let result = match done.result {
         Ok(()) => StoreResult::Applied { synced: done.synced },
         Err(WriteError::DiskFull { detail }) => {
-            tracing::warn!(%detail, "the disk is full: a write was refused");
+            tracing::warn!(%detail, "refused a write: the disk is full; free some space");
             StoreResult::Refused
         }
         Err(error) => {
-            tracing::error!(%error, "a write failed: this node takes no more writes");
+            tracing::error!(%error, "a write failed, so all writes stop; check the disk, then restart");
             StoreResult::Failed
         }
     };

@@ -334,7 +334,7 @@ impl Turn<'_> {
     /// what such a node may do. This function only bounds how many of them are connected at once.
     fn accepted(&mut self, peer: &PeerIdentity) -> Option<NodeId> {
         let Ok(node) = peer.name.as_str().parse() else {
-            tracing::warn!(%peer, "not the name of a node");
+            tracing::warn!(%peer, "refused a peer: its certificate holds no node id");
             return None;
         };
         let EffectExecutor { links, peers, .. } = &mut self.event_loop.executor;
@@ -345,10 +345,10 @@ impl Turn<'_> {
         let strangers = links.nodes().filter(|other| *other != node && !peers.contains(*other));
         if strangers.count() >= STRANGERS_MAX {
             links.counters.strangers_refused += 1;
-            tracing::warn!(%peer, "a node that is no member was refused: there are too many of them");
+            tracing::warn!(%peer, "refused an unknown node: too many are connected; add fewer at a time");
             return None;
         }
-        tracing::info!(%peer, "a node that is no member: it may want to join");
+        tracing::info!(%peer, "an unknown node connected; it may want to join");
         Some(node)
     }
 

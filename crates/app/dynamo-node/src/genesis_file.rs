@@ -44,7 +44,7 @@ pub enum GenesisFileError {
         message: String,
     },
     /// A cluster id or node id is malformed.
-    #[error("{}: `{text}` is no {what}", path.display())]
+    #[error("{}: `{text}` is not a valid {what}", path.display())]
     Identity {
         /// The file.
         path: PathBuf,
@@ -73,7 +73,7 @@ pub enum GenesisFileError {
         format: u16,
     },
     /// N has an impossible value.
-    #[error("{}: replication cannot be that", path.display())]
+    #[error("{}: `replication` is out of range", path.display())]
     Replication {
         /// The file.
         path: PathBuf,
@@ -81,7 +81,7 @@ pub enum GenesisFileError {
         source: ReplicationError,
     },
     /// Q has an impossible value.
-    #[error("{}: partitions cannot be that", path.display())]
+    #[error("{}: `partitions` is invalid", path.display())]
     Partitions {
         /// The file.
         path: PathBuf,
@@ -89,7 +89,7 @@ pub enum GenesisFileError {
         source: PartitionCountError,
     },
     /// The values contradict each other.
-    #[error("{}: this is no genesis", path.display())]
+    #[error("{}: the genesis is invalid", path.display())]
     Unsound {
         /// The file.
         path: PathBuf,
@@ -253,13 +253,13 @@ mod tests {
     fn a_file_that_is_no_genesis_is_refused_by_name() {
         let text = render(&sample());
         for (from, to, expected) in [
-            ("replication = 3", "replication = 9", "replication cannot be that"),
-            ("replication = 3", "replication = 4", "this is no genesis"),
-            ("partitions = 16", "partitions = 17", "partitions cannot be that"),
+            ("replication = 3", "replication = 9", "`replication` is out of range"),
+            ("replication = 3", "replication = 4", "the genesis is invalid"),
+            ("partitions = 16", "partitions = 17", "`partitions` is invalid"),
             ("partitions = 16", "partition = 16", "unknown field"),
             ("format = 2", "format = 9", "start a later one"),
-            ("id = \"0000000000000001\"", "id = \"1\"", "`1` is no node id"),
-            ("id = \"0000000000000001\"", "id = \"0000000000000002\"", "this is no genesis"),
+            ("id = \"0000000000000001\"", "id = \"1\"", "`1` is not a valid node id"),
+            ("id = \"0000000000000001\"", "id = \"0000000000000002\"", "the genesis is invalid"),
             ("ca_fingerprint = \"09", "ca_fingerprint = \"0", "64 hexadecimal digits"),
         ] {
             assert!(text.contains(from), "{from}");

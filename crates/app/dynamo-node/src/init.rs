@@ -85,7 +85,7 @@ pub enum InitError {
         path: PathBuf,
     },
     /// The system gave no randomness.
-    #[error("the system gives no randomness")]
+    #[error("cannot get random bytes from the system")]
     Randomness(#[source] getrandom::Error),
     /// A certificate could not be made.
     #[error("cannot make certificates")]
@@ -94,7 +94,7 @@ pub enum InitError {
     #[error("cannot read the certificate just made")]
     Certificate(#[from] CertificateError),
     /// The plan gives no valid genesis.
-    #[error("these nodes make no cluster")]
+    #[error("these nodes cannot form a cluster")]
     Genesis(#[from] GenesisError),
     /// A file could not be written.
     #[error(transparent)]
@@ -353,7 +353,7 @@ fn remove_made(files: &[&Path], directories: &[&Path]) {
         if let Err(error) = removed
             && path.exists()
         {
-            tracing::warn!(path = %path.display(), %error, "cannot remove what was made");
+            tracing::warn!(path = %path.display(), %error, "cannot clean up after the failure");
         }
     }
 }

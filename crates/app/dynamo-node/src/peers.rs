@@ -121,16 +121,16 @@ fn log_own_status(name: &str, status: MemberStatus) {
     match status {
         MemberStatus::Joining => tracing::info!(
             name,
-            "this node is joining: it gets its share once `dynamo cluster commit --join` was committed"
+            "this node is joining: run `dynamo cluster commit --join` to give it partitions"
         ),
         MemberStatus::Active => tracing::info!(name, "this node is a member"),
         MemberStatus::Leaving => tracing::info!(
             name,
-            "this node is leaving: keep it running until it is removed, it hands over what it has"
+            "this node is leaving: keep it running until it has transferred its data and is removed"
         ),
         MemberStatus::Removed => tracing::warn!(
             name,
-            "this node was removed from the cluster: it is needed no more and can be stopped for good"
+            "this node was removed from the cluster and can be stopped for good"
         ),
     }
 }
@@ -154,7 +154,7 @@ async fn keep_resolved(endpoint: Weak<Endpoint>, name: PeerName, address: String
                 REFRESH
             }
             Err(error) => {
-                tracing::warn!(%name, address, %error, "an address cannot be resolved");
+                tracing::warn!(%name, address, %error, "cannot resolve a member's address");
                 RETRY
             }
         };

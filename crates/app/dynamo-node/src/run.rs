@@ -71,8 +71,8 @@ pub enum RunError {
     RunMarker(#[from] RunMarkerError),
     /// The genesis file does not name this node, and settings that it needs to join are missing.
     #[error(
-        "node {node}, whose identity is in {}, is no member of {}, and to join its cluster it needs \
-         {missing}: `dynamo-node add-node` makes a configuration with all of it",
+        "node {node}, whose identity is in {}, is not listed in {}, and to join that cluster it needs \
+         {missing}; `dynamo-node add-node` writes a complete configuration",
         identity.display(), genesis.display()
     )]
     CannotJoin {
@@ -86,7 +86,7 @@ pub enum RunError {
         missing: String,
     },
     /// The address that the node advertises does not resolve, so the node cannot listen on it.
-    #[error("{address} cannot be listened on: it has no address on this machine")]
+    #[error("cannot listen on {address}: the name does not resolve")]
     Address {
         /// The address.
         address: String,
@@ -109,7 +109,7 @@ pub enum RunError {
     #[error("the data directory cannot be used")]
     Format(#[from] FormatError),
     /// The database cannot be opened.
-    #[error("the database does not open")]
+    #[error("cannot open the database")]
     Open(#[from] OpenError),
     /// A new database could not be synced.
     #[error("the new database cannot be synced")]
@@ -118,13 +118,13 @@ pub enum RunError {
     #[error("the database cannot be read")]
     Recover(#[from] ScanError),
     /// The system gave no randomness.
-    #[error("the system gives no randomness")]
+    #[error("cannot get random bytes from the system")]
     Randomness(#[source] getrandom::Error),
     /// The state machine refused its configuration.
-    #[error("the node's machine does not start")]
+    #[error("cannot start the state machine")]
     Start(#[from] StartError),
     /// The QUIC endpoint cannot be created.
-    #[error("QUIC does not start")]
+    #[error("cannot start QUIC")]
     Quic(#[from] BindError),
     /// The HTTP server cannot listen.
     #[error("HTTP cannot listen on {address}")]
@@ -409,7 +409,7 @@ async fn run_within(at_start: Settings, load: LoadSettings) -> Result<(), RunErr
         peers,
         format,
     )
-    .map_err(system("start the threads of the disk"))?;
+    .map_err(system("start the storage threads"))?;
     let event_loop = EventLoop::new(machine, clock, executor);
 
     let counters = Arc::clone(&endpoint);
@@ -450,13 +450,13 @@ async fn run_within(at_start: Settings, load: LoadSettings) -> Result<(), RunErr
         stop.send_replace(true);
         // Stop HTTP first, because its last requests still need the state machine.
         if let Err(error) = server.await {
-            tracing::error!(%error, "the HTTP server ended badly");
+            tracing::error!(%error, "the HTTP server failed");
         }
         handle.stop(by).await;
     });
     let events = event_loop.run(Sources { inputs, results, events }).await;
     if let Err(error) = stopping.await {
-        tracing::error!(%error, "stopping went wrong");
+        tracing::error!(%error, "the shutdown task failed");
     }
     background.shutdown().await;
     endpoint.shutdown().await;

@@ -34,7 +34,7 @@ pub enum RunMarkerError {
         source: io::Error,
     },
     /// The marker cannot be written. Without it, the node would not notice the loss of its disk.
-    #[error("cannot write {}: a node leaves word there that it has run", path.display())]
+    #[error("cannot write {}, which records that this node has run", path.display())]
     Write {
         /// The file.
         path: PathBuf,
@@ -43,8 +43,8 @@ pub enum RunMarkerError {
     },
     /// Another process runs with this identity.
     #[error(
-        "{} is locked: another process runs with this identity. A node runs once; a copy of its data \
-         does not make a second one",
+        "{} is locked: another process runs with this identity; stop it, or create a \
+         second node with `dynamo-node add-node`",
         path.display()
     )]
     InUse {

@@ -17,6 +17,6 @@ pub(crate) fn stopping() {
 
 fn tell(state: NotifyState<'_>) {
     if let Err(error) = sd_notify::notify(&[state]) {
-        tracing::warn!(%error, "systemd cannot be told how this node is");
+        tracing::warn!(%error, "cannot notify systemd");
     }
 }

@@ -123,7 +123,7 @@ pub enum StampError {
         expected: Box<DirectoryStamp>,
     },
     /// The directory holds files but no stamp, so its owner is unknown.
-    #[error("{} is not empty and has no stamp, so it is not known whose it is", path.display())]
+    #[error("{} is not empty and has no stamp, so its owner is unknown", path.display())]
     Unstamped {
         /// The directory that could not be claimed.
         path: PathBuf,

@@ -63,9 +63,7 @@ pub enum AddNodeError {
         name: String,
     },
     /// The genesis file has a node of this name already.
-    #[error(
-        "the genesis file has a node {name} already: choose another name, for names say who joins and who leaves"
-    )]
+    #[error("the genesis file has a node {name} already; choose another name")]
     NameTaken {
         /// The name.
         name: String,
@@ -90,7 +88,7 @@ pub enum AddNodeError {
         zones: Vec<String>,
     },
     /// The zone's name is invalid.
-    #[error("`{zone}` is no zone: give it 1 to 64 letters, digits, `.`, `_`, `-`")]
+    #[error("`{zone}` is not a valid zone: use 1 to 64 letters, digits, `.`, `_`, `-`")]
     Zone {
         /// The zone.
         zone: String,
@@ -102,7 +100,7 @@ pub enum AddNodeError {
         path: PathBuf,
     },
     /// A file that `init` left with the operator cannot be read.
-    #[error("cannot read {}, which `dynamo-node init` left with the operator", path.display())]
+    #[error("cannot read {}, which `dynamo-node init` created", path.display())]
     Read {
         /// The file.
         path: PathBuf,
@@ -355,7 +353,7 @@ mod tests {
         std::fs::remove_file(directory.join("ca/key.pem")).unwrap();
         let refused = add_node(&NodePlan { name: "node-5".into(), ..plan(&directory) });
         let refused = refused.unwrap_err().to_string();
-        assert!(refused.contains("ca/key.pem, which `dynamo-node init` left"), "{refused}");
+        assert!(refused.contains("ca/key.pem, which `dynamo-node init` created"), "{refused}");
         assert!(!directory.join("node-5").exists());
     }
 
@@ -377,7 +375,7 @@ mod tests {
         check(|p| p.address = "host".into(), "`host` is not host:port");
         check(|p| p.http_address = "host:0".into(), "`host:0` is not host:port");
         check(|p| p.weight = 0, "the smallest weight is 1");
-        check(|p| p.zone = Some("a b".into()), "`a b` is no zone");
+        check(|p| p.zone = Some("a b".into()), "`a b` is not a valid zone");
     }
 
     #[test]

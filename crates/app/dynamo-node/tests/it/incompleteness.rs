@@ -115,6 +115,6 @@ fn a_node_that_cannot_leave_word_of_its_start_does_not_start() {
     std::fs::create_dir(cluster.path("node-1/identity/has-run.new")).unwrap();
     let output = cluster.command(1).output().unwrap();
     assert_eq!(output.status.code(), Some(1));
-    let expected = "a node leaves word there that it has run";
+    let expected = "which records that this node has run";
     assert!(errors(&output).contains(expected), "{}", errors(&output));
 }

@@ -65,7 +65,7 @@ fn a_node_that_the_genesis_does_not_name_is_refused() {
     let text = std::fs::read_to_string(&genesis).unwrap();
     let shorter = text.rsplit_once("[[members]]").unwrap().0;
     std::fs::write(&genesis, shorter).unwrap();
-    refused(&cluster, 4, &[], "is no member of");
+    refused(&cluster, 4, &[], "is not listed in");
 }
 
 /// All files below a directory, with their content.

@@ -65,7 +65,7 @@ pub enum OpenError {
         name: &'static str,
     },
     /// The database has columns that the options do not list.
-    #[error("the columns on disk are others: {detail}")]
+    #[error("the database has unknown columns: {detail}")]
     Columns {
         /// The message from RocksDB.
         detail: String,
@@ -122,7 +122,7 @@ pub(super) fn open(
     if strict.kind() != ErrorKind::Corruption {
         return Err(open_error(&strict, options));
     }
-    tracing::warn!(error = %strict, "the log is not whole");
+    tracing::warn!(error = %strict, "the log is unfinished or damaged");
 
     // Find where the log ends if its only fault is an unfinished record. Both checks only read:
     // nothing on disk changes before the marker is written.
@@ -206,7 +206,7 @@ fn end_of_torn_log(options: &OpenOptions, cache: &Cache) -> Option<u64> {
             families.retain(|family| existing.iter().any(|name| name == family.name()));
             Database::open_cf_descriptors_read_only(&database, &options.directory, families, false)
         })
-        .inspect_err(|error| tracing::warn!(%error, "the log is not merely unfinished"))
+        .inspect_err(|error| tracing::warn!(%error, "the log is damaged before its end"))
         .ok()
         .map(|db| db.latest_sequence_number())
 }

@@ -67,10 +67,7 @@ impl GradualRemoval {
                 freed = matches!(looked, Ok(true));
                 let failed = looked.err().map(|error| error.to_string());
                 if let Some(error) = failed.as_ref().filter(|_| failed != told) {
-                    tracing::warn!(
-                        error,
-                        "some removed files give their space back at once, or later"
-                    );
+                    tracing::warn!(error, "cannot free the space of deleted files gradually");
                 }
                 told = failed;
                 if !freed {
@@ -95,12 +92,12 @@ pub(super) fn finish(directory: &Path) {
                 Err(error) => Err(error),
             };
             if let Err(error) = freed {
-                tracing::warn!(path = %path.display(), %error, "cannot remove a file that nobody needs");
+                tracing::warn!(path = %path.display(), %error, "cannot remove an obsolete file");
             }
         }
     });
     if let Err(error) = outcome {
-        tracing::warn!(path = %names.display(), %error, "cannot look for files that nobody needs");
+        tracing::warn!(path = %names.display(), %error, "cannot list obsolete files");
     }
 }
 

@@ -44,7 +44,7 @@ pub(super) fn scan(
         match rows.status() {
             Ok(()) => return Ok(()),
             Err(error) if status::is_damage(&error) => {
-                tracing::error!(%error, column = column.0, "a scan met damage");
+                tracing::error!(%error, column = column.0, "a scan found damage");
             }
             Err(error) => return Err(ScanError::Io { detail: error.into_string() }),
         }

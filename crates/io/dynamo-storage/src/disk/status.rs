@@ -31,7 +31,7 @@ pub(super) fn is_damage(error: &rocksdb::Error) -> bool {
 
 pub(super) fn read_error(error: &rocksdb::Error, column: Column, key: &[u8]) -> ReadError {
     if is_damage(error) {
-        tracing::error!(%error, column = column.0, "a read met damage");
+        tracing::error!(%error, column = column.0, "a read found damage");
         return ReadError::Damaged { column, key: Bytes::copy_from_slice(key) };
     }
     ReadError::Io { detail: error.to_string() }
