@@ -196,7 +196,7 @@ impl FileReader<'_> {
     fn apply(&self, settings: &mut Settings) -> Result<(), ConfigError> {
         let table = DeTable::parse(self.text).map_err(|error| ConfigError::Syntax {
             origin: self.origin(&error.span().unwrap_or(0..0)),
-            message: error.message().to_owned(),
+            message: syntax_message(self.text, &error),
         })?;
         self.apply_table(settings, table.get_ref(), "")
     }
@@ -347,7 +347,17 @@ fn is_table_of_settings(key: &str) -> bool {
     SETTINGS.iter().any(|setting| setting.key.starts_with(&prefix))
 }
 
-fn line_and_column(text: &str, offset: usize) -> (usize, usize) {
+/// The parser's message, and the likely cause if the line was pasted.
+pub(crate) fn syntax_message(text: &str, error: &toml::de::Error) -> String {
+    let line =
+        error.span().and_then(|span| text.lines().nth(line_and_column(text, span.start).0 - 1));
+    match line.and_then(dynamo_text::pasting_mistake) {
+        Some(cause) => format!("{}: {cause}", error.message()),
+        None => error.message().to_owned(),
+    }
+}
+
+pub(crate) fn line_and_column(text: &str, offset: usize) -> (usize, usize) {
     let before = text.get(..offset).unwrap_or(text);
     let line = before.matches('\n').count() + 1;
     let column = before.rsplit('\n').next().unwrap_or("").chars().count() + 1;
@@ -398,6 +408,9 @@ mod tests {
             ("[timing]\nhop_timeout = 5", "dynamo.toml:2:15: timing.hop_timeout: expected a str"),
             ("[http]\ninsecure = \"true\"", "dynamo.toml:2:12: http.insecure: expected `true`"),
             ("[limits]\nvalue_bytes_max = \"17MiB\"", "dynamo.toml:2:19: limits.value_bytes_max"),
+            ("\ndata =\u{a0}'x'", "the invisible character U+00A0"),
+            ("data = “x”", "the typographic quote “"),
+            ("```toml\n", "a Markdown fence"),
             ("data = [", "dynamo.toml:1:"),
             ("[nothing]\n", "dynamo.toml:1:2: there is no setting `nothing`"),
             ("[[http.tokens]]\nprincipal = \"a\"", "dynamo.toml:1:1: http.tokens: `token` is"),
@@ -477,7 +490,7 @@ mod tests {
             (format!("{}b = 1", "a.".repeat(10_000)), "dynamo.toml:1:"),
             (format!("join.weight = {}", "9".repeat(100)), "a smaller number"),
             (format!("seeds = [{}]", "'a:1',".repeat(65)), "more than 64"),
-            ("#".repeat(dynamo_text::FILE_BYTES_MAX + 1), "larger than 4 MiB"),
+            ("#".repeat(dynamo_text::FILE_BYTES_MAX + 1), "larger than 1 MiB"),
         ] {
             let refused = anyhow::Error::from(load_text(&text, &[], &[]).unwrap_err());
             assert!(format!("{refused:#}").contains(expected), "{refused:#}");

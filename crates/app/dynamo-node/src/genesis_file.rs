@@ -14,6 +14,8 @@ use dynamo_types::{
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
+use crate::config_file::{line_and_column, syntax_message};
+
 /// What a genesis file says.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct GenesisFile {
@@ -147,8 +149,11 @@ pub fn read_whole(path: &Path) -> Result<GenesisFile, GenesisFileError> {
 
 fn parse(text: &str, path: &Path) -> Result<GenesisFile, GenesisFileError> {
     let file = || path.to_owned();
-    let toml: GenesisToml = toml::from_str(text)
-        .map_err(|error| GenesisFileError::Syntax { path: file(), message: error.to_string() })?;
+    let toml: GenesisToml = toml::from_str(text).map_err(|error| {
+        let (line, column) = line_and_column(text, error.span().map_or(0, |span| span.start));
+        let message = format!("line {line}, column {column}: {}", syntax_message(text, &error));
+        GenesisFileError::Syntax { path: file(), message }
+    })?;
     if !(Format::FIRST.0..=Format::NEWEST.0).contains(&toml.format) {
         return Err(GenesisFileError::Format { path: file(), format: toml.format });
     }

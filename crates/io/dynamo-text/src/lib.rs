@@ -10,9 +10,11 @@
 //! ```
 
 mod decoder;
+mod pasted;
 mod shell;
 mod whole;
 
 pub use decoder::Decoder;
+pub use pasted::pasting_mistake;
 pub use shell::shell_word;
 pub use whole::{FILE_BYTES_MAX, decode, read};

@@ -6,9 +6,9 @@ use std::path::Path;
 
 use crate::decoder::{Decoder, invalid};
 
-/// The largest file that [`read`] accepts. The genesis file of a thousand nodes needs a tenth of
-/// this, and a wrong path such as `/dev/zero` is refused at once.
-pub const FILE_BYTES_MAX: usize = 4 << 20;
+/// The largest file that [`read`] accepts. The genesis file of 2,048 nodes needs less than half of
+/// this, and a TOML parser may need a few hundred times the size of a file in memory.
+pub const FILE_BYTES_MAX: usize = 1 << 20;
 
 /// Reads and decodes a small file.
 ///

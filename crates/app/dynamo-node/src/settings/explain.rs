@@ -116,7 +116,7 @@ These rules hold for `dynamo.toml`, `genesis.toml`, certificates, keys, the clus
 |---|---|
 | encoding | UTF-8 or UTF-16, with or without a byte order mark |
 | line ends | LF, CRLF or CR |
-| limits | 4 MiB a file, and 80 levels of nesting in TOML |
+| limits | 1 MiB a file, and 80 levels of nesting in TOML |
 | permissions | Secrets, `dynamo.toml` and the data are created for their owner alone. A start or a check warns if other users have access. |
 
 ## Forms of values
