@@ -110,6 +110,8 @@ impl Partitions for Replica {
             incomplete: !partition.is_complete(),
             one_at_a_time: partition.incomplete.as_ref().is_some_and(|i| !i.has_exchanged),
             losses: partition.losses,
+            records: partition.counted.records,
+            bytes: partition.counted.bytes,
         })
     }
 

@@ -82,6 +82,8 @@ impl Partitions for Copy {
             clock,
             incomplete: false,
             losses: 0,
+            records: self.rows.len() as u64,
+            bytes: (self.rows.len() * VALUE_BYTES) as u64,
         };
         (partition == PARTITION).then_some(state)
     }

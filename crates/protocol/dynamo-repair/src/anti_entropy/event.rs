@@ -26,6 +26,10 @@ pub struct PartitionState<'a> {
     /// How often the copy has become incomplete. A session's result does not count if this number
     /// has grown since the session began.
     pub losses: u64,
+    /// The approximate number of records. If it is 0, the tree is never folded.
+    pub records: u64,
+    /// The approximate size of all records, in bytes.
+    pub bytes: u64,
 }
 
 /// This node's copies of all partitions.

@@ -6,7 +6,7 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use dynamo_merkle::NodePath;
+use dynamo_merkle::{NodePath, Sum};
 use dynamo_messages::repair::{
     Answer, Opening, Question, Refusal, RootsAnswer, RootsQuestion, SessionId, StateMessage,
 };
@@ -18,7 +18,9 @@ use rand_xoshiro::Xoshiro256PlusPlus;
 
 use super::config::AntiEntropyConfig;
 use super::counters::AntiEntropyCounters;
-use super::event::{AntiEntropyEffect, AntiEntropyEvent, Partitions, ReadId, StateToken};
+use super::event::{
+    AntiEntropyEffect, AntiEntropyEvent, PartitionState, Partitions, ReadId, StateToken,
+};
 use super::finding::{Sides, Snapshot};
 use super::peers::{Asked, Peers};
 use super::roots::root_of;
@@ -32,6 +34,10 @@ const LEAVES_ANSWERED_MAX: usize = 256;
 /// While all sessions with a peer together have this many bytes of records under way, they send no
 /// more. The peer's lane holds 35 MiB and drops the rest, and a session that loses a message fails.
 const PEER_BYTES_MAX: usize = 16 << 20;
+/// Records in an average leaf of a folded tree. Requests wait while the node hashes a leaf.
+const FOLDED_RECORDS_MAX: u64 = 256;
+/// Bytes in an average leaf of a folded tree. The peer hears nothing while the node reads a leaf.
+const FOLDED_BYTES_MAX: u64 = 1 << 20;
 
 /// The state machine of a node's anti-entropy:
 ///
@@ -572,12 +578,13 @@ impl AntiEntropy {
         let partition = opening.partition;
         let is_shared = self.peers.link(key.peer, partition).is_some();
         let mine = snapshot(partition, self.config.node, key.peer, partitions);
-        let Some(mine) = mine.filter(|_| is_shared) else {
+        let Some(mut mine) = mine.filter(|_| is_shared) else {
             return self.refuse(key, Refusal::NoMember);
         };
-        if partitions.state(partition).is_none_or(|state| state.register != opening.register) {
+        let state = partitions.state(partition);
+        let Some(state) = state.filter(|state| state.register == opening.register) else {
             return self.refuse(key, Refusal::OtherRegister);
-        }
+        };
         let known = opening.known.clone();
         if !self.met(partition, key.peer, opening.clock.is_none(), known, partitions) {
             return self.refuse(key, Refusal::Busy);
@@ -603,6 +610,11 @@ impl AntiEntropy {
         let answered = self.sessions.keys().filter(|key| !key.is_initiator).count();
         if answered >= self.initiators_max().max(1) * 2 {
             return self.refuse(key, Refusal::Busy);
+        }
+        // An empty copy lacks every record. Small leaves would narrow nothing down, and each costs
+        // four scans and five messages.
+        if opening.root == Sum::EMPTY && !state.incomplete && state.records > 0 {
+            mine.tree = mine.tree.fold(folded_depth(&state));
         }
         self.counters.sessions_answered += 1;
         self.add(key, Session::answer(now, self.config, key, mine, opening));
@@ -833,6 +845,14 @@ impl AntiEntropy {
         let nanoseconds = u64::try_from(most.as_nanos()).unwrap_or(u64::MAX);
         Duration::from_nanos(self.rng.next_u64() % nanoseconds.max(1))
     }
+}
+
+/// The least depth at which the leaves of a copy are small enough to be read in one go.
+fn folded_depth(state: &PartitionState<'_>) -> u8 {
+    let by_records = state.records.div_ceil(FOLDED_RECORDS_MAX);
+    let leaves = by_records.max(state.bytes.div_ceil(FOLDED_BYTES_MAX));
+    let deepest = state.tree.depth();
+    (0..deepest).find(|depth| leaves <= 1 << (4 * depth)).unwrap_or(deepest)
 }
 
 fn is_incomplete(partition: PartitionId, partitions: &dyn Partitions) -> bool {

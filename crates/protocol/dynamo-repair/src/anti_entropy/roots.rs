@@ -40,6 +40,8 @@ mod tests {
                     clock,
                     incomplete,
                     losses: 0,
+                    records: 0,
+                    bytes: 0,
                 },
             )
         };

@@ -63,6 +63,8 @@ impl Partitions for Copies {
             clock,
             incomplete: *incomplete,
             losses: 0,
+            records: 0,
+            bytes: 0,
         })
     }
 
