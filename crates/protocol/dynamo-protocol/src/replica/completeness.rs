@@ -109,6 +109,7 @@ impl Partitions for Replica {
             clock: &partition.clock,
             incomplete: !partition.is_complete(),
             one_at_a_time: partition.incomplete.as_ref().is_some_and(|i| !i.has_exchanged),
+            is_moving: partition.is_moving(),
             losses: partition.losses,
             records: partition.counted.records,
             bytes: partition.counted.bytes,

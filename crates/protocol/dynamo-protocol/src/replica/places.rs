@@ -312,6 +312,13 @@ impl Replica {
 }
 
 impl Partition {
+    /// Whether this node or another one joins or leaves the replica set.
+    pub(super) fn is_moving(&self) -> bool {
+        matches!(self.role, Role::Joiner { .. })
+            || self.others.len() > self.members.len()
+            || !self.leavers.is_empty()
+    }
+
     /// Whether an exchange with that node is one that a transfer waits for. A joining node needs
     /// complete copies, because an incomplete one cannot vouch for acknowledged writes. Between
     /// members every exchange counts, because a leaving node only has to hand over what it has.

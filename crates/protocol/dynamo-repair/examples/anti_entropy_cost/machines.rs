@@ -82,6 +82,7 @@ impl Partitions for Copy {
             clock,
             incomplete: false,
             losses: 0,
+            is_moving: false,
             records: self.rows.len() as u64,
             bytes: (self.rows.len() * VALUE_BYTES) as u64,
         };

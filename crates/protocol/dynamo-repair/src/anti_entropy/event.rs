@@ -23,6 +23,8 @@ pub struct PartitionState<'a> {
     /// Whether one exchange has to fill the copy before others begin. Two at once would both
     /// transfer everything.
     pub one_at_a_time: bool,
+    /// Whether a node joins or leaves the partition's replica set.
+    pub is_moving: bool,
     /// How often the copy has become incomplete. A session's result does not count if this number
     /// has grown since the session began.
     pub losses: u64,
@@ -158,7 +160,8 @@ pub enum AntiEntropyEvent {
         /// The partition.
         partition: PartitionId,
     },
-    /// Begin an exchange with a peer at once, even if nothing differs. Ignored if one is under way.
+    /// A transfer waits for an exchange with a peer, even if nothing differs. The exchange does not
+    /// queue behind repairs, and is tried again soon if the peer refuses it.
     Exchange {
         /// The peer.
         node: NodeId,
@@ -167,7 +170,7 @@ pub enum AntiEntropyEvent {
     },
     /// The background budget: the percentage of the usual number of sessions that may run; 100 at
     /// the start. At 0 the machine opens no session, but still compares roots and answers peers, in
-    /// at most two sessions at once.
+    /// at most two sessions at once. Transfers keep some sessions at any budget.
     Budget(u8),
 }
 

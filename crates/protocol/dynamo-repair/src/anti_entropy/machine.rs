@@ -22,7 +22,7 @@ use super::event::{
     AntiEntropyEffect, AntiEntropyEvent, PartitionState, Partitions, ReadId, StateToken,
 };
 use super::finding::{Sides, Snapshot};
-use super::peers::{Asked, Peers};
+use super::peers::{Asked, Cause, Link, Peers};
 use super::roots::root_of;
 use super::session::{Ending, Session, SessionEffect, SessionEvent, SessionKey};
 use crate::budget::part_of;
@@ -34,6 +34,11 @@ const LEAVES_ANSWERED_MAX: usize = 256;
 /// While all sessions with a peer together have this many bytes of records under way, they send no
 /// more. The peer's lane holds 35 MiB and drops the rest, and a session that loses a message fails.
 const PEER_BYTES_MAX: usize = 16 << 20;
+/// Sessions that transfers may open at any budget: enough to hide round trips and syncs.
+const TRANSFER_SESSIONS_MIN: usize = 8;
+/// How soon a transfer asks again after the first refusal: about one sync of the peer's disk. Each
+/// further refusal doubles the time.
+const TRANSFER_RETRY: Duration = Duration::from_millis(10);
 /// Records in an average leaf of a folded tree. Requests wait while the node hashes a leaf.
 const FOLDED_RECORDS_MAX: u64 = 256;
 /// Bytes in an average leaf of a folded tree. The peer hears nothing while the node reads a leaf.
@@ -50,7 +55,7 @@ pub struct AntiEntropy {
     config: AntiEntropyConfig,
     rng: Xoshiro256PlusPlus,
     peers: Peers,
-    /// At most `sessions_max` as the initiator, and twice as many as the responder.
+    /// For each cause, at most `sessions_max` as the initiator, and twice as many as the responder.
     sessions: BTreeMap<SessionKey, Session>,
     /// Reads under way: one for each leaf and record that the sessions read.
     reads: BTreeMap<ReadId, (SessionKey, Purpose)>,
@@ -152,6 +157,7 @@ impl AntiEntropy {
                 self.forget_verified(now, partition, partitions);
             }
             AntiEntropyEvent::Exchange { node, partition } => {
+                self.peers.set_awaited(node, partition);
                 self.peers.set_due(node, partition, now);
             }
             AntiEntropyEvent::Budget(share) => self.budget = share.min(100),
@@ -506,21 +512,30 @@ impl AntiEntropy {
         }
     }
 
+    fn begin_sessions(&mut self, now: Instant, partitions: &dyn Partitions) {
+        for cause in Cause::ALL {
+            self.begin_sessions_for(now, cause, partitions);
+        }
+    }
+
     /// Opens the sessions that are due, as many as the budget allows: incomplete partitions first,
     /// then those verified longest ago.
-    fn begin_sessions(&mut self, now: Instant, partitions: &dyn Partitions) {
-        let room = self.initiators_max().saturating_sub(self.initiators());
+    fn begin_sessions_for(&mut self, now: Instant, cause: Cause, partitions: &dyn Partitions) {
+        let room = self.room_to_open(cause);
         if room == 0 {
             return;
         }
         let mut due: Vec<(bool, Option<Instant>, NodeId, PartitionId)> = self
             .peers
-            .due(now)
+            .due(cause, now)
             .map(|(node, partition, verified)| {
                 (!is_incomplete(partition, partitions), verified, node, partition)
             })
             .collect();
-        due.sort_unstable();
+        // Transfers keep their order of arrival, so that each ends soon after it has begun.
+        if cause == Cause::Repair {
+            due.sort_unstable();
+        }
         let mut begun = 0;
         for (_, _, node, partition) in due {
             if begun == room {
@@ -534,7 +549,7 @@ impl AntiEntropy {
                 continue;
             }
             begun += 1;
-            self.begin_session(now, node, partition, partitions);
+            self.begin_session(now, cause, node, partition, partitions);
         }
     }
 
@@ -547,6 +562,7 @@ impl AntiEntropy {
     fn begin_session(
         &mut self,
         now: Instant,
+        cause: Cause,
         node: NodeId,
         partition: PartitionId,
         partitions: &dyn Partitions,
@@ -560,7 +576,7 @@ impl AntiEntropy {
         let key = SessionKey { peer: node, session, is_initiator: true };
         let leaves = (self.config.leaves_max / (self.initiators() + 1)).max(1);
         self.counters.sessions_begun += 1;
-        self.add(key, Session::open(now, self.config, leaves, key, mine));
+        self.add(key, cause, Session::open(now, self.config, leaves, key, mine));
         self.carry_out(now, key, partitions);
     }
 
@@ -607,8 +623,9 @@ impl AntiEntropy {
         if self.is_held_up(partition, partitions) {
             return self.refuse(key, Refusal::Busy);
         }
-        let answered = self.sessions.keys().filter(|key| !key.is_initiator).count();
-        if answered >= self.initiators_max().max(1) * 2 {
+        let cause = if state.is_moving { Cause::Transfer } else { Cause::Repair };
+        let answered = self.sessions_for(cause).filter(|key| !key.is_initiator).count();
+        if answered >= self.initiators_max(cause).max(1) * 2 {
             return self.refuse(key, Refusal::Busy);
         }
         // An empty copy lacks every record. Small leaves would narrow nothing down, and each costs
@@ -617,7 +634,7 @@ impl AntiEntropy {
             mine.tree = mine.tree.fold(folded_depth(&state));
         }
         self.counters.sessions_answered += 1;
-        self.add(key, Session::answer(now, self.config, key, mine, opening));
+        self.add(key, cause, Session::answer(now, self.config, key, mine, opening));
         self.carry_out(now, key, partitions);
     }
 
@@ -627,7 +644,8 @@ impl AntiEntropy {
         self.send(key.peer, RepairMessage::Answer { session: key.session, answer });
     }
 
-    fn add(&mut self, key: SessionKey, session: Session) {
+    fn add(&mut self, key: SessionKey, cause: Cause, mut session: Session) {
+        session.cause = cause;
         self.peers.session_began(session.partition, key);
         self.sessions.insert(key, session);
     }
@@ -784,11 +802,7 @@ impl AntiEntropy {
                 self.peers.set_verified(key.peer, partition, Some(session.began));
                 if recovers {
                     // Sessions with other members waited for this exchange: open them now.
-                    for node in self.peers.sharing(partition) {
-                        if node != key.peer {
-                            self.peers.set_due(node, partition, now);
-                        }
-                    }
+                    self.set_due_where(now, partition, |link| link.verified.is_none());
                 }
                 self.effects.push_back(AntiEntropyEffect::Exchanged {
                     partition,
@@ -797,6 +811,9 @@ impl AntiEntropy {
                     from_incomplete: session.is_other_incomplete(),
                     losses: session.losses,
                 });
+            }
+            Ending::Refused(_) if session.cause == Cause::Transfer => {
+                self.retry_transfer(now, key.peer, partition);
             }
             // By then, the node with the older partition configuration will have learned the newer
             // one.
@@ -814,19 +831,54 @@ impl AntiEntropy {
         }
     }
 
+    /// Asks again for an exchange that a transfer waits for. Both sides store a new configuration at
+    /// the same moment, so the peer has mostly refused because its own store has not ended yet.
+    fn retry_transfer(&mut self, now: Instant, peer: NodeId, partition: PartitionId) {
+        let refusals = self.peers.link(peer, partition).map_or(0, |link| link.refusals);
+        let delay = TRANSFER_RETRY.saturating_mul(2_u32.saturating_pow(refusals));
+        self.peers.count_refusal(peer, partition);
+        self.peers.set_due(peer, partition, now + delay.min(self.config.retry));
+        // The refused session may have held up those with other sources.
+        self.set_due_where(now, partition, |link| {
+            link.cause == Cause::Transfer && link.refusals == 0
+        });
+    }
+
+    /// Schedules a session about a partition at once with every peer whose link is `chosen`.
+    fn set_due_where(&mut self, now: Instant, partition: PartitionId, chosen: fn(&Link) -> bool) {
+        for node in self.peers.sharing(partition) {
+            if self.peers.link(node, partition).is_some_and(chosen) {
+                self.peers.set_due(node, partition, now);
+            }
+        }
+    }
+
+    fn sessions_for(&self, cause: Cause) -> impl Iterator<Item = &SessionKey> {
+        self.sessions.iter().filter(move |(_, session)| session.cause == cause).map(|(key, _)| key)
+    }
+
+    fn room_to_open(&self, cause: Cause) -> usize {
+        let open = self.sessions_for(cause).filter(|key| key.is_initiator).count();
+        self.initiators_max(cause).saturating_sub(open)
+    }
+
     fn initiators(&self) -> usize {
         self.sessions.keys().filter(|key| key.is_initiator).count()
     }
 
-    fn initiators_max(&self) -> usize {
-        part_of(self.config.sessions_max, self.budget)
+    fn initiators_max(&self, cause: Cause) -> usize {
+        let allowed = part_of(self.config.sessions_max, self.budget);
+        match cause {
+            Cause::Transfer => allowed.max(TRANSFER_SESSIONS_MIN).min(self.config.sessions_max),
+            Cause::Repair => allowed,
+        }
     }
 
     fn find_next_timeout(&mut self) {
         let sessions = self.sessions.values().filter_map(Session::poll_timeout);
         let roots = self.peers.connected().filter_map(|(_, peer)| peer.next_roots);
-        let has_room = self.initiators() < self.initiators_max();
-        let due = self.peers.next_due().filter(|_| has_room);
+        let with_room = Cause::ALL.into_iter().filter(|cause| self.room_to_open(*cause) > 0);
+        let due = with_room.filter_map(|cause| self.peers.next_due(cause));
         self.next_timeout = sessions.chain(roots).chain(due).min();
     }
 

@@ -14,7 +14,21 @@ use super::session::SessionKey;
 pub(super) struct Peers {
     peers: BTreeMap<NodeId, Peer>,
     /// Pairs for which a session is due, now or later, but not under way.
-    due: BTreeSet<(Instant, NodeId, PartitionId)>,
+    due: BTreeSet<(Cause, Instant, NodeId, PartitionId)>,
+}
+
+/// Why a session runs. Each cause has its own queue and its own limit of sessions.
+#[derive(Debug, Default, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Cause {
+    /// A change of the replica set waits for the session.
+    Transfer,
+    /// The copies differ, or one of them is incomplete.
+    #[default]
+    Repair,
+}
+
+impl Cause {
+    pub(super) const ALL: [Self; 2] = [Self::Transfer, Self::Repair];
 }
 
 /// One peer.
@@ -42,6 +56,10 @@ pub(super) struct Link {
     /// The time as of which both nodes were found to hold the same, or had exchanged all that
     /// differed.
     pub(super) verified: Option<Instant>,
+    /// Why the next session runs.
+    pub(super) cause: Cause,
+    /// How often the peer has refused the session that a transfer waits for.
+    pub(super) refusals: u32,
     /// When the next session about it is due.
     due: Option<Instant>,
     /// The session about it that is under way.
@@ -82,7 +100,7 @@ impl Peers {
             if !stays {
                 orphans.extend(link.session);
                 if let Some(due) = link.due {
-                    self.due.remove(&(due, node, *partition));
+                    self.due.remove(&(link.cause, due, node, *partition));
                 }
             }
             stays
@@ -104,7 +122,17 @@ impl Peers {
         self.change(node, partition, |link| {
             link.verified = as_of.and_then(|as_of| link.verified.max(Some(as_of)));
             link.due = link.due.filter(|_| as_of.is_none());
+            (link.cause, link.refusals) = (Cause::Repair, 0);
         });
+    }
+
+    /// Notes that a transfer waits for this pair, until the next call of `set_verified`.
+    pub(super) fn set_awaited(&mut self, node: NodeId, partition: PartitionId) {
+        self.change(node, partition, |link| link.cause = Cause::Transfer);
+    }
+
+    pub(super) fn count_refusal(&mut self, node: NodeId, partition: PartitionId) {
+        self.change(node, partition, |link| link.refusals = link.refusals.saturating_add(1));
     }
 
     /// Schedules a session with a connected peer. An earlier time that is already set stays.
@@ -145,37 +173,47 @@ impl Peers {
     }
 
     /// When the next session is due, leaving out pairs whose session is under way.
-    pub(super) fn next_due(&self) -> Option<Instant> {
-        self.due.first().map(|(at, ..)| *at)
+    pub(super) fn next_due(&self, cause: Cause) -> Option<Instant> {
+        self.queue(cause).next().map(|(at, ..)| at)
     }
 
     /// The pairs for which a session is due by now and not under way, each with when it was last
     /// verified.
     pub(super) fn due(
         &self,
+        cause: Cause,
         now: Instant,
     ) -> impl Iterator<Item = (NodeId, PartitionId, Option<Instant>)> {
-        let due = self.due.iter().take_while(move |(at, ..)| *at <= now);
+        let due = self.queue(cause).take_while(move |(at, ..)| *at <= now);
         due.map(|(_, node, partition)| {
-            let verified = self.link(*node, *partition).and_then(|link| link.verified);
-            (*node, *partition, verified)
+            let verified = self.link(node, partition).and_then(|link| link.verified);
+            (node, partition, verified)
         })
+    }
+
+    /// The scheduled sessions of one cause, earliest first.
+    fn queue(&self, cause: Cause) -> impl Iterator<Item = (Instant, NodeId, PartitionId)> {
+        self.due
+            .range((cause, Instant::ZERO, NodeId(0), PartitionId(0))..)
+            .take_while(move |(of, ..)| *of == cause)
+            .map(|(_, at, node, partition)| (*at, *node, *partition))
     }
 
     /// Changes a link, and updates `due` to match.
     fn change(&mut self, node: NodeId, partition: PartitionId, change: impl FnOnce(&mut Link)) {
         let links = self.peers.get_mut(&node).map(|peer| &mut peer.links);
         let Some(link) = links.and_then(|links| links.get_mut(&partition)) else { return };
-        let waits = |link: &Link| link.due.filter(|_| link.session.is_none());
+        let waits =
+            |link: &Link| link.due.filter(|_| link.session.is_none()).map(|at| (link.cause, at));
         let before = waits(link);
         change(link);
         let after = waits(link);
         if before != after {
-            if let Some(at) = before {
-                self.due.remove(&(at, node, partition));
+            if let Some((cause, at)) = before {
+                self.due.remove(&(cause, at, node, partition));
             }
-            if let Some(at) = after {
-                self.due.insert((at, node, partition));
+            if let Some((cause, at)) = after {
+                self.due.insert((cause, at, node, partition));
             }
         }
     }
@@ -198,7 +236,7 @@ mod tests {
     }
 
     fn due(peers: &Peers) -> Vec<PartitionId> {
-        peers.due(Instant(100)).map(|(_, partition, _)| partition).collect()
+        peers.due(Cause::Repair, Instant(100)).map(|(_, partition, _)| partition).collect()
     }
 
     #[test]
@@ -206,16 +244,19 @@ mod tests {
         let mut peers = connected();
         peers.set_due(NODE, PARTITION, Instant(50));
         peers.set_due(NODE, PARTITION, Instant(200));
-        assert_eq!((peers.next_due(), due(&peers)), (Some(Instant(50)), Vec::from([PARTITION])));
+        assert_eq!(
+            (peers.next_due(Cause::Repair), due(&peers)),
+            (Some(Instant(50)), Vec::from([PARTITION]))
+        );
         let key = SessionKey { peer: NODE, session: SessionId(1), is_initiator: true };
         peers.session_began(PARTITION, key);
         peers.set_due(NODE, PARTITION, Instant(20));
-        assert_eq!(peers.next_due(), None);
+        assert_eq!(peers.next_due(Cause::Repair), None);
         let other = SessionKey { session: SessionId(2), ..key };
         peers.session_ended(PARTITION, other);
-        assert_eq!(peers.next_due(), None, "that was another session");
+        assert_eq!(peers.next_due(Cause::Repair), None, "that was another session");
         peers.session_ended(PARTITION, key);
-        assert_eq!(peers.next_due(), Some(Instant(20)));
+        assert_eq!(peers.next_due(Cause::Repair), Some(Instant(20)));
     }
 
     #[test]
@@ -224,7 +265,7 @@ mod tests {
         peers.set_due(NODE, PARTITION, Instant(50));
         peers.set_verified(NODE, PARTITION, Some(Instant(60)));
         peers.set_verified(NODE, PARTITION, Some(Instant(40)));
-        assert_eq!(peers.next_due(), None);
+        assert_eq!(peers.next_due(Cause::Repair), None);
         assert_eq!(peers.link(NODE, PARTITION).unwrap().verified, Some(Instant(60)));
         peers.set_due(NODE, PARTITION, Instant(50));
         peers.set_verified(NODE, PARTITION, None);
@@ -243,6 +284,6 @@ mod tests {
         peers.get_mut(NODE).unwrap().is_connected = false;
         peers.clear_all_due(NODE);
         peers.set_due(NODE, PARTITION, Instant(50));
-        assert_eq!(peers.next_due(), None);
+        assert_eq!(peers.next_due(Cause::Repair), None);
     }
 }

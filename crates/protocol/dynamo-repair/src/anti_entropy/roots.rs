@@ -40,6 +40,7 @@ mod tests {
                     clock,
                     incomplete,
                     losses: 0,
+                    is_moving: false,
                     records: 0,
                     bytes: 0,
                 },

@@ -17,6 +17,7 @@ use super::event::LeafItem;
 use super::exchange::{Exchange, ExchangeEffect};
 use super::finding::{Effect, Event, FindingConfig, Outcome, Sides, Snapshot};
 use super::initiator::Initiator;
+use super::peers::Cause;
 use super::responder::Responder;
 
 /// Identifies a session of this node: the peer, the session's id, and which of the two nodes opened
@@ -31,6 +32,8 @@ pub(super) struct SessionKey {
 /// One session.
 #[derive(Debug)]
 pub(super) struct Session {
+    /// The limit that this session counts against.
+    pub(super) cause: Cause,
     key: SessionKey,
     pub(super) partition: PartitionId,
     /// How often our copy had become incomplete when the session began.
@@ -169,6 +172,7 @@ impl Session {
         role: Role,
     ) -> Self {
         let mut session = Self {
+            cause: Cause::Repair,
             key,
             partition,
             losses,

@@ -63,6 +63,7 @@ impl Partitions for Copies {
             clock,
             incomplete: *incomplete,
             losses: 0,
+            is_moving: false,
             records: 0,
             bytes: 0,
         })
