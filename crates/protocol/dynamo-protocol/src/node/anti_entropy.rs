@@ -111,6 +111,12 @@ impl Node {
         }
     }
 
+    /// Tells anti-entropy which nodes share a partition with this one now.
+    pub(super) fn share_partition(&mut self, partition: PartitionId) {
+        let nodes = self.replica.others_of(partition);
+        self.repair_event(AntiEntropyEvent::PartitionShared { partition, nodes });
+    }
+
     /// Carries out the effects of anti-entropy. Reads and stores wait until the budget has room.
     pub(super) fn drive_repairs(&mut self) {
         while let Some(effect) = self.repairs.machine.poll_effect() {

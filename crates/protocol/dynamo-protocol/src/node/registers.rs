@@ -164,8 +164,8 @@ impl Node {
         self.set_standing(id, is_forced && !held);
         self.fallback_orders.remove(&id);
         self.repair_event(AntiEntropyEvent::RegisterChanged { partition: id });
+        self.share_partition(id);
         let new = after.everyone();
-        self.moves.reshare.extend(old.iter().chain(&new).filter(|node| **node != here));
         // Nodes that are new to the partition send no reports until this node has told them by
         // which checkpoints it knows them.
         for node in new.into_iter().filter(|node| *node != here && !old.contains(node)) {
@@ -194,6 +194,8 @@ impl Node {
     fn standing_is_synced(&mut self, id: PartitionId) {
         self.clock_durable(id);
         self.exchange_for_move(id);
+        // An incomplete copy could open no session until now.
+        self.share_partition(id);
     }
 
     /// This node's disk was set back, so the node has forgotten some of its promises.

@@ -81,13 +81,21 @@ pub struct LeafItem {
 #[derive(Debug, Clone, PartialEq)]
 pub enum AntiEntropyEvent {
     /// The partitions that this node and a peer are both members of, connected or not. Send it at
-    /// the start and after every change. No shared partition counts as verified until the machine
+    /// the start and after a removal. No shared partition counts as verified until the machine
     /// has heard of all its members.
     SharedWith {
         /// The peer.
         node: NodeId,
         /// The partitions.
         shared: Vec<PartitionId>,
+    },
+    /// The peers that share one partition with this node from now on. Unlike
+    /// [`SharedWith`](Self::SharedWith), its cost does not grow with the number of partitions.
+    PartitionShared {
+        /// The partition.
+        partition: PartitionId,
+        /// The other members; none if this node is no member.
+        nodes: Vec<NodeId>,
     },
     /// This node is connected to a peer.
     PeerConnected {

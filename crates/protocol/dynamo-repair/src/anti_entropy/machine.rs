@@ -117,6 +117,9 @@ impl AntiEntropy {
             AntiEntropyEvent::SharedWith { node, shared } => {
                 self.share(now, node, shared, partitions);
             }
+            AntiEntropyEvent::PartitionShared { partition, nodes } => {
+                self.share_partition(now, partition, &nodes, partitions);
+            }
             AntiEntropyEvent::PeerConnected { node, shared } => {
                 self.connected(now, node, shared, partitions);
             }
@@ -255,6 +258,22 @@ impl AntiEntropy {
         self.recover(now, node, partitions);
     }
 
+    fn share_partition(
+        &mut self,
+        now: Instant,
+        partition: PartitionId,
+        nodes: &[NodeId],
+        partitions: &dyn Partitions,
+    ) {
+        let orphans = self.peers.share_partition(partition, nodes);
+        self.abort(now, orphans, partitions);
+        for node in nodes {
+            if recovers_from(partition, [self.config.node, *node], partitions) {
+                self.peers.set_due(*node, partition, now);
+            }
+        }
+    }
+
     fn connected(
         &mut self,
         now: Instant,
@@ -285,8 +304,7 @@ impl AntiEntropy {
             .links
             .keys()
             .copied()
-            .filter(|partition| is_incomplete(*partition, partitions))
-            .filter(|partition| !has_anyone_left(*partition, [here, node], partitions))
+            .filter(|partition| recovers_from(*partition, [here, node], partitions))
             .collect();
         for partition in incomplete {
             self.peers.set_due(node, partition, now);
@@ -909,6 +927,11 @@ fn folded_depth(state: &PartitionState<'_>) -> u8 {
 
 fn is_incomplete(partition: PartitionId, partitions: &dyn Partitions) -> bool {
     partitions.state(partition).is_some_and(|state| state.incomplete)
+}
+
+/// Whether this node's copy is incomplete, and an exchange between two nodes helps to complete it.
+fn recovers_from(partition: PartitionId, nodes: [NodeId; 2], partitions: &dyn Partitions) -> bool {
+    is_incomplete(partition, partitions) && !has_anyone_left(partition, nodes, partitions)
 }
 
 /// Whether one of two nodes is a former member of a partition. Its copy differs more with every

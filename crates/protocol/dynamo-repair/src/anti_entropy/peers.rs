@@ -111,6 +111,24 @@ impl Peers {
         orphans
     }
 
+    /// Sets the peers that share a partition. Returns its sessions with all other peers.
+    pub(super) fn share_partition(
+        &mut self,
+        partition: PartitionId,
+        nodes: &[NodeId],
+    ) -> Vec<SessionKey> {
+        let mut orphans = Vec::new();
+        for node in self.sharing(partition).into_iter().filter(|node| !nodes.contains(node)) {
+            self.clear_due(node, partition);
+            let link = self.get_mut(node).and_then(|peer| peer.links.remove(&partition));
+            orphans.extend(link.and_then(|link| link.session));
+        }
+        for node in nodes {
+            self.peers.entry(*node).or_default().links.entry(partition).or_default();
+        }
+        orphans
+    }
+
     /// Records that both nodes hold the same as of that time, so no session is due. With `None`,
     /// the pair is no longer verified, and a session that is due stays due.
     pub(super) fn set_verified(
