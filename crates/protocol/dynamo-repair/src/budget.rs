@@ -15,6 +15,8 @@
 //!   starts with background work, such as a joining node, learns it during that work. Until it is
 //!   known, the share grows only in windows without requests.
 //! - **Least share.** The share never falls below 1: repair continues under any load.
+//! - **Floor for transfers.** Operators add nodes because requests are slow, so transfers never get
+//!   less than [`TRANSFER_SHARE_MIN`].
 
 use core::time::Duration;
 
@@ -59,14 +61,19 @@ pub enum Waited {
     Read,
 }
 
-/// Kinds of background work. Each kind may use the whole rate, so neither can starve the other.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+/// Kinds of background work. Each kind may use the whole rate, so none can starve another.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Work {
-    /// Exchanges of anti-entropy.
+    /// Changes of replica sets, and the exchanges of their partitions.
+    Transfer,
+    /// Other exchanges of anti-entropy.
     Exchange,
-    /// Everything else: transfers that begin, hints, orphaned data, the scrub.
+    /// Everything else: hints, orphaned data, the scrub.
     Upkeep,
 }
+
+/// The least share of [`Work::Transfer`], in percent (decision 13).
+pub const TRANSFER_SHARE_MIN: u8 = 50;
 
 /// Returns `share` percent of `most`, rounded up: at least one unless the share is 0.
 #[must_use]
@@ -162,6 +169,8 @@ pub struct Budget {
     reads: Waits,
     window_began: Instant,
     worked_at: Option<Instant>,
+    transferred_at: Option<Instant>,
+    transfer: Allowance,
     exchange: Allowance,
     upkeep: Allowance,
 }
@@ -209,6 +218,8 @@ impl Budget {
             reads: Waits::default(),
             window_began: now,
             worked_at: None,
+            transferred_at: None,
+            transfer: Allowance::new(now),
             exchange: Allowance::new(now),
             upkeep: Allowance::new(now),
         }
@@ -223,11 +234,13 @@ impl Budget {
     /// Records how long a request waited for an answer.
     pub fn waited(&mut self, now: Instant, what: Waited, took: Duration) {
         let learned = self.config.learned;
-        let learns = self.is_at_rest(now) || self.share <= SHARE_MIN;
         if planted(PlantedBug::RepairWaitsForQuiet) {
             self.share = SHARE_MIN;
             self.exchange = Allowance { parts: 0, filled_at: now + Duration::from_secs(10) };
         }
+        // Transfers go on at the least share, and their delays must not become usual.
+        let works_little = self.share <= SHARE_MIN && self.has_rested(now, self.transferred_at);
+        let learns = self.has_rested(now, self.worked_at) || works_little;
         match what {
             Waited::Store => self.stores.record(took, learned, learns),
             Waited::Read => self.reads.record(took, learned, learns),
@@ -254,7 +267,7 @@ impl Budget {
         let samples = self.stores.samples + self.reads.samples;
         let nobody_waits = samples < SAMPLES_MIN && store_since.is_none();
         let is_known = self.stores.is_known(learned) || self.reads.is_known(learned);
-        if self.is_at_rest(now) {
+        if self.has_rested(now, self.worked_at) {
             self.share = self.config.start.clamp(SHARE_MIN, 100);
         } else if is_pressed {
             let least = if planted(PlantedBug::BudgetRunsDry) { 0 } else { SHARE_MIN };
@@ -280,6 +293,9 @@ impl Budget {
     pub fn spend(&mut self, now: Instant, work: Work, units: u32) {
         self.fill(now);
         self.worked_at = Some(now);
+        if work == Work::Transfer {
+            self.transferred_at = Some(now);
+        }
         let is_bounded = self.share < 100;
         let parts = &mut self.allowance(work).parts;
         *parts = parts.saturating_sub(i64::from(units).saturating_mul(UNIT));
@@ -293,34 +309,39 @@ impl Budget {
     #[must_use]
     pub fn next_room(&self, work: Work) -> Instant {
         let allowance = match work {
+            Work::Transfer => &self.transfer,
             Work::Exchange => &self.exchange,
             Work::Upkeep => &self.upkeep,
         };
-        allowance.next(self.rate())
+        allowance.next(self.rate(work))
     }
 
     fn allowance(&mut self, work: Work) -> &mut Allowance {
         match work {
+            Work::Transfer => &mut self.transfer,
             Work::Exchange => &mut self.exchange,
             Work::Upkeep => &mut self.upkeep,
         }
     }
 
-    fn is_at_rest(&self, now: Instant) -> bool {
-        let rest = self.config.rest;
-        self.worked_at.is_none_or(|at| now.saturating_since(at) >= rest)
+    fn has_rested(&self, now: Instant, since: Option<Instant>) -> bool {
+        since.is_none_or(|at| now.saturating_since(at) >= self.config.rest)
     }
 
     /// The rate, in parts of a unit a nanosecond.
-    fn rate(&self) -> u64 {
-        let share = u64::from(self.share);
+    fn rate(&self, work: Work) -> u64 {
+        let share = u64::from(match work {
+            Work::Transfer => self.share.max(TRANSFER_SHARE_MIN),
+            Work::Exchange | Work::Upkeep => self.share,
+        });
         (u64::from(self.config.units_per_second) * share / 100).max(1)
     }
 
     fn fill(&mut self, now: Instant) {
-        let rate = self.rate();
-        self.exchange.fill(now, rate);
-        self.upkeep.fill(now, rate);
+        for work in [Work::Transfer, Work::Exchange, Work::Upkeep] {
+            let rate = self.rate(work);
+            self.allowance(work).fill(now, rate);
+        }
     }
 }
 

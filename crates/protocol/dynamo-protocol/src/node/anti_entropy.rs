@@ -38,41 +38,59 @@ struct LeafScan {
 pub(super) struct Repairs {
     pub(super) machine: AntiEntropy,
     scans: BTreeMap<ScanId, LeafScan>,
-    loads: BTreeMap<LoadId, (ReadId, ObjectName)>,
-    /// Reads and stores that the background budget holds back, in order. At most `WAITING_MAX`.
-    waiting: VecDeque<AntiEntropyEffect>,
-    /// The length of `waiting` at which effects are dropped that no session needs any more.
-    waiting_many: usize,
+    loads: BTreeMap<LoadId, (ReadId, ObjectName, Work)>,
+    waiting: BTreeMap<Work, Waiting>,
 }
 
-/// Reads and stores that the budget may hold back. At most 96 sessions run at once. Each of them
+/// Reads and stores of one kind of work that the background budget holds back.
+#[derive(Debug, Default)]
+struct Waiting {
+    /// In order. At most `WAITING_MAX`.
+    effects: VecDeque<AntiEntropyEffect>,
+    /// How many effects were left when unwanted ones were last dropped.
+    kept: usize,
+}
+
+/// Reads and stores that the budget may hold back. At most 192 sessions run at once. Each of them
 /// reads 16 records and a few leaves at a time, and stores up to 256 KiB of received records, which
 /// are 3,000 at most.
-const WAITING_MAX: usize = 300_000;
+const WAITING_MAX: usize = 600_000;
 /// While fewer effects wait, none is dropped.
 const WAITING_MANY: usize = 4_096;
 
 impl Repairs {
     pub(super) fn new(machine: AntiEntropy) -> Self {
-        Self {
-            machine,
-            scans: BTreeMap::new(),
-            loads: BTreeMap::new(),
-            waiting: VecDeque::new(),
-            waiting_many: WAITING_MANY,
+        Self { machine, scans: BTreeMap::new(), loads: BTreeMap::new(), waiting: BTreeMap::new() }
+    }
+
+    /// The kinds of work of which the budget holds back reads or stores.
+    pub(super) fn held_back(&self) -> impl Iterator<Item = Work> {
+        self.waiting
+            .iter()
+            .filter(|(_, waiting)| !waiting.effects.is_empty())
+            .map(|(work, _)| *work)
+    }
+
+    /// Queues a read or store. Once many wait, drops those that no session needs any more.
+    fn hold_back(&mut self, work: Work, effect: AntiEntropyEffect) {
+        let Waiting { effects, kept } = self.waiting.entry(work).or_default();
+        effects.push_back(effect);
+        if effects.len() >= (*kept * 2).max(WAITING_MANY) {
+            effects.retain(|effect| self.machine.is_awaited(effect));
+            *kept = effects.len();
         }
     }
 
-    /// Once many effects wait, drops those that no session needs any more.
-    fn forget_unwanted(&mut self) {
-        if self.waiting.len() >= self.waiting_many {
-            self.waiting.retain(|effect| self.machine.is_awaited(effect));
-            self.waiting_many = (self.waiting.len() * 2).max(WAITING_MANY);
-        }
+    /// The oldest read or store that a session still needs.
+    fn next_wanted(&mut self, work: Work) -> Option<AntiEntropyEffect> {
+        let effects = &mut self.waiting.get_mut(&work)?.effects;
+        core::iter::from_fn(|| effects.pop_front()).find(|effect| self.machine.is_awaited(effect))
     }
 
     pub(super) fn check_invariants(&self) {
-        assert!(self.waiting.len() <= WAITING_MAX, "what the budget holds back is bounded");
+        for waiting in self.waiting.values() {
+            assert!(waiting.effects.len() <= WAITING_MAX, "what the budget holds back is bounded");
+        }
     }
 }
 
@@ -89,11 +107,6 @@ impl Node {
     pub(super) fn repair_timeout(&mut self) {
         self.repairs.machine.handle_timeout(self.now.monotonic, &self.replica);
         self.go_on_with_repairs();
-    }
-
-    /// Whether the budget holds back reads or stores.
-    pub(super) fn repairs_wait(&self) -> bool {
-        !self.repairs.waiting.is_empty()
     }
 
     pub(super) fn repair_received(&mut self, from: NodeId, message: RepairMessage) {
@@ -130,11 +143,11 @@ impl Node {
                     };
                     self.send(to, lane, PeerMessage::Repair(message));
                 }
-                effect @ (AntiEntropyEffect::ReadLeaf { .. }
-                | AntiEntropyEffect::ReadRecord { .. }
-                | AntiEntropyEffect::StoreState { .. }
-                | AntiEntropyEffect::DropVersions { .. }) => {
-                    self.repairs.waiting.push_back(effect);
+                AntiEntropyEffect::ReadLeaf { partition, .. }
+                | AntiEntropyEffect::ReadRecord { partition, .. }
+                | AntiEntropyEffect::StoreState { partition, .. }
+                | AntiEntropyEffect::DropVersions { partition, .. } => {
+                    self.repairs.hold_back(self.work_for(partition), effect);
                 }
                 AntiEntropyEffect::Exchanged {
                     partition,
@@ -146,7 +159,7 @@ impl Node {
                     self.replica.exchanged(partition, with, &clock, from_incomplete, losses);
                 }
                 AntiEntropyEffect::Met { partition, with, incomplete, known } => {
-                    self.spend(Work::Exchange, SESSION_UNITS);
+                    self.spend(self.work_for(partition), SESSION_UNITS);
                     self.met(partition, with, incomplete, &known);
                 }
                 // The hashes differ although the records agree. The scrub checks this node's hash
@@ -156,33 +169,38 @@ impl Node {
                 }
             }
         }
-        self.repairs.forget_unwanted();
-        while !self.repairs.waiting.is_empty() && self.has_background_room(Work::Exchange) {
-            if let Some(effect) = self.repairs.waiting.pop_front()
-                && self.repairs.machine.is_awaited(&effect)
+        for work in [Work::Transfer, Work::Exchange] {
+            while self.has_background_room(work)
+                && let Some(effect) = self.repairs.next_wanted(work)
             {
-                self.read_or_store(effect);
+                self.read_or_store(work, effect);
             }
         }
     }
 
+    /// The allowance that pays for a partition's exchanges. It changes only with the partition's
+    /// configuration, which ends all sessions, so the effects of a session stay in order.
+    fn work_for(&self, partition: PartitionId) -> Work {
+        if self.takes_part_in_move(partition) { Work::Transfer } else { Work::Exchange }
+    }
+
     /// Carries out a read or a store that the budget has room for.
-    fn read_or_store(&mut self, effect: AntiEntropyEffect) {
+    fn read_or_store(&mut self, work: Work, effect: AntiEntropyEffect) {
         match effect {
             AntiEntropyEffect::ReadLeaf { read, partition, leaf } => {
-                self.spend(Work::Exchange, self.units_of_leaf(partition, leaf));
+                self.spend(work, self.units_of_leaf(partition, leaf));
                 self.read_leaf(read, partition, leaf);
             }
             AntiEntropyEffect::ReadRecord { read, name, .. } => {
-                self.spend(Work::Exchange, 1);
+                self.spend(work, 1);
                 let load = self.replica.next_load();
                 let key = rows::object_key(&name);
-                self.repairs.loads.insert(load, (read, name));
+                self.repairs.loads.insert(load, (read, name, work));
                 self.effects.push_back(Effect::Load { load, column: Column::Objects, key });
             }
             AntiEntropyEffect::StoreState { token, name, pieces, sender, .. } => {
                 let bytes = pieces.iter().map(Record::encoded_len).sum();
-                self.spend(Work::Exchange, units_of_record(bytes));
+                self.spend(work, units_of_record(bytes));
                 let job = IncomingWrite {
                     reply_to: ReplyTo::State { token: token.0, collected: Vec::new() },
                     register: None,
@@ -196,7 +214,7 @@ impl Node {
                 self.replica.submit(&name, Place::Own, Job::Write(job));
             }
             AntiEntropyEffect::DropVersions { token, name, dots, .. } => {
-                self.spend(Work::Exchange, 1);
+                self.spend(work, 1);
                 let reply_to = ReplyTo::State { token: token.0, collected: Vec::new() };
                 let job = Job::DropVersions { dots, reply_to };
                 self.replica.submit(&name, Place::Own, job);
@@ -285,12 +303,12 @@ impl Node {
 
     /// Takes in a record that was read for an exchange. Returns whether the load was one of these.
     pub(super) fn repair_loaded(&mut self, load: LoadId, row: &LoadedRow) -> bool {
-        let Some((read, name)) = self.repairs.loads.remove(&load) else {
+        let Some((read, name, work)) = self.repairs.loads.remove(&load) else {
             return false;
         };
         if let LoadedRow::Found(bytes) = row {
             // The first unit was spent when the read began.
-            self.spend(Work::Exchange, units_of_record(bytes.len()) - 1);
+            self.spend(work, units_of_record(bytes.len()) - 1);
         }
         let event = match row {
             LoadedRow::Absent => AntiEntropyEvent::RecordRead { read, record: None },

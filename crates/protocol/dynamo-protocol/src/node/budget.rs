@@ -88,9 +88,9 @@ impl Node {
         self.budget.machine.has_room(self.now.monotonic, work)
     }
 
-    /// When the budget next has room for work other than exchanges.
-    pub(super) fn next_upkeep(&self) -> Instant {
-        self.budget.machine.next_room(Work::Upkeep)
+    /// When the budget next has room for this kind of work.
+    pub(super) fn next_background_room(&self, work: Work) -> Instant {
+        self.budget.machine.next_room(work)
     }
 
     /// Charges the budget for work that begins, or that turns out to be larger than expected.
@@ -127,7 +127,7 @@ impl Node {
             self.tell_repairs(AntiEntropyEvent::Budget(share));
         }
         self.drive_repairs();
-        let next = self.budget.machine.next_room(Work::Exchange);
-        self.budget.wake_at = self.repairs_wait().then_some(next);
+        self.budget.wake_at =
+            self.repairs.held_back().map(|work| self.next_background_room(work)).min();
     }
 }

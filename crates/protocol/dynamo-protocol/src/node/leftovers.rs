@@ -166,7 +166,7 @@ impl Node {
         self.sweep = None;
         if !self.has_background_room(Work::Upkeep) {
             // The next offer continues here, because `Taken` remembers how far each member is.
-            return self.go_on_with_room();
+            return self.go_on_with_room(Work::Upkeep);
         }
         let (first, to) = rows::partition_range(self.registers.count(), id);
         let from = behind.map_or(first, |row| rows::behind(&row));

@@ -41,6 +41,9 @@ use crate::rows;
 /// partition that waits is at rest: puts go to one replica set only, and no changes pile up that an
 /// exchange would have to compare.
 const MOVES_DRIVEN_MAX: usize = 16;
+/// Reconfigurations that this node may drive under any load, so that data flows for some while
+/// others wait for votes.
+const MOVES_DRIVEN_MIN: usize = 4;
 /// How many intervals a reconfiguration may stand still before the next node of its sets drives it
 /// too.
 const TAKEOVER_INTERVALS: u32 = 10;
@@ -272,7 +275,7 @@ impl Node {
         self.want_layout(self.next_wanted(Some(sets)), None);
     }
 
-    fn takes_part_in_move(&self, id: PartitionId) -> bool {
+    pub(super) fn takes_part_in_move(&self, id: PartitionId) -> bool {
         self.registers.register(id).movement.is_some()
             && self.registers.is_involved(id, self.config.node)
     }
@@ -301,7 +304,8 @@ impl Node {
 
     /// Begins as many reconfigurations as `MOVES_DRIVEN_MAX` and the background budget allow.
     fn begin_moves(&mut self) {
-        let mut room = self.share_of(MOVES_DRIVEN_MAX).saturating_sub(self.moves_under_way());
+        let allowed = self.share_of(MOVES_DRIVEN_MAX).max(MOVES_DRIVEN_MIN);
+        let mut room = allowed.saturating_sub(self.moves_under_way());
         for id in self.registers.count().partitions() {
             if room == 0 {
                 return;
@@ -310,19 +314,20 @@ impl Node {
             if !self.is_yet_to_begin(id, goal) || !self.drives(id) {
                 continue;
             }
-            if !self.has_background_room(Work::Upkeep) {
-                return self.go_on_with_room();
+            if !self.has_background_room(Work::Transfer) {
+                return self.go_on_with_room(Work::Transfer);
             }
             room -= 1;
-            self.spend(Work::Upkeep, MOVE_UNITS);
+            self.spend(Work::Transfer, MOVE_UNITS);
             self.counters.moves_begun += 1;
             self.step(id, goal);
         }
     }
 
     /// Resumes work that the background budget held back, as soon as the budget has room.
-    pub(super) fn go_on_with_room(&mut self) {
-        self.moves.more_at = Some(self.next_upkeep());
+    pub(super) fn go_on_with_room(&mut self, work: Work) {
+        let next = self.next_background_room(work);
+        self.moves.more_at = Some(self.moves.more_at.map_or(next, |at| at.min(next)));
     }
 
     /// Begins the reconfigurations and offers that waited for the background budget.
