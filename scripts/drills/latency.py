@@ -59,6 +59,25 @@ def processors() -> tuple[int, int]:
     return ticks[3] + ticks[4], sum(ticks)
 
 
+def bench(options: Options, cluster: Cluster, mix: str, *more: object) -> Window:
+    """Runs the `dynamo bench` that lies beside the nodes' program."""
+    command: list[object] = [cluster.program.with_name("dynamo"), "bench", "--json", "--mix", mix]
+    command += ["--config", cluster.directory / "client" / "client.toml", "--distribution", "uniform"]
+    command += ["--records", options.keys, "--value-bytes", options.size, *more]
+    idle, passed = processors()
+    done = subprocess.run(list(map(str, command)), check=False, capture_output=True, text=True, timeout=600)
+    if done.returncode:
+        raise Broken(f"dynamo bench: {done.stderr.strip()}")
+    idle_then, passed_then = processors()
+    report: Report = json.loads(done.stdout)
+    return Window(
+        throughput=report["throughput"],
+        failed=sum(report["errors"].values()),
+        p99={kind: latency["p99_us"] / 1000 for kind, latency in report["latencies"].items()},
+        busy=1 - (idle_then - idle) / (passed_then - passed),
+    )
+
+
 def run(options: Options) -> int:
     """Runs the drill; the exit code."""
     directory = Path("target/drill-latency")
@@ -66,7 +85,7 @@ def run(options: Options) -> int:
     cluster = Cluster(directory, binaries / "dynamo-node", START, START + options.rounds, options.partitions)
     broken = True
     try:
-        drill = Latency(options, cluster, binaries / "dynamo")
+        drill = Latency(options, cluster)
         rounds = [drill.round(START + 1 + number) for number in range(options.rounds)]
         broken = drill.judge(rounds)
     except Broken as what:
@@ -79,28 +98,13 @@ def run(options: Options) -> int:
 
 
 class Latency:
-    def __init__(self, options: Options, cluster: Cluster, dynamo: Path) -> None:
-        self.options, self.cluster, self.dynamo = options, cluster, dynamo
+    def __init__(self, options: Options, cluster: Cluster) -> None:
+        self.options, self.cluster = options, cluster
         self.bench("--duration", "1s")
         say(f"{options.keys} keys of {options.size} bytes are there")
 
     def bench(self, *more: object) -> Window:
-        o = self.options
-        command = [self.dynamo, "bench", "--config", self.cluster.directory / "client" / "client.toml", "--json"]
-        command += ["--mix", "a", "--records", o.keys, "--value-bytes", o.size, "--distribution", "uniform"]
-        command += ["--warm-up", "1s", *more]
-        idle, passed = processors()
-        done = subprocess.run(list(map(str, command)), check=False, capture_output=True, text=True, timeout=600)
-        if done.returncode:
-            raise Broken(f"dynamo bench: {done.stderr.strip()}")
-        idle_then, passed_then = processors()
-        report: Report = json.loads(done.stdout)
-        return Window(
-            throughput=report["throughput"],
-            failed=sum(report["errors"].values()),
-            p99={kind: latency["p99_us"] / 1000 for kind, latency in report["latencies"].items()},
-            busy=1 - (idle_then - idle) / (passed_then - passed),
-        )
+        return bench(self.options, self.cluster, "a", "--warm-up", "1s", *more)
 
     def round(self, new: int) -> tuple[Move, Move]:
         """A node joins, with the load before and amid that; then it leaves. A node that has left does not come back."""

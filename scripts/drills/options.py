@@ -22,6 +22,8 @@ class Options(argparse.Namespace):
     binaries: str | None
     rounds: int
     most: float
+    changes: int
+    patience: float
 
 
 def add_to(parser: argparse.ArgumentParser) -> None:
@@ -40,3 +42,5 @@ def add_to(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--binaries", help="elastic: where dynamo-node is; without it, it is built")
     parser.add_argument("--rounds", type=int, default=5, help="latency: how often a node joins and leaves")
     parser.add_argument("--most", type=float, default=2, help="latency: how many times the 99th percentile may be")
+    parser.add_argument("--changes", type=int, default=3, choices=(1, 2, 3), help="grow: stop after so many changes")
+    parser.add_argument("--patience", type=float, default=600, help="grow: most seconds to wait for one change")
