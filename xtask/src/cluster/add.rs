@@ -63,6 +63,8 @@ pub(super) fn run(workspace: &Workspace, directory: &Directory, options: &Option
     if options.wait_moves {
         super::warn_of_stopped_members(&cluster)?;
         change::wait_for_moves(&cluster, at, Duration::from_secs(options.moves_wait))?;
+    } else {
+        progress("data moves in the background; `dynamo transfers --watch` shows the time left");
     }
     let address = cluster.description.http(node);
     done(node, &format!("has joined and serves http://{address}"))

@@ -9,13 +9,16 @@ use serde_json::{Value, json};
 
 use super::directory::Locked;
 use super::http::{self, Answer};
-use crate::clock::wait_for;
+use crate::clock::{self, wait_for};
 use crate::console::progress;
 
 /// The problem of a change that came too late for its plan, or that cannot be.
 const REFUSED: &str = "urn:dynamo:problem:change-refused";
 /// Between a plan and its commit another change may come; then it is planned again, so often.
 const PLANS_MAX: usize = 5;
+/// How often a wait asks for the transfers. The answer lists each of them, which is work for a busy
+/// node.
+const TRANSFERS_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Lets `dynamo` look for the cluster at the nodes that belong to it now.
 pub(super) fn write_seeds(cluster: &Locked) -> Result<()> {
@@ -114,15 +117,26 @@ pub(super) fn wait_for_state(
     })
 }
 
-/// Waits until node `at` knows of no move that is under way.
+/// Waits until node `at` knows of no move that is under way, and prints the progress.
 pub(super) fn wait_for_moves(cluster: &Locked, at: u32, patience: Duration) -> Result<()> {
     progress("waiting until all moves are done");
     let address = cluster.description.http(at);
     let is_empty = |list: &Value| list.as_array().is_some_and(Vec::is_empty);
+    let began = clock::now();
+    let (mut ask_at, mut first, mut told) = (began, None, None);
     let ended = wait_for(patience, || {
+        let now = clock::now();
+        if now < ask_at {
+            return None;
+        }
+        ask_at = now + TRANSFERS_INTERVAL;
         let body = http::json(address, "/v1/transfers", None).ok()?.body;
-        let settled = body["settled"] == body["partitions"];
-        (settled && is_empty(&body["transfers"]) && is_empty(&body["leaving"])).then_some(())
+        let (settled, partitions) = (body["settled"].as_u64()?, body["partitions"].as_u64()?);
+        if told.replace(settled) != Some(settled) {
+            progress(&how_far(*first.get_or_insert(settled), settled, partitions, now - began));
+        }
+        (settled == partitions && is_empty(&body["transfers"]) && is_empty(&body["leaving"]))
+            .then_some(())
     });
     ended.with_context(|| {
         format!(
@@ -130,4 +144,28 @@ pub(super) fn wait_for_moves(cluster: &Locked, at: u32, patience: Duration) -> R
             patience.as_secs()
         )
     })
+}
+
+/// A line of progress. It took `elapsed` to get from `first` settled partitions to `settled`.
+fn how_far(first: u64, settled: u64, partitions: u64, elapsed: Duration) -> String {
+    let line = format!("{settled} of {partitions} partitions settled");
+    let (done, open) = (settled.saturating_sub(first), partitions.saturating_sub(settled));
+    if done == 0 || open == 0 {
+        return line;
+    }
+    let seconds = (elapsed.as_millis() * u128::from(open)).div_ceil(u128::from(done) * 1000);
+    format!("{line}; about {seconds} s left")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn partitions_that_never_moved_do_not_count_towards_the_pace() {
+        let line = |settled| how_far(256, settled, 1024, Duration::from_secs(5));
+        assert_eq!(line(256), "256 of 1024 partitions settled");
+        assert_eq!(line(512), "512 of 1024 partitions settled; about 10 s left");
+        assert_eq!(line(1024), "1024 of 1024 partitions settled");
+    }
 }

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use anyhow::bail;
 use dynamo_client::{Client, DescribeError, NodeId, TransferView, TransfersView};
+use indicatif::HumanDuration;
 use serde_json::{Value, json};
 
 use super::change::called;
@@ -40,18 +41,24 @@ pub(super) async fn transfers(
 /// changed.
 async fn watch(asked: &Asked<'_>, as_json: bool) -> anyhow::Result<ExitCode> {
     let mut view = asked.again().await?;
+    // Partitions that were settled before say nothing about the pace.
+    let mut settled_before = view.settled;
+    let open = view.partitions.saturating_sub(view.settled);
     let mut progress =
-        (!as_json).then(|| Progress::new("partitions settled", Some(view.partitions.into())));
+        (!as_json).then(|| Progress::new("more partitions settled", Some(open.into())));
     let mut told = None;
     let mut printed: Option<TransfersView> = None;
     loop {
         if let Some(progress) = &mut progress {
+            settled_before = settled_before.min(view.settled);
+            let done = view.settled - settled_before;
             let now = (stages(&view), view.leaving.clone(), asked.left_over(&view));
             if told.as_ref() != Some(&now) {
-                progress.note(&asked.summary(&view));
+                let open = view.partitions.saturating_sub(view.settled);
+                progress.note(&(asked.summary(&view) + &time_left(progress.elapsed(), done, open)));
                 told = Some(now);
             }
-            progress.set(view.settled.into());
+            progress.set(done.into());
         } else if printed.as_ref() != Some(&view) {
             output::line(&transfers_json(&view).to_string())?;
             printed = Some(view.clone());
@@ -67,6 +74,14 @@ async fn watch(asked: &Asked<'_>, as_json: bool) -> anyhow::Result<ExitCode> {
         output::line("nothing moves")?;
     }
     Ok(ExitCode::SUCCESS)
+}
+
+/// How long the open partitions take at the pace so far; empty while there is no pace.
+fn time_left(elapsed: Duration, done: u32, open: u32) -> String {
+    match elapsed.saturating_mul(open).checked_div(done).filter(|_| open > 0) {
+        Some(left) => format!("; about {} left", HumanDuration(left.max(Duration::from_secs(1)))),
+        None => String::new(),
+    }
 }
 
 /// The node that is asked, and the members' names for people.
@@ -200,4 +215,17 @@ fn transfers_json(view: &TransfersView) -> Value {
             "untaken": view.left_over.untaken.iter().map(untaken).collect::<Vec<_>>(),
         },
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_time_left_follows_the_pace_so_far() {
+        let elapsed = Duration::from_secs(10);
+        assert_eq!(time_left(elapsed, 200, 600), "; about 30 seconds left");
+        assert_eq!(time_left(elapsed, 0, 600), "");
+        assert_eq!(time_left(elapsed, 800, 0), "");
+    }
 }
