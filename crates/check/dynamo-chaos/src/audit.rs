@@ -15,7 +15,7 @@ use dynamo_versioning::Dot;
 
 use crate::bridge;
 use crate::clock;
-use crate::cluster::{Cluster, HttpAddresses, REPLICATION, nodes};
+use crate::cluster::{Cluster, HttpAddresses, REPLICATION};
 use crate::http::{Answer, Change, Explained, HttpClient, NoAnswer, Query};
 use crate::observations::{AnsweredRead, Recorder, SentWrite};
 use crate::workload::Workload;
@@ -106,8 +106,7 @@ impl<'a> Auditor<'a> {
     }
 
     fn draw_host(&mut self) -> HostIndex {
-        let nodes: Vec<HostIndex> = nodes().collect();
-        *self.random.pick(&nodes)
+        *self.random.pick(&self.cluster.members())
     }
 
     fn check_running(&mut self) -> Result<(), AuditError> {
@@ -121,7 +120,7 @@ impl<'a> Auditor<'a> {
     /// If a node has ended, or does not become ready in time.
     pub async fn wait_ready(&mut self) -> Result<(), AuditError> {
         let deadline = clock::now() + SETTLE_WITHIN;
-        for host in nodes() {
+        for host in self.cluster.members() {
             while let Some(lacking) = self.lacking(host).await? {
                 self.check_running()?;
                 if clock::now() >= deadline {
@@ -145,7 +144,10 @@ impl<'a> Auditor<'a> {
             Ok((members, _)) => members,
             Err(error) => return Ok(Some(format!("does not tell its members: {error}"))),
         };
-        let missing = members.iter().find(|member| !member.reachable);
+        let ids = self.cluster.secrets().nodes;
+        let needed: Vec<_> = self.cluster.members().iter().map(|node| ids[node.index()]).collect();
+        let missing =
+            members.iter().find(|member| !member.reachable && needed.contains(&member.node));
         Ok(missing.map(|member| format!("has no connection to {}", member.node)))
     }
 
@@ -175,7 +177,7 @@ impl<'a> Auditor<'a> {
         let deadline = clock::now() + SETTLE_WITHIN;
         loop {
             let mut known = BTreeMap::new();
-            for host in nodes() {
+            for host in self.cluster.members() {
                 known.insert(host, self.known_of_cluster(host).await?);
             }
             let mut all = known.values();
@@ -198,10 +200,10 @@ impl<'a> Auditor<'a> {
             known.map_err(|error| AuditError::Unknown(format!("{host}: {error}")))?;
         let ids = self.cluster.secrets().nodes;
         let mut mistakes = Vec::new();
-        for (other, id) in nodes().zip(&ids) {
+        for other in self.cluster.members() {
             // Nodes must know the proxy's addresses: any other address would bypass the proxy.
             let front = self.cluster.proxy().front(other).to_string();
-            match members.iter().find(|member| member.node == *id) {
+            match members.iter().find(|member| member.node == ids[other.index()]) {
                 None => mistakes.push(format!("does not know {other}")),
                 Some(member) if member.liveness != "up" => {
                     mistakes.push(format!("holds {other}, which runs, for {}", member.liveness));
@@ -331,7 +333,7 @@ impl<'a> Auditor<'a> {
         let keys: Vec<KeyIndex> = self.workload.key_indices().collect();
         for round in 1..=ROUNDS_MAX {
             let before = self.replica_writes().await?;
-            for host in nodes() {
+            for host in self.cluster.members() {
                 for key in &keys {
                     self.audit.requests += 1;
                     if let Err(error) = self.read(*key, host, true).await {
@@ -355,7 +357,7 @@ impl<'a> Auditor<'a> {
 
     async fn replica_writes(&mut self) -> Result<u64, AuditError> {
         let mut sum = 0;
-        for host in nodes() {
+        for host in self.cluster.members() {
             let address = self.address(host)?;
             let count = self.http.counter(address, REPLICA_WRITES, PATIENCE).await;
             sum += count.ok_or_else(|| {

@@ -27,6 +27,8 @@ use process::Process;
 
 /// How many nodes there are.
 pub const NODES: u8 = 5;
+/// The node that joins later, in scenarios that change the members.
+pub const SPARE: HostIndex = HostIndex(NODES - 1);
 /// N, the number of replicas of each key.
 pub const REPLICATION: u8 = 3;
 
@@ -39,6 +41,11 @@ const LOG_LINES_SHOWN: usize = 15;
 /// All nodes, in order.
 pub fn nodes() -> impl Iterator<Item = HostIndex> + Clone {
     (0..NODES).map(HostIndex)
+}
+
+/// A node's name among the members, which is also that of its directory.
+pub(crate) fn name(node: HostIndex) -> String {
+    format!("node-{}", node.0 + 1)
 }
 
 /// The addresses where nodes currently serve HTTP, shared with all clients. A dead node keeps its
@@ -79,6 +86,7 @@ pub struct Cluster {
     /// What each node runs from its next start on.
     programs: Vec<NodeProgram>,
     files: Files,
+    members: Vec<HostIndex>,
     processes: Vec<Option<Process>>,
     paused: Vec<bool>,
     proxy: Arc<Proxy>,
@@ -110,11 +118,31 @@ impl Cluster {
         Ok(Self {
             programs: nodes().map(|_| program.clone()).collect(),
             files,
+            members: nodes().collect(),
             processes: nodes().map(|_| None).collect(),
             paused: nodes().map(|_| false).collect(),
             proxy,
             http: HttpAddresses::default(),
         })
+    }
+
+    /// Takes [`SPARE`] out of the genesis, so that it has to join. No node may have run yet.
+    ///
+    /// # Errors
+    /// If the files cannot be changed.
+    pub fn keep_spare(&mut self) -> Result<()> {
+        self.members.retain(|node| *node != SPARE);
+        self.files.keep_spare()
+    }
+
+    /// The nodes that have joined and not left.
+    #[must_use]
+    pub fn members(&self) -> Vec<HostIndex> {
+        self.members.clone()
+    }
+
+    pub(crate) fn set_members(&mut self, members: Vec<HostIndex>) {
+        self.members = members;
     }
 
     /// The network between the nodes.
@@ -148,7 +176,7 @@ impl Cluster {
             (read("client/identity/certificate.pem")?, read("client/identity/key.pem")?);
         let identity = Identity::from_pem(&certificate, &key).context("the client's identity")?;
         let trust = Trust::from_pem(&read("ca/certificate.pem")?).context("the authority")?;
-        let seeds = nodes().map(|node| self.proxy.front(node).to_string()).collect();
+        let seeds = self.members.iter().map(|node| self.proxy.front(*node).to_string()).collect();
         Ok(ClientConfig::new(seeds, identity, trust))
     }
 

@@ -1,5 +1,6 @@
 //! A client of the nodes' HTTP interface, written like any other client.
 
+mod changes;
 mod explain;
 mod members;
 

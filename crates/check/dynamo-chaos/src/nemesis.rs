@@ -2,6 +2,7 @@
 
 mod network;
 mod processes;
+mod resize;
 mod upgrade;
 
 use std::collections::BTreeMap;
@@ -17,6 +18,7 @@ use crate::clock::{self, RunClock};
 
 pub use network::NetworkNemesis;
 pub use processes::ProcessNemesis;
+pub use resize::ResizeNemesis;
 pub use upgrade::{Releases, UpgradeNemesis};
 
 /// The shortest and the longest pause between two faults.

@@ -1,6 +1,6 @@
 //! Runs one scenario from beginning to end.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,8 +19,10 @@ use crate::audit::{AuditError, Auditor, Convergence};
 use crate::bridge;
 use crate::clock::{self, RunClock};
 use crate::cluster::{Cluster, NodeKnobs, NodeProgram, nodes};
-use crate::http::HttpClient;
-use crate::nemesis::{Journal, NetworkNemesis, ProcessNemesis, Releases, UpgradeNemesis};
+use crate::http::{Explained, HttpClient};
+use crate::nemesis::{
+    Journal, NetworkNemesis, ProcessNemesis, Releases, ResizeNemesis, UpgradeNemesis,
+};
 use crate::observations::Recorder;
 use crate::proxy::LinkCounters;
 use crate::scenario::{ProcessFault, Scenario};
@@ -100,6 +102,9 @@ pub async fn run(options: &RunOptions) -> Result<RunReport> {
         None => NodeProgram::new(options.program.clone()),
     };
     let mut cluster = Cluster::create(&program, &options.directory, &knobs, options.seed).await?;
+    if options.scenario.resizes() {
+        cluster.keep_spare()?;
+    }
     let recorder = Recorder::new(clock, cluster.secrets());
 
     let all: Vec<HostIndex> = nodes().collect();
@@ -119,6 +124,9 @@ pub async fn run(options: &RunOptions) -> Result<RunReport> {
     let began = clock::now();
     let mut hurt = match releases {
         Some(releases) => upgrade(options, releases, &mut cluster, &recorder, &journal).await,
+        None if options.scenario.resizes() => {
+            ResizeNemesis::new(&mut cluster, options.seed, journal.clone()).run(options.time).await
+        }
         None => hurt(options, &mut cluster, &journal).await,
     };
     let worked = clock::now() - began;
@@ -157,7 +165,7 @@ pub async fn run(options: &RunOptions) -> Result<RunReport> {
             judge(options, &mut cluster, &workload, &recorder, (&journal, healed), &mut report)
                 .await?
         }
-        Err(error) if options.scenario.upgrades => broken("nodes_upgrade", &format!("{error:#}")),
+        Err(error) if options.scenario.upgrades() => broken("nodes_upgrade", &format!("{error:#}")),
         Err(error) => broken("nodes_run", &format!("{error:#}")),
     };
     if report.judgement.verdict != Verdict::Held {
@@ -177,7 +185,7 @@ fn broken(invariant: &'static str, detail: &str) -> Judgement {
 
 /// The programs of an upgrade; none for scenarios without one.
 fn releases(options: &RunOptions) -> Result<Option<Releases>> {
-    if !options.scenario.upgrades {
+    if !options.scenario.upgrades() {
         return Ok(None);
     }
     let old = options.old_programs.as_ref();
@@ -194,16 +202,10 @@ async fn prepare(cluster: &Cluster, workload: &Workload, recorder: &Recorder) ->
     let http = HttpClient::default();
     let addresses = cluster.http();
     let address = |host: HostIndex| addresses.get(host).context("all nodes listen");
-    let members = cluster.secrets().nodes;
     for key in workload.key_indices() {
         let explained = http.explain(address(HostIndex(0))?, workload.name(key), PATIENCE).await;
         let explained = explained.map_err(anyhow::Error::msg)?;
-        let place = |node| members.iter().position(|member| *member == node);
-        let replicas = explained.replicas.iter().map(|replica| {
-            let place = place(replica.node).context("a replica is a member")?;
-            Ok(HostIndex(u8::try_from(place).context("few nodes")?))
-        });
-        let facts = workload.facts(key, replicas.collect::<Result<_>>()?);
+        let facts = workload.facts(key, replicas_of(cluster, &explained)?);
         recorder.lock().history.keys.push(facts);
     }
     for of in workload.buckets.iter().filter(|of| of.declared) {
@@ -226,6 +228,16 @@ async fn prepare(cluster: &Cluster, workload: &Workload, recorder: &Recorder) ->
         }
     }
     Ok(())
+}
+
+fn replicas_of(cluster: &Cluster, explained: &Explained) -> Result<Vec<HostIndex>> {
+    let ids = cluster.secrets().nodes;
+    let host = |id| cluster.members().into_iter().find(|host| ids[host.index()] == id);
+    explained
+        .replicas
+        .iter()
+        .map(|replica| host(replica.node).context("a replica is a member"))
+        .collect()
 }
 
 async fn start_sessions(
@@ -283,7 +295,8 @@ async fn heal(cluster: &mut Cluster) -> Result<()> {
     for node in nodes().filter(|node| cluster.is_paused(*node)).collect::<Vec<_>>() {
         cluster.resume(node)?;
     }
-    let dead: Vec<HostIndex> = nodes().filter(|node| !cluster.is_up(*node)).collect();
+    let dead: Vec<HostIndex> =
+        cluster.members().into_iter().filter(|node| !cluster.is_up(*node)).collect();
     cluster.start(&dead).await
 }
 
@@ -325,8 +338,18 @@ async fn judge(
     if let Some(failure) = cluster.proxy().failure() {
         bail!("the network between the nodes broke: {failure}");
     }
-    let observations = core::mem::take(&mut *recorder.lock());
-    let evidence = bridge::gather(observations, audit, &cluster.secrets().nodes);
+    let mut observations = core::mem::take(&mut *recorder.lock());
+    let mut moved_keys = BTreeSet::new();
+    if options.scenario.resizes() {
+        // Any key may have moved, even if it has ended where it began.
+        moved_keys.extend(workload.key_indices());
+        for (key, facts) in workload.key_indices().zip(&mut observations.history.keys) {
+            let explained = audit.explained.get(&key).context("the audit explains every key")?;
+            facts.replicas = replicas_of(cluster, explained)?;
+        }
+    }
+    let evidence =
+        Evidence { moved_keys, ..bridge::gather(observations, audit, &cluster.secrets().nodes) };
     report.blurred_keys = bridge::blurred_keys(&evidence).len();
     write_histories(&options.directory, &evidence)?;
     Ok(verdict::judge(evidence))

@@ -52,26 +52,34 @@ pub struct Scenario {
     pub process: &'static [ProcessFault],
     /// Faults of the network. They happen one at a time, in parallel to those of processes.
     pub network: &'static [NetworkFault],
-    /// Whether the nodes change between release 0.1.0 and this tree's program. Such a scenario has
-    /// no faults.
-    pub upgrades: bool,
+    /// What an operator does instead of these faults.
+    pub procedure: Option<Procedure>,
+}
+
+/// Work of an operator, in a fixed order.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Procedure {
+    /// The nodes change between release 0.1.0 and this tree's program.
+    Upgrade,
+    /// One node joins and another leaves. Nodes are killed during the transfers.
+    Resize,
 }
 
 /// All scenarios.
-pub const ALL: [Scenario; 8] = [
+pub const ALL: [Scenario; 9] = [
     Scenario {
         name: "kill",
         about: "nodes are killed and start again",
         process: &[ProcessFault::Kill, ProcessFault::Kill, ProcessFault::KillTwo],
         network: &[],
-        upgrades: false,
+        procedure: None,
     },
     Scenario {
         name: "pause",
         about: "nodes stand still for seconds and go on as if nothing had been",
         process: &[ProcessFault::Pause, ProcessFault::Pause, ProcessFault::PauseTwo],
         network: &[],
-        upgrades: false,
+        procedure: None,
     },
     Scenario {
         name: "cut",
@@ -83,28 +91,28 @@ pub const ALL: [Scenario; 8] = [
             NetworkFault::Deafen,
             NetworkFault::CutPair,
         ],
-        upgrades: false,
+        procedure: None,
     },
     Scenario {
         name: "isolate",
         about: "the nodes fall into a majority and a minority",
         process: &[],
         network: &[NetworkFault::Split],
-        upgrades: false,
+        procedure: None,
     },
     Scenario {
         name: "lossy",
         about: "packets are lost, late, doubled and out of order",
         process: &[],
         network: &[NetworkFault::Lose, NetworkFault::Delay, NetworkFault::Muddle],
-        upgrades: false,
+        procedure: None,
     },
     Scenario {
         name: "storm",
         about: "all nodes are killed, at once or one after the other",
         process: &[ProcessFault::KillAll, ProcessFault::KillAll, ProcessFault::Roll],
         network: &[],
-        upgrades: false,
+        procedure: None,
     },
     Scenario {
         name: "mixed",
@@ -125,18 +133,37 @@ pub const ALL: [Scenario; 8] = [
             NetworkFault::Delay,
             NetworkFault::Muddle,
         ],
-        upgrades: false,
+        procedure: None,
+    },
+    Scenario {
+        name: "resize",
+        about: "a node joins and one leaves, while senders and receivers are killed",
+        process: &[],
+        network: &[],
+        procedure: Some(Procedure::Resize),
     },
     Scenario {
         name: "upgrade",
         about: "nodes change one by one from release 0.1.0 to this program, back, and again",
         process: &[],
         network: &[],
-        upgrades: true,
+        procedure: Some(Procedure::Upgrade),
     },
 ];
 
 impl Scenario {
+    /// Whether the scenario needs the programs of release 0.1.0.
+    #[must_use]
+    pub fn upgrades(&self) -> bool {
+        self.procedure == Some(Procedure::Upgrade)
+    }
+
+    /// Whether the members change.
+    #[must_use]
+    pub fn resizes(&self) -> bool {
+        self.procedure == Some(Procedure::Resize)
+    }
+
     /// The scenario with this name.
     #[must_use]
     pub fn of_name(name: &str) -> Option<Self> {

@@ -13,7 +13,7 @@ use dynamo_types::{ClusterId, NodeId};
 use dynamo_versioning::ContextKey;
 use toml::{Table, Value};
 
-use super::{NODES, REPLICATION, Secrets};
+use super::{NODES, REPLICATION, SPARE, Secrets, name};
 
 /// Q. There are few partitions, so that keys share partitions and their clocks.
 const PARTITIONS: u32 = 16;
@@ -73,7 +73,7 @@ impl Files {
     }
 
     fn node_directory(&self, node: HostIndex) -> PathBuf {
-        self.directory.join(format!("node-{}", node.0 + 1))
+        self.directory.join(name(node))
     }
 
     pub(super) fn config(&self, node: HostIndex) -> PathBuf {
@@ -122,6 +122,24 @@ impl Files {
             member.insert("address".to_owned(), Value::String(front.to_string()));
         }
         write(&path, &toml::to_string(&genesis).context("the genesis cannot be written")?)
+    }
+
+    /// Moves the last member's description from the genesis file to its own configuration.
+    pub(super) fn keep_spare(&self) -> Result<()> {
+        let path = self.directory.join("genesis.toml");
+        let mut genesis = read_table(&path)?;
+        let members = genesis.get_mut("members").and_then(Value::as_array_mut);
+        let spare = members.and_then(Vec::pop).context("a genesis has members")?;
+        let mut config = read_table(&self.config(SPARE))?;
+        let sections =
+            [("advertise", &["name", "address", "http_address"][..]), ("join", &["zone"])];
+        for (section, fields) in sections {
+            let mut table = spare.as_table().context("a member is a table")?.clone();
+            table.retain(|field, _| fields.contains(&field));
+            config.insert(section.to_owned(), Value::Table(table));
+        }
+        write(&self.config(SPARE), &config.to_string())?;
+        write(&path, &genesis.to_string())
     }
 
     /// The QUIC and HTTP addresses that a node wrote to its ready file when it began to listen;

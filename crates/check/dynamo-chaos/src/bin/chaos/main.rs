@@ -102,7 +102,7 @@ async fn run_all(arguments: &Arguments) -> Result<ExitCode> {
     let mut checked: BTreeMap<&'static str, u64> = BTreeMap::new();
     for scenario in &arguments.scenario.0 {
         let is_one_of_all = arguments.scenario.0.len() > 1;
-        if scenario.upgrades && old_programs.is_none() && is_one_of_all {
+        if scenario.upgrades() && old_programs.is_none() && is_one_of_all {
             println!("{}: left out, because --old is not set", scenario.name);
             continue;
         }

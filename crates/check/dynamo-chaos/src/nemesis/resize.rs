@@ -1,0 +1,143 @@
+//! One node joins and another leaves, while nodes that send and receive partitions are killed.
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, ensure};
+use dynamo_checker::history::HostIndex;
+use dynamo_simulator::random::Stream;
+use serde_json::json;
+
+use super::{Journal, last};
+use crate::clock;
+use crate::cluster::{Cluster, SPARE, name, nodes};
+use crate::http::HttpClient;
+use crate::proxy::Rule;
+
+/// The node at which the operator commits and watches. It never leaves.
+const OPERATED: HostIndex = HostIndex(0);
+/// How long packets take until the kills are done. On a fast network, the few keys of a run would
+/// arrive before any kill.
+const DELAY: Duration = Duration::from_millis(60);
+/// How long a killed node stays down.
+const DOWN: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(1));
+/// How long one step of a change may take. A healthy cluster needs a few seconds.
+const STEP_WITHIN: Duration = Duration::from_secs(120);
+
+/// Changes the members, and kills nodes half way.
+#[derive(Debug)]
+pub struct ResizeNemesis<'a> {
+    cluster: &'a mut Cluster,
+    http: HttpClient,
+    random: Stream,
+    journal: Journal,
+}
+
+/// A node's part in a transfer.
+#[derive(Debug, Clone, Copy)]
+enum Side {
+    Receiver,
+    Sender,
+}
+
+impl<'a> ResizeNemesis<'a> {
+    /// A nemesis for a cluster whose spare node runs and has not joined.
+    #[must_use]
+    pub fn new(cluster: &'a mut Cluster, seed: u64, journal: Journal) -> Self {
+        Self { cluster, http: HttpClient::default(), random: Stream::new(seed, "resize"), journal }
+    }
+
+    /// Makes both changes, even if they take longer than `time`.
+    ///
+    /// # Errors
+    /// If a node ends by itself, or a change is refused or does not end.
+    pub async fn run(mut self, time: Duration) -> Result<()> {
+        let until = clock::now() + time;
+        let mut founders = self.cluster.members();
+        founders.retain(|node| *node != OPERATED);
+        let leaver = *self.random.pick(&founders);
+        // Clients first write and delete something that can be lost.
+        last(time / 10, until).await;
+        self.change("join", SPARE, nodes().collect()).await?;
+        self.change("leave", leaver, nodes().filter(|node| *node != leaver).collect()).await?;
+        self.cluster.kill(&[leaver])?;
+        last(time, until).await;
+        Ok(())
+    }
+
+    async fn change(&mut self, kind: &str, node: HostIndex, members: Vec<HostIndex>) -> Result<()> {
+        let slow = Rule { delay: (DELAY, DELAY), ..Rule::CLEAR };
+        for from in nodes() {
+            for to in nodes().filter(|to| *to != from) {
+                self.cluster.proxy().set_rule(from, to, slow);
+            }
+        }
+        let change = json!({ kind: name(node) });
+        self.insist(OPERATED, async |http, address| http.commit(address, &change).await).await?;
+        self.journal.note(&format!("{change} committed"));
+        for side in [Side::Receiver, Side::Sender] {
+            self.kill_half_way(side).await?;
+        }
+        self.cluster.proxy().heal();
+        for member in &members {
+            self.insist(*member, async |http, address| {
+                let view = http.transfers(address).await?;
+                ensure!(view.are_done(), "{change} does not end: {view:?}");
+                Ok(())
+            })
+            .await?;
+        }
+        self.cluster.set_members(members);
+        self.journal.note(&format!("{change} settled"));
+        Ok(())
+    }
+
+    /// Kills one side of a transfer whose data is on its way, unless all data has arrived.
+    async fn kill_half_way(&mut self, side: Side) -> Result<()> {
+        let fenced = self.insist(OPERATED, async |http, address| {
+            let open = http.transfers(address).await?.transfers;
+            if open.is_empty() {
+                return Ok(None);
+            }
+            let fenced = open.into_iter().find(|transfer| transfer.stage == "fenced");
+            fenced.map(Some).context("transfers are open, but none sends data")
+        });
+        let Some(transfer) = fenced.await? else { return Ok(()) };
+        let (fault, id) = match side {
+            Side::Receiver => {
+                ("kill receiver", transfer.next.iter().find(|id| !transfer.current.contains(id)))
+            }
+            // A joining node asks the first member first.
+            Side::Sender => ("kill sender", transfer.current.first()),
+        };
+        let mut known = nodes().zip(self.cluster.secrets().nodes);
+        let victim = known.find(|(_, known)| Some(&known.to_string()) == id);
+        let which = [victim.with_context(|| format!("{transfer:?} has no {side:?}"))?.0];
+        // An exchange takes about four round trips. Strike anywhere in them.
+        clock::pass(self.random.duration_by_magnitude(DELAY, DELAY * 8)).await;
+        self.journal.fault(fault, &format!("{fault} {which:?}"));
+        self.journal.killed(&which);
+        self.cluster.kill(&which)?;
+        self.journal.killed(&which);
+        clock::pass(self.random.duration_by_magnitude(DOWN.0, DOWN.1)).await;
+        self.cluster.start(&which).await
+    }
+
+    /// Asks a node until it gives the wanted answer. Returns the last error if the time runs out.
+    async fn insist<T>(
+        &mut self,
+        node: HostIndex,
+        ask: impl AsyncFn(&HttpClient, SocketAddr) -> Result<T>,
+    ) -> Result<T> {
+        let address = self.cluster.http().get(node).context("all nodes listen")?;
+        let deadline = clock::now() + STEP_WITHIN;
+        loop {
+            self.cluster.check_running()?;
+            let answer = ask(&self.http, address).await;
+            if answer.is_ok() || clock::now() >= deadline {
+                return answer.with_context(|| format!("at {node}"));
+            }
+            clock::pause().await;
+        }
+    }
+}
