@@ -1,5 +1,7 @@
 //! A calm cluster that a test drives by hand, for histories that are worth replaying step by step.
 
+mod overloaded;
+
 use core::time::Duration;
 
 use bytes::Bytes;

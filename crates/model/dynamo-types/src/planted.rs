@@ -167,6 +167,14 @@ planted_bugs! {
     ForceForgetsDeletes = "force_forgets_deletes" by Scripts,
     /// Under load the share of background work falls to zero, and cannot grow again from there.
     BudgetRunsDry = "budget_runs_dry" by Simulator,
+    /// Transfers get no more than the share of other background work.
+    TransfersWithoutFloor = "transfers_without_floor" by Scripts,
+    /// An empty copy is filled leaf by leaf, however few records each leaf has.
+    TreeNotFolded = "tree_not_folded" by Scripts,
+    /// A transfer whose exchange was refused waits as long as a repair does.
+    RefusedTransferWaits = "refused_transfer_waits" by Scripts,
+    /// Under load, transfers run as few sessions as repairs do.
+    TransfersLimitedAsRepairs = "transfers_limited_as_repairs" by Scripts,
     /// A node tells programs which format it uses, although they do not know that message.
     FormatToldToOldPrograms = "format_told_to_old_programs" by Simulator,
     /// A node begins to use a newer format without waiting for members that run an old program.

@@ -331,6 +331,7 @@ impl Budget {
     /// The rate, in parts of a unit a nanosecond.
     fn rate(&self, work: Work) -> u64 {
         let share = u64::from(match work {
+            Work::Transfer if planted(PlantedBug::TransfersWithoutFloor) => self.share,
             Work::Transfer => self.share.max(TRANSFER_SHARE_MIN),
             Work::Exchange | Work::Upkeep => self.share,
         });

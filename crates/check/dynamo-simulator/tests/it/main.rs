@@ -8,6 +8,7 @@ mod elastic_faults;
 #[cfg(not(planted_bugs))]
 mod elastic_histories;
 mod elastic_members;
+mod growing;
 mod hints;
 mod large;
 mod machines;

@@ -16,6 +16,7 @@ use crate::elastic_members::{
     history_101_a_joiner_that_never_heard_of_its_plan_becomes_a_member,
     joiners_know_what_was_deleted_after_a_force,
 };
+use crate::growing;
 use crate::hints::history_70_a_hint_is_not_left_to_a_replica_that_has_the_version;
 use crate::large::an_object_larger_than_a_lane_is_read_and_deleted_everywhere;
 use crate::moved::{
@@ -41,6 +42,10 @@ const CAUGHT_BY: &[(PlantedBug, History)] = &[
     (PlantedBug::PutKeepsItsSets, a_put_of_who_is_behind_needs_both_sets),
     (PlantedBug::FormerMemberAnswers, a_get_of_who_is_behind_is_not_answered_by_a_leaver),
     (PlantedBug::JoinerCompleteAtOnce, a_joiner_is_filled_by_a_majority),
+    (PlantedBug::TransfersWithoutFloor, growing::a_transfer_keeps_its_floor),
+    (PlantedBug::TreeNotFolded, growing::an_empty_copy_is_filled_from_one_leaf),
+    (PlantedBug::RefusedTransferWaits, growing::a_refused_transfer_asks_again_soon),
+    (PlantedBug::TransfersLimitedAsRepairs, growing::transfers_have_sessions_of_their_own),
     (PlantedBug::LeftoversNotOffered, || played(history_21_double_force_then_heal)),
     (PlantedBug::HintsTakenByOne, || {
         played(history_70_a_hint_is_not_left_to_a_replica_that_has_the_version)

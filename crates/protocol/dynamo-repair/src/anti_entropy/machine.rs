@@ -11,6 +11,7 @@ use dynamo_messages::repair::{
     Answer, Opening, Question, Refusal, RootsAnswer, RootsQuestion, SessionId, StateMessage,
 };
 use dynamo_messages::{KnownBy, RepairMessage};
+use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_types::{Instant, NodeId, ObjectName, PartitionId};
 use dynamo_versioning::Dot;
 use rand_core::{Rng, SeedableRng};
@@ -648,7 +649,8 @@ impl AntiEntropy {
         }
         // An empty copy lacks every record. Small leaves would narrow nothing down, and each costs
         // four scans and five messages.
-        if opening.root == Sum::EMPTY && !state.incomplete && state.records > 0 {
+        let knows_size = !state.incomplete && state.records > 0;
+        if opening.root == Sum::EMPTY && knows_size && !planted(PlantedBug::TreeNotFolded) {
             mine.tree = mine.tree.fold(folded_depth(&state));
         }
         self.counters.sessions_answered += 1;
@@ -830,7 +832,10 @@ impl AntiEntropy {
                     losses: session.losses,
                 });
             }
-            Ending::Refused(_) if session.cause == Cause::Transfer => {
+            Ending::Refused(_)
+                if session.cause == Cause::Transfer
+                    && !planted(PlantedBug::RefusedTransferWaits) =>
+            {
                 self.retry_transfer(now, key.peer, partition);
             }
             // By then, the node with the older partition configuration will have learned the newer
@@ -887,6 +892,7 @@ impl AntiEntropy {
     fn initiators_max(&self, cause: Cause) -> usize {
         let allowed = part_of(self.config.sessions_max, self.budget);
         match cause {
+            Cause::Transfer if planted(PlantedBug::TransfersLimitedAsRepairs) => allowed,
             Cause::Transfer => allowed.max(TRANSFER_SESSIONS_MIN).min(self.config.sessions_max),
             Cause::Repair => allowed,
         }

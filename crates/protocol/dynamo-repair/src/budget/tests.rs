@@ -221,3 +221,24 @@ fn a_disk_that_stands_still_is_no_sign_that_nobody_waits() {
     }
     assert_eq!(world.budget.share(), 1);
 }
+
+#[test]
+fn the_delays_of_a_transfer_never_become_usual() {
+    let mut world = World::used();
+    for _ in 0..200 {
+        world.budget.spend(world.now, Work::Transfer, 1);
+        world.window(40, SLOW, false);
+        assert_eq!(world.budget.share(), SHARE_MIN);
+    }
+}
+
+#[test]
+fn transfers_keep_their_floor_and_pay_no_debts_of_repairs() {
+    let World { mut budget, now } = World::new();
+    let floor = BudgetConfig::default().units_per_second / 100 * u32::from(TRANSFER_SHARE_MIN);
+    budget.spend(now, Work::Exchange, floor);
+    budget.spend(now, Work::Transfer, floor);
+    assert!(!budget.has_room(now + Duration::from_millis(900), Work::Transfer));
+    assert!(budget.has_room(now + Duration::from_secs(1), Work::Transfer));
+    assert!(!budget.has_room(now + Duration::from_secs(1), Work::Exchange));
+}
