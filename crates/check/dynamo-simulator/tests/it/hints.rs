@@ -57,6 +57,9 @@ pub(crate) fn history_70_a_hint_is_not_left_to_a_replica_that_has_the_version() 
     resume(&mut script, away);
     script.await_rest(AT_REST * 2);
     assert_eq!(script.status(taker, leaver), MemberStatus::Removed);
+    // The hint was the last copy. Reads may miss it until anti-entropy has spread it.
+    assert_ne!(script.holders(KEY), [], "the version is lost");
+    script.wait(COLLECTED);
     is_kept(&mut script);
 }
 
