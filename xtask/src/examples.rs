@@ -84,9 +84,10 @@ const CART_PRINTED: [&str; 3] =
 const CART_STORED: [&str; 4] = ["+ bread", "+ eggs", "+ milk", "- milk"];
 
 /// What each of [`EXAMPLES`] prints.
-const RUST_PRINTED: [[&str; 2]; 2] = [
+const RUST_PRINTED: [[&str; 2]; 3] = [
     [r#"1 cart: {"bread", "butter", "milk"}"#, "2 carts side by side"],
     ["after signing out: gone", "the session: page=2"],
+    ["merged: 1 version", "read: 2 versions"],
 ];
 
 /// Runs every example whose language is installed.

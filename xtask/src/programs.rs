@@ -19,7 +19,7 @@ pub(crate) const RELEASE: &str = "release";
 /// The profile of the tests.
 pub(crate) const DEV: &str = "dev";
 /// The examples of the Rust client. In [`DEV`] they are built with every program.
-pub(crate) const EXAMPLES: [&str; 2] = ["shopping_cart", "session_store"];
+pub(crate) const EXAMPLES: [&str; 3] = ["shopping_cart", "session_store", "first_steps"];
 
 /// Builds programs, and answers with the directory that they are in.
 pub(crate) fn build(workspace: &Workspace, programs: &[Program], profile: &str) -> Result<PathBuf> {

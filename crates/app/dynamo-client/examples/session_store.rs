@@ -12,8 +12,9 @@ use std::error::Error;
 use std::path::Path;
 use std::time::Duration;
 
-use dynamo_client::{Bucket, Client, ClientConfig, Identity, Key, Profile, Trust};
-use dynamo_types::{BucketSettings, Replication};
+use dynamo_client::{
+    Bucket, BucketSettings, Client, ClientConfig, Identity, Key, Profile, Replication, Trust,
+};
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Result<(), Box<dyn Error>> {

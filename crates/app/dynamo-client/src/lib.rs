@@ -1,29 +1,13 @@
 //! An asynchronous client of a Dynamo cluster.
 //!
+#![doc = include_str!("../README.md")]
+//!
+//! # Routing
 //! A [`Client`] keeps one QUIC connection to each node, knows the partition table, and sends each
 //! request to a replica of its key, which then coordinates it. This saves the extra hop that a
 //! client without the table pays for (Paper §6.4). The client fetches the members and the table
 //! when it connects, every ten seconds, and whenever a connection breaks. Any node can serve any
 //! request, so a stale table costs time, but never an answer.
-//!
-//! ```no_run
-//! use dynamo_client::{Bucket, Client, ClientConfig, Identity, Key, Trust};
-//!
-//! # async fn example() -> Result<(), Box<dyn std::error::Error>> {
-//! let identity = Identity::from_pem(&std::fs::read("certificate.pem")?, &std::fs::read("key.pem")?)?;
-//! let trust = Trust::from_pem(&std::fs::read("ca.pem")?)?;
-//! let seeds = vec!["127.0.0.1:7101".to_owned()];
-//! let client = Client::connect(ClientConfig::new(seeds, identity, trust)).await?;
-//!
-//! let (carts, key) = (Bucket::new("carts")?, Key::new("customer/42")?);
-//! let cart = client.get(&carts, &key).await?;
-//! // Several values are versions that nobody has reconciled yet: merge them.
-//! let merged: Vec<u8> = cart.siblings.iter().flat_map(|sibling| sibling.value.to_vec()).collect();
-//! // The context says which versions this put replaces: those that were seen, no others.
-//! client.put(&carts, &key, merged).context(cart.context).await?;
-//! # Ok(())
-//! # }
-//! ```
 //!
 //! # What is retried, and what an error means
 //! Within its timeout, a request is tried at several coordinators. All attempts of a put carry one
@@ -74,7 +58,25 @@ pub use dynamo_messages::{
     LinkView, MemberView, PlanView, PlannedNodeView, Receipt, ReplicaState, ReplicaView, RingView,
     SiblingReply, SiblingView, TransferView, TransfersView,
 };
-pub use dynamo_transport::{Identity, Trust};
-pub use dynamo_types::{
-    Bucket, BucketSettings, Durability, Key, NodeId, Profile, Reconciliation, RequestId, WallTime,
+pub use dynamo_transport::identity::CertificateError;
+pub use dynamo_transport::{
+    BindError, CloseCode, DialError, DisconnectReason, Identity, PeerIdentity, PeerName,
+    PeerNameError, Role, Trust, causes,
 };
+pub use dynamo_types::{
+    ActorId, Bucket, BucketError, BucketSettings, Bytes, ClusterId, Durability, Key, KeyError,
+    NodeId, ParseIdError, PartitionId, Profile, Quorum, QuorumError, Reconciliation, Replication,
+    ReplicationError, RequestId, WallTime,
+};
+pub use dynamo_versioning::{Dot, VersionsDigest};
+
+#[cfg(test)]
+mod tests {
+    /// A doc test has no cluster, so `cargo xtask examples` runs a copy of the README's program.
+    #[test]
+    fn the_readme_shows_the_example_that_is_run() {
+        let (_, rest) = include_str!("../README.md").split_once("no_run\n").unwrap();
+        let (program, _) = rest.split_once("```").unwrap();
+        assert!(include_str!("../examples/first_steps.rs").ends_with(program));
+    }
+}

@@ -145,7 +145,7 @@ pub enum CachedRead {
 /// Estimates for one column.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ColumnStatistics {
-    /// The name in its [`ColumnSpec`](crate::ColumnSpec).
+    /// The name in its [`ColumnSpec`].
     pub name: &'static str,
     /// Approximate number of rows.
     pub rows: u64,

@@ -1,6 +1,9 @@
 //! An ordered key-value engine with atomic batches and explicit durability, on RocksDB or in
 //! memory.
 //!
+#![doc = include_str!("../README.md")]
+//!
+//! # Map, in reading order
 //! - [`engine`] defines the contract, [`batch`] the writes and [`error`] the failures.
 //! - [`memory`] keeps rows in ordered maps and can simulate crashes, a full disk and corrupt rows.
 //!   `disk` (feature `rocksdb`) keeps them in RocksDB.
@@ -10,23 +13,6 @@
 //!
 //! Every row carries a checksum of its column, key and value. The engine reports a damaged row and
 //! never returns it.
-//!
-//! ```
-//! use dynamo_storage::{
-//!     Batch, Column, ColumnSpec, Durability, MemoryEngine, Purpose, StorageEngine,
-//! };
-//!
-//! const ROWS: Column = Column(0);
-//! let engine = MemoryEngine::new(&[ColumnSpec { name: "rows", purpose: Purpose::Rows }]);
-//! let mut batch = Batch::new();
-//! batch.put(ROWS, "key", "value");
-//! engine.write(&[batch], Durability::Buffered)?;
-//! assert_eq!(engine.get(ROWS, b"key")?.as_deref(), Some(&b"value"[..]));
-//!
-//! engine.crash();
-//! assert_eq!(engine.get(ROWS, b"key")?, None, "nothing was synced");
-//! # Ok::<_, Box<dyn std::error::Error>>(())
-//! ```
 //!
 //! The crate does not interpret keys or values, replicate, compare versions or repair rows. It
 //! knows nothing of the store that is built on it.
@@ -60,5 +46,7 @@ pub use error::{
 };
 pub use group_commit::{Done, GroupCommit, GroupCommitLimits};
 pub use memory::{MemoryEngine, WriteFault};
-pub use range::KeyRange;
+pub use range::{KeyRange, between, keys, prefixed};
 pub use read_pool::{QueueFull, ReadPool, ReadPoolLimits};
+
+pub use bytes::Bytes;

@@ -7,10 +7,17 @@ use bytes::Bytes;
 /// A range of keys, as its lower and upper bound.
 pub type KeyRange = (Bound<Bytes>, Bound<Bytes>);
 
-/// Converts a standard range, such as `from..to`, to a [`KeyRange`].
+/// Converts a standard range, such as `from..=to`, to a [`KeyRange`]. `keys(..)` is a whole column.
+/// For bounds that are text or slices, use [`between`].
 #[must_use]
 pub fn keys(range: impl RangeBounds<Bytes>) -> KeyRange {
     (range.start_bound().cloned(), range.end_bound().cloned())
+}
+
+/// The keys from `from` up to, but not including, `until`.
+#[must_use]
+pub fn between(from: impl AsRef<[u8]>, until: impl AsRef<[u8]>) -> KeyRange {
+    keys(Bytes::copy_from_slice(from.as_ref())..Bytes::copy_from_slice(until.as_ref()))
 }
 
 /// All keys that begin with `prefix`.

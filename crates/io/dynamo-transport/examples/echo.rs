@@ -10,9 +10,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use dynamo_transport::certificates::Authority;
-use dynamo_transport::{
-    Endpoint, EndpointConfig, Event, Events, HelloConfig, Lane, Limits, LinkSender, PeerName, Role,
-};
+use dynamo_transport::{Endpoint, EndpointConfig, Event, Events, Lane, LinkSender, PeerName, Role};
 use nix::sys::resource::{UsageWho, getrusage};
 
 type Failure = Box<dyn std::error::Error>;
@@ -26,13 +24,9 @@ async fn main() -> Result<(), Failure> {
 
     let authority = Authority::create("echo")?;
     let bind = |role, name| -> Result<(Endpoint, Events), Failure> {
-        Ok(Endpoint::bind(EndpointConfig {
-            listen: (Ipv4Addr::LOCALHOST, 0).into(),
-            identity: authority.issue(role, &PeerName::new(name)?)?.identity()?,
-            trust: authority.trust()?,
-            hello: HelloConfig { version_min: 1, version_max: 1, fingerprint: Vec::new() },
-            limits: Limits::default(),
-        })?)
+        let identity = authority.issue(role, &PeerName::new(name)?)?.identity()?;
+        let listen = (Ipv4Addr::LOCALHOST, 0).into();
+        Ok(Endpoint::bind(EndpointConfig::new(listen, identity, authority.trust()?))?)
     };
     let (server, server_events) = bind(Role::Node, "server")?;
     let (client, client_events) = bind(Role::Client, "client")?;

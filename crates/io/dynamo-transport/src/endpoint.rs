@@ -45,6 +45,16 @@ pub struct EndpointConfig {
     pub limits: Limits,
 }
 
+impl EndpointConfig {
+    /// A configuration with the default limits. It announces version 1 of the caller's protocol and
+    /// an empty fingerprint, so certificates alone decide which peers are accepted.
+    #[must_use]
+    pub fn new(listen: SocketAddr, identity: Identity, trust: Trust) -> Self {
+        let hello = HelloConfig { version_min: 1, version_max: 1, fingerprint: Vec::new() };
+        Self { listen, identity, trust, hello, limits: Limits::default() }
+    }
+}
+
 /// Why an endpoint could not be created.
 #[derive(Debug, Error)]
 #[non_exhaustive]
@@ -69,7 +79,7 @@ pub enum BindError {
     Tls {
         /// The identity of the endpoint.
         peer: PeerIdentity,
-        /// The cause.
+        /// What the TLS library refused.
         #[source]
         source: Box<dyn std::error::Error + Send + Sync>,
     },
@@ -78,7 +88,7 @@ pub enum BindError {
     Socket {
         /// The requested address.
         address: SocketAddr,
-        /// The cause.
+        /// The operating system's error, such as an address in use.
         #[source]
         source: std::io::Error,
     },
@@ -101,7 +111,7 @@ pub enum RenewError {
     Tls {
         /// The role and name in the endpoint's certificate.
         peer: PeerIdentity,
-        /// The cause.
+        /// What the TLS library refused.
         #[source]
         source: Box<dyn std::error::Error + Send + Sync>,
     },
@@ -116,7 +126,7 @@ pub enum DialError {
     Start {
         /// The address that was dialled.
         address: SocketAddr,
-        /// The cause.
+        /// Why QUIC refused before it sent a packet.
         #[source]
         source: quinn::ConnectError,
     },
@@ -126,7 +136,7 @@ pub enum DialError {
     Handshake {
         /// The address that was dialled.
         address: SocketAddr,
-        /// The cause.
+        /// How the connection ended, such as by a timeout or a TLS alert.
         #[source]
         source: quinn::ConnectionError,
     },

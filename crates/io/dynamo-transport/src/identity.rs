@@ -17,9 +17,9 @@ use thiserror::Error;
 pub enum Role {
     /// A member of the cluster.
     Node,
-    /// An application.
+    /// An application. Its endpoint dials nodes, and accepts no connections.
     Client,
-    /// An operator.
+    /// An operator. Its endpoint dials nodes, and accepts no connections.
     Admin,
 }
 
@@ -135,7 +135,7 @@ pub enum CertificateError {
     Pem {
         /// What the text should hold.
         what: &'static str,
-        /// The cause.
+        /// What the PEM parser found wrong.
         #[source]
         source: rustls::pki_types::pem::Error,
     },

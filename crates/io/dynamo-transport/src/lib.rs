@@ -1,5 +1,8 @@
 //! Opaque frames between authenticated peers over QUIC.
 //!
+#![doc = include_str!("../README.md")]
+//!
+//! # How it works
 //! An [`Endpoint`] owns one UDP port. It keeps one connection to every node that it is told of,
 //! accepts connections from nodes and clients, and delivers what they send as [`Event`]s. Before it
 //! delivers the first frame of a peer, it has checked the certificate, role and name of that peer,
@@ -19,7 +22,7 @@
 //! resolve names. A queued frame may be lost with its connection, so a sender that needs an answer
 //! has to set a deadline.
 //!
-//! Reading order: [`identity`] and [`certificates`] (names and roles of peers), [`hello`] and
+//! Reading order: [`identity`] and `certificates` (names and roles of peers), [`hello`] and
 //! [`frame`] (encodings, without IO), [`limits`], [`lane`], [`link`] (one connection), [`endpoint`]
 //! (all connections), [`event`], [`counters`], [`close`] (why connections end).
 
@@ -52,3 +55,13 @@ pub use identity::{
 pub use lane::Lane;
 pub use limits::Limits;
 pub use link::{DatagramError, Link, LinkId, LinkSender, LinkStatistics, SendError};
+
+pub use bytes::Bytes;
+
+/// The errors of other libraries that this crate's errors carry as their sources.
+pub mod causes {
+    pub use quinn::{ConnectError, ConnectionError};
+    pub use rustls::Error as TlsError;
+    pub use rustls::pki_types::pem::Error as PemError;
+    pub use webpki::Error as PkiError;
+}

@@ -107,7 +107,7 @@ pub enum DatagramError {
 pub struct LinkStatistics {
     /// The current estimate of the round trip.
     pub rtt: Duration,
-    /// Packets sent.
+    /// QUIC packets sent on this link. One packet can carry many frames.
     pub sent_packets: u64,
     /// Sent packets that QUIC considers lost.
     pub lost_packets: u64,

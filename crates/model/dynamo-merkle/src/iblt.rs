@@ -19,7 +19,8 @@
 //! The first symbol contains every item, so decoding is complete when the first symbol is empty.
 //!
 //! Items are 64-bit hashes of digests, salted per exchange ([`ItemId`]). Two records whose hashes
-//! collide in one exchange will not collide in the next.
+//! collide in one exchange will not collide in the next. [`Index`] makes the items of keys and
+//! values, and finds their keys again. A program that has digests can do without it:
 //!
 //! ```
 //! use dynamo_merkle::iblt::{Decoder, Encoder, ItemId, ItemSet, Progress, Salt};
@@ -40,12 +41,14 @@
 
 mod decoder;
 mod encoder;
+mod index;
 mod item;
 mod mapping;
 mod symbol;
 
 pub use decoder::{DecodeError, Decoder, Difference, Progress};
 pub use encoder::Encoder;
+pub use index::Index;
 pub use item::{DuplicateItem, ItemId, ItemSet, Salt};
 pub use symbol::{Symbol, SymbolBytesError};
 

@@ -14,7 +14,7 @@ pub struct NodePath {
 }
 
 impl NodePath {
-    /// The root.
+    /// The only node at depth 0. Its sum covers all records.
     pub const ROOT: Self = Self { depth: 0, index: 0 };
 
     /// The greatest depth, with 65,536 leaves. At 4,096 records per leaf, that suffices for 268

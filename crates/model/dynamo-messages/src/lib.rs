@@ -1,5 +1,7 @@
 //! All messages between clients and nodes, and their bytes on the wire.
 //!
+//! **Internal.** This crate is a part of `dynamo-protocol`: depend on that instead.
+//!
 //! [`client`] holds the requests of clients and their replies; HTTP and the native protocol carry
 //! the same values. [`peer`] holds the messages between nodes, and [`repair`] those of them by
 //! which replicas find and exchange the records that differ. [`needs`] says from which format on a

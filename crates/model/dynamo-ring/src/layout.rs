@@ -22,7 +22,7 @@ pub enum LayoutError {
     /// A set for each partition is needed.
     #[error("{given} replica sets for {expected} partitions")]
     SetCount {
-        /// Q.
+        /// Q, the number of partitions.
         expected: u32,
         /// How many sets there were.
         given: usize,
@@ -32,7 +32,7 @@ pub enum LayoutError {
     SetSize {
         /// The first partition that differs.
         partition: PartitionId,
-        /// N.
+        /// N, the number of replicas that each partition needs.
         expected: u8,
         /// How many members its set has.
         given: usize,
@@ -65,13 +65,13 @@ impl Layout {
         Ok(Self { partition_count, replication, sets, version })
     }
 
-    /// Q.
+    /// Q, which no change of the members alters.
     #[must_use]
     pub fn partition_count(&self) -> PartitionCount {
         self.partition_count
     }
 
-    /// N.
+    /// N, the exact size of every replica set.
     #[must_use]
     pub fn replication(&self) -> Replication {
         self.replication

@@ -1,5 +1,10 @@
 //! The partitioned ring: placement of replicas on weighted nodes in zones, and fallback order.
 //!
+#![doc = include_str!("../README.md")]
+//!
+//! # How it works
+//! [`Ring`] works with names and keys. The modules beneath it work with ids and positions.
+//!
 //! The ring is cut into Q equal partitions, and each partition has an explicit set of exactly N
 //! replicas (Paper §6.2, strategy 3; deviation from §4.3: no walk to the successors). So the unit
 //! that moves is one copy of one partition, zones are kept apart by construction, and a partition
@@ -24,6 +29,7 @@ pub mod member;
 pub mod preview;
 pub mod rebalance;
 pub mod replica_set;
+mod ring;
 mod scatter;
 
 pub use fallback::{fallbacks, preference_list};
@@ -32,3 +38,9 @@ pub use member::{RingMember, Zone};
 pub use preview::{NodeChange, Preview, Transfer};
 pub use rebalance::{Plan, RebalanceError, first_layout, rebalance};
 pub use replica_set::{ReplicaSet, ReplicaSetError};
+pub use ring::{DecodeRingError, Handover, Ring, RingError, RingNode};
+
+pub use dynamo_types::{
+    Bucket, BucketError, Bytes, Key, KeyError, NodeId, ObjectName, ParseIdError, PartitionCount,
+    PartitionCountError, PartitionId, Position, Replication, ReplicationError,
+};

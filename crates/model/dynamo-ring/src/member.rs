@@ -27,7 +27,7 @@ impl Zone {
         (1..=Self::BYTES_MAX).contains(&self.0.len()) && self.0.bytes().all(allowed)
     }
 
-    /// The name.
+    /// The name as it was given, whether or not it is sound.
     #[must_use]
     pub fn as_str(&self) -> &str {
         &self.0

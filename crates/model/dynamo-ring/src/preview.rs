@@ -36,7 +36,7 @@ pub struct Preview {
 /// One copy to fetch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Transfer {
-    /// The partition.
+    /// The partition whose keys the target has to fetch.
     pub partition: PartitionId,
     /// One of the partition's old replicas. `None` if none of them can send. Then the data of this
     /// partition is out of reach, and committing the plan gives it up.

@@ -77,7 +77,7 @@ pub enum RebalanceError {
     TooFewMembers {
         /// How many there are.
         members: usize,
-        /// N.
+        /// N, which is also the fewest members that a layout needs.
         replication: u8,
     },
     /// The solver counts pairs of nodes, and a gossiped member list has its limits (Paper §6.6).

@@ -64,6 +64,16 @@ hexadecimal_id! {
     NodeId(u64)
 }
 
+impl NodeId {
+    /// The id for a name, in programs that identify nodes by name instead of by key. It is a 64-bit
+    /// hash, the same on every platform and in every release.
+    #[must_use]
+    pub fn named(name: &str) -> Self {
+        let hash = blake3::hash(name.as_bytes());
+        Self(u64::from_be_bytes(*hash.as_bytes().first_chunk().expect("a hash has 32 bytes")))
+    }
+}
+
 hexadecimal_id! {
     /// One process start of a node (protocol rule 1). A restarted node mints dots under a new
     /// actor, so it never reuses a dot, even if its disk has lost some.

@@ -1,6 +1,8 @@
 //! Checked values that every layer shares: identities, names, positions on the ring, time, quorums
 //! and bucket settings.
 //!
+//! **Internal.** The other crates re-export what their users need of this one.
+//!
 //! Constructors check their input, so no other code needs to. Nothing here has behaviour of its
 //! own: no protocol, no encoding, no clock.
 //!
@@ -27,6 +29,7 @@ pub mod register_tag;
 pub mod settings;
 pub mod time;
 
+pub use bytes::Bytes;
 pub use checkpoint_name::CheckpointName;
 pub use format::Format;
 pub use identity::{ActorId, ClusterId, NodeId, ParseIdError, RequestId};

@@ -7,7 +7,8 @@ use thiserror::Error;
 use crate::name::{Bucket, Key, ObjectName};
 
 /// Where an object lies on the ring: the first 128 bits of the BLAKE3 hash of its name (Paper §4.1,
-/// which uses MD5).
+/// which uses MD5). The top bits choose the partition and the leaf of a hash tree, so a shorter hash
+/// cast to `u128` puts all keys in one place: use [`Position::of_bytes`].
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Position(pub u128);
 
@@ -32,6 +33,16 @@ impl Position {
         } else {
             blake3::Hasher::new().update(&[length]).update(bucket).update(key).finalize()
         };
+        Self::of_hash(&hash)
+    }
+
+    /// The position of a key that belongs to no bucket. Any set of keys spreads evenly over the ring.
+    #[must_use]
+    pub fn of_bytes(key: impl AsRef<[u8]>) -> Self {
+        Self::of_hash(&blake3::hash(key.as_ref()))
+    }
+
+    fn of_hash(hash: &blake3::Hash) -> Self {
         let mut first = [0; 16];
         first.copy_from_slice(&hash.as_bytes()[..16]);
         Self(u128::from_be_bytes(first))

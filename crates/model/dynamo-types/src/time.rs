@@ -19,6 +19,14 @@ impl Instant {
     }
 }
 
+impl From<Duration> for Instant {
+    /// The instant at this time after the start. With the standard library's clock, that is
+    /// `start.elapsed().into()`.
+    fn from(since_start: Duration) -> Self {
+        Self::ZERO + since_start
+    }
+}
+
 impl Add<Duration> for Instant {
     type Output = Self;
 

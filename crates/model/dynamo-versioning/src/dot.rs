@@ -54,6 +54,11 @@ impl DotMint {
         Self { actor, last: 0, floor: 0 }
     }
 
+    /// A mint that continues after `last`, which must be the last counter that `actor` ever used.
+    pub(crate) fn after(actor: ActorId, last: u64) -> Self {
+        Self { actor, last, floor: last }
+    }
+
     /// The actor of all dots of this mint.
     #[must_use]
     pub fn actor(&self) -> ActorId {

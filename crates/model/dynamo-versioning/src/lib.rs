@@ -1,5 +1,14 @@
 //! Dotted versions: which version replaced which, and what may be forgotten.
 //!
+#![doc = include_str!("../README.md")]
+//!
+//! # Building a store
+//! [`Versions`] is made of the parts below. A store uses them directly for expiry, retried requests
+//! and the collection of tombstones. Their rule for writers differs from that of [`Versions`]: **a
+//! [`DotMint`] needs a new random [`ActorId`] at every start**, or merges lose the new values.
+//! Records stay small only if puts [may extend](Put::may_extend) intervals and the store calls
+//! [`shrink`], which removes the actors of earlier starts.
+//!
 //! Every put gets a *dot*, the name of its version. A replica keeps one [`Record`] per object: the
 //! versions that no put has replaced, and a *context* of all dots that the record knows of. A dot
 //! in the context without its version means that the version was replaced. That suffices to merge
@@ -10,7 +19,6 @@
 //! the two carts:
 //!
 //! ```
-//! use dynamo_types::{ActorId, RequestId, Reconciliation, WallTime};
 //! use dynamo_versioning::*;
 //!
 //! let cart = |items: &'static str| Content::Value {
@@ -80,6 +88,7 @@ pub mod stored_record;
 #[cfg(feature = "testing")]
 pub mod testing;
 mod varint;
+mod versions;
 pub mod versions_digest;
 pub mod view;
 
@@ -96,5 +105,11 @@ pub use receive::{Received, drop_refused, receive_delayed, receive_state};
 pub use record::{DecodeRecordError, Record, RecordPartsError};
 pub use sibling::{BodyDigest, Content, Sibling};
 pub use stored_record::{DecodeStoredRecordError, OwnWrite, StoredRecord};
+pub use versions::{Versions, WriteVersionError, WriterReused};
 pub use versions_digest::VersionsDigest;
 pub use view::View;
+
+pub use dynamo_types::{
+    ActorId, Bucket, BucketError, Bytes, ClusterId, Key, KeyError, NodeId, ObjectName,
+    ParseIdError, Reconciliation, RequestId, WallTime,
+};

@@ -21,7 +21,7 @@ pub struct ObjectTooLarge {
     pub kept: usize,
     /// The same with the new version.
     pub wanted: usize,
-    /// The limit.
+    /// The most bytes that all versions of a key may have together.
     pub max: usize,
 }
 

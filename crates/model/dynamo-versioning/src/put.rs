@@ -44,7 +44,9 @@ pub struct Put {
     pub digest: BodyDigest,
     /// Also replace every sibling that the coordinator holds: for `timestamp` buckets.
     pub covers_all_held: bool,
-    /// Whether an own interval may be extended: false for fallbacks, whose rows come and go.
+    /// Whether the new dot may extend the interval of this process's last dot for the key. Without
+    /// that, the context can grow with every put. Pass `false` only if the row may be removed while
+    /// its versions live elsewhere, as a fallback's row is.
     pub may_extend: bool,
 }
 
@@ -67,7 +69,7 @@ pub struct Applied {
 pub struct TooManySiblings {
     /// How many siblings the record holds.
     pub held: usize,
-    /// The limit.
+    /// The `siblings_max` that the caller passed.
     pub max: usize,
 }
 

@@ -15,7 +15,7 @@ use crate::varint;
 /// since.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct OwnWrite {
-    /// The process.
+    /// The process start that wrote the row. Only it may extend the interval.
     pub actor: ActorId,
     /// The dot's counter.
     pub counter: u64,

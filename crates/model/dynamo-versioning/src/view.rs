@@ -12,7 +12,7 @@ use dynamo_types::{Reconciliation, WallTime};
 use crate::dot_set::DotSet;
 use crate::hybrid_clock::Hlc;
 use crate::record::Record;
-use crate::sibling::Sibling;
+use crate::sibling::{Content, Sibling};
 
 /// The visible versions, and a context that covers the whole record.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -28,10 +28,10 @@ pub struct View<'a> {
 impl<'a> View<'a> {
     /// The view of a record at a wall-clock time.
     ///
-    /// Tombstones and expired versions are hidden. Versions with the same request id and body
-    /// digest are attempts at one put, so only the one with the smallest dot is shown. If the last
-    /// write wins, only the version with the greatest timestamp and dot counts; if that version is
-    /// hidden, nothing is visible.
+    /// Tombstones and expired versions are hidden. Versions with the same request id, body digest
+    /// and content are attempts at one put, so only the one with the smallest dot is shown. If the
+    /// last write wins, only the version with the greatest timestamp and dot counts; if that version
+    /// is hidden, nothing is visible.
     #[must_use]
     pub fn of(record: &'a Record, reconciliation: Reconciliation, wall: WallTime) -> Self {
         let is_shown = |s: &&Sibling| !s.is_tombstone() && !s.is_expired(wall);
@@ -39,7 +39,7 @@ impl<'a> View<'a> {
             Reconciliation::Siblings => {
                 let mut puts = BTreeSet::new();
                 let siblings = record.siblings().iter();
-                siblings.filter(is_shown).filter(|s| puts.insert((s.request, s.digest))).collect()
+                siblings.filter(is_shown).filter(|s| puts.insert(put_of(s))).collect()
             }
             Reconciliation::LastWriteWins => record.newest().into_iter().filter(is_shown).collect(),
         };
@@ -50,4 +50,14 @@ impl<'a> View<'a> {
         };
         Self { visible, context, hlc_max: record.hlc_max() }
     }
+}
+
+/// What all attempts at one put have in common. A true digest implies the content. Comparing the
+/// content too ensures that a made-up digest never hides a value.
+fn put_of(sibling: &Sibling) -> impl Ord {
+    let content = match &sibling.content {
+        Content::Value { bytes, content_type } => Some((bytes, content_type)),
+        Content::Tombstone => None,
+    };
+    (sibling.request, sibling.digest, content)
 }

@@ -1,5 +1,7 @@
 //! One state machine per request: quorums, hedges, forwarding and honest outcomes.
 //!
+//! **Internal.** This crate is a part of `dynamo-protocol`: depend on that instead.
+//!
 //! - [`get`]: asks replicas, merges their records, answers, then names the stale replicas.
 //! - [`put`]: counts the copies of a version after the coordinator has minted and sent it.
 //! - [`forward`]: hands a put to a replica that coordinates it, and to the next one if that replica

@@ -17,7 +17,7 @@ use thiserror::Error;
 /// - The hash decides the rest the same way on all nodes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct BucketEntry {
-    /// The settings.
+    /// The whole settings: a merge never combines those of two entries.
     pub settings: BucketSettings,
     /// How often the settings were set; 0 for the defaults of a bucket that was never set.
     pub version: u64,
@@ -35,9 +35,9 @@ pub enum DecodeBucketEntryError {
     /// A field has a value without a meaning.
     #[error("bucket entry with {field} {value}")]
     Field {
-        /// The field.
+        /// The name of the first field that could not be read.
         field: &'static str,
-        /// Its value.
+        /// The byte that stood in this field.
         value: u8,
     },
 }

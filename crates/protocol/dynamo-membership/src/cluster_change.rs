@@ -18,7 +18,7 @@ use crate::members::{MemberDetails, MemberStatus, Members};
 /// The cluster before the change.
 #[derive(Debug, Clone, Copy)]
 pub struct ClusterState<'a> {
-    /// The members.
+    /// The members before the change.
     pub members: &'a Members,
     /// The replica sets of all partitions, as far as they are decided.
     pub settled: &'a Layout,
@@ -29,7 +29,7 @@ pub struct ClusterState<'a> {
 /// The cluster after the change.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PlannedChange {
-    /// The members.
+    /// The members once the change is committed.
     pub members: Members,
     /// The target layout, and its cost.
     pub plan: Plan,
@@ -79,17 +79,17 @@ pub enum ChangeError {
         "{node} is a {status} and cannot join; only a node that has just made itself known can"
     )]
     CannotJoin {
-        /// The node.
+        /// The node that was to join.
         node: String,
-        /// Its status.
+        /// The status that prevents the join.
         status: &'static str,
     },
     /// The node is leaving or was removed.
     #[error("{node} is {status} already")]
     Gone {
-        /// The node.
+        /// The node that the change refers to.
         node: String,
-        /// Its status.
+        /// The status that prevents the change.
         status: &'static str,
     },
     /// The weight is 0, with which a node would hold nothing.

@@ -59,7 +59,7 @@ pub enum GenesisError {
     TooFewMembers {
         /// The number of members.
         members: usize,
-        /// N.
+        /// N, which is also the fewest members that a cluster needs.
         replication: u8,
     },
     /// There are more members than a layout can have.
@@ -77,17 +77,17 @@ pub enum GenesisError {
     /// A name is empty, too long, or has control characters.
     #[error("member {node} has the name {name:?}: give it 1 to {TEXT_BYTES_MAX} printable bytes")]
     Name {
-        /// The member.
+        /// The first member with such a name.
         node: NodeId,
-        /// The name.
+        /// The refused name, as it was given.
         name: String,
     },
     /// An address is not `host:port`.
     #[error("member {node} has the address {address:?}: it should be host:port")]
     Address {
-        /// The member.
+        /// The first member with such an address.
         node: NodeId,
-        /// The address.
+        /// The refused address, for QUIC or for HTTP.
         address: String,
     },
     /// A member has weight 0, with which it would hold nothing.
@@ -96,7 +96,7 @@ pub enum GenesisError {
     /// A zone's name is not valid.
     #[error("member {node} has the zone {zone:?}: give it 1 to 64 letters, digits, `.`, `_`, `-`")]
     Zone {
-        /// The member.
+        /// The first member with such a zone.
         node: NodeId,
         /// The zone's name.
         zone: String,

@@ -40,7 +40,7 @@ pub use encoding::{DecodeGossipError, Fingerprint, MEMBERS_KNOWN_MAX, fingerprin
 /// Settings of the gossip.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct GossipConfig {
-    /// This node.
+    /// The node that runs this machine.
     pub own: NodeId,
     /// How often this node sends its fingerprint to one random other node.
     pub period: Duration,
@@ -66,9 +66,9 @@ pub enum GossipEvent {
     Connected(NodeId),
     /// Bytes from a peer that the transport has identified.
     Received {
-        /// The peer.
+        /// The sender, as the transport identified it.
         from: NodeId,
-        /// The message.
+        /// The bytes of the sender's [`GossipEffect::Send`], unchanged.
         bytes: Bytes,
     },
 }
@@ -78,7 +78,7 @@ pub enum GossipEvent {
 pub enum GossipEffect {
     /// Send a message. It may be lost.
     Send {
-        /// The receiver.
+        /// The node that should get the bytes as [`GossipEvent::Received`].
         to: NodeId,
         /// The message, below 4 MiB.
         bytes: Bytes,
@@ -89,7 +89,7 @@ pub enum GossipEffect {
     Refused {
         /// The sender of the message; this node if it was a decision.
         from: NodeId,
-        /// The reason.
+        /// Why the message could not be read.
         error: DecodeGossipError,
     },
 }

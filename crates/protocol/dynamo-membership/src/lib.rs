@@ -1,5 +1,8 @@
 //! The cluster's members, genesis, bucket settings and the health of peers.
 //!
+#![doc = include_str!("../README.md")]
+//!
+//! # The rest of the crate
 //! Five kinds of facts stay apart:
 //!
 //! - *Placement* is what operators decide about members: the [`Genesis`] that a cluster begins
@@ -59,3 +62,14 @@ pub use swim::{
     DecodeSwimError, Liveness, Swim, SwimConfig, SwimEffect, SwimEvent, SwimIdentity, SwimRefusal,
 };
 pub use wanted_layout::{DecodeWantedError, WantedLayout};
+
+pub use dynamo_messages::ClusterChange;
+pub use dynamo_ring::{
+    Layout, LayoutError, Plan, RebalanceError, ReplicaSet, ReplicaSetError, RingMember, Zone,
+};
+pub use dynamo_types::{
+    Bucket, BucketError, BucketSettings, Bytes, ClusterId, Durability, Format, Instant, Key,
+    KeyError, NodeId, Now, ObjectName, ParseIdError, PartitionCount, PartitionCountError,
+    PartitionId, Position, Profile, Quorum, QuorumError, Reconciliation, Replication,
+    ReplicationError, WallTime,
+};

@@ -126,6 +126,17 @@ impl Swim {
         }
     }
 
+    /// Starts the detector of `node` with the default periods, and greets the members. It begins at
+    /// incarnation 1, so the others do not report a restart that is quicker than their verdict. To
+    /// choose periods, incarnation and seed, use [`new`](Self::new).
+    #[must_use]
+    pub fn start(now: Instant, node: NodeId, members: impl IntoIterator<Item = NodeId>) -> Self {
+        let identity = SwimIdentity { node, incarnation: 1 };
+        let mut swim = Self::new(SwimConfig::default(), identity, node.0);
+        swim.handle(now, SwimEvent::Members(members.into_iter().collect()));
+        swim
+    }
+
     /// This node with its present incarnation.
     #[must_use]
     pub fn identity(&self) -> SwimIdentity {

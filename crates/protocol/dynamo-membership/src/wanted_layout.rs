@@ -69,9 +69,9 @@ pub enum DecodeWantedError {
         "wanted layout has {replication} replicas of {partitions} partitions, which this cluster has not"
     )]
     Shape {
-        /// N.
+        /// The number of replicas that the bytes state.
         replication: u8,
-        /// Q.
+        /// The number of partitions that the bytes state.
         partitions: u32,
     },
     /// The nodes do not form a replica set, or are not in order.

@@ -6,10 +6,10 @@ use alloc::vec::Vec;
 use core::time::Duration;
 
 use bytes::Bytes;
-use dynamo_membership::{Formats, GenesisMember};
+use dynamo_membership::{Formats, Genesis, GenesisError, GenesisMember};
 use dynamo_repair::budget::BudgetConfig;
 use dynamo_ring::Layout;
-use dynamo_types::{ClusterId, Limits, NodeId};
+use dynamo_types::{ClusterId, Format, Limits, NodeId};
 
 use crate::replica::HintCount;
 use crate::rows;
@@ -17,7 +17,7 @@ use crate::rows;
 /// What people and other nodes need to know of a member.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct MemberInfo {
-    /// Its identity.
+    /// The id by which events and effects name the member.
     pub node: NodeId,
     /// Its name for people.
     pub name: String,
@@ -109,6 +109,43 @@ pub struct NodeConfig {
     /// Depth of the hash trees: 16^depth leaves for each partition. At 2 a tree takes 4.4 KB, and
     /// leaves stay small up to a million records a partition.
     pub tree_depth: u8,
+}
+
+impl NodeConfig {
+    /// The configuration of a member of the genesis, with default limits and timing. All members
+    /// need the same random secret.
+    ///
+    /// `format` is the format of the node's rows: [`Format::NEWEST`] in a new cluster. Store it with
+    /// the rows, and update it at each [`Effect::FormatRaised`](crate::Effect::FormatRaised).
+    ///
+    /// # Errors
+    /// If no cluster can start with this genesis.
+    pub fn new(
+        node: NodeId,
+        genesis: &Genesis,
+        cluster_secret: [u8; 32],
+        format: Format,
+    ) -> Result<Self, GenesisError> {
+        genesis.validate()?;
+        Ok(Self {
+            node,
+            cluster: genesis.cluster,
+            cluster_secret,
+            members: genesis.members.iter().map(MemberInfo::from).collect(),
+            joins: None,
+            announcement: None,
+            layout: genesis.layout(),
+            limits: Limits::default(),
+            timing: Timing::default(),
+            requests_max: 4096,
+            bytes_in_flight_max: 256 << 20,
+            retries_remembered_max: 250_000,
+            hint_bytes_max: 1 << 30,
+            background: BudgetConfig::default(),
+            formats: Formats { in_use: format, newest: Format::NEWEST },
+            tree_depth: 2,
+        })
+    }
 }
 
 /// Timeouts and intervals. Each field's text ends with the default.

@@ -56,16 +56,16 @@ impl Lane {
 pub enum Effect {
     /// Send a message to a member. It may be lost, and the shell never sends it again.
     Send {
-        /// The receiver.
+        /// The member that should get the message as [`Event::Received`](crate::Event::Received).
         to: NodeId,
         /// The stream to use.
         lane: Lane,
-        /// The message.
+        /// The message. [`encode_peer`](crate::encode_peer) makes its bytes.
         envelope: Envelope,
     },
     /// Send a datagram to a member over its connection. It may be lost.
     Datagram {
-        /// The receiver.
+        /// The member that should get the bytes as [`Event::Datagram`](crate::Event::Datagram).
         to: NodeId,
         /// The content, at most 1,100 bytes.
         bytes: Bytes,
@@ -73,7 +73,7 @@ pub enum Effect {
     /// Keep a connection to this member's address, unless the member is this node or was removed.
     /// Emitted for every member at the start, and whenever something about a member changes.
     MemberChanged {
-        /// The member.
+        /// The member's id, which stays the same when its address changes.
         node: NodeId,
         /// What this node knows of it.
         member: Member,
@@ -97,7 +97,7 @@ pub enum Effect {
     Reply {
         /// The request, as [`Event::Requested`](crate::Event::Requested) named it.
         client: ClientId,
-        /// The answer.
+        /// The only answer to this request, whether it succeeded or failed.
         reply: Reply,
     },
     /// Read a row and report [`Event::Loaded`](crate::Event::Loaded). A load sees every store that
@@ -134,7 +134,7 @@ pub enum Effect {
         scan: ScanId,
         /// The column to read.
         column: Column,
-        /// First key.
+        /// The inclusive start of the range.
         from: Bytes,
         /// The first key after the range, or `None` for the end of the column.
         to: Option<Bytes>,
@@ -168,7 +168,7 @@ pub enum StoreWrite {
     DeleteRange {
         /// The column of the rows.
         column: Column,
-        /// First key.
+        /// The inclusive start of the range.
         from: Bytes,
         /// First key that stays.
         to: Bytes,

@@ -19,28 +19,28 @@ pub struct ClientId(pub u64);
 pub enum Event {
     /// An authenticated connection to this member is open.
     Connected {
-        /// The member.
+        /// The peer, as its certificate says.
         node: NodeId,
         /// The newest format that both ends know, and at least the one that this node uses.
         format: Format,
     },
     /// The connection to this member is closed.
     Disconnected {
-        /// The member.
+        /// The peer of an earlier [`Event::Connected`].
         node: NodeId,
     },
     /// A message from a member arrived.
     Received {
         /// The sender, as its certificate says.
         from: NodeId,
-        /// The message.
+        /// The message, as [`decode_peer`](crate::decode_peer) reads it.
         envelope: Envelope,
     },
     /// A datagram from a member arrived.
     Datagram {
         /// The sender, as its certificate says.
         from: NodeId,
-        /// The content.
+        /// The bytes of the sender's [`Effect::Datagram`](crate::Effect::Datagram), unchanged.
         bytes: Bytes,
     },
     /// The event loop was busy or stood still for this long. The node notices late timers itself.
@@ -67,7 +67,7 @@ pub enum Event {
     Stored {
         /// The id of the store.
         store: StoreId,
-        /// The outcome.
+        /// One outcome for all writes of the store.
         result: StoreResult,
     },
     /// Answers [`Effect::Scan`](crate::Effect::Scan).
@@ -86,7 +86,7 @@ pub enum Event {
 /// What a load found.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum LoadedRow {
-    /// The row.
+    /// The row's value, as it was stored.
     Found(Bytes),
     /// No such row.
     Absent,
@@ -113,7 +113,7 @@ pub enum StoreResult {
 /// A row that a scan found.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ScannedRow {
-    /// Its key.
+    /// The key within the scanned column.
     pub key: Bytes,
     /// Its value, or `None` if the row is damaged.
     pub value: Option<Bytes>,

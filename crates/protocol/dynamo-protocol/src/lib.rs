@@ -1,7 +1,10 @@
 //! The whole node as one state machine: events in, effects out.
 //!
+#![doc = include_str!("../README.md")]
+//!
+//! # Map, in reading order
 //! [`Node`] has no clock, socket or disk. The shell reports what happened ([`Event`]) and when
-//! ([`dynamo_types::Now`]), and carries out the node's requests ([`Effect`]). The same state
+//! ([`Now`]), and carries out the node's requests ([`Effect`]). The same state
 //! machine runs in `dynamo-node` over QUIC and RocksDB, and in `dynamo-simulator` over a simulated
 //! network and disk.
 //!
@@ -34,3 +37,22 @@ pub use effect::{Column, Effect, Lane, LoadId, ScanId, StoreId, StoreWrite};
 pub use event::{ClientId, Event, LoadedRow, ScannedRow, StoreResult};
 pub use node::{FormatWait, Node, StartError};
 pub use replica::HintCount;
+
+// What every shell needs of the crates beneath this one.
+pub use dynamo_membership::{
+    Formats, Genesis, GenesisError, GenesisMember, Liveness, Member, Zone,
+};
+pub use dynamo_messages::{
+    Envelope, Failure, Mutation, Options, Reply, Request, decode_peer, encode_peer,
+};
+pub use dynamo_types::{
+    Bucket, Bytes, CheckpointName, ClusterId, Durability, Format, Instant, Key, Limits, NodeId,
+    Now, ObjectName, PartitionCount, RegisterTag, Replication, RequestId, WallTime,
+};
+pub use dynamo_versioning::Content;
+
+// The other types in this crate's signatures.
+pub use {
+    dynamo_membership as membership, dynamo_merkle as merkle, dynamo_messages as messages,
+    dynamo_register as register, dynamo_ring as ring, dynamo_versioning as versioning,
+};

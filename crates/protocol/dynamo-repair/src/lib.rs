@@ -1,5 +1,7 @@
 //! Background convergence of replicas.
 //!
+//! **Internal.** This crate is a part of `dynamo-protocol`: depend on that instead.
+//!
 //! - [`read_repair`]: after a get, the coordinator sends stale replicas what they lack.
 //! - [`anti_entropy`]: the replicas of a partition find the records in which they differ, even
 //!   those that nobody reads, and exchange them.

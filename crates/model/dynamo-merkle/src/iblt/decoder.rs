@@ -158,7 +158,7 @@ impl Decoder {
         u32::try_from(self.symbols.len()).expect("at most SYMBOLS_MAX")
     }
 
-    /// Our set.
+    /// The set that the decoder was created with. Decoding does not change it.
     #[must_use]
     pub fn ours(&self) -> &ItemSet {
         self.ours.set()

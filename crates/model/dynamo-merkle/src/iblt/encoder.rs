@@ -28,7 +28,8 @@ impl Encoder {
         Self { set, walks, made: 0 }
     }
 
-    /// The next `count` symbols, or fewer if [`SYMBOLS_MAX`] is reached.
+    /// The next `count` symbols, or fewer if [`SYMBOLS_MAX`] is reached. An empty batch ends the
+    /// exchange: the difference is too large, so compare the sets themselves.
     pub fn batch(&mut self, count: u32) -> Vec<Symbol> {
         let start = self.made;
         let end = start.saturating_add(count).min(SYMBOLS_MAX);

@@ -4,6 +4,7 @@ mod changes;
 mod fewest_moves;
 mod histories;
 mod named;
+mod ring;
 
 use std::collections::BTreeMap;
 

@@ -12,6 +12,8 @@ mod known_bugs;
 mod lost_values;
 mod model;
 #[cfg(not(planted_bugs))]
+mod multi_value;
+#[cfg(not(planted_bugs))]
 mod object_size;
 #[cfg(planted_bugs)]
 mod planted_bugs;

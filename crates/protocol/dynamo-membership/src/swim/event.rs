@@ -20,9 +20,9 @@ pub enum SwimEvent {
     Linked(NodeId),
     /// A datagram from a peer that the transport has identified.
     Datagram {
-        /// The peer.
+        /// The actual sender. A datagram that names another one is refused.
         from: NodeId,
-        /// The datagram.
+        /// The bytes of the sender's [`SwimEffect::Send`], unchanged.
         bytes: Bytes,
     },
     /// The loop that drives this machine ran late by this much. The machine itself notices when its
@@ -38,7 +38,7 @@ pub enum SwimEvent {
 pub enum SwimEffect {
     /// Send a datagram. It may be lost.
     Send {
-        /// The receiver.
+        /// The member that should get the bytes as [`SwimEvent::Datagram`].
         to: NodeId,
         /// The datagram, at most
         /// [`SwimConfig::datagram_bytes_max`](super::SwimConfig::datagram_bytes_max) bytes.
@@ -55,9 +55,9 @@ pub enum SwimEffect {
     WasCalledDown,
     /// A datagram was ignored.
     Refused {
-        /// The sender.
+        /// The sender that the event named, which may be no member.
         from: NodeId,
-        /// The reason.
+        /// The first check that the datagram failed.
         refusal: SwimRefusal,
     },
 }

@@ -9,7 +9,7 @@ use dynamo_types::NodeId;
 /// again. Any higher incarnation wins, however far it jumps, so a node may return after any time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct SwimIdentity {
-    /// The node.
+    /// The part of the identity that stays the same across restarts.
     pub node: NodeId,
     /// Higher with every process start (the wall clock in milliseconds will do), and one higher
     /// each time that a running process was declared down. This is not the actor of protocol rule
