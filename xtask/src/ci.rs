@@ -11,7 +11,8 @@ use crate::console::{progress, say, table};
 use crate::simulate::{self, SimulateOptions};
 use crate::workspace::{Workspace, must_succeed};
 use crate::{
-    alerts, chaos, clock, examples, model, package, programs, release, scripts, setup, test, tidy,
+    alerts, chaos, clock, crates, examples, model, package, programs, release, scripts, setup,
+    test, tidy,
 };
 
 /// Seeds of a full run, which take about a quarter of an hour on two idle processors, and of a quick one.
@@ -26,7 +27,7 @@ const PLANTED_WITHIN: u64 = 200;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Options {
-    /// Fewer seeds, no planted bugs, no model, no package and no chaos: for the minutes before a commit.
+    /// Fewer seeds, no planted bugs, no model, no packages and no chaos: for the minutes before a commit.
     #[arg(long)]
     quick: bool,
     /// Leave out a check that has run by itself already; may repeat.
@@ -64,6 +65,7 @@ pub(crate) fn run(workspace: &Workspace, options: &Options) -> Result<()> {
         step("clippy", clippy),
         step("test", |workspace| test::run(workspace, &test::Options::default())),
         step("examples", |workspace| examples::run(workspace, &examples::Options::default())),
+        step("crates", crates::run),
         step("model", |workspace| model::run(workspace, &model::Options::default())),
         step("planted bugs", planted_bugs),
         step("package", package),
@@ -75,7 +77,8 @@ pub(crate) fn run(workspace: &Workspace, options: &Options) -> Result<()> {
     let mut steps: Vec<Step> = full.into();
     if options.quick {
         steps.retain(|step| {
-            !["model", "simulate", "planted bugs", "package", "chaos"].contains(&step.name)
+            !["crates", "model", "simulate", "planted bugs", "package", "chaos"]
+                .contains(&step.name)
         });
         steps.push(quick);
     }

@@ -4,7 +4,7 @@
 //! not compile. This file is the table of contents; each subcommand is the file of its name:
 //! [`setup`], [`test`], [`ci`], [`fix`], [`tidy`], [`scripts`], [`model`], [`simulate`] (with
 //! `replay`), [`chaos`], [`cluster`], [`bench`], [`examples`], [`package`], [`paper`], [`alerts`],
-//! [`fuzz`].
+//! [`fuzz`], [`crates`].
 //! Beneath them: [`workspace`] finds the tree and runs Cargo, [`programs`] builds others,
 //! [`release`] builds those of the last release, [`shared_cache`] keeps what all clones share,
 //! [`clock`] waits on conditions, [`console`] prints.
@@ -16,6 +16,7 @@ mod ci;
 mod clock;
 mod cluster;
 mod console;
+mod crates;
 mod examples;
 mod fix;
 mod fuzz;
@@ -81,6 +82,8 @@ enum Task {
     Paper(paper::Options),
     /// Make a Debian package and an archive of both programs.
     Package(package::Options),
+    /// Package the libraries, and check that each package compiles and has docs without dead links.
+    Crates,
 }
 
 /// What this program understands.
@@ -94,6 +97,7 @@ fn main() -> ExitCode {
         Task::Setup => setup::run(&workspace),
         Task::Test(options) => test::run(&workspace, &options),
         Task::Ci(options) => ci::run(&workspace, &options),
+        Task::Crates => crates::run(&workspace),
         Task::Fix => fix::run(&workspace),
         Task::Tidy => tidy::run(&workspace),
         Task::Scripts(options) => scripts::run(&workspace, &options),
