@@ -832,11 +832,11 @@ impl AntiEntropy {
                     losses: session.losses,
                 });
             }
-            Ending::Refused(_)
+            Ending::Refused(why)
                 if session.cause == Cause::Transfer
                     && !planted(PlantedBug::RefusedTransferWaits) =>
             {
-                self.retry_transfer(now, key.peer, partition);
+                self.retry_transfer(now, key.peer, partition, why);
             }
             // By then, the node with the older partition configuration will have learned the newer
             // one.
@@ -856,9 +856,15 @@ impl AntiEntropy {
 
     /// Asks again for an exchange that a transfer waits for. Both sides store a new configuration at
     /// the same moment, so the peer has mostly refused because its own store has not ended yet.
-    fn retry_transfer(&mut self, now: Instant, peer: NodeId, partition: PartitionId) {
+    fn retry_transfer(&mut self, now: Instant, peer: NodeId, partition: PartitionId, why: Refusal) {
         let refusals = self.peers.link(peer, partition).map_or(0, |link| link.refusals);
-        let delay = TRANSFER_RETRY.saturating_mul(2_u32.saturating_pow(refusals));
+        let delay = match why {
+            Refusal::NoMember | Refusal::OtherRegister => {
+                TRANSFER_RETRY.saturating_mul(2_u32.saturating_pow(refusals))
+            }
+            // A busy peer pays for each opening from its budget, so haste would only slow it down.
+            Refusal::Busy => self.config.retry,
+        };
         self.peers.count_refusal(peer, partition);
         self.peers.set_due(peer, partition, now + delay.min(self.config.retry));
         // The refused session may have held up those with other sources.
