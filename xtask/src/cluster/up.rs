@@ -364,6 +364,7 @@ All {nodes} nodes are ready. Try:
     for command in ["status", "down"] {
         say(&format!("  cargo xtask cluster {command}{}", directory.option()));
     }
+    say(&format!("\nWatch the cluster at http://{first}/"));
 }
 
 /// A path as seen from here, when it is beneath.

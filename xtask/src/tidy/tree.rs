@@ -50,6 +50,9 @@ impl Tree {
         let bytes = fs::read(root.join(path)).with_context(|| format!("cannot read {path}"))?;
         if let Ok(text) = String::from_utf8(bytes) {
             self.files.insert(path.to_owned(), text);
+        } else if path.ends_with(".png") {
+            // A picture has no text to check, but documents may link to it.
+            self.files.insert(path.to_owned(), String::new());
         }
         Ok(())
     }

@@ -264,6 +264,15 @@ pub struct ClusterArguments {
 /// What to do with the members.
 #[derive(Debug, Subcommand)]
 pub enum ClusterCommand {
+    /// Says what is wrong, one line for each finding, with the command that helps.
+    ///
+    /// The exit code is 0 without findings, 5 if clients are not hurt, and 6 if they are.
+    Health(JsonArguments),
+    /// Waits until the next node of a rolling restart may stop.
+    ///
+    /// That is when all members are up and linked, have the writes that they missed, and transfer
+    /// no partitions.
+    Wait(WaitArguments),
     /// Shows what a change of the members would move, and changes nothing.
     ///
     /// Without an option for a change, it shows what is left to do of earlier changes, or how the
@@ -298,6 +307,14 @@ pub struct ChangeArguments {
     /// Sets a node's failure zone.
     #[arg(long, value_name = "NODE=ZONE", value_parser = pair)]
     pub zone: Vec<(String, String)>,
+}
+
+/// `dynamo cluster wait`.
+#[derive(Debug, Args)]
+pub struct WaitArguments {
+    /// Fails after this time.
+    #[arg(long, default_value = "10min", value_parser = humantime::parse_duration)]
+    pub timeout: Duration,
 }
 
 /// `dynamo cluster plan`.

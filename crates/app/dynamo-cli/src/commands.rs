@@ -5,6 +5,7 @@ mod change;
 mod cluster;
 mod explain;
 mod export;
+mod health;
 mod import;
 mod job;
 mod list;

@@ -342,6 +342,27 @@ impl Client {
         }
     }
 
+    /// Returns the state of the whole cluster as one node judges it: the JSON document of
+    /// `GET /v1/overview`. `None` if no node is connected whose release is later than 0.1.0.
+    ///
+    /// # Errors
+    /// See [`DescribeError`].
+    pub async fn overview(&self) -> Result<Option<String>, DescribeError> {
+        let connections = &self.inner.connections;
+        // An older node would close the link on a request that it does not know.
+        let knows = |node: &NodeId| connections.link(*node).is_some_and(|l| l.format >= Format(2));
+        let able = self.connected_nodes().into_iter().filter(knows);
+        let mut outcome = Ok(None);
+        for (node, _) in able.zip(0..self.inner.attempts_max) {
+            match self.describe(Request::Overview, Some(node)).await {
+                Ok(Reply::Overview(json)) => return Ok(Some(json)),
+                Ok(_) => return Err(DescribeError::Unexpected),
+                Err(error) => outcome = Err(error),
+            }
+        }
+        outcome
+    }
+
     /// Returns the nodes to which a connection is open now.
     #[must_use]
     pub fn connected_nodes(&self) -> Vec<NodeId> {

@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use dynamo_messages::{ClientFrame, Reply, Request, decode_client, encode_client};
 use dynamo_transport::{Event, Events, Lane, Link, LinkId, LinkSender, PeerName, Role, SendError};
-use dynamo_types::NodeId;
+use dynamo_types::{Format, NodeId};
 use dynamo_versioning::Content;
 use tokio::sync::{Notify, oneshot};
 use tracing::{debug, warn};
@@ -24,6 +24,8 @@ const LARGE_VALUE_BYTES: usize = 64 * 1024;
 #[derive(Debug)]
 pub(crate) struct NodeLink {
     pub(crate) node: NodeId,
+    /// The newest format that both ends know.
+    pub(crate) format: Format,
     id: LinkId,
     sender: LinkSender,
     state: Mutex<LinkState>,
@@ -46,7 +48,13 @@ impl NodeLink {
             broken: false,
             latency: Latency::default(),
         };
-        Self { node, id: link.id, sender: link.sender.clone(), state: Mutex::new(state) }
+        Self {
+            node,
+            format: Format(link.version),
+            id: link.id,
+            sender: link.sender.clone(),
+            state: Mutex::new(state),
+        }
     }
 
     fn state(&self) -> MutexGuard<'_, LinkState> {
@@ -133,6 +141,7 @@ fn lane_of(request: &Request) -> Lane {
         | Request::ListBuckets
         | Request::Cluster
         | Request::Ring
+        | Request::Overview
         | Request::PlanChange { .. }
         | Request::CommitChange { .. }
         | Request::CancelMoves

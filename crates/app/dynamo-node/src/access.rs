@@ -130,6 +130,17 @@ impl AccessTable {
         self.credentials().is_empty()
     }
 
+    /// Whether a credential has the permission, and a token whose digest meets the condition.
+    pub(crate) fn grants_any(
+        &self,
+        needed: Permission,
+        fits: impl Fn(&blake3::Hash) -> bool,
+    ) -> bool {
+        let grants =
+            |entry: &Credential| entry.permissions.contains(&needed) && fits(&entry.digest);
+        self.credentials().iter().any(grants)
+    }
+
     fn credentials(&self) -> RwLockReadGuard<'_, Vec<Credential>> {
         self.credentials.read().unwrap_or_else(PoisonError::into_inner)
     }

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use dynamo_membership::{ClockOffset, Liveness, Member, MemberStatus};
+use dynamo_messages::Request;
 use dynamo_protocol::{Effect, Event, Node};
 use dynamo_transport::{Events, LinkId, PeerIdentity, Role};
 use dynamo_types::{Format, Instant, NodeId, Now};
@@ -21,6 +22,7 @@ use crate::effect_executor::EffectExecutor;
 use crate::input::{Input, NodeStatus};
 use crate::links::Peer;
 use crate::native;
+use crate::overview::survey::{Shell, Survey, Viewer};
 use crate::waiters::Waiter;
 
 /// Most inputs that a turn takes from each source. A large batch makes good use of its sync, but a
@@ -56,6 +58,7 @@ pub(crate) struct EventLoop {
     node: Box<Node>,
     clock: Clock,
     executor: EffectExecutor,
+    survey: Survey,
     /// How long the last turn took. Inputs that arrived meanwhile waited up to this long.
     last_turn: Duration,
     /// When to stop at the latest. Set by [`Input::Stop`].
@@ -64,10 +67,10 @@ pub(crate) struct EventLoop {
 }
 
 impl EventLoop {
-    pub(crate) fn new(node: Node, clock: Clock, executor: EffectExecutor) -> Self {
+    pub(crate) fn new(node: Node, clock: Clock, executor: EffectExecutor, survey: Survey) -> Self {
         let node = Box::new(node);
         let (last_turn, clock_warning) = (Duration::ZERO, ClockWarning::new());
-        Self { node, clock, executor, last_turn, stop_at: None, clock_warning }
+        Self { node, clock, executor, survey, last_turn, stop_at: None, clock_warning }
     }
 
     /// Runs until [`Input::Stop`] has arrived and no request is in progress, or until the time to
@@ -110,6 +113,7 @@ impl EventLoop {
             }
             turn.take_the_rest(&mut sources);
             turn.finish();
+            turn.survey(Survey::advance);
             let began = turn.now().monotonic;
             self.last_turn = self.clock.monotonic().saturating_since(began);
             if let Some(seconds) = self.clock_warning.due(began, self.clock_offset()) {
@@ -139,7 +143,7 @@ impl EventLoop {
     fn wake_at(&self) -> Option<Instant> {
         let machine = self.node.poll_timeout();
         let stop = self.stop_at.map(|_| self.clock.monotonic() + STOP_CHECK);
-        [machine, stop].into_iter().flatten().min()
+        [machine, stop, Some(self.survey.wake_at())].into_iter().flatten().min()
     }
 
     fn is_done(&self) -> bool {
@@ -221,6 +225,12 @@ impl Turn<'_> {
         self.event_loop.node.handle(now, event);
     }
 
+    fn survey<T>(&mut self, step: impl FnOnce(&mut Survey, &mut Shell<'_>) -> T) -> T {
+        let now = self.now();
+        let EventLoop { node, executor, survey, .. } = &mut *self.event_loop;
+        step(survey, &mut Shell { now, node, links: &mut executor.links, native: &executor.native })
+    }
+
     /// Tells the state machine if the event loop ran late: the last turn took long, or the process
     /// did not run when a timer was due. This comes before any event that arrived meanwhile, so
     /// that the state machine does not blame its peers for the delay.
@@ -269,6 +279,9 @@ impl Turn<'_> {
             Input::Status { answer } => {
                 // The task that asked may have ended.
                 let _told = answer.send(self.event_loop.status());
+            }
+            Input::Overview { answer } => {
+                self.survey(|survey, shell| survey.request(shell, Viewer::Task(answer)));
             }
             Input::Stop { by } => {
                 self.event_loop.stop_at.get_or_insert(by);
@@ -354,7 +367,11 @@ impl Turn<'_> {
 
     fn peer_frame(&mut self, from: NodeId, frame: Bytes) {
         match self.event_loop.executor.read_memory.decode(frame) {
-            Ok(envelope) => self.handle(Event::Received { from, envelope }),
+            Ok(envelope) => {
+                if !self.survey(|survey, shell| survey.receive(shell, from, &envelope.message)) {
+                    self.handle(Event::Received { from, envelope });
+                }
+            }
             Err(error) => {
                 // The checksum was correct, so the sender wrote these bytes: it has a newer version
                 // or a bug.
@@ -371,6 +388,9 @@ impl Turn<'_> {
         if self.event_loop.stop_at.is_some() {
             server.reply(links, call, native::overloaded());
             return;
+        }
+        if matches!(request, Request::Overview) {
+            return self.survey(|survey, shell| survey.request(shell, Viewer::Native(call)));
         }
         let client = self.event_loop.executor.waiters.add(Waiter::Native(call));
         self.handle(Event::Requested { client, request });

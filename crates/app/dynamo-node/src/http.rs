@@ -1,7 +1,7 @@
 //! The HTTP/1.1 interface, for programs that do not use the native client.
 //!
 //! - [`router`] lists the routes. [`objects`], [`buckets`], [`cluster`], [`changes`], [`explain`]
-//!   and [`health`] serve them.
+//!   and [`health`] serve them. [`page`] serves the page for people.
 //! - [`problem`] defines all errors and their bodies. [`target`] parses paths and queries, [`body`]
 //!   receives request bodies, and [`limits`] bounds how much is in progress at once.
 //! - [`browsers`] keeps foreign web pages out, [`write_headers`] refuses headers that a write cannot
@@ -22,6 +22,7 @@ mod health;
 mod limits;
 mod objects;
 mod pace;
+mod page;
 pub mod problem;
 mod router;
 mod server;
@@ -30,5 +31,6 @@ mod target;
 mod watched;
 mod write_headers;
 
+pub(crate) use objects::timestamp;
 pub use server::HttpServer;
 pub use state::{HttpFacts, HttpState, MemberNames};

@@ -1,6 +1,7 @@
 //! The inputs of the event loop, and the handle that sends them.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use dynamo_membership::{ClockOffset, MemberStatus};
 use dynamo_messages::{Reply, Request};
@@ -10,6 +11,7 @@ use thiserror::Error;
 use tokio::sync::{mpsc, oneshot};
 
 use crate::metrics::RequestMetrics;
+use crate::overview::Overview;
 
 /// An input of the event loop.
 #[derive(Debug)]
@@ -25,6 +27,11 @@ pub enum Input {
     Status {
         /// Receives the state.
         answer: oneshot::Sender<NodeStatus>,
+    },
+    /// A query of the whole cluster's state.
+    Overview {
+        /// Receives the overview, or `None` if too many clients wait for one.
+        answer: oneshot::Sender<Option<Arc<Overview>>>,
     },
     /// The order to finish the requests in progress and then end.
     Stop {
@@ -136,6 +143,13 @@ impl NodeHandle {
         let (answer, answered) = oneshot::channel();
         self.submit(Input::Status { answer })?;
         answered.await.map_err(|_| AskError::Abandoned)
+    }
+
+    /// Asks for the state of the whole cluster.
+    pub(crate) async fn overview(&self) -> Result<Arc<Overview>, AskError> {
+        let (answer, answered) = oneshot::channel();
+        self.submit(Input::Overview { answer })?;
+        answered.await.map_err(|_| AskError::Abandoned)?.ok_or(AskError::Overloaded)
     }
 
     /// Orders the event loop to end by this time. Waits for room in the queue, because this order

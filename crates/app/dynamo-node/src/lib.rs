@@ -18,7 +18,7 @@
 //! - how a node starts and stops: [`run`], [`run_marker`], [`formats`]
 //! - how a node works: [`input`], `event_loop`, `effect_executor`
 //! - how clients reach it: `native`, [`http`]
-//! - how operators watch it: [`metrics`]
+//! - how operators watch it: [`metrics`], [`overview`]
 //!
 //! This crate has no rules of replication: it only carries out what the state machine decides.
 
@@ -41,6 +41,7 @@ pub mod logging;
 pub mod metrics;
 mod native;
 mod open_files;
+pub mod overview;
 mod peers;
 mod permissions;
 mod quota;

@@ -25,7 +25,7 @@ pub(crate) enum Peer {
 }
 
 dynamo_types::counters! {
-    /// Counts links that were refused, and messages that links did not carry.
+    /// Counts links that were refused, messages that links did not carry, and surveys.
     pub(crate) struct LinkCounters;
 
     /// Messages to members without a link.
@@ -46,6 +46,8 @@ dynamo_types::counters! {
     client_requests_over_cap,
     /// Replies to clients that had gone or did not read them.
     replies_lost,
+    /// Times that this node asked the members for their figures, because an operator looked.
+    overview_rounds,
 }
 
 /// All links, by number and by member.

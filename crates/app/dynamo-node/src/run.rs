@@ -38,6 +38,7 @@ use crate::identity_files::{self, ClusterSecret, IdentityError, NodeIdentity};
 use crate::input::NodeHandle;
 use crate::metrics::NodeSources;
 use crate::native::NativeServer;
+use crate::overview::survey::Survey;
 use crate::peers::Peers;
 use crate::reload::{LoadSettings, Reloader};
 use crate::run_marker::{RunMarker, RunMarkerError};
@@ -410,7 +411,8 @@ async fn run_within(at_start: Settings, load: LoadSettings) -> Result<(), RunErr
         format,
     )
     .map_err(system("start the storage threads"))?;
-    let event_loop = EventLoop::new(machine, clock, executor);
+    let survey = Survey::new(node, Arc::<RocksDbEngine>::clone(&engine), &settings);
+    let event_loop = EventLoop::new(machine, clock, executor, survey);
 
     let counters = Arc::clone(&endpoint);
     let sources = NodeSources {

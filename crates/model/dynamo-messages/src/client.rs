@@ -74,6 +74,8 @@ pub enum Request {
     Cluster,
     /// Reads the partition table.
     Ring,
+    /// Asks for the state of the whole cluster. Only links of format 2 or later carry this request.
+    Overview,
     /// Shows what a change of the members would do, without doing it.
     PlanChange {
         /// At most [`CHANGES_MAX`] changes. Without any, the plan shows the transfers that remain,
@@ -160,6 +162,8 @@ pub enum Reply {
     Cluster(ClusterView),
     /// The partition table.
     Ring(RingView),
+    /// The state of the whole cluster: the JSON document of `GET /v1/overview`.
+    Overview(String),
     /// Answers a plan, a commit or a forced change.
     Plan(PlanView),
     /// Answers a cancellation.

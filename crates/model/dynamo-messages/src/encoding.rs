@@ -28,6 +28,7 @@ mod error;
 mod explanation;
 mod fields;
 mod numbers;
+mod overview;
 mod peer;
 mod repair;
 mod reply;

@@ -30,6 +30,7 @@ impl PeerMessage {
     #[must_use]
     pub fn needs(&self) -> Needs {
         match self {
+            Self::AskFigures { .. } | Self::Figures { .. } => Needs::Link(Format(2)),
             Self::Write(_)
             | Self::WriteReply(_)
             | Self::Read(_)

@@ -1,5 +1,6 @@
 //! Messages between nodes.
 
+use alloc::string::String;
 use alloc::vec::Vec;
 
 use bytes::Bytes;
@@ -216,6 +217,19 @@ pub enum PeerMessage {
         name: ObjectName,
         /// Exactly the versions: unlike a context, the set has no number of another object.
         dots: DotSet,
+    },
+    /// Asks for the receiver's figures, because an operator looks at the cluster. The shells
+    /// exchange this message and its answer: the state machine knows neither disks nor latencies.
+    AskFigures {
+        /// The answer repeats this number, so that the sender recognises late answers.
+        round: u64,
+    },
+    /// Answers `AskFigures`.
+    Figures {
+        /// The number in the question.
+        round: u64,
+        /// A JSON object. The receiver ignores fields that it does not know.
+        json: String,
     },
     /// A message of anti-entropy, by which two members find and exchange the records that differ.
     Repair(RepairMessage),

@@ -198,6 +198,7 @@ impl Forward {
             | Reply::Bucket { .. }
             | Reply::Buckets(_)
             | Reply::Cluster(_)
+            | Reply::Overview(_)
             | Reply::Ring(_)
             | Reply::Explanation(_) => self.finish(reply),
         }

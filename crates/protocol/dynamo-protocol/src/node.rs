@@ -411,6 +411,7 @@ impl Node {
                 let reply = Reply::Ring(self.ring_view());
                 self.answer(origin, reply);
             }
+            Request::Overview => self.answer(origin, views::no_overview()),
             Request::Explain { name, timeout_ms } => {
                 self.explain_requested(origin, name, timeout_ms);
             }
@@ -489,6 +490,10 @@ impl Node {
             }
             PeerMessage::MoveProgress { partition, register, exchanged, compared } => {
                 self.move_progress_received(from, partition, register, &exchanged, &compared);
+            }
+            // The shell handles these, unless their sender is no member.
+            PeerMessage::AskFigures { .. } | PeerMessage::Figures { .. } => {
+                self.counters.messages_refused += 1;
             }
             PeerMessage::AskClock { asked_at, wall } => {
                 self.ask_clock_received(from, asked_at, wall);

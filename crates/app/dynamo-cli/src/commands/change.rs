@@ -16,6 +16,8 @@ use crate::output;
 
 pub(super) async fn run(client: &Client, command: ClusterCommand) -> anyhow::Result<ExitCode> {
     match command {
+        ClusterCommand::Health(arguments) => super::health::health(client, &arguments).await,
+        ClusterCommand::Wait(arguments) => super::health::wait(client, &arguments).await,
         ClusterCommand::Plan(arguments) => plan(client, arguments).await,
         ClusterCommand::Commit(arguments) => commit(client, arguments).await,
         ClusterCommand::Cancel(arguments) => cancel(client, &arguments).await,

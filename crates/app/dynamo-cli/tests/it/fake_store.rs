@@ -47,6 +47,8 @@ struct Store {
     too_large: Vec<Key>,
     /// Objects of which this node keeps a hint.
     hinted: Vec<(NodeId, Key)>,
+    /// The overviews to give, one for each request. The last one repeats.
+    overviews: Vec<String>,
     /// Changes that were committed, one after the other.
     changes: Vec<ClusterChange>,
     /// Partitions on their way: one less each time that someone asks.
@@ -171,6 +173,10 @@ impl FakeStore {
     /// Lets so many partitions be on their way.
     pub(crate) fn begin_moves(&self, partitions: u32) {
         self.store.lock().unwrap().moving = partitions;
+    }
+
+    pub(crate) fn give_overviews(&self, overviews: &[serde_json::Value]) {
+        self.store.lock().unwrap().overviews = overviews.iter().map(ToString::to_string).collect();
     }
 
     /// Lets a node be seen as this.
@@ -380,6 +386,10 @@ impl Store {
                 self.changes.extend(removed);
                 self.committed(view)
             }
+            Request::Overview if self.overviews.len() > 1 => {
+                Reply::Overview(self.overviews.remove(0))
+            }
+            Request::Overview => Reply::Overview(self.overviews[0].clone()),
             Request::Transfers => Reply::Transfers(self.transfers()),
             Request::Explain { name, .. } => Reply::Explanation(Explanation {
                 partition: PartitionId(3),

@@ -6,6 +6,7 @@ mod backups;
 mod changes;
 mod fake_store;
 mod files;
+mod health;
 mod help;
 mod large;
 mod objects;

@@ -6,8 +6,8 @@ use http::Method;
 
 use super::Permission;
 
-/// Paths that need no token, because they tell nothing about the data.
-const OPEN_PATHS: &[&str] = &["/healthz", "/readyz"];
+/// Paths that need no token, because they tell nothing about the data or check a cookie instead.
+const OPEN_PATHS: &[&str] = &["/healthz", "/readyz", "/", "/sign-in", "/sign-out"];
 
 macro_rules! permissions {
     ($($permission:ident: $methods:pat, $prefix:literal, $requests:pat,)*) => {
@@ -35,7 +35,7 @@ permissions! {
     Read: Method::GET | Method::HEAD | Method::OPTIONS, "",
         Request::Get { .. } | Request::List { .. } | Request::Explain { .. }
         | Request::GetBucket { .. } | Request::ListBuckets
-        | Request::Cluster | Request::Ring | Request::Transfers,
+        | Request::Cluster | Request::Ring | Request::Transfers | Request::Overview,
     Write: _, "/v1/kv/",
         Request::Mutate(_),
     Admin: _, "/v1/buckets/",

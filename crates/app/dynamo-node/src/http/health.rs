@@ -45,7 +45,7 @@ pub(super) async fn ready(State(state): State<Arc<HttpState>>) -> Response<Body>
     answer(readiness(&state).await)
 }
 
-async fn readiness(state: &HttpState) -> Result<Response<Body>, Problem> {
+pub(super) async fn readiness(state: &HttpState) -> Result<Response<Body>, Problem> {
     if state.is_stopping() {
         return Err(Problem::new(ProblemKind::NotReady, "the node is stopping"));
     }

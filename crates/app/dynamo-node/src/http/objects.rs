@@ -116,7 +116,7 @@ fn sibling_body(sibling: &SiblingReply) -> SiblingBody {
 }
 
 /// RFC 3339 in UTC with microseconds.
-pub(super) fn timestamp(at: WallTime) -> String {
+pub(crate) fn timestamp(at: WallTime) -> String {
     // The format ends with the year 9999, so later times become its last second.
     const LAST: Duration = Duration::from_secs(253_402_300_799);
     let since_1970 = Duration::from_micros(at.0).min(LAST);

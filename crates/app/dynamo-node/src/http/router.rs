@@ -18,7 +18,9 @@ use serde::Serialize;
 use super::limits::too_many_connections;
 use super::problem::{Problem, ProblemKind};
 use super::state::HttpState;
-use super::{browsers, buckets, changes, cluster, explain, health, objects, target, write_headers};
+use super::{
+    browsers, buckets, changes, cluster, explain, health, objects, page, target, write_headers,
+};
 use crate::access::{Access, Permission};
 use crate::metrics::{Protocol, Route};
 use crate::quota::Share;
@@ -41,6 +43,10 @@ pub(super) fn router(state: &Arc<HttpState>) -> Router {
         .route("/v1/ring", get(cluster::ring))
         .route("/v1/transfers", get(changes::transfers))
         .route("/v1/explain/{bucket}/{*key}", get(explain::explain))
+        .route("/v1/overview", get(page::overview))
+        .route("/", get(page::page))
+        .route("/sign-in", post(page::sign_in))
+        .route("/sign-out", post(page::sign_out))
         .route("/healthz", get(health::alive))
         .route("/readyz", get(health::ready))
         .route("/metrics", get(health::metrics))

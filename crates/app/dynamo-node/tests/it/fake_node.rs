@@ -99,6 +99,7 @@ impl FakeNode {
                             Input::Status { answer } => {
                                 drop(answer.send(status.clone()));
                             }
+                            Input::Overview { answer } => drop(answer.send(None)),
                             Input::Stop { .. } => return,
                         }
                     }

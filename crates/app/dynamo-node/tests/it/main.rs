@@ -25,6 +25,7 @@ mod joining;
 mod machines;
 mod metrics;
 mod native_clients;
+mod overview;
 mod reloading;
 mod replication;
 mod restarts;

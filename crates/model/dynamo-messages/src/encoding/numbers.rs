@@ -49,6 +49,9 @@ pub(super) mod kind {
     pub(in crate::encoding) const CLOCK: u8 = 40;
     pub(in crate::encoding) const REPLACED: u8 = 41;
 
+    pub(in crate::encoding) const ASK_FIGURES: u8 = 47;
+    pub(in crate::encoding) const FIGURES: u8 = 48;
+
     pub(in crate::encoding) const REQUEST_GET: u8 = 64;
     pub(in crate::encoding) const REQUEST_MUTATE: u8 = 65;
     pub(in crate::encoding) const REQUEST_LIST: u8 = 66;
@@ -63,6 +66,7 @@ pub(super) mod kind {
     pub(in crate::encoding) const REQUEST_CANCEL_MOVES: u8 = 75;
     pub(in crate::encoding) const REQUEST_FORCE_MOVES: u8 = 76;
     pub(in crate::encoding) const REQUEST_TRANSFERS: u8 = 77;
+    pub(in crate::encoding) const REQUEST_OVERVIEW: u8 = 79;
 
     pub(in crate::encoding) const REPLY_OBJECT: u8 = 128;
     pub(in crate::encoding) const REPLY_STORED: u8 = 129;
@@ -76,6 +80,7 @@ pub(super) mod kind {
     pub(in crate::encoding) const REPLY_PLAN: u8 = 137;
     pub(in crate::encoding) const REPLY_CANCELLED: u8 = 138;
     pub(in crate::encoding) const REPLY_TRANSFERS: u8 = 139;
+    pub(in crate::encoding) const REPLY_OVERVIEW: u8 = 141;
 }
 
 /// Generates the conversions to and from the numbers of an enumeration.

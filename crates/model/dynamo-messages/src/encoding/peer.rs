@@ -16,6 +16,7 @@ use super::archive::{Head, read};
 use super::error::{DecodeError, FieldError};
 use super::fields::{Fields, NameWire, PlaceWire};
 use super::numbers::{durability, durability_number, kind};
+use super::overview;
 use super::repair;
 use super::reply::{self, BUCKETS_MAX, SIBLINGS_MAX};
 use super::request::{MutationWire, mutation_bytes};
@@ -411,6 +412,8 @@ pub(super) fn encode(hlc: u64, message: &PeerMessage) -> Bytes {
             head = Head::new(kind::FORMAT_IN_USE, hlc, 0);
             head.archive(&FormatInUseWire { format: format.0 });
         }
+        PeerMessage::AskFigures { round } => return overview::encode_ask_figures(hlc, *round),
+        PeerMessage::Figures { round, json } => return overview::encode_figures(hlc, *round, json),
         PeerMessage::AskClock { asked_at, wall } => {
             return clocks::encode(kind::ASK_CLOCK, hlc, *asked_at, *wall);
         }
@@ -651,6 +654,8 @@ pub(super) fn decode(kind: u8, body: &[u8], frame: &Bytes) -> Result<PeerMessage
             let (wire, _) = read::<FormatInUseWire>("format in use", body, frame)?;
             Ok(PeerMessage::FormatInUse { format: Format(wire.format.to_native()) })
         }
+        kind::ASK_FIGURES => overview::decode_ask_figures(body, frame),
+        kind::FIGURES => overview::decode_figures(body, frame),
         kind::ASK_CLOCK => {
             let (asked_at, wall) = clocks::decode(body, frame)?;
             Ok(PeerMessage::AskClock { asked_at, wall })

@@ -15,6 +15,7 @@ use super::error::{DecodeError, FieldError};
 use super::explanation::{ExplanationWire, explanation_bytes};
 use super::fields::Fields;
 use super::numbers::{invalid, invalid_number, kind};
+use super::overview;
 use super::request::{SettingsWire, text_bytes};
 use super::transfers::{TransfersWire, transfers_bytes};
 use crate::client::{
@@ -134,6 +135,7 @@ pub(super) fn kind_of(reply: &Reply) -> u8 {
         Reply::Bucket { .. } => kind::REPLY_BUCKET,
         Reply::Buckets(_) => kind::REPLY_BUCKETS,
         Reply::Cluster(_) => kind::REPLY_CLUSTER,
+        Reply::Overview(_) => kind::REPLY_OVERVIEW,
         Reply::Ring(_) => kind::REPLY_RING,
         Reply::Failed(_) => kind::REPLY_FAILED,
         Reply::Explanation(_) => kind::REPLY_EXPLANATION,
@@ -155,6 +157,7 @@ pub(super) fn payload_bytes(reply: &Reply) -> usize {
         Reply::Page(page) => page.keys.iter().map(|key| key.as_bytes().len() + 8).sum(),
         Reply::Buckets(buckets) => buckets.len() * 128,
         Reply::Cluster(view) => view.members.len() * 256,
+        Reply::Overview(json) => json.len(),
         Reply::Ring(view) => view.replicas.len() * 8,
         Reply::Explanation(explanation) => explanation_bytes(explanation),
         Reply::Plan(view) => plan_bytes(view),
@@ -199,6 +202,7 @@ pub(super) fn encode(reply: &Reply, head: &mut Head) {
             partition_count: view.partition_count,
             members: view.members.iter().map(member_wire).collect(),
         }),
+        Reply::Overview(json) => overview::encode(json, head),
         Reply::Ring(view) => head.archive(&RingWire {
             version: view.version,
             replication: view.replication.get(),
@@ -334,6 +338,7 @@ pub(super) fn decode(kind: u8, body: &[u8], frame: &Bytes) -> Result<Reply, Deco
             let (wire, fields) = read::<PlanWire>("plan", body, frame)?;
             Ok(Reply::Plan(wire.read(fields)?))
         }
+        kind::REPLY_OVERVIEW => overview::decode(body, frame).map(Reply::Overview),
         kind::REPLY_CANCELLED => {
             let (wire, _) = read::<CancelledWire>("cancelled", body, frame)?;
             Ok(Reply::Cancelled { moves: wire.moves.to_native() })

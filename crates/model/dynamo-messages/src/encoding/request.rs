@@ -242,6 +242,7 @@ pub(super) fn encode(id: u64, request: &Request) -> Bytes {
         }
         Request::ListBuckets => head = Head::new(kind::REQUEST_LIST_BUCKETS, id, 0),
         Request::Cluster => head = Head::new(kind::REQUEST_CLUSTER, id, 0),
+        Request::Overview => head = Head::new(kind::REQUEST_OVERVIEW, id, 0),
         Request::Ring => head = Head::new(kind::REQUEST_RING, id, 0),
         Request::Explain { name, timeout_ms } => {
             head = Head::new(kind::REQUEST_EXPLAIN, id, name.key.as_bytes().len());
@@ -300,6 +301,7 @@ pub(super) fn decode(kind: u8, body: &[u8], frame: &Bytes) -> Result<Request, De
         }
         kind::REQUEST_LIST_BUCKETS => Ok(Request::ListBuckets),
         kind::REQUEST_CLUSTER => Ok(Request::Cluster),
+        kind::REQUEST_OVERVIEW => Ok(Request::Overview),
         kind::REQUEST_RING => Ok(Request::Ring),
         kind::REQUEST_EXPLAIN => {
             let (wire, fields) = read::<ExplainWire>("explain", body, frame)?;

@@ -438,6 +438,8 @@ fn other_peer_message() -> impl Strategy<Value = PeerMessage> {
         (any::<u64>(), vec(report, 0..4))
             .prop_map(|(number, reports)| PeerMessage::ClockReports { number, reports }),
         any::<u64>().prop_map(|number| PeerMessage::ClockReportsStored { number }),
+        any::<u64>().prop_map(|round| PeerMessage::AskFigures { round }),
+        any::<(u64, String)>().prop_map(|(round, json)| PeerMessage::Figures { round, json }),
         any::<u16>().prop_map(|format| PeerMessage::FormatInUse { format: Format(format) }),
         (vec(known, 0..4), vec(any::<u16>().prop_map(PartitionId), 0..4))
             .prop_map(|(known, wanted)| PeerMessage::KnownCheckpoints { known, wanted }),

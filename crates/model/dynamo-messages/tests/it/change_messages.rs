@@ -83,6 +83,7 @@ pub(crate) fn replies() -> Vec<(&'static str, Reply)> {
     vec![
         ("reply_plan", Reply::Plan(plan())),
         ("reply_cancelled", Reply::Cancelled { moves: 12 }),
+        ("reply_overview", Reply::Overview(r#"{"findings":[]}"#.into())),
         ("reply_transfers", Reply::Transfers(transfers)),
         ("reply_failed_change", Reply::Failed(refused)),
     ]
@@ -106,6 +107,7 @@ pub(crate) fn change_request() -> impl Strategy<Value = Request> {
         Just(Request::CancelMoves),
         (vec(text(), 0..4), any::<bool>())
             .prop_map(|(given_up, commit)| Request::ForceMoves { given_up, commit }),
+        Just(Request::Overview),
         Just(Request::Transfers),
     ]
 }
@@ -188,6 +190,7 @@ pub(crate) fn change_reply() -> impl Strategy<Value = Reply> {
     prop_oneof![
         any_plan().prop_map(Reply::Plan),
         any::<u32>().prop_map(|moves| Reply::Cancelled { moves }),
+        any::<String>().prop_map(Reply::Overview),
         any_transfers().prop_map(Reply::Transfers),
     ]
 }

@@ -189,6 +189,8 @@ pub(crate) fn peer() -> Vec<(&'static str, PeerMessage)> {
                 wanted: vec![PartitionId(514)],
             },
         ),
+        ("ask_figures", PeerMessage::AskFigures { round: 17 }),
+        ("figures", PeerMessage::Figures { round: 17, json: r#"{"hint_bytes":7}"#.into() }),
         ("clock_reports_stored", PeerMessage::ClockReportsStored { number: 17 }),
         (
             "replaced",
@@ -225,6 +227,7 @@ pub(crate) fn requests() -> Vec<(&'static str, Request)> {
         ("request_put_bucket", Request::PutBucket { bucket: name().bucket, settings: settings() }),
         ("request_list_buckets", Request::ListBuckets),
         ("request_cluster", Request::Cluster),
+        ("request_overview", Request::Overview),
         ("request_ring", Request::Ring),
         ("request_explain", Request::Explain { name: name(), timeout_ms: Some(1200) }),
     ];

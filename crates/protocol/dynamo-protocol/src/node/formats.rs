@@ -47,7 +47,8 @@ impl Node {
 
     /// Whether a node understands questions that a format introduced. They are never stored, so the
     /// cluster need not use that format yet.
-    pub(super) fn may_ask(&self, node: NodeId, since: Format) -> bool {
+    #[must_use]
+    pub fn may_ask(&self, node: NodeId, since: Format) -> bool {
         self.formats.carries(node, since)
     }
 

@@ -3,7 +3,7 @@
 use alloc::string::String;
 use alloc::vec::Vec;
 
-use dynamo_messages::{ClusterView, MemberView, RingView};
+use dynamo_messages::{ClusterView, Failure, Invalid, MemberView, Reply, RingView};
 
 use super::Node;
 
@@ -32,7 +32,9 @@ impl Node {
         }
     }
 
-    pub(super) fn ring_view(&self) -> RingView {
+    /// The replicas that serve reads of each partition.
+    #[must_use]
+    pub fn ring_view(&self) -> RingView {
         let mut replicas = Vec::new();
         for id in self.registers.count().partitions() {
             replicas.extend(&self.registers.read_set(id));
@@ -43,4 +45,10 @@ impl Node {
             replicas,
         }
     }
+}
+
+/// The reply to a request for the overview that the shell did not answer itself.
+pub(super) fn no_overview() -> Reply {
+    let detail = "this node gives no overview".into();
+    Reply::Failed(Failure::Invalid { reason: Invalid::Unsupported, detail })
 }

@@ -13,7 +13,9 @@ use super::Node;
 
 impl Node {
     /// The transfers under way, as far as this node knows.
-    pub(in crate::node) fn transfers_view(&self) -> TransfersView {
+    /// The transfers in progress, as this node knows them.
+    #[must_use]
+    pub fn transfers_view(&self) -> TransfersView {
         let count = self.registers.count();
         let mut view = TransfersView { partitions: count.get(), ..TransfersView::default() };
         for id in count.partitions() {

@@ -1,0 +1,51 @@
+//! `cluster health` and `cluster wait`.
+
+use serde_json::{Value, json};
+
+use crate::fake_store::{FakeStore, text};
+
+fn overview(level: &str, pending: &[&str], age_ms: u64) -> Value {
+    let commands = [json!({"purpose": "Mend it", "command": "mend"})];
+    let verdict = json!({"level": level, "title": "A\nB", "detail": "Why.", "commands": commands});
+    json!({
+        "age_ms": age_ms,
+        "findings": if level == "ok" { vec![] } else { vec![&verdict; 2] },
+        "verdict": verdict,
+        "pending": pending,
+        "nodes": [{"name": "node-3", "presence": "up", "version": null}],
+    })
+}
+
+#[test]
+fn health_prints_a_line_for_each_finding_and_exits_with_the_level() {
+    let store = FakeStore::start(1);
+    for (level, code, printed) in [
+        ("ok", 0, "ok: A\\nB. Why.\n".to_owned()),
+        ("look", 5, "look: A\\nB. Why. Mend it: mend\n".repeat(2)),
+        ("act", 6, "act: A\\nB. Why. Mend it: mend\n".repeat(2)),
+    ] {
+        store.give_overviews(&[overview(level, &[], 0)]);
+        let health = store.dynamo(&["cluster", "health"]);
+        assert_eq!((health.status.code(), text(&health.stdout)), (Some(code), &*printed));
+        assert!(text(&health.stderr).contains("node-3 (release 0.1.0)"));
+    }
+}
+
+#[test]
+fn wait_ignores_an_overview_from_before_its_start() {
+    let store = FakeStore::start(1);
+    let restarting = overview("look", &["node-2 is not up"], 0);
+    store.give_overviews(&[overview("ok", &[], 3_600_000), restarting, overview("ok", &[], 0)]);
+    let wait = store.dynamo(&["cluster", "wait"]);
+    assert!(wait.status.success());
+    assert!(text(&wait.stderr).starts_with("waiting: node-2 is not up\n"));
+}
+
+#[test]
+fn wait_fails_at_its_timeout() {
+    let store = FakeStore::start(1);
+    store.give_overviews(&[overview("look", &["node-2 is not up"], 0)]);
+    let wait = store.dynamo(&["cluster", "wait", "--timeout", "100ms"]);
+    assert_eq!(wait.status.code(), Some(1));
+    assert!(text(&wait.stderr).contains("has not settled in 100ms"));
+}
