@@ -11,8 +11,8 @@ use crate::console::{progress, say, table};
 use crate::simulate::{self, SimulateOptions};
 use crate::workspace::{Workspace, must_succeed};
 use crate::{
-    alerts, chaos, clock, crates, examples, model, package, programs, release, scripts, setup,
-    test, tidy,
+    alerts, browser, chaos, clock, crates, examples, model, package, programs, release, scripts,
+    setup, test, tidy,
 };
 
 /// Seeds of a full run, which take about a quarter of an hour on two idle processors, and of a quick one.
@@ -66,6 +66,7 @@ pub(crate) fn run(workspace: &Workspace, options: &Options) -> Result<()> {
         step("test", |workspace| test::run(workspace, &test::Options::default())),
         step("examples", |workspace| examples::run(workspace, &examples::Options::default())),
         step("crates", crates::run),
+        step("browser", |workspace| browser::run(workspace, &browser::Options::default())),
         step("model", |workspace| model::run(workspace, &model::Options::default())),
         step("planted bugs", planted_bugs),
         step("package", package),

@@ -4,13 +4,14 @@
 //! not compile. This file is the table of contents; each subcommand is the file of its name:
 //! [`setup`], [`test`], [`ci`], [`fix`], [`tidy`], [`scripts`], [`model`], [`simulate`] (with
 //! `replay`), [`chaos`], [`cluster`], [`bench`], [`examples`], [`package`], [`paper`], [`alerts`],
-//! [`fuzz`], [`crates`].
+//! [`fuzz`], [`crates`], [`browser`].
 //! Beneath them: [`workspace`] finds the tree and runs Cargo, [`programs`] builds others,
 //! [`release`] builds those of the last release, [`shared_cache`] keeps what all clones share,
 //! [`clock`] waits on conditions, [`console`] prints.
 
 mod alerts;
 mod bench;
+mod browser;
 mod chaos;
 mod ci;
 mod clock;
@@ -76,6 +77,8 @@ enum Task {
     Cluster(cluster::Options),
     /// Measure a local cluster of three nodes: the rows of docs/PERFORMANCE.md.
     Bench(bench::Options),
+    /// Check the script of the nodes' page, and test the page in Chromium.
+    Browser(browser::Options),
     /// Run the programs of docs/CLIENTS.md, in every language that is installed.
     Examples(examples::Options),
     /// Make the paper's experiments again: the files of docs/paper.
@@ -109,6 +112,7 @@ fn main() -> ExitCode {
         Task::Chaos(options) => chaos::run(&workspace, &options),
         Task::Cluster(options) => cluster::run(&workspace, options),
         Task::Bench(options) => bench::run(&workspace, &options),
+        Task::Browser(options) => browser::run(&workspace, &options),
         Task::Examples(options) => examples::run(&workspace, &options),
         Task::Paper(options) => paper::run(&workspace, &options),
         Task::Package(options) => package::run(&workspace, &options),

@@ -1,0 +1,101 @@
+// An operator's way through the page, in Chromium, on four real nodes. Each step builds on the last.
+
+import assert from "node:assert/strict";
+import { appendFileSync } from "node:fs";
+import { test } from "node:test";
+import { Cluster, launchBrowser, PATIENCE_MS } from "./cluster.js";
+
+const TOKEN = "reader+0123456789";
+const CREDENTIAL = `
+[[http.tokens]]
+principal = "reader"
+token = "${TOKEN}"
+permissions = ["read"]
+`;
+
+test("the page", async (steps) => {
+  const cluster = new Cluster();
+  steps.after(() => cluster.remove());
+  await cluster.create(4);
+  for (const node of [1, 2, 3, 4]) {
+    appendFileSync(cluster.config(node), CREDENTIAL);
+    await (node < 3 ? cluster.start(node) : cluster.startBehindRelay(node));
+  }
+  const browser = await launchBrowser();
+  steps.after(() => browser.close());
+  const page = await browser.newPage();
+  page.setDefaultTimeout(PATIENCE_MS);
+  /** @type {string[]} */
+  const errors = [];
+  page.on("pageerror", (error) => errors.push(error.message));
+  page.on("console", (line) => line.text().includes("Security Policy") && errors.push(line.text()));
+
+  const heading = (/** @type {string} */ name) => page.getByRole("heading", { name }).waitFor();
+  const submit = async (/** @type {string} */ text) => {
+    await page.locator("input").fill(text);
+    await page.keyboard.press("Enter");
+  };
+
+  await steps.test("asks for a token, and keeps it from addresses and scripts", async () => {
+    await page.goto(cluster.address(1));
+    await submit("wrong");
+    await page.getByText("This token is unknown").waitFor();
+    await submit(TOKEN);
+    await heading("All 4 nodes are up");
+    assert.equal(page.url(), cluster.address(1));
+    const stored = () => [document.cookie, localStorage.length, sessionStorage.length];
+    assert.deepEqual(await page.evaluate(stored), ["", 0, 0]);
+  });
+
+  await steps.test("shows a key's replicas, its name as text, and never its value", async () => {
+    const key = "'><script>document.title='key'</script>";
+    await cluster.dynamo("cluster", "wait");
+    for (const value of ["milk", "<script>document.title='milk'</script>"]) {
+      await cluster.dynamo("put", "carts", key, value, "--content-type=text/html");
+    }
+    await submit(`carts/${key}`);
+    await heading(`carts/${key} has 2 versions`);
+    await page.getByRole("cell", { name: "has it" }).nth(5).waitFor();
+    assert.equal(await page.locator("figure circle").count(), 3);
+    assert.equal(await page.locator("body script").count(), 0);
+    assert.doesNotMatch(await page.content(), /milk/);
+  });
+
+  await steps.test("says that a node is down, without disturbing the reader", async () => {
+    await page.goto(cluster.address(1));
+    await page.keyboard.type("/half/typed");
+    await cluster.kill(2);
+    await heading("node-2 is down");
+    assert.match(await page.title(), /^node-2 is down/);
+    assert.equal(await page.locator("input:focus").inputValue(), "half/typed");
+    await page.getByText("Keep all other nodes running").waitFor();
+  });
+
+  await steps.test("agrees with the command line, and with itself without a script", async () => {
+    const finding = { code: 5, stdout: /^look: node-2 is down/ };
+    await assert.rejects(cluster.dynamo("cluster", "health"), finding);
+    const storageState = { cookies: await page.context().cookies(), origins: [] };
+    const plain = await browser.newPage({ javaScriptEnabled: false, storageState });
+    await plain.goto(cluster.address(1));
+    await plain.getByRole("heading", { name: "node-2 is down" }).waitFor();
+    await plain.close();
+  });
+
+  await steps.test("shows a link that is cut between two other nodes", async () => {
+    cluster.isCut = true;
+    await cluster.start(2);
+    await page.getByRole("heading", { name: /node-[34] cannot reach node-[34]/ }).waitFor();
+    cluster.isCut = false;
+  });
+
+  await steps.test("leads to another node when its own is gone, still signed in", async () => {
+    await cluster.kill(1);
+    await heading("node-1 does not answer");
+    await page.getByRole("alert").getByRole("link").first().click();
+    await heading("node-1 is down");
+    await page.getByRole("button", { name: "Sign out" }).click();
+    await heading("Sign in");
+  });
+
+  assert.deepEqual(errors, []);
+});
