@@ -3,7 +3,7 @@
 
 use std::fs::{self, File};
 use std::io::{self, ErrorKind};
-use std::os::unix::fs::{OpenOptionsExt as _, PermissionsExt as _};
+use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _, fchown};
 use std::path::{Path, PathBuf};
 
 use crate::ndjson::{SettingsJson, SettingsLine};
@@ -25,25 +25,44 @@ pub(crate) fn create(path: &Path) -> io::Result<(File, Option<Replacement>)> {
     let is_descriptor = ["/dev/stdout", "/dev/stderr", "/dev/fd", "/proc"]
         .iter()
         .any(|name| path.starts_with(name));
-    let (target, permissions) = match fs::metadata(path) {
+    let (target, earlier) = match fs::metadata(path) {
         Ok(found) if found.is_file() && !is_descriptor => {
             // A rename would ignore that the file is write-protected.
             File::options().write(true).open(path)?;
-            (path.canonicalize()?, Some(found.permissions()))
+            (path.canonicalize()?, Some(found))
         }
         Err(error) if error.kind() == ErrorKind::NotFound && !path.is_symlink() => {
             (std::path::absolute(path)?, None)
         }
         _ => return Ok((File::create(path)?, None)),
     };
-    let partial = target.with_added_extension(format!("{:x}.partial", clock::wall().0));
-    let mode = permissions.as_ref().map_or(0o666, |permissions| permissions.mode());
-    let file = File::options().write(true).create_new(true).mode(mode).open(&partial)?;
-    let replacement = Replacement { file, partial: Some(partial), target };
-    if let Some(permissions) = permissions {
-        // The umask may have removed some of them.
-        replacement.file.set_permissions(permissions)?;
-    }
+    let extension = format!("{:x}.partial", clock::wall().0);
+    let mode = if earlier.is_some() { 0o600 } else { 0o666 };
+    let begin = |name: &Path| {
+        let partial = name.with_added_extension(&extension);
+        let file = File::options().write(true).create_new(true).mode(mode).open(&partial)?;
+        io::Result::Ok(Replacement { file, partial: Some(partial), target: target.clone() })
+    };
+    let replacement = match (begin(&target), earlier) {
+        (Ok(replacement), Some(earlier)) => {
+            if let Err(error) = fchown(&replacement.file, Some(earlier.uid()), Some(earlier.gid()))
+            {
+                output::note(&format!("warning: cannot keep the file's owner and group: {error}"));
+            }
+            replacement.file.set_permissions(earlier.permissions())?;
+            replacement
+        }
+        // The file is writable, but its directory is not.
+        (Err(error), Some(_))
+            if matches!(
+                error.kind(),
+                ErrorKind::PermissionDenied | ErrorKind::ReadOnlyFilesystem
+            ) =>
+        {
+            begin(&std::env::temp_dir().join("dynamo-export"))?
+        }
+        (begun, _) => begun?,
+    };
     Ok((replacement.file.try_clone()?, Some(replacement)))
 }
 
@@ -63,10 +82,16 @@ impl Replacement {
     /// Replaces the file durably.
     pub(crate) fn commit(mut self) -> io::Result<()> {
         self.file.sync_all()?;
-        if let Some(partial) = &self.partial {
-            fs::rename(partial, &self.target)?;
+        // From here on the export is complete, and no failure may remove it.
+        if let Some(partial) = self.partial.take()
+            && fs::rename(&partial, &self.target).is_err()
+        {
+            // Some files can be written but not replaced, such as one mounted into a container.
+            overwrite(&partial, &self.target).inspect_err(|_| {
+                output::note(&format!("the export is in {}", partial.display()));
+            })?;
+            return fs::remove_file(partial);
         }
-        self.partial = None;
         self.target.parent().map_or(Ok(()), |directory| File::open(directory)?.sync_all())
     }
 
@@ -85,5 +110,27 @@ impl Drop for Replacement {
         {
             output::note(&format!("warning: cannot remove {}: {error}", partial.display()));
         }
+    }
+}
+
+fn overwrite(from: &Path, to: &Path) -> io::Result<()> {
+    let (mut from, mut to) = (File::open(from)?, File::create(to)?);
+    io::copy(&mut from, &mut to)?;
+    to.sync_all()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_complete_export_survives_a_file_that_cannot_be_replaced() {
+        let folder = tempfile::tempdir().unwrap();
+        let target = folder.path().join("backup");
+        let replacement = create(&target).unwrap().1.unwrap();
+        let partial = replacement.partial.clone().unwrap();
+        fs::create_dir(&target).unwrap();
+        assert!(replacement.commit().is_err());
+        assert!(partial.is_file());
     }
 }

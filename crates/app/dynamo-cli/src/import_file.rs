@@ -63,7 +63,16 @@ pub fn read(
     // message instead of one per line.
     let (mut entries, mut is_recognised) = (Vec::new(), false);
     while is_recognised || entries.len() < BAD_AT_START_MAX {
-        let Some((line, text)) = records.next()? else { break };
+        let (line, text) = match records.next() {
+            Ok(Some(record)) => record,
+            Ok(None) => break,
+            Err(error) => {
+                // The readable part of a damaged backup is worth restoring.
+                let mut held = Vec::new();
+                siblings.finish(&mut held);
+                return held.into_iter().try_for_each(take).and(Err(error));
+            }
+        };
         let bad = |cause: &str| Entry::Bad(format!("line {line}: {cause}"));
         if text.len() > RECORD_BYTES_MAX {
             entries

@@ -83,7 +83,12 @@ fn a_file_of_another_format_gets_one_message_that_names_the_cause() {
             assert!(found.len() == 1 && found[0].contains(cause), "{cause}: {found:?}");
         }
     }
-    assert!(entries(format!("[{FIRST},").as_bytes()).pop().unwrap().contains("cut off"));
+}
+
+#[test]
+fn the_readable_part_of_a_damaged_file_is_kept() {
+    let file = br#"[{"key":"a","value":1,"sibling":0},{"key":"b","value":2},"#;
+    assert_eq!(entries(&file[..]), ["b=2", "a=1", "line 1: the JSON array is cut off"]);
 }
 
 #[test]
