@@ -125,7 +125,7 @@ fn moves_are_cancelled_forced_and_shown() {
             "records": null,
         }])
     );
-    assert_eq!(asked.lock().unwrap().len(), 5);
+    assert_eq!(asked.lock().unwrap().len(), 6);
 }
 
 #[test]
