@@ -28,6 +28,10 @@ use crate::waiters::{Waiter, Waiters};
 /// cannot deadlock.
 const RESULTS_MAX: usize = 8192;
 
+/// Bytes of cached rows that the event loop copies in one turn; the read pool loads further rows.
+/// Otherwise many reads of a large key stall the loop until its links time out.
+const TURN_LOAD_BYTES_MAX: usize = 8 << 20;
+
 /// The columns of a node's database in the order of [`storage_column`], each with the format that
 /// introduced it. Older programs cannot open a database with a column that they do not know.
 const COLUMNS: [(Format, ColumnSpec); 3] = [
@@ -63,6 +67,8 @@ pub(crate) struct EffectExecutor {
     acknowledge_recovery: Option<AcknowledgeRecovery>,
     commit: GroupCommit,
     reads: ReadPool,
+    /// Bytes of the cached rows that the current turn has loaded.
+    turn_load_bytes: usize,
     results: mpsc::Sender<Vec<Event>>,
     pub(crate) read_memory: ReadMemory,
     pub(crate) native: NativeServer,
@@ -95,6 +101,7 @@ impl EffectExecutor {
             acknowledge_recovery: Some(acknowledge_recovery),
             commit,
             reads,
+            turn_load_bytes: 0,
             results,
             read_memory: ReadMemory::new(settings.bytes_in_flight_max),
             native,
@@ -169,6 +176,11 @@ impl EffectExecutor {
         }
     }
 
+    /// Renews the allowance of [`TURN_LOAD_BYTES_MAX`].
+    pub(crate) fn begin_turn(&mut self) {
+        self.turn_load_bytes = 0;
+    }
+
     /// Carries out an [`Effect::Load`] within the memory for reads.
     pub(crate) fn load_for_read(
         &mut self,
@@ -189,8 +201,16 @@ impl EffectExecutor {
         found: impl FnOnce(Bytes) -> LoadedRow + Send + 'static,
     ) -> Option<Event> {
         let column = storage_column(column);
-        match self.engine.get_cached(column, &key) {
-            Ok(CachedRead::Found(value)) => Some(Event::Loaded { load, row: found(value) }),
+        let cached = if self.turn_load_bytes < TURN_LOAD_BYTES_MAX {
+            self.engine.get_cached(column, &key)
+        } else {
+            Ok(CachedRead::NotCached)
+        };
+        match cached {
+            Ok(CachedRead::Found(value)) => {
+                self.turn_load_bytes += value.len();
+                Some(Event::Loaded { load, row: found(value) })
+            }
             Ok(CachedRead::Absent) => Some(Event::Loaded { load, row: LoadedRow::Absent }),
             Err(error) => Some(Event::Loaded { load, row: unreadable(&error) }),
             Ok(CachedRead::NotCached) => {

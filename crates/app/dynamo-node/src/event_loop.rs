@@ -402,6 +402,7 @@ impl Turn<'_> {
         if self.event_loop.node.poll_timeout().is_some_and(|at| now.monotonic >= at) {
             self.event_loop.node.handle_timeout(now);
         }
+        self.event_loop.executor.begin_turn();
         let mut known: VecDeque<Event> = VecDeque::new();
         loop {
             while let Some(event) = known.pop_front() {

@@ -37,6 +37,10 @@ fn a_large_record_counts_as_read_memory_until_its_response_ends() {
     for number in 1..=4 {
         let mut command = cluster.command(number);
         command.env("DYNAMO_LIMITS_VALUE_BYTES_MAX", "16MiB").env("DYNAMO_HTTP_BODY_TIMEOUT", "1h");
+        // A busy machine must not make the nodes resend the value or drop their links.
+        for timeout in ["QUIC_IDLE_TIMEOUT", "TIMING_HOP_TIMEOUT", "TIMING_STAND_IN_DELAY"] {
+            command.env(format!("DYNAMO_{timeout}"), "60s");
+        }
         cluster.run_command(number, command);
     }
     (1..=4).for_each(|number| cluster.wait_ready(number));

@@ -1,5 +1,6 @@
 //! Clients that speak frames over QUIC.
 
+use std::collections::VecDeque;
 use std::path::Path;
 
 use bytes::Bytes;
@@ -16,6 +17,7 @@ use dynamo_types::{
 use dynamo_versioning::Content;
 
 use crate::cluster::{Cluster, try_get, until};
+use crate::http_client::request;
 
 fn bind(cluster: &Cluster, identity: Identity, fingerprint: Vec<u8>) -> (Endpoint, Events) {
     let ca = std::fs::read(cluster.path("ca/certificate.pem")).unwrap();
@@ -34,13 +36,14 @@ struct NativeClient {
     _endpoint: Endpoint,
     events: Events,
     link: Link,
+    unread: VecDeque<Bytes>,
 }
 
 impl NativeClient {
     async fn connect(cluster: &Cluster, number: usize, identity: Identity) -> Self {
         let (endpoint, events) = bind(cluster, identity, Vec::new());
         let link = endpoint.dial(cluster.quic(number), None).await.unwrap();
-        Self { _endpoint: endpoint, events, link }
+        Self { _endpoint: endpoint, events, link, unread: VecDeque::new() }
     }
 
     fn send(&self, id: u64, request: Request) {
@@ -51,14 +54,14 @@ impl NativeClient {
     /// The next reply; `None` once the link is gone.
     async fn reply(&mut self) -> Option<(u64, Reply)> {
         loop {
-            match self.events.next().await? {
-                Event::Frames { mut frames, .. } => {
-                    assert_eq!(frames.len(), 1, "these tests ask one thing at a time");
-                    match decode_client(frames.remove(0)).unwrap() {
-                        ClientFrame::Reply { id, reply } => return Some((id, reply)),
-                        other => panic!("{other:?}"),
-                    }
+            if let Some(frame) = self.unread.pop_front() {
+                match decode_client(frame).unwrap() {
+                    ClientFrame::Reply { id, reply } => return Some((id, reply)),
+                    other => panic!("{other:?}"),
                 }
+            }
+            match self.events.next().await? {
+                Event::Frames { frames, .. } => self.unread.extend(frames),
                 Event::Disconnected { .. } => return None,
                 Event::Connected(_) | Event::Datagram { .. } => {}
             }
@@ -202,5 +205,36 @@ async fn requests_of_both_protocols_are_timed_by_outcome() {
         r#"problems_total{operation="put",protocol="native",kind="value-too-large"} 1"#,
     ] {
         assert!(page.lines().any(|line| line.ends_with(expected)), "{expected}");
+    }
+}
+
+#[tokio::test]
+async fn gets_beyond_the_number_or_the_memory_of_replies_are_answered_overloaded() {
+    let mut cluster = Cluster::create(3);
+    let limits =
+        [(1, "DYNAMO_NATIVE_REQUESTS_MAX", "1"), (2, "DYNAMO_LIMITS_BYTES_IN_FLIGHT_MAX", "1MiB")];
+    for (number, setting, value) in limits {
+        let mut command = cluster.command(number);
+        command.env(setting, value);
+        cluster.run_command(number, command);
+    }
+    cluster.run(3);
+    (1..=3).for_each(|number| cluster.wait_ready(number));
+    let target = "/v1/kv/b/k?w=3&timeout_ms=15000";
+    assert_eq!(request(cluster.http(3), "PUT", target, &[], Some(&vec![0; 600_000])).status, 204);
+    let options = Options { r: Some(1), timeout_ms: Some(15_000), ..Options::default() };
+    for (number, setting, _) in limits {
+        let mut client = NativeClient::connect(&cluster, number, application(&cluster)).await;
+        // The requests travel together, because this task does not yield between them.
+        (0..8).for_each(|id| client.send(id, Request::Get { name: name("k"), options }));
+        let mut served = 0;
+        for _ in 0..8 {
+            match client.reply().await.unwrap().1 {
+                Reply::Object(_) => served += 1,
+                Reply::Failed(Failure::Overloaded { .. }) => {}
+                other => panic!("{other:?}"),
+            }
+        }
+        assert!((1..8).contains(&served), "{setting}: {served} gets were served");
     }
 }
