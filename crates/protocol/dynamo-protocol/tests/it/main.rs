@@ -3,6 +3,7 @@
 #![expect(clippy::unwrap_used, reason = "a test may panic")]
 
 mod buckets;
+mod cart;
 mod clock_histories;
 mod cluster;
 mod expiry;
