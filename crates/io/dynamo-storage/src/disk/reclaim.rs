@@ -19,6 +19,11 @@ const TICKS_PER_STEP: u64 = 3;
 const URGENT_TTL: &str = "1";
 /// RocksDB's default of 30 days, in seconds.
 const USUAL_TTL: &str = "2592000";
+/// RocksDB's default limit on the input of one compaction, which it removes only at the end.
+const COMPACTION_BYTES_MAX: u64 = 1600 << 20;
+/// A round may rewrite all tables for a few deletes. So the next one waits a tick for each so many
+/// bytes of tables.
+const BYTES_PER_TICK: u64 = 8 << 20;
 
 pub(super) struct Reclaimer {
     db: Arc<Database>,
@@ -33,7 +38,7 @@ pub(super) struct Reclaimer {
 enum State {
     Idle,
     Flushed { up_to: u64 },
-    Compacting { up_to: u64 },
+    Compacting { up_to: u64, until_tick: u64 },
 }
 
 impl Reclaimer {
@@ -54,18 +59,32 @@ impl Reclaimer {
 
     fn step(&self) -> Result<State, rocksdb::Error> {
         let latest = self.db.latest_sequence_number();
-        match (self.state, self.reserve.is_reached(self.buffer_bytes)) {
+        let is_full = self.reserve.is_reached(self.buffer_bytes);
+        let tables = if is_full { self.table_bytes()? } else { 0 };
+        // A compaction that does not fit would take the reserve away from the deletes.
+        let rewritten = usize::try_from(tables.min(COMPACTION_BYTES_MAX)).unwrap_or(usize::MAX);
+        let fits = self.reserve.check_within(rewritten, self.buffer_bytes).is_ok();
+        match (self.state, is_full && fits) {
             (State::Idle, false) => Ok(State::Idle),
             (_, false) => self.set_ttl(USUAL_TTL).map(|()| State::Idle),
             // Setting an option also makes RocksDB look for tables that are due.
             (State::Flushed { up_to }, true) => {
-                self.set_ttl(URGENT_TTL).map(|()| State::Compacting { up_to })
+                let until_tick = self.ticks + tables / BYTES_PER_TICK;
+                self.set_ttl(URGENT_TTL).map(|()| State::Compacting { up_to, until_tick })
             }
-            (State::Compacting { up_to }, true) if up_to == latest => Ok(self.state),
+            (State::Compacting { up_to, until_tick }, true)
+                if up_to == latest || self.ticks < until_tick =>
+            {
+                Ok(self.state)
+            }
             (State::Idle | State::Compacting { .. }, true) => {
                 self.flush().map(|()| State::Flushed { up_to: latest })
             }
         }
+    }
+
+    fn table_bytes(&self) -> Result<u64, rocksdb::Error> {
+        Ok(self.db.live_files()?.iter().map(|table| table.size as u64).sum())
     }
 
     /// Flushes all columns together, as recovery requires.
