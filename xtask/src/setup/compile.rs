@@ -1,7 +1,7 @@
 //! Compiles librocksdb by Cargo, through a crate that does nothing but depend on the binding.
 //!
 //! The first try compiles [`large_units`]. Should a compiler refuse them, the binding compiles its
-//! sources one by one, as it does by itself: the same library in four times the time.
+//! sources one by one, as it does by itself: the same library in five times the time.
 
 use std::fs;
 use std::io::{BufRead, BufReader};
@@ -23,7 +23,7 @@ pub(super) const LIBROCKSDB_SYS: &str = "0.19.0";
 pub(super) const LIBRARY: &str = "librocksdb.a";
 
 /// Memory that one compiler takes for a large unit, with some room.
-const BYTES_PER_COMPILER: u64 = 1_500_000_000;
+const BYTES_PER_COMPILER: u64 = 2_500_000_000;
 
 /// Variables that would change what is compiled, or where.
 const MISLEADING: [&str; 9] = [

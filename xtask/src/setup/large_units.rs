@@ -1,7 +1,7 @@
 //! RocksDB's sources, joined into a few large units.
 //!
 //! RocksDB has some 340 source files, and the compiler spends most of its time on the headers that
-//! all of them include. Fourteen generated files that `#include` the sources compile in a quarter of
+//! all of them include. Six generated files that `#include` the sources compile in a fifth of
 //! that time. Everything else (flags, definitions, lz4) stays with the binding's own build script: it
 //! reads the list of sources from a file of its package, so a copy of the package with another list
 //! is all that it takes.
@@ -13,8 +13,8 @@ use std::path::Path;
 use anyhow::{Context, Result, ensure};
 
 /// More units compile side by side and take less memory each; fewer read the headers less often.
-/// At 14, two processors need 1.2 GB each.
-pub(super) const UNITS: usize = 14;
+/// At six, each compiler needs 2 GB.
+pub(super) const UNITS: usize = 6;
 /// What the names of the units begin with; so do the names of what the compiler makes of them.
 pub(super) const UNIT_PREFIX: &str = "large-unit-";
 
@@ -22,8 +22,28 @@ pub(super) const UNIT_PREFIX: &str = "large-unit-";
 const LIST: &str = "rocksdb_lib_sources.txt";
 /// The binding's folder of RocksDB's own tree.
 const SOURCES: &str = "rocksdb";
-/// The binding compiles a copy of its own instead of this one.
-const REPLACED: &str = "util/build_version.cc";
+/// How the names of the sources begin that are not compiled. The binding has its own copy of the first.
+/// The others are features that Dynamo never calls, an eighth of RocksDB. If the linker misses a
+/// function of one, remove its line here and the archive from `~/.cache/dynamo`.
+const LEFT_OUT: [&str; 17] = [
+    "util/build_version.cc",
+    "db/experimental.cc",
+    "table/sst_file_dumper.cc",
+    "test_util/transaction_",
+    "tools/",
+    "utilities/backup/",
+    "utilities/blob_db/",
+    "utilities/cache_dump_",
+    "utilities/cassandra/",
+    "utilities/fault_injection_",
+    "utilities/persistent_cache/",
+    "utilities/simulator_cache/",
+    "utilities/transactions/lock/",
+    "utilities/transactions/optimistic_",
+    "utilities/transactions/pessimistic_",
+    "utilities/transactions/transaction_",
+    "utilities/transactions/write_",
+];
 
 /// Makes `copy` the binding's package `original` with large units. Folders are linked, not copied.
 pub(super) fn prepare(original: &Path, copy: &Path) -> Result<()> {
@@ -36,7 +56,8 @@ pub(super) fn prepare(original: &Path, copy: &Path) -> Result<()> {
     let list =
         fs::read_to_string(&list).with_context(|| format!("cannot read {}", list.display()))?;
     let mut sources = Vec::new();
-    for name in list.lines().map(str::trim).filter(|name| !name.is_empty() && *name != REPLACED) {
+    let is_needed = |name: &&str| !LEFT_OUT.iter().any(|start| name.starts_with(start));
+    for name in list.split_whitespace().filter(is_needed) {
         let file = original.join(SOURCES).join(name);
         let bytes = fs::metadata(&file)
             .with_context(|| format!("{LIST} names {}, which is not there", file.display()))?
@@ -114,7 +135,7 @@ mod tests {
     }
 
     #[test]
-    fn the_copy_compiles_every_source_once_and_leaves_the_original_alone() {
+    fn the_copy_compiles_every_needed_source_once_and_leaves_the_original_alone() {
         let home = tempfile::tempdir().unwrap();
         let (original, copy) = (home.path().join("original"), home.path().join("copy"));
         fs::create_dir_all(original.join(SOURCES).join("db")).unwrap();
@@ -122,7 +143,7 @@ mod tests {
         for name in &names {
             fs::write(original.join(SOURCES).join(name), "int same_size;").unwrap();
         }
-        let list = format!("{}\nutil/build_version.cc\n", names.join("\n"));
+        let list = format!("{}\nutil/build_version.cc\ntools/dump.cc\n", names.join("\n"));
         fs::write(original.join(LIST), &list).unwrap();
         fs::write(original.join("build.rs"), "fn main() {}").unwrap();
 
