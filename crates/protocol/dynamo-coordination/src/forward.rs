@@ -223,7 +223,7 @@ impl Forward {
         let nobody = Failure::NotEnoughReplicas { reached: 0, needed };
         let failure = self.failure.take().unwrap_or(nobody);
         // Too few replicas were reached, so nobody knows what became of the client's earlier
-        // attempt (history 80).
+        // attempt (history 41).
         let is_blind = self.plan.retry && matches!(failure, Failure::NotEnoughReplicas { .. });
         let is_certain = self.open.is_empty() && !self.uncertain && !is_blind;
         let unknown = Failure::OutcomeUnknown { reached: 0, needed };
@@ -291,7 +291,7 @@ mod tests {
     }
 
     #[test]
-    fn history_80_a_retry_that_reaches_too_few_replicas_has_not_failed_for_certain() {
+    fn history_41_a_retry_that_reaches_too_few_replicas_has_not_failed_for_certain() {
         let retry = |candidates: &[u64]| {
             let plan = ForwardPlan { retry: true, ..forward(candidates).plan };
             Forward::new(plan, Instant::ZERO)

@@ -1,5 +1,5 @@
 //! What the client claims of a call that repeats an earlier one with an unknown outcome, and when it
-//! marks an attempt as a retry (history 80).
+//! marks an attempt as a retry (history 41).
 
 use dynamo_client::{DeleteError, Invalid, PutError, RequestId};
 use dynamo_messages::{Failure, Reply, Request};
@@ -21,7 +21,7 @@ fn retry_marks(cluster: &FakeCluster) -> Vec<bool> {
 }
 
 #[tokio::test]
-async fn history_80_a_repeated_put_that_is_refused_has_an_unknown_outcome() {
+async fn history_41_a_repeated_put_that_is_refused_has_an_unknown_outcome() {
     let cluster = FakeCluster::start(3, |_, _| failed(Failure::StorageFailed));
     let client = cluster.client().await;
     let (bucket, key) = object(1);
@@ -35,7 +35,7 @@ async fn history_80_a_repeated_put_that_is_refused_has_an_unknown_outcome() {
 }
 
 #[tokio::test]
-async fn history_80_a_repeated_delete_that_reads_has_an_unknown_outcome() {
+async fn history_41_a_repeated_delete_that_reads_has_an_unknown_outcome() {
     let unknown = PutError::OutcomeUnknown { reached: 0, needed: 0, request: EARLIER };
     let (bucket, key) = object(1);
 

@@ -213,7 +213,7 @@ impl Problem {
 
     /// The same problem for a write that may be a retry. A node that is overloaded or stopping has
     /// not looked for earlier attempts, so it says that its answer leaves their outcome open
-    /// (history 80).
+    /// (history 41).
     #[must_use]
     pub fn of_retry(mut self) -> Self {
         if matches!(self.kind, ProblemKind::Overloaded | ProblemKind::Stopping) {

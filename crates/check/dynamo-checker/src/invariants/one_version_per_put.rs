@@ -53,7 +53,7 @@ pub fn check(evidence: &Evidence) -> Result<u64, Violation> {
 fn unexcused(evidence: &Evidence, id: WriteId, write: &Write, again: &Minted) -> Option<String> {
     let minted = evidence.minted.get(&id)?;
     let first = minted.first()?;
-    // Only a client's retry gets another timestamp (history 81).
+    // Only a client's retry gets another timestamp (history 42).
     let repeats = |earlier: &Minted| earlier.dot != again.dot && earlier.hlc == again.hlc;
     let newest_wins = evidence.history.key(write.key).last_write_wins;
     if newest_wins && write.kind != WriteKind::Value && minted.iter().any(repeats) {

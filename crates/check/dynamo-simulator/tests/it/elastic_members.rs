@@ -447,7 +447,7 @@ fn transfers_tell_who_has_not_taken_what_is_left_over() {
 /// A join is committed at a node that is cut off. The others, the joining node among them, make later
 /// plans of their own.
 #[cfg_attr(not(planted_bugs), test)]
-pub(crate) fn history_101_a_joiner_that_never_heard_of_its_plan_becomes_a_member() {
+pub(crate) fn history_48_a_joiner_that_never_heard_of_its_plan_becomes_a_member() {
     let mut script = Script::with_spares(4, 1);
     let [one, other, .., new] = script.hosts()[..] else { panic!("five nodes") };
     script.isolate(one, true);

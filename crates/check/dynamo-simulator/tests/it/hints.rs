@@ -42,7 +42,7 @@ fn is_kept(script: &mut Script) {
 /// Two of three replicas are away, and no other node can keep a hint for them. The leaving node
 /// keeps its hint, although the third replica could take the version.
 #[test]
-pub(crate) fn history_70_a_hint_is_not_left_to_a_replica_that_has_the_version() {
+pub(crate) fn history_35_a_hint_is_not_left_to_a_replica_that_has_the_version() {
     let mut script = Script::new(4);
     let hosts = script.replicas_first(KEY);
     let (taker, away, leaver) = (hosts[0], &hosts[1..3], hosts[3]);
@@ -66,7 +66,7 @@ pub(crate) fn history_70_a_hint_is_not_left_to_a_replica_that_has_the_version() 
 /// Two fallbacks leave at once. The one that keeps the hint hands it to the third, and never to the
 /// other one. At each moment, as many disks have the version as acknowledged it.
 #[test]
-fn history_70_a_fallback_that_stays_takes_the_hint_over() {
+fn history_35_a_fallback_that_stays_takes_the_hint_over() {
     let mut script = Script::new(6);
     let hosts = script.replicas_first(KEY);
     let (at, away) = (hosts[0], hosts[1]);
@@ -93,7 +93,7 @@ fn history_70_a_fallback_that_stays_takes_the_hint_over() {
 /// The replica that a hint is for is removed for good. The only member that the fallback reaches
 /// has the version already.
 #[test]
-fn history_71_a_hint_outlives_the_removal_of_its_replica() {
+fn history_36_a_hint_outlives_the_removal_of_its_replica() {
     let mut script = Script::with_spares(4, 1);
     let hosts = script.replicas_first(KEY);
     let [taker, dead, missed, fallback, new] = hosts[..] else { panic!("five nodes") };
@@ -122,7 +122,7 @@ fn history_71_a_hint_outlives_the_removal_of_its_replica() {
 /// All replicas are away, and two fallbacks have the only copies. One of them leaves, and does not
 /// hand its hint to the other one.
 #[test]
-fn history_72_two_hints_of_one_write_do_not_meet_on_one_disk() {
+fn history_37_two_hints_of_one_write_do_not_meet_on_one_disk() {
     let mut script = Script::new(5);
     let hosts = script.replicas_first(KEY);
     let (away, leaver, other) = (&hosts[..3], hosts[3], hosts[4]);
@@ -140,7 +140,7 @@ fn history_72_two_hints_of_one_write_do_not_meet_on_one_disk() {
 /// A fallback has the only copy, for a replica that is down. The partition moves to other nodes,
 /// and the replica does not come back.
 #[test]
-fn history_73_a_hint_does_not_wait_for_a_former_member() {
+fn history_38_a_hint_does_not_wait_for_a_former_member() {
     let mut script = Script::new(5);
     let hosts = script.replicas_first(KEY);
     let (former, at, fallback) = (hosts[0], hosts[1], hosts[3]);

@@ -8,7 +8,7 @@ use crate::steps::{AT_REST, COLLECTED, SETTLED, committed, shown, stored};
 const KEY: &str = "cart";
 
 #[cfg_attr(not(planted_bugs), test)]
-pub(crate) fn history_60_a_reverted_machine_loses_no_later_write() {
+pub(crate) fn history_31_a_reverted_machine_loses_no_later_write() {
     let mut script = Script::new(3);
     let reverted = script.hosts()[0];
     script.take_snapshot(reverted);

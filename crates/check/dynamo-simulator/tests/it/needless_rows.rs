@@ -30,7 +30,7 @@ fn the_second_value_is_deleted_for_good(mut script: Script, at: HostIndex) {
 }
 
 #[cfg_attr(not(planted_bugs), test)]
-pub(crate) fn history_100_a_tombstone_over_what_a_fallback_replaced_is_collected() {
+pub(crate) fn history_47_a_tombstone_over_what_a_fallback_replaced_is_collected() {
     let (mut script, member, fallback, first) = put_at_a_lone_fallback();
     stored(&script.mutate(fallback, KEY, Some("second"), &[&first], one_copy()));
     // The next process has another actor, and knows of the first put only from the hint's row.
@@ -41,7 +41,7 @@ pub(crate) fn history_100_a_tombstone_over_what_a_fallback_replaced_is_collected
 }
 
 #[cfg_attr(not(planted_bugs), test)]
-pub(crate) fn history_100_a_tombstone_over_a_hint_that_came_late_is_collected() {
+pub(crate) fn history_47_a_tombstone_over_a_hint_that_came_late_is_collected() {
     let (mut script, member, fallback, first) = put_at_a_lone_fallback();
     stored(&script.put(member, KEY, "second", &[&first]));
     script.isolate(fallback, false);
@@ -49,7 +49,7 @@ pub(crate) fn history_100_a_tombstone_over_a_hint_that_came_late_is_collected() 
 }
 
 #[cfg_attr(not(planted_bugs), test)]
-pub(crate) fn history_81_a_value_that_lost_against_a_delete_is_collected() {
+pub(crate) fn history_42_a_value_that_lost_against_a_delete_is_collected() {
     let mut script = Script::new(3);
     script.set_profile(Profile::Timestamp);
     let [one, other, _] = script.hosts()[..] else { panic!("three nodes") };

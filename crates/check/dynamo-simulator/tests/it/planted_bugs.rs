@@ -13,11 +13,11 @@ use crate::collected::{
 use crate::elastic_members::{
     history_21_double_force_then_heal,
     history_24_a_dead_new_member_holds_a_leave_up_until_it_is_replaced,
-    history_101_a_joiner_that_never_heard_of_its_plan_becomes_a_member,
+    history_48_a_joiner_that_never_heard_of_its_plan_becomes_a_member,
     joiners_know_what_was_deleted_after_a_force,
 };
 use crate::growing;
-use crate::hints::history_70_a_hint_is_not_left_to_a_replica_that_has_the_version;
+use crate::hints::history_35_a_hint_is_not_left_to_a_replica_that_has_the_version;
 use crate::large::an_object_larger_than_a_lane_is_read_and_deleted_everywhere;
 use crate::moved::{
     a_copy_stands_in_where_no_fallback_is_left, a_get_of_who_is_behind_is_not_answered_by_a_leaver,
@@ -48,7 +48,7 @@ const CAUGHT_BY: &[(PlantedBug, History)] = &[
     (PlantedBug::TransfersLimitedAsRepairs, growing::transfers_have_sessions_of_their_own),
     (PlantedBug::LeftoversNotOffered, || played(history_21_double_force_then_heal)),
     (PlantedBug::HintsTakenByOne, || {
-        played(history_70_a_hint_is_not_left_to_a_replica_that_has_the_version)
+        played(history_35_a_hint_is_not_left_to_a_replica_that_has_the_version)
     }),
     (PlantedBug::LeftoversTakenByOne, a_copy_stands_in_where_no_fallback_is_left),
     (PlantedBug::LeaverKeepsWhatBothHold, what_a_leaver_alone_has_beside_other_versions_is_kept),
@@ -57,19 +57,19 @@ const CAUGHT_BY: &[(PlantedBug, History)] = &[
         played(history_24_a_dead_new_member_holds_a_leave_up_until_it_is_replaced)
     }),
     (PlantedBug::ReplacedNotNamed, || {
-        played(needless_rows::history_100_a_tombstone_over_what_a_fallback_replaced_is_collected)
+        played(needless_rows::history_47_a_tombstone_over_what_a_fallback_replaced_is_collected)
     }),
     (PlantedBug::LateVersionsStayOpen, || {
-        played(needless_rows::history_100_a_tombstone_over_a_hint_that_came_late_is_collected)
+        played(needless_rows::history_47_a_tombstone_over_a_hint_that_came_late_is_collected)
     }),
     (PlantedBug::LostValuesStay, || {
-        played(needless_rows::history_81_a_value_that_lost_against_a_delete_is_collected)
+        played(needless_rows::history_42_a_value_that_lost_against_a_delete_is_collected)
     }),
     (PlantedBug::AdmissionLostWithPlan, || {
-        played(history_101_a_joiner_that_never_heard_of_its_plan_becomes_a_member)
+        played(history_48_a_joiner_that_never_heard_of_its_plan_becomes_a_member)
     }),
     (PlantedBug::RevertedProcessGoesOn, || {
-        played(machines::history_60_a_reverted_machine_loses_no_later_write)
+        played(machines::history_31_a_reverted_machine_loses_no_later_write)
     }),
     (PlantedBug::RefilledFromOne, || {
         played(machines::a_write_with_three_copies_survives_two_lost_disks)

@@ -24,7 +24,7 @@ fn beside(script: &Script, fallback: HostIndex, zones: u8) -> (Vec<HostIndex>, V
     replicas.partition(|replica| replica.0 % zones == fallback.0 % zones)
 }
 
-/// History 90: one replica is down, another misses the write, and the machine of the third is lost.
+/// History 39: one replica is down, another misses the write, and the machine of the third is lost.
 /// By the usual order, the fallback would run on that machine too.
 pub(crate) fn a_lost_zone_takes_no_acknowledged_write() -> Result<(), String> {
     let mut script = Script::in_zones(6, 3);
@@ -44,7 +44,7 @@ pub(crate) fn a_lost_zone_takes_no_acknowledged_write() -> Result<(), String> {
     is_there(&mut script, late)
 }
 
-/// History 91: a fallback in another zone hands its hint over to the zone of the other copy, and
+/// History 40: a fallback in another zone hands its hint over to the zone of the other copy, and
 /// that zone is lost.
 pub(crate) fn a_lost_zone_takes_no_write_whose_hint_went_there() -> Result<(), String> {
     let mut script = Script::in_zones(4, 2);
@@ -70,12 +70,12 @@ pub(crate) fn a_lost_zone_takes_no_write_whose_hint_went_there() -> Result<(), S
 
 #[test]
 #[cfg(not(planted_bugs))]
-fn history_90_a_lost_machine_takes_no_acknowledged_write() {
+fn history_39_a_lost_machine_takes_no_acknowledged_write() {
     assert_eq!(a_lost_zone_takes_no_acknowledged_write(), Ok(()));
 }
 
 #[test]
 #[cfg(not(planted_bugs))]
-fn history_91_a_hint_counts_in_the_zone_that_it_goes_to() {
+fn history_40_a_hint_counts_in_the_zone_that_it_goes_to() {
     assert_eq!(a_lost_zone_takes_no_write_whose_hint_went_there(), Ok(()));
 }

@@ -1,4 +1,4 @@
-//! Values that lost against a delete, where the last write wins (history 81).
+//! Values that lost against a delete, where the last write wins (history 42).
 
 use dynamo_types::{ActorId, Reconciliation, WallTime};
 use dynamo_versioning::testing::{put, value};
@@ -56,7 +56,7 @@ fn raced(first: Content, second: Content) -> (Member, Member) {
 }
 
 #[test]
-fn history_81_a_value_that_lost_against_a_delete_is_replaced_and_collected() {
+fn history_42_a_value_that_lost_against_a_delete_is_replaced_and_collected() {
     let (mut member, _) = raced(value("refreshed"), Content::Tombstone);
     assert!(member.shown().is_empty(), "the delete is later");
     assert!(!collectable(&member.row.record, NOW, member.row.record.context()));
@@ -71,7 +71,7 @@ fn history_81_a_value_that_lost_against_a_delete_is_replaced_and_collected() {
 }
 
 #[test]
-fn history_81_the_value_does_not_come_back_from_a_member_that_still_has_it() {
+fn history_42_the_value_does_not_come_back_from_a_member_that_still_has_it() {
     let (mut replaced, mut other) = raced(value("refreshed"), Content::Tombstone);
     assert!(replaced.replace_lost());
     let expected = replaced.row.record.clone();
@@ -93,7 +93,7 @@ fn history_81_the_value_does_not_come_back_from_a_member_that_still_has_it() {
 }
 
 #[test]
-fn history_81_nothing_is_replaced_before_all_members_have_both() {
+fn history_42_nothing_is_replaced_before_all_members_have_both() {
     let (mut member, _) = raced(value("refreshed"), Content::Tombstone);
     let before = member.row.clone();
     for dot in before.record.dots() {
@@ -106,7 +106,7 @@ fn history_81_nothing_is_replaced_before_all_members_have_both() {
 
 /// The second version of the delete must not win over a put that is still on its way.
 #[test]
-fn history_81_a_put_that_won_over_the_delete_stays() {
+fn history_42_a_put_that_won_over_the_delete_stays() {
     let (mut member, mut other) = raced(value("refreshed"), Content::Tombstone);
     // The wall clock of the other coordinator is slow.
     let next = other.put(value("next"), 0);

@@ -1,10 +1,10 @@
 //! Counts the copies of a put by failure zone, for clusters that run several nodes on a machine.
 //!
 //! By default copies count by member of the replica set. One lost machine can then take several of
-//! them (history 90). Here w is the number of zones that must be lost before no copy is left.
+//! them (history 39). Here w is the number of zones that must be lost before no copy is left.
 //!
 //! A hint can be lost in two zones: that of the fallback that keeps it, and later that of the
-//! member that gets it (history 91).
+//! member that gets it (history 40).
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::sync::Arc;

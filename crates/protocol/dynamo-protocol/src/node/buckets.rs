@@ -176,7 +176,7 @@ impl Node {
         for (bucket, bytes) in entries {
             let Ok(entry) = BucketEntry::decode(&bytes) else {
                 // A newer release may have written this entry. This node keeps nothing of it, so it
-                // must not confirm the message (history 82).
+                // must not confirm the message (history 43).
                 self.counters.messages_refused += 1;
                 acknowledge = None;
                 continue;

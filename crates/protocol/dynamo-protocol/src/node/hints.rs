@@ -6,11 +6,11 @@
 //! - The node that the hint is for has taken it.
 //! - Every member of the partition has a copy, each on a node of its own: the member itself, or a
 //!   fallback that keeps a hint for the member. This is how a leaving node hands over hints for
-//!   members that are away, and how any node hands over hints for a former member (histories 70 to
-//!   73).
+//!   members that are away, and how any node hands over hints for a former member (histories 35 to
+//!   38).
 //!
 //! If this node minted versions that were replaced within the hint, it names them to the members
-//! once these have the hint, and only then removes it (history 100).
+//! once these have the hint, and only then removes it (history 47).
 //!
 //! A hint that cannot be handed over stays. A leaving node waits for that, and is not removed
 //! before.

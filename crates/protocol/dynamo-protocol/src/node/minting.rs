@@ -205,7 +205,7 @@ impl Node {
 
     /// Finishes a put that an earlier attempt has made, if the record shows neither its version nor
     /// what replaced it. If every member had the version, the record has been collected or
-    /// shortened since, and the put was stored (history 61). Otherwise a store may still be under
+    /// shortened since, and the put was stored (history 32). Otherwise a store may still be under
     /// way, so the outcome is unknown.
     fn answer_without_record(&mut self, intent: PutIntent, known: KnownRequest) {
         let partition = self.registers.partition_of(Position::of_object(&intent.name));

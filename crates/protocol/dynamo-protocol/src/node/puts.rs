@@ -174,7 +174,7 @@ impl Node {
     }
 
     /// Refuses a put that this attempt has not applied. If an earlier attempt may have made the
-    /// version, the put as a whole has not failed for certain (protocol rule 7, history 80).
+    /// version, the put as a whole has not failed for certain (protocol rule 7, history 41).
     fn refuse_put(&mut self, origin: Origin, may_exist: bool, needed: u8, failure: Failure) {
         let may_exist = may_exist && !planted(PlantedBug::RetryFailsForCertain);
         let failure = if may_exist { refusal_of_retry(failure, needed, origin) } else { failure };

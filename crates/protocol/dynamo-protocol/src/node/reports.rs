@@ -73,7 +73,7 @@ impl Node {
     /// reports until all others have told it.
     ///
     /// The message takes the lane of the answers to writes. So if the member's memory was reverted,
-    /// it learns that before this node's copy of a new version counts (history 60).
+    /// it learns that before this node's copy of a new version counts (history 31).
     pub(super) fn tell_known_checkpoints(&mut self, node: NodeId, partitions: &[PartitionId]) {
         for some in partitions.chunks(REPORTS_PER_MESSAGE) {
             let known = some.iter().map(|id| (*id, self.replica.checkpoints_of(*id, node)));

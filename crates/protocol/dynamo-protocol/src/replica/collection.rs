@@ -120,7 +120,7 @@ impl Replica {
             && !planted(PlantedBug::LostValuesStay)
             && let Some(dot) = replace_lost(&mut held.stored, &mut partition.mint, &partition.cut)
         {
-            // The record is collected once all members have this version (history 81).
+            // The record is collected once all members have this version (history 42).
             let delete = held.stored.record.sibling(dot).expect("it was just minted");
             let (request, digest) = (delete.request, delete.digest);
             let At { partition, position, .. } = at;
@@ -138,7 +138,7 @@ impl Replica {
     }
 
     /// Takes the versions that a fallback names as replaced into the dot clock, as far as the stored
-    /// record covers them (history 100). No journal row has them, so the answer waits for a
+    /// record covers them (history 47). No journal row has them, so the answer waits for a
     /// checkpoint.
     pub(super) fn take_replaced(
         &mut self,

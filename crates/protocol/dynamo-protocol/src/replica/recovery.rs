@@ -119,7 +119,7 @@ impl Replica {
         let checkpoint = Checkpoint::decode(value?, self.partitions.count)?;
         covered.insert(id, checkpoint.journal);
         // The rows that the checkpoint covers may all be deleted. A new row under one of their
-        // numbers would count as covered too (history 63).
+        // numbers would count as covered too (history 34).
         self.next_journal = self.next_journal.max(checkpoint.journal);
         if checkpoint.incomplete {
             incomplete.insert(id);
@@ -172,7 +172,7 @@ impl Replica {
     }
 
     /// Until when retries need a journal row that was written at this wall time. The wall clock may
-    /// have jumped since, or have been wrong then (history 62). So a row from the future counts as
+    /// have jumped since, or have been wrong then (history 33). So a row from the future counts as
     /// written now, and no row counts as older than the one before it.
     fn needed_until(&self, now: Now, written: WallTime) -> Instant {
         let age = Duration::from_micros(now.wall.0.saturating_sub(written.0));

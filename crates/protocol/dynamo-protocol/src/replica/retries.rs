@@ -6,7 +6,7 @@
 //! first.
 //!
 //! The monotonic clock measures the window. The wall clock may jump ahead for a moment, and every
-//! put would be forgotten at once (history 62).
+//! put would be forgotten at once (history 33).
 
 use alloc::collections::{BTreeMap, VecDeque};
 

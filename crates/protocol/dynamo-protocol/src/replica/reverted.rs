@@ -1,5 +1,5 @@
 //! Notices that this machine was reverted to a snapshot that includes the memory of the process
-//! (protocol rule 1, history 60).
+//! (protocol rule 1, history 31).
 //!
 //! Such a process goes on under its old actor, and would give out numbers a second time. The other
 //! nodes would take each new version for the old one of that name, and keep the old one. So the

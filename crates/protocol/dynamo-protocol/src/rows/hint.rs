@@ -16,7 +16,7 @@ pub struct Hint {
     /// Whether the hint counted towards w.
     pub acknowledging: bool,
     /// The versions that this node minted into the hint. If they are replaced here, no member would
-    /// learn their numbers otherwise (history 100). The record's context has them too, so they at
+    /// learn their numbers otherwise (history 47). The record's context has them too, so they at
     /// most double its size.
     pub minted: DotSet,
     /// The record, as a replica would store it.

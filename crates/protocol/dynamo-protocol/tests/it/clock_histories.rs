@@ -27,7 +27,7 @@ fn cluster(expiry: Duration) -> Cluster {
 /// Sessions last half an hour, and one node's clock is an hour behind, as after a pause of its
 /// machine. By that clock, the node would make sessions that have expired already.
 #[test]
-fn history_95_a_session_that_a_node_with_a_slow_clock_acknowledged_is_there() {
+fn history_44_a_session_that_a_node_with_a_slow_clock_acknowledged_is_there() {
     let mut cluster = cluster(30 * MINUTE);
     let (replicas, _) = cluster.replicas_of("k");
     let slow = replicas[0];
@@ -50,7 +50,7 @@ fn history_95_a_session_that_a_node_with_a_slow_clock_acknowledged_is_there() {
 /// A replica whose clock is a day ahead must not take a living value for an expired one: it would
 /// drop the only copy that is left after the other disks were replaced.
 #[test]
-fn history_96_a_value_outlives_two_disks_beside_a_clock_that_is_a_day_ahead() {
+fn history_45_a_value_outlives_two_disks_beside_a_clock_that_is_a_day_ahead() {
     let mut cluster = cluster(10 * MINUTE);
     let (replicas, _) = cluster.replicas_of("k");
     let [ahead, others @ ..] = &replicas[..] else { panic!("three replicas") };
@@ -75,7 +75,7 @@ fn history_96_a_value_outlives_two_disks_beside_a_clock_that_is_a_day_ahead() {
 /// A node restarts and reaches nobody, and its clock is an hour behind. Its journal says that the
 /// time is later.
 #[test]
-fn history_97_a_session_made_by_a_slow_clock_alone_after_a_restart_is_there() {
+fn history_46_a_session_made_by_a_slow_clock_alone_after_a_restart_is_there() {
     let mut cluster = cluster(30 * MINUTE);
     let slow = cluster.replicas_of("k").0[0];
     for at in (1..=5).map(node).filter(|at| *at != slow) {
@@ -99,7 +99,7 @@ fn history_97_a_session_made_by_a_slow_clock_alone_after_a_restart_is_there() {
 /// The same with a clock that is a day ahead. If the node hid the value, its client would replace
 /// what it never saw.
 #[test]
-fn history_97_a_fast_clock_alone_after_a_restart_hides_nothing() {
+fn history_46_a_fast_clock_alone_after_a_restart_hides_nothing() {
     let mut cluster = cluster(30 * MINUTE);
     let fast = cluster.replicas_of("k").0[0];
     cluster.wall_ahead.insert(fast, DAY);

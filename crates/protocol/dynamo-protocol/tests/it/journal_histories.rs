@@ -1,5 +1,5 @@
 //! What a process must remember over restarts, clocks that jump and machines that are reverted:
-//! histories 60 to 63, and rows that have to leave the disk.
+//! histories 31 to 34, and rows that have to leave the disk.
 
 use std::time::Duration;
 
@@ -26,7 +26,7 @@ fn journal_rows(cluster: &Cluster, at: NodeId) -> usize {
 
 /// The others know the process by a checkpoint that it took after the snapshot.
 #[test]
-fn history_60_a_process_whose_memory_was_reverted_uses_no_number_twice() {
+fn history_31_a_process_whose_memory_was_reverted_uses_no_number_twice() {
     let mut cluster = Cluster::new(3, 3);
     let snapshot = cluster.restart_and_snapshot(node(1));
     cluster.pass(MINUTE);
@@ -46,7 +46,7 @@ fn history_60_a_process_whose_memory_was_reverted_uses_no_number_twice() {
 /// The machine is reverted before the process has taken a checkpoint. A client's context tells the
 /// process of a version that it made and has forgotten.
 #[test]
-fn history_60_a_context_from_before_the_revert_ends_the_process() {
+fn history_31_a_context_from_before_the_revert_ends_the_process() {
     let mut cluster = Cluster::new(3, 3);
     let snapshot = cluster.restart_and_snapshot(node(1));
     let context = cluster.put(node(1), "k", "first", "");
@@ -62,7 +62,7 @@ fn history_60_a_context_from_before_the_revert_ends_the_process() {
 }
 
 #[test]
-fn history_61_a_retry_of_a_put_that_was_deleted_and_collected_is_stored() {
+fn history_32_a_retry_of_a_put_that_was_deleted_and_collected_is_stored() {
     let mut cluster = Cluster::new(3, 3);
     let first = cluster.mutation("k", Some("v"), "");
     assert!(matches!(
@@ -84,7 +84,7 @@ fn history_61_a_retry_of_a_put_that_was_deleted_and_collected_is_stored() {
 
 /// The clocks of all nodes are a day ahead for the time of one put.
 #[test]
-fn history_62_a_clock_that_jumps_ahead_makes_no_replica_forget_a_put() {
+fn history_33_a_clock_that_jumps_ahead_makes_no_replica_forget_a_put() {
     for restarts in [false, true] {
         let mut cluster = Cluster::new(3, 3);
         let first = cluster.mutation("k", Some("old"), "");
@@ -108,7 +108,7 @@ fn history_62_a_clock_that_jumps_ahead_makes_no_replica_forget_a_put() {
 
 /// All journal rows are deleted when the process starts. It is killed before its next checkpoint.
 #[test]
-fn history_63_journal_rows_after_a_quiet_time_are_not_taken_for_covered() {
+fn history_34_journal_rows_after_a_quiet_time_are_not_taken_for_covered() {
     let mut cluster = Cluster::new(3, 3);
     let mut context = String::new();
     for _ in 0..5 {

@@ -50,7 +50,7 @@ fn takes_effect(mut cluster: Cluster, cut_off: &[NodeId]) {
 }
 
 #[test]
-fn history_80_a_retry_at_a_node_that_reaches_nobody_has_an_unknown_outcome() {
+fn history_41_a_retry_at_a_node_that_reaches_nobody_has_an_unknown_outcome() {
     let (mut cluster, retry, _, others) = stored_by_one();
     for at in [others[0], others[3]] {
         cluster.isolate(at);
@@ -61,7 +61,7 @@ fn history_80_a_retry_at_a_node_that_reaches_nobody_has_an_unknown_outcome() {
 }
 
 #[test]
-fn history_80_a_retry_whose_question_is_not_answered_has_an_unknown_outcome() {
+fn history_41_a_retry_whose_question_is_not_answered_has_an_unknown_outcome() {
     let (mut cluster, retry, _, others) = stored_by_one();
     // A second replica is silent too, so no coordinator hears from a majority.
     cluster.cut_links.extend(others.iter().map(|to| (others[1], *to)));
@@ -77,7 +77,7 @@ fn history_80_a_retry_whose_question_is_not_answered_has_an_unknown_outcome() {
 }
 
 #[test]
-fn history_80_a_retry_that_finds_no_room_has_an_unknown_outcome_while_a_node_is_away() {
+fn history_41_a_retry_that_finds_no_room_has_an_unknown_outcome_while_a_node_is_away() {
     let (mut cluster, retry, first, others) = stored_by_one();
     cluster.isolate(first);
     // The key reaches its sibling limit before the retry.
@@ -134,7 +134,7 @@ fn refreshed_and_deleted(cluster: &mut Cluster) -> Record {
 }
 
 #[test]
-fn history_81_a_value_that_lost_against_a_delete_leaves_the_disks() {
+fn history_42_a_value_that_lost_against_a_delete_leaves_the_disks() {
     let mut cluster = Cluster::new(3, 3);
     timestamp_bucket(&mut cluster);
     let raced = refreshed_and_deleted(&mut cluster);
@@ -158,7 +158,7 @@ fn history_81_a_value_that_lost_against_a_delete_leaves_the_disks() {
 }
 
 #[test]
-fn history_81_a_value_that_lost_stays_while_a_member_is_away() {
+fn history_42_a_value_that_lost_stays_while_a_member_is_away() {
     let mut cluster = Cluster::new(3, 3);
     timestamp_bucket(&mut cluster);
     refreshed_and_deleted(&mut cluster);
@@ -176,7 +176,7 @@ fn history_81_a_value_that_lost_stays_while_a_member_is_away() {
 /// The bucket kept siblings while the two versions were written. After a restart, the nodes find the
 /// record when they read all their rows.
 #[test]
-fn history_81_a_bucket_that_becomes_a_timestamp_bucket_loses_its_hidden_values() {
+fn history_42_a_bucket_that_becomes_a_timestamp_bucket_loses_its_hidden_values() {
     let mut cluster = Cluster::new(3, 3);
     let context = cluster.put(node(1), "k", "first", "");
     cluster.put(node(1), "k", "beside", "");
@@ -192,7 +192,7 @@ fn history_81_a_bucket_that_becomes_a_timestamp_bucket_loses_its_hidden_values()
 
 /// A newer release sets two buckets at once. One entry is of a format that this node cannot read.
 #[test]
-fn history_82_settings_that_a_node_cannot_read_are_counted_and_not_confirmed() {
+fn history_43_settings_that_a_node_cannot_read_are_counted_and_not_confirmed() {
     let mut cluster = Cluster::new(3, 3);
     let [readable, newer] = ["readable", "newer"].map(|name| Bucket::new(name).unwrap());
     let settings = BucketSettings::of_profile(Profile::Timestamp, Replication::new(3).unwrap());

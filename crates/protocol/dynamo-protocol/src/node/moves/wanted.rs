@@ -43,7 +43,7 @@ impl Node {
 
     /// Makes joining nodes members if the present target layout admits them and the next one does
     /// not name them. Its author may have been on the other side of a network partition, and only a
-    /// cancel withdraws an admission (history 101). They get their share with the next plan.
+    /// cancel withdraws an admission (history 48). They get their share with the next plan.
     fn keep_admissions(&mut self, next: &WantedLayout) {
         let Some(present) = &self.moves.wanted else { return };
         if present.stamp <= next.cancelled || planted(PlantedBug::AdmissionLostWithPlan) {
