@@ -9,7 +9,7 @@
 
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context as _, ensure};
+use anyhow::{Context as _, anyhow, ensure};
 use dynamo_client::{ClientConfig, Identity, Trust};
 use serde::Deserialize;
 
@@ -75,8 +75,14 @@ pub fn load(path: &Path) -> anyhow::Result<ClientConfig> {
         dynamo_text::read(path).with_context(|| format!("cannot read {}", path.display()))
     };
     let text = read(path)?;
-    let file: File =
-        toml::from_str(&text).with_context(|| format!("cannot use {}", path.display()))?;
+    let file: File = toml::from_str(&text).map_err(|error| {
+        let line = error.span().and_then(|span| {
+            let number = text.get(..span.start)?.matches('\n').count();
+            text.lines().nth(number)
+        });
+        let cause = line.and_then(dynamo_text::pasting_mistake).unwrap_or_default();
+        anyhow!("cannot use {}: {error}{cause}", path.display())
+    })?;
     for seed in &file.seeds {
         let port = seed.rsplit_once(':').and_then(|(_, port)| port.parse::<u16>().ok());
         ensure!(

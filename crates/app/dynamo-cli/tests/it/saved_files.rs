@@ -117,9 +117,11 @@ fn a_mistake_in_the_client_file_is_named() {
     let store = FakeStore::start(1);
     let path = store.path("client.toml");
     let text = fs::read_to_string(&path).unwrap();
-    for (right, wrong, cause) in
-        [("[\"", "[\"http://", "is not HOST:PORT"), ("ca.pem", "", "`ca` is empty")]
-    {
+    for (right, wrong, cause) in [
+        ("[\"", "[\"http://", "is not HOST:PORT"),
+        ("key =", "key\u{a0}=", "U+00A0"),
+        ("ca.pem", "", "`ca` is empty"),
+    ] {
         fs::write(&path, text.replace(right, wrong)).unwrap();
         assert_says(&store.dynamo(&["cluster"]), 1, cause);
     }
