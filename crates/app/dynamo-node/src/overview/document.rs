@@ -28,6 +28,7 @@ pub struct Overview {
     pub(crate) pending: Vec<String>,
     #[serde(flatten)]
     pub(crate) summary: Summary,
+    pub(crate) transfer_seconds_left: Option<u64>,
     pub(crate) events: Vec<Event>,
     #[serde(skip)]
     pub(crate) facts: Facts,
@@ -53,6 +54,7 @@ impl Overview {
             findings,
             pending: pending(&facts, &summary),
             summary,
+            transfer_seconds_left: facts.transfer_seconds_left,
             events: facts.events.clone(),
             facts,
         }

@@ -20,6 +20,7 @@ pub(crate) struct Facts {
     pub(crate) members: Vec<Member>,
     pub(crate) ring: RingView,
     pub(crate) transfers: Vec<TransferView>,
+    pub(crate) transfer_seconds_left: Option<u64>,
     pub(crate) events: Vec<Event>,
     pub(crate) tools: Tools,
     /// Whether any member has come back after it was away.

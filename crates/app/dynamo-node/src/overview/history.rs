@@ -76,6 +76,10 @@ impl History {
         figures
     }
 
+    pub(super) fn transfer_seconds_left(&self, now: Instant) -> Option<u64> {
+        self.unsettled.seconds_left(now)
+    }
+
     /// When a member last went away or came back, or else when this node first saw it.
     pub(super) fn since(&self, member: NodeId) -> Option<Time> {
         self.members.get(&member).map(|seen| seen.since)
@@ -182,11 +186,13 @@ impl Seen {
 struct Progress {
     count: u64,
     at: Instant,
+    /// When the count last rose, and to what.
+    peak: (Instant, u64),
 }
 
 impl Default for Progress {
     fn default() -> Self {
-        Self { count: 0, at: Instant::ZERO }
+        Self { count: 0, at: Instant::ZERO, peak: (Instant::ZERO, 0) }
     }
 }
 
@@ -196,7 +202,17 @@ impl Progress {
         if is_excused || self.count == 0 || count < self.count {
             self.at = now;
         }
+        if count > self.count {
+            self.peak = (now, count);
+        }
         self.count = count;
+    }
+
+    /// At the pace since the peak. `None` until there is a pace, and when nothing is left.
+    fn seconds_left(&self, now: Instant) -> Option<u64> {
+        let (since, peak) = self.peak;
+        let seconds = now.saturating_since(since).as_secs();
+        (seconds * self.count).checked_div(peak - self.count).filter(|left| *left > 0)
     }
 
     fn backlog(&self, now: Instant) -> Backlog {
@@ -262,6 +278,16 @@ mod tests {
         {
             progress.observe(second(at), count, is_excused);
             assert_eq!(progress.backlog(second(at)).stalled_seconds, stalled, "at {at}");
+        }
+    }
+
+    #[test]
+    fn the_time_left_follows_the_pace_since_the_work_last_grew() {
+        let mut progress = Progress::default();
+        for (at, count, left) in [(5, 100, None), (15, 80, Some(40)), (16, 90, None), (30, 0, None)]
+        {
+            progress.observe(second(at), count, false);
+            assert_eq!(progress.seconds_left(second(at)), left, "at {at}");
         }
     }
 

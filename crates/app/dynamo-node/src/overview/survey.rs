@@ -186,6 +186,7 @@ impl Survey {
             members,
             ring: node.ring_view(),
             transfers: node.transfers_view().transfers,
+            transfer_seconds_left: self.history.transfer_seconds_left(shell.now.monotonic),
             events: self.history.events.iter().cloned().collect(),
             tools: self.tools,
             saw_return: self.history.saw_return,

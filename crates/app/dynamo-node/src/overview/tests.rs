@@ -33,6 +33,7 @@ pub(crate) fn cluster(nodes: u64, partitions: u64) -> Facts {
         members: (1..=nodes).map(member).collect(),
         ring: RingView { version: 1, replication: Replication::new(3).unwrap(), replicas },
         transfers: Vec::new(),
+        transfer_seconds_left: None,
         events: Vec::new(),
         tools: Tools::Installed,
         saw_return: false,

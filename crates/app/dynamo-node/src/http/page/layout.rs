@@ -236,7 +236,10 @@ fn transfers(overview: &Overview) -> Html {
     let more = transfers.len().saturating_sub(TRANSFERS_MAX) as u64;
     let more = (more > 0).then(|| html!("<li>and {}</li>", count(more, "more node")));
     let left = count(overview.facts.transfers.len() as u64, "partition");
-    let section = html!("<h2>{} in transfer</h2><ul>{}</ul>", left, all(lines.chain(more)));
+    let estimate =
+        overview.transfer_seconds_left.map(|left| html!(", about {} left", duration(left)));
+    let section =
+        html!("<h2>{} in transfer{}</h2><ul>{}</ul>", left, all(estimate), all(lines.chain(more)));
     all((!transfers.is_empty()).then_some(section))
 }
 
