@@ -218,6 +218,9 @@ impl Problem {
     pub fn of_retry(mut self) -> Self {
         if matches!(self.kind, ProblemKind::Overloaded | ProblemKind::Stopping) {
             self.detail += "; an earlier attempt with this Idempotency-Key may have been applied";
+        } else if self.kind == ProblemKind::OutcomeUnknown && self.reached == Some(0) {
+            self.detail += "; if this repeats, the key may have too many siblings or bytes (get it, \
+                and put with its context), a disk may be full, or too few nodes may be reachable";
         }
         self
     }

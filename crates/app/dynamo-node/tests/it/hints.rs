@@ -7,7 +7,7 @@ use crate::cluster::{Cluster, until};
 use crate::http_client::{Connection, Response, get, request};
 
 /// A timeout that no request reaches on a busy machine: these tests check outcomes, not times.
-const PATIENT: &str = "timeout_ms=20000";
+pub(crate) const PATIENT: &str = "timeout_ms=20000";
 
 /// What is put under a key: about a kilobyte.
 fn value(key: &str) -> Vec<u8> {
@@ -37,7 +37,7 @@ fn hints(cluster: &Cluster, numbers: impl IntoIterator<Item = usize>) -> u64 {
 }
 
 /// The numbers of the nodes that replicate a key, as any node knows them.
-fn replicas_of(address: SocketAddr, key: &str) -> BTreeSet<usize> {
+pub(crate) fn replicas_of(address: SocketAddr, key: &str) -> BTreeSet<usize> {
     let json = get(address, &format!("/v1/explain/b/{key}")).json();
     let replicas = json["replicas"].as_array().unwrap();
     let name = |replica: &serde_json::Value| replica["name"].as_str().unwrap().to_owned();

@@ -22,6 +22,7 @@ mod http_input;
 mod http_objects;
 mod incompleteness;
 mod joining;
+mod large_keys;
 mod machines;
 mod metrics;
 mod native_clients;
