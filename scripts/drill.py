@@ -7,11 +7,12 @@
     scripts/drill.py elastic [--kill]          3 nodes become 6 and then 4, under load; see scripts/drills/
     scripts/drill.py grow [--changes 1]        a saturated cluster grows and shrinks; see scripts/drills/
     scripts/drill.py latency                   what moves cost those who wait for answers; see scripts/drills/
+    scripts/drill.py clocks [--keys 25]        disks are replaced while two clocks are wrong; needs faketime
 
 Run from the project's root. Each drill makes a cluster of its own in target/drill, on ports 17100 and
 18100 upwards, with `cargo xtask cluster`, prints what it measured and removes the cluster. It ends by
 itself: whatever it waits for has a deadline. Needs nothing but Python's standard library.
-`elastic`, `grow` and `latency` start their nodes by themselves, in target/drill-NAME, on ports that are free.
+The drills in scripts/drills/ start their nodes by themselves, in target/drill-NAME, on ports that are free.
 """
 
 import argparse
@@ -27,7 +28,7 @@ from collections.abc import Callable, Iterable, Sequence
 from typing import NamedTuple, TypeVar
 
 sys.dont_write_bytecode = True  # Imports would leave `__pycache__` in the source tree.
-from drills import elastic, grow, latency
+from drills import clocks, elastic, grow, latency
 from drills.answers import Explanation, Siblings, metrics_of
 from drills.nodes import Broken
 from drills.options import Options, add_to
@@ -302,6 +303,12 @@ def deletes(keys: int) -> None:
 
 
 DRILLS = {"two-down": (two_down, 1000), "wiped": (wiped, 5000), "deletes": (deletes, 100_000)}
+OWN_NODES = {
+    "elastic": (elastic.run, 2000),
+    "grow": (grow.run, 100_000),
+    "latency": (latency.run, 100_000),
+    "clocks": (clocks.run, 25),
+}
 
 
 def local_drill(drill: Callable[[int], None], keys: int) -> None:
@@ -317,7 +324,7 @@ def local_drill(drill: Callable[[int], None], keys: int) -> None:
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=str(__doc__).splitlines()[0])
-    parser.add_argument("drill", choices=[*DRILLS, "elastic", "grow", "latency"])
+    parser.add_argument("drill", choices=[*DRILLS, *OWN_NODES])
     parser.add_argument("--keys", type=int, default=0, help="how many; each drill has its own default")
     add_to(parser)
     if parser.parse_args().drill == "grow":
@@ -330,8 +337,7 @@ def main() -> None:
     if not options.binaries:
         packages = ["--package", "dynamo-node", "--package", "dynamo-cli"]
         subprocess.run(["cargo", "build", "--release", *packages], check=True)
-    drills = {"elastic": (elastic.run, 2000), "grow": (grow.run, 100_000), "latency": (latency.run, 100_000)}
-    run, keys = drills[options.drill]
+    run, keys = OWN_NODES[options.drill]
     options.keys = options.keys or keys
     try:
         sys.exit(run(options))

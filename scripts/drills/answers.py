@@ -53,6 +53,7 @@ class Plan(TypedDict):
 
 class Replica(TypedDict):
     name: str
+    state: str
 
 
 class Explanation(TypedDict):

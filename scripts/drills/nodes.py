@@ -94,7 +94,7 @@ class Cluster:
             f"127.0.0.1:{self.http_base + node}",
         )
 
-    def start(self, node: int) -> None:
+    def start(self, node: int, environment: dict[str, str] | None = None) -> None:
         home = self.directory / f"node-{node}"
         with open(home / "log", "ab") as log:
             self.processes[node] = subprocess.Popen(
@@ -102,6 +102,7 @@ class Cluster:
                 stdin=subprocess.DEVNULL,
                 stdout=log,
                 stderr=log,
+                env=environment,
             )
 
     def wait_ready(self, nodes: Iterable[int], within: float = 60) -> float:

@@ -29,7 +29,7 @@ class Options(argparse.Namespace):
 def add_to(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--kill", action="store_true", help="elastic: kill and restart nodes amid the moves")
     parser.add_argument("--drain", action="store_true", help="elastic: ask a node no more once its leave is committed")
-    parser.add_argument("--partitions", type=int, default=128, help="elastic: a power of two")
+    parser.add_argument("--partitions", type=int, default=128, help="elastic, clocks: a power of two")
     parser.add_argument("--size", type=int, default=1024, help="elastic: bytes of a value")
     parser.add_argument("--window", type=float, default=6, help="elastic: seconds before and after each move")
     parser.add_argument("--clients", type=int, default=8, help="elastic: processes that put load")
@@ -39,7 +39,7 @@ def add_to(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--seed", type=int, default=random.SystemRandom().randrange(10**6), help="elastic: of all choices"
     )
-    parser.add_argument("--binaries", help="elastic: where dynamo-node is; without it, it is built")
+    parser.add_argument("--binaries", help="elastic, latency, clocks: where dynamo-node is; without it, it is built")
     parser.add_argument("--rounds", type=int, default=5, help="latency: how often a node joins and leaves")
     parser.add_argument("--most", type=float, default=2, help="latency: how many times the 99th percentile may be")
     parser.add_argument("--changes", type=int, default=3, choices=(1, 2, 3), help="grow: stop after so many changes")
