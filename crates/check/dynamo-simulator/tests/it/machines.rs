@@ -36,6 +36,9 @@ pub(crate) fn a_write_with_three_copies_survives_two_lost_disks() {
     script.lose_disks(&[one, other]);
     script.wait(COLLECTED);
     assert!(script.incomplete_partitions(one) > 0);
+    // Forgotten votes alone keep a copy out of reads, so check that it also waits for data.
+    let unrest = script.unrest(&[one]).expect("the node has forgotten its votes");
+    assert!(unrest.contains("lacks Some"), "{unrest}");
     assert_eq!(shown(&script.get(one, KEY, None)), None, "no copy can vouch for the key");
     script.isolate(last, false);
     script.wait(COLLECTED);
