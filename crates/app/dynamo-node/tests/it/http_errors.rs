@@ -29,7 +29,7 @@ fn every_bad_request_gets_its_problem() {
     let long_type = format!("content-type: {}\r\n", "a".repeat(256));
     let put = "PUT /v1/kv/b/k";
     for (bytes, status, problem) in [
-        (head("GET /", ""), 404, "not-found"),
+        (head("GET /nothing", ""), 404, "not-found"),
         (head("GET /v1/kv", ""), 404, "not-found"),
         (head("GET /v1/kv/", ""), 404, "not-found"),
         (head("GET /v1/nothing/b/k", ""), 404, "not-found"),

@@ -137,6 +137,8 @@ mod tests {
         let mut evidence = retried(3);
         let id = *evidence.minted.keys().next().unwrap();
         evidence.history.writes[id.index()].kind = WriteKind::Delete;
+        assert!(check(&evidence).is_err(), "nothing loses where siblings are kept");
+        evidence.history.keys[0].last_write_wins = true;
         assert_eq!(check(&evidence), Ok(1));
         evidence.minted.get_mut(&id).unwrap()[1].hlc.0 += 1;
         assert!(check(&evidence).is_err());
