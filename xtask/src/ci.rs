@@ -163,10 +163,8 @@ fn planted_bugs(workspace: &Workspace) -> Result<()> {
         ..SimulateOptions::default()
     };
     simulate::run(workspace, &options)?;
-    for package in ["dynamo-repair", "dynamo-register", "dynamo-protocol", "dynamo-simulator"] {
-        simulate::test_with_planted_bugs(workspace, package)?;
-    }
-    Ok(())
+    let packages = ["dynamo-repair", "dynamo-register", "dynamo-protocol", "dynamo-simulator"];
+    simulate::test_with_planted_bugs(workspace, &packages)
 }
 
 fn summary(ran: &[(&str, Duration, bool)], planned: usize) -> Vec<Vec<String>> {

@@ -93,11 +93,12 @@ fn replayed(what: &str) -> Result<String> {
     }
 }
 
-/// Runs the tests of a crate that switch planted bugs on, in a build that holds them. No other test
+/// Runs the tests of crates that switch planted bugs on, in a build that holds them. No other test
 /// runs beside them: a planted bug is on for the whole process.
-pub(crate) fn test_with_planted_bugs(workspace: &Workspace, package: &str) -> Result<()> {
+pub(crate) fn test_with_planted_bugs(workspace: &Workspace, packages: &[&str]) -> Result<()> {
     let mut cargo = with_planted_bugs(workspace, "test");
-    must_succeed(cargo.args(["--package", package, "--test", "it", "planted_bugs"]))
+    cargo.args(packages.iter().flat_map(|package| ["--package", package]));
+    must_succeed(cargo.args(["--test", "it", "planted_bugs"]))
 }
 
 /// `cargo run` of the simulator, up to its own arguments.
