@@ -47,6 +47,17 @@ impl Cluster {
         self.observer.disk_may_differ(host, &self.hosts[host.index()].disk);
     }
 
+    /// No copy on a disk that is known to be lost may count (protocol rule 4). Clients seldom see a
+    /// breach of this rule, because the node also waits for its forgotten votes.
+    pub(super) fn check_empty_disk_is_incomplete(&mut self, host: HostIndex) {
+        let state = &self.hosts[host.index()];
+        let copies = self.config.layout.iter().filter(|(_, set)| set.contains(state.id)).count();
+        let incomplete = state.machine.as_ref().map(|node| node.counters().partitions_incomplete);
+        if incomplete.is_some_and(|incomplete| incomplete < copies as u64) {
+            self.odd(format!("{host} has lost its disk, and takes a copy for complete"));
+        }
+    }
+
     /// The first call keeps a copy of a disk. A later one restarts that node with the copy.
     pub(super) fn roll_disk_back(&mut self, host: HostIndex) {
         if self.media_have_failed() {
