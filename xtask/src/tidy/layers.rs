@@ -31,6 +31,7 @@ const STORAGE: &[&str] = &["dynamo-storage"];
 const TEXT: &[&str] = &["dynamo-text"];
 const TRANSPORT: &[&str] = &["dynamo-transport"];
 const CLIENT: &[&str] = &["dynamo-client"];
+const JSON: &[&str] = &["dynamo-json"];
 const BENCH: &[&str] = &["dynamo-bench"];
 /// Checks may use everything.
 const ALL: &[&[&str]] = &[
@@ -41,11 +42,12 @@ const ALL: &[&[&str]] = &[
     TEXT,
     TRANSPORT,
     CLIENT,
+    JSON,
     BENCH,
     &["dynamo-node", "dynamo-cli", "dynamo-checker", "dynamo-simulator", "dynamo-chaos"],
 ];
 
-const TABLE: [Row; 21] = [
+const TABLE: [Row; 22] = [
     row("model", "dynamo-types", &[]),
     row("model", "dynamo-ring", &[TYPES]),
     row("model", "dynamo-versioning", &[TYPES]),
@@ -60,9 +62,10 @@ const TABLE: [Row; 21] = [
     row("io", "dynamo-text", &[]),
     row("io", "dynamo-transport", &[]),
     row("app", "dynamo-client", &[MODEL, TEXT, TRANSPORT]),
-    row("app", "dynamo-node", &[MODEL, MACHINES, PROTOCOL, STORAGE, TEXT, TRANSPORT]),
+    row("app", "dynamo-json", &[MODEL]),
+    row("app", "dynamo-node", &[MODEL, MACHINES, PROTOCOL, STORAGE, TEXT, TRANSPORT, JSON]),
     // The one look upwards: `dynamo bench` is how people start the load generator.
-    row("app", "dynamo-cli", &[MODEL, TEXT, TRANSPORT, CLIENT, BENCH]),
+    row("app", "dynamo-cli", &[MODEL, TEXT, TRANSPORT, CLIENT, JSON, BENCH]),
     // What judges a history knows nobody who runs a cluster.
     row("check", "dynamo-checker", &[MODEL]),
     row("check", "dynamo-simulator", ALL),

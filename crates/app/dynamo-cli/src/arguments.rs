@@ -466,12 +466,8 @@ fn weight(text: &str) -> Result<(String, u32), String> {
     }
 }
 
-fn plan_id(text: &str) -> Result<u128, String> {
-    let malformed = || "a plan's id is 32 hexadecimal digits".to_owned();
-    if text.len() != 32 || !text.bytes().all(|digit| digit.is_ascii_hexdigit()) {
-        return Err(malformed());
-    }
-    u128::from_str_radix(text, 16).map_err(|_| malformed())
+fn plan_id(text: &str) -> Result<u128, &'static str> {
+    dynamo_json::parse_plan_id(text).ok_or("a plan's id is 32 hexadecimal digits")
 }
 
 fn bucket(text: &str) -> Result<Bucket, dynamo_types::BucketError> {

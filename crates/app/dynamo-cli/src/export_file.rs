@@ -6,7 +6,9 @@ use std::io::{self, ErrorKind};
 use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _, fchown};
 use std::path::{Path, PathBuf};
 
-use crate::ndjson::{SettingsJson, SettingsLine};
+use dynamo_json::SettingsBody;
+
+use crate::ndjson::SettingsLine;
 use crate::{clock, output};
 
 /// No line of settings is longer.
@@ -71,7 +73,7 @@ impl Replacement {
     pub(crate) fn would_lose_objects(&self) -> bool {
         let Ok(found) = fs::metadata(&self.target) else { return false };
         let is_settings =
-            |text: Vec<u8>| serde_json::from_slice::<SettingsLine<SettingsJson>>(&text).is_ok();
+            |text: Vec<u8>| serde_json::from_slice::<SettingsLine<SettingsBody>>(&text).is_ok();
         match found.len() {
             0 => false,
             1..=SETTINGS_BYTES_MAX => !fs::read(&self.target).is_ok_and(is_settings),

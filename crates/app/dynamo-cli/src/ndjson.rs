@@ -13,13 +13,11 @@
 //!
 //! [`read_line`] gives back exactly what [`write_line`] was given, byte for byte.
 
-use std::time::Duration;
-
-use anyhow::Context as _;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
-use dynamo_client::{BucketSettings, Durability, Key, Profile, Reconciliation};
+use dynamo_client::{BucketSettings, Key};
+use dynamo_json::SettingsBody;
 use dynamo_types::KeyError;
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::value::RawValue;
@@ -105,43 +103,10 @@ pub(crate) struct SettingsLine<T> {
     pub(crate) settings: T,
 }
 
-/// A bucket's settings, in an export and in `bucket show --json`.
-#[derive(Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct SettingsJson {
-    profile: String,
-    reconciliation: String,
-    r: u8,
-    w: u8,
-    durability: String,
-    expiry_ms: Option<u64>,
-}
-
-impl From<BucketSettings> for SettingsJson {
-    fn from(settings: BucketSettings) -> Self {
-        Self {
-            profile: settings.profile.name().to_owned(),
-            reconciliation: settings.reconciliation.name().to_owned(),
-            r: settings.r,
-            w: settings.w,
-            durability: settings.durability.name().to_owned(),
-            expiry_ms: settings.expiry.map(|e| u64::try_from(e.as_millis()).unwrap_or(u64::MAX)),
-        }
-    }
-}
-
 /// Reads the value of the field `settings`.
 pub(crate) fn read_settings(json: &RawValue) -> anyhow::Result<BucketSettings> {
-    let json: SettingsJson = serde_json::from_str(json.get())?;
-    Ok(BucketSettings {
-        profile: Profile::from_name(&json.profile).context("unknown `profile`")?,
-        reconciliation: Reconciliation::from_name(&json.reconciliation)
-            .context("unknown `reconciliation`")?,
-        r: json.r,
-        w: json.w,
-        durability: Durability::from_name(&json.durability).context("unknown `durability`")?,
-        expiry: json.expiry_ms.map(Duration::from_millis),
-    })
+    let body: SettingsBody = serde_json::from_str(json.get())?;
+    body.try_into().map_err(anyhow::Error::msg)
 }
 
 /// Makes `null` a value like any other JSON, and not a missing field.

@@ -58,6 +58,11 @@ pub fn line(text: &str) -> io::Result<()> {
     writeln!(out, "{text}")
 }
 
+/// Prints a document as one line of JSON, to stdout.
+pub(crate) fn json(document: &impl serde::Serialize) -> io::Result<()> {
+    line(&serde_json::to_string(document)?)
+}
+
 /// Prints bytes as they are, to stdout. With `line_end`, they end with a line break on a terminal.
 ///
 /// # Errors

@@ -31,6 +31,5 @@ mod target;
 mod watched;
 mod write_headers;
 
-pub(crate) use objects::timestamp;
 pub use server::HttpServer;
 pub use state::{HttpFacts, HttpState, MemberNames};

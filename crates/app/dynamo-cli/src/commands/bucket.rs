@@ -5,10 +5,9 @@ use std::time::Duration;
 
 use anyhow::bail;
 use dynamo_client::{Bucket, BucketInfo, BucketSettings, Client, SettingsError};
-use serde_json::json;
+use dynamo_json::BucketBody;
 
 use crate::arguments::{BucketCommand, BucketSetArguments};
-use crate::ndjson::SettingsJson;
 use crate::output;
 
 pub(super) async fn run(client: &Client, command: BucketCommand) -> anyhow::Result<ExitCode> {
@@ -67,10 +66,7 @@ pub(super) async fn store(
 fn print(buckets: &[BucketInfo], as_json: bool) -> anyhow::Result<()> {
     if as_json {
         for info in buckets {
-            let mut json = json!(SettingsJson::from(info.settings));
-            json["bucket"] = json!(info.bucket.as_str());
-            json["version"] = json!(info.version);
-            output::line(&json.to_string())?;
+            output::json(&BucketBody::new(&info.bucket, info.settings, info.version))?;
         }
         return Ok(());
     }

@@ -7,7 +7,6 @@ use std::time::Duration;
 use anyhow::{Context as _, bail, ensure};
 use dynamo_client::{ChangeError, Client, ClusterChange, ClusterView, MemberView, PlanView};
 use indicatif::HumanBytes;
-use serde_json::{Value, json};
 
 use crate::arguments::{
     ChangeArguments, ClusterCommand, CommitArguments, ForceArguments, JsonArguments, PlanArguments,
@@ -30,7 +29,7 @@ async fn plan(client: &Client, arguments: PlanArguments) -> anyhow::Result<ExitC
     let view = client.cluster().await?;
     let plan = client.plan_change(changes(&change, &view)?).await?.view;
     if json {
-        output::line(&plan_json(&plan).to_string())?;
+        output::json(&dynamo_json::plan(&plan))?;
         return Ok(ExitCode::SUCCESS);
     }
     show(&plan, &view)?;
@@ -74,7 +73,7 @@ async fn commit(client: &Client, arguments: CommitArguments) -> anyhow::Result<E
 async fn cancel(client: &Client, arguments: &JsonArguments) -> anyhow::Result<ExitCode> {
     let moves = advised(client.cancel_moves().await)?;
     if arguments.json {
-        output::line(&json!({ "moves": moves }).to_string())?;
+        output::json(&dynamo_json::cancelled(moves))?;
     } else {
         output::line(&format!(
             "{moves} transfers cancelled; transfers that were already decided continue"
@@ -117,7 +116,7 @@ fn advised<T>(done: Result<T, ChangeError>) -> anyhow::Result<T> {
 
 fn committed(plan: &PlanView, view: &ClusterView, as_json: bool) -> anyhow::Result<ExitCode> {
     if as_json {
-        output::line(&plan_json(plan).to_string())?;
+        output::json(&dynamo_json::plan(plan))?;
         return Ok(ExitCode::SUCCESS);
     }
     output::line(&format!(
@@ -272,41 +271,4 @@ fn show(plan: &PlanView, view: &ClusterView) -> anyhow::Result<()> {
         ))?;
     }
     Ok(())
-}
-
-/// The plan, in the JSON of the HTTP interface.
-fn plan_json(plan: &PlanView) -> Value {
-    let node = |node: &dynamo_client::PlannedNodeView| {
-        json!({
-            "node": node.node.to_string(),
-            "name": node.name,
-            "before": node.before,
-            "after": node.after,
-            "received": node.received,
-            "sent": node.sent,
-        })
-    };
-    let link = |link: &dynamo_client::LinkView| {
-        json!({
-            "from": link.from.to_string(),
-            "to": link.to.to_string(),
-            "copies": link.copies,
-            "bytes": link.bytes,
-        })
-    };
-    json!({
-        "plan": format!("{:032x}", plan.plan),
-        "committed": plan.committed,
-        "partitions_changed": plan.partitions_changed,
-        "copies_moved": plan.copies_moved,
-        "copies_lower_bound": plan.copies_lower_bound,
-        "copies": plan.copies,
-        "bytes": plan.bytes,
-        "seconds": plan.seconds,
-        "zone_safe_before": plan.zone_safe_before,
-        "zone_safe_after": plan.zone_safe_after,
-        "out_of_reach": plan.out_of_reach,
-        "nodes": plan.nodes.iter().map(node).collect::<Vec<_>>(),
-        "links": plan.links.iter().map(link).collect::<Vec<_>>(),
-    })
 }

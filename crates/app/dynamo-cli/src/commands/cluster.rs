@@ -4,38 +4,14 @@ use std::collections::BTreeMap;
 use std::process::ExitCode;
 
 use dynamo_client::{Client, MemberView, NodeId};
-use serde_json::json;
 
 use crate::arguments::JsonArguments;
 use crate::output;
 
 pub(super) async fn cluster(client: &Client, as_json: bool) -> anyhow::Result<ExitCode> {
     let view = client.cluster().await?;
-    let replicas = view.partition_count * u32::from(view.replication.get());
-    let share = |member: &MemberView| f64::from(member.replicas_held) / f64::from(replicas.max(1));
     if as_json {
-        let member = |member: &MemberView| {
-            json!({
-                "id": member.node.to_string(),
-                "name": member.name,
-                "state": member.state,
-                "reachable": member.reachable,
-                "liveness": member.liveness,
-                "weight": member.weight,
-                "zone": member.zone,
-                "share": share(member),
-                "address": member.address,
-                "http_address": member.http_address,
-            })
-        };
-        let json = json!({
-            "cluster": view.cluster.to_string(),
-            "answered_by": view.answered_by.to_string(),
-            "n": view.replication.get(),
-            "partitions": view.partition_count,
-            "members": view.members.iter().map(member).collect::<Vec<_>>(),
-        });
-        output::line(&json.to_string())?;
+        output::json(&dynamo_json::cluster(&view))?;
         return Ok(ExitCode::SUCCESS);
     }
     output::line(&format!(
@@ -54,7 +30,7 @@ pub(super) async fn cluster(client: &Client, as_json: bool) -> anyhow::Result<Ex
             member.liveness.clone(),
             member.weight.to_string(),
             member.zone.clone(),
-            format!("{:.1}%", share(member) * 100.0),
+            format!("{:.1}%", dynamo_json::share(&view, member) * 100.0),
             member.address.clone(),
             member.http_address.clone(),
         ]
@@ -79,13 +55,7 @@ pub(super) async fn ring(client: &Client, arguments: &JsonArguments) -> anyhow::
     let ring = client.ring().await?;
     let n = usize::from(ring.replication.get());
     if arguments.json {
-        let set = |set: &[NodeId]| set.iter().map(NodeId::to_string).collect::<Vec<_>>();
-        let json = json!({
-            "version": ring.version,
-            "n": n,
-            "partitions": ring.replicas.chunks(n).map(set).collect::<Vec<_>>(),
-        });
-        output::line(&json.to_string())?;
+        output::json(&dynamo_json::ring(&ring))?;
         return Ok(ExitCode::SUCCESS);
     }
     let names: BTreeMap<NodeId, String> =

@@ -3,14 +3,12 @@
 use std::collections::BTreeMap;
 use std::process::ExitCode;
 
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
 use dynamo_client::{
-    Client, Explanation, HintView, Key, NodeId, ReplicaState, ReplicaView, SiblingView, WallTime,
+    Client, Explanation, HintView, NodeId, ReplicaState, ReplicaView, SiblingView,
 };
-use serde_json::json;
+use dynamo_json::{timestamp, verified_until};
+use dynamo_types::ObjectName;
 
-use super::object::time_text;
 use crate::arguments::ExplainArguments;
 use crate::{clock, output};
 
@@ -23,9 +21,9 @@ pub(super) async fn explain(
     let members = client.cluster().await?.members;
     let names = Names(members.into_iter().map(|member| (member.node, member.name)).collect());
     if arguments.json {
-        let bucket = arguments.object.bucket.to_string();
-        let json = explanation_json(&bucket, &key, &explanation, &names);
-        output::line(&json.to_string())?;
+        let name = ObjectName { bucket: arguments.object.bucket, key };
+        let name_of = |node| names.of(node);
+        output::json(&dynamo_json::explanation(&name, &explanation, name_of, clock::wall()))?;
         return Ok(ExitCode::SUCCESS);
     }
     output::line(&format!(
@@ -40,11 +38,8 @@ pub(super) async fn explain(
     let rows: Vec<Vec<String>> = replicas.chain(hints).collect();
     output::table(&head, &rows)?;
     output::line(&verdict(&explanation, &names))?;
-    if let Some(at) = verified_until(&explanation) {
-        output::line(&format!(
-            "the partition's replicas were last found equal at {}",
-            time_text(at)
-        ))?;
+    if let Some(at) = verified_until(&explanation, clock::wall()) {
+        output::line(&format!("the partition's replicas were last found equal at {at}"))?;
     }
     Ok(ExitCode::SUCCESS)
 }
@@ -96,17 +91,11 @@ fn rows(begin: [String; 3], siblings: &[SiblingView]) -> Vec<Vec<String>> {
             sibling.dot.to_string(),
             if sibling.tombstone { "deleted" } else { "value" }.to_owned(),
             sibling.value_bytes.to_string(),
-            time_text(sibling.written_at),
+            timestamp(sibling.written_at),
         ]);
         row
     };
     siblings.iter().enumerate().map(line).collect()
-}
-
-/// When all replicas of the partition were last found equal, by this machine's clock.
-fn verified_until(explanation: &Explanation) -> Option<WallTime> {
-    let age = explanation.verified_ms_ago?.saturating_mul(1_000);
-    Some(WallTime(clock::wall().0.saturating_sub(age)))
 }
 
 /// Says whether all replicas agree, and if not, which ones are stale and which ones did not answer.
@@ -129,55 +118,4 @@ fn verdict(explanation: &Explanation, names: &Names) -> String {
         parts.push(format!("unknown: {silent}"));
     }
     parts.join("; ")
-}
-
-/// The explanation, in the JSON of the HTTP interface.
-fn explanation_json(
-    bucket: &str,
-    key: &Key,
-    explanation: &Explanation,
-    names: &Names,
-) -> serde_json::Value {
-    let sibling = |sibling: &SiblingView| {
-        json!({
-            "dot": sibling.dot.to_string(),
-            "tombstone": sibling.tombstone,
-            "bytes": sibling.value_bytes,
-            "written_at": time_text(sibling.written_at),
-            "expires_at": sibling.expires_at.map(time_text),
-            "request_id": sibling.request.to_string(),
-        })
-    };
-    let replica = |replica: &ReplicaView| {
-        json!({
-            "node": replica.node.to_string(),
-            "name": names.of(replica.node),
-            "state": replica.state.name(),
-            "digest": replica.digest.map(|digest| digest.to_string()),
-            "siblings": replica.siblings.iter().map(sibling).collect::<Vec<_>>(),
-            "context_intervals": replica.context_intervals,
-        })
-    };
-    let hint = |hint: &HintView| {
-        json!({
-            "node": hint.node.to_string(),
-            "name": names.of(hint.node),
-            "digest": hint.digest.to_string(),
-            "siblings": hint.siblings.iter().map(sibling).collect::<Vec<_>>(),
-        })
-    };
-    let key = match str::from_utf8(key.as_bytes()) {
-        Ok(text) => json!(text),
-        Err(_) => json!({ "base64": STANDARD.encode(key.as_bytes()) }),
-    };
-    json!({
-        "bucket": bucket,
-        "key": key,
-        "partition": explanation.partition.0,
-        "replicas": explanation.replicas.iter().map(replica).collect::<Vec<_>>(),
-        "hints": explanation.hints.iter().map(hint).collect::<Vec<_>>(),
-        "verified_until": verified_until(explanation).map(time_text),
-        "agree": explanation.agrees(),
-        "behind": explanation.behind().map(|node| names.of(node)).collect::<Vec<_>>(),
-    })
 }

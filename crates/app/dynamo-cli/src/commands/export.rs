@@ -6,12 +6,13 @@ use std::process::ExitCode;
 
 use anyhow::{Context as _, bail};
 use dynamo_client::{Bucket, Client, GetError, Key, Object};
+use dynamo_json::SettingsBody;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::task::JoinHandle;
 
 use super::import::PAUSES;
 use crate::arguments::ExportArguments;
-use crate::ndjson::{Line, SettingsJson, SettingsLine, Value, write_line};
+use crate::ndjson::{Line, SettingsLine, Value, write_line};
 use crate::progress::Progress;
 use crate::{export_file, output};
 
@@ -88,7 +89,7 @@ async fn write_all(
     let mut out = Box::new(BufWriter::new(out));
     let info = client.bucket(&bucket).await?;
     if arguments.settings {
-        let line = SettingsLine { settings: SettingsJson::from(info.settings) };
+        let line = SettingsLine { settings: SettingsBody::from(info.settings) };
         writeln!(out, "{}", serde_json::to_string(&line)?)?;
     } else if info.version > 0 {
         output::note(&format!("{bucket} has settings of its own; --settings exports them too"));

@@ -4,12 +4,13 @@ use std::fs::File;
 use std::io::{self, IsTerminal, Read};
 use std::path::Path;
 use std::process::ExitCode;
-use std::time::{Duration, UNIX_EPOCH};
+use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use dynamo_client::{Client, Context, Get, Object, Stored, WallTime};
+use dynamo_client::{Client, Context, Get, Object, Stored};
+use dynamo_json::timestamp;
 use dynamo_types::limits::VALUE_BYTES_CEILING;
 use serde_json::json;
 
@@ -124,7 +125,7 @@ pub(super) async fn get(
             let shown = versions::for_a_person(config, &arguments.object, siblings);
             output::bytes(shown.as_bytes(), false)?;
         }
-        _ => output::line(&object_json(&object).to_string())?,
+        _ => output::json(&object_json(&object))?,
     }
     Ok(ExitCode::from(code))
 }
@@ -172,7 +173,7 @@ fn print_stored(stored: &Stored, as_json: bool) -> anyhow::Result<ExitCode> {
                 "hints": receipt.hints,
             },
         });
-        output::line(&json.to_string())?;
+        output::json(&json)?;
     } else {
         output::line(&format!(
             "stored: {} copies, {} synced, on {} nodes in {} zones, {} as hints",
@@ -183,38 +184,19 @@ fn print_stored(stored: &Stored, as_json: bool) -> anyhow::Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
-/// The object as the HTTP interface shows several siblings.
+/// Like the body of an HTTP 300, except that a missing `expires_at` is null instead of absent.
 fn object_json(object: &Object) -> serde_json::Value {
     let sibling = |sibling: &dynamo_client::SiblingReply| {
         json!({
             "value": STANDARD.encode(&sibling.value),
             "content_type": String::from_utf8_lossy(&sibling.content_type),
-            "dot": format!("{}:{}", sibling.dot.actor, sibling.dot.counter),
-            "written_at": time_text(sibling.written_at),
-            "expires_at": sibling.expires_at.map(time_text),
+            "dot": sibling.dot.to_string(),
+            "written_at": timestamp(sibling.written_at),
+            "expires_at": sibling.expires_at.map(timestamp),
         })
     };
     json!({
         "context": object.context.as_str(),
         "siblings": object.siblings.iter().map(sibling).collect::<Vec<_>>(),
     })
-}
-
-/// RFC 3339 in UTC with microseconds.
-pub(super) fn time_text(time: WallTime) -> String {
-    // Years beyond 9999 cannot be written that way.
-    let latest = Duration::from_secs(253_402_300_799);
-    let since = Duration::from_micros(time.0).min(latest);
-    humantime::format_rfc3339_micros(UNIX_EPOCH + since).to_string()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn times_are_written_in_utc() {
-        assert_eq!(time_text(WallTime(1_196_208_000_000_001)), "2007-11-28T00:00:00.000001Z");
-        assert_eq!(time_text(WallTime(u64::MAX)), "9999-12-31T23:59:59.000000Z");
-    }
 }

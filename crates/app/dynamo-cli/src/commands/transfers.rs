@@ -7,7 +7,6 @@ use std::time::Duration;
 use anyhow::bail;
 use dynamo_client::{Client, DescribeError, NodeId, TransferView, TransfersView};
 use indicatif::HumanDuration;
-use serde_json::{Value, json};
 
 use super::change::called;
 use crate::arguments::TransfersArguments;
@@ -30,7 +29,7 @@ pub(super) async fn transfers(
     }
     let view = asked.again().await?;
     if arguments.json {
-        output::line(&transfers_json(&view).to_string())?;
+        output::json(&dynamo_json::transfers(&view))?;
     } else {
         show(&view, &asked)?;
     }
@@ -60,7 +59,7 @@ async fn watch(asked: &Asked<'_>, as_json: bool) -> anyhow::Result<ExitCode> {
             }
             progress.set(done.into());
         } else if printed.as_ref() != Some(&view) {
-            output::line(&transfers_json(&view).to_string())?;
+            output::json(&dynamo_json::transfers(&view))?;
             printed = Some(view.clone());
         }
         if asked.is_still(&view) {
@@ -188,33 +187,6 @@ fn show(view: &TransfersView, asked: &Asked<'_>) -> anyhow::Result<()> {
         output::line(&format!("and {more} more; --json shows them"))?;
     }
     Ok(())
-}
-
-/// The transfers, in the JSON of the HTTP interface.
-fn transfers_json(view: &TransfersView) -> Value {
-    let ids = |nodes: &[NodeId]| nodes.iter().map(NodeId::to_string).collect::<Vec<_>>();
-    let waiting = |(node, with): &(NodeId, NodeId)| json!({ "node": node.to_string(), "with": with.to_string() });
-    let untaken = |(node, partitions): &(NodeId, u32)| json!({ "node": node.to_string(), "partitions": partitions });
-    let transfer = |transfer: &TransferView| {
-        json!({
-            "partition": transfer.partition.0,
-            "stage": transfer.stage,
-            "current": ids(&transfer.current),
-            "next": ids(&transfer.next),
-            "waiting": transfer.waiting.iter().map(waiting).collect::<Vec<_>>(),
-            "records": transfer.records,
-        })
-    };
-    json!({
-        "transfers": view.transfers.iter().map(transfer).collect::<Vec<_>>(),
-        "settled": view.settled,
-        "partitions": view.partitions,
-        "leaving": ids(&view.leaving),
-        "left_over": {
-            "partitions": view.left_over.partitions,
-            "untaken": view.left_over.untaken.iter().map(untaken).collect::<Vec<_>>(),
-        },
-    })
 }
 
 #[cfg(test)]

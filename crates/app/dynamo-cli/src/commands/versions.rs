@@ -8,9 +8,9 @@ use std::path::Path;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use dynamo_client::SiblingReply;
+use dynamo_json::timestamp;
 use indicatif::HumanBytes;
 
-use super::object::time_text;
 use crate::arguments::ObjectArguments;
 
 /// The versions of an object, oldest first, and what the reader can do with them.
@@ -33,7 +33,7 @@ pub(super) fn for_a_person(
     for (sibling, number) in oldest_first.into_iter().zip(1..) {
         let value = text(&sibling.value).map_or_else(|| described(sibling), str::to_owned);
         let value = value.strip_suffix('\n').unwrap_or(&value);
-        let time = time_text(sibling.written_at);
+        let time = timestamp(sibling.written_at);
         shown.push_str(&format!("\n--- {number}, written {time}\n{value}\n"));
     }
     shown

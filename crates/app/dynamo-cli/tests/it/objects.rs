@@ -181,6 +181,11 @@ fn members_and_table_are_shown() {
     let ring = store.dynamo(&["ring", "--json"]);
     let json: serde_json::Value = serde_json::from_slice(&ring.stdout).unwrap();
     assert_eq!(json["partitions"].as_array().unwrap().len(), 8);
+    let members = store.dynamo(&["cluster", "--json"]);
+    let members: serde_json::Value = serde_json::from_slice(&members.stdout).unwrap();
+    for document in [json, members] {
+        assert!(document["n"].is_u64() && document["n"] == document["replication"], "{document}");
+    }
 }
 
 #[test]

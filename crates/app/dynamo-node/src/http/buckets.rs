@@ -22,16 +22,10 @@ const SETTINGS_BYTES_MAX: usize = 16 << 10;
 
 #[derive(Serialize)]
 struct BucketBody<'a> {
-    bucket: &'a str,
-    profile: &'static str,
-    reconciliation: &'static str,
+    #[serde(flatten)]
+    bucket: dynamo_json::BucketBody<'a>,
     n: u8,
-    r: u8,
-    w: u8,
-    durability: &'static str,
-    expiry_ms: Option<u64>,
     limits: LimitsBody,
-    version: u64,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -43,21 +37,13 @@ struct LimitsBody {
 
 impl<'a> BucketBody<'a> {
     fn new(facts: &HttpFacts, bucket: &'a Bucket, settings: &BucketSettings, version: u64) -> Self {
-        let milliseconds = |expiry: Duration| u64::try_from(expiry.as_millis()).unwrap_or(u64::MAX);
         Self {
-            bucket: bucket.as_str(),
-            profile: settings.profile.name(),
-            reconciliation: settings.reconciliation.name(),
+            bucket: dynamo_json::BucketBody::new(bucket, *settings, version),
             n: facts.replication.get(),
-            r: settings.r,
-            w: settings.w,
-            durability: settings.durability.name(),
-            expiry_ms: settings.expiry.map(milliseconds),
             limits: LimitsBody {
                 value_bytes_max: facts.limits.value_bytes_max,
                 siblings_max: facts.limits.siblings_max,
             },
-            version,
         }
     }
 }
@@ -70,7 +56,7 @@ struct BucketsBody<'a> {
 /// The body of a change. Missing fields take the defaults of the profile.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields, expecting = "an object with bucket settings")]
-struct SettingsBody {
+struct ChangeBody {
     profile: Option<String>,
     reconciliation: Option<String>,
     r: Option<u8>,
@@ -86,7 +72,7 @@ struct SettingsBody {
     _version: Option<u64>,
 }
 
-impl SettingsBody {
+impl ChangeBody {
     /// Refuses a body that differs in a field which a PUT cannot change.
     fn check_fixed_fields(&self, bucket: &Bucket, facts: &HttpFacts) -> Result<(), String> {
         fn check<T: PartialEq + Display>(
@@ -145,7 +131,7 @@ fn parse_settings(
     bucket: &Bucket,
     facts: &HttpFacts,
 ) -> Result<BucketSettings, String> {
-    let body: SettingsBody = body::parse_json(bytes)?;
+    let body: ChangeBody = body::parse_json(bytes)?;
     body.check_fixed_fields(bucket, facts)?;
     fn named<T>(
         what: &str,

@@ -5,14 +5,10 @@ use std::sync::Arc;
 use axum::body::Body;
 use axum::extract::State;
 use bytes::Bytes;
-use dynamo_messages::{
-    CHANGES_MAX, ClusterChange, LinkView, PlanView, PlannedNodeView, Reply,
-    Request as StoreRequest, TransferView, TransfersView,
-};
-use dynamo_types::NodeId;
+use dynamo_messages::{CHANGES_MAX, ClusterChange, Reply, Request as StoreRequest};
 use http::{Request, Response, Uri};
+use serde::Deserialize;
 use serde::de::DeserializeOwned;
-use serde::{Deserialize, Serialize};
 
 use super::body;
 use super::problem::{Problem, ProblemKind};
@@ -22,9 +18,6 @@ use super::target::Query;
 
 /// Bound on a request body: room for [`CHANGES_MAX`] changes with the longest names.
 const CHANGES_BYTES_MAX: usize = 256 << 10;
-
-/// Hexadecimal digits of a plan's id.
-const PLAN_DIGITS: usize = 32;
 
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "lowercase")]
@@ -89,150 +82,6 @@ struct ForceRequestBody {
 #[serde(deny_unknown_fields)]
 struct CancelRequestBody {}
 
-#[derive(Serialize)]
-struct PlanBody {
-    plan: String,
-    committed: bool,
-    partitions_changed: u32,
-    copies_moved: u32,
-    copies_lower_bound: u32,
-    copies: u32,
-    bytes: u64,
-    seconds: u32,
-    zone_safe_before: u32,
-    zone_safe_after: u32,
-    out_of_reach: u32,
-    nodes: Vec<PlannedNodeBody>,
-    links: Vec<LinkBody>,
-}
-
-#[derive(Serialize)]
-struct PlannedNodeBody {
-    node: String,
-    name: String,
-    before: u32,
-    after: u32,
-    received: u32,
-    sent: u32,
-}
-
-#[derive(Serialize)]
-struct LinkBody {
-    from: String,
-    to: String,
-    copies: u32,
-    bytes: u64,
-}
-
-impl From<PlanView> for PlanBody {
-    fn from(view: PlanView) -> Self {
-        let node = |node: PlannedNodeView| PlannedNodeBody {
-            node: node.node.to_string(),
-            name: node.name,
-            before: node.before,
-            after: node.after,
-            received: node.received,
-            sent: node.sent,
-        };
-        let link = |link: LinkView| LinkBody {
-            from: link.from.to_string(),
-            to: link.to.to_string(),
-            copies: link.copies,
-            bytes: link.bytes,
-        };
-        Self {
-            plan: format!("{:032x}", view.plan),
-            committed: view.committed,
-            partitions_changed: view.partitions_changed,
-            copies_moved: view.copies_moved,
-            copies_lower_bound: view.copies_lower_bound,
-            copies: view.copies,
-            bytes: view.bytes,
-            seconds: view.seconds,
-            zone_safe_before: view.zone_safe_before,
-            zone_safe_after: view.zone_safe_after,
-            out_of_reach: view.out_of_reach,
-            nodes: view.nodes.into_iter().map(node).collect(),
-            links: view.links.into_iter().map(link).collect(),
-        }
-    }
-}
-
-#[derive(Serialize)]
-struct CancelledBody {
-    moves: u32,
-}
-
-#[derive(Serialize)]
-struct TransfersBody {
-    transfers: Vec<TransferBody>,
-    settled: u32,
-    partitions: u32,
-    leaving: Vec<String>,
-    left_over: LeftOverBody,
-}
-
-#[derive(Serialize)]
-struct LeftOverBody {
-    partitions: u32,
-    untaken: Vec<UntakenBody>,
-}
-
-#[derive(Serialize)]
-struct UntakenBody {
-    node: String,
-    partitions: u32,
-}
-
-#[derive(Serialize)]
-struct TransferBody {
-    partition: u16,
-    stage: String,
-    current: Vec<String>,
-    next: Vec<String>,
-    waiting: Vec<WaitingBody>,
-    records: Option<u64>,
-}
-
-#[derive(Serialize)]
-struct WaitingBody {
-    node: String,
-    with: String,
-}
-
-fn ids(nodes: &[NodeId]) -> Vec<String> {
-    nodes.iter().map(ToString::to_string).collect()
-}
-
-impl From<TransfersView> for TransfersBody {
-    fn from(view: TransfersView) -> Self {
-        let waiting = |(node, with): (NodeId, NodeId)| WaitingBody {
-            node: node.to_string(),
-            with: with.to_string(),
-        };
-        let untaken =
-            |(node, partitions): (NodeId, u32)| UntakenBody { node: node.to_string(), partitions };
-        let transfer = |transfer: TransferView| TransferBody {
-            partition: transfer.partition.0,
-            stage: transfer.stage,
-            current: ids(&transfer.current),
-            next: ids(&transfer.next),
-            waiting: transfer.waiting.into_iter().map(waiting).collect(),
-            records: transfer.records,
-        };
-        Self {
-            transfers: view.transfers.into_iter().map(transfer).collect(),
-            settled: view.settled,
-            partitions: view.partitions,
-            leaving: ids(&view.leaving),
-            left_over: LeftOverBody {
-                partitions: view.left_over.partitions,
-                untaken: view.left_over.untaken.into_iter().map(untaken).collect(),
-            },
-        }
-    }
-}
-
 /// `POST /v1/cluster/plan`.
 pub(super) async fn plan(
     State(state): State<Arc<HttpState>>,
@@ -284,7 +133,7 @@ async fn cancel_moves(
         let CancelRequestBody {} = parse(&bytes)?;
     }
     match ask(state, StoreRequest::CancelMoves, true).await? {
-        Reply::Cancelled { moves } => Ok(json(&CancelledBody { moves })),
+        Reply::Cancelled { moves } => Ok(json(&dynamo_json::cancelled(moves))),
         other => Err(unexpected(other)),
     }
 }
@@ -314,7 +163,7 @@ pub(super) async fn transfers(State(state): State<Arc<HttpState>>, uri: Uri) -> 
 async fn list_transfers(state: &HttpState, uri: &Uri) -> Result<Response<Body>, Problem> {
     Query::parse(uri.query())?.finish()?;
     match ask(state, StoreRequest::Transfers, false).await? {
-        Reply::Transfers(view) => Ok(json(&TransfersBody::from(view))),
+        Reply::Transfers(view) => Ok(json(&dynamo_json::transfers(&view))),
         other => Err(unexpected(other)),
     }
 }
@@ -330,7 +179,7 @@ async fn ask(state: &HttpState, request: StoreRequest, changes: bool) -> Result<
 
 fn plan_response(reply: Reply) -> Result<Response<Body>, Problem> {
     match reply {
-        Reply::Plan(view) => Ok(json(&PlanBody::from(view))),
+        Reply::Plan(view) => Ok(json(&dynamo_json::plan(&view))),
         other => Err(unexpected(other)),
     }
 }
@@ -351,9 +200,8 @@ fn understood(changes: Vec<ChangeBody>) -> Result<Vec<ClusterChange>, Problem> {
 }
 
 fn parse_plan(text: &str) -> Result<u128, Problem> {
-    let is_digest = text.len() == PLAN_DIGITS && text.bytes().all(|b| b.is_ascii_hexdigit());
-    let plan = is_digest.then(|| u128::from_str_radix(text, 16).ok()).flatten();
-    plan.ok_or_else(|| malformed(format!("`plan` must have {PLAN_DIGITS} hexadecimal digits")))
+    dynamo_json::parse_plan_id(text)
+        .ok_or_else(|| malformed("`plan` must have 32 hexadecimal digits"))
 }
 
 #[cfg(test)]

@@ -1,18 +1,18 @@
 //! Objects: get, put, delete, and pages of keys.
 
 use std::sync::Arc;
-use std::time::{Duration, UNIX_EPOCH};
 
 use axum::body::Body;
 use axum::extract::State;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
+use dynamo_json::{KeyBody, timestamp};
 use dynamo_messages::{
     ListPage, Mutation, ObjectReply, Receipt, Reply, Request as StoreRequest, SiblingReply,
 };
 use dynamo_types::limits::{CONTENT_TYPE_BYTES_MAX, CONTEXT_TEXT_BYTES_MAX, CONTEXTS_PER_PUT_MAX};
-use dynamo_types::{Key, ObjectName, RequestId, WallTime};
+use dynamo_types::{Key, ObjectName, RequestId};
 use dynamo_versioning::Content;
 use http::header::{CONTENT_SECURITY_POLICY, CONTENT_TYPE};
 use http::{HeaderMap, HeaderName, HeaderValue, Request, Response, StatusCode, Uri};
@@ -113,14 +113,6 @@ fn sibling_body(sibling: &SiblingReply) -> SiblingBody {
         written_at: timestamp(sibling.written_at),
         expires_at: sibling.expires_at.map(timestamp),
     }
-}
-
-/// RFC 3339 in UTC with microseconds.
-pub(crate) fn timestamp(at: WallTime) -> String {
-    // The format ends with the year 9999, so later times become its last second.
-    const LAST: Duration = Duration::from_secs(253_402_300_799);
-    let since_1970 = Duration::from_micros(at.0).min(LAST);
-    humantime::format_rfc3339_micros(UNIX_EPOCH + since_1970).to_string()
 }
 
 fn context_value(context: String) -> Result<HeaderValue, Problem> {
@@ -296,24 +288,6 @@ async fn list_keys(state: &HttpState, uri: &Uri) -> Result<Response<Body>, Probl
     }
 }
 
-/// A key in JSON: a string if the key is UTF-8, else an object with its base64, so that the two
-/// forms cannot be confused.
-#[derive(Serialize)]
-#[serde(untagged)]
-pub(super) enum KeyBody<'a> {
-    Text(&'a str),
-    Bytes { base64: String },
-}
-
-impl<'a> KeyBody<'a> {
-    pub(super) fn of(key: &'a Key) -> Self {
-        match str::from_utf8(key.as_bytes()) {
-            Ok(text) => Self::Text(text),
-            Err(_) => Self::Bytes { base64: STANDARD.encode(key.as_bytes()) },
-        }
-    }
-}
-
 #[derive(Serialize)]
 struct PageBody<'a> {
     keys: Vec<KeyBody<'a>>,
@@ -350,12 +324,6 @@ mod tests {
         };
         let expected = r#"{"keys":["a b",{"base64":"/y8="}],"more":true,"next":"%FF%2F"}"#;
         assert_eq!(serde_json::to_string(&body).unwrap(), expected);
-    }
-
-    #[test]
-    fn times_are_dates_in_utc_with_microseconds() {
-        assert_eq!(timestamp(WallTime(1_191_369_600_000_001)), "2007-10-03T00:00:00.000001Z");
-        assert!(timestamp(WallTime(u64::MAX)).starts_with("9999-"));
     }
 
     #[test]

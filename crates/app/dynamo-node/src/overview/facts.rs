@@ -9,7 +9,6 @@ use serde::{Serialize, Serializer};
 
 use super::advice::Tools;
 use super::figures::{Figures, Traffic};
-use crate::http::timestamp;
 
 #[derive(Debug)]
 pub(crate) struct Facts {
@@ -96,7 +95,7 @@ impl Time {
 
 impl fmt::Display for Time {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&timestamp(self.0))
+        f.write_str(&dynamo_json::timestamp(self.0))
     }
 }
 

@@ -1,0 +1,13 @@
+//! The JSON that both the HTTP interface and `dynamo --json` print, one function per document.
+//!
+//! `docs/HTTP.md` describes the fields. Scripts rely on them: add fields, but never rename one.
+
+#![allow(non_camel_case_types, reason = "`object!` names type parameters after fields")]
+
+mod buckets;
+mod documents;
+mod values;
+
+pub use buckets::{BucketBody, SettingsBody};
+pub use documents::{cancelled, cluster, explanation, plan, ring, transfers};
+pub use values::{KeyBody, parse_plan_id, share, timestamp, verified_until};

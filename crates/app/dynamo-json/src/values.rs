@@ -1,0 +1,80 @@
+//! Single values: keys, times, shares and plan ids.
+
+use std::time::{Duration, UNIX_EPOCH};
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use dynamo_messages::{ClusterView, Explanation, MemberView};
+use dynamo_types::{Key, WallTime};
+use serde::Serialize;
+
+/// A key in JSON: a string if the key is UTF-8, else an object with its base64, so that the two
+/// forms cannot be confused.
+#[derive(Debug, Serialize)]
+#[serde(untagged)]
+pub enum KeyBody<'a> {
+    /// A key that is UTF-8.
+    Text(&'a str),
+    /// Any other key.
+    Bytes {
+        /// In the standard alphabet, with padding.
+        base64: String,
+    },
+}
+
+impl<'a> KeyBody<'a> {
+    /// Chooses the form.
+    pub fn of(key: &'a Key) -> Self {
+        match str::from_utf8(key.as_bytes()) {
+            Ok(text) => Self::Text(text),
+            Err(_) => Self::Bytes { base64: STANDARD.encode(key.as_bytes()) },
+        }
+    }
+}
+
+/// RFC 3339 in UTC with microseconds.
+pub fn timestamp(at: WallTime) -> String {
+    // The format ends with the year 9999, so later times become its last second.
+    const LAST: Duration = Duration::from_secs(253_402_300_799);
+    let since_1970 = Duration::from_micros(at.0).min(LAST);
+    humantime::format_rfc3339_micros(UNIX_EPOCH + since_1970).to_string()
+}
+
+/// When all replicas of the key's partition were last found equal, by the clock that shows `now`.
+pub fn verified_until(explanation: &Explanation, now: WallTime) -> Option<String> {
+    explanation.verified_ms_ago.map(|age| timestamp(before(now, age)))
+}
+
+/// The fraction of all copies that a member holds.
+pub fn share(view: &ClusterView, member: &MemberView) -> f64 {
+    let copies = f64::from(view.partition_count) * f64::from(view.replication.get());
+    f64::from(member.replicas_held) / copies.max(1.0)
+}
+
+/// Accepts exactly 32 hexadecimal digits.
+pub fn parse_plan_id(text: &str) -> Option<u128> {
+    let is_valid = text.len() == 32 && text.bytes().all(|byte| byte.is_ascii_hexdigit());
+    u128::from_str_radix(text, 16).ok().filter(|_| is_valid)
+}
+
+fn before(moment: WallTime, milliseconds: u64) -> WallTime {
+    WallTime(moment.0.saturating_sub(milliseconds.saturating_mul(1_000)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn times_are_dates_in_utc_with_microseconds() {
+        assert_eq!(timestamp(WallTime(1_191_369_600_000_001)), "2007-10-03T00:00:00.000001Z");
+        assert_eq!(timestamp(WallTime(1_196_208_000_000_001)), "2007-11-28T00:00:00.000001Z");
+        assert_eq!(timestamp(WallTime(u64::MAX)), "9999-12-31T23:59:59.000000Z");
+    }
+
+    #[test]
+    fn an_age_becomes_a_moment() {
+        assert_eq!(before(WallTime(5_000_001), 2_000), WallTime(3_000_001));
+        assert_eq!(before(WallTime(5), u64::MAX), WallTime(0));
+    }
+}
