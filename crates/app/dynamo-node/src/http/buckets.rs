@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 
 use super::body;
 use super::problem::{Problem, ProblemKind};
-use super::router::{answer, json, unexpected};
+use super::router::{json, unexpected};
 use super::state::{HttpFacts, HttpState};
 use super::target::{self, Query};
 
@@ -97,33 +97,28 @@ impl ChangeBody {
 }
 
 /// `GET /v1/buckets/{bucket}`.
-pub(super) async fn get(State(state): State<Arc<HttpState>>, uri: Uri) -> Response<Body> {
-    answer(get_bucket(&state, &uri).await)
-}
-
-async fn get_bucket(state: &HttpState, uri: &Uri) -> Result<Response<Body>, Problem> {
+pub(super) async fn get(
+    State(state): State<Arc<HttpState>>,
+    uri: Uri,
+) -> Result<Response<Body>, Problem> {
     let bucket = target::bucket(uri.path(), "/v1/buckets/")?;
     Query::parse(uri.query())?.finish()?;
     let reply = state.node.ask(StoreRequest::GetBucket { bucket }).await;
-    bucket_response(state, reply.map_err(|error| Problem::of_ask(error, false))?)
+    bucket_response(&state, reply.map_err(|error| Problem::of_ask(error, false))?)
 }
 
 /// `PUT /v1/buckets/{bucket}`.
 pub(super) async fn put(
     State(state): State<Arc<HttpState>>,
     request: Request<Body>,
-) -> Response<Body> {
-    answer(put_bucket(&state, request).await)
-}
-
-async fn put_bucket(state: &HttpState, request: Request<Body>) -> Result<Response<Body>, Problem> {
+) -> Result<Response<Body>, Problem> {
     let bucket = target::bucket(request.uri().path(), "/v1/buckets/")?;
     Query::parse(request.uri().query())?.finish()?;
-    let bytes = body::receive(state, request, SETTINGS_BYTES_MAX).await?;
+    let bytes = body::receive(&state, request, SETTINGS_BYTES_MAX).await?;
     let settings = parse_settings(&bytes, &bucket, &state.facts)
         .map_err(|detail| Problem::new(ProblemKind::InvalidSettings, detail))?;
     let reply = state.node.ask(StoreRequest::PutBucket { bucket, settings }).await;
-    bucket_response(state, reply.map_err(|error| Problem::of_ask(error, true))?)
+    bucket_response(&state, reply.map_err(|error| Problem::of_ask(error, true))?)
 }
 
 fn parse_settings(
@@ -170,11 +165,10 @@ fn bucket_response(state: &HttpState, reply: Reply) -> Result<Response<Body>, Pr
 }
 
 /// `GET /v1/buckets`.
-pub(super) async fn list(State(state): State<Arc<HttpState>>, uri: Uri) -> Response<Body> {
-    answer(list_buckets(&state, &uri).await)
-}
-
-async fn list_buckets(state: &HttpState, uri: &Uri) -> Result<Response<Body>, Problem> {
+pub(super) async fn list(
+    State(state): State<Arc<HttpState>>,
+    uri: Uri,
+) -> Result<Response<Body>, Problem> {
     Query::parse(uri.query())?.finish()?;
     let reply = state.node.ask(StoreRequest::ListBuckets).await;
     match reply.map_err(|error| Problem::of_ask(error, false))? {

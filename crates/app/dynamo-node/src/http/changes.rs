@@ -12,7 +12,7 @@ use serde::de::DeserializeOwned;
 
 use super::body;
 use super::problem::{Problem, ProblemKind};
-use super::router::{answer, json, unexpected};
+use super::router::{json, unexpected};
 use super::state::HttpState;
 use super::target::Query;
 
@@ -86,53 +86,35 @@ struct CancelRequestBody {}
 pub(super) async fn plan(
     State(state): State<Arc<HttpState>>,
     request: Request<Body>,
-) -> Response<Body> {
-    answer(plan_change(&state, request).await)
-}
-
-async fn plan_change(state: &HttpState, request: Request<Body>) -> Result<Response<Body>, Problem> {
-    let bytes = receive(state, request).await?;
+) -> Result<Response<Body>, Problem> {
+    let bytes = receive(&state, request).await?;
     let PlanRequestBody { changes } = parse(&bytes)?;
     let changes = understood(changes)?;
-    plan_response(ask(state, StoreRequest::PlanChange { changes }, false).await?)
+    plan_response(ask(&state, StoreRequest::PlanChange { changes }, false).await?)
 }
 
 /// `POST /v1/cluster/commit`.
 pub(super) async fn commit(
     State(state): State<Arc<HttpState>>,
     request: Request<Body>,
-) -> Response<Body> {
-    answer(commit_change(&state, request).await)
-}
-
-async fn commit_change(
-    state: &HttpState,
-    request: Request<Body>,
 ) -> Result<Response<Body>, Problem> {
-    let bytes = receive(state, request).await?;
+    let bytes = receive(&state, request).await?;
     let CommitRequestBody { changes, plan } = parse(&bytes)?;
     let changes = understood(changes)?;
     let plan = parse_plan(&plan)?;
-    plan_response(ask(state, StoreRequest::CommitChange { changes, plan }, true).await?)
+    plan_response(ask(&state, StoreRequest::CommitChange { changes, plan }, true).await?)
 }
 
 /// `POST /v1/cluster/cancel`.
 pub(super) async fn cancel(
     State(state): State<Arc<HttpState>>,
     request: Request<Body>,
-) -> Response<Body> {
-    answer(cancel_moves(&state, request).await)
-}
-
-async fn cancel_moves(
-    state: &HttpState,
-    request: Request<Body>,
 ) -> Result<Response<Body>, Problem> {
-    let bytes = receive(state, request).await?;
+    let bytes = receive(&state, request).await?;
     if !bytes.trim_ascii().is_empty() {
         let CancelRequestBody {} = parse(&bytes)?;
     }
-    match ask(state, StoreRequest::CancelMoves, true).await? {
+    match ask(&state, StoreRequest::CancelMoves, true).await? {
         Reply::Cancelled { moves } => Ok(json(&dynamo_json::cancelled(moves))),
         other => Err(unexpected(other)),
     }
@@ -142,27 +124,22 @@ async fn cancel_moves(
 pub(super) async fn force(
     State(state): State<Arc<HttpState>>,
     request: Request<Body>,
-) -> Response<Body> {
-    answer(force_moves(&state, request).await)
-}
-
-async fn force_moves(state: &HttpState, request: Request<Body>) -> Result<Response<Body>, Problem> {
-    let bytes = receive(state, request).await?;
+) -> Result<Response<Body>, Problem> {
+    let bytes = receive(&state, request).await?;
     let ForceRequestBody { given_up, commit } = parse(&bytes)?;
     if given_up.len() > CHANGES_MAX {
         return Err(malformed(format!("`given_up` may name at most {CHANGES_MAX} nodes")));
     }
-    plan_response(ask(state, StoreRequest::ForceMoves { given_up, commit }, commit).await?)
+    plan_response(ask(&state, StoreRequest::ForceMoves { given_up, commit }, commit).await?)
 }
 
 /// `GET /v1/transfers`.
-pub(super) async fn transfers(State(state): State<Arc<HttpState>>, uri: Uri) -> Response<Body> {
-    answer(list_transfers(&state, &uri).await)
-}
-
-async fn list_transfers(state: &HttpState, uri: &Uri) -> Result<Response<Body>, Problem> {
+pub(super) async fn transfers(
+    State(state): State<Arc<HttpState>>,
+    uri: Uri,
+) -> Result<Response<Body>, Problem> {
     Query::parse(uri.query())?.finish()?;
-    match ask(state, StoreRequest::Transfers, false).await? {
+    match ask(&state, StoreRequest::Transfers, false).await? {
         Reply::Transfers(view) => Ok(json(&dynamo_json::transfers(&view))),
         other => Err(unexpected(other)),
     }

@@ -9,7 +9,7 @@ use http::{Response, Uri};
 use serde::Serialize;
 
 use super::problem::Problem;
-use super::router::{answer, json, unexpected};
+use super::router::{json, unexpected};
 use super::state::HttpState;
 use super::target::Query;
 
@@ -35,13 +35,19 @@ struct NextFormatBody {
 }
 
 /// `GET /v1/cluster`.
-pub(super) async fn members(State(state): State<Arc<HttpState>>, uri: Uri) -> Response<Body> {
-    answer(ask(&state, &uri, StoreRequest::Cluster).await)
+pub(super) async fn members(
+    State(state): State<Arc<HttpState>>,
+    uri: Uri,
+) -> Result<Response<Body>, Problem> {
+    ask(&state, &uri, StoreRequest::Cluster).await
 }
 
 /// `GET /v1/ring`.
-pub(super) async fn ring(State(state): State<Arc<HttpState>>, uri: Uri) -> Response<Body> {
-    answer(ask(&state, &uri, StoreRequest::Ring).await)
+pub(super) async fn ring(
+    State(state): State<Arc<HttpState>>,
+    uri: Uri,
+) -> Result<Response<Body>, Problem> {
+    ask(&state, &uri, StoreRequest::Ring).await
 }
 
 async fn ask(

@@ -8,16 +8,15 @@ use dynamo_messages::{Reply, Request as StoreRequest};
 use http::{Response, Uri};
 
 use super::problem::Problem;
-use super::router::{answer, json, unexpected};
+use super::router::{json, unexpected};
 use super::state::HttpState;
 use super::target::{self, Query};
 
 /// `GET /v1/explain/{bucket}/{key}`.
-pub(super) async fn explain(State(state): State<Arc<HttpState>>, uri: Uri) -> Response<Body> {
-    answer(explain_object(&state, &uri).await)
-}
-
-async fn explain_object(state: &HttpState, uri: &Uri) -> Result<Response<Body>, Problem> {
+pub(super) async fn explain(
+    State(state): State<Arc<HttpState>>,
+    uri: Uri,
+) -> Result<Response<Body>, Problem> {
     let name = target::object(uri.path(), target::EXPLAIN)?;
     let mut query = Query::parse(uri.query())?;
     let timeout_ms = query.timeout_ms()?;

@@ -12,7 +12,7 @@ use http::{HeaderValue, Response};
 use serde::Serialize;
 
 use super::problem::{Problem, ProblemKind};
-use super::router::{answer, json};
+use super::router::json;
 use super::state::HttpState;
 use crate::metrics;
 
@@ -41,8 +41,8 @@ pub(super) async fn alive() -> Response<Body> {
 
 /// `GET /readyz`: 200 once every other member has been connected or judged down. 503 before that,
 /// and when this node is stopping or has left the cluster.
-pub(super) async fn ready(State(state): State<Arc<HttpState>>) -> Response<Body> {
-    answer(readiness(&state).await)
+pub(super) async fn ready(State(state): State<Arc<HttpState>>) -> Result<Response<Body>, Problem> {
+    readiness(&state).await
 }
 
 pub(super) async fn readiness(state: &HttpState) -> Result<Response<Body>, Problem> {
@@ -82,26 +82,23 @@ pub(super) async fn readiness(state: &HttpState) -> Result<Response<Body>, Probl
 }
 
 /// `GET /metrics`.
-pub(super) async fn metrics(State(state): State<Arc<HttpState>>) -> Response<Body> {
-    answer(match state.node.status().await {
-        Err(error) => Err(Problem::of_ask(error, false)),
-        Ok(status) => {
-            let hints = status.hints.iter().map(|(node, count)| (state.name_of(*node), *count));
-            let figures = metrics::Figures {
-                hints: hints.collect(),
-                status: &status,
-                hint_bytes_max: state.settings.hint_bytes_max,
-                free_bytes_min: state.settings.free_bytes_min,
-                requests: &state.node.metrics,
-                http_in_flight: state.in_flight.requests(),
-            };
-            let text = metrics::render(&state.metrics, &state.sources, &figures);
-            let mut response = Response::new(Body::from(text));
-            response.headers_mut().insert(
-                CONTENT_TYPE,
-                HeaderValue::from_static("text/plain; version=0.0.4; charset=utf-8"),
-            );
-            Ok(response)
-        }
-    })
+pub(super) async fn metrics(
+    State(state): State<Arc<HttpState>>,
+) -> Result<Response<Body>, Problem> {
+    let status = state.node.status().await.map_err(|error| Problem::of_ask(error, false))?;
+    let hints = status.hints.iter().map(|(node, count)| (state.name_of(*node), *count));
+    let figures = metrics::Figures {
+        hints: hints.collect(),
+        status: &status,
+        hint_bytes_max: state.settings.hint_bytes_max,
+        free_bytes_min: state.settings.free_bytes_min,
+        requests: &state.node.metrics,
+        http_in_flight: state.in_flight.requests(),
+    };
+    let text = metrics::render(&state.metrics, &state.sources, &figures);
+    let mut response = Response::new(Body::from(text));
+    response
+        .headers_mut()
+        .insert(CONTENT_TYPE, HeaderValue::from_static("text/plain; version=0.0.4; charset=utf-8"));
+    Ok(response)
 }

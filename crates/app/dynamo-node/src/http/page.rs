@@ -26,7 +26,7 @@ use http::header::{
 use http::{HeaderMap, Response, StatusCode, Uri};
 
 use super::problem::{Problem, ProblemKind};
-use super::router::{answer, json, unexpected};
+use super::router::{json, unexpected};
 use super::state::HttpState;
 use super::target::Query;
 use super::{body, health};
@@ -41,13 +41,13 @@ const FORM_BYTES_MAX: usize = 8 << 10;
 const EXPLAIN_MS: u32 = 1_000;
 
 /// `GET /v1/overview`.
-pub(super) async fn overview(State(state): State<Arc<HttpState>>, uri: Uri) -> Response<Body> {
-    let response = async {
-        Query::parse(uri.query())?.finish()?;
-        let overview = ask(&state).await?;
-        Ok(json(&overview.aged(state.clock.monotonic())))
-    };
-    answer(response.await)
+pub(super) async fn overview(
+    State(state): State<Arc<HttpState>>,
+    uri: Uri,
+) -> Result<Response<Body>, Problem> {
+    Query::parse(uri.query())?.finish()?;
+    let overview = ask(&state).await?;
+    Ok(json(&overview.aged(state.clock.monotonic())))
 }
 
 /// `GET /`. The parameter `q` searches, and `refresh` leaves out style and script. Others are
@@ -56,39 +56,33 @@ pub(super) async fn page(
     State(state): State<Arc<HttpState>>,
     uri: Uri,
     headers: HeaderMap,
-) -> Response<Body> {
-    let response = async {
-        let mut query = Query::parse(uri.query())?;
-        let view = if Sessions::of(&state).admits(&headers) {
-            let overview = ask(&state).await?;
-            let text = query.take("q").unwrap_or_default();
-            let search = search(&state, &text).await;
-            let may_sign_out = !state.access.is_open();
-            layout::cluster(&overview, &String::from_utf8_lossy(&text), &search, may_sign_out)
-        } else {
-            signed_out(&state, false).await
-        };
-        respond(StatusCode::OK, &view, query.take("refresh").is_some())
+) -> Result<Response<Body>, Problem> {
+    let mut query = Query::parse(uri.query())?;
+    let view = if Sessions::of(&state).admits(&headers) {
+        let overview = ask(&state).await?;
+        let text = query.take("q").unwrap_or_default();
+        let search = search(&state, &text).await;
+        let may_sign_out = !state.access.is_open();
+        layout::cluster(&overview, &String::from_utf8_lossy(&text), &search, may_sign_out)
+    } else {
+        signed_out(&state, false).await
     };
-    answer(response.await)
+    respond(StatusCode::OK, &view, query.take("refresh").is_some())
 }
 
 /// `POST /sign-in`, with the token in a form.
 pub(super) async fn sign_in(
     State(state): State<Arc<HttpState>>,
     request: http::Request<Body>,
-) -> Response<Body> {
-    let response = async {
-        let form = body::receive(&state, request, FORM_BYTES_MAX).await?;
-        // The problem of a malformed form would repeat the token.
-        let form = Query::parse(str::from_utf8(&form).ok()).ok();
-        let token = form.and_then(|mut form| form.take("token"));
-        match token.and_then(|token| Sessions::of(&state).begin(token.trim_ascii())) {
-            Some(cookie) => Ok(back_to_page(&cookie)),
-            None => respond(StatusCode::FORBIDDEN, &signed_out(&state, true).await, false),
-        }
-    };
-    answer(response.await)
+) -> Result<Response<Body>, Problem> {
+    let form = body::receive(&state, request, FORM_BYTES_MAX).await?;
+    // The problem of a malformed form would repeat the token.
+    let form = Query::parse(str::from_utf8(&form).ok()).ok();
+    let token = form.and_then(|mut form| form.take("token"));
+    match token.and_then(|token| Sessions::of(&state).begin(token.trim_ascii())) {
+        Some(cookie) => Ok(back_to_page(&cookie)),
+        None => respond(StatusCode::FORBIDDEN, &signed_out(&state, true).await, false),
+    }
 }
 
 /// `POST /sign-out`.

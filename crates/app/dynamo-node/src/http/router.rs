@@ -166,6 +166,13 @@ pub(super) fn answer(result: Result<Response<Body>, Problem>) -> Response<Body> 
     result.unwrap_or_else(Problem::into_response)
 }
 
+/// Lets a handler return its problems with `?`.
+impl axum::response::IntoResponse for Problem {
+    fn into_response(self) -> Response<Body> {
+        Self::into_response(self)
+    }
+}
+
 /// A 200 with JSON.
 pub(super) fn json(body: &impl Serialize) -> Response<Body> {
     json_holding(Share::default(), body)
