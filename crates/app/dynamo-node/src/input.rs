@@ -1,16 +1,14 @@
 //! The inputs of the event loop, and the handle that sends them.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use dynamo_membership::{ClockOffset, MemberStatus};
 use dynamo_messages::{Reply, Request};
-use dynamo_protocol::{FormatWait, HintCount};
-use dynamo_types::{Instant, NodeId};
+use dynamo_types::Instant;
 use thiserror::Error;
 use tokio::sync::{mpsc, oneshot};
 
 use crate::metrics::RequestMetrics;
+pub use crate::metrics::status::NodeStatus;
 use crate::overview::Overview;
 
 /// An input of the event loop.
@@ -38,61 +36,6 @@ pub enum Input {
         /// When to end at the latest, by the process's monotonic clock.
         by: Instant,
     },
-}
-
-/// The node's state, for health and metrics.
-#[derive(Debug, Clone, Default)]
-pub struct NodeStatus {
-    /// The state machine's counters and those of the links, by name.
-    pub counters: Vec<(&'static str, u64)>,
-    /// The counters of anti-entropy, by name.
-    pub anti_entropy: Vec<(&'static str, u64)>,
-    /// Background work that is allowed now, from 1 to 100 percent of the most there may be.
-    pub background_share: u8,
-    /// Other members to which this node has no connection.
-    pub unreachable: Vec<NodeId>,
-    /// The unreachable members that are not judged down. A starting node is not ready until there
-    /// are none.
-    pub awaited: Vec<NodeId>,
-    /// A member with which the handshake was refused, and why. Set only while no member is connected.
-    pub shut_out: Option<(NodeId, String)>,
-    /// The number of members in each state of liveness, this node included.
-    pub members_by_liveness: BTreeMap<&'static str, usize>,
-    /// How unreliable this node's judgement of others is: 0 is healthy, 8 is worst.
-    pub local_health: u8,
-    /// How far this node's wall clock is ahead of the cluster's time. `None` until the node has read
-    /// the clocks of a majority.
-    pub clock_offset: Option<ClockOffset>,
-    /// Requests that wait for an answer.
-    pub requests_waiting: usize,
-    /// Bytes of the large records that reads in progress hold.
-    pub read_memory_bytes: usize,
-    /// Links to native clients.
-    pub client_links: usize,
-    /// Hints that this node keeps, by the member that they are for. Members without hints are
-    /// omitted.
-    pub hints: Vec<(NodeId, HintCount)>,
-    /// Bytes of all hints.
-    pub hint_bytes: u64,
-    /// Incomplete copies of partitions on this node: they may lack acknowledged writes, or this
-    /// node has lost its promises about them.
-    pub incomplete_partitions: usize,
-    /// Records known to hold nothing but tombstones, which await garbage collection.
-    pub deleted_records: usize,
-    /// Partitions that are in transfer, or not yet placed as operators want them, as far as this
-    /// node knows.
-    pub unsettled_partitions: usize,
-    /// Partitions that this node does not own but still holds records of (orphaned data).
-    pub leftover_partitions: usize,
-    /// This node's membership status, as far as this node knows.
-    pub own_status: Option<MemberStatus>,
-    /// Whether this node has handed over everything. It still serves its clients, but they should
-    /// use other nodes.
-    pub is_retiring: bool,
-    /// The format that this node stores and sends.
-    pub format: u16,
-    /// What keeps the next format waiting; `None` if this program knows no newer one.
-    pub format_wait: Option<FormatWait>,
 }
 
 /// Why the node did not answer a request.

@@ -1,11 +1,17 @@
 //! The page that `/metrics` shows, in the Prometheus text format.
 //!
-//! The state machine and the transport name their own counters. This module adds the prefix
-//! `dynamo_`, and writes the whole page in one place.
+//! To add a metric, declare it with a doc comment, which becomes its help text:
+//!
+//! - A counter goes into a `counters!` list, such as that of [`Counters`]. Increment it where the
+//!   event happens.
+//! - A gauge goes into `metrics/status.rs`. The compiler then asks for its value in the event loop.
+//!
+//! Metrics with labels are written by `render` below. `docs/HTTP.md` lists all metrics.
 
 mod histogram;
 mod process;
 mod requests;
+pub(crate) mod status;
 mod text;
 
 use std::collections::BTreeMap;
@@ -19,11 +25,11 @@ use dynamo_storage::StorageEngine;
 use dynamo_versioning::Content;
 use http::{Method, StatusCode};
 
-use crate::input::NodeStatus;
 use crate::links::LinkCounters;
 pub use histogram::Histogram;
 pub(crate) use requests::Protocol;
 pub use requests::{Outcome, RequestMetrics, Series};
+use status::NodeStatus;
 use text::TextFormat;
 
 /// The kinds of requests that metrics distinguish.
@@ -183,28 +189,11 @@ pub(crate) fn render(http: &HttpMetrics, sources: &NodeSources, figures: &Figure
         let help = AntiEntropyCounters::help(name).unwrap_or(name);
         page.counter(&format!("dynamo_anti_entropy_{name}"), help, *value);
     }
-    let help = "Background work allowed now, in percent. It falls while requests are slow.";
-    page.gauge("dynamo_background_share", help, status.background_share);
-    page.gauge(
-        "dynamo_requests_waiting",
-        "Client requests that wait for an answer.",
-        status.requests_waiting,
-    );
-    page.gauge("dynamo_client_links", "Connections of native clients.", status.client_links);
-    page.gauge(
-        "dynamo_members_unreachable",
-        "Members without a connection to this node.",
-        status.unreachable.len(),
-    );
-    page.head("dynamo_members", "gauge", "Members by liveness, as the members together judge it.");
-    for (liveness, count) in &status.members_by_liveness {
-        page.sample("dynamo_members", &[("liveness", liveness)], *count);
-    }
-    page.gauge(
-        "dynamo_local_health",
-        "How unreliable this node's judgement of others is: 0 is healthy, 8 is worst.",
-        status.local_health,
-    );
+    status::render(&mut page, status);
+    let help = "Members without a connection to this node.";
+    page.gauge("dynamo_members_unreachable", help, status.unreachable.len());
+    let help = "Members by liveness, as the members together judge it.";
+    page.family("dynamo_members", "gauge", help, "liveness", &status.members_by_liveness);
     if let Some(offset) = status.clock_offset {
         let help =
             "Seconds by which this node's clock is ahead of the median of all members' clocks.";
@@ -212,16 +201,6 @@ pub(crate) fn render(http: &HttpMetrics, sources: &NodeSources, figures: &Figure
     }
     let in_flight = figures.http_in_flight;
     page.gauge("dynamo_http_requests_in_flight", "HTTP requests being served.", in_flight);
-    let help = "Copies of partitions on this node that may lack acknowledged writes.";
-    page.gauge("dynamo_incomplete_partitions", help, status.incomplete_partitions);
-    let help = "Deleted records that this node keeps until every replica has stored the delete.";
-    page.gauge("dynamo_deleted_records", help, status.deleted_records);
-    let help = "Partitions in transfer, or not where the committed layout wants them.";
-    page.gauge("dynamo_unsettled_partitions", help, status.unsettled_partitions);
-    let help = "Partitions that this node no longer owns and still holds records of.";
-    page.gauge("dynamo_leftover_partitions", help, status.leftover_partitions);
-    let help = "The format that this node stores and sends.";
-    page.gauge("dynamo_format", help, status.format);
     let awaited = status.format_wait.as_ref().map_or(0, |wait| wait.awaited.len());
     let help = "Members that keep the cluster from using the next format: they cannot be reached or \
                 run an older release.";
@@ -238,8 +217,6 @@ pub(crate) fn render(http: &HttpMetrics, sources: &NodeSources, figures: &Figure
     }
     let help = "Free bytes on the disk below which the node refuses writes.";
     page.gauge("dynamo_storage_free_bytes_min", help, figures.free_bytes_min);
-    let help = "Bytes of the large records that reads in progress hold.";
-    page.gauge("dynamo_read_memory_bytes", help, status.read_memory_bytes);
     figures.requests.render(&mut page);
     render_http(&mut page, http);
     process::render(&mut page);
@@ -247,16 +224,11 @@ pub(crate) fn render(http: &HttpMetrics, sources: &NodeSources, figures: &Figure
 }
 
 fn render_hints(page: &mut TextFormat, figures: &Figures<'_>) {
-    let name = "dynamo_hints";
-    page.head(name, "gauge", "Hints that this node keeps for a member, one for each key.");
-    for (node, count) in &figures.hints {
-        page.sample(name, &[("node", node)], count.rows);
-    }
-    let name = "dynamo_hint_bytes";
-    page.head(name, "gauge", "Bytes of the hints that this node keeps for a member.");
-    for (node, count) in &figures.hints {
-        page.sample(name, &[("node", node)], count.bytes);
-    }
+    let hints = || figures.hints.iter();
+    let help = "Hints that this node keeps for a member, one for each key.";
+    page.family("dynamo_hints", "gauge", help, "node", hints().map(|(to, n)| (to, n.rows)));
+    let help = "Bytes of the hints that this node keeps for a member.";
+    page.family("dynamo_hint_bytes", "gauge", help, "node", hints().map(|(to, n)| (to, n.bytes)));
     let help = "Bytes of all hints on this node.";
     page.gauge("dynamo_hint_space_bytes", help, figures.status.hint_bytes);
     let help = "Hint space: beyond these bytes the node refuses hints.";
@@ -271,16 +243,12 @@ fn render_storage(page: &mut TextFormat, engine: &dyn StorageEngine) {
             return;
         }
     };
-    let rows = "Rows in each column of the database, estimated.";
-    let bytes = "Bytes on disk of each column of the database, estimated.";
-    page.head("dynamo_storage_rows", "gauge", rows);
-    for column in &statistics.columns {
-        page.sample("dynamo_storage_rows", &[("column", column.name)], column.rows);
-    }
-    page.head("dynamo_storage_bytes", "gauge", bytes);
-    for column in &statistics.columns {
-        page.sample("dynamo_storage_bytes", &[("column", column.name)], column.bytes);
-    }
+    let help = "Rows in each column of the database, estimated.";
+    let rows = statistics.columns.iter().map(|column| (column.name, column.rows));
+    page.family("dynamo_storage_rows", "gauge", help, "column", rows);
+    let help = "Bytes on disk of each column of the database, estimated.";
+    let bytes = statistics.columns.iter().map(|column| (column.name, column.bytes));
+    page.family("dynamo_storage_bytes", "gauge", help, "column", bytes);
     page.gauge(
         "dynamo_storage_pending_compaction_bytes",
         "Bytes that RocksDB still has to merge.",
@@ -306,15 +274,11 @@ fn render_http(page: &mut TextFormat, http: &HttpMetrics) {
         page.sample(name, &[("route", route.name()), ("status", &status)], *count);
     }
     let name = "dynamo_http_problems_total";
-    page.head(name, "counter", "HTTP requests answered with a problem document, by kind.");
-    for (kind, count) in &counts.problems {
-        page.sample(name, &[("kind", kind)], *count);
-    }
+    let help = "HTTP requests answered with a problem document, by kind.";
+    page.family(name, "counter", help, "kind", &counts.problems);
     let name = "dynamo_http_connection_errors_total";
-    page.head(name, "counter", "HTTP connections that ended with an error, by kind.");
-    for (kind, count) in &counts.connection_errors {
-        page.sample(name, &[("kind", kind)], *count);
-    }
+    let help = "HTTP connections that ended with an error, by kind.";
+    page.family(name, "counter", help, "kind", &counts.connection_errors);
     let name = "dynamo_http_request_seconds";
     page.head(name, "histogram", "Seconds from the end of a request's head to its response.");
     for (route, histogram) in &counts.latencies {
@@ -369,6 +333,7 @@ mod tests {
             "dynamo_puts_stored_total 3",
             "dynamo_anti_entropy_exchanges_total 6",
             "dynamo_background_share 50",
+            "# HELP dynamo_client_links Connections of native clients.",
             "dynamo_members{liveness=\"up\"} 2",
             "dynamo_members{liveness=\"down\"} 1",
             "dynamo_local_health 0",

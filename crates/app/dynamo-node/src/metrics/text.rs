@@ -16,7 +16,6 @@ impl TextFormat {
         writeln!(self.text, "# HELP {name} {help}\n# TYPE {name} {kind}").expect(WRITTEN);
     }
 
-    /// One sample.
     pub(super) fn sample(&mut self, name: &str, labels: &[(&str, &str)], value: impl Display) {
         self.text.push_str(name);
         for (place, (label, text)) in labels.iter().enumerate() {
@@ -52,6 +51,21 @@ impl TextFormat {
     pub(super) fn gauge(&mut self, name: &str, help: &str, value: impl Display) {
         self.head(name, "gauge", help);
         self.sample(name, &[], value);
+    }
+
+    /// Writes a metric with one label: a sample for each of the label's values.
+    pub(super) fn family(
+        &mut self,
+        name: &str,
+        kind: &str,
+        help: &str,
+        label: &str,
+        samples: impl IntoIterator<Item = (impl AsRef<str>, impl Display)>,
+    ) {
+        self.head(name, kind, help);
+        for (text, value) in samples {
+            self.sample(name, &[(label, text.as_ref())], value);
+        }
     }
 
     pub(super) fn into_text(self) -> String {
