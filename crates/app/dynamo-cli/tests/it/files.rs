@@ -96,3 +96,14 @@ fn verify_asks_every_node_that_holds_data() {
     let verify = store.dynamo(&["verify", "b", "-"]);
     assert!(text(&verify.stdout).contains("compared at 3 nodes"), "{verify:?}");
 }
+
+#[test]
+fn the_sample_of_the_manual_is_imported_and_verified() {
+    let store = FakeStore::start(1);
+    let sample = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../docs/catalogue.ndjson");
+    for command in ["import", "verify"] {
+        let done = store.dynamo(&[command, "catalogue", sample]);
+        assert!(done.status.success(), "{}", text(&done.stderr));
+    }
+    assert!(text(&store.dynamo(&["get", "catalogue", "milk"]).stdout).contains("Whole milk"));
+}
