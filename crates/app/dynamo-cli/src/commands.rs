@@ -9,6 +9,7 @@ mod health;
 mod import;
 mod job;
 mod list;
+mod names;
 mod object;
 mod transfers;
 mod verify;

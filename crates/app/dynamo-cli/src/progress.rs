@@ -9,6 +9,8 @@ use crate::{clock, output};
 
 /// How often a line is printed where no bar can be drawn.
 const LINE_INTERVAL: Duration = Duration::from_secs(5);
+/// Problems that are printed: as many as fit on a screen. Commands count the others.
+const PROBLEMS_SHOWN_MAX: u64 = 20;
 
 /// Counts finished items, and shows the progress.
 #[derive(Debug)]
@@ -16,6 +18,7 @@ pub struct Progress {
     bar: Option<ProgressBar>,
     what: &'static str,
     done: u64,
+    problems: u64,
     began: Instant,
     next_line: Instant,
 }
@@ -36,7 +39,7 @@ impl Progress {
             bar.with_message(what)
         });
         let began = clock::now();
-        Self { bar, what, done: 0, began, next_line: began + LINE_INTERVAL }
+        Self { bar, what, done: 0, problems: 0, began, next_line: began + LINE_INTERVAL }
     }
 
     /// Counts one more item.
@@ -66,6 +69,14 @@ impl Progress {
         match &self.bar {
             Some(bar) => bar.suspend(|| output::note(text)),
             None => output::note(text),
+        }
+    }
+
+    /// Prints a problem with one item, unless too many were printed already.
+    pub(crate) fn problem(&mut self, text: &str) {
+        self.problems += 1;
+        if self.problems <= PROBLEMS_SHOWN_MAX {
+            self.note(text);
         }
     }
 

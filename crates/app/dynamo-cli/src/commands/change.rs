@@ -8,6 +8,7 @@ use anyhow::{Context as _, bail, ensure};
 use dynamo_client::{ChangeError, Client, ClusterChange, ClusterView, MemberView, PlanView};
 use indicatif::HumanBytes;
 
+use super::names::called;
 use crate::arguments::{
     ChangeArguments, ClusterCommand, CommitArguments, ForceArguments, JsonArguments, PlanArguments,
 };
@@ -189,11 +190,6 @@ fn changes(arguments: &ChangeArguments, view: &ClusterView) -> anyhow::Result<Ve
     };
     changes.extend(zone.iter().map(rezone));
     Ok(changes)
-}
-
-/// Whether a member has this name or id.
-pub(super) fn called(name: &str) -> impl Fn(&&MemberView) -> bool + '_ {
-    move |member| member.name == name || member.node.to_string() == name
 }
 
 /// Decides whether a replaced node leaves or is removed. A reachable node leaves, and so hands over

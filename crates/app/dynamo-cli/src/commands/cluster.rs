@@ -5,6 +5,7 @@ use std::process::ExitCode;
 
 use dynamo_client::{Client, MemberView, NodeId};
 
+use super::names::Names;
 use crate::arguments::JsonArguments;
 use crate::output;
 
@@ -58,8 +59,7 @@ pub(super) async fn ring(client: &Client, arguments: &JsonArguments) -> anyhow::
         output::json(&dynamo_json::ring(&ring))?;
         return Ok(ExitCode::SUCCESS);
     }
-    let names: BTreeMap<NodeId, String> =
-        client.cluster().await?.members.into_iter().map(|m| (m.node, m.name)).collect();
+    let names = Names::new(client.cluster().await?);
     let mut held: BTreeMap<NodeId, (usize, usize)> = BTreeMap::new();
     for set in ring.replicas.chunks(n) {
         for (place, node) in set.iter().enumerate() {
@@ -74,8 +74,7 @@ pub(super) async fn ring(client: &Client, arguments: &JsonArguments) -> anyhow::
         ring.replicas.len() / n
     ))?;
     let row = |(node, (replicas, first)): (&NodeId, &(usize, usize))| {
-        let name = names.get(node).cloned().unwrap_or_default();
-        vec![name, node.to_string(), replicas.to_string(), first.to_string()]
+        vec![names.of(*node), node.to_string(), replicas.to_string(), first.to_string()]
     };
     let rows: Vec<Vec<String>> = held.iter().map(row).collect();
     output::table(&["name", "id", "replicas", "preferred in"], &rows)?;

@@ -1,14 +1,12 @@
 //! `explain`.
 
-use std::collections::BTreeMap;
 use std::process::ExitCode;
 
-use dynamo_client::{
-    Client, Explanation, HintView, NodeId, ReplicaState, ReplicaView, SiblingView,
-};
+use dynamo_client::{Client, Explanation, HintView, ReplicaState, ReplicaView, SiblingView};
 use dynamo_json::{timestamp, verified_until};
 use dynamo_types::ObjectName;
 
+use super::names::Names;
 use crate::arguments::ExplainArguments;
 use crate::{clock, output};
 
@@ -18,8 +16,7 @@ pub(super) async fn explain(
 ) -> anyhow::Result<ExitCode> {
     let key = arguments.object.key()?;
     let explanation = client.explain(&arguments.object.bucket, &key).await?;
-    let members = client.cluster().await?.members;
-    let names = Names(members.into_iter().map(|member| (member.node, member.name)).collect());
+    let names = Names::new(client.cluster().await?);
     if arguments.json {
         let name = ObjectName { bucket: arguments.object.bucket, key };
         let name_of = |node| names.of(node);
@@ -42,19 +39,6 @@ pub(super) async fn explain(
         output::line(&format!("the partition's replicas were last found equal at {at}"))?;
     }
     Ok(ExitCode::SUCCESS)
-}
-
-/// The names of the nodes for people.
-struct Names(BTreeMap<NodeId, String>);
-
-impl Names {
-    fn of(&self, node: NodeId) -> String {
-        self.0.get(&node).cloned().unwrap_or_else(|| node.to_string())
-    }
-
-    fn list(&self, nodes: impl Iterator<Item = NodeId>) -> String {
-        nodes.map(|node| self.of(node)).collect::<Vec<_>>().join(", ")
-    }
 }
 
 /// Stands for a missing value.
@@ -108,12 +92,12 @@ fn verdict(explanation: &Explanation, names: &Names) -> String {
     };
     let mut parts = Vec::new();
     if explanation.behind().next().is_some() {
-        parts.push(format!("behind: {}", names.list(explanation.behind())));
+        parts.push(format!("behind: {}", names.join(explanation.behind(), ", ")));
     } else if explanation.replicas.iter().any(told) {
         parts.push("the replicas that answered agree".to_owned());
     }
     let silent = explanation.replicas.iter().filter(|replica| !told(replica));
-    let silent = names.list(silent.map(|replica| replica.node));
+    let silent = names.join(silent.map(|replica| replica.node), ", ");
     if !silent.is_empty() {
         parts.push(format!("unknown: {silent}"));
     }

@@ -18,8 +18,6 @@ use crate::{export_file, output};
 
 /// Bytes of the objects that are read at once: half of what a node lets wait for one client.
 const AT_ONCE_BYTES: usize = 16 << 20;
-/// Errors that are printed; the others are only counted.
-const ERRORS_SHOWN: u64 = 20;
 
 struct Export<'a> {
     client: &'a Client,
@@ -163,9 +161,7 @@ impl Export<'_> {
             // No further attempt would end differently, and the other objects can be exported.
             Err(error @ GetError::Invalid { .. }) => {
                 self.missing += 1;
-                if self.missing <= ERRORS_SHOWN {
-                    self.progress.note(&format!("{}: {error}", name()));
-                }
+                self.progress.problem(&format!("{}: {error}", name()));
             }
             Err(error) => {
                 return Err(error).with_context(|| format!("cannot read {}", name()));

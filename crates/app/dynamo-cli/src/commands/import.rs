@@ -6,20 +6,15 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::Context as _;
-use dynamo_client::{
-    Bucket, BucketSettings, Client, Context, GetError, Key, Put, PutError, Reconciliation,
-};
+use dynamo_client::{Bucket, BucketSettings, Client, Context, GetError, PutError, Reconciliation};
 
 use super::bucket;
 use super::job::{self, Jobs, same_values};
 use crate::arguments::ImportArguments;
 use crate::import_file::Object;
-use crate::ndjson::Value;
 use crate::output;
 use crate::progress::Progress;
 
-/// Errors that are printed; the others are only counted.
-const ERRORS_SHOWN: u64 = 20;
 /// Keys that are remembered to warn of repetitions, at about 16 bytes each.
 const KEYS_REMEMBERED_MAX: usize = 1_000_000;
 
@@ -106,9 +101,7 @@ impl Jobs for Import {
 
     fn bad_line(&mut self, message: &str) {
         self.failed += 1;
-        if self.failed <= ERRORS_SHOWN {
-            self.progress.note(message);
-        }
+        self.progress.problem(message);
     }
 
     fn job(&self, object: Object) -> impl Future<Output = Self::Outcome> + Send + 'static {
@@ -175,15 +168,11 @@ async fn write(
     }
     for value in object.values {
         // The first value replaces what was seen, the others stand beside it.
-        let put = put(client, bucket, &object.key, value);
+        let put = client.put(bucket, &object.key, value.bytes).content_type(value.content_type);
         match context.take() {
             Some(context) => put.context(context).await?,
             None => put.await?,
         };
     }
     Ok(Imported::Written)
-}
-
-fn put(client: &Client, bucket: &Bucket, key: &Key, value: Value) -> Put {
-    client.put(bucket, key, value.bytes).content_type(value.content_type)
 }

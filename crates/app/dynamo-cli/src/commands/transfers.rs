@@ -8,7 +8,7 @@ use anyhow::bail;
 use dynamo_client::{Client, DescribeError, NodeId, TransferView, TransfersView};
 use indicatif::HumanDuration;
 
-use super::change::called;
+use super::names::{Names, called};
 use crate::arguments::TransfersArguments;
 use crate::output;
 use crate::progress::Progress;
@@ -87,21 +87,20 @@ fn time_left(elapsed: Duration, done: u32, open: u32) -> String {
 struct Asked<'a> {
     client: &'a Client,
     node: Option<NodeId>,
-    names: BTreeMap<NodeId, String>,
+    names: Names,
 }
 
 impl<'a> Asked<'a> {
     async fn new(client: &'a Client, node: Option<&str>) -> anyhow::Result<Self> {
-        let members = client.cluster().await?.members;
+        let view = client.cluster().await?;
         let node = match node {
             None => None,
-            Some(wanted) => match members.iter().find(called(wanted)) {
+            Some(wanted) => match view.members.iter().find(called(wanted)) {
                 Some(member) => Some(member.node),
                 None => bail!("there is no member {wanted}; `dynamo cluster` lists the members"),
             },
         };
-        let names = members.into_iter().map(|member| (member.node, member.name)).collect();
-        Ok(Self { client, node, names })
+        Ok(Self { client, node, names: Names::new(view) })
     }
 
     async fn again(&self) -> Result<TransfersView, DescribeError> {
@@ -111,13 +110,8 @@ impl<'a> Asked<'a> {
         }
     }
 
-    fn name(&self, node: NodeId) -> String {
-        self.names.get(&node).cloned().unwrap_or_else(|| node.to_string())
-    }
-
     fn all(&self, nodes: &[NodeId]) -> String {
-        let names: Vec<String> = nodes.iter().map(|node| self.name(*node)).collect();
-        names.join(" ")
+        self.names.join(nodes.iter().copied(), " ")
     }
 
     fn is_still(&self, view: &TransfersView) -> bool {
@@ -146,10 +140,10 @@ impl<'a> Asked<'a> {
         if view.partitions == 0 {
             return String::new();
         }
-        let untaken = |(node, count): &(NodeId, u32)| format!("{} ({count})", self.name(*node));
+        let untaken = |(node, count): &(NodeId, u32)| format!("{} ({count})", self.names.of(*node));
         let untaken: Vec<String> = view.untaken.iter().map(untaken).collect();
         let by = if untaken.is_empty() { "nobody any more".to_owned() } else { untaken.join(" ") };
-        let node = self.name(node);
+        let node = self.names.of(node);
         format!("; left over at {node}: {}, still to be taken by {by}", view.partitions)
     }
 }
@@ -169,7 +163,7 @@ fn show(view: &TransfersView, asked: &Asked<'_>) -> anyhow::Result<()> {
     }
     let row = |transfer: &TransferView| {
         let waiting = |(node, with): &(NodeId, NodeId)| {
-            format!("{}<>{}", asked.name(*node), asked.name(*with))
+            format!("{}<>{}", asked.names.of(*node), asked.names.of(*with))
         };
         let waiting: Vec<String> = transfer.waiting.iter().map(waiting).collect();
         vec![

@@ -12,8 +12,6 @@ use crate::import_file::Object;
 use crate::output;
 use crate::progress::Progress;
 
-/// Differences that are printed; the others are only counted.
-const DIFFERENCES_SHOWN: u64 = 20;
 /// Bytes of the differences that wait for the end of the file: those of some hundred thousand keys.
 const PENDING_BYTES_MAX: usize = 128 << 20;
 
@@ -33,7 +31,6 @@ struct Verification {
     differences: BTreeMap<NodeId, u64>,
     settings_differ: bool,
     bad_lines: u64,
-    shown: u64,
 }
 
 pub(super) async fn verify(
@@ -68,7 +65,6 @@ pub(super) async fn verify(
         differences: BTreeMap::new(),
         settings_differ: false,
         bad_lines: 0,
-        shown: 0,
     };
     job::run(&file, concurrency, &mut verification).await?;
     verification.count_pending();
@@ -85,7 +81,7 @@ impl Jobs for Verification {
 
     fn bad_line(&mut self, message: &str) {
         self.bad_lines += 1;
-        self.show(message);
+        self.progress.problem(message);
     }
 
     fn job(&self, object: Object) -> impl Future<Output = Differences> + Send + 'static {
@@ -137,15 +133,9 @@ impl Verification {
                     Ok(several) => format!("has {several} versions"),
                     Err(error) => format!("cannot be read: {error}"),
                 };
-                self.show(&format!("{}: line {line}: {key} {found}", self.names[&node]));
+                self.progress
+                    .problem(&format!("{}: line {line}: {key} {found}", self.names[&node]));
             }
-        }
-    }
-
-    fn show(&mut self, text: &str) {
-        self.shown += 1;
-        if self.shown <= DIFFERENCES_SHOWN {
-            self.progress.note(text);
         }
     }
 
