@@ -218,7 +218,7 @@ fn typed(arguments: &ChangeArguments) -> String {
     let ChangeArguments { join, leave, remove, replace, weight, zone } = arguments;
     let mut text = String::new();
     let mut add = |option: &str, value: &str| {
-        text.push_str(&format!(" --{option} {value}"));
+        text.push_str(&format!(" --{option} {}", dynamo_text::shell_word(value)));
     };
     join.iter().for_each(|node| add("join", node));
     leave.iter().for_each(|node| add("leave", node));

@@ -241,3 +241,9 @@ fn transfers_are_shown_until_nothing_moves() {
     assert_eq!((&steps[1]["settled"], &steps[1]["partitions"]), (&8.into(), &8.into()));
     assert_eq!(steps[1]["left_over"]["untaken"][0]["node"], "0000000000000001");
 }
+
+#[test]
+fn the_suggested_commit_quotes_names_for_a_shell() {
+    let plan = FakeStore::start(1).dynamo(&["cluster", "plan", "--join", "rack 2"]);
+    assert!(text(&plan.stdout).contains("--join 'rack 2' --plan"), "{}", text(&plan.stdout));
+}
