@@ -21,6 +21,7 @@ use crate::access::Credential;
 
 pub use explain::{explain_markdown, explain_text};
 pub use given::Given;
+pub(crate) use given::is_host_and_port;
 pub(crate) use nearest::nearest;
 pub(crate) use table::WEIGHT_MAX;
 pub use table::{Kind, SETTINGS, Setting};

@@ -18,6 +18,7 @@ use super::machines::TOKEN_FILE;
 use super::{Files, Machine, NODE_TOML, WriteError, is_directory_name, toml_text, write_all};
 use crate::genesis_file::{self, GenesisFileError};
 use crate::identity_files::names;
+use crate::settings::{WEIGHT_MAX, is_host_and_port};
 
 /// The plan of a new node.
 #[derive(Debug, Clone)]
@@ -74,8 +75,8 @@ pub enum AddNodeError {
         /// The address.
         address: String,
     },
-    /// The weight is 0.
-    #[error("the smallest weight is 1")]
+    /// The weight is out of range.
+    #[error("the smallest weight is 1, and the largest is {WEIGHT_MAX}")]
     Weight,
     /// The nodes of the genesis share zones, so the new node needs an explicit one.
     #[error(
@@ -202,15 +203,11 @@ fn check(plan: &NodePlan, genesis: &Genesis) -> Result<String, AddNodeError> {
         return Err(AddNodeError::NameTaken { name: name.clone() });
     }
     for address in [&plan.address, &plan.http_address] {
-        let parts = address.rsplit_once(':');
-        let is_sound = parts.is_some_and(|(host, port)| {
-            !host.is_empty() && port.parse::<u16>().is_ok_and(|port| port > 0)
-        });
-        if !is_sound || address.chars().any(char::is_control) {
+        if !is_host_and_port(address) {
             return Err(AddNodeError::Address { address: address.clone() });
         }
     }
-    if *weight == 0 {
+    if !(1..=WEIGHT_MAX).contains(weight) {
         return Err(AddNodeError::Weight);
     }
     let zone = match &plan.zone {
@@ -237,10 +234,7 @@ fn zone_of_its_own(name: &str, members: &[GenesisMember]) -> Result<String, AddN
 }
 
 fn read(path: PathBuf) -> Result<String, AddNodeError> {
-    match dynamo_text::read(&path) {
-        Ok(text) => Ok(text),
-        Err(source) => Err(AddNodeError::Read { path, source }),
-    }
+    dynamo_text::read(&path).map_err(|source| AddNodeError::Read { path, source })
 }
 
 /// The cluster's authority and its secret.
@@ -374,6 +368,8 @@ mod tests {
         }
         check(|p| p.address = "host".into(), "`host` is not host:port");
         check(|p| p.http_address = "host:0".into(), "`host:0` is not host:port");
+        check(|p| p.http_address = "http://host:1".into(), "is not host:port");
+        check(|p| p.weight = WEIGHT_MAX + 1, "the largest is 1000000");
         check(|p| p.weight = 0, "the smallest weight is 1");
         check(|p| p.zone = Some("a b".into()), "`a b` is not a valid zone");
     }

@@ -69,13 +69,11 @@ impl Given<'_> {
     /// An address that other nodes can use, or `None` for an empty text. The host may be a name.
     pub(super) fn host_and_port_or_none(&self) -> Result<Option<String>, String> {
         let Some(text) = self.name_or_none()? else { return Ok(None) };
-        let parts = text.rsplit_once(':');
-        let is_sound = parts.is_some_and(|(host, port)| {
-            !host.is_empty()
-                && !host.contains([' ', '/'])
-                && port.parse::<u16>().is_ok_and(|port| port > 0)
-        });
-        if is_sound { Ok(Some(text)) } else { Err(format!("`{text}` is not host:port")) }
+        if is_host_and_port(&text) {
+            Ok(Some(text))
+        } else {
+            Err(format!("`{text}` is not host:port"))
+        }
     }
 
     /// Host names, separated by commas.
@@ -161,6 +159,15 @@ impl Given<'_> {
         crate::logging::parse_filter(self.text)?;
         Ok(self.text.to_owned())
     }
+}
+
+/// Whether a node may advertise this address.
+pub(crate) fn is_host_and_port(text: &str) -> bool {
+    let Some((host, port)) = text.rsplit_once(':') else { return false };
+    text.len() <= TEXT_BYTES_MAX
+        && !host.is_empty()
+        && !host.contains(|c: char| c.is_control() || c == ' ' || c == '/')
+        && port.parse::<u16>().is_ok_and(|port| port > 0)
 }
 
 fn within<T: PartialOrd + Copy>(
