@@ -8,26 +8,26 @@
 //! that cannot work leaves nothing behind.
 
 mod add_node;
+mod files;
 mod machines;
 
-use std::collections::BTreeSet;
-use std::io::{ErrorKind, Write as _};
 use std::net::IpAddr;
-use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 
 use dynamo_membership::{Genesis, GenesisError, GenesisMember};
 use dynamo_ring::Zone;
-use dynamo_transport::certificates::{Authority, IssueError, PEER_VALIDITY, PeerKey};
+use dynamo_transport::certificates::{Authority, IssueError};
 use dynamo_transport::identity::CertificateError;
 use dynamo_transport::{PeerName, Role, public_key_digest};
 use dynamo_types::{ClusterId, NodeId, PartitionCount, Replication};
 use thiserror::Error;
 
 use crate::genesis_file;
-use crate::identity_files::{SECRET_BYTES, names, node_id};
+use crate::identity_files::{SECRET_BYTES, names};
 
 pub use add_node::{AddNodeError, AddedNode, NodePlan, add_machine, add_node};
+use files::Files;
+pub use files::WriteError;
 pub use machines::{
     DATA_DIRECTORY, Machine, MachineError, MachinesPlan, START_COMMANDS, create_on_machines,
     next_steps,
@@ -101,23 +101,6 @@ pub enum InitError {
     Write(#[from] WriteError),
 }
 
-/// A file could not be written. The files written before it were removed where possible.
-#[derive(Debug, Error)]
-#[error("cannot write {}", path.display())]
-pub struct WriteError {
-    /// The file.
-    pub path: PathBuf,
-    /// The cause.
-    pub source: std::io::Error,
-}
-
-/// One file to be written.
-struct PlannedFile {
-    path: PathBuf,
-    text: String,
-    secret: bool,
-}
-
 /// Creates the files of a cluster, and returns its genesis.
 ///
 /// # Errors
@@ -164,7 +147,7 @@ impl Draft {
     fn new(directory: &Path, name: &str) -> Result<Self, InitError> {
         let secret = format!("{}\n", random_text().map_err(InitError::Randomness)?);
         let authority = Authority::create(name)?;
-        let mut files = Files { root: directory.to_owned(), files: Vec::new() };
+        let mut files = Files::new(directory);
         files.public("ca/certificate.pem", authority.certificate_pem());
         files.secret("ca/key.pem", &authority.private_key_pem());
         // `add-node` needs the secret for nodes that join later. Keeping it here adds no risk,
@@ -210,7 +193,7 @@ impl Draft {
         // no harm.
         self.files.public("genesis.toml", &genesis_file::render(genesis));
         refuse_existing(&self.files.root, &genesis.members)?;
-        Ok(write_all(&self.files.files)?)
+        Ok(self.files.write()?)
     }
 }
 
@@ -235,45 +218,6 @@ fn member(plan: &ClusterPlan, number: u16, node: NodeId) -> GenesisMember {
         http_address: address(plan.http_base),
         weight: 1,
         zone: Zone::new(zone),
-    }
-}
-
-struct Files {
-    root: PathBuf,
-    files: Vec<PlannedFile>,
-}
-
-impl Files {
-    fn public(&mut self, path: &str, text: &str) {
-        self.add(path, text, false);
-    }
-
-    fn secret(&mut self, path: &str, text: &str) {
-        self.add(path, text, true);
-    }
-
-    /// Adds the identity of a new node: key, certificate, cluster secret and authority. Returns the
-    /// node's id.
-    fn identity(
-        &mut self,
-        directory: &str,
-        authority: &Authority,
-        secret: &str,
-    ) -> Result<NodeId, IssueError> {
-        let key = PeerKey::generate()?;
-        let node = node_id(key.public_key_digest());
-        let name = PeerName::new(&node.to_string()).expect("hexadecimal digits are a DNS label");
-        let issued = authority.issue_for(&key, Role::Node, &name, PEER_VALIDITY)?;
-        let identity = format!("{directory}/identity");
-        self.public(&format!("{identity}/{}", names::CERTIFICATE), &issued.certificate_pem);
-        self.secret(&format!("{identity}/{}", names::KEY), &issued.private_key_pem);
-        self.secret(&format!("{identity}/{}", names::SECRET), secret);
-        self.public(&format!("{identity}/{}", names::AUTHORITY), authority.certificate_pem());
-        Ok(node)
-    }
-
-    fn add(&mut self, path: &str, text: &str, secret: bool) {
-        self.files.push(PlannedFile { path: self.root.join(path), text: text.to_owned(), secret });
     }
 }
 
@@ -319,77 +263,12 @@ fn toml_text(text: &str) -> String {
     toml::Value::from(text).to_string()
 }
 
-fn write_all(files: &[PlannedFile]) -> Result<(), WriteError> {
-    // In the order in which they were made.
-    let (mut made_directories, mut made_files) = (Vec::new(), Vec::new());
-    for file in files {
-        let missing: Vec<&Path> =
-            file.path.ancestors().skip(1).take_while(|path| !path.exists()).collect();
-        made_directories.extend(missing.into_iter().rev());
-        let written = write_one(file);
-        let is_of_another = |error: &std::io::Error| error.kind() == ErrorKind::AlreadyExists;
-        if !written.as_ref().is_err_and(is_of_another) {
-            made_files.push(&*file.path);
-        }
-        if let Err(source) = written {
-            remove_made(&made_files, &made_directories);
-            return Err(WriteError { path: file.path.clone(), source });
-        }
-    }
-    let directories: BTreeSet<_> = files.iter().filter_map(|file| file.path.parent()).collect();
-    for path in directories {
-        let synced = std::fs::File::open(path).and_then(|directory| directory.sync_all());
-        synced.map_err(|source| WriteError { path: path.to_owned(), source })?;
-    }
-    Ok(())
-}
-
-/// Removes what was made before a failure. A directory goes after what it holds.
-fn remove_made(files: &[&Path], directories: &[&Path]) {
-    let files = files.iter().map(|path| (path, std::fs::remove_file(path)));
-    let directories = directories.iter().rev().map(|path| (path, std::fs::remove_dir(path)));
-    for (path, removed) in files.chain(directories) {
-        // Where making failed, there may be nothing.
-        if let Err(error) = removed
-            && path.exists()
-        {
-            tracing::warn!(path = %path.display(), %error, "cannot clean up after the failure");
-        }
-    }
-}
-
-fn write_one(file: &PlannedFile) -> std::io::Result<()> {
-    if let Some(parent) = file.path.parent() {
-        std::fs::create_dir_all(parent)?;
-    }
-    let mode = if file.secret { 0o600 } else { 0o644 };
-    let mut options = std::fs::OpenOptions::new();
-    let mut open = options.write(true).create_new(true).mode(mode).open(&file.path)?;
-    open.write_all(file.text.as_bytes())?;
-    open.sync_all()
-}
-
 #[cfg(test)]
 mod tests {
     use std::os::unix::fs::PermissionsExt as _;
 
     use super::*;
     use crate::identity_files;
-
-    #[test]
-    fn a_failed_write_leaves_neither_files_nor_directories() {
-        let place = tempfile::tempdir().unwrap();
-        let file = |path: &str| PlannedFile {
-            path: place.path().join(path),
-            text: String::new(),
-            secret: false,
-        };
-        std::fs::write(place.path().join("blocked"), "").unwrap();
-        write_all(&[file("new/deep/a"), file("new/b"), file("blocked/c")]).unwrap_err();
-        let left: Vec<_> =
-            place.path().read_dir().unwrap().map(|e| e.unwrap().file_name()).collect();
-        assert_eq!(left, ["blocked"]);
-    }
 
     fn plan(directory: &Path, nodes: u16) -> ClusterPlan {
         ClusterPlan {

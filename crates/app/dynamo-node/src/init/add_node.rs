@@ -15,7 +15,7 @@ use dynamo_types::NodeId;
 use thiserror::Error;
 
 use super::machines::TOKEN_FILE;
-use super::{Files, Machine, NODE_TOML, WriteError, is_directory_name, toml_text, write_all};
+use super::{Files, Machine, NODE_TOML, WriteError, is_directory_name, toml_text};
 use crate::genesis_file::{self, GenesisFileError};
 use crate::identity_files::names;
 use crate::settings::{WEIGHT_MAX, is_host_and_port};
@@ -170,7 +170,7 @@ fn add(plan: &NodePlan, machine: Option<(&Machine, &str)>) -> Result<AddedNode, 
     if directory.exists() {
         return Err(AddNodeError::Exists { path: directory });
     }
-    let mut files = Files { root: plan.directory.clone(), files: Vec::new() };
+    let mut files = Files::new(&plan.directory);
     let node = files.identity(&plan.name, &authority, &secret)?;
     let toml = match machine {
         None => NODE_TOML.to_owned(),
@@ -189,7 +189,7 @@ fn add(plan: &NodePlan, machine: Option<(&Machine, &str)>) -> Result<AddedNode, 
     };
     // The configuration is written last: a node does not start without it.
     files.secret(&format!("{}/dynamo.toml", plan.name), &(toml + &joining_toml(plan, &zone)));
-    write_all(&files.files)?;
+    files.write()?;
     Ok(AddedNode { node, zone, directory })
 }
 
