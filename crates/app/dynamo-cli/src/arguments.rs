@@ -233,7 +233,7 @@ pub struct BucketSetArguments {
     /// Copies that a put stores before it is answered.
     #[arg(long, short = 'w')]
     pub w: Option<u8>,
-    /// When a copy counts as stored: once it is synced to disk, or earlier at all replicas but one.
+    /// Whether all w copies of a put must be synced to disk, or only one of them.
     #[arg(long, value_parser = one_of(["synced", "buffered"], Durability::from_name))]
     pub durability: Option<Durability>,
     /// Seconds after which a version expires; 0 for never.
@@ -241,7 +241,7 @@ pub struct BucketSetArguments {
     pub expiry_seconds: Option<u64>,
 }
 
-/// A command that only shows.
+/// The options of a command that has only --json.
 #[derive(Debug, Args)]
 pub struct JsonArguments {
     /// Prints JSON.
@@ -353,7 +353,7 @@ pub struct ForceArguments {
     /// Leave it out if the nodes run again, but most replicas of a partition lost their disks.
     #[arg(long, value_name = "NODE", num_args = 1..)]
     pub given_up: Vec<String>,
-    /// Goes on without asking.
+    /// Proceeds without asking.
     #[arg(long, short = 'y')]
     pub yes: bool,
     /// Prints JSON.

@@ -38,7 +38,7 @@ pub fn find(given: Option<&Path>, current: &Path, home: Option<&Path>) -> anyhow
     find_or(Path::new(SYSTEM), given, current, home)
 }
 
-/// Does the same with `system` as the file for all users of the machine.
+/// Like [`find`], with `system` as the file for all users of the machine.
 fn find_or(
     system: &Path,
     given: Option<&Path>,

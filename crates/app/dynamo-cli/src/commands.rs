@@ -26,7 +26,7 @@ use dynamo_client::{Client, ClientConfig};
 use crate::arguments::{Arguments, Command};
 use crate::{client_file, clock, help, output};
 
-/// How long the client may take to say goodbye to the nodes.
+/// How long the client may take to close its connections.
 const GOODBYE: Duration = Duration::from_millis(20);
 /// How long an attempt of `import`, `export` or `verify` may take. It waits behind megabytes of
 /// other objects, and repeating it early would only lengthen that queue.
@@ -90,7 +90,7 @@ pub async fn run(mut arguments: Arguments) -> anyhow::Result<ExitCode> {
             unreachable!("answered above")
         }
     };
-    // The nodes get the goodbye within this time. The user does not wait for their answers.
+    // This is long enough to tell the nodes. The user need not wait for their confirmations.
     drop(tokio::time::timeout(GOODBYE, client.close()).await);
     result
 }

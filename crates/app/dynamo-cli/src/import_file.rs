@@ -15,7 +15,7 @@ use crate::ndjson::{self, LineError, SettingsLine, Value};
 use records::{RECORD_BYTES_MAX, Records};
 use siblings::Siblings;
 
-/// A file that begins with this many unusable records has another format. No title is that long.
+/// A file that begins with this many unusable records has another format: no preamble is as long.
 const BAD_AT_START_MAX: usize = 1000;
 /// Characters of a parser's message, which may quote a whole value.
 const MESSAGE_CHARS_MAX: usize = 300;

@@ -45,13 +45,13 @@ pub enum Command {
     Init(InitArguments),
     /// Make the files of one more node for an existing cluster.
     ///
-    /// The node joins once it has started and `dynamo cluster commit --join NAME` was committed.
+    /// The node joins once it has started and `dynamo cluster commit --join NAME` has run.
     AddNode(AddNodeArguments),
     /// Check or explain settings.
     Config(ConfigArguments),
     /// Print completions for a shell.
     Completions {
-        /// Which shell.
+        /// The shell to complete commands in.
         shell: Shell,
     },
     /// Write the man pages of this program and its commands.
@@ -73,7 +73,7 @@ pub struct SettingsArguments {
     pub overrides: Vec<String>,
 }
 
-/// What `config` shall do.
+/// Options of `config`.
 #[derive(Debug, Args)]
 #[command(group(clap::ArgGroup::new("what").required(true)))]
 pub struct ConfigArguments {
@@ -126,16 +126,16 @@ pub struct InitArguments {
     /// How many nodes share one address, as node-1 and up.
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u16).range(1..=1000))]
     pub nodes: u16,
-    /// The address that they share.
+    /// The address that all nodes share, without --node.
     #[arg(long, value_name = "ADDRESS", default_value = "127.0.0.1")]
     pub host: IpAddr,
-    /// Node i of them uses this port plus i for QUIC.
+    /// Node i uses this port plus i for QUIC.
     #[arg(long, value_name = "PORT", default_value_t = 7100)]
     pub quic_base: u16,
-    /// Node i of them uses this port plus i for HTTP.
+    /// Node i uses this port plus i for HTTP.
     #[arg(long, value_name = "PORT", default_value_t = 8100)]
     pub http_base: u16,
-    /// Their failure zones, in turn; without any, each node is a zone of its own.
+    /// Failure zones, assigned to the nodes in turn. By default each node is its own zone.
     #[arg(long, value_delimiter = ',', value_name = "ZONE,…")]
     pub zones: Vec<String>,
 }
@@ -159,7 +159,7 @@ pub struct AddNodeArguments {
     /// The name of the node and of its directory.
     #[arg(long, required_unless_present = "machine", default_value_t, hide_default_value = true)]
     pub name: String,
-    /// Where the others find the node.
+    /// The address at which other nodes reach this node over QUIC.
     #[arg(
         long,
         value_name = "HOST:PORT",
@@ -168,7 +168,7 @@ pub struct AddNodeArguments {
         hide_default_value = true
     )]
     pub address: String,
-    /// The same for HTTP.
+    /// The address of the node's HTTP server.
     #[arg(
         long,
         value_name = "HOST:PORT",
@@ -177,10 +177,10 @@ pub struct AddNodeArguments {
         hide_default_value = true
     )]
     pub http_address: String,
-    /// Its capacity, relative to the others.
+    /// The node's capacity, relative to the others.
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..))]
     pub weight: u32,
-    /// Its failure zone; without one it is a zone of its own, if each node of the genesis file is.
+    /// The node's failure zone. By default the node gets its own, unless the first nodes share zones.
     #[arg(long)]
     pub zone: Option<String>,
 }

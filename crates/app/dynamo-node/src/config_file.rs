@@ -1,4 +1,4 @@
-//! Settings from a file, the environment and arguments, in rising order of weight.
+//! Reads the settings from a file, the environment and arguments. Each overrides the one before.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -20,7 +20,7 @@ const TOKEN_BYTES_MIN: usize = 16;
 pub enum Origin {
     /// In a file.
     File {
-        /// Which file.
+        /// The configuration file.
         path: PathBuf,
         /// From 1.
         line: usize,
@@ -49,37 +49,37 @@ pub enum ConfigError {
     /// The file cannot be read.
     #[error("cannot read the configuration {}", path.display())]
     Read {
-        /// Which file.
+        /// The configuration file.
         path: PathBuf,
-        /// Why.
+        /// The cause.
         source: std::io::Error,
     },
     /// The file is not TOML.
     #[error("{origin}: {message}")]
     Syntax {
-        /// Where.
+        /// The place of the mistake.
         origin: Origin,
         /// What the parser says.
         message: String,
     },
-    /// A key that no setting has.
+    /// No setting has this key.
     #[error("{origin}: there is no setting `{key}`{}", hint(nearest))]
     UnknownKey {
-        /// Where.
+        /// The place of the mistake.
         origin: Origin,
         /// The key.
         key: String,
         /// A setting of a similar name.
         nearest: Option<&'static str>,
     },
-    /// A value that the setting cannot have.
+    /// The value is invalid for its setting.
     #[error("{origin}: {key}: {reason}")]
     Value {
-        /// Where.
+        /// The place of the mistake.
         origin: Origin,
         /// The key.
         key: String,
-        /// Why not.
+        /// What is wrong with the value.
         reason: String,
     },
 }
@@ -89,11 +89,11 @@ fn hint(nearest: &Option<&'static str>) -> String {
 }
 
 /// Reads the settings: defaults, then the file, then the variables, then the arguments
-/// (`key=value`). `working` is where relative paths of the last two begin.
+/// (`key=value`). Relative paths in variables and arguments start at `working`.
 /// Variables that name no setting are left to [`unknown_variables`].
 ///
 /// # Errors
-/// The first thing that is wrong, with its place.
+/// The first mistake, with its place.
 pub fn load(
     file: &Path,
     variables: impl IntoIterator<Item = (String, String)>,
@@ -176,7 +176,7 @@ fn unknown(origin: Origin, key: &str) -> ConfigError {
     ConfigError::UnknownKey { origin, key: key.to_owned(), nearest }
 }
 
-/// One configuration file with what is needed to name places in it.
+/// Reads one configuration file, and names the line and column of each mistake.
 struct FileReader<'a> {
     path: &'a Path,
     text: &'a str,

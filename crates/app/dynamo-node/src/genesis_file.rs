@@ -21,7 +21,7 @@ use crate::config_file::{line_and_column, syntax_message};
 pub struct GenesisFile {
     /// How the cluster began.
     pub genesis: Genesis,
-    /// The format with which it began. It is no part of the fingerprint, because nodes agree on the
+    /// The format with which it began. It is not part of the fingerprint, because nodes agree on the
     /// format by themselves.
     pub format: Format,
 }

@@ -239,7 +239,7 @@ fn render_storage(page: &mut TextFormat, engine: &dyn StorageEngine) {
     let statistics = match engine.statistics() {
         Ok(statistics) => statistics,
         Err(error) => {
-            tracing::warn!(%error, "the database gives no figures");
+            tracing::warn!(%error, "cannot read the statistics of the database");
             return;
         }
     };

@@ -112,7 +112,7 @@ impl Drop for Share {
     }
 }
 
-/// Counts the lines of a file, or returns `None` if it is no regular file.
+/// Counts the lines of a file, or returns `None` if it is not a regular file.
 pub(super) fn count_lines(path: &Path) -> Option<u64> {
     // Opening and closing a named pipe would end its writer.
     let mut file = path.is_file().then(|| File::open(path))?.ok()?;

@@ -12,7 +12,7 @@ use crate::import_file::Object;
 use crate::output;
 use crate::progress::Progress;
 
-/// Bytes of the differences that wait for the end of the file: those of some hundred thousand keys.
+/// Bound on the differences held until the file ends: enough for several hundred thousand keys.
 const PENDING_BYTES_MAX: usize = 128 << 20;
 
 /// The nodes that differ from the file, each with the number of versions that it returned.

@@ -1,4 +1,4 @@
-//! How `get` shows values on a terminal where it cannot print the one value as it is.
+//! How `get` shows values on a terminal if there are several, or if one is binary.
 //!
 //! A value or content type never reaches the terminal with control characters, which could hide text
 //! or steer the terminal.

@@ -9,7 +9,7 @@ use anyhow::{bail, ensure};
 /// The longest record. The largest value fits in it with its key, even as a string of control
 /// characters, which take six bytes each.
 pub(super) const RECORD_BYTES_MAX: usize = 97 << 20;
-/// Bytes that are kept of a line that is no object: enough to guess its format.
+/// Bytes that are kept of a line that is not an object: enough to guess its format.
 const SAMPLE_BYTES_MAX: usize = 4096;
 
 pub(super) struct Records<R> {
@@ -33,7 +33,7 @@ impl<R: BufRead> Records<R> {
         Self { text, line: 1, place: Place::Start }
     }
 
-    /// The next record and its first line. A line that begins no object is a record too. A record
+    /// The next record and its first line. A line that is not an object is a record too. A record
     /// that is too long is cut off one byte after [`RECORD_BYTES_MAX`].
     pub(super) fn next(&mut self) -> anyhow::Result<Option<(u64, Vec<u8>)>> {
         loop {

@@ -77,7 +77,7 @@ fn a_plan_that_was_looked_at_is_committed_without_asking_while_it_is_still_the_s
     let id = plan["plan"].as_str().unwrap().to_owned();
     let commit = ["cluster", "commit", "--join", "node-3", "--plan", &id];
     assert!(store.dynamo(&commit).status.success());
-    // Now the cluster is another one.
+    // The cluster has changed since the plan.
     let refused = store.dynamo(&commit);
     assert_eq!(refused.status.code(), Some(1));
     let said = text(&refused.stderr);

@@ -26,7 +26,7 @@ use dynamo_versioning::{Content, Dot, VersionsDigest};
 use nix::pty::openpty;
 use tokio::runtime::Runtime;
 
-/// A store of so many nodes. Their tasks end with it.
+/// The nodes' tasks end when the store is dropped.
 pub(crate) struct FakeStore {
     folder: tempfile::TempDir,
     store: Arc<Mutex<Store>>,
@@ -38,7 +38,7 @@ struct Store {
     objects: BTreeMap<ObjectName, Vec<SiblingReply>>,
     buckets: BTreeMap<Bucket, (BucketSettings, u64)>,
     puts: u64,
-    /// The replies to all puts. A slow machine lets the client repeat a put, which is still one.
+    /// The replies to all puts. On a slow machine the client may retry a put, which counts once.
     stored: BTreeMap<RequestId, Reply>,
     members: Vec<MemberView>,
     /// Objects that this node has lost.
@@ -51,7 +51,7 @@ struct Store {
     overviews: Vec<String>,
     /// Changes that were committed, one after the other.
     changes: Vec<ClusterChange>,
-    /// Partitions on their way: one less each time that someone asks.
+    /// Partitions in transfer: one fewer after each request for them.
     moving: u32,
     /// Whether the answer to a commit or a force gets lost.
     forgetful: bool,
@@ -97,7 +97,7 @@ impl FakeStore {
         );
     }
 
-    /// A path in a folder that goes with the store.
+    /// A path in a folder that is removed with the store.
     pub(crate) fn path(&self, name: &str) -> PathBuf {
         self.folder.path().join(name)
     }
@@ -170,7 +170,7 @@ impl FakeStore {
         self.store.lock().unwrap().changes.clone()
     }
 
-    /// Lets so many partitions be on their way.
+    /// Starts the transfer of this many partitions.
     pub(crate) fn begin_moves(&self, partitions: u32) {
         self.store.lock().unwrap().moving = partitions;
     }
@@ -179,7 +179,7 @@ impl FakeStore {
         self.store.lock().unwrap().overviews = overviews.iter().map(ToString::to_string).collect();
     }
 
-    /// Lets a node be seen as this.
+    /// Sets how the other members see a node.
     pub(crate) fn see(&self, node: u64, reachable: bool, liveness: &str) {
         let mut store = self.store.lock().unwrap();
         let member = store.members.iter_mut().find(|member| member.node == NodeId(node)).unwrap();
@@ -193,7 +193,7 @@ impl FakeStore {
         }
     }
 
-    /// Lets nobody know from now on what became of a change.
+    /// From now on, the outcome of each change is unknown.
     pub(crate) fn forget_outcomes(&self) {
         self.store.lock().unwrap().forgetful = true;
     }
@@ -204,7 +204,7 @@ impl FakeStore {
         self.store.lock().unwrap().lost.push((NodeId(node), key));
     }
 
-    /// Lets an object fit into no reply.
+    /// Makes an object too large for a reply.
     pub(crate) fn outgrow_replies(&self, key: &str) {
         self.store.lock().unwrap().too_large.push(Key::new(key.to_owned()).unwrap());
     }
@@ -459,7 +459,7 @@ impl Store {
         }
     }
 
-    /// All nodes hold everything, but for what they lost.
+    /// All nodes hold everything, except the objects that they lost.
     fn replica(&self, node: NodeId, name: &ObjectName) -> ReplicaView {
         let lost = self.lost.contains(&(node, name.key.clone()));
         let held = self.objects.get(name).filter(|_| !lost);

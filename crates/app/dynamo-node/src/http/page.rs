@@ -51,7 +51,7 @@ pub(super) async fn overview(
 }
 
 /// `GET /`. The parameter `q` searches, and `refresh` leaves out style and script. Others are
-/// ignored, since links pick them up on their way.
+/// ignored, since mail and chat programs add their own to links.
 pub(super) async fn page(
     State(state): State<Arc<HttpState>>,
     uri: Uri,
@@ -76,7 +76,7 @@ pub(super) async fn sign_in(
     request: http::Request<Body>,
 ) -> Result<Response<Body>, Problem> {
     let form = body::receive(&state, request, FORM_BYTES_MAX).await?;
-    // The problem of a malformed form would repeat the token.
+    // Drop the parser's error, because it could quote the token.
     let form = Query::parse(str::from_utf8(&form).ok()).ok();
     let token = form.and_then(|mut form| form.take("token"));
     match token.and_then(|token| Sessions::of(&state).begin(token.trim_ascii())) {

@@ -25,7 +25,7 @@ use crate::settings::{WEIGHT_MAX, is_host_and_port};
 pub struct NodePlan {
     /// The directory that `init` made.
     pub directory: PathBuf,
-    /// The node's name for people, and the name of its directory in there.
+    /// The node's name for people, and the name of its subdirectory.
     pub name: String,
     /// The address at which other nodes reach it over QUIC, `host:port`.
     pub address: String,
@@ -259,9 +259,9 @@ fn operators_files(
 fn joining_toml(plan: &NodePlan, zone: &str) -> String {
     format!(
         "\n\
-         # Who this node is: the genesis file does not name it.\n\
+         # This node's name and addresses, since the genesis file does not list it.\n\
          [advertise]\nname = {}\naddress = {}\nhttp_address = {}\n\n\
-         # What it announces when it first makes itself known; later changes are committed plans.\n\
+         # Used only when the node joins. Later, change them with `dynamo cluster commit`.\n\
          [join]\nweight = {}\nzone = {}\n",
         toml_text(&plan.name),
         toml_text(&plan.address),

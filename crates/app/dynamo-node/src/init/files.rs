@@ -69,7 +69,6 @@ pub struct WriteError {
     pub source: std::io::Error,
 }
 
-/// One file to be written.
 struct PlannedFile {
     path: PathBuf,
     text: String,
@@ -84,8 +83,8 @@ fn write_all(files: &[PlannedFile]) -> Result<(), WriteError> {
             file.path.ancestors().skip(1).take_while(|path| !path.exists()).collect();
         made_directories.extend(missing.into_iter().rev());
         let written = write_one(file);
-        let is_of_another = |error: &std::io::Error| error.kind() == ErrorKind::AlreadyExists;
-        if !written.as_ref().is_err_and(is_of_another) {
+        let existed_before = |error: &std::io::Error| error.kind() == ErrorKind::AlreadyExists;
+        if !written.as_ref().is_err_and(existed_before) {
             made_files.push(&*file.path);
         }
         if let Err(source) = written {
@@ -101,12 +100,12 @@ fn write_all(files: &[PlannedFile]) -> Result<(), WriteError> {
     Ok(())
 }
 
-/// Removes what was made before a failure. A directory goes after what it holds.
+/// Undoes a failed write: removes the new files, then the new directories from the inside out.
 fn remove_made(files: &[&Path], directories: &[&Path]) {
     let files = files.iter().map(|path| (path, std::fs::remove_file(path)));
     let directories = directories.iter().rev().map(|path| (path, std::fs::remove_dir(path)));
     for (path, removed) in files.chain(directories) {
-        // Where making failed, there may be nothing.
+        // The path whose creation failed may not exist.
         if let Err(error) = removed
             && path.exists()
         {

@@ -14,7 +14,7 @@ pub(super) fn render(page: &mut TextFormat) {
             page.head("process_cpu_seconds_total", "counter", help);
             page.sample("process_cpu_seconds_total", &[], cpu(&usage).as_secs_f64());
         }
-        Err(error) => tracing::warn!(%error, "the system does not tell the time used"),
+        Err(error) => tracing::warn!(%error, "cannot read the CPU time of the process"),
     }
     if let Some(bytes) = resident_bytes() {
         page.gauge("process_resident_memory_bytes", "Memory of the process.", bytes);

@@ -15,7 +15,7 @@ pub(crate) struct Facts {
     pub(crate) time: Time,
     pub(crate) asked_at: Instant,
     pub(crate) own: NodeId,
-    /// By name, removed members included.
+    /// Sorted by name, removed members included.
     pub(crate) members: Vec<Member>,
     pub(crate) ring: RingView,
     pub(crate) transfers: Vec<TransferView>,

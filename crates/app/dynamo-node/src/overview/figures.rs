@@ -63,7 +63,7 @@ pub(crate) struct Traffic {
 }
 
 impl Traffic {
-    /// All requests since the start. A client's own mistake is no failure.
+    /// All requests since the start. A client's own mistake does not count as a failure.
     pub(super) fn of(metrics: &RequestMetrics) -> Self {
         let mut all = Self::default();
         for (series, histogram) in metrics.each() {

@@ -1,4 +1,4 @@
-//! The rules that say what is wrong, one function each. Work that makes progress is no finding.
+//! The rules that say what is wrong, one function each. Slow work counts only once it stalls.
 
 use dynamo_membership::MemberStatus;
 use serde::Serialize;
@@ -11,7 +11,7 @@ use super::words::{clause, count, gigabytes, list, percent};
 
 /// The loss of a node can fail requests for a few seconds, until its links time out.
 const FAILING_SECONDS: u64 = 10;
-/// How long each kind of work may stand still. All are several times its pause between attempts.
+/// How long each kind of work may stall: several times the pause between its attempts.
 const HANDOFF_SECONDS: u64 = 60;
 const TRANSFER_SECONDS: u64 = 30;
 const REFILL_SECONDS: u64 = 600;

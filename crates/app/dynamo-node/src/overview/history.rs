@@ -25,7 +25,7 @@ pub(super) struct History {
     members: BTreeMap<NodeId, Seen>,
     incomplete: Progress,
     unsettled: Progress,
-    /// Records that anti-entropy had sent or stored at the last look.
+    /// Records that anti-entropy had sent or stored at the last observation.
     records_exchanged: u64,
     /// The newest first.
     pub(super) events: VecDeque<Event>,
@@ -44,7 +44,7 @@ impl History {
         self.requests.observe(now.monotonic, totals);
         self.observe_members(now, own, node);
 
-        // One large partition can take minutes, so records on their way count as progress too.
+        // One large partition can take minutes, so records in transit count as progress too.
         let counters = node.anti_entropy();
         let records = counters.records_sent + counters.pieces_stored;
         let is_busy = std::mem::replace(&mut self.records_exchanged, records) != records;
@@ -58,7 +58,7 @@ impl History {
         self.incomplete.observe(now.monotonic, node.incomplete_partitions() as u64, is_busy);
     }
 
-    /// The figures as of the last look, without those of the disk and the settings.
+    /// The figures as of the last observation, without those of the disk and the settings.
     pub(super) fn figures(&self, now: Instant) -> Figures {
         let mut figures = Figures {
             incomplete_partitions: self.incomplete.backlog(now),
@@ -118,7 +118,7 @@ impl History {
     }
 }
 
-/// One member at the last look.
+/// One member at the last observation.
 #[derive(Debug)]
 struct Seen {
     status: Option<MemberStatus>,
@@ -151,7 +151,7 @@ impl Seen {
         }
     }
 
-    /// Returns the words of the event, if the status is new.
+    /// Returns the event's text, if the status is new.
     fn change_status(&mut self, status: MemberStatus) -> Option<&'static str> {
         (self.status.replace(status) != Some(status)).then_some(match status {
             MemberStatus::Joining => "asked to join",
@@ -161,7 +161,7 @@ impl Seen {
         })
     }
 
-    /// Returns the words of the event, if the change is one.
+    /// Returns the event's text, if the change is worth reporting.
     fn change_presence(&mut self, now: Now, presence: Presence) -> Option<&'static str> {
         let event = match (self.presence, presence) {
             _ if self.presence == Some(presence) => return None,
@@ -208,7 +208,7 @@ impl Progress {
         self.count = count;
     }
 
-    /// At the pace since the peak. `None` until there is a pace, and when nothing is left.
+    /// An estimate from the pace since the peak. `None` before any progress, and at the end.
     fn seconds_left(&self, now: Instant) -> Option<u64> {
         let (since, peak) = self.peak;
         let seconds = now.saturating_since(since).as_secs();

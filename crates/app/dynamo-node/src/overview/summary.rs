@@ -9,14 +9,14 @@ use serde::Serialize;
 use super::facts::{Facts, Member, Time};
 use super::figures::Traffic;
 
-/// A link that is missing for this long is cut. Reconnecting takes a few seconds.
+/// A link that is missing for this long counts as cut. Reconnecting takes a few seconds.
 pub(super) const CUT_SECONDS: u64 = 10;
 
 #[derive(Debug, Serialize)]
 pub(crate) struct Summary {
     pub(crate) totals: Totals,
     pub(crate) ring: Ring,
-    /// By name, without removed members.
+    /// Sorted by name, without removed members.
     pub(crate) nodes: Vec<NodeSummary>,
     pub(crate) transfers: Vec<Transfer>,
 }

@@ -30,7 +30,7 @@ use crate::settings::Settings;
 const KNOWN_FROM: Format = Format(2);
 /// How long a round waits for answers: less than a native client waits for one attempt.
 const PATIENCE: Duration = Duration::from_millis(800);
-/// Most clients that wait for one round: far more than people look at once.
+/// Bound on the clients that wait for one round: far more than the people who watch a cluster.
 const VIEWERS_MAX: usize = 256;
 
 /// A client that waits for an overview.
@@ -59,7 +59,7 @@ pub(crate) struct Survey {
 }
 
 struct Round {
-    /// Also the number of the round.
+    /// Also identifies the round in messages.
     began: Instant,
     awaited: BTreeSet<NodeId>,
     answers: BTreeMap<NodeId, Figures>,
@@ -125,7 +125,7 @@ impl Survey {
         true
     }
 
-    /// Keeps the history, and ends a round that is complete or out of time.
+    /// Updates the history, and ends a round that is complete or out of time.
     pub(crate) fn advance(&mut self, shell: &mut Shell<'_>) {
         let now = shell.now.monotonic;
         if now >= self.history.due() {
@@ -144,8 +144,9 @@ impl Survey {
     fn figures(&mut self, shell: &Shell<'_>) -> Figures {
         self.history.observe(shell.now, self.own, shell.node, shell.totals());
         let disk = self.engine.statistics();
-        let disk =
-            disk.inspect_err(|error| tracing::warn!(%error, "the database gives no figures"));
+        let disk = disk.inspect_err(
+            |error| tracing::warn!(%error, "cannot read the statistics of the database"),
+        );
         let (free_bytes, stopped) = disk.map_or((None, false), |d| (d.free_bytes, d.stopped));
         Figures {
             version: env!("CARGO_PKG_VERSION").to_owned(),
@@ -221,7 +222,7 @@ impl Shell<'_> {
         self.links.send_to_node(to, Lane::Foreground(0), frame);
     }
 
-    /// Without an overview, the client is refused as one too many.
+    /// `None` refuses the client because too many are waiting.
     fn answer(&mut self, viewer: Viewer, overview: Option<&Arc<Overview>>) {
         match viewer {
             Viewer::Task(answer) => {

@@ -30,7 +30,7 @@ pub(crate) fn gigabytes(bytes: u64) -> String {
     decimal(bytes as f64 / 1e9)
 }
 
-/// A share in percent. Only none is 0, and only all is 100.
+/// A share in percent. Rounding never gives 0 or 100.
 pub(crate) fn percent(part: u64, all: u64) -> u64 {
     match part {
         0 => 0,

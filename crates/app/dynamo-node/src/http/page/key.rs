@@ -77,7 +77,8 @@ impl FoundKey {
         self.explanation.replicas.iter().find(|replica| has_told(replica) && !replica.behind)
     }
 
-    /// Hints are not part of the merge, so nothing proves this of a version that only they hold.
+    /// Whether some replica holds the version and a current replica does not. A version that only
+    /// hints hold never counts as replaced, because hints are not part of the merge.
     fn is_replaced(&self, version: &SiblingView) -> bool {
         self.explanation.replicas.iter().any(|replica| holds(replica, version))
             && self.current().is_some_and(|replica| !holds(replica, version))

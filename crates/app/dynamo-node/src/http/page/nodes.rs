@@ -10,7 +10,7 @@ use crate::overview::Overview;
 use crate::overview::summary::{NodeSummary, Presence};
 use crate::overview::words::{count, decimal, duration, gigabytes, number};
 
-/// So many rows fit beside the ring.
+/// This many rows fit beside the ring.
 const ROWS_MAX: usize = 12;
 
 pub(super) fn section(overview: &Overview) -> Html {
@@ -132,7 +132,7 @@ fn zone(overview: &Overview, name: &str, nodes: &[&NodeSummary]) -> Html {
 }
 
 fn link(node: &NodeSummary) -> String {
-    // A search with a slash is one for a key.
+    // A search for a name with a slash would look for a key.
     let text = if node.name.contains('/') { &node.id } else { &node.name };
     format!("?q={}", utf8_percent_encode(text, NON_ALPHANUMERIC))
 }

@@ -26,7 +26,7 @@ const PITCH_MAX: f64 = 22.0;
 /// The opening for the labels, as a share of a turn.
 const OPENING: f64 = 0.08;
 
-/// A mark that stands for several partitions shows the greatest.
+/// A mark that stands for several partitions shows the worst. The variants go from best to worst.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Mark {
     Empty,

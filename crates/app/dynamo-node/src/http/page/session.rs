@@ -1,6 +1,6 @@
 //! The cookie of a browser that has signed in. It opens the page and no other route.
 //!
-//! The cookie is the time of its end and a seal. The seal covers that time and the token's digest,
+//! The cookie holds its expiry time and a seal. The seal covers that time and the token's digest,
 //! under a key from the cluster secret. So every node with that token accepts the cookie, none stores
 //! it, and removing the token ends the session.
 
