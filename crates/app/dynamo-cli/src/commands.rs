@@ -27,7 +27,7 @@ use crate::arguments::{Arguments, Command};
 use crate::{client_file, clock, help, output};
 
 /// How long the client may take to close its connections.
-const GOODBYE: Duration = Duration::from_millis(20);
+const CLOSE_TIMEOUT: Duration = Duration::from_millis(20);
 /// How long an attempt of `import`, `export` or `verify` may take. It waits behind megabytes of
 /// other objects, and repeating it early would only lengthen that queue.
 const BULK_ATTEMPT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -62,13 +62,13 @@ pub async fn run(mut arguments: Arguments) -> anyhow::Result<ExitCode> {
     if let Some(timeout) = timeout.as_deref() {
         config.connect_timeout = config.connect_timeout.min(*timeout);
     }
-    let patience = humantime::format_duration(config.connect_timeout);
+    let limit = humantime::format_duration(config.connect_timeout);
     let client = Client::connect(config).await;
     if let Some(timeout) = timeout {
         *timeout = timeout.saturating_sub(clock::now() - began);
     }
     let client = client.with_context(|| {
-        format!("cannot connect within {patience} to the cluster of {}", path.display())
+        format!("cannot connect within {limit} to the cluster of {}", path.display())
     })?;
     let result = match arguments.command {
         Command::Put(put) => object::put(&client, put).await,
@@ -91,7 +91,7 @@ pub async fn run(mut arguments: Arguments) -> anyhow::Result<ExitCode> {
         }
     };
     // This is long enough to tell the nodes. The user need not wait for their confirmations.
-    drop(tokio::time::timeout(GOODBYE, client.close()).await);
+    drop(tokio::time::timeout(CLOSE_TIMEOUT, client.close()).await);
     result
 }
 

@@ -155,13 +155,13 @@ pub fn write_line(line: &Line) -> String {
         Err(_) => json.key_base64 = Some(STANDARD.encode(line.key.as_bytes())),
     }
     let Value { bytes, content_type } = &line.value;
-    let said = std::str::from_utf8(content_type).ok();
-    let raw = std::str::from_utf8(bytes).ok().and_then(|text| as_raw(text, said));
+    let declared = std::str::from_utf8(content_type).ok();
+    let raw = std::str::from_utf8(bytes).ok().and_then(|text| as_raw(text, declared));
     match &raw {
         Some(raw) => json.value = Some(raw),
         None => {
             json.value_base64 = Some(STANDARD.encode(bytes));
-            json.content_type_base64 = said.is_none().then(|| STANDARD.encode(content_type));
+            json.content_type_base64 = declared.is_none().then(|| STANDARD.encode(content_type));
             json.content_type = Some(String::from_utf8_lossy(content_type).into_owned());
         }
     }
@@ -216,8 +216,8 @@ mod tests {
         let json = line(r#"{"key":"k","value": {"b": 1.50, "a": "x \" y" } }"#);
         assert_eq!(json.value, value(r#"{"b":1.50,"a":"x \" y"}"#, JSON));
         assert_eq!(line(r#"{"key":"k","value":null}"#).value, value("null", JSON));
-        let said = line(r#"{"key":"k","value_base64":"aGk=","content_type":"image/png"}"#);
-        assert_eq!(said.value, value("hi", "image/png"));
+        let declared = line(r#"{"key":"k","value_base64":"aGk=","content_type":"image/png"}"#);
+        assert_eq!(declared.value, value("hi", "image/png"));
         assert_eq!(line(r#"{"key_base64":"/w==","value":1}"#).key.as_bytes()[..], [0xff]);
     }
 

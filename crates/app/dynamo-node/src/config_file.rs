@@ -394,7 +394,7 @@ mod tests {
     }
 
     #[test]
-    fn paths_belong_to_the_place_that_names_them() {
+    fn relative_paths_start_at_the_file_or_the_working_directory() {
         let settings = load_text("data = \"d\"", &[("DYNAMO_IDENTITY", "i")], &[]).unwrap();
         assert!(settings.data.is_absolute() && settings.data.ends_with("d"));
         assert_eq!(settings.identity, Path::new("/work/i"));

@@ -255,7 +255,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_that_is_no_genesis_is_refused_by_name() {
+    fn an_invalid_genesis_is_refused_with_its_file_name() {
         let text = render(&sample());
         for (from, to, expected) in [
             ("replication = 3", "replication = 9", "`replication` is out of range"),

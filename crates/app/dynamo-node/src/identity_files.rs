@@ -135,13 +135,13 @@ pub fn read(directory: &Path, ca_fingerprint: &[u8; 32]) -> Result<NodeIdentity,
         warn_if_exposed(path);
     }
 
-    let unsound = |path: &Path| {
+    let invalid = |path: &Path| {
         let path = path.to_owned();
         move |source| IdentityError::Certificate { path, source }
     };
-    let digest = public_key_digest(&certificate).map_err(unsound(&certificate_path))?;
+    let digest = public_key_digest(&certificate).map_err(invalid(&certificate_path))?;
     let node = node_id(digest);
-    let identity = Identity::from_pem(&certificate, &key).map_err(unsound(&key_path))?;
+    let identity = Identity::from_pem(&certificate, &key).map_err(invalid(&key_path))?;
     // TLS would refuse a wrong key only later, with an error that helps nobody.
     let unreadable = |source| IdentityError::Key { path: key_path.clone(), source };
     let key = PeerKey::from_pem(&String::from_utf8_lossy(&key)).map_err(unreadable)?;
@@ -153,11 +153,11 @@ pub fn read(directory: &Path, ca_fingerprint: &[u8; 32]) -> Result<NodeIdentity,
         let found = peer.dns_name();
         return Err(IdentityError::OtherName { path: certificate_path, found, expected: node });
     }
-    let authority_digest = public_key_digest(&authority).map_err(unsound(&authority_path))?;
+    let authority_digest = public_key_digest(&authority).map_err(invalid(&authority_path))?;
     if authority_digest != *ca_fingerprint {
         return Err(IdentityError::OtherAuthority { path: authority_path });
     }
-    let trust = Trust::from_pem(&authority).map_err(unsound(&authority_path))?;
+    let trust = Trust::from_pem(&authority).map_err(invalid(&authority_path))?;
     let secret = parse_secret(&secret).ok_or(IdentityError::Secret { path: secret_path })?;
     Ok(NodeIdentity { node, identity, trust, secret })
 }

@@ -285,7 +285,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_made_is_what_a_node_reads() {
+    fn nodes_can_read_the_created_files() {
         let directory = tempfile::tempdir().unwrap();
         let plan = plan(directory.path(), 3);
         let made = create(&plan).unwrap();

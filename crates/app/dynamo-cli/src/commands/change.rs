@@ -36,7 +36,7 @@ async fn plan(client: &Client, arguments: PlanArguments) -> anyhow::Result<ExitC
     show(&plan, &view)?;
     output::line(&format!(
         "nothing is done yet; do it with: dynamo cluster commit{} --plan {:032x}",
-        typed(&change),
+        options_text(&change),
         plan.plan
     ))?;
     Ok(ExitCode::SUCCESS)
@@ -57,7 +57,7 @@ async fn commit(client: &Client, arguments: CommitArguments) -> anyhow::Result<E
         bail!(
             "nothing was changed: the cluster has changed since plan {wanted:032x} was made, or \
              that plan had other changes; see the new plan with `dynamo cluster plan{}`",
-            typed(&change)
+            options_text(&change)
         );
     }
     if wanted.is_none() && !yes {
@@ -68,11 +68,11 @@ async fn commit(client: &Client, arguments: CommitArguments) -> anyhow::Result<E
         confirm_reachable(&change.remove, &view).await?;
     }
     let done = client.commit_change(&planned).await;
-    committed(&advised(done)?, &view, json)
+    committed(&with_advice(done)?, &view, json)
 }
 
 async fn cancel(client: &Client, arguments: &JsonArguments) -> anyhow::Result<ExitCode> {
-    let moves = advised(client.cancel_moves().await)?;
+    let moves = with_advice(client.cancel_moves().await)?;
     if arguments.json {
         output::json(&dynamo_json::cancelled(moves))?;
     } else {
@@ -87,7 +87,7 @@ async fn force(client: &Client, arguments: ForceArguments) -> anyhow::Result<Exi
     let ForceArguments { given_up, yes, json } = arguments;
     let view = client.cluster().await?;
     if !yes {
-        let plan = advised(client.force_moves(given_up.clone(), false).await)?;
+        let plan = with_advice(client.force_moves(given_up.clone(), false).await)?;
         show(&plan, &view)?;
         if given_up.is_empty() {
             confirm("force the stuck partitions, without giving up a node?").await?;
@@ -101,11 +101,11 @@ async fn force(client: &Client, arguments: ForceArguments) -> anyhow::Result<Exi
         confirm_reachable(&given_up, &view).await?;
     }
     let done = client.force_moves(given_up, true).await;
-    committed(&advised(done)?, &view, json)
+    committed(&with_advice(done)?, &view, json)
 }
 
 /// If the outcome is unknown, advises the user how to find out what happened.
-fn advised<T>(done: Result<T, ChangeError>) -> anyhow::Result<T> {
+fn with_advice<T>(done: Result<T, ChangeError>) -> anyhow::Result<T> {
     match done {
         Err(error @ ChangeError::OutcomeUnknown) => bail!(
             "{error}; it was not tried again: `dynamo cluster` and `dynamo transfers` show whether it \
@@ -214,7 +214,7 @@ fn departure(old: &str, view: &ClusterView) -> anyhow::Result<ClusterChange> {
 }
 
 /// The options for the same changes, for the user to type again.
-fn typed(arguments: &ChangeArguments) -> String {
+fn options_text(arguments: &ChangeArguments) -> String {
     let ChangeArguments { join, leave, remove, replace, weight, zone } = arguments;
     let mut text = String::new();
     let mut add = |option: &str, value: &str| {

@@ -87,16 +87,16 @@ fn verdict(explanation: &Explanation, names: &Names) -> String {
     if explanation.agrees() {
         return "all replicas agree".to_owned();
     }
-    let told = |replica: &ReplicaView| {
+    let has_answered = |replica: &ReplicaView| {
         matches!(replica.state, ReplicaState::Present | ReplicaState::Missing)
     };
     let mut parts = Vec::new();
     if explanation.behind().next().is_some() {
         parts.push(format!("behind: {}", names.join(explanation.behind(), ", ")));
-    } else if explanation.replicas.iter().any(told) {
+    } else if explanation.replicas.iter().any(has_answered) {
         parts.push("the replicas that answered agree".to_owned());
     }
-    let silent = explanation.replicas.iter().filter(|replica| !told(replica));
+    let silent = explanation.replicas.iter().filter(|replica| !has_answered(replica));
     let silent = names.join(silent.map(|replica| replica.node), ", ");
     if !silent.is_empty() {
         parts.push(format!("unknown: {silent}"));

@@ -17,7 +17,7 @@ use crate::progress::Progress;
 use crate::{export_file, output};
 
 /// Bytes of the objects that are read at once: half of what a node lets wait for one client.
-const AT_ONCE_BYTES: usize = 16 << 20;
+const IN_FLIGHT_BYTES_MAX: usize = 16 << 20;
 
 struct Export<'a> {
     client: &'a Client,
@@ -100,7 +100,7 @@ async fn write_all(
         progress: Progress::new("objects", None),
         reads: VecDeque::new(),
         // Begin with one read at a time: the objects may be large.
-        typical_bytes: AT_ONCE_BYTES,
+        typical_bytes: IN_FLIGHT_BYTES_MAX,
         missing: 0,
     };
     while let Some(keys) = list.next_page().await.context("cannot list the keys")? {
@@ -129,7 +129,7 @@ async fn write_all(
 impl Export<'_> {
     fn has_room(&self, concurrency: usize) -> bool {
         let bytes = (self.reads.len() + 1) * self.typical_bytes;
-        self.reads.is_empty() || self.reads.len() < concurrency && bytes <= AT_ONCE_BYTES
+        self.reads.is_empty() || self.reads.len() < concurrency && bytes <= IN_FLIGHT_BYTES_MAX
     }
 
     fn begin(&mut self, key: Key) {

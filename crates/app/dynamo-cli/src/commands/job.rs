@@ -17,7 +17,7 @@ use crate::import_file::{self, Entry, Object};
 use crate::ndjson::Value;
 
 /// Bound on the objects that are read ahead: enough to keep all workers busy.
-const READ_AHEAD: usize = 256;
+const READ_AHEAD_MAX: usize = 256;
 /// Bound on the bytes of all objects that are read and not finished, unless one alone is larger.
 /// A link of 20 Mbit/s carries them within the timeout of an attempt.
 const BYTES_MAX: usize = 8 << 20;
@@ -40,7 +40,7 @@ pub(super) async fn run(path: &Path, concurrency: u16, jobs: &mut impl Jobs) -> 
     } else {
         Box::new(File::open(path).with_context(|| format!("cannot read {}", path.display()))?)
     };
-    let (sender, mut entries) = mpsc::channel(READ_AHEAD);
+    let (sender, mut entries) = mpsc::channel(READ_AHEAD_MAX);
     let reading = tokio::task::spawn_blocking(move || {
         let memory = Arc::new(Memory::default());
         import_file::read(file, |entry| {

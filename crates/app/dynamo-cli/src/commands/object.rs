@@ -32,7 +32,8 @@ pub(super) async fn put(client: &Client, arguments: PutArguments) -> anyhow::Res
         .put(&arguments.object.bucket, &key, value)
         .content_type(arguments.content_type.into_bytes());
     if arguments.replace {
-        let seen = prepared(client.get(&arguments.object.bucket, &key), &arguments.request).await;
+        let seen =
+            with_options(client.get(&arguments.object.bucket, &key), &arguments.request).await;
         let seen = seen.context("nothing was written: cannot read the versions to replace")?;
         put = put.context(seen.context);
     }
@@ -98,7 +99,7 @@ pub(super) async fn get(
     config: Option<&Path>,
 ) -> anyhow::Result<ExitCode> {
     let key = arguments.object.key()?;
-    let mut get = prepared(client.get(&arguments.object.bucket, &key), &arguments.request);
+    let mut get = with_options(client.get(&arguments.object.bucket, &key), &arguments.request);
     if let Some(r) = arguments.r {
         get = get.r(r);
     }
@@ -131,7 +132,7 @@ pub(super) async fn get(
 }
 
 /// Applies the options of the request to a get.
-fn prepared(mut get: Get, request: &RequestArguments) -> Get {
+fn with_options(mut get: Get, request: &RequestArguments) -> Get {
     if request.strict {
         get = get.strict();
     }

@@ -23,50 +23,51 @@ pub(super) async fn transfers(
     client: &Client,
     arguments: &TransfersArguments,
 ) -> anyhow::Result<ExitCode> {
-    let asked = Asked::new(client, arguments.node.as_deref()).await?;
+    let source = Source::new(client, arguments.node.as_deref()).await?;
     if arguments.watch {
-        return watch(&asked, arguments.json).await;
+        return watch(&source, arguments.json).await;
     }
-    let view = asked.again().await?;
+    let view = source.fetch().await?;
     if arguments.json {
         output::json(&dynamo_json::transfers(&view))?;
     } else {
-        show(&view, &asked)?;
+        show(&view, &source)?;
     }
     Ok(ExitCode::SUCCESS)
 }
 
 /// Shows the progress until all transfers are done. As JSON, prints a line whenever something has
 /// changed.
-async fn watch(asked: &Asked<'_>, as_json: bool) -> anyhow::Result<ExitCode> {
-    let mut view = asked.again().await?;
+async fn watch(source: &Source<'_>, as_json: bool) -> anyhow::Result<ExitCode> {
+    let mut view = source.fetch().await?;
     // Partitions that were settled before say nothing about the pace.
     let mut settled_before = view.settled;
     let open = view.partitions.saturating_sub(view.settled);
     let mut progress =
         (!as_json).then(|| Progress::new("more partitions settled", Some(open.into())));
-    let mut told = None;
+    let mut reported = None;
     let mut printed: Option<TransfersView> = None;
     loop {
         if let Some(progress) = &mut progress {
             settled_before = settled_before.min(view.settled);
             let done = view.settled - settled_before;
-            let now = (stages(&view), view.leaving.clone(), asked.left_over(&view));
-            if told.as_ref() != Some(&now) {
+            let now = (stages(&view), view.leaving.clone(), source.orphaned_data(&view));
+            if reported.as_ref() != Some(&now) {
                 let open = view.partitions.saturating_sub(view.settled);
-                progress.note(&(asked.summary(&view) + &time_left(progress.elapsed(), done, open)));
-                told = Some(now);
+                progress
+                    .note(&(source.summary(&view) + &time_left(progress.elapsed(), done, open)));
+                reported = Some(now);
             }
             progress.set(done.into());
         } else if printed.as_ref() != Some(&view) {
             output::json(&dynamo_json::transfers(&view))?;
             printed = Some(view.clone());
         }
-        if asked.is_still(&view) {
+        if source.is_done(&view) {
             break;
         }
         tokio::time::sleep(WATCH_INTERVAL).await;
-        view = asked.again().await?;
+        view = source.fetch().await?;
     }
     if let Some(progress) = progress {
         progress.finish();
@@ -84,13 +85,13 @@ fn time_left(elapsed: Duration, done: u32, open: u32) -> String {
 }
 
 /// The node that is asked, and the members' names for people.
-struct Asked<'a> {
+struct Source<'a> {
     client: &'a Client,
     node: Option<NodeId>,
     names: Names,
 }
 
-impl<'a> Asked<'a> {
+impl<'a> Source<'a> {
     async fn new(client: &'a Client, node: Option<&str>) -> anyhow::Result<Self> {
         let view = client.cluster().await?;
         let node = match node {
@@ -103,7 +104,7 @@ impl<'a> Asked<'a> {
         Ok(Self { client, node, names: Names::new(view) })
     }
 
-    async fn again(&self) -> Result<TransfersView, DescribeError> {
+    async fn fetch(&self) -> Result<TransfersView, DescribeError> {
         match self.node {
             Some(node) => self.client.transfers_at(node).await,
             None => self.client.transfers().await,
@@ -114,10 +115,10 @@ impl<'a> Asked<'a> {
         self.names.join(nodes.iter().copied(), " ")
     }
 
-    fn is_still(&self, view: &TransfersView) -> bool {
-        let has_left_over = self.node.is_some() && view.left_over.partitions > 0;
+    fn is_done(&self, view: &TransfersView) -> bool {
+        let has_orphaned_data = self.node.is_some() && view.left_over.partitions > 0;
         let is_settled = view.transfers.is_empty() && view.settled >= view.partitions;
-        is_settled && view.leaving.is_empty() && !has_left_over
+        is_settled && view.leaving.is_empty() && !has_orphaned_data
     }
 
     /// The progress of all transfers, in one line.
@@ -131,11 +132,11 @@ impl<'a> Asked<'a> {
         if !view.leaving.is_empty() {
             text.push_str(&format!("; still leaving: {}", self.all(&view.leaving)));
         }
-        text + &self.left_over(view)
+        text + &self.orphaned_data(view)
     }
 
     /// The orphaned data on the node that `--node` names, or an empty text.
-    fn left_over(&self, view: &TransfersView) -> String {
+    fn orphaned_data(&self, view: &TransfersView) -> String {
         let (Some(node), view) = (self.node, &view.left_over) else { return String::new() };
         if view.partitions == 0 {
             return String::new();
@@ -156,21 +157,21 @@ fn stages(view: &TransfersView) -> BTreeMap<String, usize> {
     stages
 }
 
-fn show(view: &TransfersView, asked: &Asked<'_>) -> anyhow::Result<()> {
-    output::line(&asked.summary(view))?;
+fn show(view: &TransfersView, source: &Source<'_>) -> anyhow::Result<()> {
+    output::line(&source.summary(view))?;
     if view.transfers.is_empty() {
         return Ok(());
     }
     let row = |transfer: &TransferView| {
         let waiting = |(node, with): &(NodeId, NodeId)| {
-            format!("{}<>{}", asked.names.of(*node), asked.names.of(*with))
+            format!("{}<>{}", source.names.of(*node), source.names.of(*with))
         };
         let waiting: Vec<String> = transfer.waiting.iter().map(waiting).collect();
         vec![
             transfer.partition.0.to_string(),
             transfer.stage.clone(),
-            asked.all(&transfer.current),
-            asked.all(&transfer.next),
+            source.all(&transfer.current),
+            source.all(&transfer.next),
             if waiting.is_empty() { "-".to_owned() } else { waiting.join(" ") },
             transfer.records.map_or_else(|| "-".to_owned(), |records| records.to_string()),
         ]

@@ -71,7 +71,7 @@ fn a_commit_asks_first_and_anything_but_a_yes_is_a_no() {
 }
 
 #[test]
-fn a_plan_that_was_looked_at_is_committed_without_asking_while_it_is_still_the_same() {
+fn an_unchanged_plan_is_committed_by_its_id_without_asking() {
     let store = FakeStore::start(2);
     let plan = json(&store.dynamo(&["cluster", "plan", "--join", "node-3", "--json"]).stdout);
     let id = plan["plan"].as_str().unwrap().to_owned();
@@ -167,7 +167,7 @@ fn on_a_terminal_removing_a_reachable_node_needs_its_name() {
 }
 
 #[test]
-fn moves_are_cancelled_and_forced() {
+fn transfers_are_cancelled_and_forced() {
     let store = FakeStore::start(3);
     store.begin_moves(5);
     let cancelled = store.dynamo(&["cluster", "cancel"]);
@@ -189,7 +189,7 @@ fn moves_are_cancelled_and_forced() {
 }
 
 #[test]
-fn what_a_certain_node_keeps_for_others_is_shown_and_waited_for() {
+fn the_orphaned_data_of_a_named_node_is_shown_and_awaited() {
     let store = FakeStore::start(2);
     store.begin_moves(2);
     for node in ["node-2", "0000000000000002"] {
@@ -211,7 +211,7 @@ fn what_a_certain_node_keeps_for_others_is_shown_and_waited_for() {
 }
 
 #[test]
-fn transfers_are_shown_until_nothing_moves() {
+fn transfers_are_shown_until_all_are_done() {
     let store = FakeStore::start(2);
     store.begin_moves(2);
     let shown = store.dynamo(&["transfers"]);

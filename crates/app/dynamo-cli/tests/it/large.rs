@@ -3,7 +3,7 @@
 use crate::fake_store::{FakeStore, text};
 
 #[test]
-fn an_object_that_fits_into_no_reply_ends_no_export() {
+fn an_export_continues_after_an_object_too_large_for_a_reply() {
     let store = FakeStore::start(1);
     for key in ["a", "b", "c"] {
         store.add("bucket", key.as_bytes(), "1", "application/json");

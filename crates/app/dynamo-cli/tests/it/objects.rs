@@ -159,7 +159,7 @@ fn keys_are_listed_up_to_the_limit() {
 }
 
 #[test]
-fn what_is_not_named_stays_as_it_is_in_a_bucket() {
+fn bucket_settings_without_an_option_stay_unchanged() {
     let store = FakeStore::start(1);
     let set = store.dynamo(&["bucket", "set", "s", "--profile", "timestamp"]);
     assert!(set.status.success(), "{}", text(&set.stderr));
@@ -197,7 +197,7 @@ fn a_refusal_says_why_and_ends_with_1() {
 }
 
 #[test]
-fn an_explanation_says_who_is_behind() {
+fn an_explanation_shows_the_stale_replicas() {
     let store = FakeStore::start(3);
     store.add("carts", b"k", "milk", "text/plain");
     let all = store.dynamo(&["explain", "carts", "k"]);

@@ -205,7 +205,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_left_out_is_the_profiles_default() {
+    fn omitted_settings_take_the_profiles_defaults() {
         let settings =
             parse_settings(br#"{"profile":"read-engine"}"#, &bucket(), &facts()).unwrap();
         assert_eq!((settings.r, settings.w), (1, 3));
@@ -221,7 +221,7 @@ mod tests {
     }
 
     #[test]
-    fn settings_that_cannot_be_are_refused_with_the_reason() {
+    fn invalid_settings_are_refused_with_the_reason() {
         for (body, expected) in [
             ("", "EOF"),
             ("[]", "invalid"),

@@ -89,7 +89,7 @@ pub(super) async fn plan(
 ) -> Result<Response<Body>, Problem> {
     let bytes = receive(&state, request).await?;
     let PlanRequestBody { changes } = parse(&bytes)?;
-    let changes = understood(changes)?;
+    let changes = convert(changes)?;
     plan_response(ask(&state, StoreRequest::PlanChange { changes }, false).await?)
 }
 
@@ -100,7 +100,7 @@ pub(super) async fn commit(
 ) -> Result<Response<Body>, Problem> {
     let bytes = receive(&state, request).await?;
     let CommitRequestBody { changes, plan } = parse(&bytes)?;
-    let changes = understood(changes)?;
+    let changes = convert(changes)?;
     let plan = parse_plan(&plan)?;
     plan_response(ask(&state, StoreRequest::CommitChange { changes, plan }, true).await?)
 }
@@ -169,7 +169,7 @@ fn parse<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Problem> {
     body::parse_json(bytes).map_err(malformed)
 }
 
-fn understood(changes: Vec<ChangeBody>) -> Result<Vec<ClusterChange>, Problem> {
+fn convert(changes: Vec<ChangeBody>) -> Result<Vec<ClusterChange>, Problem> {
     if changes.len() > CHANGES_MAX {
         return Err(malformed(format!("at most {CHANGES_MAX} changes can be made at once")));
     }
@@ -192,7 +192,7 @@ mod tests {
         let PlanRequestBody { changes } = parse(body).unwrap();
         let node = || "node-1".to_owned();
         assert_eq!(
-            understood(changes).unwrap(),
+            convert(changes).unwrap(),
             [
                 ClusterChange::Join { node: "node-6".into() },
                 ClusterChange::Leave { node: "node-2".into() },
@@ -204,7 +204,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_meant_is_refused_with_the_reason() {
+    fn a_malformed_change_is_refused_with_the_reason() {
         for (body, expected) in [
             ("", "EOF"),
             ("{}", "missing field `changes`"),
@@ -220,7 +220,7 @@ mod tests {
             assert!(refused.detail.contains(expected), "{body}: {}", refused.detail);
         }
         let many = (0..=CHANGES_MAX).map(|_| ChangeBody::Join("a".into())).collect();
-        assert!(understood(many).unwrap_err().detail.contains("at most 256"));
+        assert!(convert(many).unwrap_err().detail.contains("at most 256"));
     }
 
     #[test]

@@ -310,7 +310,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_made_is_a_node_that_can_join() {
+    fn an_added_node_has_all_files_to_join() {
         let place = tempfile::tempdir().unwrap();
         let directory = cluster(place.path(), &[]);
         let before = std::fs::read(directory.join("genesis.toml")).unwrap();
@@ -352,7 +352,7 @@ mod tests {
     }
 
     #[test]
-    fn what_no_node_can_be_is_refused_with_the_reason() {
+    fn an_invalid_plan_is_refused_with_the_reason() {
         let place = tempfile::tempdir().unwrap();
         let directory = cluster(place.path(), &[]);
         let check = |change: fn(&mut NodePlan), expected: &str| {

@@ -372,7 +372,7 @@ mod tests {
     }
 
     #[test]
-    fn a_text_that_is_no_machine_is_refused_with_the_reason() {
+    fn a_malformed_machine_is_refused_with_the_reason() {
         for (text, expected) in [
             ("10.0.0.1", "write a name and a host"),
             ("../a=10.0.0.1", "`../a` cannot be a node's name"),

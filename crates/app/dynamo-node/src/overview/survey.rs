@@ -27,9 +27,9 @@ use crate::native::{self, Call, NativeServer};
 use crate::settings::Settings;
 
 /// The format that introduced [`PeerMessage::AskFigures`].
-const KNOWN_FROM: Format = Format(2);
+const FIGURES_FORMAT: Format = Format(2);
 /// How long a round waits for answers: less than a native client waits for one attempt.
-const PATIENCE: Duration = Duration::from_millis(800);
+const ROUND_TIMEOUT: Duration = Duration::from_millis(800);
 /// Bound on the clients that wait for one round: far more than the people who watch a cluster.
 const VIEWERS_MAX: usize = 256;
 
@@ -83,7 +83,7 @@ impl Survey {
     /// When [`advance`](Self::advance) is due at the latest.
     pub(crate) fn wake_at(&self) -> Instant {
         let due = self.history.due();
-        self.round.as_ref().map_or(due, |round| due.min(round.began + PATIENCE))
+        self.round.as_ref().map_or(due, |round| due.min(round.began + ROUND_TIMEOUT))
     }
 
     /// Answers a client from the latest overview, or lets it wait for a round.
@@ -131,7 +131,8 @@ impl Survey {
         if now >= self.history.due() {
             self.history.observe(shell.now, self.own, shell.node, shell.totals());
         }
-        let is_over = |round: &mut Round| round.awaited.is_empty() || now >= round.began + PATIENCE;
+        let is_over =
+            |round: &mut Round| round.awaited.is_empty() || now >= round.began + ROUND_TIMEOUT;
         let Some(mut round) = self.round.take_if(is_over) else { return };
         round.answers.insert(self.own, self.figures(shell));
         let overview = Arc::new(Overview::of(self.facts(shell, round.began, round.answers)));
@@ -174,7 +175,7 @@ impl Survey {
             http_address: member.details.http_address.clone(),
             status: member.status,
             is_judged_down: node.liveness(id) == Liveness::Down,
-            is_too_old: shell.links.reaches(id) && !node.may_ask(id, KNOWN_FROM),
+            is_too_old: shell.links.reaches(id) && !node.may_ask(id, FIGURES_FORMAT),
             since: self.history.since(id).unwrap_or(time),
             figures: answers.remove(&id),
         });
@@ -199,7 +200,7 @@ impl Shell<'_> {
     fn begin_round(&mut self) -> Round {
         let began = self.now.monotonic;
         self.links.counters.overview_rounds += 1;
-        let is_asked = |id: &NodeId| self.is_member(*id) && self.node.may_ask(*id, KNOWN_FROM);
+        let is_asked = |id: &NodeId| self.is_member(*id) && self.node.may_ask(*id, FIGURES_FORMAT);
         let awaited: BTreeSet<NodeId> = self.links.nodes().filter(is_asked).collect();
         for member in &awaited {
             self.send(*member, PeerMessage::AskFigures { round: began.0 });

@@ -6,7 +6,7 @@ use std::path::Path;
 use super::*;
 
 #[test]
-fn every_default_is_understood_and_equal_to_the_machines_own() {
+fn every_default_parses_and_equals_that_of_the_state_machine() {
     let settings = Settings::defaults(Path::new("/node"));
     assert_eq!(settings.timing, Timing::default());
     assert_eq!(settings.limits, Limits::default());
@@ -14,7 +14,7 @@ fn every_default_is_understood_and_equal_to_the_machines_own() {
 }
 
 #[test]
-fn a_node_says_of_itself_what_the_genesis_says_unless_it_is_told_otherwise() {
+fn advertised_values_override_those_of_the_genesis() {
     let genesis = MemberInfo {
         node: dynamo_types::NodeId(1),
         name: "node-1".into(),
@@ -50,7 +50,7 @@ fn the_documentation_page_is_the_table() {
 }
 
 #[test]
-fn what_cannot_be_understood_is_refused_with_the_reason() {
+fn an_invalid_value_is_refused_with_the_reason() {
     let mut settings = Settings::defaults(Path::new("/"));
     for (key, text, expected) in [
         ("http.address", "nowhere", "neither `genesis` nor an address"),

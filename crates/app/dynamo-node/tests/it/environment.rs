@@ -18,7 +18,7 @@ fn run_after(cluster: &mut Cluster, number: usize, prelude: &str) {
 }
 
 #[test]
-fn a_log_that_cannot_be_written_ends_no_node() {
+fn a_node_survives_a_log_that_cannot_be_written() {
     let mut cluster = Cluster::create(3);
     run_after(&mut cluster, 1, "exec 2>/dev/full");
     assert!(cluster.terminate(1).success());

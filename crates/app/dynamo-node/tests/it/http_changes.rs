@@ -97,7 +97,7 @@ fn a_change_is_planned_and_committed() {
 }
 
 #[test]
-fn moves_are_cancelled_forced_and_shown() {
+fn transfers_are_cancelled_forced_and_shown() {
     let (node, asked) = willing();
     for body in ["", "{}"] {
         assert_eq!(post(&node, "/v1/cluster/cancel", body).json()["moves"], 5);
@@ -129,7 +129,7 @@ fn moves_are_cancelled_forced_and_shown() {
 }
 
 #[test]
-fn what_cannot_be_done_is_a_conflict_and_what_cannot_be_meant_a_bad_request() {
+fn an_impossible_change_is_a_conflict_and_a_malformed_one_a_bad_request() {
     let node = FakeNode::start(|_| {
         let detail = "planned for another cluster".to_owned();
         Some(Reply::Failed(Failure::Invalid { reason: Invalid::Change, detail }))
@@ -159,7 +159,7 @@ fn what_cannot_be_done_is_a_conflict_and_what_cannot_be_meant_a_bad_request() {
 }
 
 #[test]
-fn an_unknown_outcome_is_told_as_that() {
+fn an_unknown_outcome_is_reported_as_unknown() {
     let node =
         FakeNode::start(|_| Some(Reply::Failed(Failure::OutcomeUnknown { reached: 1, needed: 2 })));
     let unknown = post(&node, "/v1/cluster/cancel", "");
@@ -167,7 +167,7 @@ fn an_unknown_outcome_is_told_as_that() {
 }
 
 #[test]
-fn readiness_tells_where_a_node_is_on_its_way_and_a_removed_one_is_not_ready() {
+fn readiness_shows_the_membership_status_and_a_removed_node_is_not_ready() {
     let in_state = |status| {
         let status = NodeStatus { own_status: Some(status), ..NodeStatus::default() };
         let node = FakeNode::start_in(&settings(), status, |_| None);

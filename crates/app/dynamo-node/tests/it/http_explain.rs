@@ -45,7 +45,7 @@ fn explanation() -> Explanation {
 }
 
 #[test]
-fn an_explanation_names_who_is_behind() {
+fn an_explanation_names_the_stale_replicas() {
     let node = FakeNode::start(|_| Some(Reply::Explanation(explanation())));
     let response = get(node.address, "/v1/explain/carts/%ff");
     assert_eq!(response.status, 200, "{response:?}");
@@ -71,7 +71,7 @@ fn an_explanation_names_who_is_behind() {
 }
 
 #[test]
-fn who_keeps_a_hint_is_told_and_until_when_all_was_equal() {
+fn an_explanation_lists_hints_and_when_the_replicas_were_last_equal() {
     let node = FakeNode::start(|_| {
         let mut explanation = explanation();
         let siblings = explanation.replicas[0].siblings.clone();
@@ -116,7 +116,7 @@ fn a_key_is_decoded_as_anywhere_else() {
 }
 
 #[test]
-fn three_nodes_explain_the_same() {
+fn three_nodes_give_the_same_explanation() {
     let cluster = Cluster::start(3);
     let put = request(cluster.http(1), "PUT", "/v1/kv/b/k?w=3", &[], Some(b"milk"));
     assert_eq!(put.status, 204, "{put:?}");

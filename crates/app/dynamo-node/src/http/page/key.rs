@@ -29,7 +29,7 @@ impl FoundKey {
         });
         let values = values.count() as u64;
         let stale: Vec<_> = self.explanation.behind().map(name).collect();
-        let silent = replicas.iter().filter(|replica| !has_told(replica));
+        let silent = replicas.iter().filter(|replica| !has_answered(replica));
         let silent: Vec<_> = silent.map(|replica| name(replica.node)).collect();
         let fallbacks: Vec<_> = hints.iter().map(|hint| name(hint.node)).collect();
         let owners: Vec<_> = replicas.iter().map(|replica| name(replica.node)).collect();
@@ -74,7 +74,7 @@ impl FoundKey {
 
     /// A replica that has exactly the versions that remain when those of all replicas are merged.
     fn current(&self) -> Option<&ReplicaView> {
-        self.explanation.replicas.iter().find(|replica| has_told(replica) && !replica.behind)
+        self.explanation.replicas.iter().find(|replica| has_answered(replica) && !replica.behind)
     }
 
     /// Whether some replica holds the version and a current replica does not. A version that only
@@ -88,7 +88,7 @@ impl FoundKey {
         let row = |version: &&SiblingView| {
             let is_replaced = self.is_replaced(version);
             let cell = |replica: &ReplicaView| match (holds(replica, version), is_replaced) {
-                _ if !has_told(replica) => html!("<td class=quiet>{}", replica.state.name()),
+                _ if !has_answered(replica) => html!("<td class=quiet>{}", replica.state.name()),
                 (true, false) => html!("<td class='state up'>has it"),
                 (true, true) => html!("<td class='state up'>still has it"),
                 (false, false) => html!("<td class='state lacking'>lacks it"),
@@ -121,7 +121,7 @@ impl FoundKey {
     }
 }
 
-fn has_told(replica: &ReplicaView) -> bool {
+fn has_answered(replica: &ReplicaView) -> bool {
     matches!(replica.state, ReplicaState::Present | ReplicaState::Missing)
 }
 

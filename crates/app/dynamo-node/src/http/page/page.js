@@ -4,7 +4,7 @@
 /** A hidden tab shows only its title and icon. */
 const HIDDEN_REFRESH_MS = 15_000;
 /** How long the node may fail to answer before the page says so. With one interval, that is 6 s. */
-const PATIENCE_MS = 4_000;
+const TIMEOUT_MS = 4_000;
 
 /**
  * Makes the children of `shown` equal to those of `fresh`, and keeps the nodes that can stay.
@@ -54,7 +54,7 @@ function labelTab(title, icon) {
 
 async function refresh() {
   const address = `${location.search || "?"}&refresh`;
-  const response = await fetch(address, { signal: AbortSignal.timeout(PATIENCE_MS) });
+  const response = await fetch(address, { signal: AbortSignal.timeout(TIMEOUT_MS) });
   if (!response.ok) throw new Error(`the node answered ${response.status}`);
   const fresh = new DOMParser().parseFromString(await response.text(), "text/html");
   localizeTimes(fresh);
@@ -85,7 +85,7 @@ async function follow() {
   let alarm;
   while (document.body.dataset.refresh !== "0") {
     await pause();
-    alarm ??= setTimeout(showUnanswered, PATIENCE_MS);
+    alarm ??= setTimeout(showUnanswered, TIMEOUT_MS);
     try {
       await refresh();
       clearTimeout(alarm);
