@@ -198,7 +198,8 @@ impl Script {
             content_type: "text/plain".into(),
         });
         let contexts = contexts.iter().map(|context| (*context).to_owned()).collect();
-        let mutation = Mutation { name: name(key), content, contexts, request, retry, options };
+        let mutation =
+            Mutation { contexts, retry, options, ..Mutation::new(name(key), content, request) };
         self.cluster.ask_one(at, Request::Mutate(mutation)).expect("a live node answers")
     }
 

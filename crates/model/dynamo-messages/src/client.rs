@@ -112,7 +112,8 @@ pub enum Request {
     },
 }
 
-/// A put or a delete.
+/// A put or a delete. Build it from [`Mutation::new`], so that the code still compiles when puts
+/// gain a field.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Mutation {
     /// The object to change.
@@ -130,6 +131,16 @@ pub struct Mutation {
     pub retry: bool,
     /// Options that replace the bucket's settings.
     pub options: Options,
+}
+
+impl Mutation {
+    /// The first attempt at a put without a context, under the settings of its bucket.
+    #[must_use]
+    #[inline]
+    pub fn new(name: ObjectName, content: Content, request: RequestId) -> Self {
+        let options = Options::default();
+        Self { name, content, contexts: Vec::new(), request, retry: false, options }
+    }
 }
 
 /// The answer to a request.

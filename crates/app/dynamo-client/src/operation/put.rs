@@ -98,12 +98,10 @@ impl Change {
         let Self { client, name, contexts, request: id, repeats, options, course } = self;
         let request = |attempt: Attempt| {
             Request::Mutate(Mutation {
-                name: name.clone(),
-                content: content.clone(),
                 contexts: contexts.clone(),
-                request: id,
                 retry: repeats || attempt.again,
                 options: Options { timeout_ms: Some(attempt.timeout_ms), ..options },
+                ..Mutation::new(name.clone(), content.clone(), id)
             })
         };
         let (node, reply) = client.call(course, request).await?;

@@ -185,7 +185,7 @@ async fn mutate(
     content: Content,
 ) -> Result<Response<Body>, Problem> {
     let MutationTarget { name, contexts, request, retry, options } = target;
-    let mutation = Mutation { name, content, contexts, request, retry, options };
+    let mutation = Mutation { contexts, retry, options, ..Mutation::new(name, content, request) };
     let reply = state.node.ask(StoreRequest::Mutate(mutation)).await;
     match reply.map_err(|error| Problem::of_ask(error, true))? {
         Reply::Stored { context, receipt } => {

@@ -97,14 +97,8 @@ fn name(key: &'static str) -> ObjectName {
 }
 
 fn put(key: &'static str) -> Request {
-    Request::Mutate(Mutation {
-        name: name(key),
-        content: Content::Value { bytes: "v".into(), content_type: Bytes::new() },
-        contexts: Vec::new(),
-        request: RequestId(1),
-        retry: false,
-        options: Options::default(),
-    })
+    let content = Content::Value { bytes: "v".into(), content_type: Bytes::new() };
+    Request::Mutate(Mutation::new(name(key), content, RequestId(1)))
 }
 
 fn put_bucket() -> Request {

@@ -253,13 +253,13 @@ impl Cluster {
             // Only replicas may count: otherwise a faster fallback could store the value, and the
             // read would miss it.
             let strict = Options { strict: true, ..Options::default() };
+            let content =
+                Content::Value { bytes: bytes.clone(), content_type: "text/plain".into() };
+            let request = RequestId(u128::from(self.random.bits()) << 64 | 1);
             let mutation = Mutation {
-                name,
-                content: Content::Value { bytes: bytes.clone(), content_type: "text/plain".into() },
                 contexts: vec![before.context],
-                request: RequestId(u128::from(self.random.bits()) << 64 | 1),
-                retry: false,
                 options: strict,
+                ..Mutation::new(name, content, request)
             };
             let stored = self.ask_one(host, Request::Mutate(mutation));
             let after = self.ask_one(host, get);

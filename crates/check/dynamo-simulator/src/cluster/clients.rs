@@ -190,7 +190,7 @@ impl Cluster {
         let contexts: Vec<String> = known.into_iter().map(|known| known.context).collect();
         self.open_contexts(id, &name, &contexts);
         let request = id.request();
-        let mutation = Mutation { name, content, contexts, request, retry: false, options };
+        let mutation = Mutation { contexts, options, ..Mutation::new(name, content, request) };
         self.begin(client, Goal::Write(id), Request::Mutate(mutation));
     }
 

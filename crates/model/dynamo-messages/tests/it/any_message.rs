@@ -67,12 +67,10 @@ fn durability() -> impl Strategy<Value = Durability> {
 fn mutation() -> impl Strategy<Value = Mutation> {
     (name(), any_content(), vec(text(), 0..4), any::<u128>(), any::<bool>(), options()).prop_map(
         |(name, content, contexts, request, retry, options)| Mutation {
-            name,
-            content,
             contexts,
-            request: RequestId(request),
             retry,
             options,
+            ..Mutation::new(name, content, RequestId(request))
         },
     )
 }

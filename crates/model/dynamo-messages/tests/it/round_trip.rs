@@ -51,15 +51,8 @@ fn every_sample_decodes_equal() {
 
 #[test]
 fn a_value_is_a_slice_of_its_frame_and_a_name_is_not() {
-    let mutation = Mutation {
-        name: samples::name(),
-        content: Content::Value { bytes: vec![7; 100_000].into(), content_type: Bytes::new() },
-        contexts: Vec::new(),
-        request: RequestId(1),
-        retry: false,
-        options: Options::default(),
-    };
-    let request = Request::Mutate(mutation);
+    let content = Content::Value { bytes: vec![7; 100_000].into(), content_type: Bytes::new() };
+    let request = Request::Mutate(Mutation::new(samples::name(), content, RequestId(1)));
     let frame = encode_client(&ClientFrame::Request { id: 1, request });
     assert!(frame.len() < 100_500, "{} bytes around 100,000 of a value", frame.len());
     let inside = frame.as_ptr_range();

@@ -56,13 +56,12 @@ pub(crate) fn record() -> Record {
 }
 
 fn mutation() -> Mutation {
+    let content = Content::Value { bytes: "bread".into(), content_type: "text/plain".into() };
     Mutation {
-        name: name(),
-        content: Content::Value { bytes: "bread".into(), content_type: "text/plain".into() },
         contexts: vec!["abc".into(), "def".into()],
-        request: RequestId(0x0123_4567_89ab_cdef_0011_2233_4455_6677),
         retry: true,
         options: options(),
+        ..Mutation::new(name(), content, RequestId(0x0123_4567_89ab_cdef_0011_2233_4455_6677))
     }
 }
 

@@ -714,12 +714,8 @@ impl Cluster {
             None => Content::Tombstone,
         };
         Mutation {
-            name: name(key),
-            content,
             contexts: if context.is_empty() { Vec::new() } else { vec![context.to_owned()] },
-            request: RequestId(self.next_client.into()),
-            retry: false,
-            options: Options::default(),
+            ..Mutation::new(name(key), content, RequestId(self.next_client.into()))
         }
     }
 
