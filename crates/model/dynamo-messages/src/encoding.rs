@@ -20,23 +20,23 @@
 //!
 //! rkyv tolerates unused bytes, so a frame is **not** canonical: never hash or compare frames.
 //! Encoding copies a value once, and a record twice: into its canonical bytes, then into the frame.
+//!
+//! Begin with `layouts.rs`, which lists every message with its fields.
 
 mod archive;
-mod changes;
+mod bounds;
+mod codec;
 mod compact;
 mod error;
-mod explanation;
-mod fields;
-mod numbers;
-mod overview;
-mod peer;
+mod frame;
+mod layouts;
 mod repair;
-mod reply;
-mod request;
-mod transfers;
+mod tables;
+mod values;
+mod variants;
 
-pub use archive::{ClientFrame, decode_client, decode_peer, encode_client, encode_peer};
 pub use error::{DecodeError, FieldError};
+pub use frame::{ClientFrame, decode_client, decode_peer, encode_client, encode_peer};
 
 /// The version of the messages of release 0.1.0.
 #[deprecated(note = "links agree on a `dynamo_types::Format`, from `FIRST` to `NEWEST`")]

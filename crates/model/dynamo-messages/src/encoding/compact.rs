@@ -13,8 +13,8 @@ use dynamo_types::limits::{BUCKET_BYTES_MAX, KEY_BYTES_MAX};
 use dynamo_types::{ActorId, Bucket, CheckpointName, Key, ObjectName};
 use dynamo_versioning::{Dot, DotSet, Record};
 
+use super::codec::{Codec, Field, Read};
 use super::error::{DecodeError, FieldError};
-use super::fields::Fields;
 use crate::repair::Cost;
 
 /// Receives the encoded parts of a message: a buffer, or a [`Meter`] that only counts.
@@ -139,15 +139,13 @@ impl Sink for Meter {
 
 /// Reads a compact message from front to back. Errors name the message.
 pub(super) struct Reader<'a> {
-    fields: Fields<'a>,
+    field: Field<'a>,
     rest: &'a [u8],
 }
 
-type Read<T> = Result<T, DecodeError>;
-
 impl<'a> Reader<'a> {
-    pub(super) fn new(fields: Fields<'a>, body: &'a [u8]) -> Self {
-        Self { fields, rest: body }
+    pub(super) fn new(field: Field<'a>, body: &'a [u8]) -> Self {
+        Self { field, rest: body }
     }
 
     /// Ends the message. Remaining bytes are an error.
@@ -159,7 +157,7 @@ impl<'a> Reader<'a> {
     }
 
     pub(super) fn refuse(&self, why: impl Into<FieldError>) -> DecodeError {
-        self.fields.refuse("body", why)
+        self.field.refuse(why)
     }
 
     pub(super) fn take(&mut self, length: usize) -> Read<&'a [u8]> {
@@ -195,6 +193,11 @@ impl<'a> Reader<'a> {
         Err(self.refuse(FieldError::Overlong))
     }
 
+    /// Reads a variant of an enumeration without fields.
+    pub(super) fn variant<C: Codec<Flat = u8>>(&mut self) -> Read<C::Value> {
+        C::read(&self.byte()?, self.field)
+    }
+
     pub(super) fn small(&mut self) -> Read<u32> {
         let number = self.number()?;
         u32::try_from(number).map_err(|_| self.refuse(FieldError::Number(number)))
@@ -204,9 +207,7 @@ impl<'a> Reader<'a> {
     pub(super) fn count(&mut self, max: usize) -> Read<usize> {
         let number = self.number()?;
         let found = usize::try_from(number).unwrap_or(usize::MAX);
-        if found > max {
-            return Err(self.refuse(FieldError::TooMany { found, max }));
-        }
+        self.field.check_length(found, max)?;
         Ok(found)
     }
 
@@ -289,12 +290,12 @@ impl<'a> Reader<'a> {
     pub(super) fn record(&mut self) -> Read<Record> {
         let length = self.count(usize::MAX)?;
         let bytes = self.take(length)?;
-        Record::decode(&self.fields.bytes(bytes)).map_err(|why| self.refuse(why))
+        Record::decode(&self.field.slice(bytes)).map_err(|why| self.refuse(why))
     }
 
     /// Takes all remaining bytes, as a slice of the frame.
     pub(super) fn rest(&mut self) -> Bytes {
-        self.fields.bytes(core::mem::take(&mut self.rest))
+        self.field.slice(core::mem::take(&mut self.rest))
     }
 }
 
@@ -303,7 +304,7 @@ mod tests {
     use super::*;
 
     fn reader<'a>(frame: &'a Bytes) -> Reader<'a> {
-        Reader::new(Fields { message: "test", frame }, frame)
+        Reader::new(Field::body("test", frame), frame)
     }
 
     #[test]

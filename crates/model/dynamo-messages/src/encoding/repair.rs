@@ -10,12 +10,12 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 use dynamo_types::PartitionId;
-use rkyv::{Archive, Serialize};
 
-use super::archive::{Head, read};
+use super::archive::{self, Unpack};
+use super::codec::Field;
 use super::compact::{Meter, Reader, Sink};
 use super::error::DecodeError;
-use super::numbers::kind;
+use super::frame::Head;
 use crate::repair::{
     Answer, ClockDigest, Cost, PartitionRoot, Question, RepairMessage, RootsAnswer, RootsQuestion,
     SessionId, StateMessage,
@@ -24,66 +24,62 @@ use crate::repair::{
 /// The number of partitions of the largest ring.
 const PARTITIONS_MAX: usize = 1 << 16;
 
-/// The bytes that a frame adds to the cost of a message: kind and clock, the session, and the
-/// position of the body.
-pub(super) const OVERHEAD_BYTES: usize = 25;
-
-#[derive(Archive, Serialize)]
-struct RepairWire {
-    /// The session's name; 0 for roots and their answer.
-    session: u64,
-    body: Bytes,
+mod kind {
+    pub(super) const ROOTS: u8 = 24;
+    pub(super) const ROOTS_ANSWER: u8 = 25;
+    pub(super) const QUESTION: u8 = 26;
+    pub(super) const ANSWER: u8 = 27;
+    pub(super) const STATE_BY_INITIATOR: u8 = 28;
+    pub(super) const STATE_BY_RESPONDER: u8 = 29;
 }
 
 /// Whether a kind belongs to anti-entropy.
 pub(super) fn is_repair(kind: u8) -> bool {
-    (kind::REPAIR_ROOTS..=kind::REPAIR_STATE_BY_RESPONDER).contains(&kind)
+    (kind::ROOTS..=kind::STATE_BY_RESPONDER).contains(&kind)
 }
 
-pub(super) fn encode(hlc: u64, message: &RepairMessage) -> Bytes {
+pub(super) fn encode(head: Head, message: &RepairMessage) -> Bytes {
     let (kind, session) = match message {
-        RepairMessage::Roots(_) => (kind::REPAIR_ROOTS, SessionId(0)),
-        RepairMessage::RootsAnswer(_) => (kind::REPAIR_ROOTS_ANSWER, SessionId(0)),
-        RepairMessage::Question { session, .. } => (kind::REPAIR_QUESTION, *session),
-        RepairMessage::Answer { session, .. } => (kind::REPAIR_ANSWER, *session),
+        RepairMessage::Roots(_) => (kind::ROOTS, SessionId(0)),
+        RepairMessage::RootsAnswer(_) => (kind::ROOTS_ANSWER, SessionId(0)),
+        RepairMessage::Question { session, .. } => (kind::QUESTION, *session),
+        RepairMessage::Answer { session, .. } => (kind::ANSWER, *session),
         RepairMessage::State { session, by_initiator: true, .. } => {
-            (kind::REPAIR_STATE_BY_INITIATOR, *session)
+            (kind::STATE_BY_INITIATOR, *session)
         }
         RepairMessage::State { session, by_initiator: false, .. } => {
-            (kind::REPAIR_STATE_BY_RESPONDER, *session)
+            (kind::STATE_BY_RESPONDER, *session)
         }
     };
     let mut body = Vec::with_capacity(usize::try_from(message.cost().total()).unwrap_or_default());
     write(message, &mut body);
-    let mut head = Head::new(kind, hlc, body.len());
-    head.archive(&RepairWire { session: session.0, body: body.into() });
-    head.finish()
+    archive::write(head, kind, &(session.0, Bytes::from(body)))
 }
 
 pub(super) fn decode(kind: u8, body: &[u8], frame: &Bytes) -> Result<RepairMessage, DecodeError> {
     let name = match kind {
-        kind::REPAIR_ROOTS => "repair roots",
-        kind::REPAIR_ROOTS_ANSWER => "repair roots answer",
-        kind::REPAIR_QUESTION => "repair question",
-        kind::REPAIR_ANSWER => "repair answer",
-        kind::REPAIR_STATE_BY_INITIATOR | kind::REPAIR_STATE_BY_RESPONDER => "repair state",
+        kind::ROOTS => "repair roots",
+        kind::ROOTS_ANSWER => "repair roots answer",
+        kind::QUESTION => "repair question",
+        kind::ANSWER => "repair answer",
+        kind::STATE_BY_INITIATOR | kind::STATE_BY_RESPONDER => "repair state",
         _ => return Err(DecodeError::UnknownKind { kind }),
     };
-    let (wire, fields) = read::<RepairWire>(name, body, frame)?;
-    let session = SessionId(wire.session.to_native());
-    let mut reader = Reader::new(fields, &wire.body);
+    let (session, body) = archive::read::<(u64, Bytes)>(name, body)?.unpack();
+    let session = SessionId(session.to_native());
+    let mut reader = Reader::new(Field::body(name, frame), body);
     let message = match kind {
-        kind::REPAIR_ROOTS => RepairMessage::Roots(read_roots(&mut reader)?),
-        kind::REPAIR_ROOTS_ANSWER => RepairMessage::RootsAnswer(read_roots_answer(&mut reader)?),
-        kind::REPAIR_QUESTION => {
+        kind::ROOTS => RepairMessage::Roots(read_roots(&mut reader)?),
+        kind::ROOTS_ANSWER => RepairMessage::RootsAnswer(read_roots_answer(&mut reader)?),
+        kind::QUESTION => {
             RepairMessage::Question { session, question: sessions::read_question(&mut reader)? }
         }
-        kind::REPAIR_ANSWER => {
+        kind::ANSWER => {
             RepairMessage::Answer { session, answer: sessions::read_answer(&mut reader)? }
         }
         _ => RepairMessage::State {
             session,
-            by_initiator: kind == kind::REPAIR_STATE_BY_INITIATOR,
+            by_initiator: kind == kind::STATE_BY_INITIATOR,
             state: states::read(&mut reader)?,
         },
     };
@@ -144,8 +140,8 @@ fn read_roots_answer(reader: &mut Reader<'_>) -> Result<RootsAnswer, DecodeError
 
 impl RepairMessage {
     /// The bytes that the frame of each anti-entropy message takes beyond the message's
-    /// [cost](Self::cost).
-    pub const OVERHEAD_BYTES: usize = OVERHEAD_BYTES;
+    /// [cost](Self::cost): kind and clock, the session, and the position of the body.
+    pub const OVERHEAD_BYTES: usize = 25;
 
     /// The bytes that the message takes on the wire, without [`RepairMessage::OVERHEAD_BYTES`].
     #[must_use]

@@ -50,6 +50,14 @@ fn every_sample_decodes_equal() {
 }
 
 #[test]
+fn the_buffer_of_a_frame_has_exactly_its_size() {
+    for (name, frame) in samples::frames() {
+        let buffer = frame.try_into_mut().expect("nothing shares a new frame");
+        assert_eq!(buffer.capacity(), buffer.len(), "{name}");
+    }
+}
+
+#[test]
 fn a_value_is_a_slice_of_its_frame_and_a_name_is_not() {
     let content = Content::Value { bytes: vec![7; 100_000].into(), content_type: Bytes::new() };
     let request = Request::Mutate(Mutation::new(samples::name(), content, RequestId(1)));

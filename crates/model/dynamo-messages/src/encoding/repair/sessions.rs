@@ -11,6 +11,7 @@ use dynamo_types::{NodeId, RegisterTag};
 use dynamo_versioning::DotClock;
 
 use super::read_partition;
+use crate::encoding::codec::Codec;
 use crate::encoding::compact::{Reader, Sink};
 use crate::encoding::error::{DecodeError, FieldError};
 use crate::peer::KnownBy;
@@ -138,7 +139,7 @@ pub(super) fn write_answer(answer: &Answer, sink: &mut impl Sink) {
     match answer {
         Answer::Refused(why) => {
             sink.byte(tag::REFUSED);
-            sink.byte(refusal_number(*why));
+            sink.byte(Refusal::write(why));
         }
         Answer::Agreed { clock, known } => {
             write_clock((tag::AGREED, tag::AGREED_WITHOUT_CLOCK), clock.as_deref(), sink);
@@ -185,19 +186,14 @@ pub(super) fn write_answer(answer: &Answer, sink: &mut impl Sink) {
         }
         Answer::Unable { leaf, why } => {
             write_leaf(tag::UNABLE, *leaf, sink);
-            sink.byte(unable_number(*why));
+            sink.byte(Unable::write(why));
         }
     }
 }
 
 pub(super) fn read_answer(reader: &mut Reader<'_>) -> Result<Answer, DecodeError> {
     match reader.byte()? {
-        tag::REFUSED => {
-            let number = reader.byte()?;
-            let why =
-                refusal(number).ok_or_else(|| reader.refuse(FieldError::Number(number.into())))?;
-            Ok(Answer::Refused(why))
-        }
+        tag::REFUSED => Ok(Answer::Refused(reader.variant::<Refusal>()?)),
         found @ (tag::AGREED | tag::AGREED_WITHOUT_CLOCK) => {
             let clock = read_clock(found == tag::AGREED, reader)?;
             Ok(Answer::Agreed { clock, known: read_known(reader)? })
@@ -238,11 +234,7 @@ pub(super) fn read_answer(reader: &mut Reader<'_>) -> Result<Answer, DecodeError
             Ok(Answer::Settled { leaf, from, named, arrived: reader.bits(ITEMS_MAX)? })
         }
         tag::UNABLE => {
-            let leaf = reader.node()?;
-            let number = reader.byte()?;
-            let why =
-                unable(number).ok_or_else(|| reader.refuse(FieldError::Number(number.into())))?;
-            Ok(Answer::Unable { leaf, why })
+            Ok(Answer::Unable { leaf: reader.node()?, why: reader.variant::<Unable>()? })
         }
         other => Err(reader.refuse(FieldError::Number(other.into()))),
     }
@@ -307,42 +299,4 @@ fn read_register(reader: &mut Reader<'_>) -> Result<RegisterTag, DecodeError> {
 
 fn read_item(reader: &mut Reader<'_>) -> Result<ItemId, DecodeError> {
     Ok(ItemId(u64::from_le_bytes(reader.array()?)))
-}
-
-fn refusal_number(why: Refusal) -> u8 {
-    match why {
-        Refusal::Busy => 1,
-        Refusal::NoMember => 2,
-        Refusal::OtherRegister => 3,
-    }
-}
-
-fn refusal(number: u8) -> Option<Refusal> {
-    match number {
-        1 => Some(Refusal::Busy),
-        2 => Some(Refusal::NoMember),
-        3 => Some(Refusal::OtherRegister),
-        _ => None,
-    }
-}
-
-fn unable_number(why: Unable) -> u8 {
-    match why {
-        Unable::Busy => 1,
-        Unable::NoLeaf => 2,
-        Unable::Unreadable => 3,
-        Unable::TooLarge => 4,
-        Unable::Duplicates => 5,
-    }
-}
-
-fn unable(number: u8) -> Option<Unable> {
-    match number {
-        1 => Some(Unable::Busy),
-        2 => Some(Unable::NoLeaf),
-        3 => Some(Unable::Unreadable),
-        4 => Some(Unable::TooLarge),
-        5 => Some(Unable::Duplicates),
-        _ => None,
-    }
 }

@@ -1,8 +1,8 @@
 //! The encoding of messages that exchange records: a tag, then the fields in order.
 
+use crate::encoding::bounds::SIBLINGS_MAX;
 use crate::encoding::compact::{Reader, Sink};
 use crate::encoding::error::{DecodeError, FieldError};
-use crate::encoding::reply::SIBLINGS_MAX;
 use crate::repair::{StateMessage, StateRecord};
 
 /// The largest number of records in one message. Not even a frame of tiny records holds more.

@@ -1,0 +1,368 @@
+//! The kind of every message, and its fields in their order on the wire, each with its
+//! [codec](Codec).
+//!
+//! Released rows never change, and a kind is never reused. Each direction has its own range of
+//! kinds, so a receiver refuses a message that was meant for the other side.
+
+use alloc::vec::Vec;
+use core::time::Duration;
+
+use bytes::Bytes;
+use dynamo_types::limits::{
+    CONTENT_TYPE_BYTES_MAX, CONTEXT_TEXT_BYTES_MAX, CONTEXTS_PER_PUT_MAX, KEY_BYTES_MAX,
+    LIST_LIMIT_MAX,
+};
+use dynamo_types::{
+    ActorId, Bucket, BucketSettings, CheckpointName, ClusterId, Durability, Format, Instant, Key,
+    NodeId, ObjectName, PartitionId, Position, Profile, Reconciliation, RegisterTag, Replication,
+    RequestId, WallTime,
+};
+use dynamo_versioning::{BodyDigest, Content, Dot, DotSet, Record, VersionsDigest};
+use rkyv::Archived;
+
+use super::archive::{self, Unpack};
+use super::bounds::*;
+use super::codec::{Bounded, Codec, Field, First, List, Read, Text};
+use super::error::{DecodeError, FieldError};
+use super::frame::{Head, Message};
+use super::repair;
+use super::tables::{codec, messages, read_fields, structures, tuples};
+use super::values::OptionalTag;
+use super::variants::OptionalHint;
+use crate::client::*;
+use crate::peer::*;
+
+/// The kind of [`PeerMessage::ForwardReply`], whose archive is that of its reply.
+pub(super) const FORWARD_REPLY: u8 = 6;
+/// The lowest kind of a reply to a client.
+pub(super) const FIRST_REPLY: u8 = 128;
+
+// Between nodes. Anti-entropy has the kinds 24 to 29.
+messages! {
+    PeerMessage {
+        1 "write" => Write(write: ReplicaWrite),
+        2 "write reply" => WriteReply(reply: ReplicaWriteReply),
+        3 "read" => Read(read: ReplicaRead),
+        4 "read reply" => ReadReply(reply: ReplicaReadReply),
+        5 "forward" => Forward { operation: OperationId, remaining_ms: u32, mutation: Mutation },
+        7 "scan" => Scan(scan: ReplicaScan),
+        8 "scan reply" => ScanReply(reply: ReplicaScanReply),
+        9 "buckets" => Buckets {
+            acknowledge: Option<OperationId>,
+            entries: List<BucketEntry, BUCKETS_MAX>,
+        },
+        10 "buckets stored" => BucketsStored { operation: OperationId },
+        11 "ask bucket" => AskBucket { bucket: Bucket },
+        12 "ask collected" => AskCollected(question: AskCollected),
+        13 "collected" => Collected { operation: OperationId, dots: List<Dot, SIBLINGS_MAX> },
+        14 "clock reports" => ClockReports {
+            number: u64,
+            reports: List<ClockReport, CLOCK_REPORTS_MAX>,
+        },
+        15 "clock reports stored" => ClockReportsStored { number: u64 },
+        16 "known checkpoints" => KnownCheckpoints {
+            known: List<(PartitionId, Checkpoints), CLOCK_REPORTS_MAX>,
+            wanted: List<PartitionId, CLOCK_REPORTS_MAX>,
+        },
+        20 "gossip" => Gossip { bytes: Bounded<GOSSIP_BYTES_MAX> },
+        21 "buckets fingerprint" => BucketsFingerprint { fingerprint: u128 },
+        22 "bucket groups" => BucketGroups { groups: List<u128, BUCKET_GROUPS_MAX> },
+        23 "ask bucket groups" => AskBucketGroups { groups: u64 },
+        30 "registers" => Registers { registers: List<RegisterEntry, REGISTERS_PER_MESSAGE> },
+        31 "registers fingerprint" => RegistersFingerprint { fingerprint: u128 },
+        32 "register groups" => RegisterGroups { groups: List<u128, REGISTER_GROUPS_MAX> },
+        33 "ask register groups" => AskRegisterGroups { groups: u64 },
+        34 "wanted layout" => WantedLayout { bytes: Bounded<LAYOUT_BYTES_MAX> },
+        35 "register request" => RegisterRequest {
+            partition: PartitionId,
+            bytes: Bounded<REGISTER_BYTES_MAX>,
+        },
+        36 "register answer" => RegisterAnswer {
+            partition: PartitionId,
+            bytes: Bounded<REGISTER_BYTES_MAX>,
+        },
+        37 "move progress" => MoveProgress {
+            partition: PartitionId,
+            register: RegisterTag,
+            exchanged: List<NodeId, SET_MAX>,
+            compared: List<NodeId, SET_MAX>,
+        },
+        38 "format in use" => FormatInUse { format: Format },
+        39 "clock" => AskClock { asked_at: Instant, wall: WallTime },
+        40 "clock" => Clock { asked_at: Instant, wall: WallTime },
+        41 "replaced" => Replaced { operation: OperationId, name: ObjectName, dots: DotSet },
+        47 "ask figures" => AskFigures { round: u64 },
+        // Figures and the overview are JSON, so a release can add a figure without a new format.
+        48 "figures" => Figures { round: u64, json: Text<FIGURES_BYTES_MAX> },
+    } else |head| {
+        Self::ForwardReply { operation, reply } => reply.encode(head.forwarded(*operation)),
+        Self::Repair(message) => repair::encode(head, message),
+    }
+}
+
+structures! {
+    ReplicaWrite {
+        operation: Option<OperationId>,
+        name: ObjectName,
+        register: OptionalTag,
+        hint: OptionalHint,
+        pieces: List<Record, SIBLINGS_MAX>,
+        durability: Durability,
+        remaining_ms: u32,
+    }
+    ReplicaWriteReply { operation: OperationId, outcome: WriteOutcome, settings_version: u64 }
+    ReplicaRead {
+        operation: OperationId,
+        name: ObjectName,
+        register: OptionalTag,
+        value_bytes_max: u32,
+        known: Option<RequestId>,
+        remaining_ms: u32,
+    }
+    ReplicaReadReply {
+        operation: OperationId,
+        outcome: ReadOutcome,
+        known: Option<KnownRequest>,
+        settings_version: u64,
+        queue: u32,
+    }
+    KnownRequest { request: RequestId, digest: BodyDigest, dot: Dot }
+    Dot { actor: ActorId, counter: u64 }
+    ReplicaScan {
+        operation: OperationId,
+        partition: PartitionId,
+        register: RegisterTag,
+        bucket: Bucket,
+        prefix: Bounded<KEY_BYTES_MAX>,
+        after: Option<(Position, Key)>,
+        limit: u32,
+        remaining_ms: u32,
+    }
+    ReplicaScanReply {
+        operation: OperationId,
+        keys: List<ScannedKey, SCANNED_KEYS_MAX>,
+        reached: Option<(Position, Key)>,
+        complete: bool,
+    }
+    ScannedKey { key: Key, record: Record }
+    AskCollected {
+        operation: OperationId,
+        name: ObjectName,
+        dots: List<Dot, SIBLINGS_MAX>,
+        remaining_ms: u32,
+    }
+    ClockReport {
+        partition: PartitionId,
+        register: RegisterTag,
+        checkpoint: CheckpointName,
+        after: Checkpoints,
+        dots: DotSet,
+    }
+    CheckpointName { process: ActorId, number: u64 }
+}
+
+tuples! {
+    BucketEntry(bucket: Bucket, entry: Bounded<BUCKET_ENTRY_BYTES_MAX>)
+    RegisterEntry(partition: PartitionId, register: Bounded<REGISTER_BYTES_MAX>)
+    Checkpoints(checkpoints: List<CheckpointName, { KnownBy::CHECKPOINTS_MAX }>)
+}
+
+// From a client.
+messages! {
+    Request {
+        64 "get" => Get { name: ObjectName, options: Options },
+        65 "mutate" => Mutate(mutation: Mutation),
+        66 "list" => List {
+            bucket: Bucket,
+            after: Option<Key>,
+            prefix: Bounded<KEY_BYTES_MAX>,
+            limit: u32,
+            options: Options,
+        },
+        67 "get bucket" => GetBucket { bucket: Bucket },
+        68 "put bucket" => PutBucket { bucket: Bucket, settings: BucketSettings },
+        69 "list buckets" => ListBuckets,
+        70 "cluster" => Cluster,
+        71 "ring" => Ring,
+        72 "explain" => Explain { name: ObjectName, timeout_ms: Option<u32> },
+        73 "plan change" => PlanChange { changes: List<ClusterChange, CHANGES_MAX> },
+        74 "commit change" => CommitChange {
+            changes: List<ClusterChange, CHANGES_MAX>,
+            plan: u128,
+        },
+        75 "cancel moves" => CancelMoves,
+        76 "force moves" => ForceMoves {
+            given_up: List<Text<NAME_BYTES_MAX>, CHANGES_MAX>,
+            commit: bool,
+        },
+        77 "transfers" => Transfers,
+        79 "overview" => Overview,
+    }
+}
+
+structures! {
+    Mutation {
+        name: ObjectName,
+        content: Content,
+        contexts: List<Text<CONTEXT_TEXT_BYTES_MAX>, CONTEXTS_PER_PUT_MAX>,
+        request: RequestId,
+        retry: bool,
+        options: Options,
+    }
+    Options { r: Option<u8>, w: Option<u8>, strict: bool, timeout_ms: Option<u32> }
+    BucketSettings {
+        profile: Profile,
+        reconciliation: Reconciliation,
+        r: u8,
+        w: u8,
+        durability: Durability,
+        expiry: Option<Duration>,
+    }
+}
+
+// To a client.
+messages! {
+    Reply {
+        128 "object" => Object(object: ObjectReply),
+        129 "stored" => Stored { context: Text<CONTEXT_TEXT_BYTES_MAX>, receipt: Receipt },
+        130 "page" => Page(page: ListPage),
+        131 "bucket" => Bucket { bucket: Bucket, settings: BucketSettings, version: u64 },
+        132 "buckets" => Buckets(buckets: List<ListedBucket, BUCKETS_MAX>),
+        133 "cluster" => Cluster(cluster: ClusterView),
+        134 "ring" => Ring(ring: RingView),
+        135 "failed" => Failed(failure: Failure),
+        136 "explanation" => Explanation(explanation: Explanation),
+        137 "plan" => Plan(plan: PlanView),
+        138 "cancelled" => Cancelled { moves: u32 },
+        139 "transfers" => Transfers(transfers: TransfersView),
+        141 "overview" => Overview(json: Text<OVERVIEW_BYTES_MAX>),
+    }
+}
+
+structures! {
+    ObjectReply {
+        siblings: List<SiblingReply, SIBLINGS_MAX>,
+        context: Text<CONTEXT_TEXT_BYTES_MAX>,
+    }
+    SiblingReply {
+        value: Bytes,
+        content_type: Bounded<CONTENT_TYPE_BYTES_MAX>,
+        dot: Dot,
+        written_at: WallTime,
+        expires_at: Option<WallTime>,
+    }
+    Receipt { copies: u8, synced: u8, nodes: u8, zones: u8, hints: u8 }
+    ListPage { keys: List<Key, { LIST_LIMIT_MAX as usize }>, more: bool }
+
+    ClusterView {
+        cluster: ClusterId,
+        answered_by: NodeId,
+        replication: Replication,
+        partition_count: u32,
+        members: List<MemberView, MEMBERS_MAX>,
+    }
+    MemberView {
+        node: NodeId,
+        name: Text<TEXT_BYTES_MAX>,
+        state: Text<TEXT_BYTES_MAX>,
+        reachable: bool,
+        liveness: Text<TEXT_BYTES_MAX>,
+        weight: u32,
+        zone: Text<TEXT_BYTES_MAX>,
+        address: Text<TEXT_BYTES_MAX>,
+        http_address: Text<TEXT_BYTES_MAX>,
+        replicas_held: u32,
+    }
+
+    Explanation {
+        partition: PartitionId,
+        replicas: List<ReplicaView, SET_MAX>,
+        hints: List<HintView, HINT_HOLDERS_MAX>,
+        verified_ms_ago: Option<u64>,
+    }
+    ReplicaView {
+        node: NodeId,
+        state: ReplicaState,
+        digest: Option<VersionsDigest>,
+        behind: bool,
+        siblings: List<SiblingView, SIBLINGS_MAX>,
+        context_intervals: u32,
+    }
+    HintView { node: NodeId, digest: VersionsDigest, siblings: List<SiblingView, SIBLINGS_MAX> }
+    SiblingView {
+        dot: Dot,
+        tombstone: bool,
+        value_bytes: u64,
+        written_at: WallTime,
+        expires_at: Option<WallTime>,
+        request: RequestId,
+    }
+
+    PlanView {
+        plan: u128,
+        committed: bool,
+        partitions_changed: u32,
+        copies_moved: u32,
+        copies_lower_bound: u32,
+        copies: u32,
+        bytes: u64,
+        seconds: u32,
+        zone_safe_before: u32,
+        zone_safe_after: u32,
+        out_of_reach: u32,
+        nodes: List<PlannedNodeView, MEMBERS_MAX>,
+        // Each link transfers at least one copy, and there are no more copies than the table has.
+        links: List<LinkView, TABLE_MAX>,
+    }
+    PlannedNodeView {
+        node: NodeId,
+        name: Text<NAME_BYTES_MAX>,
+        before: u32,
+        after: u32,
+        received: u32,
+        sent: u32,
+    }
+    LinkView { from: NodeId, to: NodeId, copies: u32, bytes: u64 }
+
+    TransfersView {
+        transfers: First<TransferView, TRANSFERS_MAX>,
+        settled: u32,
+        partitions: u32,
+        leaving: List<NodeId, MEMBERS_MAX>,
+        left_over: LeftOverView,
+    }
+    TransferView {
+        partition: PartitionId,
+        stage: Text<STAGE_BYTES_MAX>,
+        current: List<NodeId, SET_MAX>,
+        next: List<NodeId, SET_MAX>,
+        waiting: First<(NodeId, NodeId), WAITING_PER_TRANSFER>,
+        records: Option<u64>,
+    }
+    LeftOverView { partitions: u32, untaken: List<(NodeId, u32), MEMBERS_MAX> }
+}
+
+tuples! {
+    ListedBucket(bucket: Bucket, settings: BucketSettings, version: u64)
+}
+
+/// Written by hand, because two fields must fit each other.
+impl Codec for RingView {
+    type Value = Self;
+    type Flat = (u64, u8, Vec<u64>);
+
+    fn write(ring: &Self) -> Self::Flat {
+        (ring.version, ring.replication.get(), List::<NodeId, TABLE_MAX>::write(&ring.replicas))
+    }
+
+    fn read(ring: &Archived<Self::Flat>, field: Field<'_>) -> Read<Self> {
+        read_fields! { ring, field =>
+            version: u64, replication: Replication, replicas: List<NodeId, TABLE_MAX>,
+        }
+        let (found, n) = (replicas.len(), replication.get());
+        if !found.is_multiple_of(n.into()) {
+            return Err(field.named("replicas").refuse(FieldError::Uneven { found, n }));
+        }
+        Ok(Self { version, replication, replicas })
+    }
+}
