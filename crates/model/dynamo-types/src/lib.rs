@@ -3,8 +3,9 @@
 //!
 //! **Internal.** The other crates re-export what their users need of this one.
 //!
-//! Constructors check their input, so no other code needs to. Nothing here has behaviour of its
-//! own: no protocol, no encoding, no clock.
+//! Constructors check their input, so no other code needs to. There is no protocol and no clock
+//! here. [`cursor`], [`varint`] and [`checksummed`] are the parts that the encodings of other crates
+//! share.
 //!
 //! Reading order: [`identity`], [`checkpoint_name`], [`register_tag`], [`name`], [`position`],
 //! [`time`], [`quorum`], [`settings`], [`limits`], [`format`](mod@format).
@@ -15,7 +16,9 @@ extern crate alloc;
 extern crate std;
 
 pub mod checkpoint_name;
+pub mod checksummed;
 mod counters;
+pub mod cursor;
 pub mod format;
 #[cfg(feature = "testing")]
 pub mod golden;
@@ -28,6 +31,7 @@ pub mod quorum;
 pub mod register_tag;
 pub mod settings;
 pub mod time;
+pub mod varint;
 
 pub use bytes::Bytes;
 pub use checkpoint_name::CheckpointName;

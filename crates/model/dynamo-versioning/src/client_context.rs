@@ -19,9 +19,9 @@ use dynamo_types::limits::CONTEXT_TEXT_BYTES_MAX;
 use dynamo_types::{ClusterId, NodeId, ObjectName};
 use thiserror::Error;
 
-use crate::cursor::{Cursor, ReadFieldError};
+use crate::cursor::Cursor;
 use crate::dot::Dot;
-use crate::dot_set::{DecodeDotSetError, DotSet};
+use crate::dot_set::DotSet;
 use crate::hybrid_clock::Hlc;
 use crate::put::Applied;
 use crate::record::Record;
@@ -196,8 +196,7 @@ impl ClientContext {
         if blake3::Hash::from_bytes(completed) != expected {
             return Err(ContextError::WrongTag);
         }
-        let body = signed.get(1..).ok_or(ContextError::Malformed)?;
-        decode_body(body).map_err(|_| ContextError::Malformed)
+        signed.get(1..).and_then(decode_body).ok_or(ContextError::Malformed)
     }
 }
 
@@ -229,34 +228,15 @@ fn tag(key: &ContextKey, cluster: ClusterId, name: &ObjectName, signed: &[u8]) -
     hasher.finalize()
 }
 
-/// A body has the right tag but cannot be read. Only a node that runs another program writes such a
-/// body.
-#[derive(Debug)]
-struct MalformedBody;
-
-impl From<ReadFieldError> for MalformedBody {
-    fn from(_: ReadFieldError) -> Self {
-        Self
-    }
-}
-
-impl From<DecodeDotSetError> for MalformedBody {
-    fn from(_: DecodeDotSetError) -> Self {
-        Self
-    }
-}
-
-fn decode_body(body: &[u8]) -> Result<ClientContext, MalformedBody> {
+/// `None` if a body with the right tag cannot be read. Only another program writes such a body.
+fn decode_body(body: &[u8]) -> Option<ClientContext> {
     let mut cursor = Cursor::new(body);
-    let hlc_max = Hlc(cursor.u64()?);
-    let fastest = match cursor.byte()? {
+    let hlc_max = Hlc(cursor.u64().ok()?);
+    let fastest = match cursor.byte().ok()? {
         0 => None,
-        1 => Some(NodeId(cursor.u64()?)),
-        _ => return Err(MalformedBody),
+        1 => Some(NodeId(cursor.u64().ok()?)),
+        _ => return None,
     };
-    let (dots, taken) = DotSet::decode(cursor.rest())?;
-    if taken != cursor.remaining() {
-        return Err(MalformedBody);
-    }
-    Ok(ClientContext { dots, hlc_max, fastest })
+    let (dots, taken) = DotSet::decode(cursor.rest()).ok()?;
+    (taken == cursor.rest().len()).then_some(ClientContext { dots, hlc_max, fastest })
 }

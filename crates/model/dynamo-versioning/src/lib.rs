@@ -87,7 +87,6 @@ pub mod sibling;
 pub mod stored_record;
 #[cfg(feature = "testing")]
 pub mod testing;
-mod varint;
 mod versions;
 pub mod versions_digest;
 pub mod view;

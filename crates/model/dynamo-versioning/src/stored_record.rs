@@ -3,13 +3,12 @@
 use alloc::vec::Vec;
 
 use bytes::Bytes;
-use dynamo_types::ActorId;
+use dynamo_types::{ActorId, varint};
 use thiserror::Error;
 
 use crate::cursor::{Cursor, ReadFieldError};
 use crate::dot::DotMint;
 use crate::record::{DecodeRecordError, Record};
-use crate::varint;
 
 /// The last dot that a process minted into a row. The process has held the row without a break
 /// since.
@@ -72,7 +71,7 @@ impl StoredRecord {
             1 => Some(OwnWrite { actor: ActorId(cursor.u64()?), counter: cursor.varint()? }),
             flag => return Err(DecodeStoredRecordError::Flag(flag)),
         };
-        Ok(Self { record: Record::decode(&bytes.slice(cursor.at()..))?, own })
+        Ok(Self { record: Record::decode(&bytes.slice_ref(cursor.rest()))?, own })
     }
 
     /// The end of the interval that the mint's next dot may extend, if there is one.

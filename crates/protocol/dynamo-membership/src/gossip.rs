@@ -21,7 +21,6 @@
 //! store them.
 
 mod encoding;
-mod reader;
 
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec::Vec;

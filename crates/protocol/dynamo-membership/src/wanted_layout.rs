@@ -19,16 +19,16 @@ use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 use core::cmp::Ordering;
 
-use bytes::{Buf, Bytes};
+use bytes::Bytes;
 use dynamo_ring::ReplicaSet;
+use dynamo_types::checksummed::{Checksummed, ChecksummedError};
+use dynamo_types::cursor::{Cursor, CursorError};
 use dynamo_types::{NodeId, PartitionCount, PartitionId, Replication};
 use thiserror::Error;
 
 use crate::members::Stamp;
 
-const VERSION: u8 = 2;
-const TAG_BYTES: usize = 16;
-const PURPOSE: &[u8] = b"dynamo wanted layout 1";
+const FORMAT: Checksummed = Checksummed { version: 2, purpose: "dynamo wanted layout 1" };
 /// The greatest lamport of a stamp. Operators never make so many changes. Without this bound, one
 /// flipped high bit could use up the stamps.
 const LAMPORT_MAX: u64 = 1 << 48;
@@ -82,6 +82,18 @@ pub enum DecodeWantedError {
     Trailing(usize),
 }
 
+impl CursorError for DecodeWantedError {
+    const TRUNCATED: Self = Self::Truncated;
+}
+
+impl ChecksummedError for DecodeWantedError {
+    const VERSION: fn(u8) -> Self = Self::Version;
+    const CHECKSUM: Self = Self::Tag;
+    const TRAILING: fn(usize) -> Self = Self::Trailing;
+}
+
+type Reader<'a> = Cursor<'a, DecodeWantedError>;
+
 impl WantedLayout {
     /// Creates the target layout that follows `earlier`, if there is one: with these replica sets,
     /// or, for a cancel, with none.
@@ -110,21 +122,19 @@ impl WantedLayout {
     /// The canonical bytes: equal values have equal ones.
     #[must_use]
     pub fn encode(&self) -> Bytes {
-        let mut out = Vec::from([VERSION]);
-        for stamp in [self.stamp, self.cancelled] {
-            out.extend_from_slice(&stamp.lamport.to_be_bytes());
-            out.extend_from_slice(&stamp.author.0.to_be_bytes());
-        }
-        match &self.sets {
-            None => out.push(0),
-            Some(sets) => {
-                out.push(1);
-                put_sets(&mut out, sets);
+        FORMAT.encode(|out| {
+            for stamp in [self.stamp, self.cancelled] {
+                out.extend_from_slice(&stamp.lamport.to_be_bytes());
+                out.extend_from_slice(&stamp.author.0.to_be_bytes());
             }
-        }
-        let tag = tag(&out);
-        out.extend_from_slice(&tag);
-        out.into()
+            match &self.sets {
+                None => out.push(0),
+                Some(sets) => {
+                    out.push(1);
+                    put_sets(out, sets);
+                }
+            }
+        })
     }
 
     /// Reads the canonical bytes of a cluster with this Q and N.
@@ -137,33 +147,21 @@ impl WantedLayout {
         count: PartitionCount,
         replication: Replication,
     ) -> Result<Self, DecodeWantedError> {
-        use DecodeWantedError as Error;
-        match bytes.first() {
-            Some(&VERSION) => {}
-            Some(other) => return Err(Error::Version(*other)),
-            None => return Err(Error::Truncated),
-        }
-        let (body, found) = bytes.split_last_chunk::<TAG_BYTES>().ok_or(Error::Truncated)?;
-        if *found != tag(body) {
-            return Err(Error::Tag);
-        }
-        let mut rest = body.get(1..).unwrap_or_default();
-        let (stamp, cancelled) = (get_stamp(&mut rest)?, get_stamp(&mut rest)?);
-        let sets = match rest.try_get_u8().map_err(|_| Error::Truncated)? {
-            0 => None,
-            1 => Some(get_sets(&mut rest, count, replication)?),
-            other => return Err(Error::Kind(other)),
-        };
-        if !rest.is_empty() {
-            return Err(Error::Trailing(rest.len()));
-        }
-        Ok(Self { stamp, cancelled, sets })
+        FORMAT.decode(bytes, |reader| {
+            let (stamp, cancelled) = (read_stamp(reader)?, read_stamp(reader)?);
+            let sets = match reader.byte()? {
+                0 => None,
+                1 => Some(read_sets(reader, count, replication)?),
+                other => return Err(DecodeWantedError::Kind(other)),
+            };
+            Ok(Self { stamp, cancelled, sets })
+        })
     }
 
     /// A digest of the whole value.
     #[must_use]
     pub fn digest(&self) -> u128 {
-        u128::from_be_bytes(tag(&self.encode()))
+        u128::from_be_bytes(FORMAT.checksum(&self.encode()))
     }
 }
 
@@ -183,12 +181,12 @@ impl PartialOrd for WantedLayout {
     }
 }
 
-fn get_stamp(rest: &mut &[u8]) -> Result<Stamp, DecodeWantedError> {
-    let lamport = rest.try_get_u64().map_err(|_| DecodeWantedError::Truncated)?;
+fn read_stamp(reader: &mut Reader<'_>) -> Result<Stamp, DecodeWantedError> {
+    let lamport = reader.u64()?;
     if lamport > LAMPORT_MAX {
         return Err(DecodeWantedError::Lamport(lamport));
     }
-    let author = NodeId(rest.try_get_u64().map_err(|_| DecodeWantedError::Truncated)?);
+    let author = NodeId(reader.u64()?);
     Ok(Stamp { lamport, author })
 }
 
@@ -208,19 +206,19 @@ fn put_sets(out: &mut Vec<u8>, sets: &[ReplicaSet]) {
     }
 }
 
-fn get_sets(
-    rest: &mut &[u8],
+fn read_sets(
+    reader: &mut Reader<'_>,
     count: PartitionCount,
     replication: Replication,
 ) -> Result<Vec<ReplicaSet>, DecodeWantedError> {
     use DecodeWantedError as Error;
-    let n = rest.try_get_u8().map_err(|_| Error::Truncated)?;
-    let partitions = rest.try_get_u32().map_err(|_| Error::Truncated)?;
+    let n = reader.byte()?;
+    let partitions = reader.u32()?;
     if n != replication.get() || partitions != count.get() {
         return Err(Error::Shape { replication: n, partitions });
     }
-    let nodes = rest.try_get_u16().map_err(|_| Error::Truncated)?;
-    let nodes = (0..nodes).map(|_| rest.try_get_u64().map(NodeId).map_err(|_| Error::Truncated));
+    let nodes = reader.u16()?;
+    let nodes = (0..nodes).map(|_| reader.u64().map(NodeId));
     let nodes = nodes.collect::<Result<Vec<NodeId>, Error>>()?;
     if !nodes.is_sorted_by(|a, b| a < b) {
         return Err(Error::Set);
@@ -230,7 +228,7 @@ fn get_sets(
     for _ in 0..partitions {
         let mut set = Vec::with_capacity(usize::from(n));
         for _ in 0..n {
-            let number = rest.try_get_u16().map_err(|_| Error::Truncated)?;
+            let number = reader.u16()?;
             set.push(*nodes.get(usize::from(number)).ok_or(Error::Set)?);
             used.insert(number);
         }
@@ -241,13 +239,6 @@ fn get_sets(
         return Err(Error::Set);
     }
     Ok(sets)
-}
-
-fn tag(body: &[u8]) -> [u8; TAG_BYTES] {
-    let mut hasher = blake3::Hasher::new();
-    hasher.update(PURPOSE);
-    hasher.update(body);
-    *hasher.finalize().as_bytes().first_chunk().expect("a hash has 32 bytes")
 }
 
 #[cfg(test)]

@@ -22,19 +22,19 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 use dynamo_ring::ReplicaSet;
+use dynamo_types::checksummed::{Checksummed, ChecksummedError};
+use dynamo_types::cursor::{Cursor, CursorError};
+use dynamo_types::{NodeId, Replication};
 use thiserror::Error;
 
 use crate::acceptor::{AcceptorState, Answer, Memory, Request, Vote};
-use crate::ballot::{Ballot, Epoch, Force, PlanHash};
-use crate::reader::Reader;
+use crate::ballot::{Ballot, Epoch, Force, LAMPORT_MAX, PlanHash};
 use crate::register::{Move, Register, Stage};
 
-const VERSION: u8 = 1;
-const TAG_BYTES: usize = 16;
-const OF_REGISTER: &[u8] = b"dynamo register 1";
-const OF_ROW: &[u8] = b"dynamo acceptor 1";
-const OF_REQUEST: &[u8] = b"dynamo register request 1";
-const OF_ANSWER: &[u8] = b"dynamo register answer 1";
+const REGISTER: Checksummed = Checksummed { version: 1, purpose: "dynamo register 1" };
+const ROW: Checksummed = Checksummed { version: 1, purpose: "dynamo acceptor 1" };
+const REQUEST: Checksummed = Checksummed { version: 1, purpose: "dynamo register request 1" };
+const ANSWER: Checksummed = Checksummed { version: 1, purpose: "dynamo register answer 1" };
 
 /// Why bytes cannot be decoded.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
@@ -71,13 +71,23 @@ pub enum DecodeRegisterError {
     Trailing(usize),
 }
 
+impl CursorError for DecodeRegisterError {
+    const TRUNCATED: Self = Self::Truncated;
+}
+
+impl ChecksummedError for DecodeRegisterError {
+    const VERSION: fn(u8) -> Self = Self::Version;
+    const CHECKSUM: Self = Self::Tag;
+    const TRAILING: fn(usize) -> Self = Self::Trailing;
+}
+
+type Reader<'a> = Cursor<'a, DecodeRegisterError>;
+
 impl Register {
     /// The canonical bytes: equal configurations have equal bytes.
     #[must_use]
     pub fn encode(&self) -> Bytes {
-        let mut out = Vec::from([VERSION]);
-        put_register(&mut out, self);
-        sealed(out, OF_REGISTER)
+        REGISTER.encode(|out| put_register(out, self))
     }
 
     /// Reads canonical bytes.
@@ -85,10 +95,7 @@ impl Register {
     /// # Errors
     /// Refuses every sequence of bytes that [`encode`](Self::encode) does not write.
     pub fn decode(bytes: &[u8]) -> Result<Self, DecodeRegisterError> {
-        let mut reader = opened(bytes, OF_REGISTER)?;
-        let register = read_register(&mut reader)?;
-        ended(&reader)?;
-        Ok(register)
+        REGISTER.decode(bytes, read_register)
     }
 }
 
@@ -103,25 +110,25 @@ impl AcceptorState {
     /// The bytes of the stored row.
     #[must_use]
     pub fn encode(&self) -> Bytes {
-        let mut out = Vec::from([VERSION]);
-        put_register(&mut out, &self.register);
-        put_optional_ballot(&mut out, self.promised);
-        out.push(u8::from(self.may_vote));
-        match &self.memory {
-            Memory::Whole => out.push(0),
-            Memory::Asking { told } => {
-                out.push(1);
-                out.push(u8::try_from(told.len()).expect("members of one or two sets"));
-                for node in told {
-                    out.extend_from_slice(&node.0.to_be_bytes());
+        ROW.encode(|out| {
+            put_register(out, &self.register);
+            put_optional_ballot(out, self.promised);
+            out.push(u8::from(self.may_vote));
+            match &self.memory {
+                Memory::Whole => out.push(0),
+                Memory::Asking { told } => {
+                    out.push(1);
+                    out.push(u8::try_from(told.len()).expect("members of one or two sets"));
+                    for node in told {
+                        out.extend_from_slice(&node.0.to_be_bytes());
+                    }
+                }
+                Memory::Abstains { through } => {
+                    out.push(2);
+                    out.extend_from_slice(&through.to_be_bytes());
                 }
             }
-            Memory::Abstains { through } => {
-                out.push(2);
-                out.extend_from_slice(&through.to_be_bytes());
-            }
-        }
-        sealed(out, OF_ROW)
+        })
     }
 
     /// Reads a row.
@@ -129,25 +136,25 @@ impl AcceptorState {
     /// # Errors
     /// Refuses every sequence of bytes that [`encode`](Self::encode) does not write.
     pub fn decode(bytes: &[u8]) -> Result<Self, DecodeRegisterError> {
-        let mut reader = opened(bytes, OF_ROW)?;
-        let register = read_register(&mut reader)?;
-        let promised = reader.optional_ballot()?;
-        let may_vote = reader.flag()?;
-        let memory = match reader.byte()? {
-            0 => Memory::Whole,
-            1 => {
-                let nodes = reader.nodes()?;
-                let told: BTreeSet<_> = nodes.iter().copied().collect();
-                if !nodes.is_sorted() || told.len() != nodes.len() {
-                    return Err(DecodeRegisterError::Set);
+        ROW.decode(bytes, |reader| {
+            let register = read_register(reader)?;
+            let promised = read_optional_ballot(reader)?;
+            let may_vote = read_flag(reader)?;
+            let memory = match reader.byte()? {
+                0 => Memory::Whole,
+                1 => {
+                    let nodes = read_nodes(reader)?;
+                    let told: BTreeSet<_> = nodes.iter().copied().collect();
+                    if !nodes.is_sorted() || told.len() != nodes.len() {
+                        return Err(DecodeRegisterError::Set);
+                    }
+                    Memory::Asking { told }
                 }
-                Memory::Asking { told }
-            }
-            2 => Memory::Abstains { through: reader.u64()? },
-            other => return Err(DecodeRegisterError::Stage(other)),
-        };
-        ended(&reader)?;
-        Ok(Self { register, promised, may_vote, memory })
+                2 => Memory::Abstains { through: reader.u64()? },
+                other => return Err(DecodeRegisterError::Stage(other)),
+            };
+            Ok(Self { register, promised, may_vote, memory })
+        })
     }
 }
 
@@ -160,9 +167,10 @@ impl Request {
             Self::Accept(register) => (2, register),
             Self::Learn(register) => (3, register),
         };
-        let mut out = Vec::from([VERSION, kind]);
-        put_register(&mut out, register);
-        sealed(out, OF_REQUEST)
+        REQUEST.encode(|out| {
+            out.push(kind);
+            put_register(out, register);
+        })
     }
 
     /// Reads a request.
@@ -170,10 +178,8 @@ impl Request {
     /// # Errors
     /// Refuses every sequence of bytes that [`encode`](Self::encode) does not write.
     pub fn decode(bytes: &[u8]) -> Result<Self, DecodeRegisterError> {
-        let mut reader = opened(bytes, OF_REQUEST)?;
-        let kind = reader.byte()?;
-        let register = read_register(&mut reader)?;
-        ended(&reader)?;
+        let read = |reader: &mut Reader<'_>| Ok((reader.byte()?, read_register(reader)?));
+        let (kind, register) = REQUEST.decode(bytes, read)?;
         match kind {
             1 => Ok(Self::Promise(register)),
             2 => Ok(Self::Accept(register)),
@@ -187,20 +193,20 @@ impl Answer {
     /// The bytes of the answer.
     #[must_use]
     pub fn encode(&self) -> Bytes {
-        let mut out = Vec::from([VERSION]);
-        let (kind, ballot) = match self.vote {
-            None => (0, None),
-            Some(Vote::Promised(ballot)) => (1, Some(ballot)),
-            Some(Vote::Accepted(ballot)) => (2, Some(ballot)),
-            Some(Vote::Barred(ballot)) => (3, Some(ballot)),
-        };
-        out.push(kind);
-        if let Some(ballot) = ballot {
-            put_ballot(&mut out, ballot);
-        }
-        put_optional_ballot(&mut out, self.promised);
-        put_register(&mut out, &self.register);
-        sealed(out, OF_ANSWER)
+        ANSWER.encode(|out| {
+            let (kind, ballot) = match self.vote {
+                None => (0, None),
+                Some(Vote::Promised(ballot)) => (1, Some(ballot)),
+                Some(Vote::Accepted(ballot)) => (2, Some(ballot)),
+                Some(Vote::Barred(ballot)) => (3, Some(ballot)),
+            };
+            out.push(kind);
+            if let Some(ballot) = ballot {
+                put_ballot(out, ballot);
+            }
+            put_optional_ballot(out, self.promised);
+            put_register(out, &self.register);
+        })
     }
 
     /// Reads an answer.
@@ -208,18 +214,18 @@ impl Answer {
     /// # Errors
     /// Refuses every sequence of bytes that [`encode`](Self::encode) does not write.
     pub fn decode(bytes: &[u8]) -> Result<Self, DecodeRegisterError> {
-        let mut reader = opened(bytes, OF_ANSWER)?;
-        let vote = match reader.byte()? {
-            0 => None,
-            1 => Some(Vote::Promised(reader.ballot()?)),
-            2 => Some(Vote::Accepted(reader.ballot()?)),
-            3 => Some(Vote::Barred(reader.ballot()?)),
-            other => return Err(DecodeRegisterError::Stage(other)),
-        };
-        let promised = reader.optional_ballot()?;
-        let register = read_register(&mut reader)?;
-        ended(&reader)?;
-        Ok(Self { vote, register, promised })
+        ANSWER.decode(bytes, |reader| {
+            let vote = match reader.byte()? {
+                0 => None,
+                1 => Some(Vote::Promised(read_ballot(reader)?)),
+                2 => Some(Vote::Accepted(read_ballot(reader)?)),
+                3 => Some(Vote::Barred(read_ballot(reader)?)),
+                other => return Err(DecodeRegisterError::Stage(other)),
+            };
+            let promised = read_optional_ballot(reader)?;
+            let register = read_register(reader)?;
+            Ok(Self { vote, register, promised })
+        })
     }
 }
 
@@ -249,11 +255,12 @@ fn read_register(reader: &mut Reader<'_>) -> Result<Register, DecodeRegisterErro
     if number == 0 {
         return Err(DecodeRegisterError::Epoch);
     }
-    let force = reader.optional_ballot()?;
+    let force = read_optional_ballot(reader)?;
     let force = force.map(|named| Force { lamport: named.lamport, plan: named.plan });
     let epoch = Epoch { number, force };
-    let current = reader.set()?;
-    let movement = if reader.flag()? { Some(read_move(reader, epoch, &current)?) } else { None };
+    let current = read_set(reader)?;
+    let movement =
+        if read_flag(reader)? { Some(read_move(reader, epoch, &current)?) } else { None };
     Ok(Register { epoch, current, movement })
 }
 
@@ -269,9 +276,9 @@ fn read_move(
         4 => Stage::Committed,
         other => return Err(DecodeRegisterError::Stage(other)),
     };
-    let ballot = reader.ballot()?;
-    let adopts = reader.optional_ballot()?;
-    let next = reader.set()?;
+    let ballot = read_ballot(reader)?;
+    let adopts = read_optional_ballot(reader)?;
+    let next = read_set(reader)?;
     if next.len() != current.len() {
         return Err(DecodeRegisterError::Set);
     }
@@ -300,37 +307,34 @@ fn put_set(out: &mut Vec<u8>, set: &ReplicaSet) {
     }
 }
 
-fn sealed(mut out: Vec<u8>, purpose: &[u8]) -> Bytes {
-    let tag = tag(purpose, &out);
-    out.extend_from_slice(&tag);
-    out.into()
-}
-
-fn opened<'a>(bytes: &'a [u8], purpose: &[u8]) -> Result<Reader<'a>, DecodeRegisterError> {
-    // Check the version first: another version may calculate its checksum differently.
-    match bytes.first() {
-        Some(&VERSION) => {}
-        Some(other) => return Err(DecodeRegisterError::Version(*other)),
-        None => return Err(DecodeRegisterError::Truncated),
-    }
-    let (body, found) =
-        bytes.split_last_chunk::<TAG_BYTES>().ok_or(DecodeRegisterError::Truncated)?;
-    if *found != tag(purpose, body) {
-        return Err(DecodeRegisterError::Tag);
-    }
-    Ok(Reader::new(body.get(1..).unwrap_or_default()))
-}
-
-fn ended(reader: &Reader<'_>) -> Result<(), DecodeRegisterError> {
-    match reader.remaining() {
-        0 => Ok(()),
-        more => Err(DecodeRegisterError::Trailing(more)),
+fn read_flag(reader: &mut Reader<'_>) -> Result<bool, DecodeRegisterError> {
+    match reader.byte()? {
+        0 => Ok(false),
+        1 => Ok(true),
+        other => Err(DecodeRegisterError::Flag(other)),
     }
 }
 
-fn tag(purpose: &[u8], body: &[u8]) -> [u8; TAG_BYTES] {
-    let mut hasher = blake3::Hasher::new();
-    hasher.update(purpose);
-    hasher.update(body);
-    *hasher.finalize().as_bytes().first_chunk().expect("a hash has 32 bytes")
+fn read_ballot(reader: &mut Reader<'_>) -> Result<Ballot, DecodeRegisterError> {
+    let lamport = reader.u64()?;
+    if lamport > LAMPORT_MAX {
+        return Err(DecodeRegisterError::Lamport(lamport));
+    }
+    Ok(Ballot { lamport, plan: PlanHash(reader.u128()?) })
+}
+
+fn read_optional_ballot(reader: &mut Reader<'_>) -> Result<Option<Ballot>, DecodeRegisterError> {
+    read_flag(reader)?.then(|| read_ballot(reader)).transpose()
+}
+
+fn read_nodes(reader: &mut Reader<'_>) -> Result<Vec<NodeId>, DecodeRegisterError> {
+    let count = reader.byte()?;
+    if count > 2 * Replication::MAX {
+        return Err(DecodeRegisterError::Set);
+    }
+    (0..count).map(|_| reader.u64().map(NodeId)).collect()
+}
+
+fn read_set(reader: &mut Reader<'_>) -> Result<ReplicaSet, DecodeRegisterError> {
+    ReplicaSet::new(&read_nodes(reader)?).map_err(|_| DecodeRegisterError::Set)
 }

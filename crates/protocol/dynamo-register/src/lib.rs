@@ -29,7 +29,6 @@ pub mod acceptor;
 pub mod ballot;
 pub mod driver;
 pub mod encoding;
-mod reader;
 pub mod register;
 pub mod requests;
 

@@ -9,7 +9,9 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 use dynamo_merkle::{NodePath, ShortSum, Sum};
+use dynamo_types::cursor::{Cursor, CursorError};
 use dynamo_types::limits::{BUCKET_BYTES_MAX, KEY_BYTES_MAX};
+use dynamo_types::varint::{self, VarintError};
 use dynamo_types::{ActorId, Bucket, CheckpointName, Key, ObjectName};
 use dynamo_versioning::{Dot, DotSet, Record};
 
@@ -31,12 +33,8 @@ pub(super) trait Sink {
         self.raw(&[byte]);
     }
 
-    fn number(&mut self, mut number: u64) {
-        while number >= 0x80 {
-            self.byte((number & 0x7f) as u8 | 0x80);
-            number >>= 7;
-        }
-        self.byte(number as u8);
+    fn number(&mut self, number: u64) {
+        varint::for_each_byte(number, |byte| self.byte(byte));
     }
 
     fn count(&mut self, count: usize) {
@@ -137,20 +135,28 @@ impl Sink for Meter {
     }
 }
 
+impl CursorError for FieldError {
+    const TRUNCATED: Self = Self::Short;
+}
+
+impl VarintError for FieldError {
+    const OVERLONG: Self = Self::Overlong;
+}
+
 /// Reads a compact message from front to back. Errors name the message.
 pub(super) struct Reader<'a> {
     field: Field<'a>,
-    rest: &'a [u8],
+    cursor: Cursor<'a, FieldError>,
 }
 
 impl<'a> Reader<'a> {
     pub(super) fn new(field: Field<'a>, body: &'a [u8]) -> Self {
-        Self { field, rest: body }
+        Self { field, cursor: Cursor::new(body) }
     }
 
     /// Ends the message. Remaining bytes are an error.
     pub(super) fn end(self) -> Read<()> {
-        match self.rest.len() {
+        match self.cursor.rest().len() {
             0 => Ok(()),
             more => Err(self.refuse(FieldError::Trailing(more))),
         }
@@ -160,37 +166,20 @@ impl<'a> Reader<'a> {
         self.field.refuse(why)
     }
 
-    pub(super) fn take(&mut self, length: usize) -> Read<&'a [u8]> {
-        let Some((first, rest)) = self.rest.split_at_checked(length) else {
-            return Err(self.refuse(FieldError::Short));
-        };
-        self.rest = rest;
-        Ok(first)
+    fn take(&mut self, length: usize) -> Read<&'a [u8]> {
+        self.cursor.take(length).map_err(|why| self.refuse(why))
     }
 
     pub(super) fn array<const N: usize>(&mut self) -> Read<[u8; N]> {
-        Ok(self.take(N)?.try_into().expect("exactly N bytes were taken"))
+        self.cursor.array().map_err(|why| self.refuse(why))
     }
 
     pub(super) fn byte(&mut self) -> Read<u8> {
-        Ok(self.array::<1>()?[0])
+        self.cursor.byte().map_err(|why| self.refuse(why))
     }
 
     pub(super) fn number(&mut self) -> Read<u64> {
-        let mut number = 0u64;
-        for shift in (0..64).step_by(7) {
-            let byte = self.byte()?;
-            let bits = u64::from(byte & 0x7f);
-            let is_last = byte & 0x80 == 0;
-            if (shift == 63 && bits > 1) || (is_last && bits == 0 && shift > 0) {
-                break;
-            }
-            number |= bits << shift;
-            if is_last {
-                return Ok(number);
-            }
-        }
-        Err(self.refuse(FieldError::Overlong))
+        self.cursor.varint().map_err(|why| self.refuse(why))
     }
 
     /// Reads a variant of an enumeration without fields.
@@ -219,7 +208,7 @@ impl<'a> Reader<'a> {
         mut read: impl FnMut(&mut Self) -> Read<T>,
     ) -> Read<Vec<T>> {
         let count = self.count(max)?;
-        let mut items = Vec::with_capacity(count.min(self.rest.len()));
+        let mut items = Vec::with_capacity(count.min(self.cursor.rest().len()));
         for _ in 0..count {
             items.push(read(self)?);
         }
@@ -257,7 +246,7 @@ impl<'a> Reader<'a> {
     }
 
     pub(super) fn dots(&mut self) -> Read<DotSet> {
-        let (dots, taken) = DotSet::decode(self.rest).map_err(|why| self.refuse(why))?;
+        let (dots, taken) = DotSet::decode(self.cursor.rest()).map_err(|why| self.refuse(why))?;
         self.take(taken)?;
         Ok(dots)
     }
@@ -294,8 +283,8 @@ impl<'a> Reader<'a> {
     }
 
     /// Takes all remaining bytes, as a slice of the frame.
-    pub(super) fn rest(&mut self) -> Bytes {
-        self.field.slice(core::mem::take(&mut self.rest))
+    pub(super) fn rest(&mut self) -> Read<Bytes> {
+        self.take(self.cursor.rest().len()).map(|rest| self.field.slice(rest))
     }
 }
 

@@ -10,12 +10,11 @@
 
 use alloc::vec::Vec;
 
-use dynamo_types::ActorId;
+use dynamo_types::{ActorId, varint};
 use thiserror::Error;
 
 use super::{DotSet, Interval};
 use crate::cursor::{Cursor, ReadFieldError};
-use crate::varint;
 
 /// The fewest bytes that an interval can take, for bounding allocations by the input.
 const INTERVAL_BYTES_MIN: usize = 2;
@@ -86,7 +85,7 @@ impl DotSet {
             if count == 0 {
                 return Err(DecodeDotSetError::Intervals(actor));
             }
-            let most = cursor.remaining() / INTERVAL_BYTES_MIN;
+            let most = cursor.rest().len() / INTERVAL_BYTES_MIN;
             intervals.reserve(usize::try_from(count).unwrap_or(most).min(most));
             let mut end = 0u64;
             for place in 0..count {
@@ -99,7 +98,7 @@ impl DotSet {
                 intervals.push(Interval { actor, lo, hi: end });
             }
         }
-        Ok((Self { intervals }, cursor.at()))
+        Ok((Self { intervals }, bytes.len() - cursor.rest().len()))
     }
 
     fn actors(&self) -> impl Iterator<Item = &[Interval]> {

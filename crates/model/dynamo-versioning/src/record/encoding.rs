@@ -16,7 +16,7 @@
 use alloc::vec::Vec;
 
 use bytes::Bytes;
-use dynamo_types::{ActorId, RequestId, WallTime};
+use dynamo_types::{ActorId, RequestId, WallTime, varint};
 use thiserror::Error;
 
 use super::{Record, RecordPartsError};
@@ -25,7 +25,6 @@ use crate::dot::Dot;
 use crate::dot_set::{DecodeDotSetError, DotSet};
 use crate::hybrid_clock::Hlc;
 use crate::sibling::{BodyDigest, Content, Sibling};
-use crate::varint;
 
 const VERSION: u8 = 1;
 const TOMBSTONE: u8 = 1;
@@ -115,7 +114,7 @@ impl Record {
             1 => true,
             other => return Err(DecodeRecordError::Claims(other)),
         };
-        let most = cursor.remaining() / SIBLING_BYTES_MIN;
+        let most = cursor.rest().len() / SIBLING_BYTES_MIN;
         let mut siblings = Vec::with_capacity(usize::try_from(count).unwrap_or(most).min(most));
         let mut claims = Vec::new();
         for _ in 0..count {
@@ -127,7 +126,7 @@ impl Record {
         if has_claims && claims.is_empty() {
             return Err(DecodeRecordError::Claims(1));
         }
-        match cursor.remaining() {
+        match cursor.rest().len() {
             0 => Ok(Self::from_canonical_parts(context, hlc_max, siblings, claims)?),
             more => Err(DecodeRecordError::Trailing(more)),
         }
@@ -136,7 +135,7 @@ impl Record {
 
 fn decode_set(cursor: &mut Cursor<'_>) -> Result<DotSet, DecodeRecordError> {
     let (set, taken) = DotSet::decode(cursor.rest())?;
-    cursor.skip(taken as u64)?;
+    cursor.take(taken)?;
     Ok(set)
 }
 
@@ -192,7 +191,6 @@ fn decode_sibling(bytes: &Bytes, cursor: &mut Cursor<'_>) -> Result<Sibling, Dec
 }
 
 fn slice(bytes: &Bytes, cursor: &mut Cursor<'_>) -> Result<Bytes, ReadFieldError> {
-    let length = cursor.varint()?;
-    let start = cursor.skip(length)?;
-    Ok(bytes.slice(start..cursor.at()))
+    let length = usize::try_from(cursor.varint()?).unwrap_or(usize::MAX);
+    Ok(bytes.slice_ref(cursor.take(length)?))
 }

@@ -20,14 +20,14 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 use dynamo_ring::Zone;
 use dynamo_types::NodeId;
+use dynamo_types::checksummed::{Checksummed, ChecksummedError};
+use dynamo_types::cursor::{Cursor, CursorError};
 use thiserror::Error;
 
-use super::reader::Reader;
 use crate::genesis::TEXT_BYTES_MAX;
 use crate::members::{Member, MemberDetails, MemberStatus, Members, Stamp};
 
-const VERSION: u8 = 1;
-const TAG_BYTES: usize = 16;
+const FORMAT: Checksummed = Checksummed { version: 1, purpose: "dynamo gossip 1" };
 
 /// The most nodes that a cluster remembers, removed ones included: twice as many as the largest
 /// layout has. At 900 bytes each, a message stays below 4 MiB.
@@ -90,6 +90,18 @@ pub enum DecodeGossipError {
     Trailing(usize),
 }
 
+impl CursorError for DecodeGossipError {
+    const TRUNCATED: Self = Self::Truncated;
+}
+
+impl ChecksummedError for DecodeGossipError {
+    const VERSION: fn(u8) -> Self = Self::Version;
+    const CHECKSUM: Self = Self::Tag;
+    const TRAILING: fn(usize) -> Self = Self::Trailing;
+}
+
+type Reader<'a> = Cursor<'a, DecodeGossipError>;
+
 /// A message between two nodes about members.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum GossipMessage {
@@ -103,15 +115,14 @@ pub(super) enum GossipMessage {
 
 impl GossipMessage {
     pub(super) fn encode(&self) -> Bytes {
-        let mut out = Vec::from([VERSION]);
-        match self {
+        FORMAT.encode(|out| match self {
             Self::Digest(fingerprint) => {
                 out.push(0);
                 out.extend_from_slice(fingerprint);
             }
             Self::Summary(nodes) => {
                 out.push(1);
-                put_count(&mut out, nodes.len());
+                put_count(out, nodes.len());
                 for (node, digest) in nodes {
                     out.extend_from_slice(&node.0.to_be_bytes());
                     out.extend_from_slice(digest);
@@ -119,53 +130,37 @@ impl GossipMessage {
             }
             Self::Entries { entries, wanted } => {
                 out.push(2);
-                put_count(&mut out, entries.len());
+                put_count(out, entries.len());
                 for (node, member) in entries {
-                    put_entry(&mut out, *node, member);
+                    put_entry(out, *node, member);
                 }
-                put_count(&mut out, wanted.len());
+                put_count(out, wanted.len());
                 for node in wanted {
                     out.extend_from_slice(&node.0.to_be_bytes());
                 }
             }
-        }
-        let tag = tag(&out);
-        out.extend_from_slice(&tag);
-        out.into()
+        })
     }
 
     pub(super) fn decode(bytes: &[u8]) -> Result<Self, DecodeGossipError> {
-        // Check the version first: another version may calculate its checksum differently.
-        match bytes.first() {
-            Some(&VERSION) => {}
-            Some(other) => return Err(DecodeGossipError::Version(*other)),
-            None => return Err(DecodeGossipError::Truncated),
-        }
-        let (body, found) =
-            bytes.split_last_chunk::<TAG_BYTES>().ok_or(DecodeGossipError::Truncated)?;
-        if *found != tag(body) {
-            return Err(DecodeGossipError::Tag);
-        }
-        let mut reader = Reader::new(body);
-        reader.byte()?;
-        let message = match reader.byte()? {
+        FORMAT.decode(bytes, Self::read)
+    }
+
+    fn read(reader: &mut Reader<'_>) -> Result<Self, DecodeGossipError> {
+        Ok(match reader.byte()? {
             0 => Self::Digest(reader.array()?),
-            1 => Self::Summary(read_nodes(&mut reader, 16, |reader| {
+            1 => Self::Summary(read_nodes(reader, 16, |reader| {
                 Ok((NodeId(reader.u64()?), reader.array()?))
             })?),
             2 => Self::Entries {
-                entries: read_nodes(&mut reader, ENTRY_BYTES_MIN, read_entry)?,
-                wanted: read_nodes(&mut reader, 8, |reader| Ok((NodeId(reader.u64()?), ())))?
+                entries: read_nodes(reader, ENTRY_BYTES_MIN, read_entry)?,
+                wanted: read_nodes(reader, 8, |reader| Ok((NodeId(reader.u64()?), ())))?
                     .into_iter()
                     .map(|(node, ())| node)
                     .collect(),
             },
             other => return Err(DecodeGossipError::Kind(other)),
-        };
-        match reader.remaining() {
-            0 => Ok(message),
-            more => Err(DecodeGossipError::Trailing(more)),
-        }
+        })
     }
 }
 
@@ -274,8 +269,9 @@ fn read_entry(reader: &mut Reader<'_>) -> Result<(NodeId, Member), DecodeGossipE
     };
     let stamp = Stamp { lamport: reader.u64()?, author: NodeId(reader.u64()?) };
     let weight = reader.u32()?;
-    let (name, address, http_address) = (reader.text()?, reader.text()?, reader.text()?);
-    let zone = Zone::new(reader.text()?);
+    let (name, address, http_address) =
+        (read_text(reader)?, read_text(reader)?, read_text(reader)?);
+    let zone = Zone::new(read_text(reader)?);
     let details = MemberDetails { name, address, http_address, weight, zone };
     check_sound(&details)?;
     Ok((node, Member { status, stamp, details }))
@@ -297,6 +293,13 @@ pub(super) fn check_sound(details: &MemberDetails) -> Result<(), DecodeGossipErr
     }
 }
 
+/// Reads a text with its length in two bytes.
+fn read_text(reader: &mut Reader<'_>) -> Result<String, DecodeGossipError> {
+    let length = reader.u16()?;
+    let text = core::str::from_utf8(reader.take(length.into())?);
+    text.map(String::from).map_err(|_| DecodeGossipError::Text)
+}
+
 fn put_count(out: &mut Vec<u8>, count: usize) {
     let count = u32::try_from(count).expect("at most the members that can be known");
     out.extend_from_slice(&count.to_be_bytes());
@@ -311,7 +314,7 @@ fn read_nodes<T>(
 ) -> Result<Vec<(NodeId, T)>, DecodeGossipError> {
     let counted = reader.u32()?;
     let count = usize::try_from(counted).unwrap_or(usize::MAX);
-    if count > MEMBERS_KNOWN_MAX || count > reader.remaining() / bytes_min {
+    if count > MEMBERS_KNOWN_MAX || count > reader.rest().len() / bytes_min {
         return Err(DecodeGossipError::Count(counted));
     }
     let mut items: Vec<(NodeId, T)> = Vec::with_capacity(count);
@@ -323,13 +326,6 @@ fn read_nodes<T>(
         items.push(item);
     }
     Ok(items)
-}
-
-fn tag(body: &[u8]) -> [u8; TAG_BYTES] {
-    let mut hasher = blake3::Hasher::new();
-    hasher.update(b"dynamo gossip 1");
-    hasher.update(body);
-    *hasher.finalize().as_bytes().first_chunk().expect("a hash has 32 bytes")
 }
 
 #[cfg(test)]

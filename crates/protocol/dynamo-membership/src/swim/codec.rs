@@ -12,6 +12,7 @@
 
 use bytes::{Buf, BufMut};
 use dynamo_types::NodeId;
+use dynamo_types::varint::{self, VarintError};
 use foca::{Codec, Header, Incarnation, Member, Message, State};
 use thiserror::Error;
 
@@ -45,6 +46,10 @@ pub enum DecodeSwimError {
     /// There is a part that this kind of message does not have, or more bytes follow the last part.
     #[error("datagram has parts that its kind does not have")]
     Trailing,
+}
+
+impl VarintError for DecodeSwimError {
+    const OVERLONG: Self = Self::Number;
 }
 
 /// The buffer has no room for the next item.
@@ -105,18 +110,19 @@ impl Item {
         Self { bytes: [0; ITEM_BYTES_MAX], length: 0 }
     }
 
-    fn byte(mut self, byte: u8) -> Self {
+    fn push(&mut self, byte: u8) {
         self.bytes[self.length] = byte;
         self.length += 1;
+    }
+
+    fn byte(mut self, byte: u8) -> Self {
+        self.push(byte);
         self
     }
 
-    fn varint(mut self, mut value: u64) -> Self {
-        while value >= 0x80 {
-            self = self.byte((value & 0x7f) as u8 | 0x80);
-            value >>= 7;
-        }
-        self.byte(value as u8)
+    fn varint(mut self, value: u64) -> Self {
+        varint::for_each_byte(value, |byte| self.push(byte));
+        self
     }
 
     fn identity(mut self, identity: &SwimIdentity) -> Self {
@@ -225,19 +231,5 @@ fn counter(buf: &mut impl Buf) -> Result<Incarnation, DecodeSwimError> {
 }
 
 fn varint(buf: &mut impl Buf) -> Result<u64, DecodeSwimError> {
-    let mut value = 0;
-    for shift in (0..64).step_by(7) {
-        let byte = byte(buf)?;
-        let bits = u64::from(byte & 0x7f);
-        let is_last = byte & 0x80 == 0;
-        // The tenth byte holds only one bit. A last byte of zero is not the shortest form.
-        if shift == 63 && bits > 1 || is_last && byte == 0 && shift > 0 {
-            return Err(DecodeSwimError::Number);
-        }
-        value |= bits << shift;
-        if is_last {
-            return Ok(value);
-        }
-    }
-    Err(DecodeSwimError::Number)
+    varint::read(|| byte(buf))
 }

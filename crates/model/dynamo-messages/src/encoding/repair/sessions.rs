@@ -220,7 +220,7 @@ pub(super) fn read_answer(reader: &mut Reader<'_>) -> Result<Answer, DecodeError
             } else {
                 None
             };
-            Ok(Answer::Symbols { leaf, totals, symbols: reader.rest() })
+            Ok(Answer::Symbols { leaf, totals, symbols: reader.rest()? })
         }
         tag::ANSWERED_LIST => {
             Ok(Answer::List { leaf: reader.node()?, items: reader.list(ITEMS_MAX, read_item)? })

@@ -6,6 +6,7 @@ use alloc::vec::Vec;
 
 use dynamo_ring::Zone;
 use dynamo_types::NodeId;
+use dynamo_types::checksummed::CHECKSUM_BYTES;
 use proptest::prelude::*;
 
 use super::*;
@@ -56,7 +57,7 @@ fn any_message() -> impl Strategy<Value = GossipMessage> {
 
 /// Adds the right tag to a body that no node would write.
 fn tagged(body: &[u8]) -> Vec<u8> {
-    [body, &tag(body)].concat()
+    [body, &FORMAT.checksum(body)].concat()
 }
 
 proptest! {
@@ -81,7 +82,7 @@ proptest! {
     ) {
         // The tag is right, so that the checks of the fields are tested.
         let bytes = message.encode();
-        let mut body = bytes[..bytes.len() - TAG_BYTES].to_vec();
+        let mut body = bytes[..bytes.len() - CHECKSUM_BYTES].to_vec();
         let at = at.index(body.len());
         body[at] = value;
         let changed = tagged(&body);
@@ -95,7 +96,7 @@ proptest! {
     #[test]
     fn junk_is_refused_without_a_panic(body in prop::collection::vec(any::<u8>(), 0..64)) {
         prop_assert!(GossipMessage::decode(&body).is_err(), "no junk has a tag");
-        let kinds = [&[VERSION, body.first().map_or(0, |b| b % 3)], &body[..]].concat();
+        let kinds = [&[FORMAT.version, body.first().map_or(0, |b| b % 3)], &body[..]].concat();
         if let Ok(read) = GossipMessage::decode(&tagged(&kinds)) {
             prop_assert_eq!(&read.encode()[..], &tagged(&kinds)[..]);
         }
@@ -142,10 +143,10 @@ fn what_cannot_be_is_refused() {
     }
     let unordered = GossipMessage::Summary(vec![(NodeId(2), [0; 8]), (NodeId(2), [0; 8])]);
     assert_eq!(GossipMessage::decode(&unordered.encode()), Err(DecodeGossipError::Order));
-    let counts = tagged(&[VERSION, 1, 0xff, 0xff, 0xff, 0xff]);
+    let counts = tagged(&[FORMAT.version, 1, 0xff, 0xff, 0xff, 0xff]);
     assert_eq!(GossipMessage::decode(&counts), Err(DecodeGossipError::Count(u32::MAX)));
     assert_eq!(GossipMessage::decode(&[2]), Err(DecodeGossipError::Version(2)));
-    let more = tagged(&[&[VERSION, 0][..], &[0; 17]].concat());
+    let more = tagged(&[&[FORMAT.version, 0][..], &[0; 17]].concat());
     assert_eq!(GossipMessage::decode(&more), Err(DecodeGossipError::Trailing(1)));
 }
 
