@@ -10,6 +10,7 @@ mod recovery;
 mod settle;
 
 use std::fmt::Write as _;
+use std::sync::LazyLock;
 
 use dynamo_types::{ActorId, WallTime};
 use dynamo_versioning::testing::{put, value};
@@ -135,7 +136,12 @@ impl Cluster {
     }
 
     fn record(&self, member: usize, key: usize) -> Record {
-        self.row(member, (member, key)).stored.record
+        self.held(member, key).clone()
+    }
+
+    fn held(&self, member: usize, key: usize) -> &Record {
+        static EMPTY: LazyLock<Record> = LazyLock::new(Record::new);
+        self.nodes[member].disk.rows.get(&(member, key)).map_or(&*EMPTY, |row| &row.stored.record)
     }
 
     fn others(&self, member: usize) -> impl Iterator<Item = usize> + use<> {
@@ -436,7 +442,6 @@ impl Cluster {
         state_of: Option<&DotClock>,
     ) -> Result<Received, String> {
         let mut row = self.row(to, (to, key)).stored;
-        let cut = self.cut(to);
         let wall = self.wall(to);
         let node = &self.nodes[to];
         let may_go = !node.incomplete
@@ -444,7 +449,7 @@ impl Cluster {
             && !self.without(LeftOut::CollectableStoredAgain);
         if self.without(LeftOut::CollectableBeforeHorizon)
             && may_go
-            && collectable(message, wall, &cut)
+            && collectable(message, wall, &self.cut(to))
         {
             message.dots().try_for_each(|dot| self.truth.acknowledged(dot, to, true))?;
             return Ok(Received::default());
@@ -459,7 +464,8 @@ impl Cluster {
         // A record that is collectable here is acknowledged but not stored. If it lies in the
         // horizon, it is still answered as collected, so that an incomplete member or an asking
         // read drops it.
-        let goes = may_go && received.lost.is_empty() && collectable(&row.record, wall, &cut);
+        let goes =
+            may_go && received.lost.is_empty() && collectable(&row.record, wall, &self.cut(to));
         if received.changed && goes {
             received.changed = false;
             row.record.dots().try_for_each(|dot| self.truth.acknowledged(dot, to, true))?;
@@ -601,12 +607,12 @@ impl Cluster {
             let knows = !node.incomplete && !node.disk.rolled_back;
             let whole = number < self.members && knows && clocks_hold;
             for ((_, key), row) in &node.disk.rows {
-                let whose = format!("node {number}, key {key}");
-                self.truth.check_claims(*key, &row.stored.record, &whose)?;
+                let whose = format_args!("node {number}, key {key}");
+                self.truth.check_claims(*key, &row.stored.record, whose)?;
                 // A hint may hold a version that members know only from their horizons to be
                 // replaced.
                 if whole {
-                    self.truth.check_concurrent(&row.stored.record, &whose)?;
+                    self.truth.check_concurrent(&row.stored.record, whose)?;
                 }
             }
             if whole {
@@ -623,11 +629,10 @@ impl Cluster {
     fn check_clock(&self, member: usize) -> Result<(), String> {
         let clock = &self.nodes[member].clock;
         for key in 0..KEYS {
-            let record = self.record(member, key);
-            for dot in self.truth.dots_of(key) {
-                let closed = self.closings.iter().any(|closing| closing.has_closed(dot));
-                let known = record.covers(dot) || clock.horizon.contains(dot) || closed;
-                if clock.includes(dot) && !known {
+            let record = self.held(member, key);
+            for dot in self.truth.dots_of(key).filter(|dot| !record.covers(*dot)) {
+                let closed = || self.closings.iter().any(|closing| closing.has_closed(dot));
+                if clock.includes(dot) && !clock.horizon.contains(dot) && !closed() {
                     return Err(format!("member {member}'s clock has {dot}, and it has not"));
                 }
             }

@@ -2,6 +2,7 @@
 //! row is judged.
 
 use std::collections::BTreeMap;
+use std::fmt::Display;
 
 use dynamo_types::WallTime;
 use dynamo_versioning::{Dot, DotSet, Record, Sibling};
@@ -45,6 +46,8 @@ pub(crate) struct Harm {
 pub(crate) struct Truth {
     writes: Vec<Write>,
     by_dot: BTreeMap<Dot, usize>,
+    /// The writes that any other write replaces.
+    replaced: Writes,
     /// The collected writes, and all writes that they had replaced.
     collected: Writes,
     /// The same without writes that had expired only by the clocks of some members: the other
@@ -69,13 +72,14 @@ impl Truth {
         }
         let seen_writes = self.writes.iter().enumerate().filter(|(n, _)| seen & (1 << n) != 0);
         let past = seen_writes.fold(seen, |past, (_, write)| past | write.past);
+        self.replaced |= past;
         self.writes.push(Write { key, dot, seen, past, copies: 0, rows: 0, rows_most: 0 });
         Ok(1 << number)
     }
 
     /// The write of a dot. Every dot that any node holds has one.
     fn number(&self, dot: Dot) -> Result<usize, String> {
-        self.by_dot.get(&dot).copied().ok_or(format!("dot {dot} belongs to no write"))
+        self.by_dot.get(&dot).copied().ok_or_else(|| format!("dot {dot} belongs to no write"))
     }
 
     /// The writes that a client has seen after reading this record.
@@ -134,10 +138,6 @@ impl Truth {
         self.deleted
     }
 
-    fn replaced(&self) -> Writes {
-        self.writes.iter().fold(0, |all, write| all | write.past)
-    }
-
     fn of_key(&self, key: usize) -> impl Iterator<Item = (usize, &Write)> {
         self.writes.iter().enumerate().filter(move |(_, write)| write.key == key)
     }
@@ -152,12 +152,11 @@ impl Truth {
         &self,
         key: usize,
         record: &Record,
-        whose: &str,
+        whose: impl Display,
     ) -> Result<(), String> {
-        let replaced = self.replaced();
-        for (number, write) in self.of_key(key) {
-            let gone = record.covers(write.dot) && record.sibling(write.dot).is_none();
-            if gone && replaced & (1 << number) == 0 {
+        for (_, write) in self.of_key(key).filter(|(number, _)| self.replaced & (1 << number) == 0)
+        {
+            if record.covers(write.dot) && record.sibling(write.dot).is_none() {
                 return Err(format!("{whose} claims that unseen write {} was replaced", write.dot));
             }
         }
@@ -171,7 +170,7 @@ impl Truth {
         dots: &DotSet,
         seen: Writes,
     ) -> Result<(), String> {
-        let fine = seen | self.replaced();
+        let fine = seen | self.replaced;
         match self.of_key(key).find(|(n, w)| dots.contains(w.dot) && fine & (1 << n) == 0) {
             Some((_, write)) => Err(format!("a context covers {}, which nobody saw", write.dot)),
             None => Ok(()),
@@ -179,11 +178,17 @@ impl Truth {
     }
 
     /// Checks that no version has a sibling that had seen it.
-    pub(crate) fn check_concurrent(&self, record: &Record, whose: &str) -> Result<(), String> {
+    pub(crate) fn check_concurrent(
+        &self,
+        record: &Record,
+        whose: impl Display,
+    ) -> Result<(), String> {
+        let seen = record.dots().map(|dot| self.number(dot).map(|number| self.writes[number].seen));
+        let seen = seen.collect::<Result<Vec<_>, _>>()?;
         for dot in record.dots() {
             let number = self.number(dot)?;
-            for other in record.dots() {
-                if self.writes[self.number(other)?].seen & (1 << number) != 0 {
+            for (other, seen) in record.dots().zip(&seen) {
+                if seen & (1 << number) != 0 {
                     return Err(format!("{whose} shows {dot} beside {other}, which replaced it"));
                 }
             }

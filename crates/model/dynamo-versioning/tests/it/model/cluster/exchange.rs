@@ -96,10 +96,11 @@ impl Cluster {
         clocks: &[Option<DotClock>; 2],
         key: usize,
     ) -> Result<bool, String> {
-        let records = sides.map(|side| self.record(side, key));
-        if self.alike(&records) {
+        let records = sides.map(|side| self.held(side, key));
+        if self.alike(records) {
             return Ok(false);
         }
+        let records = records.map(Record::clone);
         let mut changed = false;
         for (from, to) in [(0, sides[1]), (1, sides[0])] {
             for piece in records[from].pieces().filter(|piece| !piece.is_empty()) {
@@ -111,26 +112,27 @@ impl Cluster {
 
     /// Whether the hash trees of two members are equal. They are if the versions are equal,
     /// whatever the contexts.
-    fn alike(&self, records: &[Record; 2]) -> bool {
+    fn alike(&self, records: [&Record; 2]) -> bool {
         if !self.without(LeftOut::TreeItemOfLivingDots) {
-            return records[0].same_versions(&records[1]);
+            return records[0].same_versions(records[1]);
         }
         let living = |record: &Record| -> Vec<Dot> {
             let siblings = record.siblings().iter();
             siblings.filter(|s| !s.is_tombstone()).map(|s| s.dot).collect()
         };
-        living(&records[0]) == living(&records[1])
+        living(records[0]) == living(records[1])
     }
 
     fn join_clocks(&mut self, sides: [usize; 2], clocks: &[Option<DotClock>; 2]) {
         let horizons = !self.without(LeftOut::HorizonNotJoined);
         for (from, to) in [(0, sides[1]), (1, sides[0])] {
             let node = &mut self.nodes[to];
-            if let (false, Some(mut told)) = (node.incomplete, clocks[from].clone()) {
-                if !horizons {
-                    told.horizon = Default::default();
+            if let (false, Some(told)) = (node.incomplete, &clocks[from]) {
+                if horizons {
+                    node.clock.join(told);
+                } else {
+                    node.clock.dots.union_with(&told.dots);
                 }
-                node.clock.join(&told);
             }
         }
     }
