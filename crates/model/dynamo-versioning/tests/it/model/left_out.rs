@@ -57,9 +57,20 @@
 //! Changes of the members, retries under a request id, quorums and deadlines belong to the crates
 //! above. The simulator plays them.
 
-/// A rule that the model's members and fallbacks leave out.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum LeftOut {
+macro_rules! mistakes {
+    ($($(#[$doc:meta])* $mistake:ident,)*) => {
+        /// A rule that the model's members and fallbacks leave out.
+        #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+        pub(crate) enum LeftOut { $($(#[$doc])* $mistake,)* }
+
+        #[cfg(planted_bugs)]
+        impl LeftOut {
+            pub(crate) const ALL: &[Self] = &[$(Self::$mistake,)*];
+        }
+    };
+}
+
+mistakes! {
     /// A new process continues under its node's former actor, and counts from the start.
     ActorReusedAfterRestart,
     /// A failed store of a put that was already sent does not raise the floor.
@@ -166,57 +177,6 @@ pub(crate) enum LeftOut {
 
 #[cfg(planted_bugs)]
 impl LeftOut {
-    pub(crate) const ALL: &[Self] = &[
-        Self::ActorReusedAfterRestart,
-        Self::FloorKeptAfterFailedStore,
-        Self::FallbackExtends,
-        Self::ExpiredDroppedOnStore,
-        Self::NewestLeavesOthers,
-        Self::MergeWithoutSlot,
-        Self::ClockAheadOfStore,
-        Self::ObsoleteAnsweredUnsynced,
-        Self::AckBeforeSync,
-        Self::LossNotNoticed,
-        Self::JoinAfterBrokenExchange,
-        Self::SessionOutlivesItsSides,
-        Self::StateClockTakenLater,
-        Self::HorizonNotJoined,
-        Self::IncompleteKeepsClock,
-        Self::IncompleteForgetsHorizon,
-        Self::IncompleteCountsForReads,
-        Self::IncompleteOffersNothing,
-        Self::IncompleteKeepsRefused,
-        Self::IncompleteJudgesByNothing,
-        Self::IncompleteEndsAfterOneExchange,
-        Self::IncompleteWaitsForComplete,
-        Self::IncompleteForgottenAtRestart,
-        Self::RollbackUnnoticed,
-        Self::RollbackSeenByClock,
-        Self::ReportsNotTakenOver,
-        Self::ReportBeforeSync,
-        Self::ClockLostAtRestart,
-        Self::CheckpointAheadOfData,
-        Self::HorizonOnlyInMemory,
-        Self::CutWithoutReport,
-        Self::CutByOwnLiveClock,
-        Self::HorizonNotKept,
-        Self::HorizonWithoutSiblings,
-        Self::CollectionSeenUnsynced,
-        Self::ExpiredRemovedByTime,
-        Self::CollectableStoredAgain,
-        Self::CollectableBeforeHorizon,
-        Self::SentNumberDeclaredVoid,
-        Self::ClosedWithHintsLeft,
-        Self::ClosedWithoutExchange,
-        Self::ClosingOutlivesLosses,
-        Self::TreeItemOfLivingDots,
-        Self::AcknowledgingHintDropped,
-        Self::HintRemovedUncompared,
-        Self::ReadBelievesHints,
-        Self::ReadRepairsAsState,
-        Self::FallbackMissingCounts,
-    ];
-
     /// The mistakes that only written histories show, because random ones seldom bring their
     /// coincidence about.
     pub(crate) const ONLY_PLAYED: &[Self] = &[
