@@ -1,5 +1,5 @@
-//! Garbage collection (protocol rule 5). It rests on the causally stable set, here named `cut`: the
-//! dots that all members hold durably.
+//! Garbage collection (protocol rule 5). It rests on the causally stable set: the dots that all
+//! members hold durably.
 //!
 //! A record may lose something only if its *whole* context is causally stable. Then every member
 //! holds the same replacements, so no member can still hold what they replaced. Removing single
@@ -17,13 +17,13 @@ use crate::stored_record::{OwnWrite, StoredRecord};
 /// and its whole context is causally stable. The caller then adds the context to the horizon. An
 /// incoming record that is collectable here is acknowledged, but not stored.
 #[must_use]
-pub fn collectable(record: &Record, wall: WallTime, cut: &DotSet) -> bool {
+pub fn collectable(record: &Record, wall: WallTime, stable: &DotSet) -> bool {
     if planted(PlantedBug::CollectDotsOnly) {
         let over = record.siblings().iter().all(|s| s.is_tombstone() || s.is_expired(wall));
-        return over && record.dots().all(|dot| cut.contains(dot));
+        return over && record.dots().all(|dot| stable.contains(dot));
     }
     record.siblings().iter().all(|s| s.is_tombstone() || s.is_expired(wall))
-        && record.context().is_subset_of(cut)
+        && record.context().is_subset_of(stable)
 }
 
 /// Shortens the context to the siblings' dots if all of it is causally stable. Returns whether that
@@ -34,15 +34,15 @@ pub fn collectable(record: &Record, wall: WallTime, cut: &DotSet) -> bool {
 /// the siblings replaced the rest. Without them, the horizon could lie inside the clock of a sender
 /// that does not know the replacement yet, and the sender's record would bring the replaced
 /// versions back.
-pub fn shrink(record: &mut Record, cut: &DotSet) -> bool {
+pub fn shrink(record: &mut Record, stable: &DotSet) -> bool {
     if planted(PlantedBug::PrunePerInterval) {
-        return prune_per_interval(record, cut);
+        return prune_per_interval(record, stable);
     }
     let shortest = record.dots().collect::<DotSet>();
-    if *record.context() == shortest || !record.context().is_subset_of(cut) {
+    if *record.context() == shortest || !record.context().is_subset_of(stable) {
         return false;
     }
-    record.cut_context();
+    record.shorten_context();
     true
 }
 
@@ -59,11 +59,11 @@ pub fn shrink(record: &mut Record, cut: &DotSet) -> bool {
 /// The delete keeps its timestamp. With a later one, it could win over a put that this replica has
 /// not received yet. A value must not be minted again: if a client deleted its first version, the
 /// second could return once the client's delete is collected.
-pub fn replace_lost(stored: &mut StoredRecord, mint: &mut DotMint, cut: &DotSet) -> Option<Dot> {
+pub fn replace_lost(stored: &mut StoredRecord, mint: &mut DotMint, stable: &DotSet) -> Option<Dot> {
     let record = &stored.record;
     let newest = record.newest().filter(|newest| newest.is_tombstone())?;
     let has_values = record.siblings().iter().any(|sibling| !sibling.is_tombstone());
-    if !has_values || !record.context().is_subset_of(cut) {
+    if !has_values || !record.context().is_subset_of(stable) {
         return None;
     }
     let mut delete = newest.clone();
@@ -77,13 +77,13 @@ pub fn replace_lost(stored: &mut StoredRecord, mint: &mut DotMint, cut: &DotSet)
 }
 
 /// The planted bug of history 2.
-fn prune_per_interval(record: &mut Record, cut: &DotSet) -> bool {
+fn prune_per_interval(record: &mut Record, stable: &DotSet) -> bool {
     let dots = record.dots().collect::<DotSet>();
     let mut pruned = DotSet::new();
     for (actor, lo, hi) in record.context().intervals() {
         let mut interval = DotSet::new();
         interval.insert_interval(actor, lo, hi);
-        if interval.is_subset_of(cut) && interval.intersection(&dots).is_empty() {
+        if interval.is_subset_of(stable) && interval.intersection(&dots).is_empty() {
             pruned.union_with(&interval);
         }
     }

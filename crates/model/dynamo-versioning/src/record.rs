@@ -236,17 +236,17 @@ impl Record {
             self.retain(|dot| Some(dot) == last);
         }
         if planted(PlantedBug::TombstonesDroppedInMerge) {
-            self.drop_tombstones_beside_the_living();
+            self.drop_tombstones_beside_values();
         }
         self.leave_out_lone_claim();
         if planted(PlantedBug::MergeForgetsReplaced) {
-            self.cut_context();
+            self.shorten_context();
         }
         changed
     }
 
     /// The planted merge that normalises deletes, which is no lattice operation (history 3).
-    fn drop_tombstones_beside_the_living(&mut self) {
+    fn drop_tombstones_beside_values(&mut self) {
         let living = self.siblings.iter().filter(|s| !s.is_tombstone());
         let living: DotSet = living.map(|s| s.dot).collect();
         if !living.is_empty() {
@@ -379,7 +379,7 @@ impl Record {
     }
 
     /// Shortens the context and all claims to the siblings' dots.
-    pub(crate) fn cut_context(&mut self) {
+    pub(crate) fn shorten_context(&mut self) {
         self.context = self.dots().collect();
         self.claims = self.dots().map(|dot| DotSet::from_iter([dot])).collect();
         self.leave_out_lone_claim();

@@ -233,7 +233,7 @@ proptest! {
     }
 
     #[test]
-    fn a_hybrid_clock_rises_above_all_it_met(events in vec_of((any::<bool>(), any::<u32>(), any::<u32>()), 1..50)) {
+    fn a_hybrid_clock_exceeds_every_observed_timestamp(events in vec_of((any::<bool>(), any::<u32>(), any::<u32>()), 1..50)) {
         let mut clock = HybridClock::new();
         let mut greatest = Hlc::ZERO;
         for (observes, wall, other) in events {

@@ -187,7 +187,7 @@ impl<'a> Reader<'a> {
         C::read(&self.byte()?, self.field)
     }
 
-    pub(super) fn small(&mut self) -> Read<u32> {
+    pub(super) fn number_u32(&mut self) -> Read<u32> {
         let number = self.number()?;
         u32::try_from(number).map_err(|_| self.refuse(FieldError::Number(number)))
     }
@@ -216,7 +216,7 @@ impl<'a> Reader<'a> {
     }
 
     pub(super) fn node(&mut self) -> Read<NodePath> {
-        let number = self.small()?;
+        let number = self.number_u32()?;
         let depths = (0..=NodePath::DEPTH_MAX).rev();
         let mut fitting = depths.filter(|depth| first_of(*depth) <= number);
         let depth = fitting.next().unwrap_or_default();

@@ -119,7 +119,7 @@ fn read_partition(reader: &mut Reader<'_>) -> Result<PartitionId, DecodeError> {
 }
 
 fn read_roots(reader: &mut Reader<'_>) -> Result<RootsQuestion, DecodeError> {
-    let number = reader.small()?;
+    let number = reader.number_u32()?;
     let roots = reader.list(PARTITIONS_MAX, |reader| {
         Ok(PartitionRoot {
             partition: read_partition(reader)?,
@@ -132,7 +132,7 @@ fn read_roots(reader: &mut Reader<'_>) -> Result<RootsQuestion, DecodeError> {
 
 fn read_roots_answer(reader: &mut Reader<'_>) -> Result<RootsAnswer, DecodeError> {
     Ok(RootsAnswer {
-        number: reader.small()?,
+        number: reader.number_u32()?,
         differing: reader.list(PARTITIONS_MAX, read_partition)?,
         not_compared: reader.list(PARTITIONS_MAX, read_partition)?,
     })

@@ -217,7 +217,7 @@ fn of_transfer(transfer: TransferView) -> ClientFrame {
 }
 
 #[test]
-fn more_or_longer_changes_than_may_be_are_refused() {
+fn too_many_or_too_long_changes_are_refused() {
     let joins = |count| vec![ClusterChange::Join { node: "n".into() }; count];
     let plan = |changes| of_request(Request::PlanChange { changes });
     assert!(transported(plan(joins(CHANGES_MAX))).is_ok());
@@ -238,7 +238,7 @@ fn more_or_longer_changes_than_may_be_are_refused() {
 }
 
 #[test]
-fn views_with_longer_sets_and_texts_than_may_be_are_refused() {
+fn views_with_too_long_sets_or_texts_are_refused() {
     let sets = vec![NodeId(1); 8];
     let long_current = TransferView { current: sets.clone(), ..transfer() };
     assert_eq!(refused_field(of_transfer(long_current)), "current");

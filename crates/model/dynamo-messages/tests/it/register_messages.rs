@@ -109,7 +109,7 @@ fn refused_field(message: PeerMessage) -> &'static str {
 }
 
 #[test]
-fn as_many_registers_and_nodes_as_may_be_are_taken_and_one_more_is_not() {
+fn configurations_and_nodes_are_accepted_up_to_their_bounds() {
     let register = |length| (PartitionId(1), Bytes::from(vec![7; length]));
     let registers = |count| PeerMessage::Registers { registers: vec![register(250); count] };
     assert!(transported(registers(REGISTERS_PER_MESSAGE)).is_ok());
@@ -152,7 +152,7 @@ fn without_register(message: PeerMessage) -> Bytes {
 }
 
 #[test]
-fn a_register_without_a_tag_is_refused_where_one_must_be_and_none_where_it_need_not() {
+fn a_configuration_tag_of_zero_is_refused_unless_the_tag_is_optional() {
     let opening = Opening {
         partition: PartitionId(513),
         register: samples::register(),

@@ -316,7 +316,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(1_000))]
 
     #[test]
-    fn a_message_takes_what_it_is_said_to_cost(message in repair_message()) {
+    fn the_cost_of_a_message_is_its_size_on_the_wire(message in repair_message()) {
         let overhead = RepairMessage::OVERHEAD_BYTES as u64;
         prop_assert_eq!(frame_bytes(&message), message.cost().total() + overhead);
         let of_part = match &message {

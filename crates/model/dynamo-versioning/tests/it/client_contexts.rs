@@ -40,7 +40,7 @@ fn a_context_opens_for_its_object_alone() {
 }
 
 #[test]
-fn every_way_to_be_no_context_has_its_own_error() {
+fn each_kind_of_invalid_context_has_its_own_error() {
     let object = name("carts", "alice");
     let open = |text: &str| ClientContext::open(text, &secret(), CLUSTER, &object).unwrap_err();
     assert_eq!(open(&"A".repeat(4097)), ContextError::TooLong(4097));

@@ -64,9 +64,9 @@ impl Replica {
         self.hybrid = HybridClock::new();
     }
 
-    /// Collects the record. `cut` is the causally stable set.
-    fn collect(&mut self, cut: &DotSet) {
-        assert!(collectable(&self.row.record, self.wall, cut));
+    /// Collects the record. `stable` is the causally stable set.
+    fn collect(&mut self, stable: &DotSet) {
+        assert!(collectable(&self.row.record, self.wall, stable));
         let row = core::mem::take(&mut self.row);
         self.clock.collected(row.record.context());
     }
@@ -112,14 +112,14 @@ fn history_01_a_damaged_copy_does_not_turn_into_a_delete_on_every_replica() {
 }
 
 #[test]
-fn history_01_a_version_turned_away_leaves_no_claim() {
+fn history_01_a_rejected_version_leaves_no_claim() {
     let [mut a, mut b, mut c] = [Replica::new(1), Replica::new(2), Replica::new(3)];
     let old = a.write("old", &none());
     let delete = a.put(Content::Tombstone, &old.reply_context);
     b.receive(&old.write);
     b.receive(&delete.write);
-    let cut = b.clock.dots.intersection(&a.clock.dots);
-    b.collect(&cut);
+    let stable = b.clock.dots.intersection(&a.clock.dots);
+    b.collect(&stable);
 
     // A late copy of the old version arrives together with one that b has not seen.
     let new = c.write("new", &none());
@@ -141,7 +141,7 @@ fn history_01_a_version_turned_away_leaves_no_claim() {
 }
 
 #[test]
-fn history_02_a_context_shrinks_only_when_all_of_it_is_inside_the_cut() {
+fn history_02_a_context_shrinks_only_when_all_of_it_is_causally_stable() {
     let [mut b, mut c] = [Replica::new(2), Replica::new(3)];
     let first = b.write("first", &none());
     c.receive(&first.write);
@@ -172,7 +172,7 @@ fn history_02_state_from_before_a_replacement_does_not_bring_back_what_was_cut_o
 }
 
 #[test]
-fn history_03_a_slow_clock_does_not_destroy_what_the_newest_wins_over() {
+fn history_03_a_slow_clock_destroys_nothing_where_the_last_write_wins() {
     let [mut a, mut b, mut c] = [Replica::new(1), Replica::new(2), Replica::new(3)];
     (a.wall, b.wall, c.wall) = (WallTime(10), WallTime(20), WallTime(5));
     let from_a = a.write("a", &none());

@@ -144,7 +144,7 @@ fn zombie_gc_before_all_saw() {
         &[Report { from: 1, to: 0 }, Report { from: 0, to: 1 }],
         &[Collect { at: 0 }, Collect { at: 1 }],
     ]);
-    needs(LeftOut::CutWithoutReport, &history, "is back");
+    needs(LeftOut::StableWithoutReport, &history, "is back");
 }
 
 /// State that was sent before a delete, and arrives after the delete's collection, carries the

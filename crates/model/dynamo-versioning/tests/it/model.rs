@@ -26,14 +26,14 @@ use script::History;
 
 /// How a history is played and judged.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Manner {
+pub(crate) struct Rules {
     /// A rule that members and fallbacks leave out.
     pub(crate) left_out: Option<LeftOut>,
     /// Whether to check, after every step, also what the promises rest on.
     pub(crate) laws: bool,
 }
 
-impl Manner {
+impl Rules {
     /// With every rule.
     pub(crate) const KEPT: Self = Self { left_out: None, laws: true };
 
@@ -49,8 +49,8 @@ impl Manner {
 }
 
 /// Plays one history to its end and a full exchange.
-pub(crate) fn play(history: &History, manner: Manner) -> Result<(), String> {
-    let mut cluster = Cluster::new(history, manner);
+pub(crate) fn play(history: &History, rules: Rules) -> Result<(), String> {
+    let mut cluster = Cluster::new(history, rules);
     history.steps.iter().try_for_each(|step| cluster.play(step))?;
     cluster.settle()
 }
@@ -63,39 +63,39 @@ pub(crate) struct Failure {
 }
 
 /// The first of these seeds that fails. All processors search for it.
-pub(crate) fn first_failure(seeds: Range<u64>, manner: Manner) -> Option<Failure> {
+pub(crate) fn first_failure(seeds: Range<u64>, rules: Rules) -> Option<Failure> {
     let workers = std::thread::available_parallelism().map_or(1, |n| n.get());
     let failed = AtomicU64::new(seeds.end);
-    let hunt = |worker: usize| {
+    let search = |worker: usize| {
         for seed in seeds.clone().skip(worker).step_by(workers) {
             if seed >= failed.load(Ordering::Relaxed) {
                 break;
             }
-            if play(&History::from_seed(seed), manner).is_err() {
+            if play(&History::from_seed(seed), rules).is_err() {
                 failed.fetch_min(seed, Ordering::Relaxed);
             }
         }
     };
     std::thread::scope(|scope| {
         (0..workers).for_each(|worker| {
-            scope.spawn(move || hunt(worker));
+            scope.spawn(move || search(worker));
         });
     });
     let seed = failed.into_inner();
-    let violation = (seed < seeds.end).then(|| play(&History::from_seed(seed), manner).err())??;
+    let violation = (seed < seeds.end).then(|| play(&History::from_seed(seed), rules).err())??;
     Some(Failure { seed, violation })
 }
 
 impl Failure {
     /// The violation and the steps that it needs. With `DYNAMO_MODEL_TRACE` set, also what every
     /// node holds before each step.
-    pub(crate) fn explained(&self, manner: Manner) -> String {
-        let (history, violation) = self.cut_down(manner);
+    pub(crate) fn explained(&self, rules: Rules) -> String {
+        let (history, violation) = self.minimised(rules);
         let traced = std::env::var_os("DYNAMO_MODEL_TRACE").is_some();
         let History { members, lazy, skews, steps } = &history;
         let mut text = format!("seed {}: {violation}\n", self.seed);
         let _ = writeln!(text, "{members} members, lazy: {lazy}, skews: {skews:?}");
-        let mut cluster = Cluster::new(&history, manner);
+        let mut cluster = Cluster::new(&history, rules);
         for step in steps {
             if traced {
                 text += &cluster.described();
@@ -109,7 +109,7 @@ impl Failure {
     }
 
     /// Removes steps until every remaining step is needed.
-    fn cut_down(&self, manner: Manner) -> (History, String) {
+    fn minimised(&self, rules: Rules) -> (History, String) {
         let mut history = History::from_seed(self.seed);
         let mut violation = self.violation.clone();
         let kind = kind_of(&violation);
@@ -119,7 +119,7 @@ impl Failure {
             for at in (0..before).rev() {
                 let mut shorter = history.clone();
                 shorter.steps.remove(at);
-                if let Err(same) = play(&shorter, manner)
+                if let Err(same) = play(&shorter, rules)
                     && kind_of(&same) == kind
                 {
                     (history, violation) = (shorter, same);

@@ -5,7 +5,7 @@ use std::fmt;
 use dynamo_types::planted::{Finder, PlantedBug, plant};
 
 use crate::model::left_out::LeftOut;
-use crate::model::{Failure, Manner, first_failure};
+use crate::model::{Failure, Rules, first_failure};
 use crate::random_histories::seeds;
 
 /// The number of histories within which each mistake must be caught.
@@ -26,37 +26,37 @@ fn the_model_catches_every_mistake_and_nothing_else() {
     let models = PlantedBug::ALL.iter().filter(|bug| bug.finder() == Finder::Model);
     for bug in models.chain(&ALSO_OURS) {
         plant(Some(*bug));
-        let hunt = Hunt::for_mistake(Manner::KEPT);
+        let search = Search::for_mistake(Rules::KEPT);
         plant(None);
-        println!("{}: {hunt}", bug.name());
-        assert!(hunt.by_laws.is_some(), "{} was not caught", bug.name());
+        println!("{}: {search}", bug.name());
+        assert!(search.by_laws.is_some(), "{} was not caught", bug.name());
     }
     for rule in LeftOut::ALL.iter().filter(|rule| !LeftOut::ONLY_PLAYED.contains(rule)) {
-        let hunt = Hunt::for_mistake(Manner::without(*rule));
-        println!("{rule:?}: {hunt}");
-        assert!(hunt.by_laws.is_some(), "{rule:?} was not caught");
+        let search = Search::for_mistake(Rules::without(*rule));
+        println!("{rule:?}: {search}");
+        assert!(search.by_laws.is_some(), "{rule:?} was not caught");
     }
-    let failure = first_failure(seeds(), Manner::KEPT);
-    assert!(failure.is_none(), "{}", failure.unwrap().explained(Manner::KEPT));
+    let failure = first_failure(seeds(), Rules::KEPT);
+    assert!(failure.is_none(), "{}", failure.unwrap().explained(Rules::KEPT));
 }
 
 /// Where a mistake was caught.
-struct Hunt {
+struct Search {
     by_laws: Option<Failure>,
     /// The first failure that clients would notice.
     by_promises: Option<Failure>,
 }
 
-impl Hunt {
-    fn for_mistake(manner: Manner) -> Self {
+impl Search {
+    fn for_mistake(rules: Rules) -> Self {
         Self {
-            by_laws: first_failure(0..CAUGHT_WITHIN, manner),
-            by_promises: first_failure(0..CAUGHT_WITHIN, manner.by_promises()),
+            by_laws: first_failure(0..CAUGHT_WITHIN, rules),
+            by_promises: first_failure(0..CAUGHT_WITHIN, rules.by_promises()),
         }
     }
 }
 
-impl fmt::Display for Hunt {
+impl fmt::Display for Search {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for (by, failure) in [("laws", &self.by_laws), ("promises alone", &self.by_promises)] {
             match failure {

@@ -201,7 +201,7 @@ fn history_11_a_rollback_is_noticed_although_all_dots_came_back() {
 /// Member 0 has shortened contexts because of a report of member 2 that member 1 never received.
 /// Member 1 learns of that from member 0 when it recovers.
 #[test]
-fn history_11_who_learns_a_horizon_learns_whose_reports_it_rests_on() {
+fn history_11_a_member_learns_a_horizon_with_the_reports_that_it_rests_on() {
     let repair =
         Read { key: KEY, members: 0b00001, fallbacks: 0, newest_wins: false, repair: true };
     let reports: Vec<Step> = (0..5)
@@ -264,7 +264,7 @@ fn history_12_the_collectors_own_clock_counts_as_checkpointed() {
         &[Report { from: 0, to: 1 }, Report { from: 2, to: 1 }, Collect { at: 1 }],
         &[Crash { node: 1 }, Deliver { message: 0, again: false, fails: false }, read(&[1])],
     ]);
-    needs(LeftOut::CutByOwnLiveClock, &history, "after its delete was collected");
+    needs(LeftOut::StableByOwnLiveClock, &history, "after its delete was collected");
 }
 
 #[test]
@@ -313,7 +313,7 @@ fn history_14_notfound_needs_a_replica() {
 }
 
 #[test]
-fn history_15_what_expired_leaves_by_the_cut_alone() {
+fn history_15_expired_versions_are_removed_only_when_causally_stable() {
     let brief = Write { expires_in: Some(1), ..NEXT };
     let history = script(&[
         // Member 2 receives the second version, which expires. The first version arrives late.

@@ -1,7 +1,7 @@
 //! Random histories keep every promise of replication.
 
 #[cfg(not(planted_bugs))]
-use crate::model::{Manner, first_failure};
+use crate::model::{Rules, first_failure};
 
 /// Seeds of one ordinary run; `DYNAMO_MODEL_SEEDS=from..to` plays others.
 pub(crate) fn seeds() -> core::ops::Range<u64> {
@@ -15,6 +15,6 @@ pub(crate) fn seeds() -> core::ops::Range<u64> {
 #[cfg(not(planted_bugs))]
 #[test]
 fn no_history_loses_revives_or_overwrites_what_nobody_saw() {
-    let failure = first_failure(seeds(), Manner::KEPT);
-    assert!(failure.is_none(), "{}", failure.unwrap().explained(Manner::KEPT));
+    let failure = first_failure(seeds(), Rules::KEPT);
+    assert!(failure.is_none(), "{}", failure.unwrap().explained(Rules::KEPT));
 }

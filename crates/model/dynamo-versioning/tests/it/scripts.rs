@@ -6,7 +6,7 @@
 use crate::model::left_out::LeftOut;
 use crate::model::script::Step::{DropAll, ExchangeEverywhere, Put, Read};
 use crate::model::script::{Fate, History, Step, Write};
-use crate::model::{Manner, play};
+use crate::model::{Rules, play};
 
 pub(crate) const KEY: usize = 0;
 pub(crate) const OTHER_KEY: usize = 1;
@@ -46,25 +46,25 @@ pub(crate) fn script(parts: &[&[Step]]) -> History {
 /// Demands that all promises hold, and everything that they rest on.
 #[track_caller]
 pub(crate) fn holds(history: &History) {
-    assert_eq!(play(history, Manner::KEPT), Ok(()), "with all rules");
+    assert_eq!(play(history, Rules::KEPT), Ok(()), "with all rules");
 }
 
 /// Demands that everything holds with the rule, and that a promise is broken without it.
 #[track_caller]
 pub(crate) fn needs(rule: LeftOut, history: &History, violation: &str) {
-    breaks(Manner::without(rule).by_promises(), history, violation);
+    breaks(Rules::without(rule).by_promises(), history, violation);
 }
 
 /// Demands that everything holds with the rule, and that something on which a promise rests is
 /// broken without it.
 #[track_caller]
 pub(crate) fn rests_on(rule: LeftOut, history: &History, violation: &str) {
-    breaks(Manner::without(rule), history, violation);
+    breaks(Rules::without(rule), history, violation);
 }
 
 #[track_caller]
-fn breaks(manner: Manner, history: &History, violation: &str) {
+fn breaks(rules: Rules, history: &History, violation: &str) {
     holds(history);
-    let found = play(history, manner).expect_err("nothing shows that it is left out");
+    let found = play(history, rules).expect_err("nothing shows that it is left out");
     assert!(found.contains(violation), "{found}");
 }

@@ -143,18 +143,18 @@ fn a_refused_version_leaves_as_if_it_had_never_been_heard_of() {
 
 #[test]
 fn only_what_is_dead_and_known_to_all_is_collected() {
-    let cut = |counters: &[u64]| -> DotSet {
+    let stable = |counters: &[u64]| -> DotSet {
         counters.iter().map(|counter| Dot::new(ActorId(1), *counter)).collect()
     };
     let dead = record(vec![
         sibling(1, 1, Content::Tombstone, None),
         sibling(1, 2, value("expired"), Some(WALL)),
     ]);
-    assert!(collectable(&dead, WALL, &cut(&[1, 2])));
-    assert!(!collectable(&dead, WALL, &cut(&[1])), "a member may not know the second");
-    assert!(!collectable(&dead, WallTime(WALL.0 - 1), &cut(&[1, 2])), "not expired yet");
+    assert!(collectable(&dead, WALL, &stable(&[1, 2])));
+    assert!(!collectable(&dead, WALL, &stable(&[1])), "a member may not know the second");
+    assert!(!collectable(&dead, WallTime(WALL.0 - 1), &stable(&[1, 2])), "not expired yet");
     let alive = record(vec![sibling(1, 1, value("alive"), None)]);
-    assert!(!collectable(&alive, WALL, &cut(&[1])));
+    assert!(!collectable(&alive, WALL, &stable(&[1])));
 }
 
 #[test]

@@ -109,7 +109,7 @@ pub(super) fn read_question(reader: &mut Reader<'_>) -> Result<Question, DecodeE
         tag::SUMS => Ok(Question::Sums { nodes: reader.list(NODES_MAX, Reader::node)? }),
         tag::SYMBOLS => {
             let leaf = reader.node()?;
-            let until = reader.small()?;
+            let until = reader.number_u32()?;
             if until > SYMBOLS_MAX {
                 return Err(reader.refuse(FieldError::Number(until.into())));
             }
@@ -125,7 +125,7 @@ pub(super) fn read_question(reader: &mut Reader<'_>) -> Result<Question, DecodeE
         tag::LEAVE => Ok(Question::Leave { leaf: reader.node()? }),
         found @ (tag::SETTLE | tag::SETTLE_LAST) => Ok(Question::Settle {
             leaf: reader.node()?,
-            from: reader.small()?,
+            from: reader.number_u32()?,
             wanted: reader.bits(ITEMS_MAX)?,
             offered: reader.list(ITEMS_MAX, |reader| Ok((read_item(reader)?, reader.name()?)))?,
             last: found == tag::SETTLE_LAST,
@@ -215,7 +215,7 @@ pub(super) fn read_answer(reader: &mut Reader<'_>) -> Result<Answer, DecodeError
         found @ (tag::FIRST_SYMBOLS | tag::MORE_SYMBOLS) => {
             let leaf = reader.node()?;
             let totals = if found == tag::FIRST_SYMBOLS {
-                let items = reader.small()?;
+                let items = reader.number_u32()?;
                 Some(LeafTotals { items, sum: u32::from_le_bytes(reader.array()?) })
             } else {
                 None
@@ -227,7 +227,7 @@ pub(super) fn read_answer(reader: &mut Reader<'_>) -> Result<Answer, DecodeError
         }
         tag::SETTLED => {
             let leaf = reader.node()?;
-            let from = reader.small()?;
+            let from = reader.number_u32()?;
             let is_named = reader.bits(ITEMS_MAX)?;
             let named = is_named.into_iter().map(|is| is.then(|| reader.name()).transpose());
             let named = named.collect::<Result<_, _>>()?;

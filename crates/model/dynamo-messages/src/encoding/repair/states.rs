@@ -66,13 +66,14 @@ pub(super) fn write(message: &StateMessage, sink: &mut impl Sink) {
 pub(super) fn read(reader: &mut Reader<'_>) -> Result<StateMessage, DecodeError> {
     match reader.byte()? {
         tag::STATE => Ok(StateMessage::State {
-            number: reader.small()?,
+            number: reader.number_u32()?,
             records: reader.list(RECORDS_MAX, read_record)?,
         }),
         found @ (tag::STORED | tag::REFUSED) => Ok(StateMessage::Stored {
-            number: reader.small()?,
+            number: reader.number_u32()?,
             refused: found == tag::REFUSED,
-            collected: reader.list(SIBLINGS_MAX, |reader| Ok((reader.small()?, reader.dot()?)))?,
+            collected: reader
+                .list(SIBLINGS_MAX, |reader| Ok((reader.number_u32()?, reader.dot()?)))?,
         }),
         tag::SENT => {
             let bits = reader.byte()?;

@@ -24,7 +24,7 @@ use self::exchange::{Message, Session};
 use self::hints::Offered;
 use self::node::{Disk, Node, Recovery, Row, RowName};
 use self::reads::EarlyAnswer;
-use super::Manner;
+use super::Rules;
 use super::left_out::LeftOut;
 use super::script::{FALLBACKS, Fate, History, Step, Write};
 use super::truth::{Truth, WRITES_MAX, Writes};
@@ -42,7 +42,7 @@ struct Seen {
 }
 
 pub(crate) struct Cluster {
-    manner: Manner,
+    rules: Rules,
     /// The number of members. They are the first nodes; the others are fallbacks.
     members: usize,
     lazy: bool,
@@ -65,9 +65,9 @@ pub(crate) struct Cluster {
 }
 
 impl Cluster {
-    pub(crate) fn new(history: &History, manner: Manner) -> Self {
+    pub(crate) fn new(history: &History, rules: Rules) -> Self {
         let mut cluster = Self {
-            manner,
+            rules,
             members: history.members,
             lazy: history.lazy,
             nodes: Vec::new(),
@@ -113,7 +113,7 @@ impl Cluster {
     }
 
     fn without(&self, rule: LeftOut) -> bool {
-        self.manner.left_out == Some(rule)
+        self.rules.left_out == Some(rule)
     }
 
     fn new_actor(&mut self) -> ActorId {
@@ -236,7 +236,7 @@ impl Cluster {
         hlc: Hlc,
         writes: Writes,
     ) -> Result<(), String> {
-        if self.manner.laws {
+        if self.rules.laws {
             self.truth.check_context(key, &dots, writes)?;
         }
         self.contexts[key].push(Seen { dots, hlc, writes });
@@ -273,7 +273,7 @@ impl Cluster {
         if applied.reply_hlc <= seen.hlc {
             return Err("a version is not later than what it replaced".into());
         }
-        if self.manner.laws && newest_wins && row.record.siblings().len() != 1 {
+        if self.rules.laws && newest_wins && row.record.siblings().len() != 1 {
             return Err("a put where the newest wins left others beside it".into());
         }
 
@@ -444,12 +444,12 @@ impl Cluster {
         let mut row = self.row(to, (to, key)).stored;
         let wall = self.wall(to);
         let node = &self.nodes[to];
-        let may_go = !node.incomplete
+        let may_collect = !node.incomplete
             && row.record.is_empty()
             && !self.without(LeftOut::CollectableStoredAgain);
         if self.without(LeftOut::CollectableBeforeHorizon)
-            && may_go
-            && collectable(message, wall, &self.cut(to))
+            && may_collect
+            && collectable(message, wall, &self.stable_set(to))
         {
             message.dots().try_for_each(|dot| self.truth.acknowledged(dot, to, true))?;
             return Ok(Received::default());
@@ -464,9 +464,10 @@ impl Cluster {
         // A record that is collectable here is acknowledged but not stored. If it lies in the
         // horizon, it is still answered as collected, so that an incomplete member or an asking
         // read drops it.
-        let goes =
-            may_go && received.lost.is_empty() && collectable(&row.record, wall, &self.cut(to));
-        if received.changed && goes {
+        let is_collectable = may_collect
+            && received.lost.is_empty()
+            && collectable(&row.record, wall, &self.stable_set(to));
+        if received.changed && is_collectable {
             received.changed = false;
             row.record.dots().try_for_each(|dot| self.truth.acknowledged(dot, to, true))?;
         } else if received.changed {
@@ -492,7 +493,7 @@ impl Cluster {
     /// An obsolete version counts as acknowledged once the version that replaced it is synced.
     fn answer_obsolete(&mut self, member: usize, obsolete: &[Dot]) -> Result<(), String> {
         let node = &mut self.nodes[member];
-        if node.dirty && self.manner.left_out != Some(LeftOut::ObsoleteAnsweredUnsynced) {
+        if node.dirty && self.rules.left_out != Some(LeftOut::ObsoleteAnsweredUnsynced) {
             node.obsolete.extend(obsolete);
             return Ok(());
         }
@@ -598,7 +599,7 @@ impl Cluster {
 
     /// Checks what must hold after every step.
     fn check(&self) -> Result<(), String> {
-        if !self.manner.laws {
+        if !self.rules.laws {
             return Ok(());
         }
         // If a clock has a version that its member lost, replaced versions can return.

@@ -34,7 +34,7 @@
 //! | 4 a disk that was set back is noticed by the last report | `BackUp`, `Restore` | `RollbackUnnoticed`, `RollbackSeenByClock`, `ReportsNotTakenOver` |
 //! | 4 reports carry the last synced checkpoint, which survives a restart | `Checkpoint`, `Report`, `Crash` | `ReportBeforeSync`, `ClockLostAtRestart`, `HorizonOnlyInMemory` |
 //! | 4 a checkpoint is not ahead of the data | the same | `CheckpointAheadOfData` |
-//! | 5 the causally stable set is what all members hold durably, the collector included | `Collect` | `CutWithoutReport`, `CutByOwnLiveClock` |
+//! | 5 the causally stable set is what all members hold durably, the collector included | `Collect` | `StableWithoutReport`, `StableByOwnLiveClock` |
 //! | 5 the whole context must be causally stable | the same | `collect_dots_only`, `prune_per_interval` |
 //! | 5 the whole context joins the horizon, siblings' dots included | late copies | `HorizonNotKept`, `HorizonWithoutSiblings` |
 //! | 5 a collection is synced before others see it | `Collect`, `Crash` | `CollectionSeenUnsynced` |
@@ -136,9 +136,9 @@ mistakes! {
     /// The horizon is only in memory.
     HorizonOnlyInMemory,
     /// A member that has not reported counts as holding everything.
-    CutWithoutReport,
+    StableWithoutReport,
     /// The collector counts its own live clock towards the causally stable set.
-    CutByOwnLiveClock,
+    StableByOwnLiveClock,
     /// Collected and shortened contexts do not join the horizon.
     HorizonNotKept,
     /// The horizon takes in shortened contexts without the siblings' dots.
@@ -183,7 +183,7 @@ impl LeftOut {
         Self::SessionOutlivesItsSides,
         Self::IncompleteEndsAfterOneExchange,
         Self::ReportsNotTakenOver,
-        Self::CutByOwnLiveClock,
+        Self::StableByOwnLiveClock,
         Self::CollectionSeenUnsynced,
         Self::ClosingOutlivesLosses,
     ];

@@ -225,7 +225,7 @@ impl History {
     /// failure that one kind of step hides shows in histories without that kind.
     pub(crate) fn from_seed(seed: u64) -> Self {
         let mut dice = Dice(Xoshiro256PlusPlus::seed_from_u64(seed));
-        let mood = Mood {
+        let workload = Workload {
             members: [3, 3, 3, 4, 5][dice.below(5)],
             keys: 1 + usize::from(!dice.one_in(3)),
             deletes: 2 + dice.below(3),
@@ -235,8 +235,8 @@ impl History {
         };
         let classes = [
             (Class::Always, true),
-            (Class::Failing, mood.failing || mood.lazy),
-            (Class::Lazy, mood.lazy),
+            (Class::Failing, workload.failing || workload.lazy),
+            (Class::Lazy, workload.lazy),
             (Class::Hints, dice.one_in(2)),
             (Class::Collection, !dice.one_in(4)),
             (Class::Exchange, !dice.one_in(3)),
@@ -260,17 +260,17 @@ impl History {
             })
             .collect();
         let mut skews = [60; MEMBERS_MAX + FALLBACKS];
-        if mood.expiry && dice.one_in(2) {
+        if workload.expiry && dice.one_in(2) {
             skews = skews.map(|_| [0, 60, 60, 120][dice.below(4)]);
         }
         let length = 10 + dice.below(61);
-        let mut steps: Vec<Step> = (0..length).map(|_| dice.step(&weights, &mood)).collect();
+        let mut steps: Vec<Step> = (0..length).map(|_| dice.step(&weights, &workload)).collect();
         if dice.one_in(2) {
-            let life = dice.life(&weights, &mood, happens);
+            let lifecycle = dice.lifecycle(&weights, &workload, happens);
             let at = dice.below(steps.len());
-            steps.splice(at..at, life);
+            steps.splice(at..at, lifecycle);
         }
-        Self { members: mood.members, lazy: mood.lazy, skews, steps }
+        Self { members: workload.members, lazy: workload.lazy, skews, steps }
     }
 }
 
@@ -291,7 +291,7 @@ enum Class {
 }
 
 /// The choices from which the steps of one history are drawn.
-struct Mood {
+struct Workload {
     members: usize,
     keys: usize,
     /// One put in this many is a delete.
@@ -302,54 +302,57 @@ struct Mood {
     expiry: bool,
 }
 
-type Kind = (Class, usize, fn(&mut Dice, &Mood) -> Step);
+type Kind = (Class, usize, fn(&mut Dice, &Workload) -> Step);
 
 /// The kinds of steps, each with its usual frequency.
 const KINDS: &[Kind] = &[
-    (Class::Always, 26, |dice, mood| Step::Put { at: dice.member(mood), write: dice.write(mood) }),
-    (Class::Always, 20, |dice, mood| Step::Deliver {
+    (Class::Always, 26, |dice, workload| Step::Put {
+        at: dice.member(workload),
+        write: dice.write(workload),
+    }),
+    (Class::Always, 20, |dice, workload| Step::Deliver {
         message: dice.below(64),
         again: dice.one_in(4),
-        fails: mood.failing && dice.one_in(6),
+        fails: workload.failing && dice.one_in(6),
     }),
     (Class::Always, 10, Dice::read),
     (Class::Always, 3, |dice, _| Step::DeliverTwo { message: dice.below(64) }),
     (Class::Always, 3, |dice, _| Step::Drop { message: dice.below(64) }),
-    (Class::Always, 2, |dice, mood| Step::DeliverAll { to: dice.member(mood) }),
-    (Class::Exchange, 1, |dice, mood| Step::DropAll { to: dice.member(mood) }),
-    (Class::Exchange, 3, |dice, mood| Step::AnswerEarly {
-        key: dice.key(mood),
-        member: dice.member(mood),
+    (Class::Always, 2, |dice, workload| Step::DeliverAll { to: dice.member(workload) }),
+    (Class::Exchange, 1, |dice, workload| Step::DropAll { to: dice.member(workload) }),
+    (Class::Exchange, 3, |dice, workload| Step::AnswerEarly {
+        key: dice.key(workload),
+        member: dice.member(workload),
     }),
-    (Class::Exchange, 6, |dice, mood| Step::Exchange {
-        a: dice.member(mood),
-        b: dice.member(mood),
+    (Class::Exchange, 6, |dice, workload| Step::Exchange {
+        a: dice.member(workload),
+        b: dice.member(workload),
     }),
     (Class::Exchange, 2, |_, _| Step::ExchangeEverywhere),
-    (Class::Exchange, 3, |dice, mood| Step::SendState {
-        key: dice.key(mood),
-        from: dice.member(mood),
-        to: dice.member(mood),
+    (Class::Exchange, 3, |dice, workload| Step::SendState {
+        key: dice.key(workload),
+        from: dice.member(workload),
+        to: dice.member(workload),
     }),
-    (Class::Exchange, 3, |dice, mood| Step::SendSomePieces {
-        key: dice.key(mood),
-        from: dice.member(mood),
-        to: dice.member(mood),
+    (Class::Exchange, 3, |dice, workload| Step::SendSomePieces {
+        key: dice.key(workload),
+        from: dice.member(workload),
+        to: dice.member(workload),
         pieces: 1 + dice.below(3),
     }),
-    (Class::Exchange, 3, |dice, mood| Step::OpenSession {
-        a: dice.member(mood),
-        b: dice.member(mood),
+    (Class::Exchange, 3, |dice, workload| Step::OpenSession {
+        a: dice.member(workload),
+        b: dice.member(workload),
     }),
-    (Class::Exchange, 8, |dice, mood| Step::SessionKey {
+    (Class::Exchange, 8, |dice, workload| Step::SessionKey {
         session: dice.below(2),
-        key: dice.key(mood),
+        key: dice.key(workload),
     }),
     (Class::Exchange, 3, |dice, _| Step::EndSession { session: dice.below(2) }),
-    (Class::Hints, 8, |dice, mood| Step::PutAtFallback {
+    (Class::Hints, 8, |dice, workload| Step::PutAtFallback {
         at: dice.below(FALLBACKS),
-        intended: dice.member(mood),
-        write: dice.write(mood),
+        intended: dice.member(workload),
+        write: dice.write(workload),
     }),
     (Class::Hints, 6, |dice, _| Step::Divert {
         message: dice.below(64),
@@ -359,34 +362,37 @@ const KINDS: &[Kind] = &[
     (Class::Hints, 4, |dice, _| Step::OfferHints { fallback: dice.below(FALLBACKS) }),
     (Class::Hints, 5, |dice, _| Step::HearOfHints { fallback: dice.below(FALLBACKS) }),
     (Class::Hints, 1, |dice, _| Step::DropHints { fallback: dice.below(FALLBACKS) }),
-    (Class::Lazy, 5, |dice, mood| Step::Sync { node: dice.node(mood) }),
-    (Class::Failing, 4, |dice, mood| Step::Crash { node: dice.node(mood) }),
-    (Class::Collection, 3, |dice, mood| Step::Checkpoint { at: dice.member(mood) }),
-    (Class::Collection, 3, |dice, mood| Step::Report {
-        from: dice.member(mood),
-        to: dice.member(mood),
+    (Class::Lazy, 5, |dice, workload| Step::Sync { node: dice.node(workload) }),
+    (Class::Failing, 4, |dice, workload| Step::Crash { node: dice.node(workload) }),
+    (Class::Collection, 3, |dice, workload| Step::Checkpoint { at: dice.member(workload) }),
+    (Class::Collection, 3, |dice, workload| Step::Report {
+        from: dice.member(workload),
+        to: dice.member(workload),
     }),
-    (Class::Collection, 3, |dice, mood| Step::ReportAndCollect { at: dice.member(mood) }),
-    (Class::Collection, 3, |dice, mood| Step::Collect { at: dice.member(mood) }),
+    (Class::Collection, 3, |dice, workload| Step::ReportAndCollect { at: dice.member(workload) }),
+    (Class::Collection, 3, |dice, workload| Step::Collect { at: dice.member(workload) }),
     (Class::Collection, 3, |_, _| Step::CollectEverywhere),
     (Class::Collection, 2, |dice, _| Step::AskForHintsOf { process: dice.below(16) }),
-    (Class::Collection, 3, |dice, mood| Step::CloseNumbers {
+    (Class::Collection, 3, |dice, workload| Step::CloseNumbers {
         closing: dice.below(16),
-        at: dice.member(mood),
+        at: dice.member(workload),
     }),
-    (Class::Damage, 4, |dice, mood| Step::Damage { key: dice.key(mood), at: dice.member(mood) }),
-    (Class::SilentLoss, 4, |dice, mood| Step::LoseSilently {
-        key: dice.key(mood),
+    (Class::Damage, 4, |dice, workload| Step::Damage {
+        key: dice.key(workload),
+        at: dice.member(workload),
+    }),
+    (Class::SilentLoss, 4, |dice, workload| Step::LoseSilently {
+        key: dice.key(workload),
         both: dice.one_in(2),
-        at: dice.member(mood),
+        at: dice.member(workload),
     }),
     (Class::Rollback, 4, |_, _| Step::BackUp),
-    (Class::Rollback, 3, |dice, mood| Step::Restore { at: dice.member(mood) }),
-    (Class::Recovery, 4, |dice, mood| Step::RecoverWith {
-        at: dice.member(mood),
-        other: dice.member(mood),
+    (Class::Rollback, 3, |dice, workload| Step::Restore { at: dice.member(workload) }),
+    (Class::Recovery, 4, |dice, workload| Step::RecoverWith {
+        at: dice.member(workload),
+        other: dice.member(workload),
     }),
-    (Class::Recovery, 2, |dice, mood| Step::Recover { at: dice.member(mood) }),
+    (Class::Recovery, 2, |dice, workload| Step::Recover { at: dice.member(workload) }),
 ];
 
 struct Dice(Xoshiro256PlusPlus);
@@ -400,11 +406,11 @@ impl Dice {
         self.below(times) == 0
     }
 
-    fn step(&mut self, weights: &[usize], mood: &Mood) -> Step {
+    fn step(&mut self, weights: &[usize], workload: &Workload) -> Step {
         let mut at = self.below(weights.iter().sum());
         for (weight, (_, _, make)) in weights.iter().zip(KINDS) {
             match at.checked_sub(*weight) {
-                None => return make(self, mood),
+                None => return make(self, workload),
                 Some(rest) => at = rest,
             }
         }
@@ -413,96 +419,102 @@ impl Dice {
 
     /// A version is written, spread, deleted and collected while old copies of it are in flight.
     /// Random steps seldom come in this order. Anything may happen in between.
-    fn life(
+    fn lifecycle(
         &mut self,
         weights: &[usize],
-        mood: &Mood,
+        workload: &Workload,
         happens: impl Fn(Class) -> bool,
     ) -> Vec<Step> {
-        let key = self.key(mood);
+        let key = self.key(workload);
         let write =
-            Write { key, context: None, delete: false, newest_wins: false, ..self.write(mood) };
-        let mut life = vec![Step::Put { at: self.member(mood), write }];
+            Write { key, context: None, delete: false, newest_wins: false, ..self.write(workload) };
+        let mut lifecycle = vec![Step::Put { at: self.member(workload), write }];
         if happens(Class::Hints) {
             let (message, fallback) = (self.below(64), self.below(FALLBACKS));
-            life.push(Step::Divert { message, fallback, acknowledging: true });
+            lifecycle.push(Step::Divert { message, fallback, acknowledging: true });
         }
-        life.extend(self.spread(mood));
+        lifecycle.extend(self.spread(workload));
         let old_copies = [
-            (Class::Exchange, Step::AnswerEarly { key, member: self.member(mood) }),
+            (Class::Exchange, Step::AnswerEarly { key, member: self.member(workload) }),
             (
                 Class::Exchange,
-                Step::SendState { key, from: self.member(mood), to: self.member(mood) },
+                Step::SendState { key, from: self.member(workload), to: self.member(workload) },
             ),
-            (Class::Exchange, Step::OpenSession { a: self.member(mood), b: self.member(mood) }),
+            (
+                Class::Exchange,
+                Step::OpenSession { a: self.member(workload), b: self.member(workload) },
+            ),
             (Class::Rollback, Step::BackUp),
         ];
-        life.extend(old_copies.into_iter().filter(|(class, _)| happens(*class)).map(|(_, s)| s));
+        lifecycle
+            .extend(old_copies.into_iter().filter(|(class, _)| happens(*class)).map(|(_, s)| s));
         let delete = Write { context: Some(0), delete: true, expires_in: None, ..write };
-        life.push(Step::Put { at: self.member(mood), write: delete });
-        life.extend(self.spread(mood));
-        life.push(Step::CollectEverywhere);
-        let blows = [
-            (Class::Damage, Step::Damage { key: self.key(mood), at: self.member(mood) }),
-            (Class::Rollback, Step::Restore { at: self.member(mood) }),
-            (Class::Failing, Step::Crash { node: self.member(mood) }),
+        lifecycle.push(Step::Put { at: self.member(workload), write: delete });
+        lifecycle.extend(self.spread(workload));
+        lifecycle.push(Step::CollectEverywhere);
+        let faults = [
+            (Class::Damage, Step::Damage { key: self.key(workload), at: self.member(workload) }),
+            (Class::Rollback, Step::Restore { at: self.member(workload) }),
+            (Class::Failing, Step::Crash { node: self.member(workload) }),
         ];
-        life.extend(blows.into_iter().filter(|(class, _)| happens(*class)).map(|(_, step)| step));
+        lifecycle
+            .extend(faults.into_iter().filter(|(class, _)| happens(*class)).map(|(_, step)| step));
         for _ in 0..4 {
-            life.push(Step::Deliver { message: self.below(64), again: false, fails: false });
+            lifecycle.push(Step::Deliver { message: self.below(64), again: false, fails: false });
         }
-        life.push(self.read(mood));
-        let whole = life.len();
-        life.into_iter()
+        lifecycle.push(self.read(workload));
+        let whole = lifecycle.len();
+        lifecycle
+            .into_iter()
             .flat_map(|step| {
                 let kept = (!self.one_in(whole)).then_some(step);
-                let between = self.one_in(4).then(|| self.step(weights, mood));
+                let between = self.one_in(4).then(|| self.step(weights, workload));
                 [kept, between].into_iter().flatten().collect::<Vec<_>>()
             })
             .collect()
     }
 
     /// A new version reaches all members, or most of them.
-    fn spread(&mut self, mood: &Mood) -> Vec<Step> {
+    fn spread(&mut self, workload: &Workload) -> Vec<Step> {
         match self.below(3) {
             0 => vec![Step::ExchangeEverywhere],
-            1 => (0..mood.members).map(|to| Step::DeliverAll { to }).collect(),
-            _ => (1..mood.members)
-                .map(|_| Step::Exchange { a: self.member(mood), b: self.member(mood) })
+            1 => (0..workload.members).map(|to| Step::DeliverAll { to }).collect(),
+            _ => (1..workload.members)
+                .map(|_| Step::Exchange { a: self.member(workload), b: self.member(workload) })
                 .collect(),
         }
     }
 
-    fn key(&mut self, mood: &Mood) -> usize {
-        self.below(mood.keys)
+    fn key(&mut self, workload: &Workload) -> usize {
+        self.below(workload.keys)
     }
 
-    fn member(&mut self, mood: &Mood) -> usize {
-        self.below(mood.members)
+    fn member(&mut self, workload: &Workload) -> usize {
+        self.below(workload.members)
     }
 
-    fn node(&mut self, mood: &Mood) -> usize {
-        self.below(mood.members + FALLBACKS)
+    fn node(&mut self, workload: &Workload) -> usize {
+        self.below(workload.members + FALLBACKS)
     }
 
-    fn read(&mut self, mood: &Mood) -> Step {
+    fn read(&mut self, workload: &Workload) -> Step {
         Step::Read {
-            key: self.key(mood),
-            members: self.below(1 << mood.members),
+            key: self.key(workload),
+            members: self.below(1 << workload.members),
             fallbacks: self.below(1 << FALLBACKS),
             newest_wins: self.one_in(6),
             repair: self.one_in(2),
         }
     }
 
-    fn write(&mut self, mood: &Mood) -> Write {
+    fn write(&mut self, workload: &Workload) -> Write {
         Write {
-            key: self.key(mood),
+            key: self.key(workload),
             context: self.context(),
-            delete: self.one_in(mood.deletes),
-            expires_in: (mood.expiry && self.one_in(2)).then(|| self.below(40) as u64),
+            delete: self.one_in(workload.deletes),
+            expires_in: (workload.expiry && self.one_in(2)).then(|| self.below(40) as u64),
             newest_wins: self.one_in(8),
-            fate: if mood.failing { self.fate() } else { Fate::Fine },
+            fate: if workload.failing { self.fate() } else { Fate::Fine },
         }
     }
 

@@ -32,14 +32,14 @@ struct Write {
 
 /// What disks have lost, which decides what can be promised.
 #[derive(Debug)]
-pub(crate) struct Harm {
+pub(crate) struct Losses {
     /// The number of members that must have acknowledged a write for it to survive, if that is
     /// known.
     pub(crate) copies: Option<u32>,
     /// Whether no deleted version may return.
     pub(crate) deletes_hold: bool,
     /// Whether no disk has lost anything.
-    pub(crate) unharmed: bool,
+    pub(crate) nothing_lost: bool,
 }
 
 #[derive(Debug, Default)]
@@ -239,10 +239,10 @@ impl Truth {
         &self,
         key: usize,
         records: &[Record],
-        harm: &Harm,
+        losses: &Losses,
         wall: WallTime,
     ) -> Result<(), String> {
-        let Harm { copies, deletes_hold, unharmed } = *harm;
+        let Losses { copies, deletes_hold, nothing_lost } = *losses;
         let mut survivors = 0;
         for record in records {
             survivors |= self.history_of(record)?;
@@ -251,7 +251,7 @@ impl Truth {
             let counts = copies.is_some_and(|copies| write.copies.count_ones() >= copies);
             let bit = 1 << number;
             // A recovering member believes members whose clocks are ahead.
-            let kept = if unharmed { self.gone } else { self.collected };
+            let kept = if nothing_lost { self.gone } else { self.collected };
             if counts && (survivors | kept) & bit == 0 {
                 return Err(format!("write {} is lost with all that replaced it", write.dot));
             }

@@ -78,17 +78,17 @@ impl Cluster {
     }
 
     /// The dots that all members hold durably, as far as this member knows.
-    pub(super) fn cut(&self, at: usize) -> DotSet {
+    pub(super) fn stable_set(&self, at: usize) -> DotSet {
         let node = &self.nodes[at];
         let reports = self.others(at).map(|other| &node.disk.reports[other].dots);
-        let own = if self.without(LeftOut::CutByOwnLiveClock) {
+        let own = if self.without(LeftOut::StableByOwnLiveClock) {
             &node.clock.dots
         } else {
             &node.synced.checkpoint.dots
         };
-        let unheard = self.without(LeftOut::CutWithoutReport);
+        let unheard = self.without(LeftOut::StableWithoutReport);
         let reports = reports.filter(|report| !(report.is_empty() && unheard));
-        reports.fold(own.clone(), |cut, report| cut.intersection(report))
+        reports.fold(own.clone(), |stable, report| stable.intersection(report))
     }
 
     /// All members report to all, and all collect.
@@ -106,21 +106,21 @@ impl Cluster {
         if self.nodes[at].incomplete {
             return Ok(());
         }
-        let cut = self.cut(at);
+        let stable = self.stable_set(at);
         let (wall, slowest) = (self.wall(at), self.slowest_wall());
         for key in 0..KEYS {
             let Some(row) = self.nodes[at].disk.rows.get(&(at, key)).cloned() else { continue };
             let before = &row.stored.record;
             let mut after = row.stored.clone();
             let expired = before.siblings().iter().all(|s| s.is_expired(wall));
-            if collectable(before, wall, &cut) {
+            if collectable(before, wall, &stable) {
                 self.truth.collected(before, slowest)?;
                 self.nodes[at].disk.rows.remove(&(at, key));
-                self.goes(at, before);
-            } else if shrink(&mut after.record, &cut) {
+                self.extend_horizon(at, before);
+            } else if shrink(&mut after.record, &stable) {
                 let kept = self.nodes[at].disk.rows.get_mut(&(at, key)).expect("it was there");
                 kept.stored = after;
-                self.goes(at, before);
+                self.extend_horizon(at, before);
             } else if expired && self.without(LeftOut::ExpiredRemovedByTime) {
                 self.truth.collected(before, slowest)?;
                 self.nodes[at].disk.rows.remove(&(at, key));
@@ -131,7 +131,7 @@ impl Cluster {
     }
 
     /// Adds to the horizon what a record covered.
-    fn goes(&mut self, at: usize, before: &Record) {
+    fn extend_horizon(&mut self, at: usize, before: &Record) {
         self.collected = true;
         let mut context = before.context().clone();
         if self.without(LeftOut::HorizonWithoutSiblings) {
@@ -208,7 +208,7 @@ impl Cluster {
         let rows = disks.flat_map(|disk| disk.rows.values().map(|row| &row.stored.record));
         let messages = self.messages.iter().map(|message| &message.record);
         match rows.chain(messages).flat_map(Record::dots).find(|dot| closed.contains(*dot)) {
-            Some(dot) if self.manner.laws => Err(format!("{dot} was closed, and it is there")),
+            Some(dot) if self.rules.laws => Err(format!("{dot} was closed, and it is there")),
             _ => Ok(()),
         }
     }

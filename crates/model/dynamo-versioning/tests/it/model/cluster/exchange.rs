@@ -45,7 +45,7 @@ impl Cluster {
             } else {
                 told.checkpoints.is_subset_of(&node.disk.checkpoints)
             };
-            if self.manner.laws && !(same_disk && has_dots) && self.faults == [0; KEYS] {
+            if self.rules.laws && !(same_disk && has_dots) && self.faults == [0; KEYS] {
                 return Err(format!("member {one} has less than it reported, and lost nothing"));
             }
             if !same_disk && !self.without(LeftOut::RollbackUnnoticed) {
@@ -63,7 +63,7 @@ impl Cluster {
         self.meet(a, b)?;
         let sides = [a, b];
         let complete = sides.map(|side| !self.nodes[side].incomplete);
-        let clocks = sides.map(|side| self.nodes[side].vouches());
+        let clocks = sides.map(|side| self.nodes[side].published_clock());
         let mut changed = false;
         for key in 0..KEYS {
             changed |= self.exchange_key(sides, &clocks, key)?;
@@ -145,7 +145,7 @@ impl Cluster {
         if self.sessions.len() == SESSIONS_MAX {
             self.sessions.remove(0);
         }
-        let clocks = [a, b].map(|side| self.nodes[side].vouches());
+        let clocks = [a, b].map(|side| self.nodes[side].published_clock());
         self.sessions.push(Session { sides: [a, b], clocks, done: [false; KEYS] });
         Ok(())
     }
@@ -174,7 +174,7 @@ impl Cluster {
     /// A member sends a record to another, piece by piece. Each piece may arrive at any time.
     pub(super) fn send_state(&mut self, key: usize, from: usize, to: usize) -> Result<(), String> {
         self.meet(from, to)?;
-        let state_of = self.nodes[from].vouches().map(|clock| (from, clock));
+        let state_of = self.nodes[from].published_clock().map(|clock| (from, clock));
         for record in self.record(from, key).pieces() {
             if from != to && !record.is_empty() {
                 let state_of = state_of.clone();
@@ -192,7 +192,7 @@ impl Cluster {
         pieces: usize,
     ) -> Result<(), String> {
         self.meet(from, to)?;
-        let clock = self.nodes[from].vouches();
+        let clock = self.nodes[from].published_clock();
         for piece in self.record(from, key).pieces().take(pieces) {
             if from != to && !piece.is_empty() {
                 self.receive(to, key, &piece, clock.as_ref())?;

@@ -120,7 +120,7 @@ impl Node {
     }
 
     /// The clock that makes the node's records state. An incomplete member sends no state.
-    pub(super) fn vouches(&self) -> Option<DotClock> {
+    pub(super) fn published_clock(&self) -> Option<DotClock> {
         (!self.incomplete).then(|| self.clock.clone())
     }
 

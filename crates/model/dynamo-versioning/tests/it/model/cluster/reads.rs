@@ -164,13 +164,13 @@ impl Cluster {
     /// Sends members the versions that they lack, also members whose answers come after the read
     /// has ended.
     fn repair(&mut self, key: usize, answers: &Answers, merged: &Record) {
-        let mut behind = answers.records.clone();
+        let mut candidates = answers.records.clone();
         for member in (0..self.members).filter(|member| !self.nodes[*member].incomplete) {
-            if !behind.iter().any(|(answered, _)| *answered == member) {
-                behind.push((member, self.record(member, key)));
+            if !candidates.iter().any(|(answered, _)| *answered == member) {
+                candidates.push((member, self.record(member, key)));
             }
         }
-        for (to, answer) in &behind {
+        for (to, answer) in &candidates {
             let another = answers.records.iter().find(|(member, _)| member != to);
             let state_of = another
                 .filter(|_| self.without(LeftOut::ReadRepairsAsState))

@@ -48,7 +48,7 @@ impl Cluster {
             return Ok(());
         }
         let was_incomplete = self.nodes[other].incomplete;
-        let clock = self.nodes[other].vouches();
+        let clock = self.nodes[other].published_clock();
         for key in 0..KEYS {
             let theirs = self.record(other, key);
             if theirs.same_versions(&self.record(at, key)) {

@@ -3,7 +3,7 @@
 
 use dynamo_versioning::{Record, Sibling};
 
-use super::super::truth::Harm;
+use super::super::truth::Losses;
 use super::{Cluster, KEYS};
 
 /// The most rounds until the members must have settled. One round may recover a member, and the
@@ -84,8 +84,8 @@ impl Cluster {
         for (member, key) in (0..self.members).flat_map(|m| (0..KEYS).map(move |key| (m, key))) {
             let record = self.record(member, key);
             if !record.is_empty() && self.is_dead(&record) {
-                let cut = self.cut(member);
-                return Err(format!("member {member} never collects {record:?} by {cut:?}"));
+                let stable = self.stable_set(member);
+                return Err(format!("member {member} never collects {record:?} by {stable:?}"));
             }
         }
         Ok(())
@@ -103,12 +103,12 @@ impl Cluster {
             // another key puts the version's number into a horizon, a late copy counts as
             // collected. The rules promise nothing then.
             let unsure = self.lost_silently[key] && self.collected;
-            let harm = Harm {
+            let losses = Losses {
                 copies: (!unsure).then_some(1 + self.faults[key]),
                 deletes_hold: !self.lost_silently.contains(&true),
-                unharmed: self.faults == [0; KEYS],
+                nothing_lost: self.faults == [0; KEYS],
             };
-            self.truth.check_end(key, &records, &harm, self.slowest_wall())?;
+            self.truth.check_end(key, &records, &losses, self.slowest_wall())?;
             for record in &records {
                 // One member may have collected what another still holds.
                 let may_be_dead = |s: &Sibling| s.is_tombstone() || s.expires_at.is_some();
