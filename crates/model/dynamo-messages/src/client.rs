@@ -92,8 +92,8 @@ pub enum Request {
     },
     /// Cancels all transfers that are not decided.
     CancelMoves,
-    /// Gives up nodes that are gone for good and hold the majority of a replica set, and names new
-    /// replicas for their partitions.
+    /// Replaces nodes that are gone for good, in partitions that have lost the majority of their
+    /// replicas and so cannot vote on a reconfiguration.
     ForceMoves {
         /// The nodes to give up, by name or id. Acknowledged writes that only these nodes hold are
         /// lost until the nodes return.
@@ -340,8 +340,8 @@ pub enum Failure {
         /// How many the quorum needs.
         needed: u8,
     },
-    /// The node is overloaded and applied nothing. This speaks for one attempt alone: if it was a
-    /// retry, the outcome of earlier attempts is as open as before.
+    /// The node is overloaded and applied nothing. This holds only for this attempt: an earlier
+    /// attempt at the same put may still take effect.
     Overloaded {
         /// How long the client should wait before the next attempt, in milliseconds.
         retry_after_ms: u32,

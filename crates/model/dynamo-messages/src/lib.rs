@@ -4,10 +4,10 @@
 //!
 //! [`client`] holds the requests of clients and their replies; HTTP and the native protocol carry
 //! the same values. [`peer`] holds the messages between nodes, and [`repair`] those of them by
-//! which replicas find and exchange the records that differ. [`needs`] says from which format on a
-//! message exists. Only [`encoding`] knows bytes on the
-//! wire: flat rkyv structures, validated before use, inside the frames of `dynamo-transport`. The
-//! canonical bytes of a record belong to `dynamo-versioning` and travel unchanged.
+//! which replicas find and exchange the records that differ. [`needs`] names the format that
+//! introduced each message. Only [`encoding`] knows bytes on the wire: flat rkyv archives, validated
+//! before use, inside the frames of `dynamo-transport`. The canonical bytes of a record belong to
+//! `dynamo-versioning` and travel unchanged.
 //!
 //! `dynamo-protocol` decides who sends which message when, and `dynamo-transport` delivers the
 //! bytes.

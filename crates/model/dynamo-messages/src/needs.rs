@@ -1,10 +1,10 @@
-//! From which format on a message exists, and who may get it.
+//! The format that introduced each message, and which nodes must know it.
 
 use dynamo_types::Format;
 
 use crate::peer::PeerMessage;
 
-/// What must know a format before a node may send a message of it.
+/// The nodes that must know a format before a node may send a message of that format.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Needs {
     /// Both ends of the link. This is enough for questions, answers and notices that nobody stores
@@ -26,7 +26,7 @@ impl Needs {
 }
 
 impl PeerMessage {
-    /// What must know this message before a node may send it.
+    /// The nodes that must know the format of this message before a node may send it.
     #[must_use]
     pub fn needs(&self) -> Needs {
         match self {

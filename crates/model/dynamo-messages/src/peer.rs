@@ -67,6 +67,7 @@ pub enum PeerMessage {
     /// entry.
     Buckets {
         /// If present, the receiver answers with `BucketsStored` once it has synced the settings.
+        /// A message without entries only asks for that answer, which paces a large read reply.
         acknowledge: Option<OperationId>,
         /// Each bucket with its encoded settings.
         entries: Vec<(Bucket, Bytes)>,
@@ -209,13 +210,13 @@ pub enum PeerMessage {
     },
     /// Names versions that a fallback minted, and that were replaced before it handed them over.
     /// The receiver takes those that its record covers into its dot clock, and answers with
-    /// `WriteReply`. The names replace nothing.
+    /// `WriteReply`. The message changes no record.
     Replaced {
         /// The sender's operation.
         operation: OperationId,
         /// The object.
         name: ObjectName,
-        /// Exactly the versions: unlike a context, the set has no number of another object.
+        /// The dots of these versions. Unlike a context, the set spans no dots of other objects.
         dots: DotSet,
     },
     /// Asks for the receiver's figures, because an operator looks at the cluster. The shells

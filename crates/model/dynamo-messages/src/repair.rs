@@ -7,7 +7,7 @@
 //!                                  <---------- RootsAnswer    those that differ
 //!
 //!   Open: clock, root              ---------->                for each that differs, a session:
-//!                                  <---------- Opened: clock, root, sums (or Agreed, or Refused)
+//!                                  <---------- Opened: clock, sums (or Agreed, or Refused)
 //!   Sums                           ---------->                down to the leaves
 //!                                  <---------- Sums
 //!   Symbols of a differing leaf    ---------->                several leaves at once
@@ -16,7 +16,7 @@
 //!        ... a pause ...
 //!   Settle: what still differs     ---------->                names only from here on
 //!                                  <---------- Settled
-//!   Held: what a member has        <--------->  Held          only to who has left, before its records
+//!   Held: what a member has        <--------->  Held          only to a former member, before State
 //!   State: records                 <--------->  State         both ways, as soon as a leaf is settled
 //!   Stored                         <--------->  Stored
 //!   Close                          ---------->                nothing more differs

@@ -1,8 +1,7 @@
 //! The format: one number for everything that leaves a process, to other nodes and to disk.
 //!
-//! A program reads all formats up to its newest. It writes a newer one only once its cluster uses
-//! that, so that a node can return to the release before. `docs/UPGRADING.md` says how a format
-//! changes.
+//! A program reads all formats up to its newest. It writes only the format that its cluster uses,
+//! so a node can return to the previous release. `docs/UPGRADING.md` says how a format changes.
 
 use core::fmt;
 

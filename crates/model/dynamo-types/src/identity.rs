@@ -75,7 +75,7 @@ impl NodeId {
 }
 
 hexadecimal_id! {
-    /// One process start of a node (protocol rule 1). A restarted node mints dots under a new
+    /// One incarnation of a node (protocol rule 1). A restarted node mints dots under a new
     /// actor, so it never reuses a dot, even if its disk has lost some.
     ActorId(u64)
 }

@@ -175,11 +175,11 @@ planted_bugs! {
     RefusedTransferWaits = "refused_transfer_waits" by Scripts,
     /// Under load, transfers run as few sessions as repairs do.
     TransfersLimitedAsRepairs = "transfers_limited_as_repairs" by Scripts,
-    /// A node tells programs which format it uses, although they do not know that message.
+    /// A node sends `FormatInUse` to peers whose release does not know that message.
     FormatToldToOldPrograms = "format_told_to_old_programs" by Simulator,
     /// A node begins to use a newer format without waiting for members that run an old program.
     FormatRisesAlone = "format_rises_alone" by Simulator,
-    /// A node stores a row that the format which its cluster uses does not have.
+    /// A node stores a row of a newer format than its cluster's.
     RowOfLaterFormat = "row_of_later_format" by Simulator,
     /// Where copies count by zone, the nodes of one machine count as several zones.
     EachNodeIsAZone = "each_node_is_a_zone" by Scripts,

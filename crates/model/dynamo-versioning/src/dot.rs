@@ -4,12 +4,12 @@ use core::fmt;
 
 use dynamo_types::ActorId;
 
-/// The name of one version: the process start that made it, and its number there.
+/// The name of one version: the incarnation of a node that made it, and a counter.
 ///
 /// Ordered by actor, then counter. Counters begin at 1; a counter of 0 names no version.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Dot {
-    /// The process start that coordinated the put.
+    /// The incarnation that coordinated the put.
     pub actor: ActorId,
     /// Its number among all versions that this actor made in the partition, from 1.
     pub counter: u64,

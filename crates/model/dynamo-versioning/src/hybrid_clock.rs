@@ -8,7 +8,7 @@ use dynamo_types::WallTime;
 /// A hybrid timestamp: 52 bits of microseconds since 1970, then a 12-bit counter within the
 /// microsecond.
 ///
-/// It orders concurrent versions in `timestamp` buckets and nothing else: no merge looks at it.
+/// It orders concurrent versions where the last write wins. No merge drops a version by it.
 /// 52 bits last until the year 2112.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct Hlc(pub u64);

@@ -79,8 +79,8 @@ pub struct TooManySiblings {
 /// is abandoned it calls [`DotMint::raise_floor`].
 ///
 /// # Errors
-/// Refuses a put that would add a sibling to `siblings_max` or more; then nothing has changed and no
-/// dot was taken. A put that replaces at least one sibling is never refused.
+/// Refuses a put that replaces no sibling if the record already has `siblings_max` or more. The
+/// row, the mint and the clock are then unchanged.
 pub fn apply_put(
     stored: &mut StoredRecord,
     mint: &mut DotMint,

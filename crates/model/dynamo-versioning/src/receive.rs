@@ -101,7 +101,7 @@ pub fn drop_refused(stored: &mut StoredRecord, refused: &[Dot]) -> bool {
     stored.record.siblings().len() != before
 }
 
-/// Sorts the versions that the row lacks. The result names the replaced and the lost ones; the
+/// Classifies the versions that the row lacks. The result names the replaced and the lost ones; the
 /// second list has the collected ones.
 fn examine(stored: &StoredRecord, incoming: &Record, clock: &DotClock) -> (Received, Vec<Dot>) {
     let mut received = Received::default();

@@ -51,7 +51,7 @@ pub enum RecordPartsError {
     LaterThanMax(Dot),
     /// A sibling's claim lies outside the context, misses the sibling's own dot, has another's, or
     /// should have been left out.
-    #[error("sibling {0} has a claim that it cannot have")]
+    #[error("sibling {0} has an invalid claim")]
     Claim(Dot),
 }
 
@@ -365,7 +365,7 @@ impl Record {
         self.leave_out_lone_claim();
     }
 
-    /// Drops a version but keeps its dot, as if the version had been replaced. Planted bugs use it.
+    /// Drops a version but keeps its dot, as if the version had been replaced.
     pub(crate) fn drop_sibling(&mut self, dropped: Dot) {
         self.retain(|dot| dot != dropped);
         self.leave_out_lone_claim();

@@ -14,7 +14,7 @@ use crate::record::{DecodeRecordError, Record};
 /// since.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct OwnWrite {
-    /// The process start that wrote the row. Only it may extend the interval.
+    /// The incarnation that wrote the row. Only it may extend the interval.
     pub actor: ActorId,
     /// The dot's counter.
     pub counter: u64,
@@ -34,7 +34,7 @@ pub struct StoredRecord {
 /// Why bytes cannot be read as a stored record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
 pub enum DecodeStoredRecordError {
-    /// The first byte says neither that there is an own write nor that there is none.
+    /// The first byte, which says whether an own write follows, is neither 0 nor 1.
     #[error("stored record begins with {0:#04x}")]
     Flag(u8),
     /// The own write is cut short or not in its shortest form.

@@ -30,7 +30,7 @@ impl Explanation {
         self.replicas.iter().all(|replica| told(replica) && Some(replica.digest) == first)
     }
 
-    /// The stale replicas: those that lack something that the answers have together.
+    /// The stale replicas: those that lack something that another answer has.
     pub fn behind(&self) -> impl Iterator<Item = NodeId> {
         self.replicas.iter().filter(|replica| replica.behind).map(|replica| replica.node)
     }

@@ -74,10 +74,10 @@ pub enum FieldError {
     #[error(transparent)]
     Text(#[from] Utf8Error),
     /// The number has no meaning in this field.
-    #[error("{0} stands for nothing")]
+    #[error("{0} is not a valid value")]
     Number(u64),
     /// The field has more items or bytes than allowed.
-    #[error("{found} items or bytes, where at most {max} may be")]
+    #[error("{found} items or bytes exceed the limit of {max}")]
     TooMany {
         /// How many items or bytes the field has.
         found: usize,
@@ -85,7 +85,7 @@ pub enum FieldError {
         max: usize,
     },
     /// The length of a partition table is not a multiple of N.
-    #[error("{found} replicas cannot be shared out to sets of {n}")]
+    #[error("{found} replicas cannot be divided into sets of {n}")]
     Uneven {
         /// How many replicas the table lists.
         found: usize,

@@ -45,7 +45,7 @@ pub enum Question {
     Symbols {
         /// The leaf whose items the symbols encode.
         leaf: NodePath,
-        /// The number after that of the last symbol wanted.
+        /// The end of the wanted range of symbols, exclusive.
         until: u32,
     },
     /// Asks for all items of a leaf.

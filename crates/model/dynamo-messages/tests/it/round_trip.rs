@@ -73,6 +73,6 @@ fn a_value_is_a_slice_of_its_frame_and_a_name_is_not() {
     assert_eq!(bytes.len(), 100_000);
     assert!(inside.contains(&bytes.as_ptr()), "the value was copied");
     for name in [read.name.bucket.as_bytes(), read.name.key.as_bytes()] {
-        assert!(!inside.contains(&name.as_ptr()), "who keeps the name keeps the frame");
+        assert!(!inside.contains(&name.as_ptr()), "the name keeps the frame in memory");
     }
 }

@@ -48,8 +48,8 @@ pub enum DecodeRecordError {
     /// A sibling has unknown flags.
     #[error("sibling has unknown flags {0:#04x}")]
     Flags(u8),
-    /// The byte that says whether claims follow is neither 0 nor 1.
-    #[error("record says {0:#04x} of its claims")]
+    /// The byte that says whether claims follow is neither 0 nor 1, or is 1 without siblings.
+    #[error("record has an invalid flag for claims: {0:#04x}")]
     Claims(u8),
     /// The parts do not make a record.
     #[error("record has inconsistent parts")]
