@@ -50,6 +50,7 @@ mod report;
 pub use checkpoint::Checkpoint;
 pub use checkpoint_names::CheckpointNames;
 pub use formats::format_of;
+pub(crate) use hint::encode_hint_parts;
 pub use hint::{Hint, decode_hint, encode_hint};
 pub use journal::{JournalEntry, JournalRow, RecordChange};
 pub use report::Report;

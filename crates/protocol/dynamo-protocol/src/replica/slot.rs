@@ -22,7 +22,6 @@ use dynamo_versioning::{DotSet, StoredRecord};
 
 use super::{Job, ReplyTo};
 use crate::effect::LoadId;
-use crate::rows::Hint;
 
 /// The purpose of a row's record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -43,13 +42,15 @@ pub(super) struct Held {
     pub(super) rotten: bool,
     /// For a hint: the versions that this node minted into it.
     pub(super) minted: DotSet,
+    /// For a hint: the length of its row's value on disk, or 0 if the row is corrupt.
+    pub(super) encoded_len: usize,
 }
 
 impl Held {
-    /// The content as that of a hint's row.
-    pub(super) fn as_hint(&self) -> Hint {
-        let Self { stored, acknowledging, minted, rotten: _ } = self.clone();
-        Hint { acknowledging, minted, stored }
+    /// How much of the hint space the row with this key takes. `None` if there is no row.
+    pub(super) fn hint_bytes(&self, key: &[u8]) -> Option<u64> {
+        let exists = self.rotten || !self.stored.record.is_empty();
+        exists.then_some((key.len() + self.encoded_len) as u64)
     }
 }
 

@@ -276,7 +276,7 @@ impl Replica {
             self.answer_unchanged(turn);
             return;
         }
-        let row = self.store_row(at, &key.name, &before, &after);
+        let row = self.store_row(at, &key.name, &before, &mut after);
         self.batch.writes.push(row);
         self.batch.durability = self.batch.durability.max(turn.durability);
         self.batch.journal.entries.extend(turn.entries);
@@ -311,7 +311,13 @@ impl Replica {
     }
 
     /// The write that stores `after`. Also notes how it changes the hash tree or the hint space.
-    fn store_row(&mut self, at: At, name: &ObjectName, before: &Held, after: &Held) -> StoreWrite {
+    fn store_row(
+        &mut self,
+        at: At,
+        name: &ObjectName,
+        before: &Held,
+        after: &mut Held,
+    ) -> StoreWrite {
         let (column, key) = row_of_at(name, at.position, at.place);
         let value = match at.place {
             Place::Own => {
@@ -320,19 +326,11 @@ impl Replica {
                 after.stored.encode()
             }
             Place::Hint(intended) => {
-                let value = after.as_hint().encode();
-                let bytes = |held: &Held, length: usize| {
-                    let there = !held.stored.record.is_empty();
-                    there.then_some((key.len() + length) as u64)
-                };
-                let length_before = before.as_hint().encode().len();
-                // The size of a corrupt row is unknown. Only its key counts.
-                let rotten = before.rotten.then_some(key.len() as u64);
-                let change = HintChange {
-                    intended,
-                    before: rotten.or(bytes(before, length_before)),
-                    after: bytes(after, value.len()),
-                };
+                let value =
+                    rows::encode_hint_parts(after.acknowledging, &after.minted, &after.stored);
+                after.encoded_len = value.len();
+                let (before, after) = (before.hint_bytes(&key), after.hint_bytes(&key));
+                let change = HintChange { intended, before, after };
                 self.hints.apply(change);
                 self.batch.hints.push(change);
                 value
@@ -705,7 +703,7 @@ fn decode_row(place: Place, row: &Bytes) -> Option<Held> {
         }
         Place::Hint(_) => {
             let Hint { acknowledging, minted, stored } = Hint::decode(row)?;
-            Some(Held { stored, acknowledging, minted, rotten: false })
+            Some(Held { stored, acknowledging, minted, rotten: false, encoded_len: row.len() })
         }
     }
 }

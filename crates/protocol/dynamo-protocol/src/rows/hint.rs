@@ -30,7 +30,7 @@ impl Hint {
     /// The flags, the minted versions if there are any, and the record.
     #[must_use]
     pub fn encode(&self) -> Bytes {
-        encode(self.acknowledging, &self.minted, &self.stored)
+        encode_hint_parts(self.acknowledging, &self.minted, &self.stored)
     }
 
     /// What [`encode`](Self::encode) wrote; `None` if the row is not that.
@@ -58,7 +58,7 @@ impl Hint {
 /// The row of a [`Hint`] into which this node has minted nothing.
 #[must_use]
 pub fn encode_hint(acknowledging: bool, stored: &StoredRecord) -> Bytes {
-    encode(acknowledging, &DotSet::new(), stored)
+    encode_hint_parts(acknowledging, &DotSet::new(), stored)
 }
 
 /// Whether the [`Hint`] in a row counted towards w, and its record.
@@ -67,7 +67,12 @@ pub fn decode_hint(row: &Bytes) -> Option<(bool, StoredRecord)> {
     Hint::decode(row).map(|hint| (hint.acknowledging, hint.stored))
 }
 
-fn encode(acknowledging: bool, minted: &DotSet, stored: &StoredRecord) -> Bytes {
+/// The row of a [`Hint`] with these fields, which need not be copied into one.
+pub(crate) fn encode_hint_parts(
+    acknowledging: bool,
+    minted: &DotSet,
+    stored: &StoredRecord,
+) -> Bytes {
     let record = stored.encode();
     let mut row = Vec::with_capacity(1 + minted.encoded_len() + record.len());
     row.push(if acknowledging { ACKNOWLEDGING } else { 0 });
