@@ -174,3 +174,10 @@ pub enum StoreWrite {
         to: Bytes,
     },
 }
+
+impl StoreWrite {
+    /// Sets a row of [`Column::Meta`].
+    pub(crate) fn meta(key: Bytes, value: Bytes) -> Self {
+        Self::Put { column: Column::Meta, key, value }
+    }
+}

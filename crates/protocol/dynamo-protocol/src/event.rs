@@ -7,6 +7,7 @@ use core::time::Duration;
 use bytes::Bytes;
 use dynamo_messages::{Envelope, Request};
 use dynamo_types::{Format, NodeId};
+use dynamo_versioning::StoredRecord;
 
 use crate::effect::{LoadId, ScanId, StoreId};
 
@@ -117,4 +118,11 @@ pub struct ScannedRow {
     pub key: Bytes,
     /// Its value, or `None` if the row is damaged.
     pub value: Option<Bytes>,
+}
+
+impl ScannedRow {
+    /// The record in a row of objects. `None` if the row is damaged or cannot be decoded.
+    pub(crate) fn stored(&self) -> Option<StoredRecord> {
+        StoredRecord::decode(self.value.as_ref()?).ok()
+    }
 }

@@ -36,11 +36,12 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::time::Duration;
 
+use bytes::Bytes;
 use dynamo_coordination::hedge_budget::HedgeBudget;
 use dynamo_coordination::put::Zones;
 use dynamo_membership::{
-    BucketTable, ClusterClock, ClusterTime, DecodeGossipError, FormatUpgrade, LatencyTracker,
-    PeerHealth,
+    BucketTable, ClusterClock, ClusterTime, DecodeGossipError, FormatUpgrade, GossipEvent,
+    LatencyTracker, PeerHealth, SwimEvent,
 };
 use dynamo_messages::{Envelope, Failure, Invalid, Needs, Options, PeerMessage, Reply, Request};
 use dynamo_repair::ReadRepair;
@@ -58,8 +59,8 @@ use thiserror::Error;
 
 use crate::config::{NodeConfig, Recovered};
 use crate::counters::Counters;
-use crate::effect::{Effect, Lane, LoadId, ScanId};
-use crate::event::{ClientId, Event};
+use crate::effect::{Column, Effect, Lane, LoadId, ScanId};
+use crate::event::{ClientId, Event, ScannedRow};
 use crate::registers::Registers;
 use crate::replica::{Replica, ReplicaEffect, ReplyTo};
 use operations::{Operation, Origin};
@@ -199,7 +200,7 @@ impl Node {
             clocks: ClusterClock::new(config.node, now, last_write),
             ask_clocks_at: now.monotonic,
             context_key: ContextKey::derive(&config.cluster_secret),
-            formats: formats::begin(&config, now.monotonic),
+            formats: FormatUpgrade::new(now.monotonic, config.formats, config.timing.return_window),
             replica,
             health: PeerHealth::new(),
             buckets: BucketTable::new(config.layout.replication()),
@@ -274,8 +275,8 @@ impl Node {
                 self.replica.clock.observe(envelope.hlc);
                 self.received(from, envelope.message);
             }
-            Event::Datagram { from, bytes } => self.datagram_received(from, bytes),
-            Event::LoopLag(lag) => self.loop_lagged(lag),
+            Event::Datagram { from, bytes } => self.swim_event(SwimEvent::Datagram { from, bytes }),
+            Event::LoopLag(lag) => self.swim_event(SwimEvent::LoopLag(lag)),
             Event::Stopping => self.say_goodbye(),
             Event::Requested { client, request } => self.requested(client, request),
             Event::Loaded { load, row } => {
@@ -292,14 +293,14 @@ impl Node {
                 self.replica.stored(now, store, result, &mut self.counters);
             }
             Event::Scanned { scan, rows, end, failed } => {
+                let page = Page { scan, rows: &rows, end, failed: failed.is_some() };
                 if let Some(pending) = self.scans.remove(&scan) {
-                    self.scanned(pending, rows, end, failed.is_some());
+                    self.scanned(pending, page);
                 } else {
-                    let failed = failed.is_some();
-                    let known = self.leaf_scanned(scan, &rows, end, failed)
-                        || self.page_scanned(scan, &rows, end, failed)
-                        || self.leftovers_scanned(scan, &rows, end, failed)
-                        || self.hints_scanned(scan, &rows, end, failed);
+                    let known = self.leaf_scanned(page)
+                        || self.page_scanned(page)
+                        || self.leftovers_scanned(page)
+                        || self.hints_scanned(page);
                     self.counters.messages_refused += u64::from(!known);
                 }
             }
@@ -392,25 +393,13 @@ impl Node {
             Request::List { bucket, after, prefix, limit, options } => {
                 self.list_requested(origin, bucket, after, prefix, limit, options);
             }
-            Request::GetBucket { bucket } => {
-                let reply = self.bucket_reply(&bucket);
-                self.answer(origin, reply);
-            }
+            Request::GetBucket { bucket } => self.answer(origin, self.bucket_reply(&bucket)),
             Request::PutBucket { bucket, settings } => {
                 self.put_bucket_requested(origin, bucket, settings);
             }
-            Request::ListBuckets => {
-                let reply = self.buckets_reply();
-                self.answer(origin, reply);
-            }
-            Request::Cluster => {
-                let reply = Reply::Cluster(self.cluster_view());
-                self.answer(origin, reply);
-            }
-            Request::Ring => {
-                let reply = Reply::Ring(self.ring_view());
-                self.answer(origin, reply);
-            }
+            Request::ListBuckets => self.answer(origin, self.buckets_reply()),
+            Request::Cluster => self.answer(origin, Reply::Cluster(self.cluster_view())),
+            Request::Ring => self.answer(origin, Reply::Ring(self.ring_view())),
             Request::Overview => self.answer(origin, views::no_overview()),
             Request::Explain { name, timeout_ms } => {
                 self.explain_requested(origin, name, timeout_ms);
@@ -423,10 +412,7 @@ impl Node {
             Request::ForceMoves { given_up, commit } => {
                 self.force_requested(origin, &given_up, commit);
             }
-            Request::Transfers => {
-                let reply = Reply::Transfers(self.transfers_view());
-                self.answer(origin, reply);
-            }
+            Request::Transfers => self.answer(origin, Reply::Transfers(self.transfers_view())),
         }
     }
 
@@ -460,7 +446,9 @@ impl Node {
                 }
             }
             PeerMessage::AskBucket { bucket } => self.ask_bucket_received(from, &bucket),
-            PeerMessage::Gossip { bytes } => self.gossip_received(from, bytes),
+            PeerMessage::Gossip { bytes } => {
+                self.gossip_event(GossipEvent::Received { from, bytes })
+            }
             PeerMessage::BucketsFingerprint { fingerprint } => {
                 self.buckets_fingerprint_received(from, fingerprint);
             }
@@ -502,7 +490,9 @@ impl Node {
             PeerMessage::Replaced { operation, name, dots } => {
                 self.replaced_received(from, operation, &name, dots);
             }
-            PeerMessage::Repair(message) => self.repair_received(from, message),
+            PeerMessage::Repair(message) => {
+                self.repair_event(AntiEntropyEvent::Received { from, message })
+            }
             PeerMessage::FormatInUse { format } => self.format_heard(format),
         }
     }
@@ -519,8 +509,8 @@ impl Node {
         self.repair_event(AntiEntropyEvent::PeerConnected { node, shared });
         self.report_all(node);
         self.send_all_buckets(node);
-        self.gossip_connected(node);
-        self.greet_linked(node);
+        self.gossip_event(GossipEvent::Connected(node));
+        self.swim_event(SwimEvent::Linked(node));
         // Either side may know later partition configurations, or a later target layout.
         let groups = self.registers.groups().to_vec();
         self.send(node, Lane::Background, PeerMessage::RegisterGroups { groups });
@@ -538,7 +528,7 @@ impl Node {
             return;
         }
         self.strangers.insert(node);
-        self.gossip_connected(node);
+        self.gossip_event(GossipEvent::Connected(node));
     }
 
     /// Treats linked nodes that have just become members as connected.
@@ -639,8 +629,7 @@ impl Node {
 
     /// The other members that this node has a link to.
     fn connected_members(&self) -> Vec<NodeId> {
-        let others = self.current_members().map(|(node, _)| node);
-        others.filter(|n| *n != self.config.node && self.is_reachable(*n)).collect()
+        self.other_members().filter(|node| self.is_reachable(*node)).collect()
     }
 
     /// The replicas that a get of this position may ask now, best first: this node, then the
@@ -658,9 +647,8 @@ impl Node {
         own.into_iter().chain(ranked).collect()
     }
 
-    fn is_replica(&self, name: &ObjectName) -> bool {
-        let partition = self.registers.partition_of(Position::of_object(name));
-        self.registers.is_involved(partition, self.config.node)
+    fn partition_of(&self, name: &ObjectName) -> PartitionId {
+        self.registers.partition_of(Position::of_object(name))
     }
 
     /// r and w of a request: the request's own values, else the bucket's.
@@ -716,6 +704,18 @@ impl Node {
         self.effects.push_back(Effect::Send { to, lane, envelope });
     }
 
+    fn start_scan(
+        &mut self,
+        column: Column,
+        (from, to): (Bytes, Option<Bytes>),
+        rows_max: u32,
+        bytes_max: u32,
+    ) -> ScanId {
+        let scan = ScanId(self.replica.next_load().0);
+        self.effects.push_back(Effect::Scan { scan, column, from, to, rows_max, bytes_max });
+        scan
+    }
+
     /// Replies to the client, the node or the forwarding operation that the request came from.
     fn answer(&mut self, origin: Origin, reply: Reply) {
         match origin {
@@ -729,10 +729,7 @@ impl Node {
                 let lane = Lane::Foreground(0);
                 self.send(node, lane, PeerMessage::ForwardReply { operation, reply });
             }
-            Origin::Forward(operation) => {
-                let node = self.config.node;
-                self.forward_replied(operation, node, reply);
-            }
+            Origin::Forward(operation) => self.forward_replied(operation, self.config.node, reply),
         }
     }
 
@@ -746,6 +743,15 @@ impl Node {
     fn fail(&mut self, origin: Origin, failure: Failure) {
         self.answer(origin, Reply::Failed(failure));
     }
+}
+
+/// What a scan has read: the fields of [`Event::Scanned`].
+#[derive(Clone, Copy)]
+struct Page<'a> {
+    scan: ScanId,
+    rows: &'a [ScannedRow],
+    end: bool,
+    failed: bool,
 }
 
 /// Refuses a request, before any work, if fewer nodes can be reached than its quorum needs.

@@ -245,14 +245,13 @@ impl Registers {
             Role::Outside
         };
         Standing {
-            tag: self.tag(id),
+            tag: Some(self.tag(id)),
             others,
             members,
             leavers,
             is_settled: at_rest && removed.is_empty(),
             role,
             holds: self.is_holder(id, self.here),
-            begins_anew: false,
             takes_part: self.takes_part(id),
         }
     }

@@ -86,6 +86,21 @@ pub(crate) struct IncomingWrite {
     pub(crate) deadline: Option<Instant>,
 }
 
+impl IncomingWrite {
+    /// A delayed write that is synced, and has no deadline.
+    pub(crate) fn new(reply_to: ReplyTo, pieces: Vec<Record>) -> Self {
+        Self {
+            reply_to,
+            register: None,
+            pieces,
+            state_of: None,
+            acknowledging: false,
+            durability: Durability::Synced,
+            deadline: None,
+        }
+    }
+}
+
 /// Where to report the outcome of a write.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum ReplyTo {
@@ -369,15 +384,8 @@ impl Replica {
         for (id, standing) in standings {
             replica.own_partitions.insert(id);
             let partition = replica.partitions.get_mut(id);
-            partition.tag = Some(standing.tag);
+            partition.standing = standing;
             partition.tag_is_synced = true;
-            partition.takes_part = standing.takes_part;
-            partition.role = standing.role;
-            partition.holds = standing.holds;
-            partition.others = standing.others;
-            partition.members = standing.members;
-            partition.is_settled = standing.is_settled;
-            partition.leavers = standing.leavers;
         }
         replica.recover(now, recovered, counters);
         replica
@@ -395,35 +403,19 @@ impl Replica {
         if self.batch.is_empty() {
             return;
         }
-        let batch = core::mem::take(&mut self.batch);
-        let mut writes = batch.writes;
-        let journal_row = if batch.journal.is_empty() {
-            None
-        } else {
+        let mut batch = core::mem::take(&mut self.batch);
+        let mut writes = core::mem::take(&mut batch.writes);
+        if !batch.journal.is_empty() {
             let number = self.next_journal;
             self.next_journal += 1;
-            writes.push(StoreWrite::Put {
-                column: Column::Meta,
-                key: rows::journal_key(number),
-                value: batch.journal.encode(now.wall),
-            });
-            Some((number, now.monotonic + self.retry_window))
-        };
+            writes
+                .push(StoreWrite::meta(rows::journal_key(number), batch.journal.encode(now.wall)));
+            batch.journal_row = Some((number, now.monotonic + self.retry_window));
+        }
         let store = StoreId(self.next_store);
         self.next_store += 1;
-        self.in_flight.push_back(StoreInFlight {
-            store,
-            slots: batch.slots,
-            journal: batch.journal,
-            journal_row,
-            journal_from: batch.journal_from,
-            hints: batch.hints,
-            barriers: batch.barriers,
-            meta: batch.meta,
-            checkpoint: batch.checkpoint,
-        });
-        let durability = batch.durability;
-        let awaited = batch.awaited;
+        let StoreBatch { durability, awaited, .. } = batch;
+        self.in_flight.push_back(StoreInFlight { store, batch });
         self.effects.push_back(ReplicaEffect::Store { store, writes, durability, awaited });
     }
 
@@ -491,7 +483,7 @@ impl Replica {
             );
         }
         let storing = self.slots.values().filter(|s| matches!(s.state, State::Storing { .. }));
-        let in_stores = self.in_flight.iter().map(|store| store.slots.len()).sum::<usize>();
+        let in_stores = self.in_flight.iter().map(|store| store.batch.slots.len()).sum::<usize>();
         assert_eq!(
             storing.count(),
             in_stores + self.batch.slots.len(),

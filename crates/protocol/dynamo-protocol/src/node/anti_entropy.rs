@@ -10,13 +10,13 @@ use dynamo_repair::anti_entropy::{
     AntiEntropy, AntiEntropyEffect, AntiEntropyEvent, LeafItem, ReadId, StateToken,
 };
 use dynamo_repair::budget::Work;
-use dynamo_types::{Durability, NodeId, ObjectName, PartitionId};
+use dynamo_types::{NodeId, ObjectName, PartitionId};
 use dynamo_versioning::{Dot, Record, StoredRecord};
 
-use super::Node;
 use super::budget::{ROWS_PER_UNIT, SESSION_UNITS, units_of_record};
+use super::{Node, Page};
 use crate::effect::{Column, Effect, Lane, LoadId, ScanId};
-use crate::event::{LoadedRow, ScannedRow};
+use crate::event::LoadedRow;
 use crate::replica::{IncomingWrite, Job, Place, ReplyTo};
 use crate::rows;
 
@@ -109,10 +109,6 @@ impl Node {
         self.go_on_with_repairs();
     }
 
-    pub(super) fn repair_received(&mut self, from: NodeId, message: RepairMessage) {
-        self.repair_event(AntiEntropyEvent::Received { from, message });
-    }
-
     /// Tells anti-entropy at the start which partitions this node shares with each member.
     pub(super) fn share_partitions(&mut self) {
         let here = self.config.node;
@@ -201,15 +197,11 @@ impl Node {
             AntiEntropyEffect::StoreState { token, name, pieces, sender, .. } => {
                 let bytes = pieces.iter().map(Record::encoded_len).sum();
                 self.spend(work, units_of_record(bytes));
+                let reply_to = ReplyTo::State { token: token.0, collected: Vec::new() };
+                // The write is synced: the exchange may end only when the state is on disk.
                 let job = IncomingWrite {
-                    reply_to: ReplyTo::State { token: token.0, collected: Vec::new() },
-                    register: None,
-                    pieces,
                     state_of: Some(sender),
-                    acknowledging: false,
-                    // The exchange ends only when this is on disk.
-                    durability: Durability::Synced,
-                    deadline: None,
+                    ..IncomingWrite::new(reply_to, pieces)
                 };
                 self.replica.submit(&name, Place::Own, Job::Write(job));
             }
@@ -244,27 +236,13 @@ impl Node {
     }
 
     fn scan_leaf(&mut self, from: Bytes, leaf: LeafScan) {
-        let scan = ScanId(self.replica.next_load().0);
-        let to = leaf.to.clone();
+        let range = (from, leaf.to.clone());
+        let scan = self.start_scan(Column::Objects, range, SCAN_ROWS_MAX, SCAN_BYTES_MAX);
         self.repairs.scans.insert(scan, leaf);
-        self.effects.push_back(Effect::Scan {
-            scan,
-            column: Column::Objects,
-            from,
-            to,
-            rows_max: SCAN_ROWS_MAX,
-            bytes_max: SCAN_BYTES_MAX,
-        });
     }
 
     /// Takes in rows of a leaf. Returns whether the scan was one of a leaf.
-    pub(super) fn leaf_scanned(
-        &mut self,
-        scan: ScanId,
-        rows: &[ScannedRow],
-        end: bool,
-        failed: bool,
-    ) -> bool {
+    pub(super) fn leaf_scanned(&mut self, Page { scan, rows, end, failed }: Page<'_>) -> bool {
         let Some(mut leaf) = self.repairs.scans.remove(&scan) else {
             return false;
         };
@@ -279,17 +257,15 @@ impl Node {
                 self.counters.rows_damaged += 1;
                 continue;
             };
-            match row.value.as_ref().map(StoredRecord::decode) {
-                Some(Ok(stored)) => {
+            match row.stored() {
+                Some(stored) => {
                     if let Some(digest) = self.replica.digest_of(&row.key, &stored.record) {
                         leaf.items.push(LeafItem { position, name, digest });
                     }
                 }
                 // A damaged record is missing for every reader. The copy is incomplete until other
                 // members have restored it.
-                Some(Err(_)) | None => {
-                    self.replica.row_rotted(&name, &mut self.counters);
-                }
+                None => self.replica.row_rotted(&name, &mut self.counters),
             }
         }
         if end {

@@ -1,13 +1,13 @@
 //! Garbage collection and the scrub: a little at a time, since no client waits for them
 //! (Paper §6.5).
 
+use dynamo_repair::anti_entropy::AntiEntropyEvent;
 use dynamo_repair::budget::Work;
 use dynamo_types::Instant;
 
-use super::Node;
 use super::budget::ROWS_PER_UNIT;
-use crate::effect::{Column, Effect, ScanId};
-use crate::event::ScannedRow;
+use super::{Node, Page};
+use crate::effect::{Column, ScanId};
 use crate::replica::{PAGE_BYTES, PAGE_ROWS};
 
 /// How far the scrub is.
@@ -44,27 +44,12 @@ impl Node {
         if self.background.page.is_some() {
             return;
         }
-        let Some(page) = self.replica.scrub_page() else { return };
-        let scan = ScanId(self.replica.next_load().0);
-        self.background.page = Some(scan);
-        self.effects.push_back(Effect::Scan {
-            scan,
-            column: Column::Objects,
-            from: page.from,
-            to: page.to,
-            rows_max: PAGE_ROWS,
-            bytes_max: PAGE_BYTES,
-        });
+        let Some(range) = self.replica.scrub_page() else { return };
+        self.background.page = Some(self.start_scan(Column::Objects, range, PAGE_ROWS, PAGE_BYTES));
     }
 
     /// Takes in a page of the scrub. Returns whether the scan was one of these.
-    pub(super) fn page_scanned(
-        &mut self,
-        scan: ScanId,
-        rows: &[ScannedRow],
-        end: bool,
-        failed: bool,
-    ) -> bool {
+    pub(super) fn page_scanned(&mut self, Page { scan, rows, end, failed }: Page<'_>) -> bool {
         if self.background.page != Some(scan) {
             return false;
         }
@@ -73,8 +58,7 @@ impl Node {
         let rebuilt = self.replica.scrubbed(now, rows, end, failed, &mut self.counters);
         if let Some(partition) = rebuilt {
             // The copy has its hash tree again, so the other members can compare with it now.
-            let event = dynamo_repair::anti_entropy::AntiEntropyEvent::Reset { partition };
-            self.repair_event(event);
+            self.repair_event(AntiEntropyEvent::Reset { partition });
         }
         if !failed && self.replica.scrub_is_urgent() {
             // One page a second always runs, and delays no client. Faster scrubbing needs room in

@@ -22,7 +22,7 @@ use dynamo_types::{Bucket, BucketSettings, Instant, NodeId};
 use super::operations::{Operation, Origin};
 use super::{Node, invalid};
 use crate::config::Recovered;
-use crate::effect::{Column, Lane, StoreWrite};
+use crate::effect::{Lane, StoreWrite};
 use crate::replica::MetaTag;
 use crate::rows;
 
@@ -308,9 +308,7 @@ impl Node {
                 self.drive_put(id, put);
             }
             Some(Operation::Minting { mut intent, place, register }) => {
-                if let Ok(quorum) = self.quorum(&intent.name.bucket, &intent.options) {
-                    intent.needed = quorum.w();
-                }
+                self.renew_quorum(&mut intent);
                 self.keep(id, Operation::Minting { intent, place, register });
             }
             Some(other) => self.keep(id, other),
@@ -320,5 +318,5 @@ impl Node {
 }
 
 fn row(bucket: &Bucket, entry: &BucketEntry) -> StoreWrite {
-    StoreWrite::Put { column: Column::Meta, key: rows::bucket_key(bucket), value: entry.encode() }
+    StoreWrite::meta(rows::bucket_key(bucket), entry.encode())
 }

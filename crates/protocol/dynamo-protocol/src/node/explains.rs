@@ -3,7 +3,7 @@
 
 use dynamo_coordination::explain::{Explain, ExplainEffect, ExplainEvent, ExplainPlan};
 use dynamo_messages::{OperationId, Options, ReplicaRead, Reply};
-use dynamo_types::{ObjectName, Position};
+use dynamo_types::ObjectName;
 
 use super::Node;
 use super::operations::{ExplainOperation, Operation, Origin};
@@ -23,7 +23,7 @@ impl Node {
             Err(failure) => return self.fail(origin, failure),
         };
         self.counters.explanations_coordinated += 1;
-        let partition = self.registers.partition_of(Position::of_object(&name));
+        let partition = self.partition_of(&name);
         let set = self.registers.read_set(partition);
         let replicas = set.iter().map(|node| (node, self.is_reachable(node))).collect();
         let members = self.current_members().map(|(node, _)| node);

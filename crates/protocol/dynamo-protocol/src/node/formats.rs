@@ -1,17 +1,16 @@
 //! The format that this node stores and sends, and how it rises.
 //!
-//! [`FormatUpgrade`] decides; this module asks it, tells the shell and the other nodes.
+//! [`dynamo_membership::FormatUpgrade`] decides when the format rises. This module tells the shell
+//! and the other nodes.
 
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use dynamo_membership::format_upgrade::FormatUpgrade;
 use dynamo_messages::PeerMessage;
 use dynamo_types::planted::{PlantedBug, planted};
-use dynamo_types::{Format, Instant, NodeId};
+use dynamo_types::{Format, NodeId};
 
 use super::Node;
-use crate::config::NodeConfig;
 use crate::effect::{Effect, Lane};
 
 /// The format that introduced [`PeerMessage::FormatInUse`].
@@ -50,11 +49,6 @@ impl Node {
     #[must_use]
     pub fn may_ask(&self, node: NodeId, since: Format) -> bool {
         self.formats.carries(node, since)
-    }
-
-    fn other_members(&self) -> impl Iterator<Item = NodeId> {
-        let members = self.current_members().map(|(node, _)| node);
-        members.filter(|node| *node != self.config.node)
     }
 
     /// There is a link to a node, whose ends agreed on a format.
@@ -106,9 +100,4 @@ impl Node {
             self.tell_format(node);
         }
     }
-}
-
-/// What a node knows of formats when it starts.
-pub(super) fn begin(config: &NodeConfig, now: Instant) -> FormatUpgrade {
-    FormatUpgrade::new(now, config.formats, config.timing.return_window)
 }

@@ -17,6 +17,7 @@ use super::operations::{GetOperation, Operation, Origin};
 use super::puts::PutIntent;
 use super::reads::pieces;
 use super::replication::STALE_MAX;
+use super::send_windows::ReplyHeader;
 use super::{NEARLY_IDLE, Node, enough};
 use crate::effect::Lane;
 use crate::replica::{IncomingWrite, Job, Place, ReplyTo, VetFor, VetVerdict};
@@ -33,22 +34,13 @@ pub(super) enum GetPurpose {
 impl Node {
     pub(super) fn get_requested(&mut self, origin: Origin, name: ObjectName, options: Options) {
         match self.deadline(&options) {
-            Ok(deadline) => self.begin_get(GetPurpose::Answer(origin), name, options, deadline),
+            Ok(deadline) => self.begin_get(GetPurpose::Answer(origin), name, options, deadline, 0),
             Err(failure) => self.fail(origin, failure),
         }
     }
 
+    /// Asks the replicas. `resent` counts the get's earlier attempts under other configurations.
     pub(super) fn begin_get(
-        &mut self,
-        purpose: GetPurpose,
-        name: ObjectName,
-        options: Options,
-        deadline: Instant,
-    ) {
-        self.begin_get_again(purpose, name, options, deadline, 0);
-    }
-
-    fn begin_get_again(
         &mut self,
         purpose: GetPurpose,
         name: ObjectName,
@@ -195,7 +187,7 @@ impl Node {
     pub(super) fn ask_collected_received(&mut self, from: NodeId, asked: AskCollected) {
         let asker = VetFor::Peer { node: from, operation: asked.operation };
         // Only a replica has collected anything.
-        if !self.is_replica(&asked.name) {
+        if !self.registers.is_involved(self.partition_of(&asked.name), self.config.node) {
             self.counters.messages_refused += 1;
             return self.answer_vet(asker, VetVerdict::Unsure);
         }
@@ -217,17 +209,9 @@ impl Node {
                 }
             }
             VetFor::Peer { node, operation } => {
-                let (known, settings_version, queue) = (None, 0, 0);
-                let reply = |outcome| ReplicaReadReply {
-                    operation,
-                    outcome,
-                    known,
-                    settings_version,
-                    queue,
-                };
-                let replies = outcomes.into_iter().map(reply).collect();
                 let until = self.now.monotonic + self.config.timing.request_timeout;
-                self.send_read_replies((node, Lane::Foreground(0)), replies, until);
+                let header = ReplyHeader { operation, known: None, settings_version: 0, queue: 0 };
+                self.send_read_replies((node, Lane::Foreground(0)), header, outcomes, until);
             }
         }
     }
@@ -299,17 +283,10 @@ impl Node {
                 self.send_repair(write.node, name, write.pieces);
                 continue;
             }
-            let job = IncomingWrite {
-                reply_to: ReplyTo::Nobody,
-                register: None,
-                pieces: write.pieces,
-                state_of: None,
-                acknowledging: false,
-                // The replica that returned this version keeps it, so the repaired copy need not be
-                // synced at once.
-                durability: Durability::Buffered,
-                deadline: None,
-            };
+            let mut job = IncomingWrite::new(ReplyTo::Nobody, write.pieces);
+            // The replica that returned this version keeps it, so the repaired copy need not be
+            // synced at once.
+            job.durability = Durability::Buffered;
             self.replica.submit(name, Place::Own, Job::Write(job));
         }
     }
@@ -335,7 +312,7 @@ impl Node {
     /// configuration has not changed since, this node sends it to the other one, and asks again. If
     /// it has changed, the get begins again under the new one.
     fn get_was_stale(&mut self, id: OperationId, mut get: GetOperation, from: NodeId) {
-        let partition = self.registers.partition_of(Position::of_object(&get.name));
+        let partition = self.partition_of(&get.name);
         let is_same = self.was_stale(from, partition, get.register);
         let goes_on = get.resent < STALE_MAX && get.purpose.is_some();
         if goes_on && is_same && from != self.config.node {
@@ -351,7 +328,7 @@ impl Node {
         {
             self.timers.set(id, None);
             let GetOperation { name, options, deadline, resent, .. } = get;
-            return self.begin_get_again(purpose, name, options, deadline, resent + 1);
+            return self.begin_get(purpose, name, options, deadline, resent + 1);
         }
         let now = self.now.monotonic;
         get.machine.handle(now, GetEvent::Answered { from, outcome: ReadOutcome::Stale });

@@ -31,13 +31,12 @@ use dynamo_repair::hinted_handoff::{
     DeliveryId, HandoffEffect, HandoffEvent, HintRow, HintedHandoff,
 };
 use dynamo_types::planted::{PlantedBug, planted};
-use dynamo_types::{Durability, Instant, NodeId, ObjectName, PartitionId, Position};
+use dynamo_types::{Instant, NodeId, ObjectName, PartitionId};
 use dynamo_versioning::{DotSet, Record};
 
-use super::Node;
 use super::budget::units_of_record;
-use crate::effect::{Column, Effect, Lane, ScanId};
-use crate::event::ScannedRow;
+use super::{Node, Page};
+use crate::effect::{Column, Lane, ScanId};
 use crate::replica::{IncomingWrite, Job, Place, ReplyTo};
 use crate::rows::{self, Hint};
 
@@ -142,8 +141,7 @@ impl Node {
     }
 
     fn is_leaving(&self) -> bool {
-        let here = self.members().get(self.config.node);
-        here.is_some_and(|member| member.status == MemberStatus::Leaving)
+        self.status_of(self.config.node) == Some(MemberStatus::Leaving)
     }
 
     /// Reads on, from the next partition whose hints can go somewhere now.
@@ -162,20 +160,12 @@ impl Node {
         let (first, to) = rows::hint_range(target);
         let of_next = [&first[..], &rows::partition_range(count, next).0[..]].concat();
         let from = after.map_or(first, |row| rows::behind(&row)).max(of_next.into());
-        let scan = ScanId(self.replica.next_load().0);
+        let scan = self.start_scan(Column::Hints, (from, to), rows_max, SCAN_BYTES_MAX);
         self.handoff.scans.insert(scan, target);
-        let (column, bytes_max) = (Column::Hints, SCAN_BYTES_MAX);
-        self.effects.push_back(Effect::Scan { scan, column, from, to, rows_max, bytes_max });
     }
 
     /// Takes in scanned hints. Returns whether the scan was one of hints.
-    pub(super) fn hints_scanned(
-        &mut self,
-        scan: ScanId,
-        rows: &[ScannedRow],
-        end: bool,
-        failed: bool,
-    ) -> bool {
+    pub(super) fn hints_scanned(&mut self, Page { scan, rows, end, failed }: Page<'_>) -> bool {
         let Some(target) = self.handoff.scans.remove(&scan) else {
             return false;
         };
@@ -219,7 +209,7 @@ impl Node {
     fn deliver_hint(&mut self, delivery: DeliveryId, intended: NodeId, hint: HintRow) {
         let HintRow { row, name, record } = hint;
         let replaced = self.handoff.replaced.remove(&(intended, row));
-        let partition = self.registers.partition_of(Position::of_object(&name));
+        let partition = self.partition_of(&name);
         let Some(copies) = self.copies_for_hint(intended, partition) else {
             return self.handoff_event(HandoffEvent::Refused(delivery));
         };
@@ -290,15 +280,8 @@ impl Node {
     fn keep_copy(&mut self, copy: Placement, name: &ObjectName, record: &Record) -> OperationId {
         let operation = self.new_operation();
         let place = if copy.is_hint() { Place::Hint(copy.member) } else { Place::Own };
-        let job = IncomingWrite {
-            reply_to: ReplyTo::Local(operation),
-            register: None,
-            pieces: record.pieces().collect(),
-            state_of: None,
-            acknowledging: copy.is_hint(),
-            durability: Durability::Synced,
-            deadline: None,
-        };
+        let mut job = IncomingWrite::new(ReplyTo::Local(operation), record.pieces().collect());
+        job.acknowledging = copy.is_hint();
         self.replica.submit(name, place, Job::Write(job));
         operation
     }

@@ -21,11 +21,9 @@ use dynamo_messages::{LeftOverView, OperationId, WriteOutcome};
 use dynamo_repair::budget::Work;
 use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_types::{Instant, NodeId, PartitionId};
-use dynamo_versioning::StoredRecord;
 
-use super::Node;
-use crate::effect::{Column, Effect, ScanId};
-use crate::event::ScannedRow;
+use super::{Node, Page};
+use crate::effect::{Column, ScanId};
 use crate::rows;
 
 /// Rows of a page.
@@ -170,7 +168,7 @@ impl Node {
         }
         let (first, to) = rows::partition_range(self.registers.count(), id);
         let from = behind.map_or(first, |row| rows::behind(&row));
-        let scan = ScanId(self.replica.next_load().0);
+        let scan = self.start_scan(Column::Objects, (from, to), ROWS_MAX, BYTES_MAX);
         self.sweep = Some(Sweep {
             partition: id,
             target,
@@ -180,18 +178,10 @@ impl Node {
             is_last: false,
             since: self.now.monotonic,
         });
-        let (column, rows_max, bytes_max) = (Column::Objects, ROWS_MAX, BYTES_MAX);
-        self.effects.push_back(Effect::Scan { scan, column, from, to, rows_max, bytes_max });
     }
 
     /// Takes in a page of orphaned data. Returns whether the scan was one of these.
-    pub(super) fn leftovers_scanned(
-        &mut self,
-        scan: ScanId,
-        rows: &[ScannedRow],
-        end: bool,
-        failed: bool,
-    ) -> bool {
+    pub(super) fn leftovers_scanned(&mut self, Page { scan, rows, end, failed }: Page<'_>) -> bool {
         let Some(mut sweep) = self.sweep.take_if(|sweep| sweep.scan == Some(scan)) else {
             return false;
         };
@@ -205,8 +195,7 @@ impl Node {
         sweep.reached = rows.last().map(|row| row.key.clone());
         for row in rows.iter().filter(|_| !planted(PlantedBug::LeftoversNotOffered)) {
             let name = rows::parse_object_key(&row.key).map(|(_, name)| name);
-            let stored = row.value.as_ref().and_then(|value| StoredRecord::decode(value).ok());
-            let (Some(name), Some(stored)) = (name, stored) else {
+            let (Some(name), Some(stored)) = (name, row.stored()) else {
                 // The row is damaged, so this node can no longer offer it.
                 self.counters.rows_damaged += 1;
                 continue;

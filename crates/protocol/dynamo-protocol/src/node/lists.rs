@@ -13,6 +13,7 @@ use dynamo_types::limits::LIST_LIMIT_MAX;
 use dynamo_types::{Bucket, Key, NodeId, PartitionId, Position};
 
 use super::operations::{ListOperation, Operation, Origin};
+use super::reads::Asker;
 use super::{Node, invalid};
 use crate::effect::Lane;
 
@@ -84,7 +85,7 @@ impl Node {
                         remaining_ms: self.remaining_ms(deadline),
                     };
                     if node == self.config.node {
-                        self.scan_here(scan);
+                        self.scan(Asker::Here, scan);
                     } else {
                         self.send(node, Lane::Background, PeerMessage::Scan(scan));
                     }

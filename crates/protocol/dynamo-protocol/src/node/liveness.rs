@@ -4,11 +4,9 @@
 //! works, the node uses it, whatever the others think of that member (Paper §4.8.3). Liveness tells
 //! people and clients what to expect, and tells a starting node which members it need not wait for.
 
-use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use bytes::Bytes;
 use dynamo_membership::{Liveness, Swim, SwimConfig, SwimEffect, SwimEvent, SwimIdentity};
 use dynamo_types::{Instant, NodeId, Now};
 
@@ -69,26 +67,6 @@ impl Node {
         unreachable
     }
 
-    /// Sets the members that the failure detector probes and listens to.
-    pub(super) fn probe_members(&mut self, members: BTreeSet<NodeId>) {
-        self.swim_event(SwimEvent::Members(members));
-    }
-
-    pub(super) fn datagram_received(&mut self, from: NodeId, bytes: Bytes) {
-        self.swim_event(SwimEvent::Datagram { from, bytes });
-    }
-
-    /// This node has a new link to a member.
-    pub(super) fn greet_linked(&mut self, node: NodeId) {
-        self.swim_event(SwimEvent::Linked(node));
-    }
-
-    /// The loop that drives this node ran late by this much, so its own judgement of others may be
-    /// wrong.
-    pub(super) fn loop_lagged(&mut self, lag: Duration) {
-        self.swim_event(SwimEvent::LoopLag(lag));
-    }
-
     /// Tells the other members that this process is about to stop, so that they need not detect it.
     pub(super) fn say_goodbye(&mut self) {
         self.swim_event(SwimEvent::Stopping);
@@ -103,7 +81,7 @@ impl Node {
         }
     }
 
-    fn swim_event(&mut self, event: SwimEvent) {
+    pub(super) fn swim_event(&mut self, event: SwimEvent) {
         if !self.detector.is_stopping {
             self.detector.swim.handle(self.now.monotonic, event);
             self.drive_swim();

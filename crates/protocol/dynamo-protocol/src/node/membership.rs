@@ -14,7 +14,7 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 use dynamo_membership::{
     BucketTable, Gossip, GossipConfig, GossipEffect, GossipEvent, Member, MemberDetails,
-    MemberStatus, Members, Stamp,
+    MemberStatus, Members, Stamp, SwimEvent,
 };
 use dynamo_messages::PeerMessage;
 use dynamo_repair::hinted_handoff::HandoffEvent;
@@ -25,7 +25,7 @@ use dynamo_types::{Instant, NodeId};
 use super::{Node, StartError};
 use crate::config::{Announcement, MemberInfo, NodeConfig, Recovered};
 use crate::counters::Counters;
-use crate::effect::{Column, Effect, Lane, StoreWrite};
+use crate::effect::{Effect, Lane, StoreWrite};
 use crate::replica::MetaTag;
 use crate::rows;
 
@@ -99,8 +99,18 @@ impl Node {
         self.members().iter().filter(|(_, member)| member.status != MemberStatus::Removed)
     }
 
+    pub(super) fn other_members(&self) -> impl Iterator<Item = NodeId> {
+        let members = self.current_members().map(|(node, _)| node);
+        members.filter(|node| *node != self.config.node)
+    }
+
+    /// A node's status. `None` if it never was a member.
+    pub(super) fn status_of(&self, node: NodeId) -> Option<MemberStatus> {
+        self.members().get(node).map(|member| member.status)
+    }
+
     pub(super) fn is_member(&self, node: NodeId) -> bool {
-        self.members().get(node).is_some_and(|member| member.status != MemberStatus::Removed)
+        self.status_of(node).is_some_and(|status| status != MemberStatus::Removed)
     }
 
     /// Whether to accept a message. A removed node may still ask for members and partition
@@ -114,8 +124,7 @@ impl Node {
             PeerMessage::Gossip { .. } => is_known || self.strangers.contains(&from),
             // Only a joining node takes the format of a node that it does not know yet.
             PeerMessage::FormatInUse { .. } => {
-                let here = self.members().get(self.config.node);
-                here.is_some_and(|here| here.status == MemberStatus::Joining)
+                self.status_of(self.config.node) == Some(MemberStatus::Joining)
             }
             PeerMessage::Write(write) => {
                 is_known && write.register.is_none() && write.hint.is_none()
@@ -147,23 +156,13 @@ impl Node {
         Ok(())
     }
 
-    pub(super) fn gossip_received(&mut self, from: NodeId, bytes: Bytes) {
-        self.membership_event(GossipEvent::Received { from, bytes });
-    }
-
     /// Adopts a decision about members, and gossips it.
     pub(super) fn decide_members(&mut self, members: Members) {
-        self.membership_event(GossipEvent::Decided(members));
+        self.gossip_event(GossipEvent::Decided(members));
     }
 
-    pub(super) fn membership_event(&mut self, event: GossipEvent) {
+    pub(super) fn gossip_event(&mut self, event: GossipEvent) {
         self.membership.gossip.handle(self.now.monotonic, event);
-        self.drive_gossip(false);
-    }
-
-    /// This node has a new link to another node.
-    pub(super) fn gossip_connected(&mut self, node: NodeId) {
-        self.membership.gossip.handle(self.now.monotonic, GossipEvent::Connected(node));
         self.drive_gossip(false);
     }
 
@@ -245,11 +244,8 @@ impl Node {
     fn save_members(&mut self) {
         self.membership.is_unsaved = false;
         let is_later = planted(PlantedBug::RowOfLaterFormat);
-        let row = StoreWrite::Put {
-            column: Column::Meta,
-            key: if is_later { Bytes::from_static(b"~") } else { rows::members_key() },
-            value: self.members().encode(),
-        };
+        let key = if is_later { Bytes::from_static(b"~") } else { rows::members_key() };
+        let row = StoreWrite::meta(key, self.members().encode());
         self.replica.store_meta(Vec::from([row]), MetaTag::Members);
     }
 
@@ -281,7 +277,7 @@ impl Node {
         self.forget_fallbacks();
         let current: BTreeSet<NodeId> = self.current_members().map(|(node, _)| node).collect();
         self.choose_clocks();
-        self.probe_members(current);
+        self.swim_event(SwimEvent::Members(current));
         if removed.is_empty() {
             return;
         }

@@ -98,7 +98,7 @@ impl Node {
         if intent.covers_what_is_read {
             let (name, options, deadline) = (intent.name.clone(), intent.options, intent.deadline);
             let purpose = GetPurpose::CoverForDelete(Box::new(intent));
-            self.begin_get(purpose, name, options, deadline);
+            self.begin_get(purpose, name, options, deadline, 0);
         } else {
             self.mint(intent);
         }
@@ -151,7 +151,7 @@ impl Node {
 
     /// Looks up w again: the bucket's settings may have changed while replicas were asked
     /// (history 28).
-    fn renew_quorum(&self, intent: &mut PutIntent) {
+    pub(super) fn renew_quorum(&self, intent: &mut PutIntent) {
         if let Ok(quorum) = self.quorum(&intent.name.bucket, &intent.options) {
             intent.needed = quorum.w();
         }
@@ -189,13 +189,10 @@ impl Node {
         let id = self.new_operation();
         let pieces = Vec::from([piece]);
         let job = IncomingWrite {
-            reply_to: ReplyTo::Local(id),
             register: Some(register),
-            pieces: pieces.clone(),
-            state_of: None,
             acknowledging: true,
-            durability: Durability::Synced,
             deadline: Some(intent.deadline),
+            ..IncomingWrite::new(ReplyTo::Local(id), pieces.clone())
         };
         let name = intent.name.clone();
         let place = self.own_place(position);
@@ -208,7 +205,7 @@ impl Node {
     /// shortened since, and the put was stored (history 32). Otherwise a store may still be under
     /// way, so the outcome is unknown.
     fn answer_without_record(&mut self, intent: PutIntent, known: KnownRequest) {
-        let partition = self.registers.partition_of(Position::of_object(&intent.name));
+        let partition = self.partition_of(&intent.name);
         if !self.replica.was_stable(partition, known.dot) {
             let needed = intent.needed;
             self.counters.puts_unknown += 1;

@@ -56,7 +56,7 @@ const STUCK_AFTER: Duration = Duration::from_secs(30);
 pub(super) struct Moves {
     pub(super) wanted: Option<WantedLayout>,
     /// Digest and bytes of the target layout, kept because each round of gossip needs them.
-    wanted_digest: u128,
+    pub(super) wanted_digest: u128,
     wanted_bytes: Bytes,
     /// Since when this leaving node holds nothing, and only serves its last clients.
     retires_since: Option<Instant>,
@@ -160,10 +160,6 @@ impl Moves {
     pub(super) fn poll_timeout(&self) -> Instant {
         self.more_at.map_or(self.at, |more_at| more_at.min(self.at))
     }
-
-    pub(super) fn wanted_digest(&self) -> u128 {
-        self.wanted_digest
-    }
 }
 
 impl Node {
@@ -256,10 +252,7 @@ impl Node {
     fn renew_plan(&mut self) {
         let Some(wanted) = &self.moves.wanted else { return };
         let Some(sets) = &wanted.sets else { return };
-        let is_out = |node: NodeId| {
-            let member = self.members().get(node);
-            member.is_none_or(|member| member.status >= MemberStatus::Leaving)
-        };
+        let is_out = |node| self.status_of(node).is_none_or(|is| is >= MemberStatus::Leaving);
         let active = self.current_members().filter(|(_, m)| m.status == MemberStatus::Active);
         let first = active.map(|(node, _)| node).find(|node| self.is_healthy(*node));
         if first != Some(self.config.node) || !sets.iter().flatten().any(is_out) {

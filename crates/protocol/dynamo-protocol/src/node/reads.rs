@@ -3,20 +3,19 @@
 use alloc::vec;
 use alloc::vec::Vec;
 
-use bytes::{BufMut, Bytes, BytesMut};
+use bytes::{BufMut, BytesMut};
 use dynamo_messages::{
-    KnownRequest, OperationId, PeerMessage, PiecePlace, ReadOutcome, ReplicaRead, ReplicaReadReply,
-    ReplicaScan, ReplicaScanReply, ScannedKey,
+    KnownRequest, PeerMessage, PiecePlace, ReadOutcome, ReplicaRead, ReplicaScan, ReplicaScanReply,
+    ScannedKey,
 };
 use dynamo_types::planted::{PlantedBug, planted};
-use dynamo_types::{
-    Bucket, Instant, NodeId, ObjectName, PartitionId, Position, RegisterTag, RequestId,
-};
+use dynamo_types::{Instant, NodeId, ObjectName, Position};
 use dynamo_versioning::{Record, StoredRecord};
 
-use super::{Node, PEER_READS_MAX};
-use crate::effect::{Column, Effect, LoadId, ScanId};
-use crate::event::{LoadedRow, ScannedRow};
+use super::send_windows::ReplyHeader;
+use super::{Node, PEER_READS_MAX, Page};
+use crate::effect::{Column, Effect, Lane, LoadId};
+use crate::event::LoadedRow;
 use crate::rows;
 
 /// Records up to this size travel in one message. A larger one travels one sibling at a time, so
@@ -34,15 +33,17 @@ const SCAN_BYTES_MAX: u32 = 4 << 20;
 #[derive(Debug)]
 pub(super) struct PendingRead {
     asker: Asker,
-    operation: OperationId,
-    name: ObjectName,
-    /// The partition configuration that the asker acts under, if it matters.
-    register: Option<RegisterTag>,
-    value_bytes_max: u32,
-    known: Option<RequestId>,
+    question: ReplicaRead,
     deadline: Instant,
     /// The hints found so far, if this node reads as a fallback.
     hints: Option<FoundHints>,
+}
+
+/// A scan under way, and the node that asked for it.
+#[derive(Debug)]
+pub(super) struct PendingScan {
+    asker: Asker,
+    scan: ReplicaScan,
 }
 
 /// The hints that a fallback has found for one key.
@@ -54,20 +55,8 @@ struct FoundHints {
     any: bool,
 }
 
-/// A scan under way, and the node that asked for it.
-#[derive(Debug)]
-pub(super) struct PendingScan {
-    asker: Asker,
-    operation: OperationId,
-    partition: PartitionId,
-    register: RegisterTag,
-    bucket: Bucket,
-    prefix: Bytes,
-    limit: u32,
-}
-
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Asker {
+pub(super) enum Asker {
     Here,
     Peer(NodeId),
 }
@@ -83,34 +72,18 @@ impl Node {
     /// Asks a replica, which may be this node, what it has of an object.
     pub(super) fn ask_replica(&mut self, to: NodeId, question: ReplicaRead) {
         if to == self.config.node {
-            self.read_here(question);
+            // The read needs no deadline, because the operation that waits for it has one.
+            let (deadline, hints) = (Instant(u64::MAX), self.hints_to_look_for(&question.name));
+            self.load(PendingRead { asker: Asker::Here, question, deadline, hints });
         } else {
             self.send(to, Self::lane_of(&question.name), PeerMessage::Read(question));
         }
     }
 
-    /// Reads for an operation of this node, which has a deadline of its own.
-    fn read_here(&mut self, question: ReplicaRead) {
-        let ReplicaRead { operation, name, register, value_bytes_max, known, .. } = question;
-        let deadline = Instant(u64::MAX);
-        let asker = Asker::Here;
-        let hints = self.hints_to_look_for(&name);
-        self.load(PendingRead {
-            asker,
-            operation,
-            name,
-            register,
-            value_bytes_max,
-            known,
-            deadline,
-            hints,
-        });
-    }
-
     /// The replicas for which this node may keep hints of a key. `None` if this node is itself a
     /// replica.
     fn hints_to_look_for(&self, name: &ObjectName) -> Option<FoundHints> {
-        let partition = self.registers.partition_of(Position::of_object(name));
+        let partition = self.partition_of(name);
         let intended = self.registers.holders(partition);
         let hints = FoundHints { intended, found: Record::new(), any: false };
         let involved = self.registers.is_involved(partition, self.config.node)
@@ -118,21 +91,13 @@ impl Node {
         (!involved).then_some(hints)
     }
 
-    pub(super) fn replica_read_received(&mut self, from: NodeId, read: ReplicaRead) {
-        if let Some(request) = read.known {
-            self.replica.withdraw(&read.name, request);
+    pub(super) fn replica_read_received(&mut self, from: NodeId, question: ReplicaRead) {
+        if let Some(request) = question.known {
+            self.replica.withdraw(&question.name, request);
         }
-        let hints = self.hints_to_look_for(&read.name);
-        let pending = PendingRead {
-            asker: Asker::Peer(from),
-            operation: read.operation,
-            name: read.name,
-            register: read.register,
-            value_bytes_max: read.value_bytes_max,
-            known: read.known,
-            deadline: self.deadline_in(read.remaining_ms),
-            hints,
-        };
+        let hints = self.hints_to_look_for(&question.name);
+        let deadline = self.deadline_in(question.remaining_ms);
+        let pending = PendingRead { asker: Asker::Peer(from), question, deadline, hints };
         if self.is_read_stale(&pending) {
             return self.tell_outcomes(pending, vec![ReadOutcome::Stale]);
         }
@@ -145,11 +110,11 @@ impl Node {
     fn load(&mut self, read: PendingRead) {
         let load = self.replica.next_load();
         let (column, key) = match &read.hints {
-            None => (Column::Objects, rows::object_key(&read.name)),
+            None => (Column::Objects, rows::object_key(&read.question.name)),
             Some(hints) => {
                 let intended = hints.intended.first().expect("a replica set is never empty");
-                let position = Position::of_object(&read.name);
-                (Column::Hints, rows::hint_key(*intended, position, &read.name))
+                let position = Position::of_object(&read.question.name);
+                (Column::Hints, rows::hint_key(*intended, position, &read.question.name))
             }
         };
         self.reads.insert(load, read);
@@ -179,7 +144,7 @@ impl Node {
             return self.load(read);
         }
         let outcomes = if hints.any {
-            pieces(core::mem::take(&mut hints.found), read.value_bytes_max)
+            pieces(core::mem::take(&mut hints.found), read.question.value_bytes_max)
         } else {
             // Only a replica may say that a key is missing (history 14).
             vec![ReadOutcome::NoHint]
@@ -203,25 +168,27 @@ impl Node {
             // A holder outside the read set answers like a fallback: only for the requests that it
             // remembers.
             LoadedRow::Absent | LoadedRow::Found(_)
-                if read.known.is_some() && !self.is_read_from(&read.name) =>
+                if read.question.known.is_some() && !self.is_read_from(&read.question.name) =>
             {
                 vec![ReadOutcome::NoHint]
             }
             // An incomplete copy cannot say what the key holds: it may lack the version that
             // replaced what it has (protocol rule 4).
-            LoadedRow::Absent | LoadedRow::Found(_) if !self.is_complete_for(&read.name) => {
+            LoadedRow::Absent | LoadedRow::Found(_)
+                if !self.is_complete_for(&read.question.name) =>
+            {
                 vec![ReadOutcome::Unsure]
             }
             LoadedRow::Absent => vec![ReadOutcome::Missing],
             LoadedRow::Found(bytes) => match StoredRecord::decode(&bytes) {
-                Ok(stored) => pieces(stored.record, read.value_bytes_max),
+                Ok(stored) => pieces(stored.record, read.question.value_bytes_max),
                 Err(_) => {
-                    self.replica.row_rotted(&read.name, &mut self.counters);
+                    self.replica.row_rotted(&read.question.name, &mut self.counters);
                     vec![ReadOutcome::Unsure]
                 }
             },
             LoadedRow::Damaged => {
-                self.replica.row_rotted(&read.name, &mut self.counters);
+                self.replica.row_rotted(&read.question.name, &mut self.counters);
                 vec![ReadOutcome::Unsure]
             }
             LoadedRow::Failed => {
@@ -234,36 +201,36 @@ impl Node {
 
     /// Whether the asker acts under another partition configuration than this node.
     fn is_read_stale(&self, read: &PendingRead) -> bool {
-        let partition = self.registers.partition_of(Position::of_object(&read.name));
-        read.register.is_some_and(|register| register != self.registers.tag(partition))
+        let partition = self.partition_of(&read.question.name);
+        read.question.register.is_some_and(|register| register != self.registers.tag(partition))
             && !planted(PlantedBug::FormerMemberAnswers)
     }
 
     fn is_read_from(&self, name: &ObjectName) -> bool {
-        let partition = self.registers.partition_of(Position::of_object(name));
+        let partition = self.partition_of(name);
         self.registers.read_set(partition).contains(self.config.node)
     }
 
     /// Whether this node can say that a version is missing: its copy is complete, and it remembers
     /// its promises for the partition.
     fn is_complete_for(&self, name: &ObjectName) -> bool {
-        let partition = self.registers.partition_of(Position::of_object(name));
+        let partition = self.partition_of(name);
         let is_outside = !self.registers.is_involved(partition, self.config.node);
         self.replica.is_complete(partition) && self.registers.takes_part(partition)
             || is_outside && planted(PlantedBug::FormerMemberAnswers)
     }
 
     fn tell_outcomes(&mut self, read: PendingRead, outcomes: Vec<ReadOutcome>) {
-        let position = Position::of_object(&read.name);
+        let position = Position::of_object(&read.question.name);
         let known: Option<KnownRequest> =
-            read.known.and_then(|request| self.replica.known_request(position, request));
-        let settings_version = self.buckets.get(&read.name.bucket).version;
+            read.question.known.and_then(|request| self.replica.known_request(position, request));
+        let settings_version = self.buckets.get(&read.question.name.bucket).version;
         let queue = u32::try_from(self.reads.len()).unwrap_or(u32::MAX);
         if let (Asker::Peer(node), [ReadOutcome::Stale]) = (read.asker, outcomes.as_slice()) {
             let partition = self.registers.partition_of(position);
-            self.tell_register(node, Self::lane_of(&read.name), partition);
+            self.tell_register(node, Self::lane_of(&read.question.name), partition);
         }
-        let operation = read.operation;
+        let operation = read.question.operation;
         match read.asker {
             Asker::Here => {
                 for outcome in outcomes {
@@ -271,23 +238,11 @@ impl Node {
                 }
             }
             Asker::Peer(node) => {
-                let reply = |outcome| ReplicaReadReply {
-                    operation,
-                    outcome,
-                    known,
-                    settings_version,
-                    queue,
-                };
-                let replies = outcomes.into_iter().map(reply).collect();
-                let route = (node, Self::lane_of(&read.name));
-                self.send_read_replies(route, replies, read.deadline);
+                let header = ReplyHeader { operation, known, settings_version, queue };
+                let route = (node, Self::lane_of(&read.question.name));
+                self.send_read_replies(route, header, outcomes, read.deadline);
             }
         }
-    }
-
-    /// Scans for a listing of this node.
-    pub(super) fn scan_here(&mut self, scan: ReplicaScan) {
-        self.scan(Asker::Here, scan);
     }
 
     pub(super) fn replica_scan_received(&mut self, from: NodeId, scan: ReplicaScan) {
@@ -295,7 +250,7 @@ impl Node {
         let exists = count.contains(scan.partition);
         let is_same = exists && self.registers.tag(scan.partition) == scan.register;
         if exists && !is_same {
-            self.tell_register(from, crate::effect::Lane::Background, scan.partition);
+            self.tell_register(from, Lane::Background, scan.partition);
         }
         let known = is_same && self.registers.is_involved(scan.partition, self.config.node);
         self.counters.messages_refused += u64::from(!known);
@@ -306,12 +261,13 @@ impl Node {
                 reached: None,
                 complete: false,
             };
-            return self.send(from, crate::effect::Lane::Background, PeerMessage::ScanReply(reply));
+            return self.send(from, Lane::Background, PeerMessage::ScanReply(reply));
         }
         self.scan(Asker::Peer(from), scan);
     }
 
-    fn scan(&mut self, asker: Asker, scan: ReplicaScan) {
+    /// Reads the next keys of a partition for a listing.
+    pub(super) fn scan(&mut self, asker: Asker, scan: ReplicaScan) {
         let (first, to) = rows::partition_range(self.registers.count(), scan.partition);
         let from = match &scan.after {
             // Continue behind all rows at that position, whatever their bucket: a bucket name's
@@ -326,36 +282,13 @@ impl Node {
             }
             None => first,
         };
-        let id = ScanId(self.replica.next_load().0);
-        self.scans.insert(
-            id,
-            PendingScan {
-                asker,
-                operation: scan.operation,
-                partition: scan.partition,
-                register: scan.register,
-                bucket: scan.bucket,
-                prefix: scan.prefix,
-                limit: scan.limit,
-            },
-        );
-        self.effects.push_back(Effect::Scan {
-            scan: id,
-            column: Column::Objects,
-            from,
-            to,
-            rows_max: SCAN_ROWS_MAX,
-            bytes_max: SCAN_BYTES_MAX,
-        });
+        let id = self.start_scan(Column::Objects, (from, to), SCAN_ROWS_MAX, SCAN_BYTES_MAX);
+        self.scans.insert(id, PendingScan { asker, scan });
     }
 
-    pub(super) fn scanned(
-        &mut self,
-        scan: PendingScan,
-        rows: Vec<ScannedRow>,
-        end: bool,
-        failed: bool,
-    ) {
+    pub(super) fn scanned(&mut self, pending: PendingScan, page: Page<'_>) {
+        let PendingScan { asker, scan } = pending;
+        let Page { rows, end, failed, .. } = page;
         let mut keys = Vec::new();
         let mut last = None;
         let mut full = false;
@@ -370,13 +303,13 @@ impl Node {
             if !wanted {
                 continue;
             }
-            match row.value.as_ref().map(StoredRecord::decode) {
-                Some(Ok(stored)) => {
+            match row.stored() {
+                Some(stored) => {
                     let record = stored.record.without_values();
                     keys.push(ScannedKey { key: name.key, record });
                 }
                 // The other replicas of the quorum still list the key.
-                Some(Err(_)) | None => self.counters.rows_damaged += 1,
+                None => self.counters.rows_damaged += 1,
             }
             if keys.len() >= scan.limit as usize {
                 full = true;
@@ -395,13 +328,13 @@ impl Node {
                 && self.registers.takes_part(scan.partition)
                 && self.replica.is_complete(scan.partition),
         };
-        match scan.asker {
+        match asker {
             Asker::Here => {
                 let node = self.config.node;
                 self.scan_answered(scan.operation, node, scan.partition, reply);
             }
             Asker::Peer(node) => {
-                self.send(node, crate::effect::Lane::Background, PeerMessage::ScanReply(reply));
+                self.send(node, Lane::Background, PeerMessage::ScanReply(reply));
             }
         }
     }

@@ -14,14 +14,14 @@ use dynamo_types::{NodeId, PartitionId, RegisterTag};
 
 use super::Node;
 use super::changes::removed;
-use crate::effect::{Column, Lane, StoreWrite};
+use crate::effect::{Lane, StoreWrite};
 use crate::replica::MetaTag;
 use crate::rows;
 
 impl Node {
     /// Whether a node was removed. Nobody waits for a removed node.
     pub(super) fn is_removed(&self, node: NodeId) -> bool {
-        self.members().get(node).is_some_and(|member| member.status == MemberStatus::Removed)
+        self.status_of(node) == Some(MemberStatus::Removed)
     }
 
     /// Adopts a partition configuration if it is newer than the one that this node knows.
@@ -111,11 +111,7 @@ impl Node {
         while let Some(effect) = self.registers.acceptor(id).poll_effect() {
             match effect {
                 AcceptorEffect::Store { number, state } => {
-                    let row = StoreWrite::Put {
-                        column: Column::Meta,
-                        key: rows::register_key(id),
-                        value: state.encode(),
-                    };
+                    let row = StoreWrite::meta(rows::register_key(id), state.encode());
                     self.replica.store_meta(Vec::from([row]), MetaTag::Register(id, number));
                 }
                 AcceptorEffect::Answer { to, answer } if to == self.config.node => {
@@ -181,9 +177,8 @@ impl Node {
     }
 
     fn set_standing(&mut self, id: PartitionId, begins_anew: bool) {
-        let mut standing = self.registers.standing(id, &removed(self.members()));
-        standing.begins_anew = begins_anew;
-        self.replica.set_standing(id, standing, &mut self.counters);
+        let standing = self.registers.standing(id, &removed(self.members()));
+        self.replica.set_standing(id, standing, begins_anew, &mut self.counters);
         if self.registers.is_synced(id) {
             self.replica.standing_synced(id);
         }
@@ -255,7 +250,7 @@ impl Node {
     // member.
 
     pub(super) fn registers_fingerprint(&self) -> u128 {
-        let wanted = self.moves.wanted_digest();
+        let wanted = self.moves.wanted_digest;
         self.registers.fingerprint().wrapping_add(wanted.rotate_left(1))
     }
 

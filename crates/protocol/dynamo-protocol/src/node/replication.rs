@@ -12,7 +12,6 @@ use dynamo_messages::{
     Failure, HintFor, OperationId, PeerMessage, Receipt, ReplicaWrite, ReplicaWriteReply, Reply,
     WriteOutcome,
 };
-use dynamo_types::limits::TIMEOUT_MS_MAX;
 use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_types::{Bucket, Durability, NodeId, Position};
 use dynamo_versioning::{Applied, ClientContext, Record};
@@ -33,7 +32,7 @@ impl Node {
     pub(super) fn minted(&mut self, id: OperationId, applied: Applied) {
         let (intent, place, is_stale) = match self.take(id) {
             Some(Operation::Minting { intent, place, register }) => {
-                let partition = self.registers.partition_of(Position::of_object(&intent.name));
+                let partition = self.partition_of(&intent.name);
                 (intent, place, register != self.registers.tag(partition))
             }
             // The put has ended, and its client was answered. The version stands all the same.
@@ -61,7 +60,7 @@ impl Node {
         pieces: Vec<Record>,
         made_before: bool,
     ) {
-        let partition = self.registers.partition_of(Position::of_object(&intent.name));
+        let partition = self.partition_of(&intent.name);
         let register = self.registers.tag(partition);
         let placements = self.place_copies(Position::of_object(&intent.name), place);
         let durability = self.buckets.get(&intent.name.bucket).settings.durability;
@@ -142,7 +141,7 @@ impl Node {
         member: NodeId,
         acknowledging: bool,
     ) {
-        let partition = self.registers.partition_of(Position::of_object(&put.name));
+        let partition = self.partition_of(&put.name);
         let holders: Vec<NodeId> = put.machine.holders().collect();
         match self.another_fallback(partition, member, &holders) {
             Some(holder) if holder == self.config.node => {
@@ -256,7 +255,7 @@ impl Node {
     /// again. If it has changed, the put begins again under the new one: the copies counted so far
     /// say nothing about the new replica sets (protocol rule 8).
     fn put_was_stale(&mut self, id: OperationId, mut put: PutOperation, from: NodeId) {
-        let partition = self.registers.partition_of(Position::of_object(&put.name));
+        let partition = self.partition_of(&put.name);
         let mut is_same = self.was_stale(from, partition, put.register);
         if planted(PlantedBug::PutKeepsItsSets) {
             (is_same, put.register) = (true, self.registers.tag(partition));
@@ -311,13 +310,10 @@ impl Node {
             self.send_copy(id, &mut again, copy, true, durability);
         }
         let job = IncomingWrite {
-            reply_to: ReplyTo::Local(id),
             register: Some(register),
-            pieces: again.pieces.clone(),
-            state_of: None,
             acknowledging: place != Place::Own,
-            durability: Durability::Synced,
             deadline: Some(again.deadline),
+            ..IncomingWrite::new(ReplyTo::Local(id), again.pieces.clone())
         };
         let name = again.name.clone();
         self.drive_put(id, again);
@@ -331,7 +327,7 @@ impl Node {
             }
             None => ReplyTo::Nobody,
         };
-        let partition = self.registers.partition_of(Position::of_object(&write.name));
+        let partition = self.partition_of(&write.name);
         if let Some(register) = write.register
             && register != self.registers.tag(partition)
             && !planted(PlantedBug::StaleWritesTaken)
@@ -345,7 +341,7 @@ impl Node {
             return;
         }
         let here = self.config.node;
-        let status = self.members().get(here).map(|member| member.status);
+        let status = self.status_of(here);
         // A leaving node accepts no new hints.
         let keeps_hints = status < Some(MemberStatus::Leaving);
         let is_holder = self.registers.is_holder(partition, here);
@@ -368,7 +364,6 @@ impl Node {
             }
             return;
         };
-        let remaining_ms = write.remaining_ms.min(TIMEOUT_MS_MAX);
         let job = IncomingWrite {
             reply_to,
             register: write.register,
@@ -376,7 +371,7 @@ impl Node {
             state_of: None,
             acknowledging: write.hint.is_some_and(|hint| hint.acknowledging),
             durability: write.durability,
-            deadline: Some(self.deadline_in(remaining_ms)),
+            deadline: Some(self.deadline_in(write.remaining_ms)),
         };
         self.replica.submit(&write.name, place, Job::Write(job));
     }

@@ -254,8 +254,8 @@ impl Node {
             return;
         }
         let rows = news.iter().map(|report| {
-            let row = Report { dots: report.dots.clone(), checkpoints: vec![report.checkpoint] };
-            self.replica.report_row(report.partition, from, &row)
+            let stored = Report { dots: report.dots.clone(), checkpoints: vec![report.checkpoint] };
+            stored.row(report.partition, from)
         });
         let writes = rows.collect();
         self.reports.storing.insert((from, number), Storing { reports: news, all_met });

@@ -15,7 +15,7 @@ use core::time::Duration;
 
 use dynamo_coordination::put::Placement;
 use dynamo_messages::{
-    HintFor, OperationId, PeerMessage, ReadOutcome, ReplicaReadReply, ReplicaWrite,
+    HintFor, KnownRequest, OperationId, PeerMessage, ReadOutcome, ReplicaReadReply, ReplicaWrite,
 };
 use dynamo_repair::send_window::SendWindow;
 use dynamo_types::limits::{OBJECT_BYTES_MAX, TIMEOUT_MS_MAX};
@@ -50,6 +50,14 @@ struct Piece {
     messages: Vec<PeerMessage>,
     /// When nobody needs the piece any more. `None` for hints and orphaned data, whose owners know.
     until: Option<Instant>,
+}
+
+/// The fields of a [`ReplicaReadReply`] that all pieces of one answer share.
+pub(super) struct ReplyHeader {
+    pub(super) operation: OperationId,
+    pub(super) known: Option<KnownRequest>,
+    pub(super) settings_version: u64,
+    pub(super) queue: u32,
 }
 
 impl SendWindows {
@@ -118,29 +126,38 @@ impl Node {
     pub(super) fn send_read_replies(
         &mut self,
         (to, lane): (NodeId, Lane),
-        mut replies: Vec<ReplicaReadReply>,
+        ReplyHeader { operation, known, settings_version, queue }: ReplyHeader,
+        outcomes: Vec<ReadOutcome>,
         until: Instant,
     ) {
-        let total: usize = replies.iter().map(value_bytes).sum();
+        let reply = |outcome| {
+            PeerMessage::ReadReply(ReplicaReadReply {
+                operation,
+                outcome,
+                known,
+                settings_version,
+                queue,
+            })
+        };
+        let total: usize = outcomes.iter().map(value_bytes).sum();
         let is_quick = self.may_ask(to, CONFIRMED_QUICKLY_FROM);
         let at_once = if is_quick { AT_ONCE_BYTES } else { OBJECT_BYTES_MAX };
         if total <= at_once {
-            for reply in replies {
-                self.send(to, lane, PeerMessage::ReadReply(reply));
+            for outcome in outcomes {
+                self.send(to, lane, reply(outcome));
             }
             return;
         }
         let waiting = self.send_windows.0.get(&(to, lane)).map_or(0, SendWindow::waiting_bytes);
         if waiting > ANSWERS_WAITING_BYTES_MAX {
-            let reply = ReplicaReadReply { outcome: ReadOutcome::Overloaded, ..replies.remove(0) };
-            return self.send(to, lane, PeerMessage::ReadReply(reply));
+            return self.send(to, lane, reply(ReadOutcome::Overloaded));
         }
-        for reply in replies {
+        for outcome in outcomes {
             let operation = self.new_operation();
-            let bytes = value_bytes(&reply);
+            let bytes = value_bytes(&outcome);
             let confirm =
                 PeerMessage::Buckets { acknowledge: Some(operation), entries: Vec::new() };
-            let messages = Vec::from([PeerMessage::ReadReply(reply), confirm]);
+            let messages = Vec::from([reply(outcome), confirm]);
             let piece = Piece { messages, until: Some(until) };
             self.send_in_turn((to, lane), operation, bytes, piece);
         }
@@ -225,8 +242,8 @@ fn delayed(
     }
 }
 
-fn value_bytes(reply: &ReplicaReadReply) -> usize {
-    match &reply.outcome {
+fn value_bytes(outcome: &ReadOutcome) -> usize {
+    match outcome {
         ReadOutcome::Piece { record, .. } => record.value_bytes(),
         ReadOutcome::Missing
         | ReadOutcome::Unsure

@@ -78,25 +78,17 @@ impl Replica {
     fn checkpoint_partition(&mut self, id: PartitionId) {
         // Batches in progress have not changed the state in memory yet, so their journal rows are
         // still needed.
-        let under_way = self.in_flight.iter().find_map(|store| store.journal_row);
+        let under_way = self.in_flight.iter().find_map(|store| store.batch.journal_row);
         let journal = under_way.map_or(self.next_journal, |(number, _)| number);
         let name = *self.batch.checkpoint_name.get_or_insert_with(|| {
             let name = self.names.take();
-            self.batch.writes.push(StoreWrite::Put {
-                column: Column::Meta,
-                key: rows::names_key(),
-                value: self.names.encode(),
-            });
+            self.batch.writes.push(StoreWrite::meta(rows::names_key(), self.names.encode()));
             name
         });
         let partition = self.partitions.get_mut(id);
         partition.changed = false;
         let checkpoint = partition.checkpoint(journal);
-        self.batch.writes.push(StoreWrite::Put {
-            column: Column::Meta,
-            key: rows::checkpoint_key(id),
-            value: checkpoint.encode(),
-        });
+        self.batch.writes.push(StoreWrite::meta(rows::checkpoint_key(id), checkpoint.encode()));
         let incomplete = checkpoint.incomplete;
         let durable = Durable { checkpoint: name, dots: checkpoint.clock.dots };
         self.batch.checkpoint.push(CheckpointTaken { partition: id, durable, incomplete });

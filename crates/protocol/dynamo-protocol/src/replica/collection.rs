@@ -7,7 +7,7 @@ use dynamo_versioning::{DotSet, Record, Sibling, collectable, replace_lost, shri
 
 use super::slot::Held;
 use super::turns::{At, SlotTurn};
-use super::{Job, Place, Replica, ReplicaEffect, ReplyTo};
+use super::{Job, Place, Replica, ReplyTo};
 use crate::counters::Counters;
 use crate::rows::JournalEntry;
 
@@ -116,7 +116,7 @@ impl Replica {
             counters.records_collected += 1;
             *held = Held::default();
         } else if newest_wins
-            && partition.holds
+            && partition.standing.holds
             && !planted(PlantedBug::LostValuesStay)
             && let Some(dot) = replace_lost(&mut held.stored, &mut partition.mint, &partition.cut)
         {
@@ -149,8 +149,7 @@ impl Replica {
     ) {
         let At { partition, place, .. } = at;
         if self.is_stale(partition, place, None) || self.defers_delayed(partition, place) {
-            let outcome = WriteOutcome::Overloaded;
-            return self.effects.push_back(ReplicaEffect::Answer { reply_to, outcome });
+            return self.answer([reply_to], WriteOutcome::Overloaded);
         }
         let covered = dots.intersection(stored.context());
         self.partitions.get_mut(partition).clock.dots.union_with(&covered);

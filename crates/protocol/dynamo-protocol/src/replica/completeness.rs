@@ -81,7 +81,9 @@ impl Replica {
     pub(crate) fn shared_with(&self, node: NodeId) -> Vec<PartitionId> {
         let shared = self.own_partitions.iter().copied();
         let with = |id: &PartitionId| {
-            self.partitions.get(*id).is_some_and(|partition| partition.others.contains(&node))
+            self.partitions
+                .get(*id)
+                .is_some_and(|partition| partition.standing.others.contains(&node))
         };
         shared.filter(with).collect()
     }
@@ -89,7 +91,7 @@ impl Replica {
     /// The other members of a partition.
     pub(crate) fn others_of(&self, id: PartitionId) -> Vec<NodeId> {
         let partition = self.partitions.get(id).filter(|_| self.own_partitions.contains(&id));
-        partition.map(|partition| partition.others.clone()).unwrap_or_default()
+        partition.map(|partition| partition.standing.others.clone()).unwrap_or_default()
     }
 }
 
@@ -102,7 +104,7 @@ impl Partitions for Replica {
         // Until the hash tree is rebuilt, it may cover rows that cannot be read.
         let comparable = partition.incomplete.as_ref().is_none_or(|incomplete| incomplete.rebuilt);
         // Until the configuration is synced, writes under an earlier one may be in progress.
-        let register = partition.tag.filter(|_| partition.tag_is_synced && comparable)?;
+        let register = partition.standing.tag.filter(|_| partition.tag_is_synced && comparable)?;
         Some(PartitionState {
             register,
             tree: &partition.tree,
@@ -118,7 +120,7 @@ impl Partitions for Replica {
 
     fn has_left(&self, partition: PartitionId, node: NodeId) -> bool {
         let partition = self.partitions.get(partition);
-        partition.is_some_and(|partition| partition.leavers.contains(&node))
+        partition.is_some_and(|partition| partition.standing.leavers.contains(&node))
     }
 
     fn known(&self, partition: PartitionId) -> Vec<KnownBy> {

@@ -1,13 +1,14 @@
 //! Handles the end of stores.
 
+use dynamo_messages::WriteOutcome;
+use dynamo_types::{Now, Position};
+
 use super::slot::{Held, Place, SlotKey, State};
-use super::store_batch::StoreInFlight;
+use super::store_batch::{StoreBatch, StoreInFlight};
 use super::{Replica, ReplicaEffect, known_request};
 use crate::counters::Counters;
 use crate::effect::StoreId;
 use crate::event::StoreResult;
-use dynamo_messages::WriteOutcome;
-use dynamo_types::{Now, Position};
 
 impl Replica {
     /// A store ended. Only now do its versions enter the clocks (protocol rule 3).
@@ -24,7 +25,7 @@ impl Replica {
         };
         let in_order = place == 0 || result == StoreResult::Refused;
         assert!(in_order, "stores are applied in the order in which they were asked for");
-        let Some(ended) = self.in_flight.remove(place) else {
+        let Some(StoreInFlight { batch: ended, .. }) = self.in_flight.remove(place) else {
             return;
         };
         match result {
@@ -41,7 +42,7 @@ impl Replica {
         }
     }
 
-    fn applied(&mut self, now: Now, ended: StoreInFlight, synced: bool, counters: &mut Counters) {
+    fn applied(&mut self, now: Now, ended: StoreBatch, synced: bool, counters: &mut Counters) {
         self.unsynced = !synced;
         for entry in ended.journal.entries.iter().filter(|entry| !entry.hint) {
             let partition = self.partitions.get_mut(entry.partition);
@@ -53,8 +54,7 @@ impl Replica {
             self.partitions.get_mut(id).record_changed(change);
         }
         for (id, dots) in &ended.journal.collected {
-            let partition = self.partitions.get_mut(*id);
-            partition.collected(dots);
+            self.partitions.get_mut(*id).collected(dots);
         }
         if let Some(first) = ended.journal_from {
             let deleted = self.journal.partition_point(|(number, _)| *number < first);
@@ -67,9 +67,7 @@ impl Replica {
             self.effects.push_back(ReplicaEffect::HintKept { intended: change.intended });
         }
         let outcome = WriteOutcome::Stored { synced };
-        for reply_to in ended.barriers {
-            self.effects.push_back(ReplicaEffect::Answer { reply_to, outcome });
-        }
+        self.answer(ended.barriers, outcome);
         for tag in ended.meta {
             self.effects.push_back(ReplicaEffect::MetaStored { tag, stored: true });
         }
@@ -81,7 +79,7 @@ impl Replica {
     fn not_applied(
         &mut self,
         now: Now,
-        ended: StoreInFlight,
+        ended: StoreBatch,
         outcome: WriteOutcome,
         counters: &mut Counters,
     ) {
@@ -107,10 +105,7 @@ impl Replica {
         self.records_at_rest(&ended.slots, false);
         // Barriers wait for a sync of earlier stores. Those stores were applied, but the sync has
         // failed.
-        for reply_to in ended.barriers {
-            let outcome = WriteOutcome::Failed;
-            self.effects.push_back(ReplicaEffect::Answer { reply_to, outcome });
-        }
+        self.answer(ended.barriers, WriteOutcome::Failed);
         for tag in ended.meta {
             self.effects.push_back(ReplicaEffect::MetaStored { tag, stored: false });
         }
@@ -153,14 +148,10 @@ impl Replica {
         };
         slot.state = State::Ready(if applied { after } else { before });
         self.bytes -= bytes;
-        for reply_to in awaiting {
-            self.effects.push_back(ReplicaEffect::Answer { reply_to, outcome });
-        }
+        self.answer(awaiting, outcome);
         let idle = self.slots.get(key).is_some_and(|slot| slot.queue.is_empty());
         if idle {
             self.slots.remove(key);
-        } else if self.stopped {
-            self.answer_questions(key);
         } else {
             self.run(now, key, counters);
         }

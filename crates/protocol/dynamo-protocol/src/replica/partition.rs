@@ -6,12 +6,10 @@ use core::ops::Bound;
 
 use dynamo_merkle::{SumTree, TreeKey};
 use dynamo_types::planted::{PlantedBug, planted};
-use dynamo_types::{
-    ActorId, CheckpointName, NodeId, ObjectName, PartitionCount, PartitionId, RegisterTag,
-};
+use dynamo_types::{ActorId, CheckpointName, NodeId, ObjectName, PartitionCount, PartitionId};
 use dynamo_versioning::{DotClock, DotMint, DotSet};
 
-use super::places::Role;
+use super::places::{Role, Standing};
 use crate::rows::{Checkpoint, RecordChange, Report};
 
 /// The state of a partition. A node that holds hints of a partition has one too, for the mint.
@@ -26,24 +24,9 @@ pub(super) struct Partition {
     pub(super) recount: Option<Recount>,
     /// Whether something has changed since the last checkpoint.
     pub(super) changed: bool,
-    /// The tag of the configuration that this node acts on, if it has a role in the partition.
-    pub(super) tag: Option<RegisterTag>,
-    /// Whether that configuration is synced, and with it all writes under earlier ones.
+    pub(super) standing: Standing,
+    /// Whether the configuration of `standing` is synced, and with it all writes under earlier ones.
     pub(super) tag_is_synced: bool,
-    /// This node's role in the partition.
-    pub(super) role: Role,
-    /// Whether this node remembers its promises about the partition.
-    pub(super) takes_part: bool,
-    /// Whether puts must reach this node.
-    pub(super) holds: bool,
-    /// The other nodes of the current and the next replica set, without removed ones.
-    pub(super) others: Vec<NodeId>,
-    /// Leaving nodes, which only hand over their data.
-    pub(super) leavers: Vec<NodeId>,
-    /// Those of `others` that hold the partition.
-    pub(super) members: Vec<NodeId>,
-    /// Whether no node outside `others` can hold data of the partition that counts.
-    pub(super) is_settled: bool,
     /// The last synced checkpoint of this process, which this node reports (protocol rule 5).
     pub(super) durable: Option<Durable>,
     /// The last reports of the other members. Their dots count once they are synced here.
@@ -213,7 +196,7 @@ impl Partition {
         if planted(PlantedBug::CollectWithoutReports) {
             return cut;
         }
-        for other in &self.others {
+        for other in &self.standing.others {
             match self.reports.get(other) {
                 Some(report) => cut = cut.intersection(&report.dots),
                 None => return DotSet::new(),
@@ -273,18 +256,18 @@ impl Partition {
         self.adopted.clear();
         self.met.clear();
         self.mint.raise_floor();
-        let (waiting, spared) = match &self.role {
+        let (waiting, spared) = match &self.standing.role {
             Role::Joiner { sources, needed } => {
                 (sources.iter().copied().collect(), sources.len().saturating_sub(*needed))
             }
             // Joining nodes have nothing that the members lack.
-            Role::Outside | Role::Member => (self.members.iter().copied().collect(), 0),
+            Role::Outside | Role::Member => (self.standing.members.iter().copied().collect(), 0),
         };
         self.incomplete = Some(Incomplete {
             waiting,
             spared,
             has_exchanged: false,
-            asks_everybody: self.is_settled && self.role == Role::Member,
+            asks_everybody: self.standing.is_settled && self.standing.role == Role::Member,
             learned,
             rebuilt: false,
         });
@@ -341,11 +324,12 @@ impl Partition {
         }
     }
 
-    /// Stops waiting for nodes that are not in `others`. Returns whether that made the copy
-    /// complete.
-    pub(super) fn none_awaited_but(&mut self, others: &[NodeId]) -> bool {
+    /// Stops waiting for nodes that no longer hold the partition. Returns whether that made the
+    /// copy complete.
+    pub(super) fn await_only_members(&mut self) -> bool {
+        let others = &self.standing.members;
         let Some(incomplete) = &mut self.incomplete else { return false };
-        match self.role {
+        match self.standing.role {
             // A joining node needs a majority of the current set, even if members of that set were
             // removed.
             Role::Joiner { .. } => {}
@@ -364,19 +348,6 @@ impl Partition {
             }
         }
         incomplete.rebuilt && self.end_incomplete()
-    }
-
-    /// Forgets everything about a copy whose rows were deleted, except the mint's counter, which
-    /// must outlive them (protocol rule 1).
-    pub(super) fn forget_copy(&mut self, count: PartitionCount, depth: u8) {
-        self.clock = DotClock::default();
-        self.tree = SumTree::new(count, depth);
-        (self.counted, self.recount) = (Counted::default(), None);
-        self.changed = false;
-        self.adopted = Vec::new();
-        self.met = BTreeMap::new();
-        self.reports = BTreeMap::new();
-        self.moves += 1;
     }
 
     /// Makes the copy complete if it has exchanged with enough members.
@@ -427,15 +398,8 @@ impl Partitions {
             counted: Counted::default(),
             recount: None,
             changed: false,
-            tag: None,
+            standing: Standing { holds: true, takes_part: true, ..Standing::default() },
             tag_is_synced: false,
-            role: Role::Outside,
-            takes_part: true,
-            holds: true,
-            others: Vec::new(),
-            leavers: Vec::new(),
-            members: Vec::new(),
-            is_settled: false,
             durable: None,
             reports: BTreeMap::new(),
             adopted: Vec::new(),
@@ -453,8 +417,18 @@ impl Partitions {
         })
     }
 
-    pub(super) fn tree_depth(&self) -> u8 {
-        self.tree_depth
+    /// Forgets everything about a copy whose rows were deleted, except the mint's counter, which
+    /// must outlive them (protocol rule 1).
+    pub(super) fn forget_copy(&mut self, id: PartitionId) {
+        let tree = SumTree::new(self.count, self.tree_depth);
+        let partition = self.get_mut(id);
+        (partition.clock, partition.tree) = (DotClock::default(), tree);
+        (partition.counted, partition.recount) = (Counted::default(), None);
+        partition.changed = false;
+        partition.adopted = Vec::new();
+        partition.met.clear();
+        partition.reports.clear();
+        partition.moves += 1;
     }
 
     pub(super) fn get(&self, partition: PartitionId) -> Option<&Partition> {

@@ -45,9 +45,10 @@ pub(crate) enum Role {
 }
 
 /// What a partition's configuration means for this node.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Default)]
 pub(crate) struct Standing {
-    pub(crate) tag: RegisterTag,
+    /// The configuration's tag. `None` if this process has never had a role in the partition.
+    pub(crate) tag: Option<RegisterTag>,
     /// The other nodes of the current and the next replica set, without removed ones.
     pub(crate) others: Vec<NodeId>,
     /// Those of `others` that hold the partition. Joining nodes hold it only once the transfer is
@@ -62,19 +63,18 @@ pub(crate) struct Standing {
     pub(crate) role: Role,
     /// Whether puts must reach this node. A node that only has to hand over accepts no new writes.
     pub(crate) holds: bool,
-    /// Whether this node may have been outside since it last heard of the configuration. If so, its
-    /// copy does not count.
-    pub(crate) begins_anew: bool,
     /// Whether the node remembers its promises about the partition.
     pub(crate) takes_part: bool,
 }
 
 impl Replica {
-    /// Applies a change of a partition's configuration.
+    /// Applies a change of a partition's configuration. `begins_anew` says that this node may have
+    /// been outside since the previous one, so that its copy does not count.
     pub(crate) fn set_standing(
         &mut self,
         id: PartitionId,
         standing: Standing,
+        begins_anew: bool,
         counters: &mut Counters,
     ) {
         let was_own = self.own_partitions.contains(&id);
@@ -83,43 +83,32 @@ impl Replica {
             return;
         }
         let partition = self.partitions.get_mut(id);
-        let Standing { tag, others, members, leavers, .. } = standing;
-        let Standing { is_settled, role, holds, begins_anew, takes_part, .. } = standing;
-        partition.takes_part = takes_part;
-        partition.holds = holds;
-        let is_new = partition.tag != Some(tag);
+        let is_new = partition.standing.tag != standing.tag;
         // A joining node with another ballot may have been outside in between, while other members
         // collected versions without it (history 20).
-        let begins_anew = begins_anew || is_new && matches!(role, Role::Joiner { .. });
+        let begins_anew = begins_anew || is_new && matches!(standing.role, Role::Joiner { .. });
         if is_new {
-            partition.tag = Some(tag);
             partition.tag_is_synced = false;
             for report in partition.reports.values_mut() {
                 report.dots = DotSet::new();
             }
         }
-        partition.reports.retain(|member, _| others.contains(member));
-        partition.met.retain(|member, _| others.contains(member));
-        partition.leavers = leavers;
-        partition.others = others;
-        partition.members = members;
-        partition.is_settled = is_settled;
-        if is_new || !is_settled {
+        partition.reports.retain(|member, _| standing.others.contains(member));
+        partition.met.retain(|member, _| standing.others.contains(member));
+        if is_new || !standing.is_settled {
             partition.asks_not_everybody();
         }
-        if partition.role != role {
+        if partition.standing.role != standing.role {
             // No interval of the new role may cover what was written in the old one.
             partition.mint.raise_floor();
-            partition.role = role;
         }
+        partition.standing = standing;
         match (was_own, is_own) {
             (false, true) => self.begin_joining(id, counters),
             (true, false) => self.become_outside(id),
             (true, true) if begins_anew => self.stop_counting(id, Doubt::Deletes, counters),
             _ => {
-                let partition = self.partitions.get_mut(id);
-                let members = partition.members.clone();
-                if partition.none_awaited_but(&members) {
+                if self.partitions.get_mut(id).await_only_members() {
                     self.became_complete(id);
                 }
                 self.partitions.get_mut(id).renew_cut();
@@ -139,7 +128,10 @@ impl Replica {
     /// on another configuration.
     pub(crate) fn goes_by(&self, id: PartitionId, register: RegisterTag) -> bool {
         self.own_partitions.contains(&id)
-            && self.partitions.get(id).is_some_and(|partition| partition.tag == Some(register))
+            && self
+                .partitions
+                .get(id)
+                .is_some_and(|partition| partition.standing.tag == Some(register))
     }
 
     /// Whether a change of this node's own copy must be refused now, because the sender acts on
@@ -156,10 +148,10 @@ impl Replica {
         let Some(partition) = self.partitions.get(id) else { return true };
         let is_other = match register {
             Some(register) => {
-                partition.tag != Some(register) && !planted(PlantedBug::StaleWritesTaken)
+                partition.standing.tag != Some(register) && !planted(PlantedBug::StaleWritesTaken)
             }
             // Delayed messages belong to the nodes that hold the partition from now on.
-            None => !partition.holds,
+            None => !partition.standing.holds,
         };
         !self.own_partitions.contains(&id) || is_other
     }
@@ -173,7 +165,7 @@ impl Replica {
 
     /// Whether this node remembers its promises about a partition. Hints need no promises.
     pub(super) fn takes_part(&self, id: PartitionId, place: Place) -> bool {
-        place != Place::Own || self.partitions.get(id).is_none_or(|p| p.takes_part)
+        place != Place::Own || self.partitions.get(id).is_none_or(|p| p.standing.takes_part)
     }
 
     /// The approximate number of records in this node's copy, or `None` if it has no role in the
@@ -229,8 +221,7 @@ impl Replica {
     /// it so. There may be no checkpoint yet, and a crash must not make the node forget its rows.
     pub(crate) fn mark_leftover(&mut self, id: PartitionId) {
         if self.leftovers.contains(&id) {
-            let (column, key) = (Column::Meta, rows::leftover_key(id));
-            let row = StoreWrite::Put { column, key, value: bytes::Bytes::new() };
+            let row = StoreWrite::meta(rows::leftover_key(id), bytes::Bytes::new());
             self.store_meta(Vec::from([row]), MetaTag::Nobody);
         }
     }
@@ -248,8 +239,7 @@ impl Replica {
     /// Deletes all rows of a partition in which this node has no role. Does nothing while a store
     /// of such rows is in progress, so the caller has to try again.
     pub(crate) fn wipe(&mut self, id: PartitionId) {
-        let at_rest = self.partitions.get(id).is_none_or(|partition| partition.in_flight == 0);
-        if self.own_partitions.contains(&id) || !at_rest || self.stopped {
+        if self.own_partitions.contains(&id) || !self.is_at_rest(id) || self.stopped {
             return;
         }
         // Scans of this partition are meaningless until the deletion has ended.
@@ -281,8 +271,7 @@ impl Replica {
             return;
         }
         self.leftovers.remove(&id);
-        let (count, depth) = (self.partitions.count, self.partitions.tree_depth());
-        self.partitions.get_mut(id).forget_copy(count, depth);
+        self.partitions.forget_copy(id);
     }
 
     /// Notes a complete exchange with another member, and joins the clock that this member had
@@ -297,14 +286,13 @@ impl Replica {
     ) {
         let partition = self.partitions.get_mut(id);
         if losses == partition.losses && partition.counts_as_source(with, from_incomplete) {
-            let tag = partition.tag;
+            let tag = partition.standing.tag;
             self.effects.push_back(ReplicaEffect::HasEverythingOf {
                 partition: id,
                 member: with,
                 tag,
             });
         }
-        let partition = self.partitions.get_mut(id);
         if partition.exchanged(with, clock, from_incomplete, losses) {
             self.became_complete(id);
         }
@@ -314,16 +302,16 @@ impl Replica {
 impl Partition {
     /// Whether this node or another one joins or leaves the replica set.
     pub(super) fn is_moving(&self) -> bool {
-        matches!(self.role, Role::Joiner { .. })
-            || self.others.len() > self.members.len()
-            || !self.leavers.is_empty()
+        matches!(self.standing.role, Role::Joiner { .. })
+            || self.standing.others.len() > self.standing.members.len()
+            || !self.standing.leavers.is_empty()
     }
 
     /// Whether an exchange with that node is one that a transfer waits for. A joining node needs
     /// complete copies, because an incomplete one cannot vouch for acknowledged writes. Between
     /// members every exchange counts, because a leaving node only has to hand over what it has.
     fn counts_as_source(&self, with: NodeId, from_incomplete: bool) -> bool {
-        match &self.role {
+        match &self.standing.role {
             Role::Outside => false,
             Role::Member => true,
             Role::Joiner { sources, .. } => sources.contains(&with) && !from_incomplete,

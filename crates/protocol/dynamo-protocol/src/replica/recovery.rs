@@ -64,7 +64,7 @@ impl Replica {
         // Only the process that made a joining node's exchanges knows of them.
         let joins = |id: &PartitionId| {
             let partition = self.partitions.get(*id);
-            partition.is_some_and(|p| matches!(p.role, super::Role::Joiner { .. }))
+            partition.is_some_and(|p| matches!(p.standing.role, super::Role::Joiner { .. }))
         };
         incomplete.extend(self.own_partitions.iter().copied().filter(joins));
         for id in incomplete {
@@ -81,9 +81,8 @@ impl Replica {
         let wiped: Vec<PartitionId> = wiped
             .filter(|id| !self.own_partitions.contains(id) && !self.leftovers.contains(id))
             .collect();
-        let depth = self.partitions.tree_depth();
         for id in wiped {
-            self.partitions.get_mut(id).forget_copy(count, depth);
+            self.partitions.forget_copy(id);
         }
     }
 
@@ -94,7 +93,7 @@ impl Replica {
         report.dots = dynamo_versioning::DotSet::new();
         let partition = self.partitions.get_mut(id);
         // The report of a former member does not count.
-        if partition.others.contains(&member) {
+        if partition.standing.others.contains(&member) {
             partition.reports.insert(member, report);
         }
         Some(())
@@ -165,8 +164,7 @@ impl Replica {
             }
         }
         for (id, dots) in &journal.collected {
-            let partition = self.partitions.get_mut(*id);
-            partition.collected(dots);
+            self.partitions.get_mut(*id).collected(dots);
         }
         Some(())
     }

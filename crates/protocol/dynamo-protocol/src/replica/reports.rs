@@ -23,8 +23,7 @@ use dynamo_versioning::DotSet;
 use super::partition::Durable;
 use super::{MetaTag, Replica, ReplicaEffect};
 use crate::counters::Counters;
-use crate::effect::{Column, StoreWrite};
-use crate::rows::{self, Report};
+use crate::effect::StoreWrite;
 
 /// What the receiver does with a report.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -45,14 +44,14 @@ impl Replica {
     /// would notice.
     pub(crate) fn own_report(&self, id: PartitionId, to: NodeId) -> Option<ClockReport> {
         let partition = self.partitions.get(id).filter(|_| self.is_complete(id))?;
-        if !partition.others.iter().all(|other| partition.met.contains_key(other)) {
+        if !partition.standing.others.iter().all(|other| partition.met.contains_key(other)) {
             return None;
         }
         let durable = partition.durable.as_ref()?;
         let live = planted(PlantedBug::ReportBeforeSync);
         let dots = if live { &partition.clock.dots } else { &durable.dots }.clone();
         let after = partition.met.get(&to).cloned().unwrap_or_default();
-        let register = partition.tag.filter(|_| partition.tag_is_synced)?;
+        let register = partition.standing.tag.filter(|_| partition.tag_is_synced)?;
         Some(ClockReport { partition: id, register, checkpoint: durable.checkpoint, after, dots })
     }
 
@@ -108,20 +107,6 @@ impl Replica {
             ReportVerdict::Overtaken
         } else {
             ReportVerdict::NotMet
-        }
-    }
-
-    /// The row that stores a member's report.
-    pub(crate) fn report_row(
-        &self,
-        id: PartitionId,
-        member: NodeId,
-        report: &Report,
-    ) -> StoreWrite {
-        StoreWrite::Put {
-            column: Column::Meta,
-            key: rows::report_key(id, member),
-            value: report.encode(),
         }
     }
 
@@ -213,7 +198,7 @@ impl Replica {
         let mut changed = Vec::new();
         if !partition.is_complete() {
             for KnownBy { member, checkpoints } in known {
-                let third = *member != with && partition.others.contains(member);
+                let third = *member != with && partition.standing.others.contains(member);
                 if third {
                     let report = partition.reports.entry(*member).or_default();
                     if add_names(&mut report.checkpoints, checkpoints) {
@@ -234,7 +219,7 @@ impl Replica {
         let reports = partition.into_iter().flat_map(|p| &p.reports);
         let changed = reports.filter(|(member, _)| changed.contains(member));
         let writes: Vec<StoreWrite> =
-            changed.map(|(member, report)| self.report_row(id, *member, report)).collect();
+            changed.map(|(member, report)| report.row(id, *member)).collect();
         if !writes.is_empty() {
             self.store_meta(writes, MetaTag::Nobody);
         }

@@ -13,12 +13,10 @@
 //! cannot be read.
 
 use alloc::collections::BTreeSet;
-use alloc::vec::Vec;
 
 use bytes::Bytes;
 use dynamo_merkle::{NodePath, Sum};
 use dynamo_types::{Now, PartitionId};
-use dynamo_versioning::StoredRecord;
 
 use super::partition::{Counted, Recount};
 use super::turns::{item_digest, record_bytes};
@@ -57,15 +55,6 @@ struct Cursor {
     row_losses: u64,
 }
 
-/// The range of rows that a page is read from.
-#[derive(Debug)]
-pub(crate) struct ScrubPage {
-    /// The first key of the range.
-    pub(crate) from: Bytes,
-    /// The first key after the range, or `None` for the end of the column.
-    pub(crate) to: Option<Bytes>,
-}
-
 /// The scrub of one node.
 #[derive(Debug, Default)]
 pub(super) struct Scrub {
@@ -79,8 +68,8 @@ pub(super) struct Scrub {
 }
 
 impl Replica {
-    /// The next page to read, if there is one and none is being read.
-    pub(crate) fn scrub_page(&mut self) -> Option<ScrubPage> {
+    /// The range of keys to read the next page from, if there is one and no page is being read.
+    pub(crate) fn scrub_page(&mut self) -> Option<(Bytes, Option<Bytes>)> {
         if self.scrub.reading || self.stopped {
             return None;
         }
@@ -121,14 +110,9 @@ impl Replica {
         self.scrub.reading = true;
         let positions = leaf.positions(self.partitions.count, cursor.partition);
         let first = Bytes::copy_from_slice(&positions.start().0.to_be_bytes());
-        let from = cursor.behind.as_ref().map_or(first, |row| {
-            let mut behind = Vec::with_capacity(row.len() + 1);
-            behind.extend_from_slice(row);
-            behind.push(0);
-            behind.into()
-        });
+        let from = cursor.behind.as_ref().map_or(first, |row| rows::behind(row));
         let (_, to) = rows::partition_range(self.partitions.count, cursor.partition);
-        Some(ScrubPage { from, to })
+        Some((from, to))
     }
 
     /// Whether a partition waits for the scrub, because its copy is incomplete or its hash tree may
@@ -230,8 +214,7 @@ impl Replica {
         if leaf > cursor.leaf {
             self.leaves_done(cursor, leaf, counters);
         }
-        let stored = row.value.as_ref().and_then(|value| StoredRecord::decode(value).ok());
-        let Some(stored) = stored else {
+        let Some(stored) = row.stored() else {
             self.row_rotted(&name, counters);
             if self.is_complete(cursor.partition) {
                 // No other member could replace the row. Its slot refused to delete it then.
@@ -245,14 +228,11 @@ impl Replica {
         cursor.counted.add(Counted { records: 1, bytes });
         // A version that is stored here was incorporated, even if the clock has lost it.
         let partition = self.partitions.get_mut(cursor.partition);
-        for dot in stored
-            .record
-            .dots()
-            .filter(|dot| !partition.clock.dots.contains(*dot))
-            .collect::<Vec<_>>()
-        {
-            partition.clock.dots.insert(dot);
-            partition.changed = true;
+        for dot in stored.record.dots() {
+            if !partition.clock.dots.contains(dot) {
+                partition.clock.dots.insert(dot);
+                partition.changed = true;
+            }
         }
         self.met_in_passing(&name, &stored.record, now.wall);
     }
@@ -286,13 +266,15 @@ impl Replica {
 
 #[cfg(test)]
 mod tests {
+    use alloc::vec::Vec;
+
     use dynamo_membership::Formats;
     use dynamo_ring::{RingMember, Zone, first_layout};
     use dynamo_types::{
         ActorId, Bucket, ClusterId, Format, Instant, Key, Limits, NodeId, ObjectName,
         PartitionCount, Position, Replication, RequestId, WallTime,
     };
-    use dynamo_versioning::{BodyDigest, Content, Dot, DotSet, Hlc, Record, Sibling};
+    use dynamo_versioning::{BodyDigest, Content, Dot, DotSet, Hlc, Record, Sibling, StoredRecord};
 
     use super::*;
     use crate::config::{NodeConfig, Recovered, Timing};
@@ -369,8 +351,8 @@ mod tests {
         let end = replica.scrubbed(now, core::slice::from_ref(&last), true, false, counters);
         assert_eq!(end, None, "the first row has to be looked at again");
 
-        let page = replica.scrub_page().expect("from the beginning");
-        assert!(page.from <= first.key);
+        let (from, _) = replica.scrub_page().expect("from the beginning");
+        assert!(from <= first.key);
         let rotten = ScannedRow { value: None, ..first };
         let end = replica.scrubbed(now, &[rotten, last], true, false, counters);
         assert_eq!((end, replica.counted(P).0), (Some(P), 1));

@@ -19,6 +19,9 @@ pub(super) struct StoreBatch {
     pub(super) durability: Durability,
     pub(super) slots: Vec<SlotKey>,
     pub(super) journal: JournalRow,
+    /// Once the batch is flushed: the number of its journal row, if it has one, and the time until
+    /// which retries need that row.
+    pub(super) journal_row: Option<(u64, Instant)>,
     /// The first journal row that the batch keeps, if it deletes those before.
     pub(super) journal_from: Option<u64>,
     /// Hint rows that the batch adds, changes or removes.
@@ -50,6 +53,7 @@ impl Default for StoreBatch {
             durability: Durability::Buffered,
             slots: Vec::new(),
             journal: JournalRow::default(),
+            journal_row: None,
             journal_from: None,
             hints: Vec::new(),
             barriers: Vec::new(),
@@ -71,14 +75,6 @@ impl StoreBatch {
 #[derive(Debug)]
 pub(super) struct StoreInFlight {
     pub(super) store: StoreId,
-    pub(super) slots: Vec<SlotKey>,
-    pub(super) journal: JournalRow,
-    /// The number of its journal row, if it has one, and the time until which retries need it.
-    pub(super) journal_row: Option<(u64, Instant)>,
-    /// The first journal row that it keeps, if it deletes those before.
-    pub(super) journal_from: Option<u64>,
-    pub(super) hints: Vec<HintChange>,
-    pub(super) barriers: Vec<ReplyTo>,
-    pub(super) meta: Vec<MetaTag>,
-    pub(super) checkpoint: Vec<CheckpointTaken>,
+    /// The batch without its `writes`, which the shell has.
+    pub(super) batch: StoreBatch,
 }

@@ -57,7 +57,7 @@ impl Replica {
         self.bytes += bytes;
         let load = self.next_load();
         self.loads.insert(load, key.clone());
-        let (column, row) = row_of(name, place);
+        let (column, row) = row_of(name, Position::of_object(name), place);
         self.slots.insert(key, Slot::loading(load, job));
         self.effects.push_back(ReplicaEffect::Load { load, column, key: row });
     }
@@ -75,7 +75,12 @@ impl Replica {
             slot.queue = kept.into();
             withdrawn.extend(taken);
         }
-        for job in withdrawn {
+        self.refuse_waiting(withdrawn);
+    }
+
+    /// Refuses jobs that were taken out of a slot's queue, and frees their bytes.
+    fn refuse_waiting(&mut self, jobs: impl IntoIterator<Item = Job>) {
+        for job in jobs {
             self.bytes -= job.held_bytes();
             self.refuse(&job, false);
         }
@@ -98,34 +103,22 @@ impl Replica {
         let Some(key) = self.loads.remove(&load) else {
             return false;
         };
-        let record = match row {
+        let held = match row {
             LoadedRow::Absent => Some(Held::default()),
-            LoadedRow::Found(bytes) => match decode_row(key.place, bytes) {
-                Some(held) => Some(held),
-                None => Some(self.quarantine(&key, counters)),
-            },
-            LoadedRow::Damaged => Some(self.quarantine(&key, counters)),
+            LoadedRow::Found(bytes) => decode_row(key.place, bytes),
+            LoadedRow::Damaged => None,
             LoadedRow::Failed => {
                 counters.loads_failed += 1;
-                None
+                let slot = self.slots.remove(&key);
+                self.refuse_waiting(slot.into_iter().flat_map(|slot| slot.queue));
+                return true;
             }
         };
-        match record {
-            // If a store has failed while the row was being read, only questions are answered.
-            Some(held) => {
-                if let Some(slot) = self.slots.get_mut(&key) {
-                    slot.state = State::Ready(held);
-                }
-                if self.stopped {
-                    self.answer_questions(&key);
-                } else {
-                    self.run(now, &key, counters);
-                }
-            }
-            None => {
-                self.refuse_all(&key, false);
-            }
+        let held = held.unwrap_or_else(|| self.quarantine(&key, counters));
+        if let Some(slot) = self.slots.get_mut(&key) {
+            slot.state = State::Ready(held);
         }
+        self.run(now, &key, counters);
         true
     }
 
@@ -168,25 +161,11 @@ impl Replica {
         }
     }
 
-    /// Refuses all jobs that wait at a slot, and closes it.
-    pub(super) fn refuse_all(&mut self, key: &SlotKey, stopped: bool) {
-        let jobs = self.slots.remove(key).map(|slot| slot.queue).unwrap_or_default();
-        for job in jobs {
-            self.bytes -= job.held_bytes();
-            self.refuse(&job, stopped);
-        }
-    }
-
     pub(super) fn refuse(&mut self, job: &Job, stopped: bool) {
         self.effects.push_back(match job {
             Job::Put(put) => ReplicaEffect::Refused {
                 operation: put.operation,
                 refusal: if stopped { PutRefusal::Stopped } else { PutRefusal::Overloaded },
-            },
-            Job::Write(write) => ReplicaEffect::Answer {
-                reply_to: write.reply_to.clone(),
-                // This holds for a stopped node too: the write never reached its disk.
-                outcome: WriteOutcome::Overloaded,
             },
             // The hint stays, and the next pass of the handoff finds it.
             Job::HintTaken { intended, .. } | Job::DropRottenHint(intended) => {
@@ -195,12 +174,13 @@ impl Replica {
             Job::Vet { asker, .. } => {
                 ReplicaEffect::Vetted { asker: *asker, verdict: VetVerdict::Unsure }
             }
-            Job::DropVersions { reply_to, .. } | Job::Replaced { reply_to, .. } => {
-                ReplicaEffect::Answer {
-                    reply_to: reply_to.clone(),
-                    outcome: WriteOutcome::Overloaded,
-                }
-            }
+            // A stopped node answers this too: the write never reached its disk.
+            Job::Write(IncomingWrite { reply_to, .. })
+            | Job::DropVersions { reply_to, .. }
+            | Job::Replaced { reply_to, .. } => ReplicaEffect::Answer {
+                reply_to: reply_to.clone(),
+                outcome: WriteOutcome::Overloaded,
+            },
             // A record to collect is tried again with the next causally stable set, and by the
             // scrub. A corrupt row is tried again when the scrub meets it.
             Job::Collect | Job::DropRotten => return,
@@ -209,6 +189,9 @@ impl Replica {
 
     /// Applies all waiting jobs in order to one copy of the record, and stores that copy once.
     pub(super) fn run(&mut self, now: Now, key: &SlotKey, counters: &mut Counters) {
+        if self.stopped {
+            return self.answer_questions(key);
+        }
         let Some(mut slot) = self.slots.remove(key) else {
             return;
         };
@@ -234,15 +217,21 @@ impl Replica {
                 slot.queue.push_front(job);
                 break;
             }
-            turn.bytes += job.held_bytes();
-            if let Place::Hint(_) = key.place
-                && !self.has_room_for(&job)
-            {
-                counters.hints_refused += 1;
-                self.refuse_hint(&job);
-                continue;
-            }
+            let bytes = job.held_bytes();
+            turn.bytes += bytes;
+            let has_no_room = |acknowledging| {
+                at.place != Place::Own && !self.hints.admits(bytes as u64, acknowledging)
+            };
             match job {
+                Job::Put(LocalPut { operation, .. }) if has_no_room(true) => {
+                    counters.hints_refused += 1;
+                    let refusal = PutRefusal::HintsFull;
+                    self.effects.push_back(ReplicaEffect::Refused { operation, refusal });
+                }
+                Job::Write(write) if has_no_room(write.acknowledging) => {
+                    counters.hints_refused += 1;
+                    self.answer([write.reply_to], WriteOutcome::HintsFull);
+                }
                 Job::Put(put) => self.mint(at, &mut after, put, &mut turn),
                 Job::Write(write) => self.merge(at, &mut after, write, &mut turn, counters),
                 Job::HintTaken { intended, record } => {
@@ -291,16 +280,13 @@ impl Replica {
             if !partition.tag_is_synced {
                 // A crash may take this node back to an earlier configuration, in which it had no
                 // role. The mark tells it then that it has data to offer.
-                let (column, key) = (Column::Meta, rows::leftover_key(at.partition));
-                self.batch.writes.push(StoreWrite::Put { column, key, value: Bytes::new() });
+                let mark = StoreWrite::meta(rows::leftover_key(at.partition), Bytes::new());
+                self.batch.writes.push(mark);
             }
         }
         self.batch.slots.push(key.clone());
         if planted(PlantedBug::AckBeforeSync) {
-            for reply_to in turn.awaiting.drain(..) {
-                let outcome = WriteOutcome::Stored { synced: true };
-                self.effects.push_back(ReplicaEffect::Answer { reply_to, outcome });
-            }
+            self.answer(turn.awaiting.drain(..), WriteOutcome::Stored { synced: true });
         }
         let is_awaited =
             |reply_to: &ReplyTo| matches!(reply_to, ReplyTo::Local(_) | ReplyTo::Peer { .. });
@@ -318,7 +304,7 @@ impl Replica {
         before: &Held,
         after: &mut Held,
     ) -> StoreWrite {
-        let (column, key) = row_of_at(name, at.position, at.place);
+        let (column, key) = row_of(name, at.position, at.place);
         let value = match at.place {
             Place::Own => {
                 let change = self.record_change(at.position, &key, before, after);
@@ -362,43 +348,6 @@ impl Replica {
         // A context that was shortened changes only the size.
         let changes = old != new || bytes != 0 && !planted(PlantedBug::CutsChangeNoSize);
         changes.then_some(RecordChange { position, sum, records, bytes })
-    }
-
-    fn has_room_for(&self, job: &Job) -> bool {
-        let acknowledging = match job {
-            Job::Put(_) => true,
-            Job::Write(write) => write.acknowledging,
-            Job::HintTaken { .. }
-            | Job::Vet { .. }
-            | Job::Collect
-            | Job::DropVersions { .. }
-            | Job::Replaced { .. }
-            | Job::DropRotten
-            | Job::DropRottenHint(_) => {
-                return true;
-            }
-        };
-        self.hints.admits(job.held_bytes() as u64, acknowledging)
-    }
-
-    fn refuse_hint(&mut self, job: &Job) {
-        match job {
-            Job::Put(put) => self.effects.push_back(ReplicaEffect::Refused {
-                operation: put.operation,
-                refusal: PutRefusal::HintsFull,
-            }),
-            Job::Write(write) => self.effects.push_back(ReplicaEffect::Answer {
-                reply_to: write.reply_to.clone(),
-                outcome: WriteOutcome::HintsFull,
-            }),
-            Job::HintTaken { .. }
-            | Job::Vet { .. }
-            | Job::Collect
-            | Job::DropVersions { .. }
-            | Job::Replaced { .. }
-            | Job::DropRotten
-            | Job::DropRottenHint(_) => {}
-        }
     }
 
     /// Answers a collection check: which of these versions has this copy collected? If the record
@@ -530,16 +479,11 @@ impl Replica {
             (None, Some(_)) => false,
         };
         let is_state = job.state_of.is_some() && self.own_partitions.contains(&partition);
-        let outcome = if !is_state && self.is_stale(partition, place, job.register) {
-            Some(WriteOutcome::Stale)
-        } else if unsure || job.deadline.is_some_and(|deadline| now.monotonic >= deadline) {
-            Some(WriteOutcome::Overloaded)
-        } else {
-            None
-        };
-        if let Some(outcome) = outcome {
-            let reply_to = job.reply_to;
-            return self.effects.push_back(ReplicaEffect::Answer { reply_to, outcome });
+        if !is_state && self.is_stale(partition, place, job.register) {
+            return self.answer([job.reply_to], WriteOutcome::Stale);
+        }
+        if unsure || job.deadline.is_some_and(|deadline| now.monotonic >= deadline) {
+            return self.answer([job.reply_to], WriteOutcome::Overloaded);
         }
         let hint = place != Place::Own;
         if hint {
@@ -611,8 +555,11 @@ impl Replica {
             self.batch.barriers.extend(turn.awaiting);
             return;
         }
-        let outcome = WriteOutcome::Stored { synced: !self.unsynced };
-        for reply_to in turn.awaiting {
+        self.answer(turn.awaiting, WriteOutcome::Stored { synced: !self.unsynced });
+    }
+
+    pub(super) fn answer(&mut self, to: impl IntoIterator<Item = ReplyTo>, outcome: WriteOutcome) {
+        for reply_to in to {
             self.effects.push_back(ReplicaEffect::Answer { reply_to, outcome });
         }
     }
@@ -684,11 +631,7 @@ fn collected_of(record: &Record, clock: &DotClock, dots: Vec<Dot>) -> Vec<Dot> {
     dots.into_iter().filter(collected).collect()
 }
 
-fn row_of(name: &ObjectName, place: Place) -> (Column, Bytes) {
-    row_of_at(name, Position::of_object(name), place)
-}
-
-fn row_of_at(name: &ObjectName, position: Position, place: Place) -> (Column, Bytes) {
+fn row_of(name: &ObjectName, position: Position, place: Place) -> (Column, Bytes) {
     match place {
         Place::Own => (Column::Objects, rows::object_key_at(position, &name.bucket, &name.key)),
         Place::Hint(intended) => (Column::Hints, rows::hint_key(intended, position, name)),

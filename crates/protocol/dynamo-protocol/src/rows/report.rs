@@ -4,8 +4,10 @@ use alloc::vec::Vec;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use dynamo_messages::KnownBy;
-use dynamo_types::{ActorId, CheckpointName};
+use dynamo_types::{ActorId, CheckpointName, NodeId, PartitionId};
 use dynamo_versioning::DotSet;
+
+use crate::effect::StoreWrite;
 
 const VERSION: u8 = 2;
 
@@ -21,6 +23,11 @@ pub struct Report {
 }
 
 impl Report {
+    /// The write that stores this as the member's last report about the partition.
+    pub(crate) fn row(&self, partition: PartitionId, member: NodeId) -> StoreWrite {
+        StoreWrite::meta(super::report_key(partition, member), self.encode())
+    }
+
     /// Encodes the row.
     #[must_use]
     pub fn encode(&self) -> Bytes {

@@ -14,7 +14,7 @@ impl Node {
     /// time to go.
     pub(super) fn climb_own_status(&mut self) {
         let here = self.config.node;
-        let Some(status) = self.members().get(here).map(|member| member.status) else { return };
+        let Some(status) = self.status_of(here) else { return };
         let count = self.registers.count();
         let to = match status {
             MemberStatus::Joining => {

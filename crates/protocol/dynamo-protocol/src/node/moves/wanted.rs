@@ -9,7 +9,7 @@ use dynamo_types::NodeId;
 use dynamo_types::planted::{PlantedBug, planted};
 
 use super::Node;
-use crate::effect::{Column, Lane, StoreWrite};
+use crate::effect::{Lane, StoreWrite};
 use crate::node::operations::Origin;
 use crate::replica::MetaTag;
 use crate::rows;
@@ -65,9 +65,7 @@ impl Node {
             return;
         }
         self.moves.wanted_is_unsaved = false;
-        let (column, key) = (Column::Meta, rows::wanted_layout_key());
-        let value = self.moves.wanted_bytes.clone();
-        let row = StoreWrite::Put { column, key, value };
+        let row = StoreWrite::meta(rows::wanted_layout_key(), self.moves.wanted_bytes.clone());
         self.moves.wanted_stores += 1;
         let tag = MetaTag::WantedLayout(self.moves.wanted_stores);
         self.replica.store_meta(Vec::from([row]), tag);
