@@ -7,8 +7,10 @@
 mod checkpoints;
 mod collection;
 mod completeness;
+mod digests;
 mod endings;
 mod hint_space;
+mod jobs;
 mod partition;
 mod places;
 mod recovery;
@@ -19,9 +21,9 @@ mod scrub;
 mod slot;
 mod store_batch;
 mod turns;
+mod writes;
 
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
-use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::time::Duration;
 
@@ -29,133 +31,29 @@ use bytes::Bytes;
 use dynamo_merkle::TreeKey;
 use dynamo_messages::{KnownRequest, OperationId, WriteOutcome};
 use dynamo_types::{
-    ActorId, Bucket, Durability, Format, Instant, NodeId, Now, PartitionId, Position, RegisterTag,
+    ActorId, Bucket, Durability, Instant, NodeId, Now, PartitionId, Position, RegisterTag,
     RequestId, WallTime,
 };
-use dynamo_versioning::{
-    Applied, Dot, DotClock, DotSet, HybridClock, ObjectTooLarge, Put, Record, TooManySiblings,
-};
+use dynamo_versioning::{Applied, Dot, HybridClock, Record};
 
 use crate::config::{NodeConfig, Recovered};
 use crate::counters::Counters;
 use crate::effect::{Column, LoadId, StoreId, StoreWrite};
 use crate::rows::{self, CheckpointNames, JournalEntry};
 use hint_space::HintSpace;
+use jobs::JOBS_PER_SLOT_MAX;
 use partition::Partitions;
 use retries::Retries;
 use scrub::Scrub;
 use slot::{Slot, SlotKey, State};
 use store_batch::{StoreBatch, StoreInFlight};
-use turns::JOBS_PER_SLOT_MAX;
-
-pub(crate) use places::{Role, Standing};
-pub(crate) use reports::ReportVerdict;
 
 pub use hint_space::HintCount;
+pub(crate) use jobs::{IncomingWrite, Job, LocalPut, PutRefusal, ReplyTo, VetFor, VetVerdict};
+pub(crate) use places::{Role, Standing};
+pub(crate) use reports::ReportVerdict;
 pub(crate) use scrub::{PAGE_BYTES, PAGE_ROWS};
 pub(crate) use slot::Place;
-
-/// A put that this node coordinates and has to mint.
-#[derive(Debug, Clone)]
-pub(crate) struct LocalPut {
-    pub(crate) operation: OperationId,
-    /// The tag of the partition configuration that the coordinator acts on.
-    pub(crate) register: RegisterTag,
-    pub(crate) put: Put,
-    pub(crate) durability: Durability,
-    /// The job does not start after this time.
-    pub(crate) deadline: Instant,
-    pub(crate) siblings_max: usize,
-    /// The format that the stored row may have.
-    pub(crate) format: Format,
-}
-
-/// Versions to merge into a row of this node.
-#[derive(Debug, Clone)]
-pub(crate) struct IncomingWrite {
-    pub(crate) reply_to: ReplyTo,
-    /// The tag of the sender's partition configuration, if the write counts only under that one.
-    pub(crate) register: Option<RegisterTag>,
-    pub(crate) pieces: Vec<Record>,
-    /// For state from an exchange: the clock that the sender had before it read its records
-    /// (protocol rule 4). Every other write may be delayed.
-    pub(crate) state_of: Option<Arc<DotClock>>,
-    /// For a hint: whether it counts towards w.
-    pub(crate) acknowledging: bool,
-    pub(crate) durability: Durability,
-    pub(crate) deadline: Option<Instant>,
-}
-
-impl IncomingWrite {
-    /// A delayed write that is synced, and has no deadline.
-    pub(crate) fn new(reply_to: ReplyTo, pieces: Vec<Record>) -> Self {
-        Self {
-            reply_to,
-            register: None,
-            pieces,
-            state_of: None,
-            acknowledging: false,
-            durability: Durability::Synced,
-            deadline: None,
-        }
-    }
-}
-
-/// Where to report the outcome of a write.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum ReplyTo {
-    /// An operation that this node coordinates.
-    Local(OperationId),
-    /// An operation that another node coordinates.
-    Peer { node: NodeId, operation: OperationId, bucket: Bucket },
-    /// An exchange of state, with the versions that were refused as collected.
-    State { token: u64, collected: Vec<Dot> },
-    /// Nowhere: the write is a repair.
-    Nobody,
-}
-
-/// The operation that sent a collection check.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum VetFor {
-    /// An operation that this node coordinates.
-    Local(OperationId),
-    /// An operation that another node coordinates.
-    Peer { node: NodeId, operation: OperationId },
-}
-
-/// A job for a slot.
-#[derive(Debug, Clone)]
-pub(crate) enum Job {
-    Put(LocalPut),
-    Write(IncomingWrite),
-    /// The intended node has synced this record. The slot removes its hint if that still equals the
-    /// record.
-    HintTaken {
-        intended: NodeId,
-        record: Record,
-    },
-    /// A collection check: which of these versions has this node garbage-collected?
-    Vet {
-        asker: VetFor,
-        dots: Vec<Dot>,
-    },
-    /// Collect the record or shorten its context, if the causally stable set allows it.
-    Collect,
-    /// Drop versions that other members have collected, because this copy is incomplete.
-    DropVersions {
-        dots: Vec<Dot>,
-        reply_to: ReplyTo,
-    },
-    /// Take versions into the dot clock that were replaced before any member had them.
-    Replaced {
-        dots: DotSet,
-        reply_to: ReplyTo,
-    },
-    /// Delete a corrupt row that no other member could replace.
-    DropRotten,
-    /// Delete a corrupt hint for the named node.
-    DropRottenHint(NodeId),
-}
 
 /// What waits until rows of the `meta` column are synced.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -177,26 +75,6 @@ pub(crate) enum MetaTag {
     Wiped(PartitionId, u64),
     /// Nothing.
     Nobody,
-}
-
-/// Why a put was not minted. Nothing was applied and nothing was sent.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum PutRefusal {
-    /// The key holds too many siblings.
-    TooManySiblings(TooManySiblings),
-    /// The object would take too many bytes.
-    ObjectTooLarge(ObjectTooLarge),
-    /// The request id was used for a different put.
-    RequestIdReused,
-    /// The deadline has passed, the key's queue is full, or this node cannot read the row or has
-    /// forgotten its promises.
-    Overloaded,
-    /// There is no room for more hints.
-    HintsFull,
-    /// The node accepts no more writes.
-    Stopped,
-    /// The partition's configuration has changed since the put began.
-    Stale,
 }
 
 /// What the replica asks of the node, or reports to it.
@@ -275,18 +153,6 @@ pub(crate) enum ReplicaEffect {
         asker: VetFor,
         verdict: VetVerdict,
     },
-}
-
-/// A replica's answer to a collection check.
-#[derive(Debug)]
-pub(crate) enum VetVerdict {
-    /// The versions that the replica has collected.
-    Collected(Vec<Dot>),
-    /// The replica has received some of the versions since, or what replaced them. This is its
-    /// record.
-    Newer(Record),
-    /// The replica cannot tell, because its copy is incomplete.
-    Unsure,
 }
 
 /// The state machine of a node's replica.

@@ -143,23 +143,6 @@ impl Node {
         }
     }
 
-    pub(super) fn meta_stored(&mut self, tag: MetaTag, stored: bool) {
-        match tag {
-            MetaTag::BucketSet(id) if stored => self.bucket_stored_at(id, self.config.node),
-            MetaTag::BucketsFrom(node, operation) if stored => {
-                self.send(node, Lane::Background, PeerMessage::BucketsStored { operation });
-            }
-            MetaTag::ReportsFrom(node, number) => self.reports_stored(node, number, stored),
-            MetaTag::Members => self.members_saved(stored),
-            MetaTag::Register(id, number) => self.register_stored(id, number, stored),
-            MetaTag::WantedLayout(number) => self.wanted_layout_stored(number, stored),
-            MetaTag::Wiped(id, moves) => self.partition_wiped(id, moves, stored),
-            // This node does not confirm settings that its disk refused. If too few members
-            // confirm, the request reports an unknown outcome at its deadline.
-            MetaTag::BucketSet(_) | MetaTag::BucketsFrom(..) | MetaTag::Nobody => {}
-        }
-    }
-
     pub(super) fn buckets_received(
         &mut self,
         from: NodeId,

@@ -113,30 +113,6 @@ impl Node {
         self.status_of(node).is_some_and(|status| status != MemberStatus::Removed)
     }
 
-    /// Whether to accept a message. A removed node may still ask for members and partition
-    /// configurations, and offer its data. An unknown node may only announce itself.
-    pub(super) fn is_heard(&self, from: NodeId, message: &PeerMessage) -> bool {
-        if self.is_member(from) {
-            return true;
-        }
-        let is_known = self.members().get(from).is_some();
-        match message {
-            PeerMessage::Gossip { .. } => is_known || self.strangers.contains(&from),
-            // Only a joining node takes the format of a node that it does not know yet.
-            PeerMessage::FormatInUse { .. } => {
-                self.status_of(self.config.node) == Some(MemberStatus::Joining)
-            }
-            PeerMessage::Write(write) => {
-                is_known && write.register.is_none() && write.hint.is_none()
-            }
-            PeerMessage::RegistersFingerprint { .. }
-            | PeerMessage::Replaced { .. }
-            | PeerMessage::RegisterGroups { .. }
-            | PeerMessage::AskRegisterGroups { .. } => is_known,
-            _ => false,
-        }
-    }
-
     /// Announces this node's name and addresses if they are new, and tells the shell of all
     /// members.
     pub(super) fn begin_membership(&mut self) -> Result<(), StartError> {

@@ -3,31 +3,23 @@
 use alloc::vec;
 use alloc::vec::Vec;
 
-use bytes::{BufMut, BytesMut};
-use dynamo_messages::{
-    KnownRequest, PeerMessage, PiecePlace, ReadOutcome, ReplicaRead, ReplicaScan, ReplicaScanReply,
-    ScannedKey,
-};
+use dynamo_messages::{KnownRequest, PeerMessage, PiecePlace, ReadOutcome, ReplicaRead};
 use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_types::{Instant, NodeId, ObjectName, Position};
 use dynamo_versioning::{Record, StoredRecord};
 
 use super::send_windows::ReplyHeader;
-use super::{Node, PEER_READS_MAX, Page};
-use crate::effect::{Column, Effect, Lane, LoadId};
+use super::{Node, PEER_READS_MAX};
+use crate::effect::{Column, Effect, LoadId};
 use crate::event::LoadedRow;
 use crate::rows;
 
 /// Records up to this size travel in one message. A larger one travels one sibling at a time, so
 /// that no number of siblings outgrows a frame (protocol rule 7, history 30).
 const WHOLE_RECORD_BYTES_MAX: usize = 256 << 10;
-/// Rows that one scan may look at: a few milliseconds of disk work.
-const SCAN_ROWS_MAX: u32 = 1024;
 /// Rows that one question may read. A fallback looks for hints for each replica of the key, and
 /// there are at most seven replicas.
 pub(super) const READS_PER_QUESTION: usize = 7;
-/// Bytes that one scan may read.
-const SCAN_BYTES_MAX: u32 = 4 << 20;
 
 /// A read under way, and the node that asked for it.
 #[derive(Debug)]
@@ -37,13 +29,6 @@ pub(super) struct PendingRead {
     deadline: Instant,
     /// The hints found so far, if this node reads as a fallback.
     hints: Option<FoundHints>,
-}
-
-/// A scan under way, and the node that asked for it.
-#[derive(Debug)]
-pub(super) struct PendingScan {
-    asker: Asker,
-    scan: ReplicaScan,
 }
 
 /// The hints that a fallback has found for one key.
@@ -241,100 +226,6 @@ impl Node {
                 let header = ReplyHeader { operation, known, settings_version, queue };
                 let route = (node, Self::lane_of(&read.question.name));
                 self.send_read_replies(route, header, outcomes, read.deadline);
-            }
-        }
-    }
-
-    pub(super) fn replica_scan_received(&mut self, from: NodeId, scan: ReplicaScan) {
-        let count = self.registers.count();
-        let exists = count.contains(scan.partition);
-        let is_same = exists && self.registers.tag(scan.partition) == scan.register;
-        if exists && !is_same {
-            self.tell_register(from, Lane::Background, scan.partition);
-        }
-        let known = is_same && self.registers.is_involved(scan.partition, self.config.node);
-        self.counters.messages_refused += u64::from(!known);
-        if !known || self.scans.len() >= PEER_READS_MAX {
-            let reply = ReplicaScanReply {
-                operation: scan.operation,
-                keys: Vec::new(),
-                reached: None,
-                complete: false,
-            };
-            return self.send(from, Lane::Background, PeerMessage::ScanReply(reply));
-        }
-        self.scan(Asker::Peer(from), scan);
-    }
-
-    /// Reads the next keys of a partition for a listing.
-    pub(super) fn scan(&mut self, asker: Asker, scan: ReplicaScan) {
-        let (first, to) = rows::partition_range(self.registers.count(), scan.partition);
-        let from = match &scan.after {
-            // Continue behind all rows at that position, whatever their bucket: a bucket name's
-            // length follows the position, and is always below 255. `after` may name a row of
-            // another bucket. A scan that began with that row again would never get past it if the
-            // row alone reached the byte limit.
-            Some((position, _)) => {
-                let mut behind = BytesMut::with_capacity(17);
-                behind.put_u128(position.0);
-                behind.put_u8(u8::MAX);
-                behind.freeze()
-            }
-            None => first,
-        };
-        let id = self.start_scan(Column::Objects, (from, to), SCAN_ROWS_MAX, SCAN_BYTES_MAX);
-        self.scans.insert(id, PendingScan { asker, scan });
-    }
-
-    pub(super) fn scanned(&mut self, pending: PendingScan, page: Page<'_>) {
-        let PendingScan { asker, scan } = pending;
-        let Page { rows, end, failed, .. } = page;
-        let mut keys = Vec::new();
-        let mut last = None;
-        let mut full = false;
-        for row in rows {
-            let Some((position, name)) = rows::parse_object_key(&row.key) else {
-                self.counters.rows_damaged += 1;
-                continue;
-            };
-            last = Some((position, name.key.clone()));
-            let wanted =
-                name.bucket == scan.bucket && name.key.as_bytes().starts_with(&scan.prefix);
-            if !wanted {
-                continue;
-            }
-            match row.stored() {
-                Some(stored) => {
-                    let record = stored.record.without_values();
-                    keys.push(ScannedKey { key: name.key, record });
-                }
-                // The other replicas of the quorum still list the key.
-                None => self.counters.rows_damaged += 1,
-            }
-            if keys.len() >= scan.limit as usize {
-                full = true;
-                break;
-            }
-        }
-        let reached = if end && !full { None } else { last };
-        let stuck = !end && reached.is_none();
-        let reply = ReplicaScanReply {
-            operation: scan.operation,
-            keys,
-            reached,
-            complete: !failed
-                && !stuck
-                && self.registers.tag(scan.partition) == scan.register
-                && self.registers.takes_part(scan.partition)
-                && self.replica.is_complete(scan.partition),
-        };
-        match asker {
-            Asker::Here => {
-                let node = self.config.node;
-                self.scan_answered(scan.operation, node, scan.partition, reply);
-            }
-            Asker::Peer(node) => {
-                self.send(node, Lane::Background, PeerMessage::ScanReply(reply));
             }
         }
     }

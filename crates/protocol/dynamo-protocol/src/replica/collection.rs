@@ -1,13 +1,17 @@
 //! Collects records that are deleted everywhere, and shortens contexts (protocol rule 5).
 
+use alloc::vec::Vec;
+
 use dynamo_messages::WriteOutcome;
 use dynamo_types::planted::{PlantedBug, planted};
-use dynamo_types::{Bucket, ObjectName, Position, Reconciliation, WallTime};
-use dynamo_versioning::{DotSet, Record, Sibling, collectable, replace_lost, shrink};
+use dynamo_types::{Bucket, ObjectName, PartitionId, Position, Reconciliation, WallTime};
+use dynamo_versioning::{
+    Dot, DotClock, DotSet, Record, Sibling, collectable, drop_refused, replace_lost, shrink,
+};
 
 use super::slot::Held;
 use super::turns::{At, SlotTurn};
-use super::{Job, Place, Replica, ReplyTo};
+use super::{Job, Place, Replica, ReplicaEffect, ReplyTo, VetFor, VetVerdict};
 use crate::counters::Counters;
 use crate::rows::JournalEntry;
 
@@ -81,7 +85,7 @@ impl Replica {
         if self.stopped || self.bytes > self.bytes_max / 2 {
             return;
         }
-        let mut names = alloc::vec::Vec::new();
+        let mut names = Vec::new();
         for (_, partition) in self.partitions.iter_mut() {
             if names.len() >= COLLECT_AT_ONCE {
                 break;
@@ -157,6 +161,42 @@ impl Replica {
         self.batch.barriers.push(reply_to);
     }
 
+    /// Answers a collection check: which of these versions has this copy collected? If the record
+    /// has one of them by now, or what replaced it, the answer is the whole record. Otherwise a
+    /// read in progress could show an old version beside the newer one that replaced it. An
+    /// incomplete copy cannot tell, because it has forgotten what it collected. Its answers to
+    /// reads do not count either.
+    pub(super) fn vet(&mut self, id: PartitionId, record: &Record, asker: VetFor, dots: Vec<Dot>) {
+        let is_complete = self.is_complete(id);
+        let partition = self.partitions.get_mut(id);
+        let verdict = if !is_complete {
+            VetVerdict::Unsure
+        } else if dots.iter().any(|dot| record.covers(*dot)) {
+            VetVerdict::Newer(record.clone())
+        } else {
+            VetVerdict::Collected(collected_of(record, &partition.clock, dots))
+        };
+        self.effects.push_back(ReplicaEffect::Vetted { asker, verdict });
+    }
+
+    /// Drops versions that another member has collected, as if they had never arrived. If this copy
+    /// has become complete in the meantime, it has joined that member's clock, and drops only the
+    /// versions that are collected by its own clock.
+    pub(super) fn drop_versions(
+        &mut self,
+        at: At,
+        held: &mut Held,
+        dots: Vec<Dot>,
+        turn: &mut SlotTurn,
+    ) {
+        let partition = self.partitions.get_mut(at.partition);
+        let clock = &partition.clock;
+        let gone = |dot: &Dot| clock.includes(*dot) && clock.horizon.contains(*dot);
+        let complete = partition.is_complete();
+        let dots: Vec<Dot> = dots.into_iter().filter(|dot| !complete || gone(dot)).collect();
+        turn.changed |= drop_refused(&mut held.stored, &dots);
+    }
+
     /// Whether an incoming version would be collected at once. If so, it is acknowledged but not
     /// stored, and does not count as a difference (history 15).
     pub(super) fn is_collectable_here(&mut self, at: At, held: &Held, piece: &Record) -> bool {
@@ -173,4 +213,16 @@ impl Replica {
 /// Whether a context has so many intervals that it is worth a write to shorten it.
 fn is_wasteful(record: &Record) -> bool {
     record.context().interval_count() > 2 * record.siblings().len() + 2
+}
+
+/// The versions that are refused because they were collected. Versions that the record covers are
+/// not among them, because the record shows what replaced those.
+pub(super) fn collected_of(record: &Record, clock: &DotClock, dots: Vec<Dot>) -> Vec<Dot> {
+    let collected = |dot: &Dot| {
+        record.sibling(*dot).is_none()
+            && !record.covers(*dot)
+            && clock.includes(*dot)
+            && clock.horizon.contains(*dot)
+    };
+    dots.into_iter().filter(collected).collect()
 }

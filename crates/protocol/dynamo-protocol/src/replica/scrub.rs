@@ -18,8 +18,8 @@ use bytes::Bytes;
 use dynamo_merkle::{NodePath, Sum};
 use dynamo_types::{Now, PartitionId};
 
+use super::digests::{item_digest, record_bytes};
 use super::partition::{Counted, Recount};
-use super::turns::{item_digest, record_bytes};
 use super::{Job, Place, Replica};
 use crate::counters::Counters;
 use crate::event::ScannedRow;

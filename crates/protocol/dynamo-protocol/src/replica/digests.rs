@@ -1,0 +1,90 @@
+//! What a record adds to the hash tree and to the size of its partition (protocol rule 6).
+
+use alloc::vec::Vec;
+
+use bytes::Bytes;
+use dynamo_merkle::{ItemDigest, SumTree, TreeKey};
+use dynamo_types::Position;
+use dynamo_types::planted::{PlantedBug, planted};
+use dynamo_versioning::Record;
+
+use super::Replica;
+use super::slot::Held;
+use crate::rows::RecordChange;
+
+impl Replica {
+    /// What a record adds to its hash tree.
+    pub(crate) fn digest_of(&self, row: &[u8], record: &Record) -> Option<ItemDigest> {
+        item_digest(&self.partitions.tree_key, row, record)
+    }
+
+    /// How the change of a record affects its partition's hash tree and size, or `None` if it does
+    /// not.
+    pub(super) fn record_change(
+        &self,
+        position: Position,
+        row: &Bytes,
+        before: &Held,
+        after: &Held,
+    ) -> Option<RecordChange> {
+        let [old, new] = [before, after]
+            .map(|held| item_digest(&self.partitions.tree_key, row, &held.stored.record));
+        let sum = SumTree::change(old, new);
+        let records = i8::from(new.is_some()) - i8::from(old.is_some());
+        let [bytes_before, bytes] =
+            [before, after].map(|held| record_bytes(row, &held.stored.record));
+        let bytes = bytes.cast_signed() - bytes_before.cast_signed();
+        // A context that was shortened changes only the size.
+        let changes = old != new || bytes != 0 && !planted(PlantedBug::CutsChangeNoSize);
+        changes.then_some(RecordChange { position, sum, records, bytes })
+    }
+}
+
+/// What a record adds to the hash tree. The row's key stands for its name, and its siblings' dots
+/// stand for its versions (protocol rule 6). An empty record adds nothing.
+pub(super) fn item_digest(key: &TreeKey, row: &[u8], record: &Record) -> Option<ItemDigest> {
+    if record.is_empty() {
+        return None;
+    }
+    let mut dots = Vec::with_capacity(record.siblings().len() * 16);
+    for dot in record.dots() {
+        dots.extend_from_slice(&dot.actor.0.to_be_bytes());
+        dots.extend_from_slice(&dot.counter.to_be_bytes());
+    }
+    Some(ItemDigest::of(key, row, &dots))
+}
+
+/// The size of a record with its name, without the few bytes that only this replica stores.
+pub(super) fn record_bytes(row: &[u8], record: &Record) -> u64 {
+    if record.is_empty() { 0 } else { (row.len() + record.encoded_len()) as u64 }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use alloc::vec;
+    use dynamo_types::{ActorId, RequestId};
+    use dynamo_versioning::{BodyDigest, Content, Dot, DotSet, Hlc, Sibling};
+
+    /// Nodes of two releases compare these digests. If a release computed another digest for the
+    /// same versions, the nodes would exchange all their data again and again. So a change of the
+    /// digest needs a new protocol version, and nodes must keep using the old digest with peers
+    /// that speak the old version.
+    #[test]
+    fn aae_version_skew_a_record_counts_the_same_to_the_bit() {
+        let sibling = |actor, content| Sibling {
+            dot: Dot::new(ActorId(actor), 7),
+            hlc: Hlc(1),
+            content,
+            expires_at: None,
+            request: RequestId(1),
+            digest: BodyDigest(1),
+        };
+        let siblings = vec![sibling(5, Content::Tombstone), sibling(6, Content::Tombstone)];
+        let context = DotSet::from_iter(siblings.iter().map(|sibling| sibling.dot));
+        let record = Record::from_parts(context, Hlc(1), siblings).unwrap();
+        let digest = item_digest(&TreeKey::derive(&[1; 32]), b"row", &record);
+        assert_eq!(digest, Some(ItemDigest(0x99fc_10cb_8287_c8d1_35ab_ed67_cd3b_9e0e)));
+        assert_eq!(item_digest(&TreeKey::derive(&[1; 32]), b"row", &Record::new()), None);
+    }
+}

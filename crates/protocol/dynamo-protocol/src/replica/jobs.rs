@@ -1,0 +1,275 @@
+//! The jobs that wait at a key's slot, and the bounds on them. `turns` applies them.
+
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+
+use dynamo_messages::{OperationId, WriteOutcome};
+use dynamo_types::planted::{PlantedBug, planted};
+use dynamo_types::{
+    Bucket, Durability, Format, Instant, NodeId, ObjectName, Position, RegisterTag, RequestId,
+};
+use dynamo_versioning::{
+    Content, Dot, DotClock, DotSet, ObjectTooLarge, Put, Record, TooManySiblings,
+};
+
+use super::slot::{Place, Slot, SlotKey};
+use super::turns::row_of;
+use super::{Replica, ReplicaEffect};
+use crate::effect::LoadId;
+
+/// Jobs that may wait at one key. A hot key takes one sync for all that wait, so this many take
+/// only a few syncs. If more are waiting, the key is hopelessly overloaded.
+pub(super) const JOBS_PER_SLOT_MAX: usize = 1024;
+
+/// Bytes that a job takes besides its values: slot, name and context. They count so that deletes
+/// and empty values are bounded too.
+const JOB_BYTES: usize = 512;
+
+/// A job for a slot.
+#[derive(Debug, Clone)]
+pub(crate) enum Job {
+    Put(LocalPut),
+    Write(IncomingWrite),
+    /// The intended node has synced this record. The slot removes its hint if that still equals the
+    /// record.
+    HintTaken {
+        intended: NodeId,
+        record: Record,
+    },
+    /// A collection check: which of these versions has this node garbage-collected?
+    Vet {
+        asker: VetFor,
+        dots: Vec<Dot>,
+    },
+    /// Collect the record or shorten its context, if the causally stable set allows it.
+    Collect,
+    /// Drop versions that other members have collected, because this copy is incomplete.
+    DropVersions {
+        dots: Vec<Dot>,
+        reply_to: ReplyTo,
+    },
+    /// Take versions into the dot clock that were replaced before any member had them.
+    Replaced {
+        dots: DotSet,
+        reply_to: ReplyTo,
+    },
+    /// Delete a corrupt row that no other member could replace.
+    DropRotten,
+    /// Delete a corrupt hint for the named node.
+    DropRottenHint(NodeId),
+}
+
+/// A put that this node coordinates and has to mint.
+#[derive(Debug, Clone)]
+pub(crate) struct LocalPut {
+    pub(crate) operation: OperationId,
+    /// The tag of the partition configuration that the coordinator acts on.
+    pub(crate) register: RegisterTag,
+    pub(crate) put: Put,
+    pub(crate) durability: Durability,
+    /// The job does not start after this time.
+    pub(crate) deadline: Instant,
+    pub(crate) siblings_max: usize,
+    /// The format that the stored row may have.
+    pub(crate) format: Format,
+}
+
+/// Versions to merge into a row of this node.
+#[derive(Debug, Clone)]
+pub(crate) struct IncomingWrite {
+    pub(crate) reply_to: ReplyTo,
+    /// The tag of the sender's partition configuration, if the write counts only under that one.
+    pub(crate) register: Option<RegisterTag>,
+    pub(crate) pieces: Vec<Record>,
+    /// For state from an exchange: the clock that the sender had before it read its records
+    /// (protocol rule 4). Every other write may be delayed.
+    pub(crate) state_of: Option<Arc<DotClock>>,
+    /// For a hint: whether it counts towards w.
+    pub(crate) acknowledging: bool,
+    pub(crate) durability: Durability,
+    pub(crate) deadline: Option<Instant>,
+}
+
+impl IncomingWrite {
+    /// A delayed write that is synced, and has no deadline.
+    pub(crate) fn new(reply_to: ReplyTo, pieces: Vec<Record>) -> Self {
+        Self {
+            reply_to,
+            register: None,
+            pieces,
+            state_of: None,
+            acknowledging: false,
+            durability: Durability::Synced,
+            deadline: None,
+        }
+    }
+}
+
+/// Where to report the outcome of a write.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum ReplyTo {
+    /// An operation that this node coordinates.
+    Local(OperationId),
+    /// An operation that another node coordinates.
+    Peer { node: NodeId, operation: OperationId, bucket: Bucket },
+    /// An exchange of state, with the versions that were refused as collected.
+    State { token: u64, collected: Vec<Dot> },
+    /// Nowhere: the write is a repair.
+    Nobody,
+}
+
+/// The operation that sent a collection check.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum VetFor {
+    /// An operation that this node coordinates.
+    Local(OperationId),
+    /// An operation that another node coordinates.
+    Peer { node: NodeId, operation: OperationId },
+}
+
+/// A replica's answer to a collection check.
+#[derive(Debug)]
+pub(crate) enum VetVerdict {
+    /// The versions that the replica has collected.
+    Collected(Vec<Dot>),
+    /// The replica has received some of the versions since, or what replaced them. This is its
+    /// record.
+    Newer(Record),
+    /// The replica cannot tell, because its copy is incomplete.
+    Unsure,
+}
+
+/// Why a put was not minted. Nothing was applied and nothing was sent.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum PutRefusal {
+    /// The key holds too many siblings.
+    TooManySiblings(TooManySiblings),
+    /// The object would take too many bytes.
+    ObjectTooLarge(ObjectTooLarge),
+    /// The request id was used for a different put.
+    RequestIdReused,
+    /// The deadline has passed, the key's queue is full, or this node cannot read the row or has
+    /// forgotten its promises.
+    Overloaded,
+    /// There is no room for more hints.
+    HintsFull,
+    /// The node accepts no more writes.
+    Stopped,
+    /// The partition's configuration has changed since the put began.
+    Stale,
+}
+
+impl Job {
+    /// Bytes that the job holds while it waits: its values, and an estimate for the rest.
+    pub(super) fn held_bytes(&self) -> usize {
+        let values = match self {
+            Self::Put(put) => match &put.put.content {
+                Content::Value { bytes, .. } => bytes.len(),
+                Content::Tombstone => 0,
+            },
+            Self::Write(write) => write.pieces.iter().map(Record::value_bytes).sum(),
+            Self::HintTaken { record, .. } => record.value_bytes(),
+            Self::Vet { .. }
+            | Self::Collect
+            | Self::DropVersions { .. }
+            | Self::Replaced { .. }
+            | Self::DropRotten
+            | Self::DropRottenHint(_) => 0,
+        };
+        values + JOB_BYTES
+    }
+}
+
+impl Replica {
+    /// Passes a job to the slot of its key, for this node's own copy or for a hint.
+    pub(crate) fn submit(&mut self, name: &ObjectName, place: Place, job: Job) {
+        let bytes = job.held_bytes();
+        // A job is accepted at any size if no other one waits. The size of values is checked
+        // elsewhere.
+        let asks = matches!(job, Job::Vet { .. });
+        let full = self.bytes > 0 && self.bytes + bytes > self.bytes_max;
+        if full || (self.stopped && !asks) {
+            return self.refuse(&job, self.stopped);
+        }
+        let mut key = SlotKey { name: name.clone(), place, variant: 0 };
+        if planted(PlantedBug::MergeWithoutSlot) && matches!(job, Job::Write(_)) {
+            self.next_slot_variant += 1;
+            key.variant = self.next_slot_variant;
+        }
+        if let Some(slot) = self.slots.get_mut(&key) {
+            if slot.queue.len() >= JOBS_PER_SLOT_MAX {
+                return self.refuse(&job, false);
+            }
+            self.bytes += bytes;
+            return slot.queue.push_back(job);
+        }
+        self.bytes += bytes;
+        let load = self.next_load();
+        self.loads.insert(load, key.clone());
+        let (column, row) = row_of(name, Position::of_object(name), place);
+        self.slots.insert(key, Slot::loading(load, job));
+        self.effects.push_back(ReplicaEffect::Load { load, column, key: row });
+    }
+
+    /// Refuses the waiting puts of a request. The node that asks whether this replica knows the
+    /// request may then mint its version, so this replica must not make a second one later
+    /// (history 9).
+    pub(crate) fn withdraw(&mut self, name: &ObjectName, request: RequestId) {
+        let of_request = |job: &Job| matches!(job, Job::Put(put) if put.put.request == request);
+        let first = SlotKey { name: name.clone(), place: Place::Own, variant: 0 };
+        let mut withdrawn = Vec::new();
+        for (_, slot) in self.slots.range_mut(first..).take_while(|(key, _)| key.name == *name) {
+            let queue = core::mem::take(&mut slot.queue);
+            let (taken, kept): (Vec<Job>, Vec<Job>) = queue.into_iter().partition(of_request);
+            slot.queue = kept.into();
+            withdrawn.extend(taken);
+        }
+        self.refuse_waiting(withdrawn);
+    }
+
+    /// Refuses jobs that were taken out of a slot's queue, and frees their bytes.
+    pub(super) fn refuse_waiting(&mut self, jobs: impl IntoIterator<Item = Job>) {
+        for job in jobs {
+            self.bytes -= job.held_bytes();
+            self.refuse(&job, false);
+        }
+    }
+
+    pub(super) fn refuse(&mut self, job: &Job, stopped: bool) {
+        self.effects.push_back(match job {
+            Job::Put(put) => ReplicaEffect::Refused {
+                operation: put.operation,
+                refusal: if stopped { PutRefusal::Stopped } else { PutRefusal::Overloaded },
+            },
+            // The hint stays, and the next pass of the handoff finds it.
+            Job::HintTaken { intended, .. } | Job::DropRottenHint(intended) => {
+                ReplicaEffect::HintNotRemoved { intended: *intended }
+            }
+            Job::Vet { asker, .. } => {
+                ReplicaEffect::Vetted { asker: *asker, verdict: VetVerdict::Unsure }
+            }
+            // A stopped node answers this too: the write never reached its disk.
+            Job::Write(IncomingWrite { reply_to, .. })
+            | Job::DropVersions { reply_to, .. }
+            | Job::Replaced { reply_to, .. } => ReplicaEffect::Answer {
+                reply_to: reply_to.clone(),
+                outcome: WriteOutcome::Overloaded,
+            },
+            // A record to collect is tried again with the next causally stable set, and by the
+            // scrub. A corrupt row is tried again when the scrub meets it.
+            Job::Collect | Job::DropRotten => return,
+        });
+    }
+
+    pub(super) fn answer(&mut self, to: impl IntoIterator<Item = ReplyTo>, outcome: WriteOutcome) {
+        for reply_to in to {
+            self.effects.push_back(ReplicaEffect::Answer { reply_to, outcome });
+        }
+    }
+
+    /// A new id for a load. The node's own reads take theirs here too.
+    pub(crate) fn next_load(&mut self) -> LoadId {
+        self.next_load += 1;
+        LoadId(self.next_load)
+    }
+}

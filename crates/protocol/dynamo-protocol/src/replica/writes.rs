@@ -1,0 +1,162 @@
+//! The two ways in which a version enters a record: the coordinator mints it (protocol rule 1), and
+//! every other holder merges it (protocol rules 2 and 4).
+
+use alloc::vec::Vec;
+
+use dynamo_messages::{KnownRequest, WriteOutcome};
+use dynamo_types::planted::{PlantedBug, planted};
+use dynamo_versioning::{
+    Dot, DotClock, apply_put, check_object_size, receive_delayed, receive_state,
+};
+
+use super::collection::collected_of;
+use super::slot::{Held, Place};
+use super::turns::{At, SlotTurn};
+use super::{IncomingWrite, LocalPut, PutRefusal, Replica, ReplicaEffect, ReplyTo};
+use crate::counters::Counters;
+use crate::rows::{Hint, JournalEntry};
+
+impl Replica {
+    pub(super) fn mint(
+        &mut self,
+        At { now, partition, position, place }: At,
+        held: &mut Held,
+        job: LocalPut,
+        turn: &mut SlotTurn,
+    ) {
+        let operation = job.operation;
+        let refused = |refusal| ReplicaEffect::Refused { operation, refusal };
+        if self.is_stale(partition, place, Some(job.register)) {
+            return self.effects.push_back(refused(PutRefusal::Stale));
+        }
+        if now.monotonic >= job.deadline || !self.takes_part(partition, place) {
+            return self.effects.push_back(refused(PutRefusal::Overloaded));
+        }
+        // The client may have its context from a time that this machine was reverted from.
+        self.check_own_dots(partition, &job.put.context);
+        let (request, digest) = (job.put.request, job.put.digest);
+        if let Some(known) = self.retries.find(position, request)
+            && !planted(PlantedBug::RetryMintsAgain)
+        {
+            let record = held.stored.record.clone();
+            return self.effects.push_back(if known.digest == digest {
+                ReplicaEffect::Known { operation, known, record }
+            } else {
+                refused(PutRefusal::RequestIdReused)
+            });
+        }
+        if let Err(too_large) = check_object_size(&held.stored.record, &job.put) {
+            return self.effects.push_back(refused(PutRefusal::ObjectTooLarge(too_large)));
+        }
+        let mint = &mut self.partitions.get_mut(partition).mint;
+        match apply_put(
+            &mut held.stored,
+            mint,
+            &mut self.clock,
+            now.wall,
+            job.put,
+            job.siblings_max,
+        ) {
+            Ok(applied) => {
+                let dot = applied.dot;
+                let until = now.monotonic + self.retry_window;
+                let known = KnownRequest { request, digest, dot };
+                self.retries.remember(now.monotonic, until, position, known);
+                turn.changed = true;
+                let hint = place != Place::Own;
+                held.acknowledging |= hint;
+                if hint && job.format >= Hint::MINTED_FROM {
+                    held.minted.insert(dot);
+                }
+                let entry = JournalEntry { hint, partition, dot, position, request, digest };
+                turn.entries.push(entry);
+                turn.durability = turn.durability.max(job.durability);
+                turn.awaiting.push(ReplyTo::Local(operation));
+                self.effects.push_back(ReplicaEffect::Minted { operation, applied });
+            }
+            Err(too_many) => {
+                self.effects.push_back(refused(PutRefusal::TooManySiblings(too_many)));
+            }
+        }
+    }
+
+    pub(super) fn merge(
+        &mut self,
+        at: At,
+        held: &mut Held,
+        mut job: IncomingWrite,
+        turn: &mut SlotTurn,
+        counters: &mut Counters,
+    ) {
+        let At { now, partition, position, place } = at;
+        // A write that counts under a configuration needs a node that remembers its promises.
+        let unsure = match (job.register, &job.state_of) {
+            (Some(_), _) => !self.takes_part(partition, place),
+            (None, None) => self.defers_delayed(partition, place),
+            (None, Some(_)) => false,
+        };
+        let is_state = job.state_of.is_some() && self.own_partitions.contains(&partition);
+        if !is_state && self.is_stale(partition, place, job.register) {
+            return self.answer([job.reply_to], WriteOutcome::Stale);
+        }
+        if unsure || job.deadline.is_some_and(|deadline| now.monotonic >= deadline) {
+            return self.answer([job.reply_to], WriteOutcome::Overloaded);
+        }
+        let hint = place != Place::Own;
+        if hint {
+            counters.hints_kept += 1;
+            // If a best-effort hint is merged with one that counts towards w, the whole row counts.
+            turn.changed |= job.acknowledging && !held.acknowledging;
+            held.acknowledging |= job.acknowledging;
+        } else {
+            counters.replica_writes += 1;
+        }
+        // A fallback collects nothing, so no version of a hint is refused as collected.
+        let nothing = DotClock::new();
+        let until = now.monotonic + self.retry_window;
+        let mut refused = Vec::new();
+        for piece in &job.pieces {
+            self.clock.observe(piece.hlc_max());
+            self.check_own_dots(partition, piece.context());
+            if !hint && self.is_collectable_here(at, held, piece) {
+                counters.versions_obsolete += piece.siblings().len() as u64;
+                refused.extend(piece.dots());
+                continue;
+            }
+            let own = &*self.partitions.get_mut(partition);
+            let live = &own.clock;
+            let clock = if hint { &nothing } else { own.judges_by() };
+            let collected = collected_of(&held.stored.record, clock, piece.dots().collect());
+            let received = match &job.state_of {
+                Some(sender) => receive_state(&mut held.stored, piece, clock, sender),
+                None => receive_delayed(&mut held.stored, piece, clock),
+            };
+            turn.changed |= received.changed;
+            // A version that arrives after its replacement changes no record. The clock needs its
+            // number all the same, or the key could never be collected (history 47).
+            let is_late = |dot: &Dot| !live.includes(*dot) && held.stored.record.covers(*dot);
+            turn.changed |= !hint
+                && received.obsolete.iter().any(is_late)
+                && !planted(PlantedBug::LateVersionsStayOpen);
+            turn.lost |= !received.lost.is_empty();
+            let is_here = |dot: &Dot| held.stored.record.sibling(*dot).is_some();
+            refused.extend(collected.into_iter().filter(|dot| !is_here(dot)));
+            counters.versions_obsolete += received.obsolete.len() as u64;
+            counters.versions_lost += received.lost.len() as u64;
+            for sibling in piece.siblings() {
+                let (request, digest, dot) = (sibling.request, sibling.digest, sibling.dot);
+                if hint || !live.dots.contains(dot) {
+                    let entry = JournalEntry { hint, partition, dot, position, request, digest };
+                    turn.entries.push(entry);
+                }
+                let known = KnownRequest { request, digest, dot };
+                self.retries.remember(now.monotonic, until, position, known);
+            }
+        }
+        if let ReplyTo::State { collected, .. } = &mut job.reply_to {
+            *collected = refused;
+        }
+        turn.durability = turn.durability.max(job.durability);
+        turn.awaiting.push(job.reply_to);
+    }
+}
