@@ -5,22 +5,20 @@ mod anti_entropy;
 mod background;
 mod buckets;
 mod budget;
-mod changes;
-mod clocks;
+mod cluster_time;
 mod explains;
-mod figures;
 mod formats;
 mod forwarding;
 mod gets;
 mod hints;
-mod leftovers;
 mod links;
 mod lists;
 mod liveness;
 mod membership;
 mod minting;
-mod moves;
 mod operations;
+mod orphans;
+mod plans;
 mod preference;
 mod puts;
 mod reads;
@@ -29,7 +27,9 @@ mod replication;
 mod reports;
 mod routing;
 mod send_windows;
+mod status;
 mod timers;
+mod transfers;
 mod views;
 
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -125,12 +125,12 @@ pub struct Node {
     budget: budget::BackgroundBudget,
     membership: membership::Membership,
     registers: Registers,
-    moves: moves::Moves,
+    transfers: transfers::Transfers,
     /// The offer under way of orphaned data to the nodes that now hold its partition.
-    sweep: Option<leftovers::Sweep>,
-    /// Nodes that have a link and are not members; `is_heard` says which messages they may send.
-    /// Bounded by `STRANGERS_MAX`.
-    strangers: BTreeSet<NodeId>,
+    offer: Option<orphans::Offer>,
+    /// Nodes that have a link and are not members; `accepts` says which messages they may send.
+    /// Bounded by `UNKNOWN_NODES_MAX`.
+    unknown_nodes: BTreeSet<NodeId>,
     detector: liveness::Detector,
     /// Each partition's order of fallbacks, computed when first needed; see `preference`. At most Q
     /// entries.
@@ -139,7 +139,7 @@ pub struct Node {
     zones: Option<Zones>,
     /// Nodes that hold a partition, or shall hold one under the target layout. Any other joining
     /// node is not admitted yet. Computed together with the first fallback order.
-    let_in: Option<BTreeSet<NodeId>>,
+    admitted: Option<BTreeSet<NodeId>>,
     operations: BTreeMap<OperationId, Operation>,
     timers: Timers,
     next_operation: u64,
@@ -184,16 +184,17 @@ impl Node {
             &mut counters,
         );
         let registers = Registers::recover(&config, recovered, &mut counters);
-        let removed = changes::removed(membership.members());
+        let removed = plans::removed(membership.members());
         let involved = registers.involving(config.node);
         let standings = involved.map(|id| (id, registers.standing(id, &removed))).collect();
-        let last_write = clocks::last_write(recovered);
+        let last_write = cluster_time::last_write(recovered);
         // Journal rows carry the cluster's time. This node's own clock may be ahead of it, and would
         // make all of them look old.
         let wall = last_write.map_or(now.wall, |last| last.min(now.wall));
         let started = Now { wall, ..now };
         let replica = Replica::new(&config, recovered, standings, actor, started, &mut counters);
-        let moves = moves::Moves::recover(&config, recovered, now.monotonic, &mut counters);
+        let transfers =
+            transfers::Transfers::recover(&config, recovered, now.monotonic, &mut counters);
         let mut node = Self {
             now,
             time: ClusterTime::UNKNOWN,
@@ -223,13 +224,13 @@ impl Node {
             budget: budget::BackgroundBudget::new(config.background, now.monotonic),
             membership,
             registers,
-            moves,
-            sweep: None,
-            strangers: BTreeSet::new(),
+            transfers,
+            offer: None,
+            unknown_nodes: BTreeSet::new(),
             detector,
             fallback_orders: BTreeMap::new(),
             zones: None,
-            let_in: None,
+            admitted: None,
             operations: BTreeMap::new(),
             timers: Timers::default(),
             next_operation,
@@ -299,7 +300,7 @@ impl Node {
                 } else {
                     let known = self.leaf_scanned(page)
                         || self.page_scanned(page)
-                        || self.leftovers_scanned(page)
+                        || self.orphans_scanned(page)
                         || self.hints_scanned(page);
                     self.counters.messages_refused += u64::from(!known);
                 }
@@ -335,8 +336,8 @@ impl Node {
         self.membership_timeout();
         self.clocks_timeout();
         self.liveness_timeout();
-        self.move_timeout();
-        self.more_moves_timeout();
+        self.transfers_timeout();
+        self.resume_transfers();
         self.settle();
     }
 
@@ -351,7 +352,7 @@ impl Node {
             self.membership.poll_timeout(),
             self.detector.poll_timeout(),
         ];
-        let regular = self.checkpoint_at.min(self.background_at).min(self.moves.poll_timeout());
+        let regular = self.checkpoint_at.min(self.background_at).min(self.transfers.poll_timeout());
         let regular = regular.min(self.ask_clocks_at);
         Some(others.into_iter().flatten().fold(regular, Instant::min))
     }

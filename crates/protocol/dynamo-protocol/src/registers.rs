@@ -249,15 +249,15 @@ impl Registers {
             others,
             members,
             leavers,
-            is_settled: at_rest && removed.is_empty(),
+            knows_all_holders: at_rest && removed.is_empty(),
             role,
             holds: self.is_holder(id, self.here),
-            takes_part: self.takes_part(id),
+            remembers_promises: self.remembers_promises(id),
         }
     }
 
     /// Whether this node remembers its promises about a partition.
-    pub(crate) fn takes_part(&self, id: PartitionId) -> bool {
+    pub(crate) fn remembers_promises(&self, id: PartitionId) -> bool {
         self.acceptors.get(&id).is_none_or(Acceptor::takes_part)
     }
 

@@ -8,18 +8,18 @@ mod checkpoints;
 mod collection;
 mod completeness;
 mod digests;
-mod endings;
 mod hint_space;
 mod jobs;
 mod partition;
-mod places;
 mod recovery;
 mod reports;
 mod retries;
 mod reverted;
+mod roles;
 mod scrub;
 mod slot;
 mod store_batch;
+mod store_results;
 mod turns;
 mod writes;
 
@@ -49,9 +49,11 @@ use slot::{Slot, SlotKey, State};
 use store_batch::{StoreBatch, StoreInFlight};
 
 pub use hint_space::HintCount;
-pub(crate) use jobs::{IncomingWrite, Job, LocalPut, PutRefusal, ReplyTo, VetFor, VetVerdict};
-pub(crate) use places::{Role, Standing};
+pub(crate) use jobs::{
+    CheckOrigin, CheckVerdict, IncomingWrite, Job, LocalPut, PutRefusal, ReplyTo,
+};
 pub(crate) use reports::ReportVerdict;
+pub(crate) use roles::{Role, Standing};
 pub(crate) use scrub::{PAGE_BYTES, PAGE_ROWS};
 pub(crate) use slot::Place;
 
@@ -69,10 +71,10 @@ pub(crate) enum MetaTag {
     /// A partition's configuration and this node's promises, with the number of this store.
     Register(PartitionId, u64),
     /// The target layout, with the number of this store.
-    WantedLayout(u64),
-    /// The deletion of a partition that this node no longer holds, with the partition's `moves` at
+    TargetLayout(u64),
+    /// The deletion of a partition that this node no longer holds, with the partition's `revision` at
     /// that time.
-    Wiped(PartitionId, u64),
+    CopyDeleted(PartitionId, u64),
     /// Nothing.
     Nobody,
 }
@@ -140,7 +142,7 @@ pub(crate) enum ReplicaEffect {
     /// before it makes another version.
     MemoryReverted,
     /// This copy now has everything that another node of the partition had.
-    HasEverythingOf {
+    CaughtUpWith {
         partition: PartitionId,
         member: NodeId,
         /// The tag of the configuration under which the two exchanged.
@@ -148,10 +150,10 @@ pub(crate) enum ReplicaEffect {
     },
     /// All copies that were incomplete at the start are durably recorded as such.
     IncompletenessRecorded,
-    /// Answers [`Job::Vet`].
-    Vetted {
-        asker: VetFor,
-        verdict: VetVerdict,
+    /// Answers [`Job::CheckCollected`].
+    CollectionChecked {
+        asker: CheckOrigin,
+        verdict: CheckVerdict,
     },
 }
 
@@ -164,13 +166,13 @@ pub(crate) struct Replica {
     /// Partitions that this node holds, joins or still has to hand over.
     own_partitions: BTreeSet<PartitionId>,
     /// Other partitions, of which this node may hold orphaned data.
-    leftovers: BTreeSet<PartitionId>,
+    orphaned: BTreeSet<PartitionId>,
     /// Partitions that must be checkpointed at once.
     checkpoint_now: BTreeSet<PartitionId>,
     /// The number of names in all partitions' `dead`.
     dead_count: usize,
     /// Buckets where the last write wins, as far as this node knows.
-    newest_wins: BTreeSet<Bucket>,
+    last_write_wins: BTreeSet<Bucket>,
     /// Partitions that were incomplete at the start, until that is durably recorded.
     unrecorded: BTreeSet<PartitionId>,
     slots: BTreeMap<SlotKey, Slot>,
@@ -220,10 +222,10 @@ impl Replica {
                 config.tree_depth,
             ),
             own_partitions: BTreeSet::new(),
-            leftovers: BTreeSet::new(),
+            orphaned: BTreeSet::new(),
             checkpoint_now: BTreeSet::new(),
             dead_count: 0,
-            newest_wins: BTreeSet::new(),
+            last_write_wins: BTreeSet::new(),
             unrecorded: BTreeSet::new(),
             slots: BTreeMap::new(),
             loads: BTreeMap::new(),
@@ -265,7 +267,7 @@ impl Replica {
 
     /// Stores the turn's writes as one batch. Call it when no effect is left.
     pub(crate) fn flush(&mut self, now: Now) {
-        self.checkpoint_what_cannot_wait();
+        self.checkpoint_urgent();
         if self.batch.is_empty() {
             return;
         }
@@ -321,7 +323,7 @@ impl Replica {
     }
 
     /// The average size of this node's copies in bytes, or 0 if it has none.
-    pub(crate) fn bytes_of_a_partition(&self) -> u64 {
+    pub(crate) fn average_copy_bytes(&self) -> u64 {
         let own = self.own_partitions.iter().filter_map(|id| self.partitions.get(*id));
         let (count, bytes) = own.fold((0, 0), |(count, bytes): (u64, u64), partition| {
             (count + 1, bytes.saturating_add(partition.counted.bytes))

@@ -82,7 +82,7 @@ impl Repairs {
     }
 
     /// The oldest read or store that a session still needs.
-    fn next_wanted(&mut self, work: Work) -> Option<AntiEntropyEffect> {
+    fn next_needed(&mut self, work: Work) -> Option<AntiEntropyEffect> {
         let effects = &mut self.waiting.get_mut(&work)?.effects;
         core::iter::from_fn(|| effects.pop_front()).find(|effect| self.machine.is_awaited(effect))
     }
@@ -97,7 +97,7 @@ impl Repairs {
 impl Node {
     pub(super) fn repair_event(&mut self, event: AntiEntropyEvent) {
         self.tell_repairs(event);
-        self.go_on_with_repairs();
+        self.continue_repairs();
     }
 
     pub(super) fn tell_repairs(&mut self, event: AntiEntropyEvent) {
@@ -106,7 +106,7 @@ impl Node {
 
     pub(super) fn repair_timeout(&mut self) {
         self.repairs.machine.handle_timeout(self.now.monotonic, &self.replica);
-        self.go_on_with_repairs();
+        self.continue_repairs();
     }
 
     /// Tells anti-entropy at the start which partitions this node shares with each member.
@@ -156,7 +156,7 @@ impl Node {
                 }
                 AntiEntropyEffect::Met { partition, with, incomplete, known } => {
                     self.spend(self.work_for(partition), SESSION_UNITS);
-                    self.met(partition, with, incomplete, &known);
+                    self.exchange_began(partition, with, incomplete, &known);
                 }
                 // The hashes differ although the records agree. The scrub checks this node's hash
                 // against the records while none of them changes.
@@ -167,7 +167,7 @@ impl Node {
         }
         for work in [Work::Transfer, Work::Exchange] {
             while self.has_background_room(work)
-                && let Some(effect) = self.repairs.next_wanted(work)
+                && let Some(effect) = self.repairs.next_needed(work)
             {
                 self.read_or_store(work, effect);
             }
@@ -177,7 +177,7 @@ impl Node {
     /// The allowance that pays for a partition's exchanges. It changes only with the partition's
     /// configuration, which ends all sessions, so the effects of a session stay in order.
     fn work_for(&self, partition: PartitionId) -> Work {
-        if self.takes_part_in_move(partition) { Work::Transfer } else { Work::Exchange }
+        if self.takes_part_in_transfer(partition) { Work::Transfer } else { Work::Exchange }
     }
 
     /// Carries out a read or a store that the budget has room for.
@@ -230,8 +230,8 @@ impl Node {
         let count = self.registers.count();
         let positions = leaf.positions(count, partition);
         let from = Bytes::copy_from_slice(&positions.start().0.to_be_bytes());
-        let behind = positions.end().0.checked_add(1);
-        let to = behind.map(|position| Bytes::copy_from_slice(&position.to_be_bytes()));
+        let end = positions.end().0.checked_add(1);
+        let to = end.map(|position| Bytes::copy_from_slice(&position.to_be_bytes()));
         self.scan_leaf(from, LeafScan { read, to, items: Vec::new() });
     }
 
@@ -265,7 +265,7 @@ impl Node {
                 }
                 // A damaged record is missing for every reader. The copy is incomplete until other
                 // members have restored it.
-                None => self.replica.row_rotted(&name, &mut self.counters),
+                None => self.replica.found_corrupt_row(&name, &mut self.counters),
             }
         }
         if end {
@@ -292,16 +292,16 @@ impl Node {
                 Ok(stored) => {
                     // A record that differs may be dead here and already collected there. After a
                     // start, only the scrub would find it otherwise, and much later.
-                    self.replica.met_in_passing(&name, &stored.record, self.now.wall);
+                    self.replica.note_if_collectable(&name, &stored.record, self.now.wall);
                     AntiEntropyEvent::RecordRead { read, record: Some(stored.record) }
                 }
                 Err(_) => {
-                    self.replica.row_rotted(&name, &mut self.counters);
+                    self.replica.found_corrupt_row(&name, &mut self.counters);
                     AntiEntropyEvent::RecordUnreadable { read }
                 }
             },
             LoadedRow::Damaged => {
-                self.replica.row_rotted(&name, &mut self.counters);
+                self.replica.found_corrupt_row(&name, &mut self.counters);
                 AntiEntropyEvent::RecordUnreadable { read }
             }
             LoadedRow::Failed => {

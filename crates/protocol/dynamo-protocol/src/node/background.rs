@@ -30,7 +30,7 @@ impl Node {
     pub(super) fn background_tick(&mut self) {
         self.budget_tick();
         self.review_format();
-        self.tend_send_windows();
+        self.prune_send_windows();
         self.replica.collect_some();
         let now = self.now.monotonic;
         let is_due = now >= self.background.scrub_at || self.replica.scrub_is_urgent();

@@ -215,7 +215,7 @@ impl Node {
         match self.operations.get(&id)? {
             Operation::Get(get) => Some(get.name.bucket.clone()),
             Operation::Put(put) => Some(put.name.bucket.clone()),
-            Operation::Check { intent, .. } | Operation::Minting { intent, .. } => {
+            Operation::RetryCheck { intent, .. } | Operation::Minting { intent, .. } => {
                 Some(intent.name.bucket.clone())
             }
             Operation::Forward { .. }

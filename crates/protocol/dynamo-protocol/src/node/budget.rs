@@ -20,7 +20,7 @@ use crate::effect::StoreId;
 pub(super) const SESSION_UNITS: u32 = 8;
 /// What beginning a reconfiguration costs, in units: four rounds of promises and votes that a
 /// majority syncs, and the exchanges that compare what was not transferred.
-pub(super) const MOVE_UNITS: u32 = 64;
+pub(super) const RECONFIGURATION_UNITS: u32 = 64;
 /// Scanned rows that cost one unit, as much as reading, decoding and sending one record.
 pub(super) const ROWS_PER_UNIT: u64 = 16;
 /// Bytes of a record that cost one more unit.
@@ -108,19 +108,19 @@ impl Node {
         let store_since = self.budget.stores.values().min().copied();
         if self.budget.machine.tick(self.now.monotonic, store_since) {
             self.handoff_event(HandoffEvent::Budget(self.background_share()));
-            self.go_on_with_repairs();
+            self.continue_repairs();
         }
     }
 
     pub(super) fn budget_timeout(&mut self) {
         if self.budget.wake_at.is_some_and(|at| at <= self.now.monotonic) {
             self.budget.wake_at = None;
-            self.go_on_with_repairs();
+            self.continue_repairs();
         }
     }
 
     /// Carries out what anti-entropy asks for, as far as the budget has room.
-    pub(super) fn go_on_with_repairs(&mut self) {
+    pub(super) fn continue_repairs(&mut self) {
         let share = self.background_share();
         if self.budget.told != share {
             self.budget.told = share;

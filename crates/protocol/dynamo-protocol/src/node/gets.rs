@@ -20,7 +20,7 @@ use super::replication::STALE_MAX;
 use super::send_windows::ReplyHeader;
 use super::{NEARLY_IDLE, Node, enough};
 use crate::effect::Lane;
-use crate::replica::{IncomingWrite, Job, Place, ReplyTo, VetFor, VetVerdict};
+use crate::replica::{CheckOrigin, CheckVerdict, IncomingWrite, Job, Place, ReplyTo};
 
 /// What a get is for.
 #[derive(Debug)]
@@ -172,7 +172,7 @@ impl Node {
     /// versions the replica has garbage-collected.
     fn ask_collected(&mut self, id: OperationId, get: &GetOperation, node: NodeId, dots: Vec<Dot>) {
         if node == self.config.node {
-            let job = Job::Vet { asker: VetFor::Local(id), dots };
+            let job = Job::CheckCollected { asker: CheckOrigin::Local(id), dots };
             return self.replica.submit(&get.name, Place::Own, job);
         }
         let asked = AskCollected {
@@ -185,30 +185,34 @@ impl Node {
     }
 
     pub(super) fn ask_collected_received(&mut self, from: NodeId, asked: AskCollected) {
-        let asker = VetFor::Peer { node: from, operation: asked.operation };
+        let asker = CheckOrigin::Peer { node: from, operation: asked.operation };
         // Only a replica has collected anything.
         if !self.registers.is_involved(self.partition_of(&asked.name), self.config.node) {
             self.counters.messages_refused += 1;
-            return self.answer_vet(asker, VetVerdict::Unsure);
+            return self.answer_collection_check(asker, CheckVerdict::Unsure);
         }
-        self.replica.submit(&asked.name, Place::Own, Job::Vet { asker, dots: asked.dots });
+        self.replica.submit(
+            &asked.name,
+            Place::Own,
+            Job::CheckCollected { asker, dots: asked.dots },
+        );
     }
 
     /// Answers a collection check with the versions that were collected here, with the newer record
     /// that this replica has, or with `Unsure`.
-    pub(super) fn answer_vet(&mut self, asker: VetFor, verdict: VetVerdict) {
+    pub(super) fn answer_collection_check(&mut self, asker: CheckOrigin, verdict: CheckVerdict) {
         let outcomes = match verdict {
-            VetVerdict::Collected(dots) => return self.tell_collected(asker, dots),
-            VetVerdict::Newer(record) => pieces(record, u32::MAX),
-            VetVerdict::Unsure => Vec::from([ReadOutcome::Unsure]),
+            CheckVerdict::Collected(dots) => return self.tell_collected(asker, dots),
+            CheckVerdict::Newer(record) => pieces(record, u32::MAX),
+            CheckVerdict::Unsure => Vec::from([ReadOutcome::Unsure]),
         };
         match asker {
-            VetFor::Local(operation) => {
+            CheckOrigin::Local(operation) => {
                 for outcome in outcomes {
                     self.read_answered(operation, self.config.node, outcome, None);
                 }
             }
-            VetFor::Peer { node, operation } => {
+            CheckOrigin::Peer { node, operation } => {
                 let until = self.now.monotonic + self.config.timing.request_timeout;
                 let header = ReplyHeader { operation, known: None, settings_version: 0, queue: 0 };
                 self.send_read_replies((node, Lane::Foreground(0)), header, outcomes, until);
@@ -216,10 +220,12 @@ impl Node {
         }
     }
 
-    fn tell_collected(&mut self, asker: VetFor, dots: Vec<Dot>) {
+    fn tell_collected(&mut self, asker: CheckOrigin, dots: Vec<Dot>) {
         match asker {
-            VetFor::Local(operation) => self.vetted(operation, self.config.node, dots),
-            VetFor::Peer { node, operation } => {
+            CheckOrigin::Local(operation) => {
+                self.collection_check_answered(operation, self.config.node, dots)
+            }
+            CheckOrigin::Peer { node, operation } => {
                 let message = PeerMessage::Collected { operation, dots };
                 self.send(node, Lane::Foreground(0), message);
             }
@@ -227,7 +233,12 @@ impl Node {
     }
 
     /// A replica, which may be this node, answered a collection check.
-    pub(super) fn vetted(&mut self, id: OperationId, from: NodeId, collected: Vec<Dot>) {
+    pub(super) fn collection_check_answered(
+        &mut self,
+        id: OperationId,
+        from: NodeId,
+        collected: Vec<Dot>,
+    ) {
         let now = self.now.monotonic;
         match self.take(id) {
             Some(Operation::Get(mut get)) => {
@@ -359,9 +370,9 @@ impl Node {
                 get.machine.handle(now, GetEvent::Answered { from, outcome });
                 self.drive_get(id, get);
             }
-            Some(Operation::Check { mut machine, intent }) => {
+            Some(Operation::RetryCheck { mut machine, intent }) => {
                 machine.answered(now, from, &outcome, known);
-                self.drive_check(id, machine, intent);
+                self.drive_retry_check(id, machine, intent);
             }
             Some(Operation::Explain(explain)) => {
                 self.explain_event(id, explain, ExplainEvent::Answered { from, outcome });

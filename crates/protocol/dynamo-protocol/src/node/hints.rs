@@ -194,7 +194,7 @@ impl Node {
                 // The nodes that also took this write still have it, and anti-entropy spreads it.
                 // The slot reads the row once more before it removes the hint.
                 None => {
-                    let job = Job::DropRottenHint(target);
+                    let job = Job::DropCorruptHint(target);
                     self.replica.submit(&name, Place::Hint(target), job);
                 }
             }

@@ -13,12 +13,12 @@ use crate::effect::Lane;
 
 /// Nodes that may have a link without being members. Operators add few nodes at once, and only
 /// nodes with a certificate of the cluster's authority get a link.
-const STRANGERS_MAX: usize = 64;
+const UNKNOWN_NODES_MAX: usize = 64;
 
 impl Node {
     pub(super) fn peer_connected(&mut self, node: NodeId) {
         if !self.is_member(node) {
-            return self.stranger_connected(node);
+            return self.unknown_node_connected(node);
         }
         self.health.connected(node, self.now.monotonic);
         // First of all: what follows may make versions that expire.
@@ -33,7 +33,7 @@ impl Node {
         // Either side may know later partition configurations, or a later target layout.
         let groups = self.registers.groups().to_vec();
         self.send(node, Lane::Background, PeerMessage::RegisterGroups { groups });
-        self.send_wanted_layout(node);
+        self.send_target_layout(node);
         for id in self.registers.forgotten() {
             self.ask_registers_of(id);
         }
@@ -41,26 +41,26 @@ impl Node {
 
     /// Gossips with a linked node that is no member. It counts as connected once gossip has made it
     /// a member.
-    fn stranger_connected(&mut self, node: NodeId) {
-        if self.strangers.len() >= STRANGERS_MAX {
+    fn unknown_node_connected(&mut self, node: NodeId) {
+        if self.unknown_nodes.len() >= UNKNOWN_NODES_MAX {
             self.counters.messages_refused += 1;
             return;
         }
-        self.strangers.insert(node);
+        self.unknown_nodes.insert(node);
         self.gossip_event(GossipEvent::Connected(node));
     }
 
     /// Treats linked nodes that have just become members as connected.
-    pub(super) fn greet_strangers(&mut self) {
-        let known = self.strangers.iter().copied().filter(|node| self.is_member(*node));
+    pub(super) fn connect_new_members(&mut self) {
+        let known = self.unknown_nodes.iter().copied().filter(|node| self.is_member(*node));
         for node in known.collect::<Vec<_>>() {
-            self.strangers.remove(&node);
+            self.unknown_nodes.remove(&node);
             self.peer_connected(node);
         }
     }
 
     pub(super) fn peer_lost(&mut self, node: NodeId) {
-        self.strangers.remove(&node);
+        self.unknown_nodes.remove(&node);
         if !self.health.is_connected(node) {
             return;
         }
@@ -79,13 +79,13 @@ impl Node {
 
     /// Whether to accept a message. A removed node may still ask for members and partition
     /// configurations, and offer its data. An unknown node may only announce itself.
-    pub(super) fn is_heard(&self, from: NodeId, message: &PeerMessage) -> bool {
+    pub(super) fn accepts(&self, from: NodeId, message: &PeerMessage) -> bool {
         if self.is_member(from) {
             return true;
         }
         let is_known = self.members().get(from).is_some();
         match message {
-            PeerMessage::Gossip { .. } => is_known || self.strangers.contains(&from),
+            PeerMessage::Gossip { .. } => is_known || self.unknown_nodes.contains(&from),
             // Only a joining node takes the format of a node that it does not know yet.
             PeerMessage::FormatInUse { .. } => {
                 self.status_of(self.config.node) == Some(MemberStatus::Joining)

@@ -194,10 +194,10 @@ impl Node {
             // another bucket. A scan that began with that row again would never get past it if the
             // row alone reached the byte limit.
             Some((position, _)) => {
-                let mut behind = BytesMut::with_capacity(17);
-                behind.put_u128(position.0);
-                behind.put_u8(u8::MAX);
-                behind.freeze()
+                let mut after = BytesMut::with_capacity(17);
+                after.put_u128(position.0);
+                after.put_u8(u8::MAX);
+                after.freeze()
             }
             None => first,
         };
@@ -244,7 +244,7 @@ impl Node {
             complete: !failed
                 && !stuck
                 && self.registers.tag(scan.partition) == scan.register
-                && self.registers.takes_part(scan.partition)
+                && self.registers.remembers_promises(scan.partition)
                 && self.replica.is_complete(scan.partition),
         };
         match asker {

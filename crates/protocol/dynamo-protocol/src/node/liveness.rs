@@ -140,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn periods_that_the_detector_cannot_have_are_bent() {
+    fn impossible_periods_are_clamped() {
         let none = Duration::ZERO;
         let timing = Timing {
             probe_period: none,

@@ -158,7 +158,7 @@ impl Node {
 
     /// Carries out the effects of gossip. Each periodic message comes with digests of the bucket
     /// settings and the partition configurations.
-    fn drive_gossip(&mut self, is_rhythm: bool) {
+    fn drive_gossip(&mut self, is_periodic: bool) {
         while let Some(effect) = self.membership.gossip.poll_effect() {
             match effect {
                 GossipEffect::Send { to, bytes } => {
@@ -168,7 +168,7 @@ impl Node {
                         continue;
                     }
                     self.send(to, Lane::Background, PeerMessage::Gossip { bytes });
-                    if is_rhythm {
+                    if is_periodic {
                         self.tell_format(to);
                         let fingerprint = self.buckets.fingerprint();
                         let message = PeerMessage::BucketsFingerprint { fingerprint };
@@ -194,7 +194,7 @@ impl Node {
         }
         self.save_members();
         self.tell_of_members();
-        self.greet_strangers();
+        self.connect_new_members();
     }
 
     /// This node's entry as its operator configured it. `None` if the members already list it so.
@@ -271,9 +271,9 @@ impl Node {
     /// Stops waiting for a removed node: for its reports, and for its data. The hints for it stay
     /// until a change of their replica set gives them other recipients.
     fn member_removed(&mut self, node: NodeId) {
-        self.moves.restless = true;
+        self.transfers.needs_review = true;
         if self.registers.involving(node).next().is_some() {
-            self.moves.reshare.insert(node);
+            self.transfers.reshare.insert(node);
         }
         self.handoff_event(HandoffEvent::Down(node));
         self.handoff.reroute_at = self.now.monotonic;

@@ -58,17 +58,17 @@ impl Node {
             patience: KNOWN_REQUEST_PATIENCE,
             deadline: intent.deadline,
         };
-        self.drive_check(id, KnownRequestCheck::knowing(plan, known), intent);
+        self.drive_retry_check(id, KnownRequestCheck::knowing(plan, known), intent);
     }
 
-    pub(super) fn drive_check(
+    pub(super) fn drive_retry_check(
         &mut self,
         id: OperationId,
         mut machine: KnownRequestCheck,
         mut intent: PutIntent,
     ) {
         match machine.poll_effect() {
-            None => self.keep(id, Operation::Check { machine, intent }),
+            None => self.keep(id, Operation::RetryCheck { machine, intent }),
             Some(KnownRequestEffect::Unknown) => {
                 self.timers.set(id, None);
                 // Any node may have coordinated an earlier attempt, as a fallback that was cut off.
@@ -110,7 +110,7 @@ impl Node {
         let position = Position::of_object(&intent.name);
         let partition = self.registers.partition_of(position);
         let register = self.registers.tag(partition);
-        let holders = self.holders_at_hand(position, intent.options.strict);
+        let holders = self.available_holders(position, intent.options.strict);
         if let Err(failure) = enough(&holders, intent.needed) {
             return self.refuse(&intent, failure);
         }

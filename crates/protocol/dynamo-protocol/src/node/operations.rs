@@ -108,7 +108,7 @@ pub(super) enum Operation {
     },
     Put(PutOperation),
     /// Asks whether a retried put was made before.
-    Check {
+    RetryCheck {
         machine: KnownRequestCheck,
         intent: PutIntent,
     },
@@ -135,7 +135,7 @@ impl Node {
             Operation::Get(get) => get.machine.poll_timeout(),
             Operation::Minting { intent, .. } => Some(intent.deadline),
             Operation::Put(put) => put.machine.poll_timeout(),
-            Operation::Check { machine, .. } => machine.poll_timeout(),
+            Operation::RetryCheck { machine, .. } => machine.poll_timeout(),
             Operation::Forward { machine, .. } => machine.poll_timeout(),
             Operation::List(list) => list.machine.poll_timeout(),
             Operation::ListQuestion { deadline, .. } => Some(*deadline),
@@ -164,9 +164,9 @@ impl Node {
                 put.machine.handle_timeout(now);
                 self.drive_put(id, put);
             }
-            Some(Operation::Check { mut machine, intent }) => {
+            Some(Operation::RetryCheck { mut machine, intent }) => {
                 machine.handle_timeout(now);
-                self.drive_check(id, machine, intent);
+                self.drive_retry_check(id, machine, intent);
             }
             Some(Operation::Forward { mut machine, origin, mutation, deadline }) => {
                 machine.handle_timeout(now);
@@ -198,9 +198,9 @@ impl Node {
                 put.machine.handle(PutEvent::Lost { node });
                 self.drive_put(id, put);
             }
-            Some(Operation::Check { mut machine, intent }) => {
+            Some(Operation::RetryCheck { mut machine, intent }) => {
                 machine.lost(now, node);
-                self.drive_check(id, machine, intent);
+                self.drive_retry_check(id, machine, intent);
             }
             Some(Operation::Forward { mut machine, origin, mutation, deadline }) => {
                 machine.handle(now, ForwardEvent::Lost { node });

@@ -66,14 +66,14 @@ impl Node {
             return Arc::clone(order);
         }
         // Leaving nodes, and joining nodes that are not admitted yet, stand in for nobody.
-        if self.let_in.is_none() {
-            self.let_in = Some(self.let_in());
+        if self.admitted.is_none() {
+            self.admitted = Some(self.admitted());
         }
-        let let_in = self.let_in.as_ref();
+        let admitted = self.admitted.as_ref();
         let stays = |member: &RingMember| {
             let known = self.members().get(member.node);
             known.is_some_and(|known| match known.status {
-                MemberStatus::Joining => let_in.is_some_and(|nodes| nodes.contains(&member.node)),
+                MemberStatus::Joining => admitted.is_some_and(|nodes| nodes.contains(&member.node)),
                 MemberStatus::Active => true,
                 MemberStatus::Leaving | MemberStatus::Removed => false,
             })
@@ -95,7 +95,7 @@ impl Node {
     /// Forgets all orders of fallbacks, because the members or the target layout have changed.
     pub(super) fn forget_fallbacks(&mut self) {
         self.fallback_orders.clear();
-        self.let_in = None;
+        self.admitted = None;
         if self.zones.is_some() {
             self.zones = Some(self.zones_of_members());
         }
@@ -111,7 +111,7 @@ impl Node {
         let partition = self.registers.partition_of(position);
         let mut candidates = self.ranked(self.registers.holders(partition).into_iter());
         // If this node has forgotten its promises for the partition, its copy does not count.
-        if !self.registers.takes_part(partition) {
+        if !self.registers.remembers_promises(partition) {
             candidates.retain(|node| *node != self.config.node);
         }
         // A replica that runs coordinates by itself, and needs no fallback to do so.
@@ -123,7 +123,7 @@ impl Node {
 
     /// Nodes that could keep a copy now, beginning with the read set: at most N. If copies count by
     /// zone, there are only as many as would count.
-    pub(super) fn holders_at_hand(&mut self, position: Position, strict: bool) -> Vec<NodeId> {
+    pub(super) fn available_holders(&mut self, position: Position, strict: bool) -> Vec<NodeId> {
         let (partition, mut holders) = self.reachable_replicas(position);
         let n = usize::from(self.registers.replication().get());
         if planted(PlantedBug::LoneNodeRefusesPuts) && self.connected_members().is_empty() {
@@ -165,18 +165,20 @@ impl Node {
             return Place::Own;
         }
         let set = self.registers.read_set(partition);
-        let sick: Vec<NodeId> = set.iter().filter(|node| !self.is_healthy(*node)).collect();
+        let unhealthy: Vec<NodeId> = set.iter().filter(|node| !self.is_healthy(*node)).collect();
         if let Some(zones) = &self.zones {
-            if let Some(beside) = sick.iter().find(|member| zones.of(**member) == zones.of(here)) {
+            if let Some(beside) =
+                unhealthy.iter().find(|member| zones.of(**member) == zones.of(here))
+            {
                 return Place::Hint(*beside);
             }
-            for member in &sick {
+            for member in &unhealthy {
                 if self.another_fallback(partition, *member, &[]) == Some(here) {
                     return Place::Hint(*member);
                 }
             }
         }
-        Place::Hint(sick.first().copied().unwrap_or_else(|| set.first()))
+        Place::Hint(unhealthy.first().copied().unwrap_or_else(|| set.first()))
     }
 
     /// Places the copies of a put that this node coordinates. Every reachable replica gets one. For
@@ -189,8 +191,9 @@ impl Node {
             // A member with a fallback in its own zone chooses first. Otherwise another member
             // could take that fallback, where its hint would count for neither zone.
             let fallbacks = self.healthy_fallbacks(partition, members.len());
-            let at_hand: BTreeSet<NodeId> = fallbacks.iter().map(|node| zones.of(*node)).collect();
-            members.sort_by_key(|member| !at_hand.contains(&zones.of(*member)));
+            let available: BTreeSet<NodeId> =
+                fallbacks.iter().map(|node| zones.of(*node)).collect();
+            members.sort_by_key(|member| !available.contains(&zones.of(*member)));
         }
         if planted(PlantedBug::FiveCopiesAtMost) {
             members.truncate(5);

@@ -55,7 +55,7 @@ impl Node {
         };
         let position = Position::of_object(&mutation.name);
         if let Err(failure) =
-            enough(&self.holders_at_hand(position, mutation.options.strict), needed)
+            enough(&self.available_holders(position, mutation.options.strict), needed)
         {
             return self.refuse_put(origin, mutation.retry, needed, failure);
         }

@@ -84,10 +84,10 @@ impl Node {
         let deadline = self.deadline_in(question.remaining_ms);
         let pending = PendingRead { asker: Asker::Peer(from), question, deadline, hints };
         if self.is_read_stale(&pending) {
-            return self.tell_outcomes(pending, vec![ReadOutcome::Stale]);
+            return self.answer_read(pending, vec![ReadOutcome::Stale]);
         }
         if self.reads.len() >= PEER_READS_MAX {
-            return self.tell_outcomes(pending, vec![ReadOutcome::Overloaded]);
+            return self.answer_read(pending, vec![ReadOutcome::Overloaded]);
         }
         self.load(pending);
     }
@@ -121,7 +121,7 @@ impl Node {
             LoadedRow::Damaged => self.counters.rows_damaged += 1,
             LoadedRow::Failed => {
                 self.counters.loads_failed += 1;
-                return self.tell_outcomes(read, vec![ReadOutcome::Overloaded]);
+                return self.answer_read(read, vec![ReadOutcome::Overloaded]);
             }
         }
         hints.intended.remove(0);
@@ -134,7 +134,7 @@ impl Node {
             // Only a replica may say that a key is missing (history 14).
             vec![ReadOutcome::NoHint]
         };
-        self.tell_outcomes(read, outcomes);
+        self.answer_read(read, outcomes);
     }
 
     pub(super) fn read_loaded(&mut self, read: PendingRead, row: LoadedRow) {
@@ -144,7 +144,7 @@ impl Node {
         }
         // The partition configuration may have changed during the read.
         if self.is_read_stale(&read) {
-            return self.tell_outcomes(read, vec![ReadOutcome::Stale]);
+            return self.answer_read(read, vec![ReadOutcome::Stale]);
         }
         if read.hints.is_some() {
             return self.hint_loaded(read, &row);
@@ -168,12 +168,12 @@ impl Node {
             LoadedRow::Found(bytes) => match StoredRecord::decode(&bytes) {
                 Ok(stored) => pieces(stored.record, read.question.value_bytes_max),
                 Err(_) => {
-                    self.replica.row_rotted(&read.question.name, &mut self.counters);
+                    self.replica.found_corrupt_row(&read.question.name, &mut self.counters);
                     vec![ReadOutcome::Unsure]
                 }
             },
             LoadedRow::Damaged => {
-                self.replica.row_rotted(&read.question.name, &mut self.counters);
+                self.replica.found_corrupt_row(&read.question.name, &mut self.counters);
                 vec![ReadOutcome::Unsure]
             }
             LoadedRow::Failed => {
@@ -181,7 +181,7 @@ impl Node {
                 vec![ReadOutcome::Overloaded]
             }
         };
-        self.tell_outcomes(read, outcomes);
+        self.answer_read(read, outcomes);
     }
 
     /// Whether the asker acts under another partition configuration than this node.
@@ -201,11 +201,11 @@ impl Node {
     fn is_complete_for(&self, name: &ObjectName) -> bool {
         let partition = self.partition_of(name);
         let is_outside = !self.registers.is_involved(partition, self.config.node);
-        self.replica.is_complete(partition) && self.registers.takes_part(partition)
+        self.replica.is_complete(partition) && self.registers.remembers_promises(partition)
             || is_outside && planted(PlantedBug::FormerMemberAnswers)
     }
 
-    fn tell_outcomes(&mut self, read: PendingRead, outcomes: Vec<ReadOutcome>) {
+    fn answer_read(&mut self, read: PendingRead, outcomes: Vec<ReadOutcome>) {
         let position = Position::of_object(&read.question.name);
         let known: Option<KnownRequest> =
             read.question.known.and_then(|request| self.replica.known_request(position, request));

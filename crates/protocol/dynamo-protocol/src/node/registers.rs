@@ -13,7 +13,7 @@ use dynamo_repair::anti_entropy::AntiEntropyEvent;
 use dynamo_types::{NodeId, PartitionId, RegisterTag};
 
 use super::Node;
-use super::changes::removed;
+use super::plans::removed;
 use crate::effect::{Lane, StoreWrite};
 use crate::replica::MetaTag;
 use crate::rows;
@@ -48,7 +48,7 @@ impl Node {
     /// A node that has forgotten its promises needs the configuration from a majority of members.
     /// This counts one of them.
     fn told_register(&mut self, id: PartitionId, from: NodeId, register: &Register) {
-        if !self.registers.takes_part(id) {
+        if !self.registers.remembers_promises(id) {
             self.registers.acceptor(id).told(from, register);
             self.drive_acceptor(id);
             self.renew_standing(id);
@@ -136,7 +136,7 @@ impl Node {
             }
             self.drive_acceptor(id);
         } else {
-            self.moves.unsaved.insert(id);
+            self.transfers.unsaved.insert(id);
         }
     }
 
@@ -144,9 +144,9 @@ impl Node {
     fn register_changed(&mut self, id: PartitionId, before: &Register) {
         let after = *self.registers.register(id);
         self.counters.registers_changed += 1;
-        self.moves.restless = true;
-        self.moves.changed.insert(id);
-        self.move_changed(id, before, &after);
+        self.transfers.needs_review = true;
+        self.transfers.changed.insert(id);
+        self.reset_progress(id, before, &after);
         if before.asks_as(&after) {
             return;
         }
@@ -188,14 +188,14 @@ impl Node {
     /// The configuration and everything written under earlier ones is synced.
     fn standing_is_synced(&mut self, id: PartitionId) {
         self.clock_durable(id);
-        self.exchange_for_move(id);
+        self.exchange_for_transfer(id);
         // An incomplete copy could open no session until now.
         self.share_partition(id);
     }
 
     /// This node's disk was set back, so the node has forgotten some of its promises.
     pub(super) fn rolled_back(&mut self, id: PartitionId) {
-        self.moves.restless = true;
+        self.transfers.needs_review = true;
         self.registers.acceptor(id).rolled_back();
         self.drive_acceptor(id);
         self.renew_standing(id);
@@ -240,7 +240,7 @@ impl Node {
     /// Tells anti-entropy which partitions this node shares with which nodes, where that has
     /// changed.
     pub(super) fn reshare(&mut self) {
-        for node in core::mem::take(&mut self.moves.reshare) {
+        for node in core::mem::take(&mut self.transfers.reshare) {
             let shared = self.replica.shared_with(node);
             self.repair_event(AntiEntropyEvent::SharedWith { node, shared });
         }
@@ -250,15 +250,15 @@ impl Node {
     // member.
 
     pub(super) fn registers_fingerprint(&self) -> u128 {
-        let wanted = self.moves.wanted_digest;
-        self.registers.fingerprint().wrapping_add(wanted.rotate_left(1))
+        let target = self.transfers.target_digest;
+        self.registers.fingerprint().wrapping_add(target.rotate_left(1))
     }
 
     pub(super) fn registers_fingerprint_received(&mut self, from: NodeId, fingerprint: u128) {
         if fingerprint != self.registers_fingerprint() {
             let groups = self.registers.groups().to_vec();
             self.send(from, Lane::Background, PeerMessage::RegisterGroups { groups });
-            self.send_wanted_layout(from);
+            self.send_target_layout(from);
         }
     }
 
@@ -270,7 +270,7 @@ impl Node {
         }
         let differ = own.iter().zip(groups).enumerate().filter(|(_, (own, theirs))| own != theirs);
         let groups = differ.fold(0, |set, (place, _)| set | 1 << place);
-        self.send_wanted_layout(from);
+        self.send_target_layout(from);
         if groups != 0 {
             self.send_registers_in(from, groups);
             self.send(from, Lane::Background, PeerMessage::AskRegisterGroups { groups });
@@ -288,7 +288,7 @@ impl Node {
     /// Sends new partition configurations to all members at once, so that a reconfiguration is
     /// known everywhere within a moment.
     pub(super) fn pass_on_registers(&mut self) {
-        let changed = core::mem::take(&mut self.moves.changed);
+        let changed = core::mem::take(&mut self.transfers.changed);
         let here = self.config.node;
         let told: Vec<(PartitionId, Bytes)> = changed
             .into_iter()
@@ -319,6 +319,7 @@ impl Node {
         let others: BTreeSet<NodeId> =
             register.current.iter().filter(|node| *node != self.config.node).collect();
         let needed = register.majority().saturating_sub(1).min(others.len());
-        !register.current.contains(self.config.node) || self.replica.met_of(id, &others) >= needed
+        !register.current.contains(self.config.node)
+            || self.replica.rollback_checks(id, &others) >= needed
     }
 }

@@ -216,7 +216,7 @@ impl Node {
     pub(super) fn write_reply_received(&mut self, from: NodeId, reply: ReplicaWriteReply) {
         self.piece_answered(from, reply.operation);
         if self.hint_answered(reply.operation, from, reply.outcome)
-            || self.leftover_answered(reply.operation, from, reply.outcome)
+            || self.offer_answered(reply.operation, from, reply.outcome)
         {
             return;
         }

@@ -48,7 +48,7 @@ pub(super) struct Reports {
 struct Storing {
     reports: Vec<ClockReport>,
     /// Whether no report of the message was refused. Only then is the message confirmed.
-    all_met: bool,
+    all_accepted: bool,
 }
 
 impl Node {
@@ -86,7 +86,7 @@ impl Node {
     /// may have been lost.
     fn ask_known_checkpoints(&mut self) {
         for node in self.connected_members() {
-            for wanted in self.replica.not_met(node).chunks(REPORTS_PER_MESSAGE) {
+            for wanted in self.replica.unchecked_with(node).chunks(REPORTS_PER_MESSAGE) {
                 let (known, wanted) = (Vec::new(), wanted.to_vec());
                 self.send(node, Lane::Bulk, PeerMessage::KnownCheckpoints { known, wanted });
             }
@@ -164,12 +164,12 @@ impl Node {
         wanted: Vec<PartitionId>,
     ) {
         let shared = |id: &PartitionId| self.is_shared(*id, from);
-        let (wanted, strange): (Vec<_>, Vec<_>) = wanted.into_iter().partition(shared);
-        self.counters.messages_refused += strange.len() as u64;
+        let (wanted, unshared): (Vec<_>, Vec<_>) = wanted.into_iter().partition(shared);
+        self.counters.messages_refused += unshared.len() as u64;
         self.tell_known_checkpoints(from, &wanted);
         for (id, checkpoints) in known {
             if self.is_shared(id, from) {
-                self.known_by(from, id, &checkpoints);
+                self.note_known_by(from, id, &checkpoints);
             } else {
                 self.counters.messages_refused += 1;
             }
@@ -177,7 +177,7 @@ impl Node {
     }
 
     /// Another member begins an exchange with this node.
-    pub(super) fn met(
+    pub(super) fn exchange_began(
         &mut self,
         id: PartitionId,
         with: NodeId,
@@ -186,8 +186,8 @@ impl Node {
     ) {
         let here = self.config.node;
         let by = known.iter().find(|known| known.member == here);
-        self.known_by(with, id, by.map_or(&[], |by| &by.checkpoints));
-        self.replica.met(id, with, incomplete, known);
+        self.note_known_by(with, id, by.map_or(&[], |by| &by.checkpoints));
+        self.replica.exchange_began(id, with, incomplete, known);
         if incomplete {
             // The reports of an incomplete member no longer count, not even those that are being
             // stored.
@@ -198,8 +198,8 @@ impl Node {
         }
     }
 
-    fn known_by(&mut self, from: NodeId, id: PartitionId, checkpoints: &[CheckpointName]) {
-        if self.replica.known_by(id, from, checkpoints, &mut self.counters) {
+    fn note_known_by(&mut self, from: NodeId, id: PartitionId, checkpoints: &[CheckpointName]) {
+        if self.replica.note_known_by(id, from, checkpoints, &mut self.counters) {
             // The member may have refused the reports under way, because they did not show that
             // this node knows these checkpoints.
             self.reports.sent.retain(|_, (to, _)| *to != from);
@@ -224,31 +224,31 @@ impl Node {
         if self.reports.storing.len() >= STORING_MAX {
             return;
         }
-        let (mut news, mut not_met, mut of_others) = (Vec::new(), Vec::new(), 0);
+        let (mut news, mut unchecked, mut stale) = (Vec::new(), Vec::new(), 0);
         for report in reports {
             let id = report.partition;
             if !self.is_shared(id, from) {
                 self.counters.messages_refused += 1;
                 continue;
             }
-            if !self.replica.goes_by(id, report.register) {
+            if !self.replica.acts_on(id, report.register) {
                 // The two nodes know different configurations of the partition. The sender repeats
                 // the report until they agree.
-                of_others += 1;
+                stale += 1;
                 continue;
             }
             match self.replica.judge_report(from, &report) {
                 ReportVerdict::News => news.push(report),
                 ReportVerdict::Overtaken => self.counters.reports_overtaken += 1,
-                ReportVerdict::NotMet => not_met.push(id),
+                ReportVerdict::Unchecked => unchecked.push(id),
             }
         }
-        let all_met = not_met.is_empty() && of_others == 0;
-        if !not_met.is_empty() {
-            self.tell_known_checkpoints(from, &not_met);
+        let all_accepted = unchecked.is_empty() && stale == 0;
+        if !unchecked.is_empty() {
+            self.tell_known_checkpoints(from, &unchecked);
         }
         if news.is_empty() {
-            if all_met {
+            if all_accepted {
                 self.send(from, Lane::Bulk, PeerMessage::ClockReportsStored { number });
             }
             return;
@@ -258,13 +258,13 @@ impl Node {
             stored.row(report.partition, from)
         });
         let writes = rows.collect();
-        self.reports.storing.insert((from, number), Storing { reports: news, all_met });
+        self.reports.storing.insert((from, number), Storing { reports: news, all_accepted });
         self.replica.store_meta(writes, MetaTag::ReportsFrom(from, number));
     }
 
     /// The disk has synced or refused a member's reports.
     pub(super) fn reports_stored(&mut self, from: NodeId, number: u64, stored: bool) {
-        let Some(Storing { reports, all_met }) = self.reports.storing.remove(&(from, number))
+        let Some(Storing { reports, all_accepted }) = self.reports.storing.remove(&(from, number))
         else {
             return;
         };
@@ -274,7 +274,7 @@ impl Node {
         for report in reports {
             self.replica.take_report(report.partition, report.register, from, report.dots);
         }
-        if all_met {
+        if all_accepted {
             self.send(from, Lane::Bulk, PeerMessage::ClockReportsStored { number });
         }
     }

@@ -21,7 +21,7 @@ impl Node {
                 | Request::List { .. }
                 | Request::Explain { .. }
         );
-        if self.requests >= self.config.requests_max || is_data && self.turns_clients_away() {
+        if self.requests >= self.config.requests_max || is_data && self.refuses_clients() {
             self.counters.requests_refused_overload += 1;
             let reply = Reply::Failed(Failure::Overloaded { retry_after_ms: 1_000 });
             return self.effects.push_back(Effect::Reply { client, reply });
@@ -58,7 +58,7 @@ impl Node {
     }
 
     pub(super) fn received(&mut self, from: NodeId, message: PeerMessage) {
-        if !self.is_heard(from, &message) {
+        if !self.accepts(from, &message) {
             self.counters.messages_refused += 1;
             return;
         }
@@ -96,7 +96,9 @@ impl Node {
             PeerMessage::BucketGroups { groups } => self.bucket_groups_received(from, &groups),
             PeerMessage::AskBucketGroups { groups } => self.send_buckets_in(from, groups),
             PeerMessage::AskCollected(asked) => self.ask_collected_received(from, asked),
-            PeerMessage::Collected { operation, dots } => self.vetted(operation, from, dots),
+            PeerMessage::Collected { operation, dots } => {
+                self.collection_check_answered(operation, from, dots)
+            }
             PeerMessage::ClockReports { number, reports } => {
                 self.reports_received(from, number, reports);
             }
@@ -110,7 +112,7 @@ impl Node {
             }
             PeerMessage::RegisterGroups { groups } => self.register_groups_received(from, &groups),
             PeerMessage::AskRegisterGroups { groups } => self.send_registers_in(from, groups),
-            PeerMessage::WantedLayout { bytes } => self.wanted_layout_received(&bytes),
+            PeerMessage::WantedLayout { bytes } => self.target_layout_received(&bytes),
             PeerMessage::RegisterRequest { partition, bytes } => {
                 self.register_request_received(from, partition, &bytes);
             }
@@ -118,7 +120,7 @@ impl Node {
                 self.register_answer_received(from, partition, &bytes);
             }
             PeerMessage::MoveProgress { partition, register, exchanged, compared } => {
-                self.move_progress_received(from, partition, register, &exchanged, &compared);
+                self.progress_received(from, partition, register, &exchanged, &compared);
             }
             // The shell handles these, unless their sender is no member.
             PeerMessage::AskFigures { .. } | PeerMessage::Figures { .. } => {
@@ -183,20 +185,22 @@ impl Node {
                 // Peers can compare this copy only after the scrub has rebuilt its hash tree;
                 // `background` resets it once more then.
                 ReplicaEffect::BecameIncomplete { partition } => {
-                    self.lost_everything_of(partition);
+                    self.forget_progress(partition);
                     self.repair_event(AntiEntropyEvent::Reset { partition });
                 }
                 ReplicaEffect::RolledBack { partition } => self.rolled_back(partition),
                 ReplicaEffect::MemoryReverted => self.effects.push_back(Effect::EndProcess),
-                ReplicaEffect::HasEverythingOf { partition, member, tag } => {
+                ReplicaEffect::CaughtUpWith { partition, member, tag } => {
                     if tag == Some(self.registers.tag(partition)) {
-                        self.has_everything_of(partition, member);
+                        self.caught_up_with(partition, member);
                     }
                 }
                 ReplicaEffect::IncompletenessRecorded => {
                     self.effects.push_back(Effect::IncompletenessRecorded);
                 }
-                ReplicaEffect::Vetted { asker, verdict } => self.answer_vet(asker, verdict),
+                ReplicaEffect::CollectionChecked { asker, verdict } => {
+                    self.answer_collection_check(asker, verdict)
+                }
             }
         }
     }
@@ -210,8 +214,8 @@ impl Node {
             MetaTag::ReportsFrom(node, number) => self.reports_stored(node, number, stored),
             MetaTag::Members => self.members_saved(stored),
             MetaTag::Register(id, number) => self.register_stored(id, number, stored),
-            MetaTag::WantedLayout(number) => self.wanted_layout_stored(number, stored),
-            MetaTag::Wiped(id, moves) => self.partition_wiped(id, moves, stored),
+            MetaTag::TargetLayout(number) => self.target_layout_stored(number, stored),
+            MetaTag::CopyDeleted(id, revision) => self.orphans_deleted(id, revision, stored),
             // This node does not confirm settings that its disk refused. If too few members
             // confirm, the request reports an unknown outcome at its deadline.
             MetaTag::BucketSet(_) | MetaTag::BucketsFrom(..) | MetaTag::Nobody => {}

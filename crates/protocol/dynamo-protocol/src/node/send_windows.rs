@@ -177,7 +177,7 @@ impl Node {
     }
 
     /// Drops pieces that nobody needs any more, and goes on where answers were lost.
-    pub(super) fn tend_send_windows(&mut self) {
+    pub(super) fn prune_send_windows(&mut self) {
         let now = self.now.monotonic;
         let SendWindows(mut windows) = core::mem::take(&mut self.send_windows);
         for window in windows.values_mut() {
@@ -186,7 +186,7 @@ impl Node {
                 Some(until) => now < until,
                 None => {
                     self.handoff.awaits(*operation)
-                        || self.sweep.as_ref().is_some_and(|sweep| sweep.awaits(*operation))
+                        || self.offer.as_ref().is_some_and(|offer| offer.awaits(*operation))
                 }
             });
         }

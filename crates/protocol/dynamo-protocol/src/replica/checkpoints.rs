@@ -55,7 +55,7 @@ impl Replica {
     }
 
     /// Checkpoints partitions that became incomplete or complete: a crash must not undo that.
-    pub(super) fn checkpoint_what_cannot_wait(&mut self) {
+    pub(super) fn checkpoint_urgent(&mut self) {
         if self.stopped {
             return;
         }

@@ -9,9 +9,9 @@ use dynamo_versioning::{
     Dot, DotClock, DotSet, Record, Sibling, collectable, drop_refused, replace_lost, shrink,
 };
 
-use super::slot::Held;
+use super::slot::RowContent;
 use super::turns::{At, SlotTurn};
-use super::{Job, Place, Replica, ReplicaEffect, ReplyTo, VetFor, VetVerdict};
+use super::{CheckOrigin, CheckVerdict, Job, Place, Replica, ReplicaEffect, ReplyTo};
 use crate::counters::Counters;
 use crate::rows::JournalEntry;
 
@@ -25,8 +25,8 @@ impl Replica {
     /// Takes in how a bucket reconciles concurrent versions.
     pub(crate) fn reconciles_by(&mut self, bucket: &Bucket, reconciliation: Reconciliation) {
         match reconciliation {
-            Reconciliation::LastWriteWins => self.newest_wins.insert(bucket.clone()),
-            Reconciliation::Siblings => self.newest_wins.remove(bucket),
+            Reconciliation::LastWriteWins => self.last_write_wins.insert(bucket.clone()),
+            Reconciliation::Siblings => self.last_write_wins.remove(bucket),
         };
     }
 
@@ -35,7 +35,7 @@ impl Replica {
     fn is_deleted(&self, name: &ObjectName, record: &Record) -> bool {
         record.siblings().iter().all(Sibling::is_tombstone)
             || record.newest().is_some_and(Sibling::is_tombstone)
-                && self.newest_wins.contains(&name.bucket)
+                && self.last_write_wins.contains(&name.bucket)
     }
 
     /// Remembers a changed record if it is deleted, and forgets it if not.
@@ -45,7 +45,7 @@ impl Replica {
         if dead && self.dead_count < DEAD_MAX {
             let is_new = partition.dead.insert(name.clone());
             self.dead_count += usize::from(is_new);
-            if is_new && !partition.cut.is_empty() {
+            if is_new && !partition.stable.is_empty() {
                 // If the record came late, the causally stable set may cover it already.
                 partition.try_dead(name);
             }
@@ -56,7 +56,12 @@ impl Replica {
 
     /// Remembers a record that the scrub or an exchange has read, if it may be possible to collect
     /// or shorten it.
-    pub(crate) fn met_in_passing(&mut self, name: &ObjectName, record: &Record, wall: WallTime) {
+    pub(crate) fn note_if_collectable(
+        &mut self,
+        name: &ObjectName,
+        record: &Record,
+        wall: WallTime,
+    ) {
         let over = record.siblings().iter().all(|s| s.is_tombstone() || s.is_expired(wall))
             || self.is_deleted(name, record);
         if !over && !is_wasteful(record) {
@@ -102,11 +107,11 @@ impl Replica {
         &mut self,
         at: At,
         name: &ObjectName,
-        held: &mut Held,
+        held: &mut RowContent,
         turn: &mut SlotTurn,
         counters: &mut Counters,
     ) {
-        let newest_wins = self.newest_wins.contains(&name.bucket);
+        let last_write_wins = self.last_write_wins.contains(&name.bucket);
         let partition = self.partitions.get_mut(at.partition);
         if held.stored.record.is_empty() {
             self.dead_count -= usize::from(partition.dead.remove(name));
@@ -116,13 +121,14 @@ impl Replica {
             return;
         }
         let before = held.stored.record.context().clone();
-        if collectable(&held.stored.record, self.expired_by, &partition.cut) {
+        if collectable(&held.stored.record, self.expired_by, &partition.stable) {
             counters.records_collected += 1;
-            *held = Held::default();
-        } else if newest_wins
+            *held = RowContent::default();
+        } else if last_write_wins
             && partition.standing.holds
             && !planted(PlantedBug::LostValuesStay)
-            && let Some(dot) = replace_lost(&mut held.stored, &mut partition.mint, &partition.cut)
+            && let Some(dot) =
+                replace_lost(&mut held.stored, &mut partition.mint, &partition.stable)
         {
             // The record is collected once all members have this version (history 42).
             let delete = held.stored.record.sibling(dot).expect("it was just minted");
@@ -131,7 +137,7 @@ impl Replica {
             let entry = JournalEntry { hint: false, partition, dot, position, request, digest };
             return turn.minted(entry);
         } else if is_wasteful(&held.stored.record)
-            && shrink(&mut held.stored.record, &partition.cut)
+            && shrink(&mut held.stored.record, &partition.stable)
         {
             counters.contexts_cut += 1;
             self.dead_count -= usize::from(partition.dead.remove(name));
@@ -166,17 +172,23 @@ impl Replica {
     /// read in progress could show an old version beside the newer one that replaced it. An
     /// incomplete copy cannot tell, because it has forgotten what it collected. Its answers to
     /// reads do not count either.
-    pub(super) fn vet(&mut self, id: PartitionId, record: &Record, asker: VetFor, dots: Vec<Dot>) {
+    pub(super) fn check_collected(
+        &mut self,
+        id: PartitionId,
+        record: &Record,
+        asker: CheckOrigin,
+        dots: Vec<Dot>,
+    ) {
         let is_complete = self.is_complete(id);
         let partition = self.partitions.get_mut(id);
         let verdict = if !is_complete {
-            VetVerdict::Unsure
+            CheckVerdict::Unsure
         } else if dots.iter().any(|dot| record.covers(*dot)) {
-            VetVerdict::Newer(record.clone())
+            CheckVerdict::Newer(record.clone())
         } else {
-            VetVerdict::Collected(collected_of(record, &partition.clock, dots))
+            CheckVerdict::Collected(collected_of(record, &partition.clock, dots))
         };
-        self.effects.push_back(ReplicaEffect::Vetted { asker, verdict });
+        self.effects.push_back(ReplicaEffect::CollectionChecked { asker, verdict });
     }
 
     /// Drops versions that another member has collected, as if they had never arrived. If this copy
@@ -185,7 +197,7 @@ impl Replica {
     pub(super) fn drop_versions(
         &mut self,
         at: At,
-        held: &mut Held,
+        held: &mut RowContent,
         dots: Vec<Dot>,
         turn: &mut SlotTurn,
     ) {
@@ -199,14 +211,19 @@ impl Replica {
 
     /// Whether an incoming version would be collected at once. If so, it is acknowledged but not
     /// stored, and does not count as a difference (history 15).
-    pub(super) fn is_collectable_here(&mut self, at: At, held: &Held, piece: &Record) -> bool {
+    pub(super) fn is_collectable_here(
+        &mut self,
+        at: At,
+        held: &RowContent,
+        piece: &Record,
+    ) -> bool {
         let partition = self.partitions.get_mut(at.partition);
         held.stored.record.is_empty()
             && partition.is_complete()
             && !piece.is_empty()
             // Otherwise this copy has lost the version.
             && piece.dots().all(|dot| partition.clock.horizon.contains(dot))
-            && collectable(piece, self.expired_by, &partition.cut)
+            && collectable(piece, self.expired_by, &partition.stable)
     }
 }
 

@@ -40,11 +40,16 @@ impl Replica {
 
     /// Makes this node's copy incomplete, because it may lack acknowledged writes.
     pub(crate) fn become_incomplete(&mut self, id: PartitionId, counters: &mut Counters) {
-        self.stop_counting(id, Doubt::Rows, counters);
+        self.become_incomplete_for(id, Doubt::Rows, counters);
     }
 
     /// Makes this node's copy incomplete for the given reason.
-    pub(super) fn stop_counting(&mut self, id: PartitionId, doubt: Doubt, counters: &mut Counters) {
+    pub(super) fn become_incomplete_for(
+        &mut self,
+        id: PartitionId,
+        doubt: Doubt,
+        counters: &mut Counters,
+    ) {
         if !self.own_partitions.contains(&id) || planted(PlantedBug::DamageLeavesComplete) {
             return;
         }
@@ -56,14 +61,14 @@ impl Replica {
 
     /// Handles a corrupt row of this node's own copy. The copy is incomplete until the other
     /// members have sent what they hold of it.
-    pub(crate) fn row_rotted(&mut self, name: &ObjectName, counters: &mut Counters) {
+    pub(crate) fn found_corrupt_row(&mut self, name: &ObjectName, counters: &mut Counters) {
         counters.rows_damaged += 1;
         let id = self.partitions.count.partition_of(Position::of_object(name));
         let partition = self.partitions.get_mut(id);
         partition.mint.raise_floor();
         // If this row is known to be corrupt, its repair has begun. To begin again each time that
         // the row is read would never end.
-        if partition.rotten.insert(name.clone()) {
+        if partition.corrupt.insert(name.clone()) {
             self.become_incomplete(id, counters);
         }
     }
@@ -72,8 +77,8 @@ impl Replica {
         self.checkpoint_now.insert(id);
         // No other member has what these rows held. Otherwise the exchanges would have replaced
         // them.
-        for name in self.partitions.get_mut(id).rotten.clone() {
-            self.submit(&name, Place::Own, Job::DropRotten);
+        for name in self.partitions.get_mut(id).corrupt.clone() {
+            self.submit(&name, Place::Own, Job::DropCorrupt);
         }
     }
 

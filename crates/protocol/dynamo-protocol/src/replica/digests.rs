@@ -9,7 +9,7 @@ use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_versioning::Record;
 
 use super::Replica;
-use super::slot::Held;
+use super::slot::RowContent;
 use crate::rows::RecordChange;
 
 impl Replica {
@@ -24,8 +24,8 @@ impl Replica {
         &self,
         position: Position,
         row: &Bytes,
-        before: &Held,
-        after: &Held,
+        before: &RowContent,
+        after: &RowContent,
     ) -> Option<RecordChange> {
         let [old, new] = [before, after]
             .map(|held| item_digest(&self.partitions.tree_key, row, &held.stored.record));
@@ -71,7 +71,7 @@ mod tests {
     /// digest needs a new protocol version, and nodes must keep using the old digest with peers
     /// that speak the old version.
     #[test]
-    fn aae_version_skew_a_record_counts_the_same_to_the_bit() {
+    fn aae_version_skew_the_digest_of_a_record_never_changes() {
         let sibling = |actor, content| Sibling {
             dot: Dot::new(ActorId(actor), 7),
             hlc: Hlc(1),

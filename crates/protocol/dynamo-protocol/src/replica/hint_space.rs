@@ -91,7 +91,7 @@ mod tests {
     }
 
     #[test]
-    fn courtesies_give_way_before_what_counts() {
+    fn best_effort_hints_are_refused_before_acknowledging_ones() {
         let mut space = HintSpace::new(BTreeMap::new(), 100);
         space.apply(change(None, Some(45)));
         assert!(space.admits(5, false) && !space.admits(6, false));
@@ -99,7 +99,7 @@ mod tests {
     }
 
     #[test]
-    fn rows_that_rotted_leave_no_bytes_behind_the_last_row() {
+    fn bytes_of_corrupt_rows_are_freed_with_the_last_hint() {
         let mut space = HintSpace::new(BTreeMap::new(), 100);
         space.apply(change(None, Some(45)));
         space.apply(change(None, Some(30)));

@@ -37,8 +37,8 @@ pub(crate) enum Job {
         record: Record,
     },
     /// A collection check: which of these versions has this node garbage-collected?
-    Vet {
-        asker: VetFor,
+    CheckCollected {
+        asker: CheckOrigin,
         dots: Vec<Dot>,
     },
     /// Collect the record or shorten its context, if the causally stable set allows it.
@@ -54,9 +54,9 @@ pub(crate) enum Job {
         reply_to: ReplyTo,
     },
     /// Delete a corrupt row that no other member could replace.
-    DropRotten,
+    DropCorrupt,
     /// Delete a corrupt hint for the named node.
-    DropRottenHint(NodeId),
+    DropCorruptHint(NodeId),
 }
 
 /// A put that this node coordinates and has to mint.
@@ -120,7 +120,7 @@ pub(crate) enum ReplyTo {
 
 /// The operation that sent a collection check.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum VetFor {
+pub(crate) enum CheckOrigin {
     /// An operation that this node coordinates.
     Local(OperationId),
     /// An operation that another node coordinates.
@@ -129,7 +129,7 @@ pub(crate) enum VetFor {
 
 /// A replica's answer to a collection check.
 #[derive(Debug)]
-pub(crate) enum VetVerdict {
+pub(crate) enum CheckVerdict {
     /// The versions that the replica has collected.
     Collected(Vec<Dot>),
     /// The replica has received some of the versions since, or what replaced them. This is its
@@ -169,12 +169,12 @@ impl Job {
             },
             Self::Write(write) => write.pieces.iter().map(Record::value_bytes).sum(),
             Self::HintTaken { record, .. } => record.value_bytes(),
-            Self::Vet { .. }
+            Self::CheckCollected { .. }
             | Self::Collect
             | Self::DropVersions { .. }
             | Self::Replaced { .. }
-            | Self::DropRotten
-            | Self::DropRottenHint(_) => 0,
+            | Self::DropCorrupt
+            | Self::DropCorruptHint(_) => 0,
         };
         values + JOB_BYTES
     }
@@ -186,7 +186,7 @@ impl Replica {
         let bytes = job.held_bytes();
         // A job is accepted at any size if no other one waits. The size of values is checked
         // elsewhere.
-        let asks = matches!(job, Job::Vet { .. });
+        let asks = matches!(job, Job::CheckCollected { .. });
         let full = self.bytes > 0 && self.bytes + bytes > self.bytes_max;
         if full || (self.stopped && !asks) {
             return self.refuse(&job, self.stopped);
@@ -242,11 +242,11 @@ impl Replica {
                 refusal: if stopped { PutRefusal::Stopped } else { PutRefusal::Overloaded },
             },
             // The hint stays, and the next pass of the handoff finds it.
-            Job::HintTaken { intended, .. } | Job::DropRottenHint(intended) => {
+            Job::HintTaken { intended, .. } | Job::DropCorruptHint(intended) => {
                 ReplicaEffect::HintNotRemoved { intended: *intended }
             }
-            Job::Vet { asker, .. } => {
-                ReplicaEffect::Vetted { asker: *asker, verdict: VetVerdict::Unsure }
+            Job::CheckCollected { asker, .. } => {
+                ReplicaEffect::CollectionChecked { asker: *asker, verdict: CheckVerdict::Unsure }
             }
             // A stopped node answers this too: the write never reached its disk.
             Job::Write(IncomingWrite { reply_to, .. })
@@ -257,7 +257,7 @@ impl Replica {
             },
             // A record to collect is tried again with the next causally stable set, and by the
             // scrub. A corrupt row is tried again when the scrub meets it.
-            Job::Collect | Job::DropRotten => return,
+            Job::Collect | Job::DropCorrupt => return,
         });
     }
 

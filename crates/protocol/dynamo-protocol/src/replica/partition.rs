@@ -9,7 +9,7 @@ use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_types::{ActorId, CheckpointName, NodeId, ObjectName, PartitionCount, PartitionId};
 use dynamo_versioning::{DotClock, DotMint, DotSet};
 
-use super::places::{Role, Standing};
+use super::roles::{Role, Standing};
 use crate::rows::{Checkpoint, RecordChange, Report};
 
 /// The state of a partition. A node that holds hints of a partition has one too, for the mint.
@@ -19,7 +19,7 @@ pub(super) struct Partition {
     pub(super) clock: DotClock,
     pub(super) tree: SumTree,
     /// The size of this node's copy, on which the plans of transfers rely.
-    pub(super) counted: Counted,
+    pub(super) counted: CopySize,
     /// The scrub's new count, while it makes one.
     pub(super) recount: Option<Recount>,
     /// Whether something has changed since the last checkpoint.
@@ -35,9 +35,9 @@ pub(super) struct Partition {
     pub(super) adopted: Vec<CheckpointName>,
     /// The checkpoints by which each other member has said that it knows this node. This disk has
     /// taken all of them.
-    pub(super) met: BTreeMap<NodeId, Vec<CheckpointName>>,
+    pub(super) known_by: BTreeMap<NodeId, Vec<CheckpointName>>,
     /// The causally stable set: the dots that all members have durably incorporated.
-    pub(super) cut: DotSet,
+    pub(super) stable: DotSet,
     /// Deleted records, as far as this process has seen them. `DEAD_MAX` bounds them over all
     /// partitions, and the scrub finds the others later.
     pub(super) dead: BTreeSet<ObjectName>,
@@ -54,17 +54,17 @@ pub(super) struct Partition {
     /// How often this process has found that the copy may have lost rows.
     pub(super) row_losses: u64,
     /// Corrupt rows that no store has replaced yet.
-    pub(super) rotten: BTreeSet<ObjectName>,
+    pub(super) corrupt: BTreeSet<ObjectName>,
     /// Counts the starts and ends of records' stores. The scrub uses a page only if this number has
     /// not changed.
-    pub(super) moves: u64,
+    pub(super) revision: u64,
     /// Stores of records that have started and not ended.
     pub(super) in_flight: u32,
 }
 
 /// The size of a copy.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(super) struct Counted {
+pub(super) struct CopySize {
     /// Number of records, deleted ones included.
     pub(super) records: u64,
     /// Bytes of these records, names included.
@@ -77,10 +77,10 @@ pub(super) struct Recount {
     /// How many leaves of the hash tree the scrub has finished.
     pub(super) leaves: u32,
     /// The size of the records in these leaves, with later changes.
-    pub(super) counted: Counted,
+    pub(super) counted: CopySize,
 }
 
-impl Counted {
+impl CopySize {
     fn changed(&mut self, change: &RecordChange) {
         self.records = self.records.saturating_add_signed(change.records.into());
         self.bytes = self.bytes.saturating_add_signed(change.bytes);
@@ -111,7 +111,7 @@ pub(super) struct Incomplete {
     /// Whether `waiting` began with every node that can hold data of the partition. That is so if
     /// the partition's configuration has not changed since, and no node was ever removed or given
     /// up.
-    pub(super) asks_everybody: bool,
+    pub(super) asks_all_holders: bool,
     /// The clock that judges messages while the copy is incomplete, because no record of the copy
     /// is known to be whole. It has the earlier horizon, the earlier dots too if only deletes are
     /// in doubt, and the clocks of the members with which an exchange was made.
@@ -180,47 +180,47 @@ impl Partition {
     }
 
     /// Computes the causally stable set. If it has changed, all dead records are tried again.
-    pub(super) fn renew_cut(&mut self) {
-        let cut = self.stable_cut();
-        if cut != self.cut {
-            self.cut = cut;
+    pub(super) fn update_stable_set(&mut self) {
+        let stable = self.stable_set();
+        if stable != self.stable {
+            self.stable = stable;
             self.collecting = Some(None);
         }
     }
 
-    fn stable_cut(&self) -> DotSet {
+    fn stable_set(&self) -> DotSet {
         let Some(durable) = self.durable.as_ref().filter(|_| self.is_complete()) else {
             return DotSet::new();
         };
-        let mut cut = durable.dots.clone();
+        let mut stable = durable.dots.clone();
         if planted(PlantedBug::CollectWithoutReports) {
-            return cut;
+            return stable;
         }
         for other in &self.standing.others {
             match self.reports.get(other) {
-                Some(report) => cut = cut.intersection(&report.dots),
+                Some(report) => stable = stable.intersection(&report.dots),
                 None => return DotSet::new(),
             }
         }
-        cut
+        stable
     }
 
     /// Makes sure that this dead record is tried with the present causally stable set.
     pub(super) fn try_dead(&mut self, name: &ObjectName) {
         match &self.collecting {
             None => self.collecting = Some(None),
-            Some(Some(behind)) => self.collects_again |= name <= behind,
+            Some(Some(last_tried)) => self.collects_again |= name <= last_tried,
             Some(None) => {}
         }
     }
 
     /// The next dead records to try, at most `room`.
     pub(super) fn next_dead(&mut self, room: usize) -> Vec<ObjectName> {
-        let Some(behind) = self.collecting.take() else { return Vec::new() };
-        if self.cut.is_empty() || !self.is_complete() {
+        let Some(last_tried) = self.collecting.take() else { return Vec::new() };
+        if self.stable.is_empty() || !self.is_complete() {
             return Vec::new();
         }
-        let after = behind.as_ref().map_or(Bound::Unbounded, Bound::Excluded);
+        let after = last_tried.as_ref().map_or(Bound::Unbounded, Bound::Excluded);
         let some = self.dead.range((after, Bound::Unbounded)).take(room);
         let names: Vec<ObjectName> = some.cloned().collect();
         if names.len() == room {
@@ -254,7 +254,7 @@ impl Partition {
         self.durable = None;
         // The other members must say again by which checkpoints they know this node.
         self.adopted.clear();
-        self.met.clear();
+        self.known_by.clear();
         self.mint.raise_floor();
         let (waiting, spared) = match &self.standing.role {
             Role::Joiner { sources, needed } => {
@@ -267,12 +267,12 @@ impl Partition {
             waiting,
             spared,
             has_exchanged: false,
-            asks_everybody: self.standing.is_settled && self.standing.role == Role::Member,
+            asks_all_holders: self.standing.knows_all_holders && self.standing.role == Role::Member,
             learned,
             rebuilt: false,
         });
         self.changed = true;
-        self.renew_cut();
+        self.update_stable_set();
         begins
     }
 
@@ -318,9 +318,9 @@ impl Partition {
 
     /// Notes that the configuration has changed or a member is gone, so that this copy will not
     /// have asked every node that can hold data.
-    pub(super) fn asks_not_everybody(&mut self) {
+    pub(super) fn may_miss_holders(&mut self) {
         if let Some(incomplete) = &mut self.incomplete {
-            incomplete.asks_everybody = false;
+            incomplete.asks_all_holders = false;
         }
     }
 
@@ -360,7 +360,7 @@ impl Partition {
             // The horizon may join the dots only if every node that can hold a collected version
             // was asked. A version that another node still has may yet arrive. A lone replica has
             // asked no node.
-            if ended.has_exchanged && ended.asks_everybody {
+            if ended.has_exchanged && ended.asks_all_holders {
                 self.clock.include_horizon();
             }
             true
@@ -395,24 +395,24 @@ impl Partitions {
             mint: DotMint::new(actor),
             clock: DotClock::default(),
             tree: SumTree::new(count, depth),
-            counted: Counted::default(),
+            counted: CopySize::default(),
             recount: None,
             changed: false,
-            standing: Standing { holds: true, takes_part: true, ..Standing::default() },
+            standing: Standing { holds: true, remembers_promises: true, ..Standing::default() },
             tag_is_synced: false,
             durable: None,
             reports: BTreeMap::new(),
             adopted: Vec::new(),
-            met: BTreeMap::new(),
-            cut: DotSet::new(),
+            known_by: BTreeMap::new(),
+            stable: DotSet::new(),
             dead: BTreeSet::new(),
             collecting: None,
             collects_again: false,
             incomplete: None,
             losses: 0,
             row_losses: 0,
-            rotten: BTreeSet::new(),
-            moves: 0,
+            corrupt: BTreeSet::new(),
+            revision: 0,
             in_flight: 0,
         })
     }
@@ -423,12 +423,12 @@ impl Partitions {
         let tree = SumTree::new(self.count, self.tree_depth);
         let partition = self.get_mut(id);
         (partition.clock, partition.tree) = (DotClock::default(), tree);
-        (partition.counted, partition.recount) = (Counted::default(), None);
+        (partition.counted, partition.recount) = (CopySize::default(), None);
         partition.changed = false;
         partition.adopted = Vec::new();
-        partition.met.clear();
+        partition.known_by.clear();
         partition.reports.clear();
-        partition.moves += 1;
+        partition.revision += 1;
     }
 
     pub(super) fn get(&self, partition: PartitionId) -> Option<&Partition> {
@@ -458,11 +458,11 @@ mod tests {
     /// An exchange may report a dead record just after it was deleted. The scrub finds no row of
     /// it, so unless the record is tried again, it counts as dead forever.
     #[test]
-    fn a_dead_record_that_is_met_amid_a_pass_is_tried_wherever_the_pass_is() {
+    fn a_dead_record_found_during_a_pass_is_tried_wherever_the_pass_is() {
         let count = PartitionCount::new(4).unwrap();
         let mut partitions = Partitions::new(ActorId(1), count, TreeKey::derive(&[1; 32]), 2);
         let partition = partitions.get_mut(PartitionId(0));
-        partition.cut = DotSet::from_iter([Dot::new(ActorId(1), 1)]);
+        partition.stable = DotSet::from_iter([Dot::new(ActorId(1), 1)]);
         partition.dead.extend(["b", "d", "f"].map(name));
         partition.collecting = Some(None);
         assert_eq!(partition.next_dead(2), ["b", "d"].map(name));
@@ -479,7 +479,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_stored_behind_a_recount_is_part_of_it() {
+    fn a_recount_includes_later_stores_in_leaves_that_it_has_finished() {
         let count = PartitionCount::new(4).unwrap();
         let mut partitions = Partitions::new(ActorId(1), count, TreeKey::derive(&[1; 32]), 1);
         let partition = partitions.get_mut(PartitionId(0));
@@ -490,8 +490,8 @@ mod tests {
             let change = RecordChange { position: Position(position), sum, records: 1, bytes: 50 };
             partition.record_changed(&change);
         }
-        assert_eq!(partition.counted, Counted { records: 2, bytes: 100 });
+        assert_eq!(partition.counted, CopySize { records: 2, bytes: 100 });
         let recounted = partition.recount.unwrap().counted;
-        assert_eq!(recounted, Counted { records: 1, bytes: 50 }, "the last leaf is yet to come");
+        assert_eq!(recounted, CopySize { records: 1, bytes: 50 }, "the last leaf is yet to come");
     }
 }

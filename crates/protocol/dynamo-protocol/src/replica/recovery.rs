@@ -7,7 +7,7 @@ use core::time::Duration;
 use bytes::Bytes;
 use dynamo_types::{Instant, Now, PartitionId, WallTime};
 
-use super::partition::Counted;
+use super::partition::CopySize;
 use super::{Replica, known_request};
 use crate::config::Recovered;
 use crate::counters::Counters;
@@ -38,7 +38,7 @@ impl Replica {
                     if read.is_none() {
                         let number = rows::parse_journal_key(key).unwrap_or(u64::MAX);
                         let own = self.own_partitions.iter().copied();
-                        incomplete.extend(own.filter(|id| is_news(&covered, *id, number)));
+                        incomplete.extend(own.filter(|id| is_uncovered(&covered, *id, number)));
                     }
                     read
                 }
@@ -75,13 +75,13 @@ impl Replica {
         let known = covered.keys().copied().chain(marked);
         let count = self.partitions.count;
         let outside = known.filter(|id| count.contains(*id) && !self.own_partitions.contains(id));
-        self.leftovers = outside.collect();
+        self.orphaned = outside.collect();
         // Journal rows may still be about a copy that was deleted.
-        let wiped = self.partitions.iter().map(|(id, _)| id);
-        let wiped: Vec<PartitionId> = wiped
-            .filter(|id| !self.own_partitions.contains(id) && !self.leftovers.contains(id))
+        let deleted = self.partitions.iter().map(|(id, _)| id);
+        let deleted: Vec<PartitionId> = deleted
+            .filter(|id| !self.own_partitions.contains(id) && !self.orphaned.contains(id))
             .collect();
-        for id in wiped {
+        for id in deleted {
             self.partitions.forget_copy(id);
         }
     }
@@ -127,7 +127,7 @@ impl Replica {
         partition.clock = checkpoint.clock;
         partition.tree = checkpoint.tree;
         let (records, bytes) = (checkpoint.records, checkpoint.bytes);
-        partition.counted = Counted { records, bytes };
+        partition.counted = CopySize { records, bytes };
         partition.adopted = checkpoint.adopted;
         // This node reports and collects only by checkpoints that this process has synced.
         partition.changed = true;
@@ -150,7 +150,7 @@ impl Replica {
         let (_, journal) = row?;
         for entry in &journal.entries {
             // The row may be older than the checkpoint, which may have dropped dots on purpose.
-            if !entry.hint && is_news(covered, entry.partition, number) {
+            if !entry.hint && is_uncovered(covered, entry.partition, number) {
                 let partition = self.partitions.get_mut(entry.partition);
                 partition.clock.dots.insert(entry.dot);
                 partition.changed = true;
@@ -159,7 +159,7 @@ impl Replica {
         }
         for change in &journal.changes {
             let id = self.partitions.count.partition_of(change.position);
-            if is_news(covered, id, number) {
+            if is_uncovered(covered, id, number) {
                 self.partitions.get_mut(id).record_changed(change);
             }
         }
@@ -180,6 +180,6 @@ impl Replica {
 }
 
 /// Whether a journal row has changes that a partition's checkpoint does not cover.
-fn is_news(covered: &Covered, id: PartitionId, number: u64) -> bool {
+fn is_uncovered(covered: &Covered, id: PartitionId, number: u64) -> bool {
     covered.get(&id).is_none_or(|first| number >= *first)
 }

@@ -34,7 +34,7 @@ pub(crate) enum ReportVerdict {
     Overtaken,
     /// The receiver ignores the report, because the reporting node must first hear by which
     /// checkpoints it is known here.
-    NotMet,
+    Unchecked,
 }
 
 impl Replica {
@@ -44,30 +44,32 @@ impl Replica {
     /// would notice.
     pub(crate) fn own_report(&self, id: PartitionId, to: NodeId) -> Option<ClockReport> {
         let partition = self.partitions.get(id).filter(|_| self.is_complete(id))?;
-        if !partition.standing.others.iter().all(|other| partition.met.contains_key(other)) {
+        if !partition.standing.others.iter().all(|other| partition.known_by.contains_key(other)) {
             return None;
         }
         let durable = partition.durable.as_ref()?;
         let live = planted(PlantedBug::ReportBeforeSync);
         let dots = if live { &partition.clock.dots } else { &durable.dots }.clone();
-        let after = partition.met.get(&to).cloned().unwrap_or_default();
+        let after = partition.known_by.get(&to).cloned().unwrap_or_default();
         let register = partition.standing.tag.filter(|_| partition.tag_is_synced)?;
         Some(ClockReport { partition: id, register, checkpoint: durable.checkpoint, after, dots })
     }
 
     /// Partitions for which this member has not said by which checkpoints it knows this node.
-    pub(crate) fn not_met(&self, member: NodeId) -> Vec<PartitionId> {
-        let met = |id: &PartitionId| {
-            self.partitions.get(*id).is_some_and(|partition| partition.met.contains_key(&member))
+    pub(crate) fn unchecked_with(&self, member: NodeId) -> Vec<PartitionId> {
+        let has_told = |id: &PartitionId| {
+            self.partitions
+                .get(*id)
+                .is_some_and(|partition| partition.known_by.contains_key(&member))
         };
-        self.shared_with(member).into_iter().filter(|id| !met(id)).collect()
+        self.shared_with(member).into_iter().filter(|id| !has_told(id)).collect()
     }
 
     /// Whether a report still describes what this node reports.
     pub(crate) fn is_reported(&self, report: &ClockReport) -> bool {
         let durable = self.partitions.get(report.partition).and_then(|p| p.durable.as_ref());
         durable.is_some_and(|durable| durable.checkpoint == report.checkpoint)
-            && self.goes_by(report.partition, report.register)
+            && self.acts_on(report.partition, report.register)
     }
 
     /// From now on, this node reports the clock of a checkpoint that is synced.
@@ -83,7 +85,7 @@ impl Replica {
         }
         if partition.durable.as_ref().map(|durable| &durable.dots) != Some(&durable.dots) {
             partition.durable = Some(durable);
-            partition.renew_cut();
+            partition.update_stable_set();
             self.effects.push_back(ReplicaEffect::ClockDurable { partition: id });
         }
     }
@@ -106,7 +108,7 @@ impl Replica {
         {
             ReportVerdict::Overtaken
         } else {
-            ReportVerdict::NotMet
+            ReportVerdict::Unchecked
         }
     }
 
@@ -118,18 +120,19 @@ impl Replica {
         member: NodeId,
         dots: DotSet,
     ) {
-        if !self.goes_by(id, register) {
+        if !self.acts_on(id, register) {
             return;
         }
         let partition = self.partitions.get_mut(id);
         partition.reports.entry(member).or_default().dots = dots;
-        partition.renew_cut();
+        partition.update_stable_set();
     }
 
     /// How many of these members have said by which checkpoints they know this node.
-    pub(crate) fn met_of(&self, id: PartitionId, members: &BTreeSet<NodeId>) -> usize {
-        let met = self.partitions.get(id).map(|partition| &partition.met);
-        met.map_or(0, |met| members.iter().filter(|node| met.contains_key(node)).count())
+    pub(crate) fn rollback_checks(&self, id: PartitionId, members: &BTreeSet<NodeId>) -> usize {
+        let known_by = self.partitions.get(id).map(|partition| &partition.known_by);
+        known_by
+            .map_or(0, |known_by| members.iter().filter(|node| known_by.contains_key(node)).count())
     }
 
     /// The checkpoints by which this node knows a member.
@@ -163,7 +166,7 @@ impl Replica {
     /// Notes by which checkpoints another member knows this node. If the disk has not taken them,
     /// it was rolled back. Returns whether the names are new, so that this node must repeat its
     /// reports to that member.
-    pub(crate) fn known_by(
+    pub(crate) fn note_known_by(
         &mut self,
         id: PartitionId,
         from: NodeId,
@@ -180,14 +183,14 @@ impl Replica {
         if !partition.is_complete() {
             partition.changed |= add_names(&mut partition.adopted, names);
         }
-        let before = partition.met.insert(from, names.to_vec());
+        let before = partition.known_by.insert(from, names.to_vec());
         before.as_deref() != Some(names)
     }
 
     /// Notes that another member begins an exchange. If this copy is incomplete, it takes over the
     /// checkpoints by which the other member knows the rest, because what it learns relies on their
     /// reports. If the other copy is incomplete, its earlier report no longer counts.
-    pub(crate) fn met(
+    pub(crate) fn exchange_began(
         &mut self,
         id: PartitionId,
         with: NodeId,
@@ -213,7 +216,7 @@ impl Replica {
         {
             report.dots = DotSet::new();
             changed.push(with);
-            partition.renew_cut();
+            partition.update_stable_set();
         }
         let partition = self.partitions.get(id);
         let reports = partition.into_iter().flat_map(|p| &p.reports);

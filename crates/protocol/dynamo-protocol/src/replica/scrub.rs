@@ -19,7 +19,7 @@ use dynamo_merkle::{NodePath, Sum};
 use dynamo_types::{Now, PartitionId};
 
 use super::digests::{item_digest, record_bytes};
-use super::partition::{Counted, Recount};
+use super::partition::{CopySize, Recount};
 use super::{Job, Place, Replica};
 use crate::counters::Counters;
 use crate::event::ScannedRow;
@@ -42,11 +42,11 @@ struct Cursor {
     leaf: u32,
     /// The sum and the size of the rows of that leaf that were already read.
     sum: Sum,
-    counted: Counted,
+    counted: CopySize,
     /// The last row that was read, or `None` to read from the beginning of the leaf.
-    behind: Option<Bytes>,
-    /// The partition's `moves` when the scrub began to read at the beginning of a leaf.
-    moves: u64,
+    last_read: Option<Bytes>,
+    /// The partition's `revision` when the scrub began to read at the beginning of a leaf.
+    revision: u64,
     /// How often the scrub had to read the leaf again.
     tries: u32,
     /// Whether the pass rebuilds the hash tree of an incomplete copy.
@@ -84,9 +84,9 @@ impl Replica {
                 partition: id,
                 leaf: 0,
                 sum: Sum::EMPTY,
-                counted: Counted::default(),
-                behind: None,
-                moves: partition.moves,
+                counted: CopySize::default(),
+                last_read: None,
+                revision: partition.revision,
                 tries: 0,
                 rebuilds: urgent.is_some(),
                 row_losses: partition.row_losses,
@@ -101,8 +101,8 @@ impl Replica {
         let partition = self.partitions.get_mut(cursor.partition);
         let at_rest = partition.in_flight == 0;
         let leaf = NodePath::new(partition.tree.depth(), cursor.leaf).expect("a leaf of this tree");
-        if cursor.behind.is_none() {
-            cursor.moves = partition.moves;
+        if cursor.last_read.is_none() {
+            cursor.revision = partition.revision;
         }
         if !at_rest {
             return None;
@@ -110,7 +110,7 @@ impl Replica {
         self.scrub.reading = true;
         let positions = leaf.positions(self.partitions.count, cursor.partition);
         let first = Bytes::copy_from_slice(&positions.start().0.to_be_bytes());
-        let from = cursor.behind.as_ref().map_or(first, |row| rows::behind(row));
+        let from = cursor.last_read.as_ref().map_or(first, |row| rows::behind(row));
         let (_, to) = rows::partition_range(self.partitions.count, cursor.partition);
         Some((from, to))
     }
@@ -130,11 +130,11 @@ impl Replica {
 
     fn next_in_round(&self) -> Option<PartitionId> {
         let first = self.own_partitions.first().copied();
-        let behind = self.scrub.last.and_then(|last| {
+        let next = self.scrub.last.and_then(|last| {
             use core::ops::Bound::{Excluded, Unbounded};
             self.own_partitions.range((Excluded(last), Unbounded)).next().copied()
         });
-        behind.or(first)
+        next.or(first)
     }
 
     /// Takes a page that was read. Returns the partition if its hash tree is now rebuilt.
@@ -161,10 +161,11 @@ impl Replica {
         if failed {
             counters.loads_failed += 1;
         }
-        let moved = partition.moves != cursor.moves || partition.in_flight > 0;
-        if failed || moved || lost || (cursor.rebuilds && !rebuilds_still) {
+        let was_written = partition.revision != cursor.revision || partition.in_flight > 0;
+        if failed || was_written || lost || (cursor.rebuilds && !rebuilds_still) {
             // Read the leaf again from its beginning.
-            (cursor.sum, cursor.counted, cursor.behind) = (Sum::EMPTY, Counted::default(), None);
+            (cursor.sum, cursor.counted, cursor.last_read) =
+                (Sum::EMPTY, CopySize::default(), None);
             cursor.tries += 1;
             if cursor.rebuilds == rebuilds_still && (cursor.rebuilds || cursor.tries < TRIES_MAX) {
                 self.scrub.cursor = Some(cursor);
@@ -177,7 +178,7 @@ impl Replica {
         // Rows found corrupt on this page are in no sum, so the pass need not begin again for them.
         cursor.row_losses = self.partitions.get_mut(id).row_losses;
         counters.rows_scrubbed += page.len() as u64;
-        cursor.behind = page.last().map(|row| row.key.clone()).or(cursor.behind.take());
+        cursor.last_read = page.last().map(|row| row.key.clone()).or(cursor.last_read.take());
         if !end {
             self.scrub.cursor = Some(cursor);
             return None;
@@ -215,17 +216,17 @@ impl Replica {
             self.leaves_done(cursor, leaf, counters);
         }
         let Some(stored) = row.stored() else {
-            self.row_rotted(&name, counters);
+            self.found_corrupt_row(&name, counters);
             if self.is_complete(cursor.partition) {
                 // No other member could replace the row. Its slot refused to delete it then.
-                self.submit(&name, Place::Own, Job::DropRotten);
+                self.submit(&name, Place::Own, Job::DropCorrupt);
             }
             return;
         };
         let digest = item_digest(&self.partitions.tree_key, &row.key, &stored.record);
         cursor.sum = digest.map_or(cursor.sum, |digest| cursor.sum.with(digest));
         let bytes = record_bytes(&row.key, &stored.record);
-        cursor.counted.add(Counted { records: 1, bytes });
+        cursor.counted.add(CopySize { records: 1, bytes });
         // A version that is stored here was incorporated, even if the clock has lost it.
         let partition = self.partitions.get_mut(cursor.partition);
         for dot in stored.record.dots() {
@@ -234,7 +235,7 @@ impl Replica {
                 partition.changed = true;
             }
         }
-        self.met_in_passing(&name, &stored.record, now.wall);
+        self.note_if_collectable(&name, &stored.record, now.wall);
     }
 
     /// Scrubs this partition next, unless another one is more urgent.
@@ -257,7 +258,7 @@ impl Replica {
                 recount.counted.add(cursor.counted);
                 recount.leaves = index + 1;
             }
-            (cursor.sum, cursor.counted) = (Sum::EMPTY, Counted::default());
+            (cursor.sum, cursor.counted) = (Sum::EMPTY, CopySize::default());
         }
         cursor.leaf = until;
         cursor.tries = 0;
@@ -329,7 +330,7 @@ mod tests {
     /// The leaf that was already read still covers the corrupt row. An exchange would find this
     /// leaf equal, and never fetch the row again.
     #[test]
-    fn a_row_that_rots_behind_a_rebuild_begins_it_anew() {
+    fn a_rebuild_restarts_if_a_row_that_it_has_read_becomes_corrupt() {
         let counters = &mut Counters::default();
         let mut replica = incomplete_replica(counters);
         let name = |key: &'static str| ObjectName {
@@ -346,15 +347,15 @@ mod tests {
             replica.scrubbed(now, core::slice::from_ref(&first), false, false, counters),
             None
         );
-        replica.row_rotted(&names[0], counters);
+        replica.found_corrupt_row(&names[0], counters);
         assert!(replica.scrub_page().is_some());
         let end = replica.scrubbed(now, core::slice::from_ref(&last), true, false, counters);
         assert_eq!(end, None, "the first row has to be looked at again");
 
         let (from, _) = replica.scrub_page().expect("from the beginning");
         assert!(from <= first.key);
-        let rotten = ScannedRow { value: None, ..first };
-        let end = replica.scrubbed(now, &[rotten, last], true, false, counters);
+        let corrupt = ScannedRow { value: None, ..first };
+        let end = replica.scrubbed(now, &[corrupt, last], true, false, counters);
         assert_eq!((end, replica.counted(P).0), (Some(P), 1));
     }
 }

@@ -34,22 +34,22 @@ pub(crate) enum Place {
 
 /// The content of a row.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub(super) struct Held {
+pub(super) struct RowContent {
     pub(super) stored: StoredRecord,
     /// For a hint: whether it counted towards w.
     pub(super) acknowledging: bool,
     /// For a hint: whether its row exists but is corrupt.
-    pub(super) rotten: bool,
+    pub(super) corrupt: bool,
     /// For a hint: the versions that this node minted into it.
     pub(super) minted: DotSet,
     /// For a hint: the length of its row's value on disk, or 0 if the row is corrupt.
     pub(super) encoded_len: usize,
 }
 
-impl Held {
+impl RowContent {
     /// How much of the hint space the row with this key takes. `None` if there is no row.
     pub(super) fn hint_bytes(&self, key: &[u8]) -> Option<u64> {
-        let exists = self.rotten || !self.stored.record.is_empty();
+        let exists = self.corrupt || !self.stored.record.is_empty();
         exists.then_some((key.len() + self.encoded_len) as u64)
     }
 }
@@ -70,13 +70,13 @@ pub(super) enum State {
     Loading(LoadId),
     /// The record is loaded and equals the disk. A slot is in this state only while it applies
     /// jobs.
-    Ready(Held),
+    Ready(RowContent),
     /// A changed record is being stored.
     Storing {
         /// What the disk holds if the store is refused.
-        before: Held,
+        before: RowContent,
         /// What it holds if the store is applied.
-        after: Held,
+        after: RowContent,
         /// Where to report the end of the store.
         awaiting: Vec<ReplyTo>,
         /// Bytes of the jobs that are being stored.

@@ -10,7 +10,7 @@ use dynamo_types::{Durability, NodeId, Now, ObjectName, PartitionId, Position};
 use dynamo_versioning::{DotSet, Record, StoredRecord};
 
 use super::hint_space::HintChange;
-use super::slot::{Held, Place, Slot, SlotKey, State};
+use super::slot::{Place, RowContent, Slot, SlotKey, State};
 use super::{Job, LocalPut, PutRefusal, Replica, ReplicaEffect, ReplyTo};
 use crate::counters::Counters;
 use crate::effect::{Column, LoadId, StoreWrite};
@@ -30,7 +30,7 @@ impl Replica {
             return false;
         };
         let held = match row {
-            LoadedRow::Absent => Some(Held::default()),
+            LoadedRow::Absent => Some(RowContent::default()),
             LoadedRow::Found(bytes) => decode_row(key.place, bytes),
             LoadedRow::Damaged => None,
             LoadedRow::Failed => {
@@ -50,21 +50,21 @@ impl Replica {
 
     /// Treats a damaged row as lost: the next write starts from an empty record. This process
     /// extends no interval over versions that the row may have held (protocol rule 1).
-    fn quarantine(&mut self, key: &SlotKey, counters: &mut Counters) -> Held {
-        let rotten = key.place != Place::Own;
+    fn quarantine(&mut self, key: &SlotKey, counters: &mut Counters) -> RowContent {
+        let corrupt = key.place != Place::Own;
         match key.place {
-            Place::Own => self.row_rotted(&key.name, counters),
+            Place::Own => self.found_corrupt_row(&key.name, counters),
             Place::Hint(_) => {
                 counters.rows_damaged += 1;
                 let id = self.partitions.count.partition_of(Position::of_object(&key.name));
                 self.partitions.get_mut(id).mint.raise_floor();
             }
         }
-        Held { rotten, ..Held::default() }
+        RowContent { corrupt, ..RowContent::default() }
     }
 
     /// Closes a slot. Refuses all waiting changes, and answers all waiting collection checks.
-    pub(super) fn answer_questions(&mut self, key: &SlotKey) {
+    pub(super) fn close_stopped_slot(&mut self, key: &SlotKey) {
         let Some(Slot { state: State::Ready(held), queue: jobs }) = self.slots.remove(key) else {
             return;
         };
@@ -72,8 +72,8 @@ impl Replica {
         for job in jobs {
             self.bytes -= job.held_bytes();
             match job {
-                Job::Vet { asker, dots } => {
-                    self.vet(partition, &held.stored.record, asker, dots);
+                Job::CheckCollected { asker, dots } => {
+                    self.check_collected(partition, &held.stored.record, asker, dots);
                 }
                 job @ (Job::Put(_)
                 | Job::Write(_)
@@ -81,8 +81,8 @@ impl Replica {
                 | Job::Collect
                 | Job::DropVersions { .. }
                 | Job::Replaced { .. }
-                | Job::DropRotten
-                | Job::DropRottenHint(_)) => self.refuse(&job, true),
+                | Job::DropCorrupt
+                | Job::DropCorruptHint(_)) => self.refuse(&job, true),
             }
         }
     }
@@ -90,7 +90,7 @@ impl Replica {
     /// Applies all waiting jobs in order to one copy of the record, and stores that copy once.
     pub(super) fn run(&mut self, now: Now, key: &SlotKey, counters: &mut Counters) {
         if self.stopped {
-            return self.answer_questions(key);
+            return self.close_stopped_slot(key);
         }
         let Some(mut slot) = self.slots.remove(key) else {
             return;
@@ -106,13 +106,13 @@ impl Replica {
             position,
             place: key.place,
         };
-        let mut after = Held { rotten: false, ..before.clone() };
+        let mut after = RowContent { corrupt: false, ..before.clone() };
         let mut turn = SlotTurn::default();
         while let Some(job) = slot.queue.pop_front() {
             // A collection check may not report a change that is not stored yet. And after a
             // collection, the horizon covers the collected versions only once that is stored. In
             // both cases, the job waits for the next turn.
-            let asks = matches!(job, Job::Vet { .. });
+            let asks = matches!(job, Job::CheckCollected { .. });
             if (asks && turn.changed) || turn.collected.is_some() {
                 slot.queue.push_front(job);
                 break;
@@ -136,18 +136,18 @@ impl Replica {
                 Job::Write(write) => self.merge(at, &mut after, write, &mut turn, counters),
                 Job::HintTaken { intended, record } => {
                     self.hint_taken(intended, &mut after, &record, &mut turn);
-                    turn.changed |= before.rotten;
+                    turn.changed |= before.corrupt;
                 }
-                Job::Vet { asker, dots } => {
-                    self.vet(at.partition, &after.stored.record, asker, dots);
+                Job::CheckCollected { asker, dots } => {
+                    self.check_collected(at.partition, &after.stored.record, asker, dots);
                 }
                 Job::Collect => self.collect(at, &key.name, &mut after, &mut turn, counters),
                 Job::Replaced { dots, reply_to } => {
                     self.take_replaced(at, &before.stored.record, &dots, reply_to);
                 }
                 // Delete the row, unless a write has filled it again.
-                Job::DropRotten => turn.changed |= after.stored.record.is_empty(),
-                Job::DropRottenHint(_) => turn.changed |= before.rotten,
+                Job::DropCorrupt => turn.changed |= after.stored.record.is_empty(),
+                Job::DropCorruptHint(_) => turn.changed |= before.corrupt,
                 Job::DropVersions { dots, reply_to } => {
                     self.drop_versions(at, &mut after, dots, &mut turn);
                     turn.durability = Durability::Synced;
@@ -175,7 +175,7 @@ impl Replica {
         if at.place == Place::Own {
             self.note_dead(at, &key.name, &after.stored.record);
             let partition = self.partitions.get_mut(at.partition);
-            partition.moves += 1;
+            partition.revision += 1;
             partition.in_flight += 1;
             if !partition.tag_is_synced {
                 // A crash may take this node back to an earlier configuration, in which it had no
@@ -201,8 +201,8 @@ impl Replica {
         &mut self,
         at: At,
         name: &ObjectName,
-        before: &Held,
-        after: &mut Held,
+        before: &RowContent,
+        after: &mut RowContent,
     ) -> StoreWrite {
         let (column, key) = row_of(name, at.position, at.place);
         let value = match at.place {
@@ -234,7 +234,7 @@ impl Replica {
     fn hint_taken(
         &mut self,
         intended: NodeId,
-        held: &mut Held,
+        held: &mut RowContent,
         taken: &Record,
         turn: &mut SlotTurn,
     ) {
@@ -242,7 +242,7 @@ impl Replica {
             return;
         }
         if held.stored.record == *taken || planted(PlantedBug::HintRemovedUnseen) {
-            *held = Held::default();
+            *held = RowContent::default();
             turn.changed = true;
         } else {
             self.effects.push_back(ReplicaEffect::HintKept { intended });
@@ -326,15 +326,21 @@ pub(super) fn row_of(name: &ObjectName, position: Position, place: Place) -> (Co
     }
 }
 
-fn decode_row(place: Place, row: &Bytes) -> Option<Held> {
+fn decode_row(place: Place, row: &Bytes) -> Option<RowContent> {
     match place {
         Place::Own => {
             let stored = StoredRecord::decode(row).ok()?;
-            Some(Held { stored, ..Held::default() })
+            Some(RowContent { stored, ..RowContent::default() })
         }
         Place::Hint(_) => {
             let Hint { acknowledging, minted, stored } = Hint::decode(row)?;
-            Some(Held { stored, acknowledging, minted, rotten: false, encoded_len: row.len() })
+            Some(RowContent {
+                stored,
+                acknowledging,
+                minted,
+                corrupt: false,
+                encoded_len: row.len(),
+            })
         }
     }
 }

@@ -10,7 +10,7 @@ use dynamo_versioning::{
 };
 
 use super::collection::collected_of;
-use super::slot::{Held, Place};
+use super::slot::{Place, RowContent};
 use super::turns::{At, SlotTurn};
 use super::{IncomingWrite, LocalPut, PutRefusal, Replica, ReplicaEffect, ReplyTo};
 use crate::counters::Counters;
@@ -20,7 +20,7 @@ impl Replica {
     pub(super) fn mint(
         &mut self,
         At { now, partition, position, place }: At,
-        held: &mut Held,
+        held: &mut RowContent,
         job: LocalPut,
         turn: &mut SlotTurn,
     ) {
@@ -29,7 +29,7 @@ impl Replica {
         if self.is_stale(partition, place, Some(job.register)) {
             return self.effects.push_back(refused(PutRefusal::Stale));
         }
-        if now.monotonic >= job.deadline || !self.takes_part(partition, place) {
+        if now.monotonic >= job.deadline || !self.remembers_promises(partition, place) {
             return self.effects.push_back(refused(PutRefusal::Overloaded));
         }
         // The client may have its context from a time that this machine was reverted from.
@@ -83,7 +83,7 @@ impl Replica {
     pub(super) fn merge(
         &mut self,
         at: At,
-        held: &mut Held,
+        held: &mut RowContent,
         mut job: IncomingWrite,
         turn: &mut SlotTurn,
         counters: &mut Counters,
@@ -91,7 +91,7 @@ impl Replica {
         let At { now, partition, position, place } = at;
         // A write that counts under a configuration needs a node that remembers its promises.
         let unsure = match (job.register, &job.state_of) {
-            (Some(_), _) => !self.takes_part(partition, place),
+            (Some(_), _) => !self.remembers_promises(partition, place),
             (None, None) => self.defers_delayed(partition, place),
             (None, Some(_)) => false,
         };

@@ -71,7 +71,7 @@ fn settings_survive_a_restart_and_reach_a_node_that_was_away() {
 }
 
 #[test]
-fn history_28_a_coordinator_that_is_behind_evaluates_w_again() {
+fn history_28_a_stale_coordinator_evaluates_w_again() {
     let mut cluster = Cluster::new(3, 3);
     // Node 1 has not heard that the bucket uses the read engine, whose w is 3.
     cluster.cut_links.extend([(node(2), node(1)), (node(3), node(1))]);
@@ -118,7 +118,7 @@ fn settings_that_the_cluster_cannot_have_are_refused() {
 }
 
 #[test]
-fn history_28_a_put_that_waits_for_a_check_takes_the_settings_of_its_end() {
+fn history_28_a_retry_uses_settings_that_changed_during_its_check() {
     let mut cluster = Cluster::new(3, 3);
     // The check of a retry waits a while for the third replica.
     cluster.cut_links.insert((node(1), node(3)));

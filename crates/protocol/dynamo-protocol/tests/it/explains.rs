@@ -39,7 +39,7 @@ fn any_node_tells_what_every_replica_has() {
 }
 
 #[test]
-fn a_replica_that_was_away_is_behind_and_asking_repairs_nothing() {
+fn an_explanation_shows_a_stale_replica_and_does_not_repair_it() {
     let mut cluster = Cluster::new(3, 3);
     cluster.put(node(1), "k", "milk", "");
     cluster.isolate(node(3));

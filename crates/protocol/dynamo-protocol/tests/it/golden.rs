@@ -30,7 +30,7 @@ use dynamo_versioning::{
 const FORMAT_1: &str = "f68195b7d71a66cd1047ac8894daecc3";
 
 #[test]
-fn what_is_stored_carried_and_compared_has_the_bytes_that_were_released() {
+fn rows_values_and_digests_keep_their_released_bytes() {
     let samples = [rows(), registers(), memberships(), digests()].concat();
     let formats = golden::check(env!("CARGO_MANIFEST_DIR"), &[FORMAT_1], &samples);
     for (name, bytes) in rows() {

@@ -12,7 +12,7 @@ mod gets;
 mod golden;
 mod hints;
 mod journal_histories;
-mod known;
+mod known_requests;
 mod large;
 mod leaving;
 mod membership;

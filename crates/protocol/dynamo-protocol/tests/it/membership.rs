@@ -140,7 +140,7 @@ fn gossip_generation_after_long_uptime() {
 }
 
 #[test]
-fn settings_that_went_past_a_node_reach_it_without_a_new_connection() {
+fn settings_that_a_node_missed_reach_it_without_a_new_connection() {
     let mut cluster = Cluster::new(3, 3);
     let ways = [(1, 3), (2, 3), (3, 1), (3, 2)].map(|(from, to)| (node(from), node(to)));
     cluster.cut_links.extend(ways);
@@ -155,7 +155,7 @@ fn settings_that_went_past_a_node_reach_it_without_a_new_connection() {
 }
 
 #[test]
-fn groups_of_another_number_are_refused() {
+fn a_wrong_number_of_group_digests_is_refused() {
     let mut cluster = Cluster::new(3, 3);
     for groups in [vec![], vec![0; 63], vec![0; 65]] {
         cluster.event(node(1), received(node(2), PeerMessage::BucketGroups { groups }));
@@ -164,7 +164,7 @@ fn groups_of_another_number_are_refused() {
 }
 
 #[test]
-fn who_is_cut_off_is_judged_down_and_nobody_waits_for_it() {
+fn an_isolated_member_is_judged_down_and_nobody_waits_for_it() {
     let mut cluster = Cluster::new(3, 3);
     cluster.pass(seconds(5));
     let liveness = |cluster: &Cluster, of| cluster.node(node(1)).liveness(node(of));
@@ -211,7 +211,7 @@ fn a_node_that_says_goodbye_is_down_at_once() {
 }
 
 #[test]
-fn who_was_removed_learns_of_it_and_is_not_listened_to() {
+fn a_removed_node_learns_of_its_removal_and_is_ignored() {
     let mut cluster = Cluster::new(4, 3);
     let mut change = Members::new();
     let last = cluster.node(node(4)).members().get(node(4)).unwrap().clone();

@@ -70,7 +70,7 @@ fn crossing_writes_of_one_key_both_survive_at_every_replica() {
 }
 
 #[test]
-fn too_few_replicas_known_before_are_a_certain_failure() {
+fn a_put_fails_for_certain_if_too_few_replicas_are_reachable() {
     let mut cluster = Cluster::new(3, 3);
     cluster.isolate(node(2));
     cluster.isolate(node(3));
@@ -203,7 +203,7 @@ fn history_25_a_delete_without_context_covers_what_a_get_sees() {
 
 /// The coordinator may itself have nothing: a replica that missed the put, or a fallback.
 #[test]
-fn history_25_a_delete_without_context_deletes_what_its_coordinator_has_not() {
+fn history_25_a_delete_without_context_deletes_what_its_coordinator_lacks() {
     let mut cluster = Cluster::new(5, 3);
     let (replicas, fallbacks) = cluster.replicas_of("k");
     let [had, has, missed] = replicas[..] else { panic!("three replicas") };

@@ -74,7 +74,7 @@ fn retries_are_remembered_over_a_restart() {
 }
 
 #[test]
-fn what_a_killed_process_left_is_synced_before_it_counts_as_a_copy() {
+fn a_row_of_a_killed_process_is_synced_before_it_counts_as_a_copy() {
     let mut cluster = Cluster::new(3, 3);
     let first = cluster.mutation("k", Some("v"), "");
     cluster.request(node(1), Request::Mutate(first.clone()));

@@ -42,7 +42,7 @@ fn a_node_whose_disk_failed_hands_puts_to_the_other_replicas() {
 }
 
 #[test]
-fn a_row_that_was_read_when_a_store_failed_is_changed_no_more() {
+fn a_row_that_is_being_loaded_when_a_store_fails_stays_unchanged() {
     let mut cluster = Cluster::new(3, 3);
     cluster.held_loads.insert(node(1));
     let waits = cluster.mutation("l", Some("v"), "");

@@ -59,12 +59,12 @@ pub(crate) struct Standing {
     /// Whether no node outside `others` can hold data of the partition that counts. That is so if
     /// the partition is not being transferred, and no node was ever removed or given up: such a
     /// node may come back with its data.
-    pub(crate) is_settled: bool,
+    pub(crate) knows_all_holders: bool,
     pub(crate) role: Role,
     /// Whether puts must reach this node. A node that only has to hand over accepts no new writes.
     pub(crate) holds: bool,
     /// Whether the node remembers its promises about the partition.
-    pub(crate) takes_part: bool,
+    pub(crate) remembers_promises: bool,
 }
 
 impl Replica {
@@ -94,9 +94,9 @@ impl Replica {
             }
         }
         partition.reports.retain(|member, _| standing.others.contains(member));
-        partition.met.retain(|member, _| standing.others.contains(member));
-        if is_new || !standing.is_settled {
-            partition.asks_not_everybody();
+        partition.known_by.retain(|member, _| standing.others.contains(member));
+        if is_new || !standing.knows_all_holders {
+            partition.may_miss_holders();
         }
         if partition.standing.role != standing.role {
             // No interval of the new role may cover what was written in the old one.
@@ -106,12 +106,12 @@ impl Replica {
         match (was_own, is_own) {
             (false, true) => self.begin_joining(id, counters),
             (true, false) => self.become_outside(id),
-            (true, true) if begins_anew => self.stop_counting(id, Doubt::Deletes, counters),
+            (true, true) if begins_anew => self.become_incomplete_for(id, Doubt::Deletes, counters),
             _ => {
                 if self.partitions.get_mut(id).await_only_members() {
                     self.became_complete(id);
                 }
-                self.partitions.get_mut(id).renew_cut();
+                self.partitions.get_mut(id).update_stable_set();
             }
         }
     }
@@ -126,7 +126,7 @@ impl Replica {
 
     /// Whether this node accepts requests with this configuration tag. It refuses them if it acts
     /// on another configuration.
-    pub(crate) fn goes_by(&self, id: PartitionId, register: RegisterTag) -> bool {
+    pub(crate) fn acts_on(&self, id: PartitionId, register: RegisterTag) -> bool {
         self.own_partitions.contains(&id)
             && self
                 .partitions
@@ -164,8 +164,8 @@ impl Replica {
     }
 
     /// Whether this node remembers its promises about a partition. Hints need no promises.
-    pub(super) fn takes_part(&self, id: PartitionId, place: Place) -> bool {
-        place != Place::Own || self.partitions.get(id).is_none_or(|p| p.standing.takes_part)
+    pub(super) fn remembers_promises(&self, id: PartitionId, place: Place) -> bool {
+        place != Place::Own || self.partitions.get(id).is_none_or(|p| p.standing.remembers_promises)
     }
 
     /// The approximate number of records in this node's copy, or `None` if it has no role in the
@@ -188,7 +188,7 @@ impl Replica {
 
     fn begin_joining(&mut self, id: PartitionId, counters: &mut Counters) {
         self.own_partitions.insert(id);
-        let had_rows = self.leftovers.remove(&id);
+        let had_rows = self.orphaned.remove(&id);
         // While this node was outside, it may have deleted its rows, so no earlier clock vouches
         // for them.
         self.become_incomplete(id, counters);
@@ -205,30 +205,30 @@ impl Replica {
         self.own_partitions.remove(&id);
         self.checkpoint_now.remove(&id);
         self.unrecorded.remove(&id);
-        self.leftovers.insert(id);
+        self.orphaned.insert(id);
         let partition = self.partitions.get_mut(id);
         partition.incomplete = None;
         partition.durable = None;
-        partition.cut = DotSet::new();
+        partition.stable = DotSet::new();
         partition.collecting = None;
-        partition.rotten = BTreeSet::new();
+        partition.corrupt = BTreeSet::new();
         let dead = core::mem::take(&mut partition.dead);
         self.dead_count -= dead.len();
-        self.mark_leftover(id);
+        self.mark_orphaned(id);
     }
 
     /// Records that there may be orphaned data, in the same batch as the configuration that makes
     /// it so. There may be no checkpoint yet, and a crash must not make the node forget its rows.
-    pub(crate) fn mark_leftover(&mut self, id: PartitionId) {
-        if self.leftovers.contains(&id) {
+    pub(crate) fn mark_orphaned(&mut self, id: PartitionId) {
+        if self.orphaned.contains(&id) {
             let row = StoreWrite::meta(rows::leftover_key(id), bytes::Bytes::new());
             self.store_meta(Vec::from([row]), MetaTag::Nobody);
         }
     }
 
     /// Partitions in which this node has no role, but of which it may hold orphaned data.
-    pub(crate) fn leftovers(&self) -> &BTreeSet<PartitionId> {
-        &self.leftovers
+    pub(crate) fn orphaned(&self) -> &BTreeSet<PartitionId> {
+        &self.orphaned
     }
 
     /// Whether no store of a partition's records is in progress.
@@ -238,39 +238,39 @@ impl Replica {
 
     /// Deletes all rows of a partition in which this node has no role. Does nothing while a store
     /// of such rows is in progress, so the caller has to try again.
-    pub(crate) fn wipe(&mut self, id: PartitionId) {
+    pub(crate) fn delete_copy(&mut self, id: PartitionId) {
         if self.own_partitions.contains(&id) || !self.is_at_rest(id) || self.stopped {
             return;
         }
         // Scans of this partition are meaningless until the deletion has ended.
         let partition = self.partitions.get_mut(id);
         partition.in_flight += 1;
-        partition.moves += 1;
-        let moves = partition.moves;
+        partition.revision += 1;
+        let revision = partition.revision;
         let (from, to) = rows::partition_range(self.partitions.count, id);
         let to = to.unwrap_or_else(rows::behind_all_objects);
         let (column, meta) = (Column::Objects, Column::Meta);
-        let (first_report, behind_reports) = rows::report_range(id);
+        let (first_report, reports_end) = rows::report_range(id);
         let writes = Vec::from([
             StoreWrite::DeleteRange { column, from, to },
-            StoreWrite::DeleteRange { column: meta, from: first_report, to: behind_reports },
+            StoreWrite::DeleteRange { column: meta, from: first_report, to: reports_end },
             StoreWrite::Delete { column: meta, key: rows::checkpoint_key(id) },
             StoreWrite::Delete { column: meta, key: rows::leftover_key(id) },
         ]);
-        self.store_meta(writes, MetaTag::Wiped(id, moves));
+        self.store_meta(writes, MetaTag::CopyDeleted(id, revision));
     }
 
     /// Notes that the rows of a partition are deleted, or could not be.
-    pub(crate) fn wiped(&mut self, id: PartitionId, moves: u64, stored: bool) {
+    pub(crate) fn copy_deleted(&mut self, id: PartitionId, revision: u64, stored: bool) {
         let partition = self.partitions.get_mut(id);
         partition.in_flight -= 1;
         // The node may have become a member again in the meantime, and stored new rows.
-        let is_same = partition.moves == moves;
-        partition.moves += 1;
+        let is_same = partition.revision == revision;
+        partition.revision += 1;
         if !stored || !is_same || self.own_partitions.contains(&id) {
             return;
         }
-        self.leftovers.remove(&id);
+        self.orphaned.remove(&id);
         self.partitions.forget_copy(id);
     }
 
@@ -287,7 +287,7 @@ impl Replica {
         let partition = self.partitions.get_mut(id);
         if losses == partition.losses && partition.counts_as_source(with, from_incomplete) {
             let tag = partition.standing.tag;
-            self.effects.push_back(ReplicaEffect::HasEverythingOf {
+            self.effects.push_back(ReplicaEffect::CaughtUpWith {
                 partition: id,
                 member: with,
                 tag,

@@ -20,32 +20,32 @@ const COMMITS_MAX: usize = 16;
 impl Node {
     /// Adopts a target layout, stores it and sends it to all members. The operator gets the reply
     /// in `told` once the layout is synced here.
-    pub(in crate::node) fn want_layout(
+    pub(in crate::node) fn adopt_target_layout(
         &mut self,
-        wanted: WantedLayout,
+        target_layout: WantedLayout,
         told: Option<(Origin, Reply)>,
     ) {
-        self.moves.wanted_bytes = wanted.encode();
-        self.moves.wanted_digest = wanted.digest();
-        self.keep_admissions(&wanted);
-        self.moves.wanted = Some(wanted);
+        self.transfers.target_bytes = target_layout.encode();
+        self.transfers.target_digest = target_layout.digest();
+        self.keep_admissions(&target_layout);
+        self.transfers.target_layout = Some(target_layout);
         self.forget_fallbacks();
-        self.moves.restless = true;
-        self.save_wanted_layout();
+        self.transfers.needs_review = true;
+        self.save_target_layout();
         if let Some((origin, reply)) = told {
-            self.moves.commits.push((self.moves.wanted_stores, origin, reply));
+            self.transfers.commits.push((self.transfers.target_stores, origin, reply));
         }
         for node in self.connected_members() {
-            self.send_wanted_layout(node);
+            self.send_target_layout(node);
         }
-        self.moves.at = self.now.monotonic;
+        self.transfers.at = self.now.monotonic;
     }
 
     /// Makes joining nodes members if the present target layout admits them and the next one does
     /// not name them. Its author may have been on the other side of a network partition, and only a
     /// cancel withdraws an admission (history 48). They get their share with the next plan.
     fn keep_admissions(&mut self, next: &WantedLayout) {
-        let Some(present) = &self.moves.wanted else { return };
+        let Some(present) = &self.transfers.target_layout else { return };
         if present.stamp <= next.cancelled || planted(PlantedBug::AdmissionLostWithPlan) {
             return;
         }
@@ -60,29 +60,29 @@ impl Node {
         }
     }
 
-    pub(super) fn save_wanted_layout(&mut self) {
-        if self.moves.wanted.is_none() {
+    pub(super) fn save_target_layout(&mut self) {
+        if self.transfers.target_layout.is_none() {
             return;
         }
-        self.moves.wanted_is_unsaved = false;
-        let row = StoreWrite::meta(rows::wanted_layout_key(), self.moves.wanted_bytes.clone());
-        self.moves.wanted_stores += 1;
-        let tag = MetaTag::WantedLayout(self.moves.wanted_stores);
+        self.transfers.target_is_unsaved = false;
+        let row = StoreWrite::meta(rows::wanted_layout_key(), self.transfers.target_bytes.clone());
+        self.transfers.target_stores += 1;
+        let tag = MetaTag::TargetLayout(self.transfers.target_stores);
         self.replica.store_meta(Vec::from([row]), tag);
     }
 
     /// Whether one more commit may wait for the disk. If not, the node refuses it before changing
     /// anything.
     pub(in crate::node) fn has_room_for_commit(&self) -> bool {
-        self.moves.commits.len() < COMMITS_MAX
+        self.transfers.commits.len() < COMMITS_MAX
     }
 
-    pub(in crate::node) fn wanted_layout_stored(&mut self, number: u64, stored: bool) {
-        self.moves.wanted_is_unsaved |= !stored;
-        let commits = core::mem::take(&mut self.moves.commits);
+    pub(in crate::node) fn target_layout_stored(&mut self, number: u64, stored: bool) {
+        self.transfers.target_is_unsaved |= !stored;
+        let commits = core::mem::take(&mut self.transfers.commits);
         let (ended, others): (Vec<_>, Vec<_>) =
             commits.into_iter().partition(|(store, ..)| *store == number);
-        self.moves.commits = others;
+        self.transfers.commits = others;
         for (_, origin, reply) in ended {
             if stored {
                 self.answer(origin, reply);
@@ -94,22 +94,22 @@ impl Node {
         }
     }
 
-    pub(in crate::node) fn send_wanted_layout(&mut self, to: NodeId) {
-        if self.moves.wanted.is_some() {
-            let bytes = self.moves.wanted_bytes.clone();
+    pub(in crate::node) fn send_target_layout(&mut self, to: NodeId) {
+        if self.transfers.target_layout.is_some() {
+            let bytes = self.transfers.target_bytes.clone();
             self.send(to, Lane::Background, PeerMessage::WantedLayout { bytes });
         }
     }
 
-    pub(in crate::node) fn wanted_layout_received(&mut self, bytes: &[u8]) {
-        if bytes == self.moves.wanted_bytes {
+    pub(in crate::node) fn target_layout_received(&mut self, bytes: &[u8]) {
+        if bytes == self.transfers.target_bytes {
             return;
         }
         let (count, n) = (self.registers.count(), self.registers.replication());
         match WantedLayout::decode(bytes, count, n) {
-            Ok(wanted) => {
-                if Some(&wanted) > self.moves.wanted.as_ref() {
-                    self.want_layout(wanted, None);
+            Ok(target_layout) => {
+                if Some(&target_layout) > self.transfers.target_layout.as_ref() {
+                    self.adopt_target_layout(target_layout, None);
                 }
             }
             Err(_) => self.counters.messages_refused += 1,

@@ -3,7 +3,7 @@
 use dynamo_messages::WriteOutcome;
 use dynamo_types::{Now, Position};
 
-use super::slot::{Held, Place, SlotKey, State};
+use super::slot::{Place, RowContent, SlotKey, State};
 use super::store_batch::{StoreBatch, StoreInFlight};
 use super::{Replica, ReplicaEffect, known_request};
 use crate::counters::Counters;
@@ -120,10 +120,10 @@ impl Replica {
         for key in slots.iter().filter(|key| key.place == Place::Own) {
             let id = self.partitions.count.partition_of(Position::of_object(&key.name));
             let partition = self.partitions.get_mut(id);
-            partition.moves += 1;
+            partition.revision += 1;
             partition.in_flight -= 1;
             if applied {
-                partition.rotten.remove(&key.name);
+                partition.corrupt.remove(&key.name);
             }
         }
     }
@@ -142,7 +142,7 @@ impl Replica {
             return;
         };
         let State::Storing { before, after, awaiting, bytes } =
-            core::mem::replace(&mut slot.state, State::Ready(Held::default()))
+            core::mem::replace(&mut slot.state, State::Ready(RowContent::default()))
         else {
             return;
         };

@@ -30,7 +30,7 @@ fn a_put_with_contexts_that_fill_their_limit_may_be_sent_again() {
 }
 
 #[test]
-fn what_an_earlier_attempt_applied_is_never_called_refused() {
+fn a_put_that_an_earlier_attempt_applied_is_never_reported_as_refused() {
     let mut cluster = Cluster::new(3, 3);
     let first = cluster.mutation("k", Some("v"), "");
     cluster.isolate(node(3));
@@ -50,7 +50,7 @@ fn what_an_earlier_attempt_applied_is_never_called_refused() {
 }
 
 #[test]
-fn history_09_a_put_that_waits_for_a_slow_disk_is_not_made_after_a_retry_was() {
+fn history_09_a_put_that_waits_for_a_slow_disk_is_withdrawn_by_its_retry() {
     let mut cluster = Cluster::new(5, 3);
     cluster.put(node(1), "k", "before", "");
     let (replicas, outside): (Vec<_>, Vec<_>) =

@@ -83,14 +83,14 @@ impl Node {
     pub fn moves_told(&self) -> String {
         let count = self.registers.count();
         let first = count.partitions().find(|id| !self.is_settled(*id));
-        first.map_or_else(String::new, |id| self.move_told(id))
+        first.map_or_else(String::new, |id| self.describe_transfer(id))
     }
 
     /// Partitions with orphaned data: this node still holds records of them, but no longer owns
     /// them.
     #[must_use]
     pub fn leftover_partitions(&self) -> usize {
-        self.replica.leftovers().len()
+        self.replica.orphaned().len()
     }
 
     /// The nodes that hold a partition, by the latest decision that this node knows of.

@@ -70,7 +70,7 @@ impl Node {
         let mut admitted = None;
         let counted = self.current_members().filter(|(node, member)| {
             member.status != MemberStatus::Joining
-                || admitted.get_or_insert_with(|| self.let_in()).contains(node)
+                || admitted.get_or_insert_with(|| self.admitted()).contains(node)
         });
         let counted: BTreeSet<NodeId> = counted.map(|(node, _)| node).collect();
         self.clocks.set_members(&counted);

@@ -31,10 +31,10 @@ impl Node {
             if is_committed && waiting.iter().all(|(member, _)| self.is_healthy(*member)) {
                 continue;
             }
-            let wanted = self.moves.wanted.as_ref().and_then(|wanted| wanted.set_of(id));
+            let target = self.transfers.target_layout.as_ref().and_then(|layout| layout.set_of(id));
             let (stage, next) = match register.movement {
                 Some(movement) => (stage_name(movement.stage), movement.next),
-                None => ("planned", wanted.unwrap_or(register.current)),
+                None => ("planned", target.unwrap_or(register.current)),
             };
             view.transfers.push(TransferView {
                 partition: id,
@@ -47,13 +47,13 @@ impl Node {
         }
         let leaving = self.members().iter().filter(|(_, m)| m.status == MemberStatus::Leaving);
         view.leaving = leaving.map(|(node, _)| node).collect();
-        view.left_over = self.left_over_view();
+        view.left_over = self.orphans_view();
         view
     }
 
-    pub(in crate::node) fn move_told(&self, id: PartitionId) -> String {
+    pub(in crate::node) fn describe_transfer(&self, id: PartitionId) -> String {
         let register = self.registers.register(id);
-        let forgot = !self.registers.takes_part(id);
+        let forgot = !self.registers.remembers_promises(id);
         format!(
             "{id}: {register:?}, goal {:?}, forgot {forgot}, drives {}, waits for {:?}, lacks {:?}",
             self.goal(id),
@@ -66,7 +66,7 @@ impl Node {
     /// Who waits for whose data, as pairs. The driver of a reconfiguration knows all of them;
     /// another node that takes part knows only its own.
     fn waiting_for(&self, id: PartitionId) -> Vec<(NodeId, NodeId)> {
-        match self.moves.drivers.get(&id) {
+        match self.transfers.drivers.get(&id) {
             Some(driver) if driver.known().is_decided() => {
                 let missing = driver.missing_comparisons().into_iter();
                 missing.map(|(leaver, member)| (member, leaver)).collect()

@@ -9,7 +9,7 @@ use dynamo_repair::anti_entropy::AntiEntropyEvent;
 use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_types::{NodeId, PartitionId, RegisterTag};
 
-use super::{Node, Parting};
+use super::{Handover, Node};
 use crate::effect::Lane;
 
 impl Node {
@@ -26,7 +26,7 @@ impl Node {
             _ => Vec::new(),
         };
         let tag = self.registers.tag(id);
-        let has = self.moves.has_everything_of.get(&id).filter(|(under, _)| *under == tag);
+        let has = self.transfers.caught_up_with.get(&id).filter(|(under, _)| *under == tag);
         let has = |node: &NodeId| has.is_some_and(|(_, nodes)| nodes.contains(node));
         let involved = self.registers.is_involved(id, here);
         let awaited = of.into_iter().filter(|node| !has(node) && !self.is_removed(*node));
@@ -34,7 +34,7 @@ impl Node {
     }
 
     /// Asks anti-entropy for the exchanges that a reconfiguration waits for.
-    pub(in crate::node) fn exchange_for_move(&mut self, id: PartitionId) {
+    pub(in crate::node) fn exchange_for_transfer(&mut self, id: PartitionId) {
         if !self.registers.is_synced(id) {
             return;
         }
@@ -46,14 +46,14 @@ impl Node {
     }
 
     /// This node now has everything that another member of the partition had.
-    pub(in crate::node) fn has_everything_of(&mut self, id: PartitionId, member: NodeId) {
+    pub(in crate::node) fn caught_up_with(&mut self, id: PartitionId, member: NodeId) {
         let awaited = self.awaited(id);
         if !awaited.contains(&member) {
             return;
         }
         let tag = self.registers.tag(id);
         let (under, of) =
-            self.moves.has_everything_of.entry(id).or_insert_with(|| (tag, BTreeSet::new()));
+            self.transfers.caught_up_with.entry(id).or_insert_with(|| (tag, BTreeSet::new()));
         if *under != tag {
             (*under, *of) = (tag, BTreeSet::new());
         }
@@ -65,15 +65,15 @@ impl Node {
     }
 
     /// This node's copy may lack something, so its earlier reports of progress no longer hold.
-    pub(in crate::node) fn lost_everything_of(&mut self, id: PartitionId) {
-        self.moves.has_everything_of.remove(&id);
+    pub(in crate::node) fn forget_progress(&mut self, id: PartitionId) {
+        self.transfers.caught_up_with.remove(&id);
     }
 
     /// What this node has done for a reconfiguration: before the commit, the members of the current
     /// set that it has exchanged with; after it, the leaving nodes that it has compared with.
     fn progress(&self, id: PartitionId) -> Option<(RegisterTag, Vec<NodeId>, Vec<NodeId>)> {
         let tag = self.registers.tag(id);
-        let (under, of) = self.moves.has_everything_of.get(&id)?;
+        let (under, of) = self.transfers.caught_up_with.get(&id)?;
         let committed = self.registers.register(id).stage() == Some(Stage::Committed);
         let of: Vec<NodeId> = of.iter().copied().collect();
         let (exchanged, compared) = if committed { (Vec::new(), of) } else { (of, Vec::new()) };
@@ -102,7 +102,7 @@ impl Node {
         }
     }
 
-    pub(in crate::node) fn move_progress_received(
+    pub(in crate::node) fn progress_received(
         &mut self,
         from: NodeId,
         id: PartitionId,
@@ -114,13 +114,13 @@ impl Node {
             return;
         }
         if compared.contains(&self.config.node) {
-            self.heir_has_everything(id, from, register);
+            self.handover_confirmed(id, from, register);
         }
         if self.registers.tag(id) != register {
             return;
         }
         if compared.contains(&self.config.node) {
-            self.moves.handed_to.entry(id).or_default().insert(from);
+            self.transfers.handed_to.entry(id).or_default().insert(from);
         }
         self.note_progress(from, id, exchanged, compared);
     }
@@ -133,7 +133,7 @@ impl Node {
         compared: &[NodeId],
     ) {
         let Some(movement) = self.registers.register(id).movement else { return };
-        let Some(driver) = self.moves.drivers.get_mut(&id) else { return };
+        let Some(driver) = self.transfers.drivers.get_mut(&id) else { return };
         for source in exchanged {
             driver.exchanged(movement.ballot, from, *source);
         }
@@ -144,7 +144,7 @@ impl Node {
     }
 
     /// A partition's configuration has changed: what was done under the old one no longer counts.
-    pub(in crate::node) fn move_changed(
+    pub(in crate::node) fn reset_progress(
         &mut self,
         id: PartitionId,
         before: &Register,
@@ -152,54 +152,54 @@ impl Node {
     ) {
         let now = self.now.monotonic;
         if after.movement.is_none() {
-            self.moves.changed_at.remove(&id);
-            self.moves.progressed_at.remove(&id);
+            self.transfers.changed_at.remove(&id);
+            self.transfers.progressed_at.remove(&id);
         } else {
-            self.moves.changed_at.insert(id, now);
+            self.transfers.changed_at.insert(id, now);
             let of = |register: &Register| (register.epoch, register.stage());
             if of(after) > of(before) || before.movement.is_none() {
-                self.moves.progressed_at.insert(id, now);
+                self.transfers.progressed_at.insert(id, now);
             }
         }
         if before.asks_as(after) {
             return;
         }
-        self.moves.restless = true;
-        self.moves.has_everything_of.remove(&id);
+        self.transfers.needs_review = true;
+        self.transfers.caught_up_with.remove(&id);
         self.forget_taken(id);
         self.handoff.reroute_at = now;
-        let handed_to = self.moves.handed_to.remove(&id).unwrap_or_default();
-        self.moves.partings.remove(&id);
-        self.moves.handed_over.remove(&id);
+        let handed_to = self.transfers.handed_to.remove(&id).unwrap_or_default();
+        self.transfers.handovers.remove(&id);
+        self.transfers.handed_over.remove(&id);
         let here = self.config.node;
         if *after == before.cleaned() && !after.everyone().contains(&here) {
             let missing = after.current.iter().filter(|node| !handed_to.contains(node));
             let missing: BTreeSet<NodeId> = missing.collect();
             if missing.is_empty() || planted(PlantedBug::LeaverWipedAfterOne) {
-                self.moves.handed_over.insert(id);
+                self.transfers.handed_over.insert(id);
             } else {
                 let (tag, since) = (before.tag(), self.now.monotonic);
-                self.moves.partings.insert(id, Parting { tag, missing, since });
+                self.transfers.handovers.insert(id, Handover { tag, missing, since });
             }
         }
     }
 
     /// A new member has all data of a partition that this node is leaving or has just left.
-    fn heir_has_everything(&mut self, id: PartitionId, heir: NodeId, register: RegisterTag) {
-        let Some(parting) = self.moves.partings.get_mut(&id) else { return };
-        if parting.tag == register {
-            parting.missing.remove(&heir);
-            if parting.missing.is_empty() {
-                self.moves.partings.remove(&id);
-                self.moves.handed_over.insert(id);
+    fn handover_confirmed(&mut self, id: PartitionId, member: NodeId, register: RegisterTag) {
+        let Some(handover) = self.transfers.handovers.get_mut(&id) else { return };
+        if handover.tag == register {
+            handover.missing.remove(&member);
+            if handover.missing.is_empty() {
+                self.transfers.handovers.remove(&id);
+                self.transfers.handed_over.insert(id);
             }
         }
     }
 
     /// Whether confirmations from new members may still be on their way.
-    pub(in crate::node) fn is_parting(&self, id: PartitionId) -> bool {
+    pub(in crate::node) fn awaits_handover(&self, id: PartitionId) -> bool {
         let patience = self.config.timing.move_interval;
-        let parting = self.moves.partings.get(&id);
-        parting.is_some_and(|p| self.now.monotonic.saturating_since(p.since) < patience)
+        let handover = self.transfers.handovers.get(&id);
+        handover.is_some_and(|p| self.now.monotonic.saturating_since(p.since) < patience)
     }
 }

@@ -35,7 +35,7 @@ const PATIENCE: Duration = Duration::from_secs(5);
 
 /// A page of orphaned data that is being offered to one member.
 #[derive(Debug)]
-pub(super) struct Sweep {
+pub(super) struct Offer {
     partition: PartitionId,
     target: NodeId,
     scan: Option<ScanId>,
@@ -47,7 +47,7 @@ pub(super) struct Sweep {
     since: Instant,
 }
 
-impl Sweep {
+impl Offer {
     /// Whether a piece of the page was sent under this operation and is not confirmed.
     pub(super) fn awaits(&self, operation: OperationId) -> bool {
         self.open.contains(&operation)
@@ -68,45 +68,45 @@ pub(super) struct Taken {
 impl Node {
     /// Deletes copies that were handed over, and offers other orphaned data unless an offer is
     /// under way.
-    pub(super) fn sweep_leftovers(&mut self) {
+    pub(super) fn offer_orphans(&mut self) {
         let now = self.now.monotonic;
-        if let Some(sweep) = &self.sweep {
-            let is_late = now.saturating_since(sweep.since) >= PATIENCE;
-            let is_left_over = self.replica.leftovers().contains(&sweep.partition);
-            if !is_late && is_left_over {
+        if let Some(offer) = &self.offer {
+            let is_late = now.saturating_since(offer.since) >= PATIENCE;
+            let is_orphaned = self.replica.orphaned().contains(&offer.partition);
+            if !is_late && is_orphaned {
                 return;
             }
-            self.sweep = None;
+            self.offer = None;
         }
-        let handed_over: Vec<PartitionId> = self.moves.handed_over.iter().copied().collect();
+        let handed_over: Vec<PartitionId> = self.transfers.handed_over.iter().copied().collect();
         for id in handed_over {
-            if self.replica.leftovers().contains(&id) && self.is_all_stored(id) {
-                self.replica.wipe(id);
+            if self.replica.orphaned().contains(&id) && self.is_all_stored(id) {
+                self.replica.delete_copy(id);
             }
         }
         // Take turns, so that a partition that nobody can take now does not hold up the others.
-        let handed_over = &self.moves.handed_over;
+        let handed_over = &self.transfers.handed_over;
         let waits = |id: &&PartitionId| {
             !handed_over.contains(id)
-                && !self.is_parting(**id)
+                && !self.awaits_handover(**id)
                 && self.is_all_stored(**id)
                 && self.still_to_take(**id).is_none_or(|takers| !takers.is_empty())
         };
-        let left = self.replica.leftovers();
-        let behind = (Bound::Excluded(self.moves.swept_last), Bound::Unbounded);
-        let next = left.range(behind).find(waits).or_else(|| left.iter().find(waits)).copied();
+        let left = self.replica.orphaned();
+        let after = (Bound::Excluded(self.transfers.offered_last), Bound::Unbounded);
+        let next = left.range(after).find(waits).or_else(|| left.iter().find(waits)).copied();
         if let Some(id) = next {
-            self.moves.swept_last = id;
+            self.transfers.offered_last = id;
             self.offer_to_next(id);
         }
     }
 
     /// How many partitions have orphaned data here, and how many of them each member still has to
     /// take.
-    pub(super) fn left_over_view(&self) -> LeftOverView {
+    pub(super) fn orphans_view(&self) -> LeftOverView {
         let mut untaken: BTreeMap<NodeId, u32> = BTreeMap::new();
-        let left = self.replica.leftovers();
-        for id in left.difference(&self.moves.handed_over) {
+        let left = self.replica.orphaned();
+        for id in left.difference(&self.transfers.handed_over) {
             for member in self.untaken(*id) {
                 *untaken.entry(member).or_default() += 1;
             }
@@ -117,7 +117,7 @@ impl Node {
 
     /// Members that have not taken all of a partition's orphaned data.
     fn untaken(&self, id: PartitionId) -> Vec<NodeId> {
-        let whole = self.moves.swept.get(&id).map(|taken| &taken.whole);
+        let whole = self.transfers.orphans_taken.get(&id).map(|taken| &taken.whole);
         let has_taken = |node: &NodeId| whole.is_some_and(|by| by.contains(node));
         // Joining nodes defer delayed messages, so they are not asked.
         self.registers.read_set(id).iter().filter(|node| !has_taken(node)).collect()
@@ -141,16 +141,16 @@ impl Node {
     /// Offers orphaned data to the next member, or deletes it if all members have taken it.
     fn offer_to_next(&mut self, id: PartitionId) {
         let Some(takers) = self.still_to_take(id) else {
-            self.replica.wipe(id);
+            self.replica.delete_copy(id);
             return;
         };
-        let taken = self.moves.swept.entry(id).or_default();
+        let taken = self.transfers.orphans_taken.entry(id).or_default();
         // Choose another member each time, because one may be full or incomplete.
         let place = taken.visits % takers.len().max(1);
         taken.visits += 1;
         let Some(target) = takers.get(place) else { return };
-        let (target, behind) = (*target, taken.reached.get(target).cloned());
-        self.offer_page(id, target, behind);
+        let (target, after) = (*target, taken.reached.get(target).cloned());
+        self.offer_page(id, target, after);
     }
 
     /// Whether the disk has the configuration that excludes this node, and everything written under
@@ -160,16 +160,16 @@ impl Node {
         self.registers.is_synced(id) && self.replica.is_at_rest(id)
     }
 
-    fn offer_page(&mut self, id: PartitionId, target: NodeId, behind: Option<Bytes>) {
-        self.sweep = None;
+    fn offer_page(&mut self, id: PartitionId, target: NodeId, after: Option<Bytes>) {
+        self.offer = None;
         if !self.has_background_room(Work::Upkeep) {
             // The next offer continues here, because `Taken` remembers how far each member is.
-            return self.go_on_with_room(Work::Upkeep);
+            return self.resume_when_budget_allows(Work::Upkeep);
         }
         let (first, to) = rows::partition_range(self.registers.count(), id);
-        let from = behind.map_or(first, |row| rows::behind(&row));
+        let from = after.map_or(first, |row| rows::behind(&row));
         let scan = self.start_scan(Column::Objects, (from, to), ROWS_MAX, BYTES_MAX);
-        self.sweep = Some(Sweep {
+        self.offer = Some(Offer {
             partition: id,
             target,
             scan: Some(scan),
@@ -181,8 +181,8 @@ impl Node {
     }
 
     /// Takes in a page of orphaned data. Returns whether the scan was one of these.
-    pub(super) fn leftovers_scanned(&mut self, Page { scan, rows, end, failed }: Page<'_>) -> bool {
-        let Some(mut sweep) = self.sweep.take_if(|sweep| sweep.scan == Some(scan)) else {
+    pub(super) fn orphans_scanned(&mut self, Page { scan, rows, end, failed }: Page<'_>) -> bool {
+        let Some(mut offer) = self.offer.take_if(|offer| offer.scan == Some(scan)) else {
             return false;
         };
         if failed {
@@ -190,9 +190,9 @@ impl Node {
             return true;
         }
         self.spend(Work::Upkeep, u32::try_from(rows.len()).unwrap_or(u32::MAX));
-        sweep.scan = None;
-        sweep.is_last = end;
-        sweep.reached = rows.last().map(|row| row.key.clone());
+        offer.scan = None;
+        offer.is_last = end;
+        offer.reached = rows.last().map(|row| row.key.clone());
         for row in rows.iter().filter(|_| !planted(PlantedBug::LeftoversNotOffered)) {
             let name = rows::parse_object_key(&row.key).map(|(_, name)| name);
             let (Some(name), Some(stored)) = (name, row.stored()) else {
@@ -202,71 +202,71 @@ impl Node {
             };
             self.counters.leftovers_offered += 1;
             for piece in stored.record.pieces() {
-                let copy = Placement::own(sweep.target);
-                sweep.open.insert(self.send_delayed(copy, &name, piece));
+                let copy = Placement::own(offer.target);
+                offer.open.insert(self.send_delayed(copy, &name, piece));
             }
         }
-        self.sweep = Some(sweep);
-        self.go_on_with_sweep();
+        self.offer = Some(offer);
+        self.continue_offer();
         true
     }
 
     /// A member answered a piece. Returns whether the operation belongs to an offer of orphaned
     /// data.
-    pub(super) fn leftover_answered(
+    pub(super) fn offer_answered(
         &mut self,
         operation: OperationId,
         from: NodeId,
         outcome: WriteOutcome,
     ) -> bool {
-        let Some(sweep) = &mut self.sweep else { return false };
-        if !sweep.open.contains(&operation) || sweep.target != from {
+        let Some(offer) = &mut self.offer else { return false };
+        if !offer.open.contains(&operation) || offer.target != from {
             return false;
         }
         if outcome == (WriteOutcome::Stored { synced: true }) {
-            sweep.open.remove(&operation);
-            sweep.since = self.now.monotonic;
-            self.go_on_with_sweep();
+            offer.open.remove(&operation);
+            offer.since = self.now.monotonic;
+            self.continue_offer();
         } else {
             // A later round offers this page again.
-            self.sweep = None;
+            self.offer = None;
         }
         true
     }
 
     /// The partition's configuration has changed, so it no longer matters what members have taken.
     pub(super) fn forget_taken(&mut self, id: PartitionId) {
-        self.moves.swept.remove(&id);
-        self.sweep.take_if(|sweep| sweep.partition == id);
+        self.transfers.orphans_taken.remove(&id);
+        self.offer.take_if(|offer| offer.partition == id);
     }
 
-    fn go_on_with_sweep(&mut self) {
-        let Some(sweep) = self.sweep.take_if(|sweep| sweep.open.is_empty()) else { return };
-        let id = sweep.partition;
-        if !self.replica.leftovers().contains(&id) {
+    fn continue_offer(&mut self) {
+        let Some(offer) = self.offer.take_if(|offer| offer.open.is_empty()) else { return };
+        let id = offer.partition;
+        if !self.replica.orphaned().contains(&id) {
             return;
         }
-        let taken = self.moves.swept.entry(id).or_default();
-        if sweep.is_last {
-            taken.reached.remove(&sweep.target);
-            taken.whole.insert(sweep.target);
+        let taken = self.transfers.orphans_taken.entry(id).or_default();
+        if offer.is_last {
+            taken.reached.remove(&offer.target);
+            taken.whole.insert(offer.target);
             self.offer_to_next(id);
         } else {
-            if let Some(reached) = &sweep.reached {
-                taken.reached.insert(sweep.target, reached.clone());
+            if let Some(reached) = &offer.reached {
+                taken.reached.insert(offer.target, reached.clone());
             }
-            self.offer_page(id, sweep.target, sweep.reached);
+            self.offer_page(id, offer.target, offer.reached);
         }
     }
 
     /// The disk has deleted the rows of a partition, or refused to.
-    pub(super) fn partition_wiped(&mut self, id: PartitionId, moves: u64, stored: bool) {
-        self.replica.wiped(id, moves, stored);
+    pub(super) fn orphans_deleted(&mut self, id: PartitionId, revision: u64, stored: bool) {
+        self.replica.copy_deleted(id, revision, stored);
         if stored {
             self.counters.copies_wiped += 1;
-            self.moves.handed_over.remove(&id);
-            self.moves.swept.remove(&id);
-            self.sweep_leftovers();
+            self.transfers.handed_over.remove(&id);
+            self.transfers.orphans_taken.remove(&id);
+            self.offer_orphans();
         }
     }
 }

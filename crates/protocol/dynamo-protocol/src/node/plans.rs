@@ -53,8 +53,8 @@ impl Node {
         view.committed = true;
         let sets = planned.plan.layout.iter().map(|(_, set)| *set).collect();
         self.decide_members(planned.members);
-        let wanted = self.next_wanted(Some(sets));
-        self.want_layout(wanted, Some((origin, Reply::Plan(view))));
+        let target_layout = self.next_target_layout(Some(sets));
+        self.adopt_target_layout(target_layout, Some((origin, Reply::Plan(view))));
     }
 
     pub(super) fn cancel_requested(&mut self, origin: Origin) {
@@ -68,32 +68,33 @@ impl Node {
         };
         let moves = count.partitions().filter(undecided).count();
         let moves = u32::try_from(moves).unwrap_or(u32::MAX);
-        let wanted = self.next_wanted(None);
-        self.want_layout(wanted, Some((origin, Reply::Cancelled { moves })));
+        let target_layout = self.next_target_layout(None);
+        self.adopt_target_layout(target_layout, Some((origin, Reply::Cancelled { moves })));
     }
 
-    pub(super) fn next_wanted(&self, sets: Option<Vec<ReplicaSet>>) -> WantedLayout {
-        WantedLayout::after(self.moves.wanted.as_ref(), self.config.node, sets)
+    pub(super) fn next_target_layout(&self, sets: Option<Vec<ReplicaSet>>) -> WantedLayout {
+        WantedLayout::after(self.transfers.target_layout.as_ref(), self.config.node, sets)
     }
 
     /// Nodes that hold a partition, or shall hold one under the target layout. A joining node among
     /// them is admitted.
-    pub(super) fn let_in(&self) -> BTreeSet<NodeId> {
-        let wanted = self.moves.wanted.iter().flat_map(|wanted| wanted.sets.iter().flatten());
-        let wanted = wanted.flatten();
+    pub(super) fn admitted(&self) -> BTreeSet<NodeId> {
+        let target_layout =
+            self.transfers.target_layout.iter().flat_map(|layout| layout.sets.iter().flatten());
+        let target_layout = target_layout.flatten();
         let count = self.registers.count();
         let held = count.partitions().map(|id| self.registers.register(id).settled_set());
-        let mut let_in: BTreeSet<NodeId> = wanted.collect();
+        let mut admitted: BTreeSet<NodeId> = target_layout.collect();
         for set in held {
-            let_in.extend(&set);
+            admitted.extend(&set);
         }
-        let_in
+        admitted
     }
 
     fn planned(&self, changes: &[ClusterChange]) -> Result<(PlannedChange, PlanView), Failure> {
         let settled = self.registers.settled();
-        let let_in = self.let_in();
-        let state = ClusterState { members: self.members(), settled: &settled, let_in: &let_in };
+        let admitted = self.admitted();
+        let state = ClusterState { members: self.members(), settled: &settled, let_in: &admitted };
         let planned = plan_change(state, changes, self.config.node)
             .map_err(|error| invalid(Invalid::Change, error.to_string()))?;
         let gone = removed(&planned.members);
@@ -120,7 +121,7 @@ impl Node {
         let can_send = |node: NodeId| self.is_healthy(node) && !self.is_removed(node);
         let preview =
             Preview::new(settled, &planned.plan, &planned.before, &planned.after, can_send);
-        let copy_bytes = self.replica.bytes_of_a_partition();
+        let copy_bytes = self.replica.average_copy_bytes();
         let name_of = |node: NodeId| {
             let member = planned.members.get(node);
             member.map(|member| member.details.name.clone()).unwrap_or_default()
@@ -205,8 +206,8 @@ impl Node {
         for id in stuck {
             self.force(id, sets[usize::from(id.0)], &gone);
         }
-        let wanted = self.next_wanted(Some(sets));
-        self.want_layout(wanted, Some((origin, Reply::Plan(view))));
+        let target_layout = self.next_target_layout(Some(sets));
+        self.adopt_target_layout(target_layout, Some((origin, Reply::Plan(view))));
     }
 
     /// Whether a partition has no majority left once these nodes are gone.
@@ -227,7 +228,7 @@ impl Node {
     }
 
     fn remaining(&self, gone: &BTreeSet<NodeId>) -> Vec<RingMember> {
-        let mut all = counted_on(self.members(), &self.let_in());
+        let mut all = counted_on(self.members(), &self.admitted());
         all.retain(|member| !gone.contains(&member.node));
         all
     }
