@@ -38,7 +38,8 @@ pub enum Column {
 pub enum Lane {
     /// Requests and their answers. All messages about one key use the same lane.
     Foreground(u8),
-    /// Bucket settings, members, partition configurations, hints, and the roots of hash trees.
+    /// Bucket settings, members, partition configurations, listings, hinted handoff, read repairs,
+    /// orphaned data, and the roots of hash trees.
     Background,
     /// Exchanges of anti-entropy, which also transfer partitions: large amounts of data that no
     /// other message should wait for. Clock reports use this lane too, because whether a report

@@ -1,5 +1,15 @@
-//! The node as one state machine: routes each event to the machine that it concerns, and carries
-//! out what these machines ask for.
+//! The node as one state machine. Each private module adds the methods for one subject to [`Node`].
+//!
+//! | subject | modules, in reading order |
+//! |---|---|
+//! | inputs | `routing`, `links`, `operations`, `timers` |
+//! | puts | `puts`, `forwarding`, `minting`, `preference`, `replication` |
+//! | reads | `gets`, `reads`, `lists`, `explains` |
+//! | repair | `hints`, `anti_entropy`, `send_windows`, `budget` |
+//! | garbage collection | `reports`, `cluster_time`, `background` |
+//! | the cluster | `membership`, `liveness`, `buckets`, `formats` |
+//! | reconfiguration | `plans`, `registers`, `transfers`, `orphans` |
+//! | observation | `status`, `views` |
 
 mod anti_entropy;
 mod background;
@@ -87,7 +97,7 @@ pub enum StartError {
     #[error("node {0} is not among the members of the cluster")]
     NotAMember(NodeId),
     /// All other members would refuse the node's announcement of its own name and addresses.
-    #[error("what the node says of itself would be refused")]
+    #[error("the other members would refuse this node's name or addresses")]
     Announcement(#[source] DecodeGossipError),
 }
 
@@ -389,6 +399,7 @@ impl Node {
         (partition, self.ranked(self.registers.read_set(partition).iter()))
     }
 
+    /// The reachable ones among these nodes, best first: this node, then the fastest.
     fn ranked(&self, nodes: impl Iterator<Item = NodeId>) -> Vec<NodeId> {
         let reachable: Vec<NodeId> = nodes.filter(|node| self.is_reachable(*node)).collect();
         let (own, others): (Vec<NodeId>, Vec<NodeId>) =

@@ -1,8 +1,9 @@
 //! What a node holds as a replica: records behind one slot per key, dot clocks, the journal.
 //!
 //! [`slot`] explains why every change passes a slot. This module joins slots into write batches:
-//! all stores of one turn leave as one [`Effect::Store`](crate::Effect::Store) with one journal
-//! row, so that the shell can sync them together.
+//! all writes between two calls of [`Replica::flush`] leave as one
+//! [`Effect::Store`](crate::Effect::Store) with one journal row, so that the shell can sync them
+//! together.
 
 mod checkpoints;
 mod collection;

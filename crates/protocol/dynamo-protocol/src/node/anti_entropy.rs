@@ -55,7 +55,7 @@ struct Waiting {
 /// reads 16 records and a few leaves at a time, and stores up to 256 KiB of received records, which
 /// are 3,000 at most.
 const WAITING_MAX: usize = 600_000;
-/// While fewer effects wait, none is dropped.
+/// The queue is searched for effects of ended sessions only from this length on.
 const WAITING_MANY: usize = 4_096;
 
 impl Repairs {

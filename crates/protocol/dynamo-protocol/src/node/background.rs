@@ -10,7 +10,7 @@ use super::{Node, Page};
 use crate::effect::{Column, ScanId};
 use crate::replica::{PAGE_BYTES, PAGE_ROWS};
 
-/// How far the scrub is.
+/// The schedule of the scrub.
 #[derive(Debug)]
 pub(super) struct Background {
     /// When the next page of the scrub is due.
@@ -61,8 +61,8 @@ impl Node {
             self.repair_event(AntiEntropyEvent::Reset { partition });
         }
         if !failed && self.replica.scrub_is_urgent() {
-            // One page a second always runs, and delays no client. Faster scrubbing needs room in
-            // the budget.
+            // Regular pages are too rare to delay a client, so only urgent ones are charged to the
+            // budget.
             let units = u32::try_from(rows.len() as u64 / ROWS_PER_UNIT).unwrap_or(u32::MAX);
             self.spend(Work::Upkeep, units);
             if self.has_background_room(Work::Upkeep) {

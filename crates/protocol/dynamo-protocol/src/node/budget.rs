@@ -35,7 +35,8 @@ pub(super) fn units_of_record(bytes: usize) -> u32 {
 #[derive(Debug)]
 pub(super) struct BackgroundBudget {
     machine: Budget,
-    /// When each store began that somebody waits for. At most as many as the replica has under way.
+    /// The start of each store that an operation waits for. At most as many as the replica has
+    /// under way.
     stores: BTreeMap<StoreId, Instant>,
     /// The share that anti-entropy was last told.
     told: u8,
@@ -65,7 +66,7 @@ impl Node {
         self.budget.machine.share()
     }
 
-    /// A store has begun that somebody waits for.
+    /// Starts timing a store that an operation waits for.
     pub(super) fn store_began(&mut self, store: StoreId) {
         self.budget.stores.insert(store, self.now.monotonic);
     }

@@ -18,7 +18,7 @@ use crate::config::Recovered;
 use crate::effect::Lane;
 use crate::rows::{self, JournalRow};
 
-/// How often a node asks each member for its clock. A clock that is set counts everywhere after
+/// How often a node asks each member for its clock. If a clock is adjusted, all nodes know within
 /// this time.
 const ASK_EVERY: Duration = Duration::from_secs(5);
 /// The format that introduced questions for clocks.
@@ -55,8 +55,8 @@ impl Node {
         self.now
     }
 
-    /// The failure detector has heard of a new start of a member. It counts starts by the
-    /// milliseconds of the member's wall clock, which therefore shows at least that.
+    /// The failure detector has heard of a new start of a member. A member's incarnation begins as
+    /// its wall clock in milliseconds, so it is a lower bound of that clock.
     pub(super) fn member_started(&mut self, member: NodeId) {
         if let Some(incarnation) = self.detector.incarnation(member) {
             let wall = WallTime(incarnation.saturating_mul(1000));
@@ -81,8 +81,8 @@ impl Node {
             self.ask_clocks_at = self.now.monotonic + ASK_EVERY;
             self.choose_clocks();
             for member in self.connected_members() {
-                // A member may have started before its clock counted. Of an older program, nothing
-                // else is known.
+                // An older release answers no questions about its clock, so use its start time.
+                // That time was ignored if the member's clock did not count yet.
                 if !self.may_ask(member, KNOWN_FROM) {
                     self.member_started(member);
                 }

@@ -16,7 +16,7 @@ use crate::effect::{Effect, Lane};
 /// The format that introduced [`PeerMessage::FormatInUse`].
 const TOLD_FROM: Format = Format(2);
 
-/// What keeps the next format waiting.
+/// What the upgrade to the next format waits for.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FormatWait {
     /// The format that the cluster will use next.
@@ -34,7 +34,7 @@ impl Node {
         self.formats.in_use()
     }
 
-    /// What keeps the next format waiting; `None` if this program knows no newer one.
+    /// What the upgrade to the next format waits for; `None` if this program knows no newer one.
     #[must_use]
     pub fn format_wait(&self) -> Option<FormatWait> {
         Some(FormatWait {

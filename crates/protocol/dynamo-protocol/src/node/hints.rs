@@ -72,7 +72,7 @@ pub(super) struct Handoff {
     scans: BTreeMap<ScanId, NodeId>,
     /// The replaced versions of hints that were read and not sent yet, by intended node and row.
     replaced: BTreeMap<(NodeId, Bytes), DotSet>,
-    /// When to look for hints that other nodes than the intended ones can take.
+    /// When to next offer the hints for unreachable nodes to other nodes.
     pub(super) reroute_at: Instant,
     /// How often a fallback has refused a hint. Each time, the next fallback gets its turn, because
     /// the first one may be full.
@@ -144,7 +144,7 @@ impl Node {
         self.status_of(self.config.node) == Some(MemberStatus::Leaving)
     }
 
-    /// Reads on, from the next partition whose hints can go somewhere now.
+    /// Scans the next hints for a node. Skips partitions whose hints cannot be delivered now.
     fn scan_hints(&mut self, target: NodeId, after: Option<Bytes>, rows_max: u32) {
         if after.is_none() {
             self.handoff.replaced.retain(|(intended, _), _| *intended != target);
@@ -252,7 +252,8 @@ impl Node {
             members = self.ranked(members.into_iter());
             members.truncate(1);
         }
-        // All of them, because any may have no room.
+        // Only a leaving node passes hints to other fallbacks. It considers all of them, because
+        // any one may be full.
         let most = if leaves { usize::MAX } else { 0 };
         let mut fallbacks = self.healthy_fallbacks(partition, most);
         let turn = self.handoff.refused_by_fallbacks % fallbacks.len().max(1);

@@ -21,7 +21,7 @@ impl Node {
             return self.unknown_node_connected(node);
         }
         self.health.connected(node, self.now.monotonic);
-        // First of all: what follows may make versions that expire.
+        // Ask for the clock first: the expiry of new versions depends on the cluster's time.
         self.ask_clock(node);
         self.handoff_event(HandoffEvent::Up(node));
         let shared = self.replica.shared_with(node);
@@ -86,7 +86,7 @@ impl Node {
         let is_known = self.members().get(from).is_some();
         match message {
             PeerMessage::Gossip { .. } => is_known || self.unknown_nodes.contains(&from),
-            // Only a joining node takes the format of a node that it does not know yet.
+            // Only a joining node adopts the format of a node that it does not know yet.
             PeerMessage::FormatInUse { .. } => {
                 self.status_of(self.config.node) == Some(MemberStatus::Joining)
             }

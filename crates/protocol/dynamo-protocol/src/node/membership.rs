@@ -260,8 +260,8 @@ impl Node {
         for node in removed {
             self.member_removed(node);
         }
-        // A removed node may return with data of any partition, so the replica must not consider
-        // any of its own as settled.
+        // A removed node may return with data of any partition, so the replica can no longer assume
+        // that it knows all holders.
         let own: Vec<_> = self.registers.involving(self.config.node).collect();
         for id in own {
             self.renew_standing(id);

@@ -148,6 +148,8 @@ impl Node {
         }
     }
 
+    /// Takes an operation out while an event for it is handled. Its timer stays, so pass the
+    /// operation to [`keep`](Self::keep) afterwards, or clear the timer.
     pub(super) fn take(&mut self, id: OperationId) -> Option<Operation> {
         self.operations.remove(&id)
     }

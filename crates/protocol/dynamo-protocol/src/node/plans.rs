@@ -44,7 +44,7 @@ impl Node {
             Err(failure) => return self.fail(origin, failure),
         };
         if view.plan != plan {
-            let detail = "the cluster is not as it was when this plan was made: plan again";
+            let detail = "the cluster has changed since this plan was made: plan again";
             return self.fail(origin, invalid(Invalid::Change, detail.to_string()));
         }
         if !self.has_room_for_commit() {
@@ -101,8 +101,8 @@ impl Node {
         let lost = self.without_majority(&gone);
         if !lost.is_empty() && gone != removed(self.members()) {
             let detail = alloc::format!(
-                "with these nodes removed, {} partitions have no majority left to move them: bring one of \
-                 the nodes back, or give them up with force",
+                "with these nodes removed, {} partitions have no majority left to transfer them: \
+                 bring one of the nodes back, or give them up with force",
                 lost.len()
             );
             return Err(invalid(Invalid::Change, detail));
@@ -168,8 +168,8 @@ impl Node {
 
     // Forced plans.
 
-    /// Names new holders for partitions whose majority is gone for good (history 21) and for those
-    /// that are stuck.
+    /// Chooses new holders for partitions whose majority is gone for good (history 21) and for
+    /// those that are stuck.
     pub(super) fn force_requested(&mut self, origin: Origin, given_up: &[String], commit: bool) {
         let gone = match self.named(given_up) {
             Ok(gone) => gone,
@@ -238,7 +238,8 @@ impl Node {
         for name in names {
             match find_member(self.members(), name) {
                 Ok(node) if node == self.config.node => {
-                    let detail = "the node that is asked cannot be given up".to_string();
+                    let detail = "a node cannot give itself up: send the request to another node"
+                        .to_string();
                     return Err(invalid(Invalid::Change, detail));
                 }
                 Ok(node) => {

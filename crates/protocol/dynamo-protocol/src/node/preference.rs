@@ -1,7 +1,7 @@
 //! Chooses the nodes that hold a key now: the first N healthy nodes of its preference list
 //! (Paper §4.6).
 //!
-//! If copies count by zone, a hint goes to a zone without a copy, at best to that of its member,
+//! If copies count by zone, a hint goes to a zone without a copy, preferably to its member's zone,
 //! where it will count after the handoff too. The fallbacks then have another order: nodes in the
 //! replicas' zones come first, and every zone comes once before any comes again. So all hints of a
 //! put are on the first N healthy fallbacks, which are those that gets ask.
@@ -114,7 +114,7 @@ impl Node {
         if !self.registers.remembers_promises(partition) {
             candidates.retain(|node| *node != self.config.node);
         }
-        // A replica that runs coordinates by itself, and needs no fallback to do so.
+        // If this node is a replica with a working disk, no fallback needs to coordinate.
         if candidates.first() != Some(&self.config.node) || self.replica.is_stopped() {
             candidates.extend(self.healthy_fallbacks(partition, COORDINATING_FALLBACKS_MAX));
         }

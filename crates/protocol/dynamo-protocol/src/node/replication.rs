@@ -24,7 +24,7 @@ use crate::replica::{IncomingWrite, Job, Place, ReplyTo};
 
 /// How often a put or a get may begin again because a partition's configuration has advanced. Each
 /// time, some node has learned a newer one. No partition is reconfigured this often within one
-/// deadline, so beyond this some node does not learn.
+/// deadline, so more attempts mean that some node fails to learn.
 pub(super) const STALE_MAX: u8 = 16;
 
 impl Node {
@@ -93,9 +93,8 @@ impl Node {
         let others: Vec<Placement> =
             placements.list.into_iter().filter(|copy| copy.holder != here).collect();
         for (number, copy) in others.iter().enumerate() {
-            // Paper §6.1: one replica writes durably. Choose the slowest, since the client rarely
-            // waits for it. Hints are always synced, because they must survive a restart of their
-            // fallback.
+            // Paper §6.1: one replica writes durably. Here it is the last of the other holders.
+            // Fallbacks sync too, because a hint must survive their restart.
             let last = number + 1 == others.len();
             let durable = last || copy.is_hint();
             let durability = if durable { Durability::Synced } else { durability };

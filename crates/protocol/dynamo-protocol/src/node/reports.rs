@@ -6,8 +6,8 @@
 //! collect deletes because of a report, lose the report in a crash, and then fail to notice that
 //! the reporter's disk was set back.
 //!
-//! For the same reason, a node tells every member that connects by which checkpoints it knows that
-//! member: see `replica::reports`.
+//! When a member connects, this node sends it the checkpoint names of its last reports, so that the
+//! member can check its disk for a rollback: see `replica::reports`.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec;

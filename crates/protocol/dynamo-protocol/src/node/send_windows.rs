@@ -46,9 +46,11 @@ pub(super) struct SendWindows(BTreeMap<(NodeId, Lane), SendWindow<OperationId, P
 /// A piece of a record, ready to be sent.
 #[derive(Debug)]
 struct Piece {
-    /// The piece, and what asks for its answer if the piece itself has none.
+    /// The message with the piece. If that message gets no reply, a request for a confirmation
+    /// follows.
     messages: Vec<PeerMessage>,
-    /// When nobody needs the piece any more. `None` for hints and orphaned data, whose owners know.
+    /// When the piece expires. `None` for hints and orphaned data, which stay as long as their
+    /// delivery is under way.
     until: Option<Instant>,
 }
 

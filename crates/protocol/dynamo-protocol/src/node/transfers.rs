@@ -188,7 +188,7 @@ impl Node {
     }
 
     /// Whether a partition is placed as the target layout says, with no reconfiguration under way.
-    /// A node that has forgotten its promises for the partition cannot tell, and says yes.
+    /// If this node has forgotten its promises for the partition, only the second condition counts.
     pub(super) fn is_settled(&self, id: PartitionId) -> bool {
         self.registers.register(id).movement.is_none()
             && (self.goal(id) == Goal::Finish || !self.registers.remembers_promises(id))

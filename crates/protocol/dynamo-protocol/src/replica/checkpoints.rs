@@ -13,7 +13,7 @@ use crate::effect::{Column, StoreWrite};
 use crate::rows;
 
 impl Replica {
-    /// Stores rows of the `meta` column with a sync, and reports the end with this tag.
+    /// Stores rows of the `meta` column with a sync, and reports the result with this tag.
     pub(crate) fn store_meta(&mut self, writes: Vec<StoreWrite>, tag: MetaTag) {
         if self.stopped {
             return self.effects.push_back(ReplicaEffect::MetaStored { tag, stored: false });
@@ -54,7 +54,8 @@ impl Replica {
         }
     }
 
-    /// Checkpoints partitions that became incomplete or complete: a crash must not undo that.
+    /// Checkpoints partitions that became incomplete or complete, or whose clock took in replaced
+    /// versions: a crash must not undo that.
     pub(super) fn checkpoint_urgent(&mut self) {
         if self.stopped {
             return;

@@ -221,7 +221,7 @@ impl Replica {
         held.stored.record.is_empty()
             && partition.is_complete()
             && !piece.is_empty()
-            // Otherwise this copy has lost the version.
+            // A version outside the horizon was lost here, not collected.
             && piece.dots().all(|dot| partition.clock.horizon.contains(dot))
             && collectable(piece, self.expired_by, &partition.stable)
     }

@@ -55,8 +55,8 @@ pub(super) struct Partition {
     pub(super) row_losses: u64,
     /// Corrupt rows that no store has replaced yet.
     pub(super) corrupt: BTreeSet<ObjectName>,
-    /// Counts the starts and ends of records' stores. The scrub uses a page only if this number has
-    /// not changed.
+    /// Grows whenever a store of records starts or ends. The scrub uses a page only if this number
+    /// has not changed.
     pub(super) revision: u64,
     /// Stores of records that have started and not ended.
     pub(super) in_flight: u32,
@@ -473,7 +473,7 @@ mod tests {
         }
         assert_eq!(partition.next_dead(3), ["e", "f"].map(name));
         assert_eq!(partition.next_dead(9), ["a", "b", "d", "e", "f"].map(name));
-        assert_eq!(partition.next_dead(9), [], "once, until the cut moves");
+        assert_eq!(partition.next_dead(9), [], "once, until the causally stable set changes");
         partition.try_dead(&name("c"));
         assert_eq!(partition.next_dead(1), [name("a")]);
     }

@@ -61,7 +61,7 @@ impl Replica {
             self.unrecorded.extend(own.iter().copied());
             incomplete.extend(own);
         }
-        // Only the process that made a joining node's exchanges knows of them.
+        // A joining node's progress is not stored, so it repeats its exchanges after a restart.
         let joins = |id: &PartitionId| {
             let partition = self.partitions.get(*id);
             partition.is_some_and(|p| matches!(p.standing.role, super::Role::Joiner { .. }))

@@ -2,9 +2,9 @@
 //! checkpoints they know each other's disks (protocol rules 4 and 5, history 11).
 //!
 //! A report names the checkpoint that it describes. From then on, the receiver knows the reporting
-//! node by that name, and says so whenever the two meet. If that node's disk has not taken the
-//! checkpoint, the disk was rolled back to a state from before the report. Its copy is then
-//! incomplete until it has exchanged with all other members.
+//! node by that name, and says so whenever the two meet. This is the *rollback check*: if the
+//! reporting node does not find the name on its disk, the disk was rolled back to a state from
+//! before the report. Its copy is then incomplete until it has exchanged with all other members.
 //!
 //! Two kinds of reports do not count:
 //!

@@ -218,7 +218,8 @@ impl Replica {
         let Some(stored) = row.stored() else {
             self.found_corrupt_row(&name, counters);
             if self.is_complete(cursor.partition) {
-                // No other member could replace the row. Its slot refused to delete it then.
+                // No other member could replace the row. An earlier attempt to delete it was
+                // refused, so try again.
                 self.submit(&name, Place::Own, Job::DropCorrupt);
             }
             return;

@@ -1,4 +1,5 @@
-//! Handles the end of stores.
+//! The end of a store: advances clocks and hash trees if it was applied, undoes its bookkeeping if
+//! not, and answers the jobs that waited for it.
 
 use dynamo_messages::WriteOutcome;
 use dynamo_types::{Now, Position};

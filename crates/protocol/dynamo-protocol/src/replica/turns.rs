@@ -63,7 +63,8 @@ impl Replica {
         RowContent { corrupt, ..RowContent::default() }
     }
 
-    /// Closes a slot. Refuses all waiting changes, and answers all waiting collection checks.
+    /// Closes a slot after a store has failed. Refuses all waiting changes, and answers all waiting
+    /// collection checks.
     pub(super) fn close_stopped_slot(&mut self, key: &SlotKey) {
         let Some(Slot { state: State::Ready(held), queue: jobs }) = self.slots.remove(key) else {
             return;

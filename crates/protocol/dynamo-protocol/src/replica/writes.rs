@@ -17,6 +17,8 @@ use crate::counters::Counters;
 use crate::rows::{Hint, JournalEntry};
 
 impl Replica {
+    /// Gives a put its dot and applies it to the record, unless the put is refused or an earlier
+    /// attempt has made its version.
     pub(super) fn mint(
         &mut self,
         At { now, partition, position, place }: At,
@@ -32,7 +34,8 @@ impl Replica {
         if now.monotonic >= job.deadline || !self.remembers_promises(partition, place) {
             return self.effects.push_back(refused(PutRefusal::Overloaded));
         }
-        // The client may have its context from a time that this machine was reverted from.
+        // If this machine was reverted, the client's context may name versions that this process
+        // has forgotten.
         self.check_own_dots(partition, &job.put.context);
         let (request, digest) = (job.put.request, job.put.digest);
         if let Some(known) = self.retries.find(position, request)
@@ -80,6 +83,8 @@ impl Replica {
         }
     }
 
+    /// Merges incoming versions into the record, except those that were replaced or collected. The
+    /// answer waits for the end of the turn's store.
     pub(super) fn merge(
         &mut self,
         at: At,

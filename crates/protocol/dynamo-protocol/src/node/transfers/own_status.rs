@@ -52,8 +52,8 @@ impl Node {
         }
     }
 
-    /// Whether this node has left the cluster and only serves its last clients. They should go to
-    /// another node.
+    /// Whether this leaving node has handed over everything, and only serves its last clients. They
+    /// should go to another node.
     #[must_use]
     pub fn is_retiring(&self) -> bool {
         self.transfers.draining_since.is_some()

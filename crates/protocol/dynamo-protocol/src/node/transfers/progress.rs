@@ -1,4 +1,5 @@
-//! Progress of a transfer: which node has all data of which other node, and who was told so.
+//! Progress of a transfer. A node has *caught up* with another one once an exchange has brought it
+//! all data of that node. It reports this to both replica sets.
 
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
@@ -80,7 +81,7 @@ impl Node {
         (*under == tag).then_some((tag, exchanged, compared))
     }
 
-    /// Tells all nodes of both sets how far this node is.
+    /// Reports this node's progress to all nodes of both sets.
     pub(super) fn tell_progress(&mut self, id: PartitionId) {
         let Some((register, exchanged, compared)) = self.progress(id) else { return };
         let here = self.config.node;

@@ -42,8 +42,9 @@ impl Node {
     }
 
     /// Makes joining nodes members if the present target layout admits them and the next one does
-    /// not name them. Its author may have been on the other side of a network partition, and only a
-    /// cancel withdraws an admission (history 48). They get their share with the next plan.
+    /// not name them. The author of the next layout may have been on the other side of a network
+    /// partition, and only a cancel withdraws an admission (history 48). These nodes get their
+    /// share with the next plan.
     fn keep_admissions(&mut self, next: &WantedLayout) {
         let Some(present) = &self.transfers.target_layout else { return };
         if present.stamp <= next.cancelled || planted(PlantedBug::AdmissionLostWithPlan) {

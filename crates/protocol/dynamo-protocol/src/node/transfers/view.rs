@@ -12,7 +12,6 @@ use dynamo_types::{NodeId, PartitionId};
 use super::Node;
 
 impl Node {
-    /// The transfers under way, as far as this node knows.
     /// The transfers in progress, as this node knows them.
     #[must_use]
     pub fn transfers_view(&self) -> TransfersView {
