@@ -198,8 +198,8 @@ impl Node {
         let involved = registers.involving(config.node);
         let standings = involved.map(|id| (id, registers.standing(id, &removed))).collect();
         let last_write = cluster_time::last_write(recovered);
-        // Journal rows carry the cluster's time. This node's own clock may be ahead of it, and would
-        // make all of them look old.
+        // Journal rows carry the cluster's time. This node's own clock may be ahead of it, and
+        // would make all of them look old.
         let wall = last_write.map_or(now.wall, |last| last.min(now.wall));
         let started = Now { wall, ..now };
         let replica = Replica::new(&config, recovered, standings, actor, started, &mut counters);

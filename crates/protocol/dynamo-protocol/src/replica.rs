@@ -73,8 +73,8 @@ pub(crate) enum MetaTag {
     Register(PartitionId, u64),
     /// The target layout, with the number of this store.
     TargetLayout(u64),
-    /// The deletion of a partition that this node no longer holds, with the partition's `revision` at
-    /// that time.
+    /// The deletion of a partition that this node no longer holds, with the partition's `revision`
+    /// at that time.
     CopyDeleted(PartitionId, u64),
     /// Nothing.
     Nobody,

@@ -92,9 +92,10 @@ impl Node {
                 && self.is_all_stored(**id)
                 && self.still_to_take(**id).is_none_or(|takers| !takers.is_empty())
         };
-        let left = self.replica.orphaned();
+        let orphaned = self.replica.orphaned();
         let after = (Bound::Excluded(self.transfers.offered_last), Bound::Unbounded);
-        let next = left.range(after).find(waits).or_else(|| left.iter().find(waits)).copied();
+        let next =
+            orphaned.range(after).find(waits).or_else(|| orphaned.iter().find(waits)).copied();
         if let Some(id) = next {
             self.transfers.offered_last = id;
             self.offer_to_next(id);
@@ -105,13 +106,13 @@ impl Node {
     /// take.
     pub(super) fn orphans_view(&self) -> LeftOverView {
         let mut untaken: BTreeMap<NodeId, u32> = BTreeMap::new();
-        let left = self.replica.orphaned();
-        for id in left.difference(&self.transfers.handed_over) {
+        let orphaned = self.replica.orphaned();
+        for id in orphaned.difference(&self.transfers.handed_over) {
             for member in self.untaken(*id) {
                 *untaken.entry(member).or_default() += 1;
             }
         }
-        let partitions = u32::try_from(left.len()).unwrap_or(u32::MAX);
+        let partitions = u32::try_from(orphaned.len()).unwrap_or(u32::MAX);
         LeftOverView { partitions, untaken: untaken.into_iter().collect() }
     }
 

@@ -79,12 +79,10 @@ impl Node {
     /// Nodes that hold a partition, or shall hold one under the target layout. A joining node among
     /// them is admitted.
     pub(super) fn admitted(&self) -> BTreeSet<NodeId> {
-        let target_layout =
-            self.transfers.target_layout.iter().flat_map(|layout| layout.sets.iter().flatten());
-        let target_layout = target_layout.flatten();
+        let sets = self.transfers.target_layout.iter().flat_map(|l| l.sets.iter().flatten());
         let count = self.registers.count();
         let held = count.partitions().map(|id| self.registers.register(id).settled_set());
-        let mut admitted: BTreeSet<NodeId> = target_layout.collect();
+        let mut admitted: BTreeSet<NodeId> = sets.flatten().collect();
         for set in held {
             admitted.extend(&set);
         }

@@ -1,8 +1,8 @@
 //! Sends pieces of records no faster than their receivers take them (protocol rule 7).
 //!
 //! The queue of a link's lane is bounded, and the sender does not learn what a full lane drops. So
-//! pieces travel within a window for each peer and lane, and the next piece waits for the answers to
-//! those before it:
+//! pieces travel within a window for each peer and lane, and the next piece waits for the answers
+//! to those before it:
 //!
 //! | pieces of | their answer |
 //! |---|---|

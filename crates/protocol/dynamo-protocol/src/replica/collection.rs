@@ -147,8 +147,8 @@ impl Replica {
         turn.collected(&before);
     }
 
-    /// Takes the versions that a fallback names as replaced into the dot clock, as far as the stored
-    /// record covers them (history 47). No journal row has them, so the answer waits for a
+    /// Takes the versions that a fallback names as replaced into the dot clock, as far as the
+    /// stored record covers them (history 47). No journal row has them, so the answer waits for a
     /// checkpoint.
     pub(super) fn take_replaced(
         &mut self,

@@ -186,9 +186,9 @@ impl Replica {
         let bytes = job.held_bytes();
         // A job is accepted at any size if no other one waits. The size of values is checked
         // elsewhere.
-        let asks = matches!(job, Job::CheckCollected { .. });
+        let is_check = matches!(job, Job::CheckCollected { .. });
         let full = self.bytes > 0 && self.bytes + bytes > self.bytes_max;
-        if full || (self.stopped && !asks) {
+        if full || (self.stopped && !is_check) {
             return self.refuse(&job, self.stopped);
         }
         let mut key = SlotKey { name: name.clone(), place, variant: 0 };

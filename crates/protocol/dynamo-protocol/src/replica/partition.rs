@@ -25,7 +25,8 @@ pub(super) struct Partition {
     /// Whether something has changed since the last checkpoint.
     pub(super) changed: bool,
     pub(super) standing: Standing,
-    /// Whether the configuration of `standing` is synced, and with it all writes under earlier ones.
+    /// Whether the configuration of `standing` is synced, and with it all writes under earlier
+    /// ones.
     pub(super) tag_is_synced: bool,
     /// The last synced checkpoint of this process, which this node reports (protocol rule 5).
     pub(super) durable: Option<Durable>,

@@ -113,8 +113,8 @@ impl Replica {
             // A collection check may not report a change that is not stored yet. And after a
             // collection, the horizon covers the collected versions only once that is stored. In
             // both cases, the job waits for the next turn.
-            let asks = matches!(job, Job::CheckCollected { .. });
-            if (asks && turn.changed) || turn.collected.is_some() {
+            let is_check = matches!(job, Job::CheckCollected { .. });
+            if (is_check && turn.changed) || turn.collected.is_some() {
                 slot.queue.push_front(job);
                 break;
             }

@@ -4,7 +4,6 @@
 use core::time::Duration;
 
 use dynamo_membership::MemberStatus;
-use dynamo_types::PartitionId;
 
 use super::Node;
 
@@ -16,15 +15,14 @@ impl Node {
         let here = self.config.node;
         let Some(status) = self.status_of(here) else { return };
         let count = self.registers.count();
+        let layout = self.transfers.target_layout.as_ref();
         let to = match status {
             MemberStatus::Joining => {
-                let target = |id: PartitionId| {
-                    let target = self.transfers.target_layout.as_ref();
-                    target.and_then(|w| w.set_of(id)).is_some_and(|set| set.contains(here))
-                };
+                let is_assigned =
+                    |id| layout.and_then(|l| l.set_of(id)).is_some_and(|set| set.contains(here));
                 let holds = |id| self.registers.register(id).settled_set().contains(here);
-                let has_all = count.partitions().filter(|id| target(*id)).all(holds);
-                (count.partitions().any(target) && has_all).then_some(MemberStatus::Active)
+                let has_all = count.partitions().filter(|id| is_assigned(*id)).all(holds);
+                (count.partitions().any(is_assigned) && has_all).then_some(MemberStatus::Active)
             }
             MemberStatus::Leaving => {
                 let free = !count.partitions().any(|id| self.registers.is_involved(id, here));
@@ -33,9 +31,8 @@ impl Node {
                     && self.hints().next().is_none();
                 // Wait for a target layout without this node: only that says where its partitions
                 // go.
-                let target = self.transfers.target_layout.as_ref();
-                let target = target.is_some_and(|w| w.sets.is_some() && !w.names(here));
-                let ready = free && empty && target;
+                let is_left_out = layout.is_some_and(|l| l.sets.is_some() && !l.names(here));
+                let ready = free && empty && is_left_out;
                 // Tell clients first, and serve them until they have gone. Answer their requests
                 // before the removal, because the members ignore a removed node.
                 let since = self.transfers.draining_since.unwrap_or(self.now.monotonic);
