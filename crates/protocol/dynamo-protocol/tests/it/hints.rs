@@ -180,3 +180,28 @@ fn anti_entropy_hits_an_unreadable_object() {
         assert!(keys.iter().all(|key| cluster.holds(node(at), key)), "at node {at}");
     }
 }
+
+/// A start counts the bytes on disk, and a running node adds up their changes.
+#[test]
+fn a_hint_that_changes_is_counted_with_the_size_of_its_row() {
+    let mut cluster = Cluster::new(5, 3);
+    let (replicas, fallbacks) = cluster.replicas_of("k");
+    for replica in replicas {
+        cluster.isolate(replica);
+    }
+    cluster.put(fallbacks[0], "k", "first", "");
+    // The second put loads the hint, and the third one finds it in the slot.
+    cluster.held_disks.extend(&fallbacks);
+    for value in ["second", "third"] {
+        let mutation = cluster.mutation("k", Some(value), "");
+        cluster.ask(fallbacks[0], Request::Mutate(mutation));
+    }
+    cluster.release_disks();
+    assert_eq!(cluster.get(fallbacks[0], "k").0, ["first", "second", "third"]);
+
+    for fallback in fallbacks {
+        let counted = cluster.node(fallback).hint_bytes();
+        cluster.restart(fallback);
+        assert_eq!(counted, cluster.node(fallback).hint_bytes());
+    }
+}
