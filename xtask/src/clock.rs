@@ -18,11 +18,11 @@ pub(crate) fn pause() {
     thread::sleep(POLL_INTERVAL);
 }
 
-/// Looks until there is an answer, and at least once; `None` when `patience` ran out first.
-pub(crate) fn wait_for<T>(patience: Duration, mut look: impl FnMut() -> Option<T>) -> Option<T> {
-    let deadline = now() + patience;
+/// Looks until there is an answer, and at least once; `None` when `timeout` ran out first.
+pub(crate) fn wait_for<T>(timeout: Duration, mut poll: impl FnMut() -> Option<T>) -> Option<T> {
+    let deadline = now() + timeout;
     loop {
-        if let Some(answer) = look() {
+        if let Some(answer) = poll() {
             return Some(answer);
         }
         if now() >= deadline {
@@ -39,17 +39,17 @@ mod tests {
     use super::wait_for;
 
     #[test]
-    fn a_wait_looks_again_until_there_is_an_answer() {
-        let mut looks = 0;
+    fn a_wait_polls_until_there_is_an_answer() {
+        let mut polls = 0;
         let answer = wait_for(Duration::from_secs(60), || {
-            looks += 1;
-            (looks == 3).then_some("there")
+            polls += 1;
+            (polls == 3).then_some("there")
         });
-        assert_eq!((answer, looks), (Some("there"), 3));
+        assert_eq!((answer, polls), (Some("there"), 3));
     }
 
     #[test]
-    fn a_wait_without_patience_still_looks_once() {
+    fn a_wait_with_a_zero_timeout_polls_once() {
         assert_eq!(wait_for(Duration::ZERO, || Some(1)), Some(1));
         assert_eq!(wait_for(Duration::ZERO, || None::<()>), None);
     }

@@ -33,7 +33,7 @@ pub(crate) struct Options {
 /// Runs the checks in order of cost, up to the first that fails.
 pub(crate) fn run(workspace: &Workspace, options: &Options) -> Result<()> {
     let tools = shared_cache::path(&format!("tools/mypy-{MYPY}-ruff-{RUFF}"))?;
-    make_once(&tools, are_whole, |directory| install("python3", directory))?;
+    make_once(&tools, can_run, |directory| install("python3", directory))?;
 
     let folders = folders_with_python(workspace.root());
     let call = |tool: &[&str]| {
@@ -65,7 +65,7 @@ fn folders_with_python(root: &Path) -> Vec<&'static str> {
 
 /// Whether both tools can run. They cannot once the system has another version of Python, since a
 /// virtual environment belongs to one version.
-fn are_whole(tools: &Path) -> bool {
+fn can_run(tools: &Path) -> bool {
     let mut python = Command::new(tools.join(PYTHON));
     python.args(["-c", "import mypy, ruff"]).stdout(Stdio::null()).stderr(Stdio::null());
     python.status().is_ok_and(|status| status.success())

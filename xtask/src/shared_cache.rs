@@ -22,16 +22,16 @@ pub(crate) fn path(name: &str) -> Result<PathBuf> {
     Ok(PathBuf::from(home).join(".cache/dynamo").join(name))
 }
 
-/// Makes a directory, unless `is_whole` accepts what is there. `make` fills an empty directory, which is
+/// Makes a directory, unless `is_complete` accepts what is there. `make` fills an empty directory, which is
 /// then renamed.
 ///
 /// Any number of processes may call this side by side: one makes the directory, the others wait.
 pub(crate) fn make_once(
     directory: &Path,
-    is_whole: impl Fn(&Path) -> bool,
+    is_complete: impl Fn(&Path) -> bool,
     make: impl FnOnce(&Path) -> Result<()>,
 ) -> Result<()> {
-    if is_whole(directory) {
+    if is_complete(directory) {
         return Ok(());
     }
     let beside = |ending: &str| {
@@ -48,7 +48,7 @@ pub(crate) fn make_once(
         progress(&format!("another process is making {}; waiting for it", directory.display()));
         lock.lock().with_context(|| format!("cannot lock {}", lock_path.display()))?;
     }
-    if is_whole(directory) {
+    if is_complete(directory) {
         return Ok(());
     }
     let fresh = beside(".new");
@@ -73,7 +73,7 @@ mod tests {
 
     use super::make_once;
 
-    fn is_whole(directory: &Path) -> bool {
+    fn is_complete(directory: &Path) -> bool {
         directory.join("tool").is_file()
     }
 
@@ -85,23 +85,23 @@ mod tests {
     fn the_first_call_makes_the_directory_and_the_second_finds_it() {
         let cache = tempfile::tempdir().unwrap();
         let directory = cache.path().join("tools/tool-1.2");
-        make_once(&directory, is_whole, make).unwrap();
-        make_once(&directory, is_whole, |_| bail!("made twice")).unwrap();
-        assert!(is_whole(&directory));
+        make_once(&directory, is_complete, make).unwrap();
+        make_once(&directory, is_complete, |_| bail!("made twice")).unwrap();
+        assert!(is_complete(&directory));
     }
 
     #[test]
     fn after_a_failure_the_next_call_begins_with_an_empty_directory() {
         let cache = tempfile::tempdir().unwrap();
         let directory = cache.path().join("tool");
-        let failed = make_once(&directory, is_whole, |directory| {
+        let failed = make_once(&directory, is_complete, |directory| {
             fs::write(directory.join("rest"), "")?;
             bail!("interrupted")
         });
         assert_eq!(failed.unwrap_err().to_string(), "interrupted");
         assert!(!directory.exists());
-        make_once(&directory, is_whole, make).unwrap();
-        assert!(is_whole(&directory) && !directory.join("rest").exists());
+        make_once(&directory, is_complete, make).unwrap();
+        assert!(is_complete(&directory) && !directory.join("rest").exists());
     }
 
     #[test]
@@ -110,18 +110,18 @@ mod tests {
         let directory = cache.path().join("tool");
         fs::create_dir(&directory).unwrap();
         fs::write(directory.join("rest"), "").unwrap();
-        make_once(&directory, is_whole, make).unwrap();
-        assert!(is_whole(&directory) && !directory.join("rest").exists());
+        make_once(&directory, is_complete, make).unwrap();
+        assert!(is_complete(&directory) && !directory.join("rest").exists());
     }
 
     #[test]
-    fn calls_side_by_side_make_it_once() {
+    fn concurrent_calls_make_it_once() {
         let cache = tempfile::tempdir().unwrap();
         let made = AtomicU32::new(0);
         std::thread::scope(|scope| {
             for _ in 0..4 {
                 scope.spawn(|| {
-                    make_once(&cache.path().join("tool"), is_whole, |directory| {
+                    make_once(&cache.path().join("tool"), is_complete, |directory| {
                         made.fetch_add(1, Ordering::SeqCst);
                         make(directory)
                     })

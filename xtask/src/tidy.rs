@@ -7,13 +7,13 @@
 //!
 //! [`tree`] and [`packages`] read; [`source`] and [`module_graph`] understand just enough Rust;
 //! the rules are [`layers`], [`purity`], [`modules`], [`manifests`], [`documents`],
-//! [`commands`], [`citations`], [`banned`], [`exceptions`] and [`lock_file`].
+//! [`commands`], [`citations`], [`banned`], [`clock_access`] and [`lock_file`].
 
 mod banned;
 mod citations;
+mod clock_access;
 mod commands;
 mod documents;
-mod exceptions;
 mod layers;
 mod lock_file;
 mod manifests;
@@ -81,7 +81,7 @@ fn check_all(tree: &Tree, packages: &[Package]) -> Vec<Finding> {
         citations::check,
         commands::check,
         banned::check,
-        exceptions::check,
+        clock_access::check,
         lock_file::check,
     ];
     rules.iter().flat_map(|rule| rule(tree, packages)).collect()

@@ -10,7 +10,7 @@ use super::tree::Tree;
 const MAP: &str = "docs/ARCHITECTURE.md";
 
 /// Where a path that a document writes begins, if it means a place in this tree.
-const TOPS: [&str; 4] = ["crates/", "docs/", "scripts/", "xtask/"];
+const TOP_FOLDERS: [&str; 4] = ["crates/", "docs/", "scripts/", "xtask/"];
 
 pub(super) fn check(tree: &Tree, packages: &[Package]) -> Vec<Finding> {
     let map = tree.text(MAP).unwrap_or_default();
@@ -21,7 +21,7 @@ pub(super) fn check(tree: &Tree, packages: &[Package]) -> Vec<Finding> {
     });
     let mut findings: Vec<Finding> = missing.collect();
     for (path, text) in tree.files().filter(|(path, _)| is_document(path)) {
-        let paths = TOPS.iter().flat_map(|top| written_paths(text, top));
+        let paths = TOP_FOLDERS.iter().flat_map(|top| written_paths(text, top));
         let mut missing: BTreeMap<usize, String> =
             paths.filter(|(_, to)| !tree.holds(to)).map(|(at, to)| (at, to.to_owned())).collect();
         for (at, to) in links(text) {

@@ -183,7 +183,7 @@ mod tests {
     }
 
     #[test]
-    fn sisters_do_not_know_each_other() {
+    fn a_crate_may_not_use_its_own_layer_at_will() {
         let found = messages("crates/model/dynamo-ring", &["dynamo-types", "dynamo-merkle"]);
         assert_eq!(found.len(), 1);
         assert!(found[0].starts_with("dynamo-ring must not use dynamo-merkle: move what both"));
@@ -230,7 +230,7 @@ mod tests {
     }
 
     #[test]
-    fn the_table_looks_downwards_or_sideways_with_one_exception() {
+    fn only_the_command_uses_a_higher_layer() {
         for row in &TABLE {
             for used in row.uses.iter().copied().flatten() {
                 let used = TABLE.iter().find(|other| other.name == *used).unwrap();

@@ -83,7 +83,7 @@ mod tests {
     }
 
     #[test]
-    fn a_version_with_a_known_hole_is_found() {
+    fn a_vulnerable_version_is_found() {
         assert_eq!(
             messages(&[("rkyv", "0.8.16"), ("bytes", "1.11.1")]),
             [

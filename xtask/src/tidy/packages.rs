@@ -94,7 +94,8 @@ pub(super) fn read(workspace: &Workspace) -> Result<Vec<Package>> {
             name: dependency.name.clone(),
             key: dependency.rename.as_ref().unwrap_or(&dependency.name).clone(),
             only_for_tests: dependency.kind == DependencyKind::Development
-                || dependency.optional && is_called_by_testing(&package.features, &dependency.name),
+                || dependency.optional
+                    && is_enabled_by_testing(&package.features, &dependency.name),
         });
         packages.push(Package {
             name: package.name.to_string(),
@@ -107,7 +108,7 @@ pub(super) fn read(workspace: &Workspace) -> Result<Vec<Package>> {
 }
 
 /// Whether the feature `testing` is what switches an optional dependency on.
-fn is_called_by_testing(features: &BTreeMap<String, Vec<String>>, dependency: &str) -> bool {
+fn is_enabled_by_testing(features: &BTreeMap<String, Vec<String>>, dependency: &str) -> bool {
     let switch = format!("dep:{dependency}");
     let mut callers = features.iter().filter(|(_, calls)| calls.contains(&switch)).peekable();
     callers.peek().is_some() && callers.all(|(name, _)| name == "testing")

@@ -29,7 +29,7 @@ use crate::upkeep::{Cluster, Upkeep};
 /// that take longer join later.
 const MEMBERS_TIMEOUT: Duration = Duration::from_millis(500);
 /// How long a reply may travel, on top of the time that the node had for the request.
-const TRANSIT: Duration = Duration::from_millis(200);
+const REPLY_TRANSIT_MAX: Duration = Duration::from_millis(200);
 /// Longer timeouts count as this one, a year, so that no deadline overflows the clock.
 const TIMEOUT_MAX: Duration = Duration::from_secs(365 * 24 * 3600);
 
@@ -65,7 +65,7 @@ impl Drop for Inner {
 
 /// Where a request goes, and how long it may take.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Course {
+pub(crate) struct CallOptions {
     /// The object whose replicas to ask first.
     pub(crate) name: Option<ObjectName>,
     /// The node to ask before all others, if it is connected.
@@ -87,7 +87,7 @@ pub(crate) struct Course {
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Attempt {
     /// Whether an earlier attempt may have been applied.
-    pub(crate) again: bool,
+    pub(crate) is_retry: bool,
     /// How long the node may take, in milliseconds.
     pub(crate) timeout_ms: u32,
 }
@@ -137,7 +137,7 @@ impl Client {
             receiving,
             upkeep: OnceLock::new(),
         };
-        first_contact(&upkeep, deadline).await?;
+        bootstrap(&upkeep, deadline).await?;
         // A silent member must not use up a short timeout.
         let spare = deadline.saturating_duration_since(clock::now()) / 4;
         upkeep.connect_members(clock::now() + spare.min(MEMBERS_TIMEOUT)).await;
@@ -195,9 +195,9 @@ impl Client {
         // This request cannot tell the node how long to try. A long attempt hears the node's own
         // verdict, and still leaves time for a second one.
         let attempt_timeout = Some(self.inner.attempt_timeout.max(self.inner.timeout / 2));
-        let course = Course { attempt_timeout, changes: true, ..Course::default() };
+        let options = CallOptions { attempt_timeout, changes: true, ..CallOptions::default() };
         let id = RequestId(0);
-        match self.call(course, |_| request.clone()).await {
+        match self.call(options, |_| request.clone()).await {
             Ok((_, Reply::Bucket { bucket, settings, version })) => {
                 Ok(BucketInfo { bucket, settings, version })
             }
@@ -247,12 +247,12 @@ impl Client {
     /// See [`DescribeError`].
     pub async fn explain(&self, bucket: &Bucket, key: &Key) -> Result<Explanation, DescribeError> {
         let name = name(bucket, key);
-        let course = Course { name: Some(name.clone()), ..Course::default() };
+        let options = CallOptions { name: Some(name.clone()), ..CallOptions::default() };
         let request = |attempt: Attempt| Request::Explain {
             name: name.clone(),
             timeout_ms: Some(attempt.timeout_ms),
         };
-        match self.call(course, request).await?.1 {
+        match self.call(options, request).await?.1 {
             Reply::Explanation(explanation) => Ok(explanation),
             _ => Err(DescribeError::Unexpected),
         }
@@ -269,7 +269,7 @@ impl Client {
     ) -> Result<PlannedChange, DescribeError> {
         check_changes(&changes)?;
         let request = |_| Request::PlanChange { changes: changes.clone() };
-        match self.call(Course::default(), request).await? {
+        match self.call(CallOptions::default(), request).await? {
             (planned_by, Reply::Plan(view)) => Ok(PlannedChange { changes, view, planned_by }),
             _ => Err(DescribeError::Unexpected),
         }
@@ -382,8 +382,8 @@ impl Client {
 
     /// Sends a request that must not take effect twice.
     async fn change(&self, request: Request, only: Option<NodeId>) -> Result<Reply, Failed> {
-        let course = Course { only, changes: true, once: true, ..Course::default() };
-        let (_, reply) = self.call(course, |_| request.clone()).await?;
+        let options = CallOptions { only, changes: true, once: true, ..CallOptions::default() };
+        let (_, reply) = self.call(options, |_| request.clone()).await?;
         Ok(reply)
     }
 
@@ -392,20 +392,20 @@ impl Client {
         request: Request,
         only: Option<NodeId>,
     ) -> Result<Reply, DescribeError> {
-        let course = Course { only, ..Course::default() };
-        let (_, reply) = self.call(course, |_| request.clone()).await?;
+        let options = CallOptions { only, ..CallOptions::default() };
+        let (_, reply) = self.call(options, |_| request.clone()).await?;
         Ok(reply)
     }
 
     /// Makes attempts at a request until a node does what it asks. Returns that node and its reply.
     pub(crate) async fn call(
         &self,
-        course: Course,
+        options: CallOptions,
         request: impl Fn(Attempt) -> Request,
     ) -> Result<(NodeId, Reply), Failed> {
         let inner = &*self.inner;
-        let deadline = clock::now() + course.timeout.unwrap_or(inner.timeout).min(TIMEOUT_MAX);
-        let attempt_timeout = course.attempt_timeout.unwrap_or(inner.attempt_timeout);
+        let deadline = clock::now() + options.timeout.unwrap_or(inner.timeout).min(TIMEOUT_MAX);
+        let attempt_timeout = options.attempt_timeout.unwrap_or(inner.attempt_timeout);
         let mut failed = Failed::none_yet();
         let Ok(Ok(_turn)) = timeout_at(deadline, inner.in_flight.acquire()).await else {
             if inner.connections.count() > 0 {
@@ -415,35 +415,35 @@ impl Client {
         };
         inner.budget().earn();
 
-        let (mut attempts, mut preferred) = (0, course.preferred);
+        let (mut attempts, mut preferred) = (0, options.preferred);
         let mut asked = Vec::new();
         loop {
-            let Some(link) = inner.reach(&course, preferred, &asked, deadline).await else {
+            let Some(link) = inner.reach(&options, preferred, &asked, deadline).await else {
                 return Err(failed);
             };
             attempts += 1;
             let left = deadline.saturating_duration_since(clock::now());
             // The node gives up a little before the deadline, so that its reason arrives in time.
-            let transit = TRANSIT.min(left / 10);
+            let transit = REPLY_TRANSIT_MAX.min(left / 10);
             let longest = left - transit;
-            let wait = if course.once { longest } else { longest.min(attempt_timeout) };
+            let wait = if options.once { longest } else { longest.min(attempt_timeout) };
             let timeout_ms = u32::try_from(wait.as_millis()).unwrap_or(u32::MAX).max(1);
-            let attempt = Attempt { again: !failed.certain, timeout_ms };
-            let error = match link.ask(request(attempt), left.min(wait + TRANSIT)).await {
+            let attempt = Attempt { is_retry: !failed.certain, timeout_ms };
+            let error = match link.ask(request(attempt), left.min(wait + REPLY_TRANSIT_MAX)).await {
                 Ok(Reply::Failed(failure)) => AttemptError::Refused(failure),
                 Ok(reply) => return Ok((link.node, reply)),
                 Err(error) => error,
             };
             debug!(node = %link.node, attempts, ?error, "an attempt failed");
-            let next = error.next(attempt.again);
-            let repeatable = error.is_certain() || !course.once;
+            let next = error.next(attempt.is_retry);
+            let repeatable = error.is_certain() || !options.once;
             failed.add(error);
             if !repeatable {
                 return Err(failed);
             }
             let at_least = match next {
                 Next::GiveUp => return Err(failed),
-                Next::SameFirst if course.changes && !asked.contains(&link.node) => {
+                Next::SameFirst if options.changes && !asked.contains(&link.node) => {
                     // The node may know more than all others about what it did, so it is asked
                     // again (protocol rule 7). This happens once, because the node is in `asked`
                     // from now on.
@@ -487,7 +487,7 @@ fn check_changes(changes: &[ClusterChange]) -> Result<(), Failed> {
 }
 
 /// Connects to a seed and fetches the members and the partition table.
-async fn first_contact(upkeep: &Upkeep, deadline: Instant) -> Result<(), ConnectError> {
+async fn bootstrap(upkeep: &Upkeep, deadline: Instant) -> Result<(), ConnectError> {
     let tried = upkeep.seeds.len();
     let dialled = timeout_at(deadline, upkeep.dial_seeds()).await;
     let dialled = dialled.unwrap_or(Err((tried, None)));
@@ -520,7 +520,7 @@ impl Inner {
     /// Waits until there is a connected node to ask. `None` if there is none before the deadline.
     async fn reach(
         &self,
-        course: &Course,
+        options: &CallOptions,
         preferred: Option<NodeId>,
         asked: &[NodeId],
         deadline: Instant,
@@ -529,7 +529,7 @@ impl Inner {
             let connected = self.connections.connected.notified();
             tokio::pin!(connected);
             connected.as_mut().enable();
-            if let Some(link) = self.choose(course, preferred, asked) {
+            if let Some(link) = self.choose(options, preferred, asked) {
                 return Some(link);
             }
             timeout_at(deadline, connected).await.ok()?;
@@ -538,15 +538,15 @@ impl Inner {
 
     fn choose(
         &self,
-        course: &Course,
+        options: &CallOptions,
         preferred: Option<NodeId>,
         asked: &[NodeId],
     ) -> Option<Arc<NodeLink>> {
-        if let Some(only) = course.only {
+        if let Some(only) = options.only {
             return self.connections.link(only);
         }
-        let table = course.name.as_ref().and_then(|_| self.cluster.table());
-        let replicas = match (&table, &course.name) {
+        let table = options.name.as_ref().and_then(|_| self.cluster.table());
+        let replicas = match (&table, &options.name) {
             (Some(table), Some(name)) => table.replicas(&name.bucket, &name.key),
             _ => &[],
         };

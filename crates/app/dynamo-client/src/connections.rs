@@ -86,7 +86,7 @@ impl NodeLink {
             id
         };
         // Removes the request from `waiting` in every case, even if the caller drops the future.
-        let _forget = Forget { link: self, id };
+        let _guard = WaitingGuard { link: self, id };
         let frame = encode_client(&ClientFrame::Request { id, request });
         self.sender.send(lane, frame).map_err(|error| match error {
             SendError::QueueFull => AttemptError::QUEUE_FULL,
@@ -110,19 +110,19 @@ impl NodeLink {
     }
 
     /// Tells all waiting requests that their connection is gone.
-    fn break_off(&self) {
+    fn fail_waiting(&self) {
         let mut state = self.state();
         state.broken = true;
         state.waiting.clear();
     }
 }
 
-struct Forget<'a> {
+struct WaitingGuard<'a> {
     link: &'a NodeLink,
     id: u64,
 }
 
-impl Drop for Forget<'_> {
+impl Drop for WaitingGuard<'_> {
     fn drop(&mut self) {
         self.link.state().waiting.remove(&self.id);
     }
@@ -217,7 +217,7 @@ impl Connections {
                 Event::Disconnected { link, reason, .. } => {
                     if let Some(gone) = links.remove(&link) {
                         debug!(node = %gone.node, %reason, "connection lost");
-                        gone.break_off();
+                        gone.fail_waiting();
                         let mut nodes = self.nodes();
                         if nodes.get(&gone.node).is_some_and(|known| known.id == gone.id) {
                             nodes.remove(&gone.node);
@@ -230,7 +230,7 @@ impl Connections {
             }
         }
         for link in links.into_values() {
-            link.break_off();
+            link.fail_waiting();
         }
     }
 }

@@ -50,8 +50,8 @@ impl AttemptError {
         }
     }
 
-    /// What to do next. `again` says whether an earlier attempt may have been applied.
-    pub(crate) fn next(&self, again: bool) -> Next {
+    /// What to do next. `is_retry` says whether an earlier attempt may have been applied.
+    pub(crate) fn next(&self, is_retry: bool) -> Next {
         match self {
             Self::Lost | Self::TimedOut => Next::SameFirst,
             Self::Unreachable | Self::NotSent => Next::Elsewhere(Duration::ZERO),
@@ -59,7 +59,7 @@ impl AttemptError {
             Self::Refused(failure) => match failure {
                 Failure::Invalid { .. } => Next::GiveUp,
                 // This node could not find out what became of the earlier attempt. Another one may.
-                Failure::OutcomeUnknown { reached: 0, .. } if again => {
+                Failure::OutcomeUnknown { reached: 0, .. } if is_retry => {
                     Next::Elsewhere(Duration::ZERO)
                 }
                 Failure::OutcomeUnknown { .. } => Next::SameFirst,

@@ -4,12 +4,12 @@ use std::time::Duration;
 
 /// The tokens that each request earns: a tenth of the cost of a retry. When everything fails,
 /// retries therefore add only a tenth to the load.
-const EARNED: u32 = 10;
+const TOKENS_PER_REQUEST: u32 = 10;
 /// The tokens that a retry costs.
-const COST: u32 = 100;
+const TOKENS_PER_RETRY: u32 = 100;
 /// The largest number of saved tokens. It covers the retries after the loss of a node with a few
 /// hundred requests in flight.
-const SAVED_MAX: u32 = BURST * COST;
+const TOKENS_MAX: u32 = BURST * TOKENS_PER_RETRY;
 const BURST: u32 = 128;
 
 /// Limits retries to a share of all requests.
@@ -20,21 +20,21 @@ pub(crate) struct RetryBudget {
 
 impl Default for RetryBudget {
     fn default() -> Self {
-        Self { tokens: SAVED_MAX }
+        Self { tokens: TOKENS_MAX }
     }
 }
 
 impl RetryBudget {
     /// Adds the tokens of a new request.
     pub(crate) fn earn(&mut self) {
-        self.tokens = (self.tokens + EARNED).min(SAVED_MAX);
+        self.tokens = (self.tokens + TOKENS_PER_REQUEST).min(TOKENS_MAX);
     }
 
     /// Pays for one retry. Returns `false` if the tokens do not suffice.
     pub(crate) fn spend(&mut self) -> bool {
-        let enough = self.tokens >= COST;
+        let enough = self.tokens >= TOKENS_PER_RETRY;
         if enough {
-            self.tokens -= COST;
+            self.tokens -= TOKENS_PER_RETRY;
         }
         enough
     }

@@ -40,7 +40,7 @@ pub(crate) struct Latency {
 
 /// The weight of a new sample is one part in this many. With an eighth, the average follows a
 /// change within about ten requests.
-const SHARE: u32 = 8;
+const SMOOTHING: u32 = 8;
 /// The estimate halves in this time without a new sample, so that the client tries a node again
 /// after it was slow.
 const HALF_LIFE: Duration = Duration::from_secs(2);
@@ -50,7 +50,7 @@ const UNTRIED: Duration = Duration::from_micros(100);
 impl Latency {
     pub(crate) fn record(&mut self, now: Instant, sample: Duration) {
         let average = match self.average {
-            Some((average, _)) => average - average / SHARE + sample / SHARE,
+            Some((average, _)) => average - average / SMOOTHING + sample / SMOOTHING,
             None => sample,
         };
         self.average = Some((average, now));
@@ -132,7 +132,7 @@ mod tests {
     }
 
     #[test]
-    fn waiting_requests_make_a_node_dearer() {
+    fn waiting_requests_raise_the_cost_of_a_node() {
         let latency = Duration::from_millis(2);
         let busy = Candidate::new(NodeId(1), latency, 3);
         let idle = Candidate::new(NodeId(2), latency * 3, 0);
@@ -162,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn a_table_of_an_impossible_size_is_no_table() {
+    fn a_table_of_an_impossible_size_is_refused() {
         let replication = Replication::new(1).unwrap();
         let view = |count| RingView { version: 1, replication, replicas: vec![NodeId(1); count] };
         assert!(PartitionTable::new(view(3)).is_none());

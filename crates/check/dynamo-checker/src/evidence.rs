@@ -109,7 +109,7 @@ pub struct RefusedRetry {
 }
 
 /// How far right clocks may differ, with the errors of reading them.
-pub const CLOCKS_DIFFER: Duration = Duration::from_secs(3);
+pub const CLOCK_SKEW_MAX: Duration = Duration::from_secs(3);
 
 /// Everything that the checks may look at.
 #[derive(Debug, Default)]
@@ -167,7 +167,7 @@ pub struct Evidence {
     pub refused_retries: Vec<RefusedRetry>,
     /// Keys whose values expire during the run, with how long they live. At the end of the run all
     /// of them have expired. Values of other keys must not expire.
-    pub lives: BTreeMap<KeyIndex, Duration>,
+    pub times_to_live: BTreeMap<KeyIndex, Duration>,
     /// Whether the cluster fell silent after healing.
     pub quiet: Quiet,
     /// What each running node knows of the cluster, a bounded time after healing.
@@ -217,8 +217,9 @@ impl Evidence {
     /// younger.
     #[must_use]
     pub fn may_have_expired(&self, write: &Write, by: Instant) -> bool {
-        let life = self.lives.get(&write.key);
-        life.is_some_and(|life| by + CLOCKS_DIFFER >= write.invoked + *life)
+        let time_to_live = self.times_to_live.get(&write.key);
+        time_to_live
+            .is_some_and(|time_to_live| by + CLOCK_SKEW_MAX >= write.invoked + *time_to_live)
     }
 
     /// Whether a transfer may have moved the key from the replicas that had the write to those that

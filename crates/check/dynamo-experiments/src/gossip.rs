@@ -67,7 +67,7 @@ const LATENCY: Duration = Duration::from_millis(1);
 /// How many idle seconds to measure before the decision.
 const IDLE_SECONDS: u32 = 5;
 /// A run takes this long only if gossip is broken.
-const PATIENCE: Duration = Duration::from_secs(300);
+const SPREAD_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// Writes `gossip.csv`, `gossip-time.svg` and `gossip-bytes.svg` into a directory.
 ///
@@ -146,7 +146,7 @@ fn spread(nodes: usize, rhythm: Rhythm, seed: u64) -> Result<Spread> {
     let mut change = Members::new();
     change.merge_member(id(nodes - 1), &member(nodes - 1, 1));
     cluster.decide(0, change);
-    cluster.run_until(decided_at + PATIENCE, true);
+    cluster.run_until(decided_at + SPREAD_TIMEOUT, true);
     ensure!(cluster.changed == nodes, "{} of {nodes} nodes know", cluster.changed);
     let took = cluster.now.saturating_since(decided_at);
     cluster.run_until(cluster.now + Duration::from_secs(1), false);

@@ -61,22 +61,22 @@ pub trait Subject {
 pub fn check(subject: &mut impl Subject) {
     rows::what_was_written_is_read(subject);
     rows::later_writes_win_within_and_across_batches(subject);
-    rows::columns_are_apart(subject);
-    rows::empty_and_big_values_are_values(subject);
+    rows::columns_are_independent(subject);
+    rows::empty_and_large_values_read_back(subject);
     rows::everything_survives_a_clean_restart(subject);
     rows::statistics_name_every_column(subject);
     ranges::scans_are_in_order_and_within_bounds(subject);
     ranges::a_scan_stops_when_told(subject);
-    ranges::removing_a_range_spares_its_end(subject);
-    snapshots::a_snapshot_does_not_move(subject);
+    ranges::a_range_delete_excludes_its_end(subject);
+    snapshots::a_snapshot_ignores_later_writes(subject);
     columns::a_created_column_follows_the_others_and_stays(subject);
     columns::a_created_column_survives_a_crash_without_its_rows(subject);
     columns::a_taken_or_reserved_name_is_refused(subject);
     damage::a_damaged_row_is_reported_and_never_read(subject);
-    damage::a_scan_goes_on_behind_a_damaged_row(subject);
+    damage::a_scan_continues_after_a_damaged_row(subject);
     damage::overwriting_and_removing_heal_a_damaged_row(subject);
     crash::a_sync_makes_everything_before_it_durable(subject);
-    crash::what_was_not_synced_goes_as_a_whole(subject);
+    crash::an_unsynced_batch_is_lost_as_a_whole(subject);
 }
 
 /// An engine or a snapshot.

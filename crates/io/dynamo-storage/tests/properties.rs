@@ -112,7 +112,7 @@ fn run<E: StorageEngine>(
 
 proptest! {
     #[test]
-    fn memory_is_a_map_that_crashes_lead_back_to_the_last_sync(steps in steps(30)) {
+    fn memory_is_a_map_that_a_crash_resets_to_the_last_sync(steps in steps(30)) {
         let reopen = |engine: MemoryEngine| { engine.restart(); engine };
         let crash = |engine: MemoryEngine| { engine.crash(); engine };
         run(MemoryEngine::new(&COLUMNS), steps, reopen, Some(crash));

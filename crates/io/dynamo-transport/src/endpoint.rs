@@ -368,7 +368,7 @@ impl DialError {
     fn is_refusal(&self) -> bool {
         match self {
             Self::RoleRefused { .. } | Self::NameMismatch { .. } => true,
-            Self::HelloRefused { code, .. } => code.is_none_or(refusals::is_lasting),
+            Self::HelloRefused { code, .. } => code.is_none_or(refusals::is_permanent),
             Self::Handshake { source, .. } => refusals::tls_alert(source).is_some(),
             Self::Start { .. } | Self::Timeout { .. } => false,
         }

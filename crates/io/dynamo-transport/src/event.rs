@@ -192,7 +192,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_exceeds_the_budget_waits_until_the_consumer_took_something() {
+    async fn an_event_beyond_the_budget_waits_for_the_consumer() {
         let (sink, mut events) = channel(1000);
         sink.send(frames(800)).await.expect("room");
         sink.try_send(frames(800)).expect_err("no room");
@@ -210,7 +210,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn whoever_waits_for_room_learns_that_the_consumer_is_gone() {
+    async fn a_waiting_sender_learns_that_the_consumer_is_gone() {
         let (sink, events) = channel(100);
         sink.send(frames(100)).await.expect("room");
         let waiting = sink.send(frames(100));

@@ -55,11 +55,11 @@ impl PeerName {
     /// The name is not a lower-case DNS label.
     pub fn new(name: &str) -> Result<Self, PeerNameError> {
         let alphabet = |b: u8| b.is_ascii_lowercase() || b.is_ascii_digit() || b == b'-';
-        let sound = (1..=63).contains(&name.len())
+        let valid = (1..=63).contains(&name.len())
             && name.bytes().all(alphabet)
             && !name.starts_with('-')
             && !name.ends_with('-');
-        if sound { Ok(Self(name.into())) } else { Err(PeerNameError(name.to_owned())) }
+        if valid { Ok(Self(name.into())) } else { Err(PeerNameError(name.to_owned())) }
     }
 
     /// The name as text.
@@ -271,11 +271,11 @@ mod tests {
 
     #[test]
     fn a_name_is_a_lower_case_dns_label() {
-        for sound in ["a", "0", "a-b", &"x".repeat(63)] {
-            assert!(PeerName::new(sound).is_ok(), "{sound}");
+        for valid in ["a", "0", "a-b", &"x".repeat(63)] {
+            assert!(PeerName::new(valid).is_ok(), "{valid}");
         }
-        for unsound in ["", "-a", "a-", "A", "a.b", "a_b", "ä", &"x".repeat(64)] {
-            assert!(PeerName::new(unsound).is_err(), "{unsound}");
+        for invalid in ["", "-a", "a-", "A", "a.b", "a_b", "ä", &"x".repeat(64)] {
+            assert!(PeerName::new(invalid).is_err(), "{invalid}");
         }
     }
 }

@@ -175,7 +175,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_closed_outbox_gives_what_it_has_and_then_says_so() {
+    async fn a_closed_outbox_is_drained_before_it_reports_its_end() {
         let outbox = Outbox::new(100, 1000);
         outbox.push(LANE, payload(10)).expect("room");
         outbox.close();

@@ -137,7 +137,7 @@ proptest! {
     }
 
     #[test]
-    fn agreement_does_not_depend_on_who_asks(a in hellos(), b in hellos()) {
+    fn agreement_is_symmetric(a in hellos(), b in hellos()) {
         use dynamo_transport::hello::Fingerprints::{Equal, EqualOrEmpty};
         for fingerprints in [Equal, EqualOrEmpty] {
             prop_assert_eq!(a.agree(&b, fingerprints), b.agree(&a, fingerprints));

@@ -223,7 +223,7 @@ mod tests {
     }
 
     #[test]
-    fn a_tree_is_as_deep_as_its_records_ask() {
+    fn the_depth_follows_the_number_of_records() {
         for (records, depth) in
             [(0, 0), (4096, 0), (4097, 1), (1 << 16, 1), (1 << 20, 2), (1 << 24, 3), (u64::MAX, 4)]
         {
@@ -252,7 +252,7 @@ mod tests {
     }
 
     #[test]
-    fn leaves_of_another_number_are_no_tree() {
+    fn an_impossible_number_of_leaves_is_refused() {
         for count in [0, 2, 15, 17, 65_537] {
             assert!(SumTree::from_leaves(q(), vec![Sum::EMPTY; count]).is_none(), "{count}");
         }

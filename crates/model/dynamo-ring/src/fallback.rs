@@ -55,18 +55,18 @@ pub fn preference_list<'a>(
 struct Draw<'a> {
     member: &'a RingMember,
     /// -log2 of a uniform number in (0, 1], fixed point.
-    surprise: u64,
+    negative_log2: u64,
 }
 
 impl<'a> Draw<'a> {
     fn new(partition: PartitionId, member: &'a RingMember) -> Self {
-        Self { member, surprise: logarithm::surprise(scatter(partition, member.node)) }
+        Self { member, negative_log2: logarithm::negative_log2(scatter(partition, member.node)) }
     }
 
-    /// Compares surprise / weight without dividing; the node id decides between equals.
+    /// Compares negative_log2 / weight without dividing; the node id decides between equals.
     fn earlier(&self, other: &Self) -> Ordering {
-        let mine = u128::from(self.surprise) * u128::from(other.member.weight);
-        let theirs = u128::from(other.surprise) * u128::from(self.member.weight);
+        let mine = u128::from(self.negative_log2) * u128::from(other.member.weight);
+        let theirs = u128::from(other.negative_log2) * u128::from(self.member.weight);
         mine.cmp(&theirs).then(self.member.node.cmp(&other.member.node))
     }
 }

@@ -8,7 +8,7 @@ use dynamo_messages::{ObjectReply, Options, Reply, Request};
 use dynamo_types::{NodeId, ObjectName};
 
 use super::{Context, Object};
-use crate::client::{Client, Course, unexpected};
+use crate::client::{CallOptions, Client, unexpected};
 use crate::error::GetError;
 
 /// A read under construction. Await it to send it.
@@ -18,13 +18,13 @@ pub struct Get {
     client: Client,
     name: ObjectName,
     options: Options,
-    course: Course,
+    call: CallOptions,
 }
 
 impl Get {
     pub(crate) fn new(client: &Client, name: ObjectName) -> Self {
-        let course = Course { name: Some(name.clone()), ..Course::default() };
-        Self { client: client.clone(), name, options: Options::default(), course }
+        let call = CallOptions { name: Some(name.clone()), ..CallOptions::default() };
+        Self { client: client.clone(), name, options: Options::default(), call }
     }
 
     /// Sets how many replies to wait for, instead of the bucket's r.
@@ -41,13 +41,13 @@ impl Get {
 
     /// Sets how long all attempts together may take, instead of the client's timeout.
     pub fn timeout(mut self, timeout: Duration) -> Self {
-        self.course.timeout = Some(timeout);
+        self.call.timeout = Some(timeout);
         self
     }
 
     /// Sends the read only to this node.
     pub fn only_at(mut self, node: NodeId) -> Self {
-        self.course.only = Some(node);
+        self.call.only = Some(node);
         self
     }
 
@@ -56,12 +56,12 @@ impl Get {
     /// # Errors
     /// See [`GetError`].
     pub async fn send(self) -> Result<Object, GetError> {
-        let Self { client, name, options, course } = self;
+        let Self { client, name, options, call } = self;
         let request = |attempt: crate::client::Attempt| Request::Get {
             name: name.clone(),
             options: Options { timeout_ms: Some(attempt.timeout_ms), ..options },
         };
-        let (node, reply) = client.call(course, request).await?;
+        let (node, reply) = client.call(call, request).await?;
         let Reply::Object(ObjectReply { siblings, context }) = reply else {
             return Err(unexpected().into());
         };

@@ -7,7 +7,7 @@ use dynamo_messages::{ListPage, Options, Reply, Request};
 use dynamo_types::limits::LIST_LIMIT_MAX;
 use dynamo_types::{Bucket, Key};
 
-use crate::client::{Attempt, Client, Course, unexpected};
+use crate::client::{Attempt, CallOptions, Client, unexpected};
 use crate::error::ListError;
 
 /// A listing of a bucket: pages of keys in the order of the ring, each key once. Keys that are
@@ -20,7 +20,7 @@ pub struct List {
     prefix: Bytes,
     limit: u32,
     options: Options,
-    course: Course,
+    call: CallOptions,
     ended: bool,
 }
 
@@ -33,7 +33,7 @@ impl List {
             prefix: Bytes::new(),
             limit: LIST_LIMIT_MAX,
             options: Options::default(),
-            course: Course::default(),
+            call: CallOptions::default(),
             ended: false,
         }
     }
@@ -63,7 +63,7 @@ impl List {
     /// Sets how long all attempts at one page may take, instead of the client's timeout.
     #[must_use]
     pub fn timeout(mut self, timeout: Duration) -> Self {
-        self.course.timeout = Some(timeout);
+        self.call.timeout = Some(timeout);
         self
     }
 
@@ -83,7 +83,7 @@ impl List {
             limit: self.limit,
             options: Options { timeout_ms: Some(attempt.timeout_ms), ..self.options },
         };
-        let (_, reply) = self.client.call(self.course.clone(), request).await?;
+        let (_, reply) = self.client.call(self.call.clone(), request).await?;
         let Reply::Page(ListPage { keys, more }) = reply else {
             return Err(unexpected().into());
         };

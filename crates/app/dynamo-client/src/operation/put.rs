@@ -13,7 +13,7 @@ use dynamo_types::{NodeId, ObjectName, RequestId};
 use dynamo_versioning::Content;
 
 use super::{Context, Get, Stored};
-use crate::client::{Attempt, Client, Course, invalid, unexpected};
+use crate::client::{Attempt, CallOptions, Client, invalid, unexpected};
 use crate::clock;
 use crate::error::{DeleteError, GetError, PutError};
 use crate::outcome::Failed;
@@ -27,7 +27,7 @@ struct Change {
     request: RequestId,
     repeats: bool,
     options: Options,
-    course: Course,
+    call: CallOptions,
 }
 
 /// A put under construction. Await it to send it.
@@ -54,13 +54,13 @@ impl Change {
             request: RequestId(rand::random()),
             repeats: false,
             options: Options::default(),
-            course: Course { name: Some(name.clone()), changes: true, ..Course::default() },
+            call: CallOptions { name: Some(name.clone()), changes: true, ..CallOptions::default() },
             name,
         }
     }
 
     fn add_context(&mut self, context: Context) {
-        self.course.preferred = self.course.preferred.or(context.answered_by);
+        self.call.preferred = self.call.preferred.or(context.answered_by);
         self.contexts.push(context.text);
     }
 
@@ -95,16 +95,16 @@ impl Change {
 
     async fn try_send(self, content: Content) -> Result<Stored, Failed> {
         self.check(&content)?;
-        let Self { client, name, contexts, request: id, repeats, options, course } = self;
+        let Self { client, name, contexts, request: id, repeats, options, call } = self;
         let request = |attempt: Attempt| {
             Request::Mutate(Mutation {
                 contexts: contexts.clone(),
-                retry: repeats || attempt.again,
+                retry: repeats || attempt.is_retry,
                 options: Options { timeout_ms: Some(attempt.timeout_ms), ..options },
                 ..Mutation::new(name.clone(), content.clone(), id)
             })
         };
-        let (node, reply) = client.call(course, request).await?;
+        let (node, reply) = client.call(call, request).await?;
         let Reply::Stored { context, receipt } = reply else { return Err(unexpected()) };
         Ok(Stored { context: Context { text: context, answered_by: Some(node) }, receipt })
     }
@@ -133,7 +133,7 @@ macro_rules! change_options {
 
         /// Sets how long all attempts together may take, instead of the client's timeout.
         pub fn timeout(mut self, timeout: Duration) -> Self {
-            self.change.course.timeout = Some(timeout);
+            self.change.call.timeout = Some(timeout);
             self
         }
 
@@ -157,7 +157,7 @@ macro_rules! change_options {
 
         /// Sends the request only to this node.
         pub fn only_at(mut self, node: NodeId) -> Self {
-            self.change.course.only = Some(node);
+            self.change.call.only = Some(node);
             self
         }
     };
@@ -205,15 +205,15 @@ impl Delete {
             PutError::OutcomeUnknown { reached: 0, needed: 0, request: self.change.request };
         if reads {
             let mut get = Get::new(&self.change.client, self.change.name.clone());
-            if let Some(timeout) = self.change.course.timeout {
+            if let Some(timeout) = self.change.call.timeout {
                 get = get.timeout(timeout);
             }
-            if let Some(node) = self.change.course.only {
+            if let Some(node) = self.change.call.only {
                 get = get.only_at(node);
             }
             let began = clock::now();
             let read = get.send().await;
-            if let Some(timeout) = &mut self.change.course.timeout {
+            if let Some(timeout) = &mut self.change.call.timeout {
                 *timeout = timeout.saturating_sub(clock::now() - began);
             }
             match read {

@@ -75,7 +75,7 @@ async fn a_commit_may_take_longer_than_an_attempt_at_a_put() {
 }
 
 #[tokio::test]
-async fn what_certainly_did_nothing_is_tried_at_another_node() {
+async fn a_change_that_certainly_failed_is_retried_at_another_node() {
     let mut first = true;
     let cluster = FakeCluster::start(3, move |_, _| {
         if std::mem::take(&mut first) {

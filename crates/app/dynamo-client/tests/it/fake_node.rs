@@ -223,7 +223,7 @@ pub(crate) async fn until(what: &str, mut holds: impl FnMut() -> bool) {
 }
 
 /// The usual answer to each kind of request.
-pub(crate) fn obliging(request: &Request) -> Behaviour {
+pub(crate) fn default_reply(request: &Request) -> Behaviour {
     Behaviour::Answer(match request {
         Request::Get { .. } => {
             Reply::Object(ObjectReply { siblings: Vec::new(), context: "seen".into() })

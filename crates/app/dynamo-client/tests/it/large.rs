@@ -3,7 +3,7 @@
 use dynamo_client::{GetError, Invalid};
 use dynamo_messages::{Failure, Reply, Request};
 
-use crate::fake_node::{Behaviour, FakeCluster, object, obliging};
+use crate::fake_node::{Behaviour, FakeCluster, default_reply, object};
 
 #[tokio::test]
 async fn an_object_that_fits_into_no_reply_can_be_deleted() {
@@ -12,7 +12,7 @@ async fn an_object_that_fits_into_no_reply_can_be_deleted() {
             let (reason, detail) = (Invalid::ValueTooLarge, "40 MiB".to_owned());
             Behaviour::Answer(Reply::Failed(Failure::Invalid { reason, detail }))
         }
-        other => obliging(other),
+        other => default_reply(other),
     });
     let client = cluster.client().await;
     let (bucket, key) = object(1);

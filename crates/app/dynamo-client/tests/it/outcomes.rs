@@ -6,14 +6,14 @@ use dynamo_client::{DeleteError, GetError, Invalid, PutError};
 use dynamo_messages::{Failure, Mutation, Reply, Request};
 use dynamo_types::NodeId;
 
-use crate::fake_node::{Behaviour, FakeCluster, object, obliging};
+use crate::fake_node::{Behaviour, FakeCluster, default_reply, object};
 
 /// Answers each request with the next of these turns, and all further ones with success.
 fn in_turn(
     turns: Vec<fn() -> Behaviour>,
 ) -> impl FnMut(NodeId, &Request) -> Behaviour + Send + 'static {
     let mut turns = turns.into_iter();
-    move |_, request| turns.next().map_or_else(|| obliging(request), |turn| turn())
+    move |_, request| turns.next().map_or_else(|| default_reply(request), |turn| turn())
 }
 
 fn failed(failure: Failure) -> Behaviour {
@@ -60,7 +60,7 @@ async fn a_coordinator_that_stays_silent_is_passed_over() {
 
 #[tokio::test]
 async fn two_puts_have_different_request_ids() {
-    let cluster = FakeCluster::start(2, |_, request| obliging(request));
+    let cluster = FakeCluster::start(2, |_, request| default_reply(request));
     let client = cluster.client().await;
     let (bucket, key) = object(1);
     client.put(&bucket, &key, "v").await.unwrap();
@@ -70,7 +70,7 @@ async fn two_puts_have_different_request_ids() {
 }
 
 #[tokio::test]
-async fn failures_for_certain_at_every_attempt_are_reported_as_not_applied() {
+async fn a_put_is_reported_as_not_applied_if_every_attempt_certainly_failed() {
     let cluster =
         FakeCluster::start(3, |_, _| failed(Failure::NotEnoughReplicas { reached: 1, needed: 2 }));
     let client = cluster.client().await;
@@ -95,7 +95,7 @@ async fn one_attempt_without_answer_makes_the_outcome_unknown_whatever_follows()
 }
 
 #[tokio::test]
-async fn a_connection_that_breaks_under_a_put_is_survived_by_a_retry() {
+async fn a_put_is_retried_when_its_connection_breaks() {
     let cluster = FakeCluster::start(3, in_turn(vec![|| Behaviour::HangUp]));
     let client = cluster.client().await;
     let (bucket, key) = object(1);
@@ -107,7 +107,7 @@ async fn a_connection_that_breaks_under_a_put_is_survived_by_a_retry() {
 }
 
 #[tokio::test]
-async fn what_breaks_a_rule_is_not_tried_again() {
+async fn an_invalid_request_is_not_retried() {
     let cluster = FakeCluster::start(3, |_, _| {
         failed(Failure::Invalid { reason: Invalid::Context, detail: "foreign".into() })
     });
@@ -119,8 +119,8 @@ async fn what_breaks_a_rule_is_not_tried_again() {
 }
 
 #[tokio::test]
-async fn what_no_node_could_read_is_refused_before_it_is_sent() {
-    let cluster = FakeCluster::start(2, |_, request| obliging(request));
+async fn a_request_that_no_node_could_decode_is_not_sent() {
+    let cluster = FakeCluster::start(2, |_, request| default_reply(request));
     let client = cluster.client().await;
     let (bucket, key) = object(1);
     let long = "x".repeat(300);
@@ -168,7 +168,7 @@ async fn retries_stop_when_their_budget_is_spent() {
 
 #[tokio::test]
 async fn a_client_without_any_node_says_so_in_time() {
-    let mut cluster = FakeCluster::start(1, |_, request| obliging(request));
+    let mut cluster = FakeCluster::start(1, |_, request| default_reply(request));
     let client = cluster.client().await;
     cluster.stop(NodeId(1)).await;
     let (bucket, key) = object(1);

@@ -4,7 +4,7 @@
 use dynamo_client::{DeleteError, Invalid, PutError, RequestId};
 use dynamo_messages::{Failure, Reply, Request};
 
-use crate::fake_node::{Behaviour, FakeCluster, object, obliging};
+use crate::fake_node::{Behaviour, FakeCluster, default_reply, object};
 
 const EARLIER: RequestId = RequestId(7);
 
@@ -47,7 +47,7 @@ async fn history_41_a_repeated_delete_that_reads_has_an_unknown_outcome() {
     // The earlier call was applied with the context of its own read, so the nodes take this one for
     // another delete.
     let cluster = FakeCluster::start(3, |_, request| match request {
-        Request::Get { .. } => obliging(request),
+        Request::Get { .. } => default_reply(request),
         _ => {
             let detail = "used for another put".to_owned();
             failed(Failure::Invalid { reason: Invalid::RequestIdReused, detail })
@@ -62,7 +62,11 @@ async fn history_41_a_repeated_delete_that_reads_has_an_unknown_outcome() {
 async fn an_attempt_after_a_certain_failure_is_no_retry() {
     let mut first = true;
     let cluster = FakeCluster::start(3, move |_, request| {
-        if std::mem::take(&mut first) { failed(Failure::StorageFull) } else { obliging(request) }
+        if std::mem::take(&mut first) {
+            failed(Failure::StorageFull)
+        } else {
+            default_reply(request)
+        }
     });
     let client = cluster.client().await;
     let (bucket, key) = object(1);
@@ -80,7 +84,7 @@ async fn a_node_that_cannot_judge_a_retry_is_asked_once() {
         match attempts {
             1 | 2 => Behaviour::Silence,
             3 => failed(Failure::OutcomeUnknown { reached: 0, needed: 2 }),
-            _ => obliging(request),
+            _ => default_reply(request),
         }
     });
     let client = cluster.client().await;

@@ -6,11 +6,11 @@ use dynamo_client::{Client, ConnectError};
 use dynamo_messages::Request;
 use dynamo_types::NodeId;
 
-use crate::fake_node::{Behaviour, FakeCluster, object, obliging, until};
+use crate::fake_node::{Behaviour, FakeCluster, default_reply, object, until};
 
 #[tokio::test]
 async fn requests_go_to_a_replica_of_their_key() {
-    let cluster = FakeCluster::start(4, |_, request| obliging(request));
+    let cluster = FakeCluster::start(4, |_, request| default_reply(request));
     let client = cluster.client().await;
     for number in 0..40 {
         let (bucket, key) = object(number);
@@ -26,7 +26,7 @@ async fn requests_go_to_a_replica_of_their_key() {
 
 #[tokio::test]
 async fn a_put_goes_to_the_replica_that_answered_the_get_and_carries_its_context() {
-    let cluster = FakeCluster::start(3, |_, request| obliging(request));
+    let cluster = FakeCluster::start(3, |_, request| default_reply(request));
     let client = cluster.client().await;
     for number in 0..20 {
         let (bucket, key) = object(number);
@@ -44,7 +44,7 @@ async fn a_put_goes_to_the_replica_that_answered_the_get_and_carries_its_context
 
 #[tokio::test]
 async fn a_delete_without_context_reads_first_and_covers_what_it_saw() {
-    let cluster = FakeCluster::start(3, |_, request| obliging(request));
+    let cluster = FakeCluster::start(3, |_, request| default_reply(request));
     let client = cluster.client().await;
     let (bucket, key) = object(1);
     client.delete(&bucket, &key).await.unwrap();
@@ -58,7 +58,7 @@ async fn a_delete_without_context_reads_first_and_covers_what_it_saw() {
 
 #[tokio::test]
 async fn a_request_for_one_node_only_goes_there() {
-    let cluster = FakeCluster::start(4, |_, request| obliging(request));
+    let cluster = FakeCluster::start(4, |_, request| default_reply(request));
     let client = cluster.client().await;
     let (bucket, key) = object(1);
     for number in 1..=4 {
@@ -68,8 +68,8 @@ async fn a_request_for_one_node_only_goes_there() {
 }
 
 #[tokio::test]
-async fn the_client_serves_on_while_a_node_is_down_and_connects_again_when_it_is_back() {
-    let mut cluster = FakeCluster::start(3, |_, request| obliging(request));
+async fn the_client_keeps_working_while_a_node_is_down_and_reconnects_later() {
+    let mut cluster = FakeCluster::start(3, |_, request| default_reply(request));
     let client = cluster.client().await;
     let down = NodeId(2);
     cluster.stop(down).await;
@@ -89,7 +89,7 @@ async fn listing_asks_for_pages_until_there_are_no_more() {
     use dynamo_client::Key;
     use dynamo_messages::{ListPage, Reply};
     let cluster = FakeCluster::start(2, |_, request| {
-        let Request::List { after, .. } = request else { return obliging(request) };
+        let Request::List { after, .. } = request else { return default_reply(request) };
         let from = after.as_ref().map_or(0, |key| key.as_bytes()[0] + 1);
         let keys = (from..from + 3).map(|byte| Key::new(vec![byte]).unwrap()).collect();
         Behaviour::Answer(Reply::Page(ListPage { keys, more: from < 6 }))
@@ -111,7 +111,7 @@ async fn a_client_reaches_nodes_over_ipv4_and_ipv6() {
         println!("not checked: this machine has no IPv6");
         return;
     }
-    let mut cluster = FakeCluster::start(2, |_, request| obliging(request));
+    let mut cluster = FakeCluster::start(2, |_, request| default_reply(request));
     cluster.add(NodeId(3), listen);
     let client = cluster.client().await;
     until("all nodes are connected", || client.connected_nodes().len() == 3).await;
@@ -119,7 +119,7 @@ async fn a_client_reaches_nodes_over_ipv4_and_ipv6() {
 
 #[tokio::test]
 async fn one_seed_that_answers_is_enough_and_names_the_others() {
-    let mut cluster = FakeCluster::start(3, |_, request| obliging(request));
+    let mut cluster = FakeCluster::start(3, |_, request| default_reply(request));
     cluster.stop(NodeId(1)).await;
     let client = cluster.client().await;
     let (bucket, key) = object(1);
@@ -133,7 +133,7 @@ async fn one_seed_that_answers_is_enough_and_names_the_others() {
 
 #[tokio::test]
 async fn a_client_that_no_seed_answers_says_so() {
-    let cluster = FakeCluster::start(1, |_, request| obliging(request));
+    let cluster = FakeCluster::start(1, |_, request| default_reply(request));
     let mut config = cluster.config();
     config.seeds = vec!["127.0.0.1:1".to_owned()];
     config.connect_timeout = Duration::from_millis(300);

@@ -5,7 +5,7 @@ use std::time::Duration;
 use dynamo_client::{Client, GetError, PutError};
 use dynamo_messages::Request;
 
-use crate::fake_node::{Behaviour, FakeCluster, object, obliging, until};
+use crate::fake_node::{Behaviour, FakeCluster, default_reply, object, until};
 
 #[tokio::test]
 async fn a_request_that_never_gets_its_turn_reports_overload() {
@@ -27,8 +27,8 @@ async fn a_request_that_never_gets_its_turn_reports_overload() {
 }
 
 #[tokio::test]
-async fn the_way_of_the_reply_is_part_of_the_timeout() {
-    let cluster = FakeCluster::start(1, |_, request| obliging(request));
+async fn the_timeout_includes_the_transit_of_the_reply() {
+    let cluster = FakeCluster::start(1, |_, request| default_reply(request));
     let mut config = cluster.config();
     config.attempt_timeout = Duration::MAX;
     let client = Client::connect(config).await.unwrap();

@@ -34,7 +34,7 @@ pub fn check(evidence: &Evidence) -> Result<u64, Violation> {
             continue;
         }
         let facts = evidence.history.key(write.key);
-        if evidence.may_be_lost(write, receipt) || evidence.lives.contains_key(&write.key) {
+        if evidence.may_be_lost(write, receipt) || evidence.times_to_live.contains_key(&write.key) {
             continue;
         }
         for host in &facts.replicas {

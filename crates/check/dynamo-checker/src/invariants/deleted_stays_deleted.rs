@@ -133,7 +133,7 @@ mod tests {
     /// late attempt of the same delete covers that value on the other side. The next delete on the
     /// first side has seen only the first tombstone.
     #[test]
-    fn what_only_the_second_attempt_of_an_earlier_delete_covers_may_be_shown_amid_faults() {
+    fn a_read_during_faults_may_show_a_value_that_only_a_second_tombstone_covers() {
         for (converged, fine) in [(false, true), (true, false)] {
             let mut example = Example::new();
             let value = example.acknowledged(&[]);

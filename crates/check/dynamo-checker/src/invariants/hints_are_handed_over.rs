@@ -73,7 +73,7 @@ mod tests {
     }
 
     #[test]
-    fn the_target_must_have_it_before_or_what_replaced_it() {
+    fn the_target_must_already_have_the_version_or_its_replacement() {
         let mut example = Example::new();
         let a = example.acknowledged(&[]);
         let b = example.acknowledged(&[a]);

@@ -27,7 +27,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_version_a_dot_is_fine_and_two_are_found() {
+    fn a_dot_with_two_versions_is_found() {
         let mut example = Example::new();
         example.acknowledged(&[]);
         let mut evidence = example.evidence(&[]);

@@ -31,7 +31,7 @@ pub fn check(evidence: &Evidence) -> Result<u64, Violation> {
     let mut checked = 0;
     for ((key, host), record) in &evidence.disks {
         // A context also covers what had expired before its client read.
-        if evidence.history.key(*key).last_write_wins || evidence.lives.contains_key(key) {
+        if evidence.history.key(*key).last_write_wins || evidence.times_to_live.contains_key(key) {
             continue;
         }
         // A record may still claim what a garbage-collected delete replaced, although no replica
@@ -146,7 +146,7 @@ mod tests {
     }
 
     #[test]
-    fn a_read_may_miss_what_lost_disks_left_to_hints_alone() {
+    fn a_read_may_miss_a_write_that_survives_only_in_hints() {
         for (hints, found) in [(0, true), (1, false)] {
             let mut example = Example::new();
             let a = example.acknowledged(&[]);

@@ -96,7 +96,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_all_replicas_may_have_forgotten_is_not_held_against_them() {
+    fn a_key_is_exempt_if_all_its_replicas_were_rolled_back() {
         for (losses, broken) in [(0, true), (2, true), (3, false)] {
             let mut example = Example::new();
             let a = example.acknowledged(&[]);

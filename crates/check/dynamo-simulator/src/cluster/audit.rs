@@ -5,7 +5,7 @@ use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
 
 use dynamo_checker::causality::Ancestry;
-use dynamo_checker::evidence::{CLOCKS_DIFFER, HeldRecord};
+use dynamo_checker::evidence::{CLOCK_SKEW_MAX, HeldRecord};
 use dynamo_checker::history::{HostIndex, KeyIndex, Outcome, WriteId, WriteKind};
 use dynamo_messages::{Mutation, Options, Reply, Request};
 use dynamo_protocol::{Column, rows};
@@ -162,7 +162,7 @@ impl Cluster {
     /// anything, or a journal row after its retry window.
     fn needless_row(&self, host: HostIndex) -> Option<String> {
         let disk = &self.hosts[host.index()].disk;
-        let expired_by = WallClock::default().at(self.now - CLOCKS_DIFFER);
+        let expired_by = WallClock::default().at(self.now - CLOCK_SKEW_MAX);
         let nothing_was_lost = self.options.theme == Some(Theme::NetworkOnly);
         for (row, value) in disk.rows(Column::Objects) {
             let Some(Ok(StoredRecord { record, .. })) = value.map(StoredRecord::decode) else {

@@ -44,7 +44,9 @@ impl Cluster {
         for (index, (_, bucket, _)) in (0u16..).zip(&keys) {
             let life = buckets[*bucket].settings.expiry;
             let short = options.expiry.map(|knobs| knobs.short);
-            evidence.lives.extend(life.filter(|_| life == short).map(|l| (KeyIndex(index), l)));
+            evidence
+                .times_to_live
+                .extend(life.filter(|_| life == short).map(|l| (KeyIndex(index), l)));
         }
         let history = History {
             keys: facts(&options, &keys, &buckets, &config, &nodes),

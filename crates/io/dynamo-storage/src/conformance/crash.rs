@@ -15,7 +15,7 @@ pub(super) fn a_sync_makes_everything_before_it_durable(subject: &mut impl Subje
     assert_eq!(value(&engine, ROWS, "c"), Some("1".into()));
 }
 
-pub(super) fn what_was_not_synced_goes_as_a_whole(subject: &mut impl Subject) {
+pub(super) fn an_unsynced_batch_is_lost_as_a_whole(subject: &mut impl Subject) {
     let engine = subject.create();
     write(&engine, puts(ROWS, &[("a", "1"), ("b", "1"), ("c", "1")]), Durability::Synced);
     let mut lost = puts(ROWS, &[("a", "2"), ("a", "3"), ("d", "2")]);

@@ -13,12 +13,12 @@ pub(super) fn a_damaged_row_is_reported_and_never_read(subject: &mut impl Subjec
     let mut batch = puts(ROWS, &[("small", "1"), ("empty", ""), ("other", "1")]);
     batch.put(OBJECTS, "large", vec![7; 100_000]);
     write(&engine, batch, Durability::Synced);
-    let rotten = [(ROWS, "small"), (ROWS, "empty"), (OBJECTS, "large")];
-    for (column, key) in rotten {
+    let corrupt = [(ROWS, "small"), (ROWS, "empty"), (OBJECTS, "large")];
+    for (column, key) in corrupt {
         subject.damage(&engine, column, key.as_bytes());
     }
     for _ in 0..2 {
-        for (column, key) in rotten {
+        for (column, key) in corrupt {
             let key = Bytes::from_static(key.as_bytes());
             let damaged = Err(ReadError::Damaged { column, key: key.clone() });
             assert_eq!(engine.get(column, &key), damaged);
@@ -34,7 +34,7 @@ pub(super) fn a_damaged_row_is_reported_and_never_read(subject: &mut impl Subjec
     }
 }
 
-pub(super) fn a_scan_goes_on_behind_a_damaged_row(subject: &mut impl Subject) {
+pub(super) fn a_scan_continues_after_a_damaged_row(subject: &mut impl Subject) {
     let engine = subject.create();
     let rows = [("a", "1"), ("b", "2"), ("c", "3"), ("d", "4")];
     write(&engine, puts(ROWS, &rows), Durability::Synced);

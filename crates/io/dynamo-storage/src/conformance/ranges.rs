@@ -55,7 +55,7 @@ pub(super) fn a_scan_stops_when_told(subject: &mut impl Subject) {
     assert_eq!(visits, 2);
 }
 
-pub(super) fn removing_a_range_spares_its_end(subject: &mut impl Subject) {
+pub(super) fn a_range_delete_excludes_its_end(subject: &mut impl Subject) {
     let mut engine = subject.create();
     let rows = [("a", "1"), ("b", "2"), ("bb", "3"), ("c", "4"), ("d", "5")];
     write(&engine, puts(ROWS, &rows), Durability::Synced);

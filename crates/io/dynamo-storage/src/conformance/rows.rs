@@ -40,7 +40,7 @@ pub(super) fn later_writes_win_within_and_across_batches(subject: &mut impl Subj
     assert_eq!(value(&engine, ROWS, "c"), Some("put after its range went".into()));
 }
 
-pub(super) fn columns_are_apart(subject: &mut impl Subject) {
+pub(super) fn columns_are_independent(subject: &mut impl Subject) {
     let engine = subject.create();
     let mut batch = puts(ROWS, &[("a", "row")]);
     batch.put(OBJECTS, "a", "object");
@@ -52,7 +52,7 @@ pub(super) fn columns_are_apart(subject: &mut impl Subject) {
     assert_eq!(value(&engine, OBJECTS, "a"), Some("object".into()));
 }
 
-pub(super) fn empty_and_big_values_are_values(subject: &mut impl Subject) {
+pub(super) fn empty_and_large_values_read_back(subject: &mut impl Subject) {
     let engine = subject.create();
     // Sizes around the limits where the layout on disk changes, and two very large ones.
     let sizes = [0, 1, 4_091, 4_092, 4_095, 4_096, 4_097, 1 << 20, 16 << 20];

@@ -5,7 +5,7 @@ use crate::batch::{Batch, Durability};
 use crate::engine::StorageEngine;
 use crate::range::keys;
 
-pub(super) fn a_snapshot_does_not_move(subject: &mut impl Subject) {
+pub(super) fn a_snapshot_ignores_later_writes(subject: &mut impl Subject) {
     let engine = subject.create();
     write(&engine, puts(ROWS, &[("a", "1"), ("b", "1")]), Durability::Synced);
     let snapshot = engine.snapshot();

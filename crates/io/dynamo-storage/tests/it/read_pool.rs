@@ -21,7 +21,7 @@ fn engine() -> Arc<dyn StorageEngine> {
 }
 
 #[test]
-fn jobs_read_the_engine_and_report_for_themselves() {
+fn jobs_read_the_engine_and_deliver_their_results() {
     let pool = ReadPool::start(&engine(), ReadPoolLimits::default()).unwrap();
     let (report, values) = mpsc::channel();
     pool.submit(Box::new(move |engine| report.send(engine.get(ROWS, b"key")).unwrap())).unwrap();
@@ -64,7 +64,7 @@ fn the_queue_is_bounded_and_dropping_the_pool_finishes_it() {
 }
 
 #[test]
-fn a_job_that_panics_does_not_take_its_thread_along() {
+fn a_thread_survives_a_job_that_panics() {
     let pool = ReadPool::start(&engine(), ReadPoolLimits { threads: 1, queue_jobs: 8 }).unwrap();
     pool.submit(Box::new(|_| panic!("this panic is part of the test"))).unwrap();
     let (report, reports) = mpsc::channel();

@@ -46,22 +46,22 @@ fn triage(shared: &Arc<Shared>, incoming: Incoming) {
         counters::add(&shared.tally.handshakes_retried, 1);
         incoming.retry().expect("it may be asked to retry");
     } else {
-        let under_way = UnderWay::new(shared.clone());
+        let under_way = HandshakeGuard::new(shared.clone());
         shared.spawn(async move { take(&under_way.0, incoming).await });
     }
 }
 
 /// Counts a handshake as in progress while this value lives.
-struct UnderWay(Arc<Shared>);
+struct HandshakeGuard(Arc<Shared>);
 
-impl UnderWay {
+impl HandshakeGuard {
     fn new(shared: Arc<Shared>) -> Self {
         shared.handshakes.fetch_add(1, Ordering::Relaxed);
         Self(shared)
     }
 }
 
-impl Drop for UnderWay {
+impl Drop for HandshakeGuard {
     fn drop(&mut self) {
         self.0.handshakes.fetch_sub(1, Ordering::Relaxed);
     }
@@ -76,7 +76,8 @@ async fn take(shared: &Arc<Shared>, incoming: Incoming) {
         Ok(Err(error)) => {
             // The alert identifies the refusal, because the error's text may hold the current time.
             let alert = refusals::tls_alert(&error);
-            if alert.is_some_and(|alert| shared.refusals.is_news(address.ip(), &alert.to_string()))
+            if alert
+                .is_some_and(|alert| shared.refusals.should_log(address.ip(), &alert.to_string()))
             {
                 warn!(%address, %error, "a peer cannot connect");
             } else {
@@ -108,7 +109,7 @@ async fn take(shared: &Arc<Shared>, incoming: Incoming) {
         Ok(Err(error)) => error.close_code().unwrap_or(CloseCode::Dropped),
         Err(_) => CloseCode::HelloTimeout,
     };
-    if refusals::is_lasting(refusal) && shared.refusals.is_news(address.ip(), refusal.text()) {
+    if refusals::is_permanent(refusal) && shared.refusals.should_log(address.ip(), refusal.text()) {
         warn!(%address, reason = %refusal, "a peer was refused");
     } else {
         debug!(%address, reason = %refusal, "peer refused");

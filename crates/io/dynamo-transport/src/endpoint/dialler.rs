@@ -35,15 +35,16 @@ pub(super) async fn connect(
     expected_name: Option<&PeerName>,
 ) -> Result<Link, DialError> {
     let attempt = async {
-        let connection = shake_hands(shared, protocol, address).await?;
+        let connection = handshake(shared, protocol, address).await?;
         greet(shared, protocol, connection, expected_name).await
     };
-    in_time(shared, address, attempt).await
+    with_handshake_timeout(shared, address, attempt).await
 }
 
 /// Reads the name in the certificate of the node at an address, and leaves before the hello.
 pub(super) async fn identify(shared: &Shared, address: SocketAddr) -> Result<PeerName, DialError> {
-    let connection = in_time(shared, address, shake_hands(shared, Protocol::Node, address)).await?;
+    let connection =
+        with_handshake_timeout(shared, address, handshake(shared, Protocol::Node, address)).await?;
     let node = greeting::certified_peer(&connection).filter(|peer| peer.role == Role::Node);
     connection.close(CloseCode::Unwanted.wire(), CloseCode::Unwanted.text().as_bytes());
     node.map(|node| node.name).ok_or(DialError::RoleRefused { address })
@@ -61,23 +62,23 @@ async fn connect_first(
     mut linked: watch::Receiver<u64>,
 ) -> Result<(), DialError> {
     let attempt = async {
-        let shaken = shake_hands(shared, Protocol::Node, address);
+        let connecting = handshake(shared, Protocol::Node, address);
         let connection = tokio::select! {
             biased;
             _ = linked.changed() => {
                 counters::add(&shared.tally.dials_overtaken, 1);
                 return Ok(());
             }
-            connection = shaken => connection?,
+            connection = connecting => connection?,
         };
         // From here on, the dial must not be given up: the other side may already have accepted
         // this link and closed its own one in favour of it.
         greet(shared, Protocol::Node, connection, Some(name)).await.map(drop)
     };
-    in_time(shared, address, attempt).await
+    with_handshake_timeout(shared, address, attempt).await
 }
 
-async fn in_time<T>(
+async fn with_handshake_timeout<T>(
     shared: &Shared,
     address: SocketAddr,
     attempt: impl Future<Output = Result<T, DialError>>,
@@ -88,7 +89,7 @@ async fn in_time<T>(
     })
 }
 
-async fn shake_hands(
+async fn handshake(
     shared: &Shared,
     protocol: Protocol,
     address: SocketAddr,
@@ -134,7 +135,7 @@ async fn greet(
 fn dial_error(address: SocketAddr, error: GreetingError) -> DialError {
     match error {
         GreetingError::Refused(CloseCode::RoleRefused) => DialError::RoleRefused { address },
-        GreetingError::Stranger(found) => DialError::NameMismatch { address, found },
+        GreetingError::UnexpectedPeer(found) => DialError::NameMismatch { address, found },
         GreetingError::Refused(code) => DialError::HelloRefused {
             address,
             by_peer: false,
@@ -164,7 +165,7 @@ pub(super) async fn keep(shared: Arc<Shared>, name: PeerName) {
 
 async fn dial_forever(shared: &Arc<Shared>, name: &PeerName) {
     let Some(mut address) = shared.registry().address(name) else { return };
-    let mut pauses = Pauses::new(shared, name);
+    let mut backoff = Backoff::new(shared, name);
     let is_second = shared.own.name > *name;
     loop {
         if is_second && shared.registry().node_link_ended(name).is_none() {
@@ -188,7 +189,7 @@ async fn dial_forever(shared: &Arc<Shared>, name: &PeerName) {
                 None => error.to_string(),
             });
             shared.registry().set_refusal(name, refusal);
-            if error.is_refusal() && shared.refusals.is_news(target.ip(), &error.to_string()) {
+            if error.is_refusal() && shared.refusals.should_log(target.ip(), &error.to_string()) {
                 warn!(peer = %name, address = %target, error = reason, "cannot connect to a node");
             } else {
                 debug!(peer = %name, address = %target, error = reason, "cannot reach node");
@@ -198,7 +199,7 @@ async fn dial_forever(shared: &Arc<Shared>, name: &PeerName) {
         }
         // An attempt or a link that lasted for a while resets the pause. If it ended at once, the
         // pause grows.
-        let pause = pauses.next(began.elapsed());
+        let pause = backoff.next(began.elapsed());
         tokio::select! {
             () = sleep(pause) => {}
             changed = address.changed() => if changed.is_err() { return },
@@ -208,14 +209,14 @@ async fn dial_forever(shared: &Arc<Shared>, name: &PeerName) {
 
 /// The pauses between attempts. They double from the shortest to the longest. Each is shortened by
 /// a random amount, at most half, so that nodes that lost the same peer do not dial it in step.
-struct Pauses {
+struct Backoff {
     next: Duration,
     shortest: Duration,
     longest: Duration,
     random: SplitMix64,
 }
 
-impl Pauses {
+impl Backoff {
     fn new(shared: &Shared, name: &PeerName) -> Self {
         let (shortest, longest) = shared.limits.redial_pause;
         // Each pair of names has its own sequence, which is random enough to keep nodes out of

@@ -30,7 +30,7 @@ pub(super) enum GreetingError {
     Refused(CloseCode),
     /// The peer is not the expected node, or it has this node's own name.
     #[error("found {0}")]
-    Stranger(PeerName),
+    UnexpectedPeer(PeerName),
     /// The connection is gone; the peer may have refused this side.
     #[error("connection lost")]
     Lost(#[source] ConnectionError),
@@ -41,7 +41,7 @@ impl GreetingError {
     pub(super) fn close_code(&self) -> Option<CloseCode> {
         match self {
             Self::Refused(code) => Some(*code),
-            Self::Stranger(_) => Some(CloseCode::NameMismatch),
+            Self::UnexpectedPeer(_) => Some(CloseCode::NameMismatch),
             Self::Lost(_) => None,
         }
     }
@@ -60,13 +60,13 @@ pub(super) async fn as_dialler(
     // Check the identity of the peer before sending anything.
     let peer = certified_peer(connection).filter(|peer| peer.role == Role::Node);
     let peer = peer.ok_or(GreetingError::Refused(CloseCode::RoleRefused))?;
-    let oneself = own.role == Role::Node && own.name == peer.name;
-    if oneself || expected_name.is_some_and(|expected| *expected != peer.name) {
-        return Err(GreetingError::Stranger(peer.name));
+    let is_self = own.role == Role::Node && own.name == peer.name;
+    if is_self || expected_name.is_some_and(|expected| *expected != peer.name) {
+        return Err(GreetingError::UnexpectedPeer(peer.name));
     }
     let (mut send, mut receive) = connection.open_bi().await.map_err(GreetingError::Lost)?;
-    say(connection, &mut send, hello).await?;
-    let theirs = hear(connection, &mut receive).await?;
+    send_hello(connection, &mut send, hello).await?;
+    let theirs = receive_hello(connection, &mut receive).await?;
     agree(protocol, peer, hello, &theirs)
 }
 
@@ -81,13 +81,13 @@ pub(super) async fn as_acceptor(
     let peer = certified_peer(connection).filter(|peer| protocol.allows_dialler(peer.role));
     let Some(peer) = peer else { return Err(refused) };
     if peer.role == Role::Node && own.name == peer.name {
-        return Err(GreetingError::Stranger(peer.name));
+        return Err(GreetingError::UnexpectedPeer(peer.name));
     }
     let (mut send, mut receive) = connection.accept_bi().await.map_err(GreetingError::Lost)?;
-    let theirs = hear(connection, &mut receive).await?;
+    let theirs = receive_hello(connection, &mut receive).await?;
     let hello = hello(protocol);
     let greeted = agree(protocol, peer, &hello, &theirs)?;
-    say(connection, &mut send, &hello).await?;
+    send_hello(connection, &mut send, &hello).await?;
     Ok(greeted)
 }
 
@@ -126,7 +126,7 @@ fn agreed_protocol(connection: &Connection) -> Option<Protocol> {
     Protocol::from_alpn(data.protocol.as_deref()?)
 }
 
-async fn say(
+async fn send_hello(
     connection: &Connection,
     stream: &mut SendStream,
     hello: &Hello,
@@ -139,7 +139,10 @@ async fn say(
     }
 }
 
-async fn hear(connection: &Connection, stream: &mut RecvStream) -> Result<Hello, GreetingError> {
+async fn receive_hello(
+    connection: &Connection,
+    stream: &mut RecvStream,
+) -> Result<Hello, GreetingError> {
     let broken = |error| match error {
         ReadExactError::ReadError(quinn::ReadError::ConnectionLost(error)) => {
             GreetingError::Lost(error)

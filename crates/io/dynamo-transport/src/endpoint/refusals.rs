@@ -12,7 +12,7 @@ use crate::clock;
 use crate::close::CloseCode;
 
 /// The same refusal is news again after this long.
-const PAUSE: Duration = Duration::from_secs(60);
+const LOG_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Refusals that are remembered. Beyond that, which takes hundreds of refused machines within a
 /// minute, none is news.
@@ -24,21 +24,21 @@ pub(super) struct Refusals(Mutex<BTreeMap<(IpAddr, String), Instant>>);
 
 impl Refusals {
     /// Whether to tell the operator of a refusal, with the peer's address and the reason.
-    pub(super) fn is_news(&self, peer: IpAddr, reason: &str) -> bool {
-        let mut told = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+    pub(super) fn should_log(&self, peer: IpAddr, reason: &str) -> bool {
+        let mut logged = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let now = clock::now();
-        told.retain(|_, at| now.saturating_duration_since(*at) < PAUSE);
+        logged.retain(|_, at| now.saturating_duration_since(*at) < LOG_INTERVAL);
         let refusal = (peer, reason.to_owned());
-        let is_news = told.len() < REMEMBERED_MAX && !told.contains_key(&refusal);
-        if is_news {
-            told.insert(refusal, now);
+        let should_log = logged.len() < REMEMBERED_MAX && !logged.contains_key(&refusal);
+        if should_log {
+            logged.insert(refusal, now);
         }
-        is_news
+        should_log
     }
 }
 
 /// Whether a greeting that ended with this code would end so again.
-pub(super) fn is_lasting(code: CloseCode) -> bool {
+pub(super) fn is_permanent(code: CloseCode) -> bool {
     use CloseCode::{Dropped, HelloTimeout, Replaced, Shutdown};
     !matches!(code, Dropped | HelloTimeout | Replaced | Shutdown)
 }
@@ -59,16 +59,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_refusal_is_news_once_and_a_flood_of_them_is_none() {
+    fn a_refusal_is_logged_once_and_a_flood_is_capped() {
         let refusals = Refusals::default();
         let peer = |number: u16| {
             let [high, low] = number.to_be_bytes();
             IpAddr::from([10, 0, high, low])
         };
-        assert!(refusals.is_news(peer(0), "too old"));
-        assert!(!refusals.is_news(peer(0), "too old"));
-        assert!(refusals.is_news(peer(0), "another cluster"));
-        let news = (1..1000).filter(|last| refusals.is_news(peer(*last), "too old"));
-        assert_eq!(news.count(), REMEMBERED_MAX - 2);
+        assert!(refusals.should_log(peer(0), "too old"));
+        assert!(!refusals.should_log(peer(0), "too old"));
+        assert!(refusals.should_log(peer(0), "another cluster"));
+        let logged = (1..1000).filter(|last| refusals.should_log(peer(*last), "too old"));
+        assert_eq!(logged.count(), REMEMBERED_MAX - 2);
     }
 }

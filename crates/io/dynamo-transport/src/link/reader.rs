@@ -25,7 +25,7 @@ pub(super) enum Stopped {
     /// The peer violated the protocol. The connection must be closed with this code.
     Violation(CloseCode),
     /// The consumer takes no more events.
-    Unheard,
+    ConsumerGone,
 }
 
 /// The lanes that the peer has opened on a link.
@@ -74,9 +74,9 @@ pub(super) async fn run(mut stream: RecvStream, context: ReaderContext) -> Stopp
             Err(error) => return broken(&error),
         };
         let mut frames = Vec::new();
-        let mut sound = Ok(());
+        let mut decoded = Ok(());
         for piece in &mut pieces[..count] {
-            sound = sound.and_then(|()| decoder.push(std::mem::take(piece), &mut frames));
+            decoded = decoded.and_then(|()| decoder.push(std::mem::take(piece), &mut frames));
         }
         // Deliver the valid frames that came before a bad one.
         if !frames.is_empty() {
@@ -85,10 +85,10 @@ pub(super) async fn run(mut stream: RecvStream, context: ReaderContext) -> Stopp
             counters::add(&context.tally.bytes_received, bytes as u64);
             let event = Event::Frames { link: context.link, lane, frames };
             if context.events.send(event).await.is_err() {
-                return Stopped::Unheard;
+                return Stopped::ConsumerGone;
             }
         }
-        if let Err(error) = sound {
+        if let Err(error) = decoded {
             tracing::warn!(link = %context.link, ?lane, %error, "peer sent a bad frame");
             return Stopped::Violation(error.close_code());
         }

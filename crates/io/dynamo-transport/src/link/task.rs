@@ -121,7 +121,7 @@ impl LinkTask {
                         self.tally.count_refusal(code);
                         break Some(code);
                     }
-                    Ok(Stopped::Unheard) | Err(_) => break Some(CloseCode::Shutdown),
+                    Ok(Stopped::ConsumerGone) | Err(_) => break Some(CloseCode::Shutdown),
                 },
                 Ok(stream) = connection.accept_uni() => {
                     readers.spawn(reader::run(stream, context.clone()));

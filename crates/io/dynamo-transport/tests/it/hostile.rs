@@ -147,7 +147,7 @@ async fn frames_sent_before_the_hello_wait_for_it() {
 }
 
 #[tokio::test]
-async fn newcomers_prove_their_address_or_are_turned_away_while_many_are_under_way() {
+async fn new_peers_prove_their_address_or_are_refused_during_many_handshakes() {
     let world = World::new();
     let node = |before_retry, max| {
         let mut config = world.config(&world.issue(Role::Node, "a"));

@@ -9,7 +9,7 @@ use dynamo_transport::{CloseCode, DialError, DisconnectReason, Lane, Role};
 use crate::world::{Peer, World, limits, name, until, within};
 
 #[tokio::test]
-async fn both_ends_learn_who_is_there_and_what_was_agreed() {
+async fn both_ends_learn_the_peer_and_the_agreed_version() {
     let ((a, to_b), (b, to_a)) = World::new().linked_nodes().await;
     assert_eq!((&to_b.peer, &to_a.peer), (b.endpoint.identity(), a.endpoint.identity()));
     assert_eq!((to_b.version, to_a.version), (2, 2));
@@ -46,7 +46,7 @@ async fn rebind(config: dynamo_transport::EndpointConfig) -> Peer {
 }
 
 #[tokio::test]
-async fn a_killed_peer_is_known_again_by_its_reset_long_before_the_idle_timeout() {
+async fn a_stateless_reset_reveals_a_restart_long_before_the_idle_timeout() {
     let world = World::new();
     let (mut a, b) = (world.node("a"), world.issue(Role::Node, "b"));
     // The peer runs in a thread whose runtime stops without closing any connection, as after
@@ -175,7 +175,7 @@ async fn a_peer_whose_address_was_wrong_is_reached_once_it_is_right() {
 }
 
 #[tokio::test]
-async fn a_node_that_is_not_where_the_other_looks_dials_by_itself() {
+async fn a_node_dials_if_its_peer_has_an_outdated_address() {
     let world = World::new();
     let mut a = world.node("a");
     let issued = world.issue(Role::Node, "b");
@@ -190,7 +190,7 @@ async fn a_node_that_is_not_where_the_other_looks_dials_by_itself() {
 }
 
 #[tokio::test]
-async fn an_attempt_to_reach_a_node_ends_when_that_one_connects() {
+async fn a_dial_ends_when_the_peer_connects_first() {
     let world = World::new();
     let mut a = world.node("a");
     // No node answers at the address that a has for b. Meanwhile, b connects from another one.
@@ -275,7 +275,7 @@ async fn clients_beyond_the_limit_are_refused() {
 }
 
 #[tokio::test]
-async fn nobody_at_the_address_is_a_timeout() {
+async fn a_dial_to_a_silent_address_times_out() {
     let world = World::new();
     let mut config = world.config(&world.issue(Role::Client, "app"));
     config.limits.handshake_timeout = Duration::from_millis(200);

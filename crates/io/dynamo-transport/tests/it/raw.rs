@@ -29,7 +29,7 @@ pub(crate) async fn connect(
         .with_protocol_versions(&[&TLS13])
         .unwrap()
         .dangerous()
-        .with_custom_certificate_verifier(Arc::new(BelieveAnyone(provider)));
+        .with_custom_certificate_verifier(Arc::new(AcceptAnyServer(provider)));
     let mut tls = match issued {
         Some(issued) => builder
             .with_client_auth_cert(
@@ -98,9 +98,9 @@ pub(crate) fn code(error: &ConnectionError) -> u64 {
 }
 
 #[derive(Debug)]
-struct BelieveAnyone(Arc<CryptoProvider>);
+struct AcceptAnyServer(Arc<CryptoProvider>);
 
-impl ServerCertVerifier for BelieveAnyone {
+impl ServerCertVerifier for AcceptAnyServer {
     fn verify_server_cert(
         &self,
         _end_entity: &CertificateDer<'_>,

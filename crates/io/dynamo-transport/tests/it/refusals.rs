@@ -10,12 +10,12 @@ use crate::raw;
 use crate::world::{Peer, World, name, until};
 
 /// A node, to which the tests try to connect.
-struct Door {
+struct Server {
     world: World,
     node: Peer,
 }
 
-impl Door {
+impl Server {
     fn new() -> Self {
         let world = World::new();
         let node = world.node("a");
@@ -24,7 +24,7 @@ impl Door {
 
     /// Connects with a certificate and sends a frame at once, before the greeting. Returns why the
     /// connection was closed.
-    async fn knock(
+    async fn connect_and_send(
         &self,
         issued: Option<&Issued>,
         alpn: &[u8],
@@ -70,23 +70,23 @@ fn is_tls(error: &quinn::ConnectionError) -> bool {
 }
 
 #[tokio::test]
-async fn a_certificate_of_another_authority() {
-    let mut door = Door::new();
+async fn a_certificate_of_another_authority_is_refused() {
+    let mut server = Server::new();
     let foreign = Authority::create("other").unwrap().issue(Role::Node, &name("b")).unwrap();
-    let error = door.knock(Some(&foreign), raw::NODE, &good_hello()).await;
+    let error = server.connect_and_send(Some(&foreign), raw::NODE, &good_hello()).await;
     assert!(is_tls(&error), "{error}");
-    door.refused(|counters| counters.handshakes_failed).await;
+    server.refused(|counters| counters.handshakes_failed).await;
 }
 
 #[tokio::test]
-async fn an_expired_certificate() {
-    let mut door = Door::new();
+async fn an_expired_certificate_is_refused() {
+    let mut server = Server::new();
     let key = PeerKey::generate().unwrap();
-    let authority = &door.world.authority;
+    let authority = &server.world.authority;
     let expired = authority.issue_for(&key, Role::Node, &name("b"), Duration::ZERO).unwrap();
     // The certificate expires when the current second ends, so try until then.
     let error = loop {
-        let connection = raw::connect(door.node.address, Some(&expired), raw::NODE).await;
+        let connection = raw::connect(server.node.address, Some(&expired), raw::NODE).await;
         match connection {
             Ok(connection) => match raw::greet(&connection, b"no hello at all").await {
                 Err(error) if is_tls(&error) => break error,
@@ -96,93 +96,93 @@ async fn an_expired_certificate() {
         }
     };
     assert!(is_tls(&error), "{error}");
-    until("the refusal to be counted", || door.node.endpoint.counters().handshakes_failed >= 1)
+    until("the refusal to be counted", || server.node.endpoint.counters().handshakes_failed >= 1)
         .await;
-    assert!(door.node.events.try_next().is_none(), "something was handed up");
+    assert!(server.node.events.try_next().is_none(), "something was handed up");
 }
 
 #[tokio::test]
-async fn no_certificate() {
-    let mut door = Door::new();
-    let error = door.knock(None, raw::NODE, &good_hello()).await;
+async fn a_peer_without_a_certificate_is_refused() {
+    let mut server = Server::new();
+    let error = server.connect_and_send(None, raw::NODE, &good_hello()).await;
     assert!(is_tls(&error), "{error}");
-    door.refused(|counters| counters.handshakes_failed).await;
+    server.refused(|counters| counters.handshakes_failed).await;
 }
 
 #[tokio::test]
-async fn a_client_that_speaks_as_a_node() {
-    let mut door = Door::new();
+async fn a_client_that_uses_the_node_protocol_is_refused() {
+    let mut server = Server::new();
     for role in [Role::Client, Role::Admin] {
-        let issued = door.world.issue(role, "b");
-        let error = door.knock(Some(&issued), raw::NODE, &good_hello()).await;
+        let issued = server.world.issue(role, "b");
+        let error = server.connect_and_send(Some(&issued), raw::NODE, &good_hello()).await;
         assert_eq!(raw::code(&error), CloseCode::RoleRefused as u64);
     }
-    assert_eq!(door.node.endpoint.counters().refused_role, 2);
-    assert!(door.node.events.try_next().is_none(), "something was handed up");
+    assert_eq!(server.node.endpoint.counters().refused_role, 2);
+    assert!(server.node.events.try_next().is_none(), "something was handed up");
 }
 
 #[tokio::test]
-async fn a_node_that_speaks_as_a_client() {
-    let mut door = Door::new();
-    let issued = door.world.issue(Role::Node, "b");
-    let error = door.knock(Some(&issued), raw::CLIENT, &good_hello()).await;
+async fn a_node_that_uses_the_client_protocol_is_refused() {
+    let mut server = Server::new();
+    let issued = server.world.issue(Role::Node, "b");
+    let error = server.connect_and_send(Some(&issued), raw::CLIENT, &good_hello()).await;
     assert_eq!(raw::code(&error), CloseCode::RoleRefused as u64);
-    door.refused(|counters| counters.refused_role).await;
+    server.refused(|counters| counters.refused_role).await;
 }
 
 #[tokio::test]
-async fn a_protocol_that_is_not_spoken() {
-    let mut door = Door::new();
-    let issued = door.world.issue(Role::Node, "b");
-    let error = door.knock(Some(&issued), b"h3", &good_hello()).await;
+async fn an_unknown_protocol_is_refused() {
+    let mut server = Server::new();
+    let issued = server.world.issue(Role::Node, "b");
+    let error = server.connect_and_send(Some(&issued), b"h3", &good_hello()).await;
     assert!(is_tls(&error), "{error}");
-    door.refused(|counters| counters.handshakes_failed).await;
+    server.refused(|counters| counters.handshakes_failed).await;
 }
 
 #[tokio::test]
-async fn a_name_that_is_not_the_certificates() {
-    let mut door = Door::new();
-    let issued = door.world.issue(Role::Node, "b");
+async fn a_name_that_differs_from_the_certificate_is_refused() {
+    let mut server = Server::new();
+    let issued = server.world.issue(Role::Node, "b");
     let hello = raw::hello(1, 1, "c", b"cluster");
-    let error = door.knock(Some(&issued), raw::NODE, &hello).await;
+    let error = server.connect_and_send(Some(&issued), raw::NODE, &hello).await;
     assert_eq!(raw::code(&error), CloseCode::NameMismatch as u64);
-    door.refused(|counters| counters.refused_name).await;
+    server.refused(|counters| counters.refused_name).await;
 }
 
 #[tokio::test]
-async fn a_node_that_bears_the_nodes_own_name() {
-    let mut door = Door::new();
-    let issued = door.world.issue(Role::Node, "a");
+async fn a_peer_with_the_nodes_own_name_is_refused() {
+    let mut server = Server::new();
+    let issued = server.world.issue(Role::Node, "a");
     let hello = raw::hello(1, 1, "a", b"cluster");
-    let error = door.knock(Some(&issued), raw::NODE, &hello).await;
+    let error = server.connect_and_send(Some(&issued), raw::NODE, &hello).await;
     assert_eq!(raw::code(&error), CloseCode::NameMismatch as u64);
-    door.refused(|counters| counters.refused_name).await;
+    server.refused(|counters| counters.refused_name).await;
 }
 
 #[tokio::test]
-async fn a_fingerprint_of_another_cluster() {
+async fn a_fingerprint_of_another_cluster_is_refused() {
     for fingerprint in [&b"another"[..], &b""[..]] {
-        let mut door = Door::new();
-        let issued = door.world.issue(Role::Node, "b");
+        let mut server = Server::new();
+        let issued = server.world.issue(Role::Node, "b");
         let hello = raw::hello(1, 1, "b", fingerprint);
-        let error = door.knock(Some(&issued), raw::NODE, &hello).await;
+        let error = server.connect_and_send(Some(&issued), raw::NODE, &hello).await;
         assert_eq!(raw::code(&error), CloseCode::FingerprintMismatch as u64);
-        door.refused(|counters| counters.refused_fingerprint).await;
+        server.refused(|counters| counters.refused_fingerprint).await;
     }
 }
 
 #[tokio::test]
-async fn a_version_that_is_not_spoken() {
-    let mut door = Door::new();
-    let issued = door.world.issue(Role::Node, "b");
+async fn an_unsupported_version_is_refused() {
+    let mut server = Server::new();
+    let issued = server.world.issue(Role::Node, "b");
     let hello = raw::hello(3, 9, "b", b"cluster");
-    let error = door.knock(Some(&issued), raw::NODE, &hello).await;
+    let error = server.connect_and_send(Some(&issued), raw::NODE, &hello).await;
     assert_eq!(raw::code(&error), CloseCode::VersionMismatch as u64);
-    door.refused(|counters| counters.refused_version).await;
+    server.refused(|counters| counters.refused_version).await;
 }
 
 #[tokio::test]
-async fn a_hello_that_is_none() {
+async fn a_malformed_hello_is_refused() {
     let mut flipped = good_hello();
     *flipped.last_mut().unwrap() ^= 1;
     let mut short = good_hello();
@@ -190,16 +190,16 @@ async fn a_hello_that_is_none() {
     let long = [&[0xff; 7][..], &[0; 600]].concat();
     let other_format = [&good_hello()[..2], &[2], &good_hello()[3..]].concat();
     for hello in [flipped, short, long, other_format, b"GET / HTTP/1.1\r\n\r\n".to_vec()] {
-        let mut door = Door::new();
-        let issued = door.world.issue(Role::Node, "b");
-        let error = door.knock(Some(&issued), raw::NODE, &hello).await;
+        let mut server = Server::new();
+        let issued = server.world.issue(Role::Node, "b");
+        let error = server.connect_and_send(Some(&issued), raw::NODE, &hello).await;
         assert_eq!(raw::code(&error), CloseCode::HelloMalformed as u64);
-        door.refused(|counters| counters.refused_hello).await;
+        server.refused(|counters| counters.refused_hello).await;
     }
 }
 
 #[tokio::test]
-async fn a_peer_that_says_nothing() {
+async fn a_silent_peer_times_out() {
     let world = World::new();
     let mut config = world.config(&world.issue(Role::Node, "a"));
     config.limits.handshake_timeout = Duration::from_millis(300);
@@ -265,20 +265,20 @@ async fn a_client_may_leave_the_fingerprint_out_and_learns_the_nodes() {
 }
 
 #[tokio::test]
-async fn a_renewed_node_believes_the_new_authority_and_its_links_go_on() {
+async fn a_renewed_node_trusts_the_new_authority_and_keeps_its_links() {
     let (old, new) = (World::new(), World::new());
     let mut node = old.node("a");
     let friend = old.node("friend");
     let link = friend.endpoint.dial_node(node.address, None).await.unwrap();
     node.connected().await;
 
-    let stranger = new.client("app");
-    stranger.endpoint.dial(node.address, None).await.unwrap_err();
+    let new_client = new.client("app");
+    new_client.endpoint.dial(node.address, None).await.unwrap_err();
     let issued = new.issue(Role::Node, "a");
     let renewed = (issued.identity().unwrap(), new.authority.trust().unwrap());
     node.endpoint.renew(&renewed.0, &renewed.1).unwrap();
-    stranger.endpoint.dial(node.address, None).await.unwrap();
-    assert_eq!(node.connected().await.peer, *stranger.endpoint.identity());
+    new_client.endpoint.dial(node.address, None).await.unwrap();
+    assert_eq!(node.connected().await.peer, *new_client.endpoint.identity());
 
     link.sender.send(Lane::Bulk, Bytes::from_static(b"still here")).unwrap();
     node.frames(1).await;

@@ -86,7 +86,7 @@ pub struct Decoder {
     known: BTreeSet<ItemId>,
     first_count: i32,
     /// The sum of the symbols' estimates of the size of the difference.
-    guesses: u128,
+    estimates: u128,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -106,7 +106,7 @@ impl Decoder {
             found: Vec::new(),
             known: BTreeSet::new(),
             first_count: 0,
-            guesses: 0,
+            estimates: 0,
         }
     }
 
@@ -122,11 +122,11 @@ impl Decoder {
         let count = u32::try_from(theirs.len()).expect("compared with SYMBOLS_MAX");
         for (theirs, ours) in theirs.iter().zip(self.ours.batch(count)) {
             let left = theirs.minus(ours);
-            self.guess(left.count);
+            self.add_estimate(left.count);
             self.symbols.push(left);
         }
         for found in &mut self.found {
-            Self::take_out(&mut self.symbols, found, |_| {});
+            Self::remove_item(&mut self.symbols, found, |_| {});
         }
         self.peel((start..self.symbols.len()).collect())?;
         let done = self.symbols.first().is_some_and(|first| *first == Symbol::default());
@@ -147,7 +147,7 @@ impl Decoder {
     /// it. With one symbol, the estimate is the difference of the sets' sizes.
     #[must_use]
     pub fn estimate(&self) -> u32 {
-        let mean = self.guesses / (self.symbols.len().max(2) as u128 - 1);
+        let mean = self.estimates / (self.symbols.len().max(2) as u128 - 1);
         let at_least = self.first_count.unsigned_abs();
         u32::try_from(mean).unwrap_or(u32::MAX).max(at_least)
     }
@@ -168,15 +168,15 @@ impl Decoder {
     /// and let `p = 2/(i+2)`. Then the count of symbol i has the mean `(a-b) p` and the variance
     /// `(a+b) p (1-p)`. The first symbol's count is `a-b`, so the squared deviation of each later
     /// count estimates `a+b`.
-    fn guess(&mut self, count: i32) {
+    fn add_estimate(&mut self, count: i32) {
         let number = i128::try_from(self.symbols.len()).expect("at most SYMBOLS_MAX");
         if number == 0 {
             self.first_count = count;
             return;
         }
         let deviation = (number + 2) * i128::from(count) - 2 * i128::from(self.first_count);
-        let guess = (deviation * deviation / (2 * number)).unsigned_abs();
-        self.guesses = self.guesses.saturating_add(guess);
+        let estimate = (deviation * deviation / (2 * number)).unsigned_abs();
+        self.estimates = self.estimates.saturating_add(estimate);
     }
 
     fn peel(&mut self, mut changed: Vec<usize>) -> Result<(), DecodeError> {
@@ -190,7 +190,7 @@ impl Decoder {
             }
             self.known.insert(item);
             let mut found = Found { item, count, walk: Mapping::new(item) };
-            Self::take_out(&mut self.symbols, &mut found, |number| changed.push(number));
+            Self::remove_item(&mut self.symbols, &mut found, |number| changed.push(number));
             self.found.push(found);
         }
         Ok(())
@@ -206,7 +206,7 @@ impl Decoder {
     }
 
     /// Removes a found item from its remaining symbols.
-    fn take_out(symbols: &mut [Symbol], found: &mut Found, mut changed: impl FnMut(usize)) {
+    fn remove_item(symbols: &mut [Symbol], found: &mut Found, mut changed: impl FnMut(usize)) {
         while let Some(symbol) = symbols.get_mut(found.walk.next() as usize) {
             symbol.change(found.item, -found.count);
             changed(found.walk.next() as usize);

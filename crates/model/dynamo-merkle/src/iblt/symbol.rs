@@ -134,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_a_symbol_is_refused() {
+    fn malformed_symbols_are_refused() {
         let read = |tail: &[u8]| {
             let mut bytes = alloc::vec![0; 12];
             bytes.extend_from_slice(tail);

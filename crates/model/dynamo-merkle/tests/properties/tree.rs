@@ -138,7 +138,7 @@ proptest! {
 }
 
 #[test]
-fn one_difference_takes_one_question_a_depth() {
+fn one_difference_takes_one_question_per_level() {
     let all: Records = (0..5000u128).map(|i| (i << 109, 1)).collect();
     let mut missing = all.clone();
     missing.remove(&(77 << 109));

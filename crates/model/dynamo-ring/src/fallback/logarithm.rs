@@ -5,7 +5,7 @@ const FRACTION: u32 = 32;
 
 /// -log2((x + 1) / 2^64) in fixed point with 32 bits after the point: 0 for the largest `x`,
 /// 64.0 for zero.
-pub(super) fn surprise(x: u64) -> u64 {
+pub(super) fn negative_log2(x: u64) -> u64 {
     let Some(number) = x.checked_add(1) else { return 0 };
     (64 << FRACTION) - log2(number)
 }
@@ -41,13 +41,13 @@ mod tests {
     }
 
     #[test]
-    fn a_larger_number_is_never_more_surprising() {
+    fn the_negative_logarithm_never_rises() {
         let mut last = u64::MAX;
         for step in 0..=1000u64 {
-            let next = surprise(step * (u64::MAX / 1000));
+            let next = negative_log2(step * (u64::MAX / 1000));
             assert!(next <= last);
             last = next;
         }
-        assert_eq!((surprise(0), surprise(u64::MAX)), (64 << FRACTION, 0));
+        assert_eq!((negative_log2(0), negative_log2(u64::MAX)), (64 << FRACTION, 0));
     }
 }

@@ -116,10 +116,10 @@ impl Ends {
     fn rounded(table: &Table<'_>, shares: &[Share]) -> Self {
         let is_up = |i: usize| table.targets()[i] > shares[i].floor();
         let members = 0..table.member_count();
-        let gives = members.clone().map(|i| shares[i].has_rest() && is_up(i));
+        let gives = members.clone().map(|i| shares[i].has_fraction() && is_up(i));
         Self {
             gives: gives.chain([false]).collect(),
-            takes: members.map(|i| u32::from(shares[i].has_rest() && !is_up(i))).collect(),
+            takes: members.map(|i| u32::from(shares[i].has_fraction() && !is_up(i))).collect(),
         }
     }
 }
@@ -150,7 +150,7 @@ fn find_chains(ends: &Ends, exchanges: &Exchanges, prefer: Prefer) -> Vec<Chain>
     // chain begins with cost 0, so at its first member only a chain that saves copies is better.
     // Chains are found in order of their lengths, so a later chain has to cost less.
     let mut costs: Vec<i32> = vec![i32::MAX; count];
-    let mut ways: Vec<Option<(usize, usize)>> = vec![None; count];
+    let mut predecessors: Vec<Option<(usize, usize)>> = vec![None; count];
     for start in (0..count).filter(|i| ends.gives[*i]) {
         costs[start] = 0;
     }
@@ -165,7 +165,7 @@ fn find_chains(ends: &Ends, exchanges: &Exchanges, prefer: Prefer) -> Vec<Chain>
                 let cost = if prefer == Prefer::Cheap { so_far + i32::from(*least) } else { 0 };
                 if cost < costs[entering] && *least != NONE {
                     costs[entering] = cost;
-                    ways[entering] = Some((length, leaving));
+                    predecessors[entering] = Some((length, leaving));
                     improved[entering] = true;
                 }
             }
@@ -177,24 +177,26 @@ fn find_chains(ends: &Ends, exchanges: &Exchanges, prefer: Prefer) -> Vec<Chain>
     }
     let mut reached: Vec<_> = (0..count)
         .filter(|i| ends.takes[*i] > 0)
-        .filter_map(|i| ways[i].map(|(length, _)| (costs[i], length, Reverse(ends.takes[i]), i)))
+        .filter_map(|i| {
+            predecessors[i].map(|(length, _)| (costs[i], length, Reverse(ends.takes[i]), i))
+        })
         .collect();
     reached.sort_unstable();
     let least = reached.first().map(|(cost, ..)| *cost);
     reached
         .into_iter()
         .take_while(|(cost, ..)| Some(*cost) == least)
-        .map_while(|(cost, _, _, end)| Some(Chain { cost, steps: steps_to(end, &ways)? }))
+        .map_while(|(cost, _, _, end)| Some(Chain { cost, steps: steps_to(end, &predecessors)? }))
         .collect()
 }
 
 /// The chain to an end, the last exchange first; none if it runs in a cycle.
-fn steps_to(end: usize, ways: &[Option<(usize, usize)>]) -> Option<Vec<(usize, usize)>> {
+fn steps_to(end: usize, predecessors: &[Option<(usize, usize)>]) -> Option<Vec<(usize, usize)>> {
     let (mut steps, mut entering) = (Vec::new(), end);
-    while let Some((_, leaving)) = ways.get(entering).copied().flatten() {
+    while let Some((_, leaving)) = predecessors.get(entering).copied().flatten() {
         steps.push((leaving, entering));
         entering = leaving;
-        if steps.len() > ways.len() {
+        if steps.len() > predecessors.len() {
             return None;
         }
     }
@@ -211,7 +213,7 @@ fn try_chains(table: &mut Table<'_>, exchanges: &mut Exchanges, chains: &[Chain]
         while table.surplus(chain.giver()) > 0 && table.deficit(chain.taker()) > 0 {
             let Some(done) = try_chain(table, exchanges, &chain.steps) else { break };
             if !is_first && done.cost != chain.cost {
-                take_back(table, exchanges, done.exchanges);
+                undo(table, exchanges, done.exchanges);
                 break;
             }
             is_first = false;
@@ -239,7 +241,7 @@ fn try_chain(
     let mut applied = Applied { cost: 0, exchanges: Vec::new() };
     for &(leaving, entering) in steps {
         let Some(row) = best_row(table, leaving, entering) else {
-            take_back(table, exchanges, applied.exchanges);
+            undo(table, exchanges, applied.exchanges);
             return None;
         };
         applied.cost += table.cost(row, leaving, entering);
@@ -249,7 +251,7 @@ fn try_chain(
     Some(applied)
 }
 
-fn take_back(table: &mut Table<'_>, exchanges: &mut Exchanges, made: Vec<(usize, usize, usize)>) {
+fn undo(table: &mut Table<'_>, exchanges: &mut Exchanges, made: Vec<(usize, usize, usize)>) {
     for (row, leaving, entering) in made.into_iter().rev() {
         exchanges.replace(table, row, entering, leaving);
     }

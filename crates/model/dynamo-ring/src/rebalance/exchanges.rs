@@ -58,13 +58,13 @@ impl Exchanges {
         entering: usize,
     ) {
         self.count(table, row, -1);
-        self.look_again(table.row(row));
+        self.update_least_costs(table.row(row));
         table.replace(row, leaving, entering);
         self.count(table, row, 1);
-        self.look_again(table.row(row));
+        self.update_least_costs(table.row(row));
     }
 
-    fn look_again(&mut self, leaving: &[u16]) {
+    fn update_least_costs(&mut self, leaving: &[u16]) {
         for leaving in leaving.iter().map(|m| usize::from(*m) * self.member_count) {
             let pairs = leaving..leaving + self.member_count;
             for (least, counts) in self.least[pairs.clone()].iter_mut().zip(&self.counts[pairs]) {

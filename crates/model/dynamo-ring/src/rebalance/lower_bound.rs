@@ -136,8 +136,9 @@ impl<'a> Change<'a> {
         let total = i64::try_from(self.before.len() * self.width).expect("at most 7 x 65,536");
         let paid = self.shares.iter().zip(prices);
         let paid: i64 = paid.map(|(s, price)| i64::from(s.floor()) * i64::from(*price)).sum();
-        let with_rest = self.shares.iter().zip(prices).filter(|(share, _)| share.has_rest());
-        let mut ceilings: Vec<i64> = with_rest.map(|(_, price)| i64::from(*price)).collect();
+        let with_fraction =
+            self.shares.iter().zip(prices).filter(|(share, _)| share.has_fraction());
+        let mut ceilings: Vec<i64> = with_fraction.map(|(_, price)| i64::from(*price)).collect();
         ceilings.sort_unstable();
         let missing = usize::try_from(total - floors).expect("floors are no more than all copies");
         paid + ceilings.iter().take(missing).sum::<i64>()
@@ -230,7 +231,7 @@ impl<'a> Change<'a> {
     /// already.
     fn lower_for_rounding(&self, held: &[u32], prices: &mut [i32]) -> bool {
         let rounded = |i: usize, up: bool| {
-            self.shares[i].has_rest() && (held[i] > self.shares[i].floor()) == up
+            self.shares[i].has_fraction() && (held[i] > self.shares[i].floor()) == up
         };
         let down = (0..held.len()).filter(|i| rounded(*i, false)).map(|i| prices[i]).min();
         let Some(limit) = down else { return true };

@@ -84,13 +84,18 @@ impl<'a> Firsts<'a> {
     /// of the time, all shares would be met exactly, and a flow that has a solution in fractions
     /// has one in integers.
     fn settle(&mut self) {
-        while self.hand_on(|f, i| f.count(i) > f.ceiling(i), |f, i| f.count(i) < f.ceiling(i)) {}
-        while self.hand_on(|f, i| f.count(i) > f.floor(i), |f, i| f.count(i) < f.floor(i)) {}
+        while self
+            .pass_first_place(|f, i| f.count(i) > f.ceiling(i), |f, i| f.count(i) < f.ceiling(i))
+        {
+        }
+        while self.pass_first_place(|f, i| f.count(i) > f.floor(i), |f, i| f.count(i) < f.floor(i))
+        {
+        }
     }
 
     /// Applies one chain from a member that may give to one that may take. Returns whether there is
     /// one.
-    fn hand_on(
+    fn pass_first_place(
         &mut self,
         gives: impl Fn(&Self, usize) -> bool,
         takes: impl Fn(&Self, usize) -> bool,

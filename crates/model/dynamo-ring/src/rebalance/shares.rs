@@ -27,12 +27,12 @@ impl Share {
     }
 
     /// Whether a fair layout may round up.
-    pub(super) fn has_rest(&self) -> bool {
+    pub(super) fn has_fraction(&self) -> bool {
         self.rest > 0
     }
 
     /// Compares what the shares lose by rounding down.
-    pub(super) fn compare_rest(&self, other: &Self) -> Ordering {
+    pub(super) fn compare_fraction(&self, other: &Self) -> Ordering {
         (self.rest * other.per).cmp(&(other.rest * self.per))
     }
 

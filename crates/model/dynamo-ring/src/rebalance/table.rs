@@ -224,7 +224,7 @@ impl<'a> Table<'a> {
     }
 
     /// Breaks ties, differently in each row.
-    pub(super) fn lot(&self, row: usize, member: usize) -> u64 {
+    pub(super) fn tie_breaker(&self, row: usize, member: usize) -> u64 {
         scatter(PartitionId(number(row)), self.members[member].node)
     }
 
@@ -260,7 +260,10 @@ impl<'a> Table<'a> {
                     .map(|place| usize::from(*place))
                     .filter(|m| *m != self.vacant() && self.zones.of_member[*m] == crowded)
                     .max_by_key(|m| {
-                        (i64::from(self.held(*m)) - i64::from(self.targets[*m]), self.lot(row, *m))
+                        (
+                            i64::from(self.held(*m)) - i64::from(self.targets[*m]),
+                            self.tie_breaker(row, *m),
+                        )
                     })
                     .expect("a crowded zone has members in the row");
                 self.replace(row, leaving, self.vacant());

@@ -26,12 +26,13 @@ pub(super) fn targets(
     }
     let mut missing = total - zone_totals.iter().sum::<usize>();
 
-    let mut candidates: Vec<usize> = (0..members.len()).filter(|i| shares[*i].has_rest()).collect();
+    let mut candidates: Vec<usize> =
+        (0..members.len()).filter(|i| shares[*i].has_fraction()).collect();
     candidates.sort_by(|&a, &b| {
         let above = |i: usize| table.held(i) > targets[i];
         above(b)
             .cmp(&above(a))
-            .then(shares[b].compare_rest(&shares[a]))
+            .then(shares[b].compare_fraction(&shares[a]))
             .then(members[a].node.cmp(&members[b].node))
     });
     for i in candidates {

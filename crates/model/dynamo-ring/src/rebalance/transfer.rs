@@ -52,7 +52,7 @@ fn most_demanding(table: &Table<'_>, row: usize, wanted: &[u32]) -> Option<usize
             continue;
         }
         let closeness = table.closeness(row, table.vacant(), member);
-        let rank = (demand, Reverse(closeness), table.lot(row, member));
+        let rank = (demand, Reverse(closeness), table.tie_breaker(row, member));
         if best_rank.is_none_or(|best| rank > best) {
             best_rank = Some(rank);
             best = Some(member);
@@ -76,7 +76,7 @@ pub(super) fn give_surplus(table: &mut Table<'_>) {
         donors.sort_by_key(|i| (Reverse(table.surplus(*i)), *i));
         let transfer = donors.into_iter().find_map(|leaving| {
             let wanted = table.surplus(leaving).min(table.deficit(entering));
-            let rows = best_rows(table, leaving, entering, wanted.div_ceil(LOOKS));
+            let rows = best_rows(table, leaving, entering, wanted.div_ceil(RERANK_DIVISOR));
             (!rows.is_empty()).then_some((leaving, rows))
         });
         match transfer {
@@ -94,7 +94,7 @@ pub(super) fn give_surplus(table: &mut Table<'_>) {
 /// move, and then ranks the rows anew. Ranking them for each copy would take quadratic time:
 /// seconds for a large ring on few nodes. Ranking them only once would ignore which members have
 /// come together since.
-const LOOKS: u32 = 128;
+const RERANK_DIVISOR: u32 = 128;
 
 /// The rows in which the exchange costs least, and among those the ones whose members are together
 /// least often with the entering member. The best row comes first.
@@ -122,5 +122,5 @@ pub(super) fn best_row(table: &Table<'_>, leaving: usize, entering: usize) -> Op
 /// the members are together already, and then breaks ties.
 fn rank(table: &Table<'_>, row: usize, leaving: usize, entering: usize) -> (i32, u32, u64) {
     let cost = table.cost(row, leaving, entering);
-    (cost, table.closeness(row, leaving, entering), table.lot(row, entering))
+    (cost, table.closeness(row, leaving, entering), table.tie_breaker(row, entering))
 }

@@ -3,7 +3,7 @@
 mod changes;
 mod fewest_moves;
 mod histories;
-mod named;
+mod known_failures;
 mod ring;
 
 use std::collections::BTreeMap;
@@ -273,7 +273,7 @@ fn the_load_of_a_lost_node_spreads_over_all_others() {
 
 /// All other nodes share the load of a lost node, also in a cluster that grew node by node.
 #[test]
-fn in_a_grown_cluster_all_nodes_meet_all_others() {
+fn in_a_grown_cluster_any_two_nodes_share_a_partition() {
     let members: Vec<_> = (1..=12).map(|i| member(i, 1, 0)).collect();
     let mut layout = first_layout(&members[..3], n(3), q(12)).unwrap().layout;
     for count in 4..=12 {

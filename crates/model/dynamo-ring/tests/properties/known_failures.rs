@@ -66,7 +66,7 @@ fn four_replicas_in_zones_of_3_3_3_and_4_nodes_are_apart() {
 /// A solver that maximises capacity instead of balance gives the 31st node in three zones no
 /// copies.
 #[test]
-fn a_joiner_of_many_receives_its_share() {
+fn a_node_that_joins_a_large_cluster_receives_its_share() {
     for (nodes, zones) in [(30, 3), (100, 5)] {
         let zone = |i: u64| u32::try_from(i).unwrap() % zones;
         let mut members: Vec<_> = (1..=nodes).map(|i| member(i, 1, zone(i))).collect();

@@ -10,7 +10,7 @@ const EXCEPTION: &str = "clippy::disallowed_methods";
 
 pub(super) fn check(tree: &Tree, _: &[Package]) -> Vec<Finding> {
     let mut findings = Vec::new();
-    for (path, text) in tree.rust_files().filter(|(path, _)| is_bound(path)) {
+    for (path, text) in tree.rust_files().filter(|(path, _)| is_checked(path)) {
         for (at, _) in code(text).match_indices(EXCEPTION) {
             findings.push(Finding::new(
                 format!("{path}:{}", line_of(text, at)),
@@ -23,7 +23,7 @@ pub(super) fn check(tree: &Tree, _: &[Package]) -> Vec<Finding> {
 }
 
 /// Tests and examples are programs of their own, with deadlines and stopwatches.
-fn is_bound(path: &str) -> bool {
+fn is_checked(path: &str) -> bool {
     !(path.ends_with("clock.rs") || path.contains("/tests/") || path.contains("/examples/"))
 }
 
