@@ -6,6 +6,9 @@
 //! stores durable. After a killed process, the disk has everything applied, and perhaps some stores
 //! of the current group. After a power loss, it has everything synced, and perhaps a prefix of the
 //! rest.
+//!
+//! The `MemoryEngine` of dynamo-storage cannot serve here. It loses all unsynced writes at once,
+//! hides the writes of a failed sync, and lets no check read the durable rows.
 
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -150,12 +153,7 @@ impl Disk {
             self.stopped = true;
             // After a failed sync, reads may see writes from the page cache that the disk does not
             // have.
-            let kept = self.random.index(group.len() + 1);
-            self.unsynced.extend(group.iter().take(kept).map(|store| store.writes.clone()));
-            for store in group.iter().take(kept) {
-                apply(&mut self.visible, &mut self.damaged, &store.writes);
-                committed.unreported.extend(store.writes.iter().cloned());
-            }
+            committed.unreported = self.apply_random_prefix(&group);
         }
         for store in group {
             let result = if self.stopped {
@@ -177,6 +175,16 @@ impl Disk {
         }
         let next = self.begin();
         (committed, next)
+    }
+
+    /// Applies the first stores of a group that was interrupted, and returns their writes.
+    fn apply_random_prefix(&mut self, group: &[PendingStore]) -> Vec<StoreWrite> {
+        let kept = &group[..self.random.index(group.len() + 1)];
+        for store in kept {
+            apply(&mut self.visible, &mut self.damaged, &store.writes);
+            self.unsynced.push(store.writes.clone());
+        }
+        kept.iter().flat_map(|store| store.writes.iter().cloned()).collect()
     }
 
     /// How long a read takes; none if it comes from the cache.
@@ -230,13 +238,7 @@ impl Disk {
     pub fn crash(&mut self, crash: Crash) -> Vec<StoreWrite> {
         let group = core::mem::take(&mut self.under_way);
         self.queued.clear();
-        let kept = self.random.index(group.len() + 1);
-        let mut unreported = Vec::new();
-        for store in group.into_iter().take(kept) {
-            unreported.extend(store.writes.iter().cloned());
-            apply(&mut self.visible, &mut self.damaged, &store.writes);
-            self.unsynced.push(store.writes);
-        }
+        let unreported = self.apply_random_prefix(&group);
         if crash != Crash::Process {
             let kept = if crash == Crash::PowerAtWorst || self.random.chance(500) {
                 0
@@ -311,8 +313,7 @@ impl Disk {
     /// Whether there is a readable row with this key.
     #[must_use]
     pub fn has(&self, column: Column, key: &Bytes) -> bool {
-        let row = (column, key.clone());
-        self.visible.contains_key(&row) && !self.damaged.contains(&row)
+        self.peek(column, key).is_some()
     }
 
     /// A readable row. Unlike [`Disk::load`], this never fails at random.

@@ -79,38 +79,6 @@ pub fn check(subject: &mut impl Subject) {
     crash::an_unsynced_batch_is_lost_as_a_whole(subject);
 }
 
-/// An engine or a snapshot.
-pub(crate) trait Scan {
-    fn scan_range(
-        &self,
-        column: Column,
-        range: &KeyRange,
-        visit: &mut Visit<'_>,
-    ) -> Result<(), ScanError>;
-}
-
-impl<E: StorageEngine> Scan for E {
-    fn scan_range(
-        &self,
-        column: Column,
-        range: &KeyRange,
-        visit: &mut Visit<'_>,
-    ) -> Result<(), ScanError> {
-        self.scan(column, range, visit)
-    }
-}
-
-impl Scan for dyn Snapshot + '_ {
-    fn scan_range(
-        &self,
-        column: Column,
-        range: &KeyRange,
-        visit: &mut Visit<'_>,
-    ) -> Result<(), ScanError> {
-        self.scan(column, range, visit)
-    }
-}
-
 /// A scanned item that owns its bytes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Seen {
@@ -119,9 +87,17 @@ pub(crate) enum Seen {
     Range(Bytes, Option<Bytes>),
 }
 
-pub(crate) fn scanned(from: &(impl Scan + ?Sized), column: Column, range: &KeyRange) -> Vec<Seen> {
+fn scanned(engine: &impl StorageEngine, column: Column, range: &KeyRange) -> Vec<Seen> {
+    collect(|visit| engine.scan(column, range, visit))
+}
+
+fn scanned_snapshot(snapshot: &dyn Snapshot, column: Column, range: &KeyRange) -> Vec<Seen> {
+    collect(|visit| snapshot.scan(column, range, visit))
+}
+
+fn collect(scan: impl FnOnce(&mut Visit<'_>) -> Result<(), ScanError>) -> Vec<Seen> {
     let mut seen = Vec::new();
-    from.scan_range(column, range, &mut |item| {
+    scan(&mut |item| {
         seen.push(match item {
             ScanItem::Row { key, value } => Seen::Row(copied(key), copied(value)),
             ScanItem::DamagedRow { key } => Seen::Damaged(copied(key)),

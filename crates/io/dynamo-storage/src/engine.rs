@@ -74,8 +74,12 @@ pub trait StorageEngine: Send + Sync + 'static {
     /// must. On the same file system, the data files are hard-linked, not copied.
     ///
     /// # Errors
-    /// The engine has no files, or they cannot be linked or copied.
-    fn checkpoint(&self, target: &Path) -> Result<(), CheckpointError>;
+    /// The files cannot be linked or copied, or the engine has none. The default implementation
+    /// returns [`CheckpointError::Unsupported`].
+    #[expect(unused_variables, reason = "the documentation refers to the parameter's name")]
+    fn checkpoint(&self, target: &Path) -> Result<(), CheckpointError> {
+        Err(CheckpointError::Unsupported)
+    }
 
     /// Estimates for metrics, made without reading rows.
     ///

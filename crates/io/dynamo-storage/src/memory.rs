@@ -5,7 +5,6 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
-use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
@@ -13,9 +12,7 @@ use bytes::Bytes;
 use crate::batch::{Batch, Column, ColumnSpec, Durability, adds_rows};
 use crate::checksum::RowChecksum;
 use crate::engine::{CachedRead, ColumnStatistics, Snapshot, Statistics, StorageEngine, Visit};
-use crate::error::{
-    CheckpointError, CreateColumnError, ReadError, ScanError, StatisticsError, WriteError,
-};
+use crate::error::{CreateColumnError, ReadError, ScanError, StatisticsError, WriteError};
 use crate::range::KeyRange;
 
 mod rows;
@@ -44,6 +41,7 @@ pub struct MemoryEngine {
     state: Arc<Mutex<State>>,
 }
 
+#[derive(Default)]
 struct State {
     columns: Vec<ColumnSpec>,
     /// The rows of each column.
@@ -67,15 +65,7 @@ impl MemoryEngine {
         let mut names: Vec<_> = columns.iter().map(|column| column.name).collect();
         names.sort_unstable();
         assert!(names.windows(2).all(|pair| pair[0] != pair[1]), "column names repeat: {names:?}");
-        let mut state = State {
-            columns: Vec::new(),
-            rows: Vec::new(),
-            unsynced: Vec::new(),
-            surviving: Vec::new(),
-            faults: VecDeque::new(),
-            full: false,
-            stopped: false,
-        };
+        let mut state = State::default();
         for column in columns {
             state.add_column(*column);
         }
@@ -132,10 +122,6 @@ impl MemoryEngine {
         // No callback runs under the lock, so the state is consistent even if a thread panicked
         // while holding it.
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn rows(&self, column: Column) -> Arc<Rows> {
-        Arc::clone(&self.lock().rows[column.0])
     }
 }
 
@@ -225,16 +211,13 @@ impl StorageEngine for MemoryEngine {
     ) -> Result<(), ScanError> {
         // The scan shares the rows instead of copying them, and releases the lock before the first
         // visit.
-        self.rows(column).scan(range, visit);
+        let rows = Arc::clone(&self.lock().rows[column.0]);
+        rows.scan(range, visit);
         Ok(())
     }
 
     fn snapshot(&self) -> Box<dyn Snapshot + '_> {
         Box::new(MemorySnapshot { rows: self.lock().rows.clone() })
-    }
-
-    fn checkpoint(&self, _target: &Path) -> Result<(), CheckpointError> {
-        Err(CheckpointError::Unsupported)
     }
 
     fn statistics(&self) -> Result<Statistics, StatisticsError> {

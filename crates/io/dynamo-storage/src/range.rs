@@ -41,10 +41,7 @@ pub fn prefixed(prefix: &[u8]) -> KeyRange {
 
 /// The smallest key greater than `key`.
 pub(crate) fn successor(key: &[u8]) -> Vec<u8> {
-    let mut next = Vec::with_capacity(key.len() + 1);
-    next.extend_from_slice(key);
-    next.push(0);
-    next
+    [key, &[0]].concat()
 }
 
 /// A range as its first key and the first key after it.

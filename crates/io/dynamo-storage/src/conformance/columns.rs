@@ -1,6 +1,6 @@
 //! Columns that are created while the engine is open.
 
-use super::{COLUMNS, CREATED, ROWS, Subject, puts, scanned, value, write};
+use super::{COLUMNS, CREATED, ROWS, Subject, puts, scanned_snapshot, value, write};
 use crate::batch::{Column, ColumnSpec, Durability, Purpose};
 use crate::engine::StorageEngine;
 use crate::error::CreateColumnError;
@@ -27,7 +27,7 @@ pub(super) fn a_created_column_follows_the_others_and_stays(subject: &mut impl S
     assert_eq!(column, Column(COLUMNS.len()));
     write(&engine, puts(column, &[("a", "2")]), Durability::Buffered);
     assert_eq!(snapshot.get(column, b"a"), Ok(None), "the snapshot is older than the column");
-    assert_eq!(scanned(&*snapshot, column, &keys(..)), []);
+    assert_eq!(scanned_snapshot(&*snapshot, column, &keys(..)), []);
     drop(snapshot);
     for _ in 0..2 {
         assert_eq!(created(&engine), Some(column), "the column exists already");

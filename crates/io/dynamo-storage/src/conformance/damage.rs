@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use super::{OBJECTS, ROWS, Seen, Subject, puts, row, scanned, value, write};
+use super::{OBJECTS, ROWS, Seen, Subject, puts, row, scanned, scanned_snapshot, value, write};
 use crate::batch::{Batch, Durability};
 use crate::engine::StorageEngine;
 use crate::error::ReadError;
@@ -43,7 +43,7 @@ pub(super) fn a_scan_continues_after_a_damaged_row(subject: &mut impl Subject) {
     }
     let seen = [Seen::Damaged("a".into()), row("b", "2"), Seen::Damaged("c".into()), row("d", "4")];
     assert_eq!(scanned(&engine, ROWS, &keys(..)), seen);
-    assert_eq!(scanned(&*engine.snapshot(), ROWS, &keys(..)), seen);
+    assert_eq!(scanned_snapshot(&*engine.snapshot(), ROWS, &keys(..)), seen);
 }
 
 pub(super) fn overwriting_and_removing_heal_a_damaged_row(subject: &mut impl Subject) {

@@ -1,6 +1,6 @@
 //! Snapshots stay as they were taken.
 
-use super::{OBJECTS, ROWS, Subject, puts, row, scanned, value, write};
+use super::{OBJECTS, ROWS, Subject, puts, row, scanned_snapshot, value, write};
 use crate::batch::{Batch, Durability};
 use crate::engine::StorageEngine;
 use crate::range::keys;
@@ -21,7 +21,7 @@ pub(super) fn a_snapshot_ignores_later_writes(subject: &mut impl Subject) {
     assert_eq!(snapshot.get(ROWS, b"a"), Ok(Some("1".into())));
     assert_eq!(snapshot.get(ROWS, b"c"), Ok(None));
     assert_eq!(snapshot.get(OBJECTS, b"a"), Ok(None), "a snapshot covers all columns");
-    assert_eq!(scanned(&*snapshot, ROWS, &keys(..)), [row("a", "1"), row("b", "1")]);
+    assert_eq!(scanned_snapshot(&*snapshot, ROWS, &keys(..)), [row("a", "1"), row("b", "1")]);
     drop(snapshot);
     assert_eq!(value(&engine, ROWS, "a"), None);
     assert_eq!(value(&engine, OBJECTS, "a"), Some("2".into()));

@@ -55,25 +55,21 @@ impl Rows {
     }
 
     pub(super) fn apply(&mut self, write: &Write, undo: &mut Vec<Undo>) {
+        let mut change = |rows: &mut Self, key: Bytes, row| {
+            let before = rows.set(key.clone(), row);
+            undo.push(Undo { column: column_of(write), key, before });
+        };
         match write {
-            Write::Put { column, key, value } => {
+            Write::Put { key, value, .. } => {
                 let row = Row { value: value.clone(), checksum: self.checksum.of(key, value) };
-                let before = self.set(key.clone(), Some(row));
-                undo.push(Undo { column: *column, key: key.clone(), before });
+                change(self, key.clone(), Some(row));
             }
-            Write::Delete { column, key } => {
-                let before = self.set(key.clone(), None);
-                undo.push(Undo { column: *column, key: key.clone(), before });
-            }
-            Write::DeleteRange { column, from, to } => {
-                if from >= to {
-                    return;
-                }
-                let gone: Vec<_> =
-                    self.by_key.range::<Bytes, _>(from..to).map(|(key, _)| key.clone()).collect();
-                for key in gone {
-                    let before = self.set(key.clone(), None);
-                    undo.push(Undo { column: *column, key, before });
+            Write::Delete { key, .. } => change(self, key.clone(), None),
+            Write::DeleteRange { from, to, .. } if from >= to => {}
+            Write::DeleteRange { from, to, .. } => {
+                while let Some((key, _)) = self.by_key.range::<Bytes, _>(from..to).next() {
+                    let key = key.clone();
+                    change(self, key, None);
                 }
             }
         }
@@ -98,10 +94,7 @@ impl Rows {
         if span.is_empty() {
             return;
         }
-        let until = match &span.until {
-            Some(until) => Bound::Excluded(&until[..]),
-            None => Bound::Unbounded,
-        };
+        let until = span.until.as_deref().map_or(Bound::Unbounded, Bound::Excluded);
         for (key, row) in self.by_key.range::<[u8], _>((Bound::Included(&span.from[..]), until)) {
             let item = if row.checksum == self.checksum.of(key, &row.value) {
                 ScanItem::Row { key, value: &row.value }
@@ -117,13 +110,9 @@ impl Rows {
     /// Changes the checksum rather than the value, so that a row with an empty value can be damaged
     /// too.
     pub(super) fn damage(&mut self, key: &[u8]) -> bool {
-        match self.by_key.get_mut(key) {
-            Some(row) => {
-                row.checksum = !self.checksum.of(key, &row.value);
-                true
-            }
-            None => false,
-        }
+        let Some(row) = self.by_key.get_mut(key) else { return false };
+        row.checksum = !self.checksum.of(key, &row.value);
+        true
     }
 
     fn set(&mut self, key: Bytes, row: Option<Row>) -> Option<Row> {
