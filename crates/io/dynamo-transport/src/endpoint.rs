@@ -12,20 +12,16 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use thiserror::Error;
-use tokio::runtime::Handle;
 use tracing::debug;
 
 use crate::close::CloseCode;
 use crate::counters::Counters;
-use crate::event::{self, Events};
-use crate::hello::{FINGERPRINT_BYTES_MAX, HelloConfig};
+use crate::event::Events;
+use crate::hello::HelloConfig;
 use crate::identity::{Identity, PeerIdentity, PeerName, Role, Trust};
 use crate::limits::Limits;
 use crate::link::{Link, LinkId, LinkSender};
 use crate::tls::Protocol;
-use crate::tuning;
-
-use configs::Configs;
 use shared::Shared;
 
 /// The configuration of an [`Endpoint`].
@@ -191,44 +187,9 @@ impl Endpoint {
     /// # Errors
     /// The configuration is invalid, or the port cannot be opened.
     pub fn bind(config: EndpointConfig) -> Result<(Self, Events), BindError> {
-        let EndpointConfig { listen, identity, trust, hello, limits } = config;
-        let runtime = Handle::try_current().map_err(BindError::Runtime)?;
-        if hello.version_min > hello.version_max || hello.fingerprint.len() > FINGERPRINT_BYTES_MAX
-        {
-            return Err(BindError::Hello {
-                version_min: hello.version_min,
-                version_max: hello.version_max,
-                fingerprint_bytes: hello.fingerprint.len(),
-            });
-        }
-        let own = identity.peer().clone();
-        let transport = Arc::new(tuning::transport(&limits));
-        let configs = Configs::new(&identity, &trust, &transport)
-            .map_err(|source| BindError::Tls { peer: own.clone(), source: source.into() })?;
-        let takes_connections = own.role == Role::Node;
-        let at_socket = |source| BindError::Socket { address: listen, source };
-        let socket = tuning::socket(listen, &limits).map_err(at_socket)?;
-        let quinn = quinn::Endpoint::new(
-            tuning::endpoint(&identity, &limits),
-            takes_connections.then(|| configs.server.clone()),
-            socket,
-            Arc::new(quinn::TokioRuntime),
-        )
-        .map_err(at_socket)?;
-
-        let (sink, events) = event::channel(limits.event_bytes_max);
-        let shared = Arc::new(Shared::new(shared::Parts {
-            quinn,
-            own,
-            hello,
-            limits,
-            transport,
-            configs,
-            events: sink,
-            runtime,
-        }));
+        let (shared, events) = Shared::bind(config)?;
         shared.spawn(acceptor::watch_consumer(shared.clone()));
-        if takes_connections {
+        if shared.own.role == Role::Node {
             shared.spawn(acceptor::run(shared.clone()));
         }
         Ok((Self { shared }, events))

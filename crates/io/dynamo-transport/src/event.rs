@@ -188,7 +188,7 @@ mod tests {
 
     fn frames(length: usize) -> Event {
         let frames = vec![Bytes::from(vec![0; length])];
-        Event::Frames { link: LinkId::from_number(1), lane: Lane::Bulk, frames }
+        Event::Frames { link: LinkId(1), lane: Lane::Bulk, frames }
     }
 
     #[tokio::test]

@@ -142,9 +142,7 @@ fn take_array<const N: usize>(rest: &mut &[u8]) -> Result<[u8; N], HelloError> {
 /// Takes a length byte and as many bytes as it states.
 fn take_short<'a>(rest: &mut &'a [u8]) -> Result<&'a [u8], HelloError> {
     let [length] = take_array(rest)?;
-    let (taken, after) = rest.split_at_checked(usize::from(length)).ok_or(HelloError::Truncated)?;
-    *rest = after;
-    Ok(taken)
+    rest.split_off(..usize::from(length)).ok_or(HelloError::Truncated)
 }
 
 impl Hello {

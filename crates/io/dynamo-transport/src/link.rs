@@ -22,13 +22,7 @@ pub(crate) use task::{Ended, LinkTask};
 
 /// A link's number, never used twice by an endpoint.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct LinkId(u64);
-
-impl LinkId {
-    pub(crate) fn from_number(number: u64) -> Self {
-        Self(number)
-    }
-}
+pub struct LinkId(pub(crate) u64);
 
 impl fmt::Display for LinkId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

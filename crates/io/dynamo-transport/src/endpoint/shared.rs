@@ -10,32 +10,21 @@ use tokio::sync::watch;
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::timeout;
 
-use super::RenewError;
 use super::configs::Configs;
 use super::greeting::Greeted;
 use super::refusals::Refusals;
 use super::registry::Registry;
+use super::{BindError, EndpointConfig, RenewError};
 use crate::close::CloseCode;
 use crate::counters::Tally;
-use crate::event::EventSink;
-use crate::hello::{Hello, HelloConfig};
+use crate::event::{self, EventSink, Events};
+use crate::hello::{FINGERPRINT_BYTES_MAX, Hello, HelloConfig};
 use crate::identity::{Identity, PeerIdentity, Role, Trust};
 use crate::limits::Limits;
 use crate::link::{Ended, Link, LinkId, LinkSender, LinkTask};
 use crate::outbox::Outbox;
 use crate::tls::Protocol;
-
-/// The arguments of [`Shared::new`].
-pub(super) struct Parts {
-    pub(super) quinn: quinn::Endpoint,
-    pub(super) own: PeerIdentity,
-    pub(super) hello: HelloConfig,
-    pub(super) limits: Limits,
-    pub(super) transport: Arc<TransportConfig>,
-    pub(super) configs: Configs,
-    pub(super) events: EventSink,
-    pub(super) runtime: Handle,
-}
+use crate::tuning;
 
 /// The endpoint's state, which all its tasks hold.
 pub(super) struct Shared {
@@ -64,14 +53,39 @@ impl std::fmt::Debug for Shared {
 }
 
 impl Shared {
-    pub(super) fn new(parts: Parts) -> Self {
-        let Parts { quinn, own, hello, limits, transport, configs, events, runtime } = parts;
-        Self {
+    /// Checks the configuration and opens the port. Starts none of the endpoint's own tasks.
+    pub(super) fn bind(config: EndpointConfig) -> Result<(Arc<Self>, Events), BindError> {
+        let EndpointConfig { listen, identity, trust, hello, limits } = config;
+        let runtime = Handle::try_current().map_err(BindError::Runtime)?;
+        if hello.version_min > hello.version_max || hello.fingerprint.len() > FINGERPRINT_BYTES_MAX
+        {
+            return Err(BindError::Hello {
+                version_min: hello.version_min,
+                version_max: hello.version_max,
+                fingerprint_bytes: hello.fingerprint.len(),
+            });
+        }
+        let own = identity.peer().clone();
+        let transport = Arc::new(tuning::transport(&limits));
+        let configs = Configs::new(&identity, &trust, &transport)
+            .map_err(|source| BindError::Tls { peer: own.clone(), source: source.into() })?;
+        let at_socket = |source| BindError::Socket { address: listen, source };
+        let socket = tuning::socket(listen, &limits).map_err(at_socket)?;
+        let quinn = quinn::Endpoint::new(
+            tuning::endpoint(&identity, &limits),
+            (own.role == Role::Node).then(|| configs.server.clone()),
+            socket,
+            Arc::new(quinn::TokioRuntime),
+        )
+        .map_err(at_socket)?;
+
+        let (sink, events) = event::channel(limits.event_bytes_max);
+        let shared = Self {
             quinn,
             own,
             hello,
             limits,
-            events,
+            events: sink,
             tally: Arc::default(),
             refusals: Refusals::default(),
             handshakes: AtomicUsize::new(0),
@@ -82,7 +96,8 @@ impl Shared {
             closing: watch::Sender::new(false),
             runtime,
             tasks: Mutex::default(),
-        }
+        };
+        Ok((Arc::new(shared), events))
     }
 
     pub(super) fn registry(&self) -> MutexGuard<'_, Registry> {
@@ -131,10 +146,6 @@ impl Shared {
         tasks.spawn_on(task, &self.runtime)
     }
 
-    pub(super) fn is_closing(&self) -> bool {
-        *self.closing.borrow()
-    }
-
     /// Resolves when the endpoint shuts down.
     pub(super) async fn closing(&self) {
         let mut closing = self.closing.subscribe();
@@ -151,7 +162,7 @@ impl Shared {
         connection: Connection,
         greeted: Greeted,
     ) -> Result<Link, CloseCode> {
-        let id = LinkId::from_number(self.next_link.fetch_add(1, Ordering::Relaxed));
+        let id = LinkId(self.next_link.fetch_add(1, Ordering::Relaxed));
         let limits = &self.limits;
         let outbox = Outbox::new(limits.lane_queue_bytes_max, limits.frame_bytes_max);
         let link = Link {
@@ -170,7 +181,7 @@ impl Shared {
         let (ending, ended) = Ended::new();
         let predecessor = {
             let mut registry = self.registry();
-            if self.is_closing() {
+            if *self.closing.borrow() {
                 return Err(CloseCode::Shutdown);
             }
             let clients_max = self.limits.client_links_max;
@@ -220,8 +231,7 @@ impl Shared {
 
     /// Ends everything at once.
     pub(super) fn abort(&self) {
-        self.closing.send_replace(true);
-        self.events.close();
+        self.begin_shutdown();
         let code = CloseCode::Dropped;
         self.quinn.close(code.wire(), code.text().as_bytes());
         self.tasks.lock().unwrap_or_else(PoisonError::into_inner).abort_all();
