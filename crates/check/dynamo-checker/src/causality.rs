@@ -36,7 +36,7 @@ impl Ancestry {
         // changes.
         loop {
             let mut changed = false;
-            for (id, write) in (0u32..).map(WriteId).zip(&history.writes) {
+            for (id, write) in history.writes_with_ids() {
                 let mut own = std::mem::take(&mut ancestors[id.index()]);
                 let extra = hidden.get(&id).map_or(&[][..], Vec::as_slice);
                 for parent in write.parents.iter().chain(extra).filter(|p| **p != id) {

@@ -8,7 +8,7 @@ use dynamo_types::{Durability, Instant};
 use dynamo_versioning::{Dot, Hlc};
 
 use crate::causality::Ancestry;
-use crate::history::{History, HostIndex, KeyIndex, Write, WriteId};
+use crate::history::{History, HostIndex, KeyIndex, Read, Write, WriteId};
 
 /// A version as it is stored on a disk.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -239,6 +239,25 @@ impl Evidence {
     pub fn replicas_may_have_lost(&self, write: &Write, receipt: Receipt) -> bool {
         let own = receipt.copies.saturating_sub(receipt.hints);
         usize::from(own) <= since(write, &self.lost_disks)
+    }
+
+    /// Whether a read must have asked a replica that had an acknowledged write: the read is strict
+    /// and began later, the two quorums overlap without hints, and no fault excuses the replicas.
+    /// Never true where the last write wins, because there a write may lose to an unrelated one.
+    #[must_use]
+    pub fn must_reflect(&self, read: &Read, write: &Write, receipt: Receipt) -> bool {
+        let facts = self.history.key(write.key);
+        let copies = usize::from(receipt.copies.saturating_sub(receipt.hints));
+        read.strict
+&& !facts.last_write_wins
+&& write.ended.is_some_and(|ended| ended < read.invoked)
+&& copies + usize::from(read.r) > facts.replicas.len()
+&& facts.damaged_rows == 0
+&& (facts.durability == Durability::Synced || self.power_losses.is_empty())
+&& !self.replicas_may_have_lost(write, receipt)
+&& !self.may_have_moved_past(write, read.r)
+            // After a rollback, a node learns what it lacks only from the other replicas.
+&& since(write, &self.rollbacks) == 0
     }
 
     /// The greatest timestamp under which a write was minted.

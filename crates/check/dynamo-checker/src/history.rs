@@ -227,14 +227,18 @@ impl History {
         id
     }
 
+    pub(crate) fn writes_with_ids(&self) -> impl Iterator<Item = (WriteId, &Write)> {
+        (0u32..).map(WriteId).zip(&self.writes)
+    }
+
     /// The writes to a key.
     pub fn writes_to(&self, key: KeyIndex) -> impl Iterator<Item = (WriteId, &Write)> {
-        (0u32..).map(WriteId).zip(&self.writes).filter(move |(_, write)| write.key == key)
+        self.writes_with_ids().filter(move |(_, write)| write.key == key)
     }
 
     /// All acknowledged writes with their receipts.
     pub fn acknowledged(&self) -> impl Iterator<Item = (WriteId, &Write, Receipt)> {
-        (0u32..).map(WriteId).zip(&self.writes).filter_map(|(id, write)| match write.outcome {
+        self.writes_with_ids().filter_map(|(id, write)| match write.outcome {
             Outcome::Acknowledged(receipt) => Some((id, write, receipt)),
             Outcome::Pending | Outcome::Failed | Outcome::Unknown => None,
         })

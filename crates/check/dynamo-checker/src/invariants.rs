@@ -61,39 +61,20 @@ impl Violation {
     #[must_use]
     pub fn describe(&self, history: &History) -> String {
         let Some(key) = self.key else { return String::new() };
-        let named: Vec<String> = self
-            .detail
-            .split(|c: char| !c.is_ascii_alphanumeric())
-            .filter(|word| {
-                word.strip_prefix('w').is_some_and(|number| number.parse::<u32>().is_ok())
-            })
-            .map(str::to_owned)
-            .collect();
-        let is_about = |line: &str| {
-            named.is_empty()
-                || line
-                    .split(|c: char| !c.is_ascii_alphanumeric())
-                    .any(|word| named.iter().any(|name| name == word))
-        };
+        let is_gap = |c: char| !c.is_ascii_alphanumeric();
+        let is_write =
+            |word: &&str| word.strip_prefix('w').is_some_and(|id| id.parse::<u32>().is_ok());
+        let named: Vec<&str> = self.detail.split(is_gap).filter(is_write).collect();
+        let is_about =
+            |line: &&str| named.is_empty() || line.split(is_gap).any(|word| named.contains(&word));
         let all = history.describe_key(key);
         let mut lines = all.lines();
         let heading = lines.next().unwrap_or_default();
-        let kept: Vec<&str> = lines.filter(|line| is_about(line)).collect();
-        let (first, last) =
-            (kept.len().min(HISTORY_LINES), kept.len().saturating_sub(HISTORY_LINES));
-        let mut text = format!("{heading}\n");
-        for line in &kept[..first] {
-            text.push_str(line);
-            text.push('\n');
+        let mut kept: Vec<&str> = lines.filter(is_about).collect();
+        if kept.len() > 2 * HISTORY_LINES {
+            kept.splice(HISTORY_LINES..kept.len() - HISTORY_LINES, ["  …"]);
         }
-        if last > first {
-            text.push_str("  …\n");
-        }
-        for line in &kept[last.max(first)..] {
-            text.push_str(line);
-            text.push('\n');
-        }
-        text
+        [heading].into_iter().chain(kept).flat_map(|line| [line, "\n"]).collect()
     }
 }
 
@@ -133,3 +114,26 @@ pub const ALL: [Invariant; 12] = [
     Invariant { name: deleted_stays_deleted::NAME, check: deleted_stays_deleted::check },
     Invariant { name: siblings_bounded::NAME, check: siblings_bounded::check },
 ];
+
+#[cfg(test)]
+mod tests {
+    use super::examples::{Example, KEY};
+    use super::*;
+
+    #[test]
+    fn a_description_shows_the_named_writes_or_both_ends_of_the_history() {
+        let mut example = Example::new();
+        for _ in 0..50 {
+            example.acknowledged(&[]);
+        }
+        let describe =
+            |detail: &str| Violation::at_key("test", KEY, detail.into()).describe(&example.history);
+        let named = describe("w4 was lost");
+        assert!(named.lines().count() == 2 && named.contains("writes w4 "), "{named}");
+
+        let all = describe("replicas differ");
+        let lines: Vec<&str> = all.lines().collect();
+        assert_eq!((lines.len(), lines[21]), (42, "  …"));
+        assert!(lines[20].contains("writes w19 ") && lines[22].contains("writes w30 "), "{all}");
+    }
+}

@@ -21,11 +21,9 @@
 //! - on disks, values in buckets where the last write wins: a value with a greater timestamp than
 //!   the tombstone stays.
 
-use dynamo_types::Durability;
-
 use super::Violation;
 use crate::evidence::Evidence;
-use crate::history::{Outcome, Read, Write, WriteId, WriteKind};
+use crate::history::{Read, WriteId, WriteKind};
 
 /// The check's name.
 pub const NAME: &str = "deleted_stays_deleted";
@@ -55,7 +53,8 @@ pub fn check(evidence: &Evidence) -> Result<u64, Violation> {
             }
         }
         let reads = evidence.history.reads.iter().filter(|read| read.key == write.key);
-        let must = |read: &&Read| read.after_convergence || meets(evidence, read, write);
+        let must =
+            |read: &&Read| read.after_convergence || evidence.must_reflect(read, write, receipt);
         for read in reads.filter(must) {
             let was_deleted = |value| read.after_convergence || evidence.surely_descends(id, value);
             if let Some(value) = read.writes().find(|v| came_back(*v) && was_deleted(*v)) {
@@ -65,23 +64,6 @@ pub fn check(evidence: &Evidence) -> Result<u64, Violation> {
         }
     }
     Ok(checked)
-}
-
-/// Whether a replica that the read asked must have had the delete already.
-fn meets(evidence: &Evidence, read: &Read, delete: &Write) -> bool {
-    let Outcome::Acknowledged(receipt) = &delete.outcome else { return false };
-    let facts = evidence.history.key(delete.key);
-    let copies = usize::from(receipt.copies.saturating_sub(receipt.hints));
-    let synced = facts.durability == Durability::Synced;
-    read.strict
-        && !facts.last_write_wins
-        && facts.damaged_rows == 0
-        && copies + usize::from(read.r) > facts.replicas.len()
-        && !evidence.replicas_may_have_lost(delete, *receipt)
-        && !evidence.may_have_moved_past(delete, read.r)
-        && delete.ended.is_some_and(|ended| ended < read.invoked)
-        && (synced || evidence.power_losses.is_empty())
-        && !evidence.rollbacks.iter().any(|(at, _)| *at >= delete.invoked)
 }
 
 #[cfg(test)]

@@ -10,7 +10,7 @@
 
 use super::Violation;
 use crate::evidence::{Evidence, RefusedRetry};
-use crate::history::{HostIndex, Outcome, WriteId};
+use crate::history::{HostIndex, Outcome};
 
 /// The check's name.
 pub const NAME: &str = "failed_means_not_applied";
@@ -21,7 +21,7 @@ pub const NAME: &str = "failed_means_not_applied";
 /// The first failed write that was applied.
 pub fn check(evidence: &Evidence) -> Result<u64, Violation> {
     let mut checked = 0;
-    for (id, write) in (0u32..).map(WriteId).zip(&evidence.history.writes) {
+    for (id, write) in evidence.history.writes_with_ids() {
         if write.outcome != Outcome::Failed || evidence.doubled.contains(&id) {
             continue;
         }

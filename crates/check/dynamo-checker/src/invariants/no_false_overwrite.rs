@@ -14,8 +14,6 @@
 //! For the second check, copies on fallbacks and on lost disks do not count. Keys with a damaged
 //! row are exempt, and so are `buffered` keys after a power loss.
 
-use dynamo_types::Durability;
-
 use super::Violation;
 use crate::evidence::Evidence;
 use crate::history::{KeyIndex, Outcome, Read, WriteId, WriteKind};
@@ -58,14 +56,6 @@ pub fn check(evidence: &Evidence) -> Result<u64, Violation> {
 }
 
 fn check_reads(evidence: &Evidence, key: KeyIndex) -> Result<u64, Violation> {
-    let facts = evidence.history.key(key);
-    let power_may_have_cost = facts.durability == Durability::Buffered;
-    if facts.last_write_wins
-        || facts.damaged_rows > 0
-        || (power_may_have_cost && !evidence.power_losses.is_empty())
-    {
-        return Ok(0);
-    }
     let mut checked = 0;
     let acknowledged: Vec<_> =
         evidence.history.acknowledged().filter(|(_, write, _)| write.key == key).collect();
@@ -77,16 +67,10 @@ fn check_reads(evidence: &Evidence, key: KeyIndex) -> Result<u64, Violation> {
         .collect();
     for read in evidence.history.reads.iter().filter(|read| read.key == key && read.strict) {
         for (id, write, receipt) in &acknowledged {
-            let copies = usize::from(receipt.copies.saturating_sub(receipt.hints));
-            let overlap = copies + usize::from(read.r) > facts.replicas.len();
-            let before = write.ended.is_some_and(|ended| ended < read.invoked);
-            // A node with an earlier state of its disk cannot know what it lacks until it has heard
-            // from the other replicas.
-            let forgotten = evidence.replicas_may_have_lost(write, *receipt)
-                || evidence.rollbacks.iter().any(|(at, _)| *at >= write.invoked)
-                || evidence.may_have_moved_past(write, read.r)
-                || evidence.may_have_expired(write, read.ended);
-            if !overlap || !before || forgotten || write.kind != WriteKind::Value {
+            if write.kind != WriteKind::Value
+                || !evidence.must_reflect(read, write, *receipt)
+                || evidence.may_have_expired(write, read.ended)
+            {
                 continue;
             }
             checked += 1;

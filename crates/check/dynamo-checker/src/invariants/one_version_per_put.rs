@@ -20,11 +20,11 @@
 //! - A node that lost its disk no longer remembers the put.
 //! - A replica mints a delete again, with the same timestamp, over values that lost against it.
 
-use dynamo_types::Durability;
+use dynamo_types::{Durability, Instant};
 
 use super::Violation;
 use crate::evidence::{Evidence, Minted};
-use crate::history::{Write, WriteId, WriteKind};
+use crate::history::{HostIndex, Write, WriteId, WriteKind};
 
 /// The check's name.
 pub const NAME: &str = "one_version_per_put";
@@ -36,7 +36,7 @@ pub const NAME: &str = "one_version_per_put";
 /// The first write that was minted again without an excuse.
 pub fn check(evidence: &Evidence) -> Result<u64, Violation> {
     let mut checked = 0;
-    for (id, write) in (0u32..).map(WriteId).zip(&evidence.history.writes) {
+    for (id, write) in evidence.history.writes_with_ids() {
         let minted = evidence.minted.get(&id).map_or(&[][..], Vec::as_slice);
         if write.attempts.len() > 1 {
             checked += 1;
@@ -71,23 +71,17 @@ fn unexcused(evidence: &Evidence, id: WriteId, write: &Write, again: &Minted) ->
         .iter()
         .all(|host| evidence.stored.get(&(id, *host)).is_some_and(|stored| stored < asked));
     let buffered = evidence.history.key(write.key).durability == Durability::Buffered;
-    let forgotten = buffered
-        && evidence
-            .power_losses
-            .iter()
-            .any(|(at, host)| replicas.contains(host) && write.invoked <= *at && *at <= again.at);
+    let struck = |faults: &[(Instant, HostIndex)], hosts: &[HostIndex]| {
+        let meanwhile = write.invoked..=again.at;
+        faults.iter().any(|(at, host)| hosts.contains(host) && meanwhile.contains(at))
+    };
+    let forgotten = buffered && struck(&evidence.power_losses, replicas);
     // Puts are remembered for ten minutes of wall time, because a restart would begin a monotonic
     // window anew.
-    let expired = evidence
-        .forgetting_jumps
-        .iter()
-        .any(|(at, host)| replicas.contains(host) && write.invoked <= *at && *at <= again.at);
+    let expired = struck(&evidence.forgetting_jumps, replicas);
     let outlived = evidence.outlived_window(write, again.at);
     // A node remembers puts on its disk.
-    let lost = evidence
-        .lost_disks
-        .iter()
-        .any(|(at, host)| *host == again.by && write.invoked <= *at && *at <= again.at);
+    let lost = struck(&evidence.lost_disks, &[again.by]);
     (known_everywhere && !forgotten && !expired && !lost && !outlived).then(|| {
         format!("{id} was minted again as {again:?} although all of {replicas:?} had stored it")
     })
@@ -97,8 +91,8 @@ fn unexcused(evidence: &Evidence, id: WriteId, write: &Write, again: &Minted) ->
 mod tests {
     use super::super::examples::{Example, REPLICAS, dot, hlc};
     use super::*;
-    use crate::history::{Attempt, HostIndex};
-    use dynamo_types::{ActorId, Instant};
+    use crate::history::Attempt;
+    use dynamo_types::ActorId;
     use dynamo_versioning::Dot;
 
     fn retried(known_by: usize) -> Evidence {
