@@ -14,6 +14,7 @@ use serde_json::Value;
 
 use crate::console::{progress, say};
 use crate::programs::{self, COMMAND, DEV, EXAMPLES, NODE};
+use crate::setup::toolchain::find_program;
 use crate::workspace::{Workspace, must_succeed, written};
 
 const NODES: u16 = 3;
@@ -92,8 +93,9 @@ const RUST_PRINTED: [[&str; 2]; 3] = [
 
 /// Runs every example whose language is installed.
 pub(crate) fn run(workspace: &Workspace, options: &Options) -> Result<()> {
+    let is_installed = |name: &&str| find_program(name).is_some();
     let (installed, missing): (Vec<&Program>, Vec<&Program>) =
-        PROGRAMS.iter().partition(|program| program.needs.iter().all(|name| is_installed(name)));
+        PROGRAMS.iter().partition(|program| program.needs.iter().all(is_installed));
     let missing = missing.iter().map(|program| program.language).collect::<Vec<_>>().join(", ");
     if options.require_all && !missing.is_empty() {
         bail!("not installed: {missing}; install them, or omit --require-all");
@@ -144,11 +146,6 @@ fn run_all(
         say(&format!("Rust: {example}.rs works"));
     }
     Ok(())
-}
-
-fn is_installed(program: &str) -> bool {
-    let path = env::var_os("PATH").unwrap_or_default();
-    env::split_paths(&path).any(|folder| folder.join(program).is_file())
 }
 
 /// The lines of each version in the bucket `carts`, sorted and without the random ids.

@@ -2,7 +2,7 @@
 
 use super::Finding;
 use super::packages::Package;
-use super::source::{code, is_word, line_of};
+use super::source::{code, line_of, word_offsets};
 use super::tree::Tree;
 
 /// Notes to oneself, in pieces so that this file does not hold them.
@@ -28,14 +28,10 @@ pub(super) fn check(tree: &Tree, _: &[Package]) -> Vec<Finding> {
 fn check_notes(path: &str, text: &str) -> Vec<Finding> {
     let mut findings = Vec::new();
     for note in NOTES {
-        for (at, _) in text.match_indices(note) {
-            let before = at > 0 && is_word(text.as_bytes()[at - 1]);
-            let after = text.as_bytes().get(at + note.len()).is_some_and(|byte| is_word(*byte));
-            if !before && !after {
-                let place = format!("{path}:{}", line_of(text, at));
-                let message = format!("{note}: do it now, or describe it in an issue");
-                findings.push(Finding::new(place, message));
-            }
+        for at in word_offsets(text, note) {
+            let place = format!("{path}:{}", line_of(text, at));
+            let message = format!("{note}: do it now, or describe it in an issue");
+            findings.push(Finding::new(place, message));
         }
     }
     findings

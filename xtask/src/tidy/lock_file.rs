@@ -14,14 +14,8 @@ const MINIMUM: [(&str, [u32; 3], &str); 4] = [
     ("rustls-webpki", [0, 103, 13], "RUSTSEC-2026-0049 and RUSTSEC-2026-0098 to -0104"),
 ];
 
-/// What must not be there at all, and why.
-const ABSENT: [(&str, &str); 2] = [
-    ("aws-lc-rs", "a second TLS provider beside ring: switch off default features of whoever asks"),
-    (
-        "aws-lc-sys",
-        "a second TLS provider beside ring: switch off default features of whoever asks",
-    ),
-];
+/// The crates of a second TLS provider.
+const OTHER_TLS: [&str; 2] = ["aws-lc-rs", "aws-lc-sys"];
 
 pub(super) fn check(tree: &Tree, _: &[Package]) -> Vec<Finding> {
     let Some(lock) = tree.text(LOCK) else {
@@ -42,8 +36,12 @@ pub(super) fn check(tree: &Tree, _: &[Package]) -> Vec<Finding> {
                 ));
             }
         }
-        if let Some((_, why)) = ABSENT.iter().find(|(banned, _)| *banned == name) {
-            findings.push(Finding::new(LOCK, format!("{name} is {why} (`cargo tree -i {name}`)")));
+        if OTHER_TLS.contains(&name) {
+            let message = format!(
+                "{name} is a second TLS provider beside ring: switch off the default features of \
+                 the crate that needs it (`cargo tree -i {name}`)"
+            );
+            findings.push(Finding::new(LOCK, message));
         }
     }
     findings

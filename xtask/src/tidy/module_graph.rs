@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::packages::{Package, RootKind};
-use super::source::{code, code_outside_tests, is_word, word_offsets};
+use super::source::{closing_brace, code, code_outside_tests, is_word, word_offsets};
 use super::tree::Tree;
 
 /// The files of a package that something compiles, each with whether only tests do.
@@ -70,7 +70,7 @@ fn declarations(text: &str) -> Vec<Declaration> {
         inline.retain(|(_, start, end)| (*start..*end).contains(&at));
         if after.starts_with('{') {
             let start = code.len() - after.len();
-            inline.push((name.to_owned(), start, end_of_block(bytes, start)));
+            inline.push((name.to_owned(), start, closing_brace(bytes, start)));
         } else if after.starts_with(';') {
             found.push(Declaration {
                 name: name.to_owned(),
@@ -81,21 +81,6 @@ fn declarations(text: &str) -> Vec<Declaration> {
         }
     }
     found
-}
-
-fn end_of_block(bytes: &[u8], start: usize) -> usize {
-    let mut depth = 0_u32;
-    for (at, byte) in bytes.iter().enumerate().skip(start) {
-        match byte {
-            b'{' => depth += 1,
-            b'}' => depth -= 1,
-            _ => {}
-        }
-        if depth == 0 {
-            return at + 1;
-        }
-    }
-    bytes.len()
 }
 
 /// The file that an attribute between the item before and this one names.

@@ -7,34 +7,17 @@ pub(super) fn code(text: &str) -> String {
     let mut at = 0;
     while at < bytes.len() {
         let end = match bytes[at] {
-            b'/' if bytes[at..].starts_with(b"//") => line_end(bytes, at),
-            b'/' if bytes[at..].starts_with(b"/*") => block_comment_end(bytes, at),
-            b'"' => string_end(bytes, at + 1),
-            b'r' | b'b' | b'c' if !follows_word(bytes, at) => match raw_string_end(bytes, at) {
-                Some(end) => end,
-                None => {
-                    at += 1;
-                    continue;
-                }
-            },
-            b'\'' => match char_end(bytes, at) {
-                Some(end) => end,
-                None => {
-                    at += 1;
-                    continue;
-                }
-            },
-            _ => {
-                at += 1;
-                continue;
-            }
+            b'/' if bytes[at..].starts_with(b"//") => Some(line_end(bytes, at)),
+            b'/' if bytes[at..].starts_with(b"/*") => Some(block_comment_end(bytes, at)),
+            b'"' => Some(string_end(bytes, at + 1)),
+            b'r' | b'b' | b'c' if !follows_word(bytes, at) => raw_string_end(bytes, at),
+            b'\'' => char_end(bytes, at),
+            _ => None,
         };
-        for byte in &mut out[at..end] {
-            if *byte != b'\n' {
-                *byte = b' ';
-            }
+        if let Some(end) = end {
+            blank(&mut out[at..end]);
         }
-        at = end;
+        at = end.unwrap_or(at + 1);
     }
     String::from_utf8(out).expect("whole characters became spaces, byte by byte")
 }
@@ -52,15 +35,16 @@ pub(super) fn code_outside_tests(text: &str, code: &str) -> String {
         let condition = text[start + CFG.len()..from - 1].replace(char::is_whitespace, "");
         if is_for_tests(condition.trim_end_matches(')')) {
             let end = item_end(code.as_bytes(), from);
-            for byte in &mut out[start..end] {
-                if *byte != b'\n' {
-                    *byte = b' ';
-                }
-            }
+            blank(&mut out[start..end]);
             from = end;
         }
     }
     String::from_utf8(out).expect("items begin and end at ASCII characters")
+}
+
+/// Turns everything but line ends into spaces.
+fn blank(bytes: &mut [u8]) {
+    bytes.iter_mut().filter(|byte| **byte != b'\n').for_each(|byte| *byte = b' ');
 }
 
 const CFG: &str = "#[cfg(";
@@ -182,7 +166,8 @@ fn item_end(code: &[u8], mut at: usize) -> usize {
     code.len()
 }
 
-fn closing_brace(code: &[u8], mut at: usize) -> usize {
+/// The offset after the brace that closes the block at `at`.
+pub(super) fn closing_brace(code: &[u8], mut at: usize) -> usize {
     let mut depth = 0_u32;
     while at < code.len() {
         match code[at] {
