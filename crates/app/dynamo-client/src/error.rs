@@ -308,27 +308,17 @@ pub enum ChangeError {
 
 impl From<Failed> for ChangeError {
     fn from(failed: Failed) -> Self {
-        if !failed.certain {
-            return Self::OutcomeUnknown;
-        }
-        match failed.last {
-            AttemptError::Refused(failure) => match failure {
-                Failure::Invalid { reason, detail } => Self::Invalid { reason, detail },
-                Failure::NotEnoughReplicas { reached, needed } => {
-                    Self::NotEnoughReplicas { reached, needed }
-                }
-                Failure::OutcomeUnknown { .. } => Self::OutcomeUnknown,
-                Failure::Overloaded { retry_after_ms } => {
-                    Self::Overloaded { retry_after: Duration::from_millis(retry_after_ms.into()) }
-                }
-                Failure::StorageFull => Self::StorageFull,
-                Failure::StorageFailed => Self::StorageFailed,
-            },
-            AttemptError::Unreachable
-            | AttemptError::NotSent
-            | AttemptError::Lost
-            | AttemptError::TimedOut
-            | AttemptError::Unexpected => Self::Unreachable,
+        // A change of the members fails as a put does, but has no request id and counts no copies.
+        match PutError::of(failed, RequestId(0)) {
+            PutError::Invalid { reason, detail } => Self::Invalid { reason, detail },
+            PutError::NotEnoughReplicas { reached, needed } => {
+                Self::NotEnoughReplicas { reached, needed }
+            }
+            PutError::Overloaded { retry_after } => Self::Overloaded { retry_after },
+            PutError::StorageFull => Self::StorageFull,
+            PutError::StorageFailed => Self::StorageFailed,
+            PutError::Unreachable => Self::Unreachable,
+            PutError::OutcomeUnknown { .. } => Self::OutcomeUnknown,
         }
     }
 }

@@ -1,0 +1,172 @@
+//! The attempts at one request: which node gets each, how long it may take, and when to give up.
+
+use std::sync::{Arc, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use dynamo_messages::{Reply, Request};
+use dynamo_types::{NodeId, ObjectName};
+use tokio::time::{Instant, sleep_until, timeout_at};
+use tracing::debug;
+
+use super::{Client, Inner, TIMEOUT_MAX};
+use crate::clock;
+use crate::connections::NodeLink;
+use crate::outcome::{AttemptError, Failed, Next};
+use crate::retry::{RetryBudget, pause};
+use crate::routing::{Candidate, choose};
+
+/// How long a reply may travel, on top of the time that the node had for the request.
+const REPLY_TRANSIT_MAX: Duration = Duration::from_millis(200);
+
+/// Where a request goes, and how long it may take.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct CallOptions {
+    /// The object whose replicas to ask first.
+    pub(crate) name: Option<ObjectName>,
+    /// The node to ask before all others, if it is connected.
+    pub(crate) preferred: Option<NodeId>,
+    /// The only node that may be asked.
+    pub(crate) only: Option<NodeId>,
+    /// How long all attempts together may take. `None` stands for the client's timeout.
+    pub(crate) timeout: Option<Duration>,
+    /// How long one attempt may take. `None` stands for the client's attempt timeout.
+    pub(crate) attempt_timeout: Option<Duration>,
+    /// Whether the request changes anything.
+    pub(crate) changes: bool,
+    /// Whether the request must not be repeated after an attempt that may have taken effect. Its
+    /// one attempt may take all the time there is.
+    pub(crate) once: bool,
+}
+
+/// What a request needs to know about an attempt.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Attempt {
+    /// Whether an earlier attempt may have been applied.
+    pub(crate) is_retry: bool,
+    /// How long the node may take, in milliseconds.
+    pub(crate) timeout_ms: u32,
+}
+
+impl Client {
+    /// Makes attempts at a request until a node does what it asks. Returns that node and its reply.
+    pub(crate) async fn call(
+        &self,
+        options: CallOptions,
+        request: impl Fn(Attempt) -> Request,
+    ) -> Result<(NodeId, Reply), Failed> {
+        let inner = &*self.inner;
+        let deadline = clock::now() + options.timeout.unwrap_or(inner.timeout).min(TIMEOUT_MAX);
+        let attempt_timeout = options.attempt_timeout.unwrap_or(inner.attempt_timeout);
+        let mut failed = Failed::none_yet();
+        let Ok(Ok(_turn)) = timeout_at(deadline, inner.in_flight.acquire()).await else {
+            if inner.connections.count() > 0 {
+                failed.add(AttemptError::QUEUE_FULL);
+            }
+            return Err(failed);
+        };
+        inner.budget().earn();
+
+        let (mut attempts, mut preferred) = (0, options.preferred);
+        let mut asked = Vec::new();
+        loop {
+            let Some(link) = inner.reach(&options, preferred, &asked, deadline).await else {
+                return Err(failed);
+            };
+            attempts += 1;
+            let left = deadline.saturating_duration_since(clock::now());
+            // The node gives up a little before the deadline, so that its reason arrives in time.
+            let transit = REPLY_TRANSIT_MAX.min(left / 10);
+            let longest = left - transit;
+            let wait = if options.once { longest } else { longest.min(attempt_timeout) };
+            let timeout_ms = u32::try_from(wait.as_millis()).unwrap_or(u32::MAX).max(1);
+            let attempt = Attempt { is_retry: !failed.certain, timeout_ms };
+            let error = match link.ask(request(attempt), left.min(wait + REPLY_TRANSIT_MAX)).await {
+                Ok(Reply::Failed(failure)) => AttemptError::Refused(failure),
+                Ok(reply) => return Ok((link.node, reply)),
+                Err(error) => error,
+            };
+            debug!(node = %link.node, attempts, ?error, "an attempt failed");
+            let next = error.next(attempt.is_retry);
+            let repeatable = error.is_certain() || !options.once;
+            failed.add(error);
+            let at_least = match next {
+                Next::SameFirst if repeatable => Duration::ZERO,
+                Next::Elsewhere(at_least) if repeatable => at_least,
+                Next::GiveUp | Next::SameFirst | Next::Elsewhere(_) => return Err(failed),
+            };
+            preferred = None;
+            if !asked.contains(&link.node) {
+                asked.push(link.node);
+                // The node knows best what became of the change, so it gets one more attempt
+                // (protocol rule 7).
+                preferred = (next == Next::SameFirst && options.changes).then_some(link.node);
+            }
+            if attempts >= inner.attempts_max || !inner.budget().spend() {
+                return Err(failed);
+            }
+            let again_at = clock::now() + pause(attempts, at_least, rand::random());
+            if again_at >= deadline {
+                return Err(failed);
+            }
+            sleep_until(again_at).await;
+        }
+    }
+}
+
+impl Inner {
+    fn budget(&self) -> MutexGuard<'_, RetryBudget> {
+        self.budget.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Waits until there is a connected node to ask. `None` if there is none before the deadline.
+    async fn reach(
+        &self,
+        options: &CallOptions,
+        preferred: Option<NodeId>,
+        asked: &[NodeId],
+        deadline: Instant,
+    ) -> Option<Arc<NodeLink>> {
+        loop {
+            let connected = self.connections.connected.notified();
+            tokio::pin!(connected);
+            connected.as_mut().enable();
+            if let Some(link) = self.choose(options, preferred, asked) {
+                return Some(link);
+            }
+            timeout_at(deadline, connected).await.ok()?;
+        }
+    }
+
+    fn choose(
+        &self,
+        options: &CallOptions,
+        preferred: Option<NodeId>,
+        asked: &[NodeId],
+    ) -> Option<Arc<NodeLink>> {
+        if let Some(only) = options.only {
+            return self.connections.link(only);
+        }
+        let table = options.name.as_ref().and_then(|_| self.cluster.table());
+        let replicas = match (&table, &options.name) {
+            (Some(table), Some(name)) => table.replicas(&name.bucket, &name.key),
+            _ => &[],
+        };
+        // The node that answered the earlier read is preferred only if it is a replica. It may not
+        // be one if the table has changed, or if no replica was connected at the time. A node that
+        // already had an attempt at this request is preferred in any case.
+        let preferred = preferred.filter(|node| asked.contains(node) || replicas.contains(node));
+        let passed_over: Vec<NodeId> =
+            asked.iter().copied().filter(|node| preferred != Some(*node)).collect();
+        // Usually the few replicas are enough, so the cost does not grow with the cluster.
+        let mut candidates = self.connections.candidates_among(replicas);
+        let fresh = |candidate: &Candidate| !asked.contains(&candidate.node);
+        let is_preferred = |candidate: &Candidate| preferred == Some(candidate.node);
+        if !candidates.iter().any(fresh)
+            || preferred.is_some() && !candidates.iter().any(is_preferred)
+        {
+            candidates = self.connections.candidates();
+        }
+        let node = choose(&candidates, replicas, preferred, &passed_over)?;
+        self.connections.link(node)
+    }
+}
