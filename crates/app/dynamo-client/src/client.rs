@@ -74,7 +74,7 @@ impl Client {
         if config.seeds.is_empty() {
             return Err(ConnectError::NoSeed);
         }
-        let deadline = clock::now() + config.connect_timeout;
+        let deadline = clock::now() + config.connect_timeout.min(TIMEOUT_MAX);
         let (endpoint, events) = Endpoint::bind(EndpointConfig {
             listen: crate::upkeep::local_address(),
             identity: config.identity,
@@ -94,14 +94,14 @@ impl Client {
             connections: connections.clone(),
             cluster: cluster.clone(),
             seeds: config.seeds,
-            refresh_interval: config.refresh_interval,
+            refresh_interval: config.refresh_interval.min(TIMEOUT_MAX),
         };
         let receiving = tokio::spawn(connections.clone().run(events)).abort_handle();
         let mut inner = Inner {
             endpoint,
             connections,
             cluster,
-            in_flight: Semaphore::new(config.in_flight_max),
+            in_flight: Semaphore::new(config.in_flight_max.min(Semaphore::MAX_PERMITS)),
             budget: Mutex::default(),
             timeout: config.timeout,
             attempt_timeout: config.attempt_timeout,

@@ -46,3 +46,17 @@ async fn a_write_that_no_node_answers_counts_no_copies() {
     let said = put.await.unwrap_err().to_string();
     assert_eq!(said, "outcome unknown: no node confirmed the write in time");
 }
+
+#[tokio::test]
+async fn a_client_with_the_largest_limits_connects_and_reconnects() {
+    let mut cluster = FakeCluster::start(1, |_, request| default_reply(request));
+    let mut config = cluster.config();
+    (config.connect_timeout, config.refresh_interval) = (Duration::MAX, Duration::MAX);
+    config.in_flight_max = usize::MAX;
+    let client = Client::connect(config).await.unwrap();
+    let node = client.connected_nodes()[0];
+    cluster.stop(node).await;
+    until("the client notices the stop", || client.connected_nodes().is_empty()).await;
+    cluster.restart(node).await;
+    until("the client reconnects", || client.connected_nodes() == [node]).await;
+}
