@@ -1,4 +1,4 @@
-//! `cargo xtask bench`: three nodes on this machine, the rows of docs/PERFORMANCE.md, one command.
+//! `cargo xtask bench`: measures the rows of docs/PERFORMANCE.md on three local nodes.
 //!
 //! Load generator and nodes share the processors, so throughput says what this machine can do; CPU
 //! per operation is the figure to compare, since it hardly moves when the machine is busy.
@@ -16,13 +16,14 @@ pub(crate) struct Options {
     /// How long each row is measured, such as 10s.
     #[arg(long, default_value = "10s")]
     duration: String,
-    /// Callers at once.
+    /// Number of concurrent callers.
     #[arg(long, default_value_t = 64)]
     clients: u32,
     /// Bytes of a value.
     #[arg(long, default_value_t = 1024)]
     value_bytes: u32,
-    /// Node I speaks QUIC on this port plus I; another than the cluster's, so that both can run.
+    /// Node I speaks QUIC on this port plus I. The default differs from that of `cluster up`, so
+    /// that both can run.
     #[arg(long, default_value_t = 7300)]
     quic_base: u16,
     /// Node I serves HTTP on this port plus I.
@@ -30,7 +31,7 @@ pub(crate) struct Options {
     http_base: u16,
 }
 
-/// Each row: what it is called, and what it asks of `dynamo bench` beyond the common part.
+/// The name of each row, and its extra arguments for `dynamo bench`.
 const ROWS: [(&str, &[&str]); 9] = [
     ("put, native", &["--mix", "put"]),
     ("get, native", &["--mix", "get", "--no-load"]),

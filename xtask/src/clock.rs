@@ -3,7 +3,7 @@
 use std::thread;
 use std::time::{Duration, Instant};
 
-/// How long to pause between two looks at a condition: short for a person, long for a processor.
+/// The pause between two checks of a condition: short for a person, long for a processor.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Now, on the monotonic clock.
@@ -12,13 +12,13 @@ pub(crate) fn now() -> Instant {
     Instant::now()
 }
 
-/// Pauses once between two looks at something that changes by itself.
+/// Sleeps for one polling interval.
 #[expect(clippy::disallowed_methods, reason = "the pause inside every wait on a condition")]
 pub(crate) fn pause() {
     thread::sleep(POLL_INTERVAL);
 }
 
-/// Looks until there is an answer, and at least once; `None` when `timeout` ran out first.
+/// Polls until there is an answer, and at least once. Returns `None` after the timeout.
 pub(crate) fn wait_for<T>(timeout: Duration, mut poll: impl FnMut() -> Option<T>) -> Option<T> {
     let deadline = now() + timeout;
     loop {

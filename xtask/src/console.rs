@@ -4,7 +4,7 @@ use std::io::{self, Write};
 
 /// Prints one result line to standard output.
 ///
-/// Ends the program quietly when nobody reads any more (`… | head`): there is no one left to tell.
+/// Ends the program quietly if the pipe is closed, as by `… | head`.
 pub(crate) fn say(line: &str) {
     if writeln!(io::stdout().lock(), "{line}").is_err() {
         std::process::exit(0);

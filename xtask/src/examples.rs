@@ -30,7 +30,7 @@ pub(crate) struct Options {
 struct Program {
     language: &'static str,
     file: &'static str,
-    /// What a machine has where the language is installed.
+    /// The programs that must be on the `PATH`.
     needs: &'static [&'static str],
     run: &'static [&'static str],
     /// Linters and type checkers that come with the language.
@@ -77,7 +77,7 @@ const PROGRAMS: [Program; 4] = [
     },
 ];
 
-/// What each of them prints. Expected lines are sorted, because siblings come in any order.
+/// What each of [`PROGRAMS`] prints. Expected lines are sorted, because siblings come in any order.
 const CART_PRINTED: [&str; 3] =
     ["merged: bread eggs", "side by side: bread eggs milk", "side by side: eggs"];
 
@@ -105,7 +105,7 @@ pub(crate) fn run(workspace: &Workspace, options: &Options) -> Result<()> {
     let cluster = Cluster::prepare(workspace)?;
     let outcome = run_all(workspace, &programs, &cluster, &installed);
     let removed = cluster.remove();
-    // What went wrong first explains what follows.
+    // Report the first failure, which may have caused the second.
     outcome.and(removed)?;
     if !missing.is_empty() {
         progress(&format!("examples: left out, because not installed: {missing}"));
@@ -154,7 +154,7 @@ fn stored_carts(cluster: &Cluster, programs: &Path) -> Result<Vec<Vec<String>>> 
     export.arg("--config").arg(cluster.directory.join("client/client.toml"));
     let versions = printed(export.args(["export", "carts"]))?;
     let cart = |version: &str| {
-        let version: Value = serde_json::from_str(version).context("`dynamo export` is no JSON")?;
+        let version: Value = serde_json::from_str(version).context("the export is not JSON")?;
         let text = version["value"].as_str().with_context(|| format!("no text: {version}"))?;
         let without_id = |line: &str| {
             let words: Vec<&str> = line.splitn(3, ' ').collect();

@@ -1,4 +1,4 @@
-//! `cargo xtask fix`: the twin of `ci` that writes: formats, and repairs what clippy can.
+//! `cargo xtask fix`: applies clippy's fixes, and formats the code.
 
 use anyhow::Result;
 

@@ -57,7 +57,7 @@ enum Task {
     Ci(ci::Options),
     /// Format, and apply what clippy can repair by itself.
     Fix,
-    /// Check the rules of the house: layers, purity, documents, citations.
+    /// Check the project's own rules: layers, purity, documents, citations.
     Tidy,
     /// Check the format, the style and the types of the Python files.
     Scripts(scripts::Options),
@@ -67,13 +67,13 @@ enum Task {
     Simulate(simulate::SimulateOptions),
     /// Play random histories of the rules of replication, with and without each rule.
     Model(model::Options),
-    /// Run one recorded event log, or one seed, again, step by step.
+    /// Replay a recorded event log or a seed, step by step.
     Replay(simulate::ReplayOptions),
     /// Feed mutated inputs to every parser.
     Fuzz(fuzz::Options),
     /// Run real nodes under faults, and check every promise.
     Chaos(chaos::Options),
-    /// Start, hurt and stop a local cluster of real processes.
+    /// Start and stop a local cluster of real processes, and inject faults.
     Cluster(cluster::Options),
     /// Measure a local cluster of three nodes: the rows of docs/PERFORMANCE.md.
     Bench(bench::Options),
@@ -81,7 +81,7 @@ enum Task {
     Browser(browser::Options),
     /// Run the programs of docs/CLIENTS.md, in every language that is installed.
     Examples(examples::Options),
-    /// Make the paper's experiments again: the files of docs/paper.
+    /// Repeat the paper's experiments, and write the results to docs/paper.
     Paper(paper::Options),
     /// Make a Debian package and an archive of both programs.
     Package(package::Options),
@@ -89,7 +89,7 @@ enum Task {
     Crates,
 }
 
-/// What this program understands.
+/// The definition of the command line, against which `tidy` checks the documents.
 fn command_line() -> clap::Command {
     Arguments::command()
 }

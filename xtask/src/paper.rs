@@ -1,4 +1,4 @@
-//! `cargo xtask paper`: the paper's experiments again, into docs/paper.
+//! `cargo xtask paper`: repeats the paper's experiments, and writes the results to docs/paper.
 //!
 //! They are compiled optimised, since some place a thousand nodes; the longer one takes a few minutes.
 
@@ -15,7 +15,7 @@ pub(crate) struct Options {
     /// Where CSV and SVG files go; docs/paper unless told otherwise.
     #[arg(long, global = true)]
     out: Option<PathBuf>,
-    /// Where random draws begin.
+    /// The seed of the first random draw.
     #[arg(long, global = true, default_value_t = 0)]
     seed: u64,
 }

@@ -21,7 +21,7 @@ pub(crate) const DEV: &str = "dev";
 /// The examples of the Rust client. In [`DEV`] they are built with every program.
 pub(crate) const EXAMPLES: [&str; 3] = ["shopping_cart", "session_store", "first_steps"];
 
-/// Builds programs, and answers with the directory that they are in.
+/// Builds programs, and returns their directory.
 pub(crate) fn build(workspace: &Workspace, programs: &[Program], profile: &str) -> Result<PathBuf> {
     setup::run(workspace)?;
     let mut cargo = workspace.cargo();
@@ -35,7 +35,7 @@ pub(crate) fn build(workspace: &Workspace, programs: &[Program], profile: &str) 
         cargo.args(programs.iter().flat_map(|(package, _)| ["--package", package]));
     }
     must_succeed(&mut cargo)?;
-    // Cargo keeps the old name of one directory.
+    // Cargo writes the profile `dev` to the directory `debug`.
     let folder = if profile == DEV { "debug" } else { profile };
     Ok(workspace.target().join(folder))
 }

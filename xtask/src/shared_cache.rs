@@ -22,8 +22,8 @@ pub(crate) fn path(name: &str) -> Result<PathBuf> {
     Ok(PathBuf::from(home).join(".cache/dynamo").join(name))
 }
 
-/// Makes a directory, unless `is_complete` accepts what is there. `make` fills an empty directory, which is
-/// then renamed.
+/// Makes a directory, unless `is_complete` accepts the existing one. `make` fills an empty
+/// directory, which is then renamed.
 ///
 /// Any number of processes may call this side by side: one makes the directory, the others wait.
 pub(crate) fn make_once(
@@ -52,7 +52,7 @@ pub(crate) fn make_once(
         return Ok(());
     }
     let fresh = beside(".new");
-    // An interrupted process leaves the one, a change of the system can damage the other.
+    // An interrupted process leaves `fresh` behind, and a system update can break `directory`.
     for old in [&fresh, directory] {
         if old.exists() {
             fs::remove_dir_all(old).with_context(|| format!("cannot remove {}", old.display()))?;

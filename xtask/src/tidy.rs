@@ -1,9 +1,8 @@
-//! `cargo xtask tidy`: the rules of the house that no compiler checks.
+//! `cargo xtask tidy`: checks the project's rules that no compiler checks.
 //!
-//! Only what a reader would be misled by is a rule: a document that names what is gone, a layer
-//! that knows what it should not, a file that nothing compiles. There are no rules of taste. Each
-//! rule is one module with a `check` over the tree as plain values, and each message says how to
-//! put the matter right.
+//! The rules catch what would mislead a reader, such as a dead link, a forbidden dependency or a
+//! file that nothing compiles. None is a matter of taste. Each rule is a module with a `check`
+//! function, and each finding says how to fix it.
 //!
 //! [`tree`] and [`packages`] read; [`source`] and [`module_graph`] understand just enough Rust;
 //! the rules are [`layers`], [`purity`], [`modules`], [`manifests`], [`documents`],
@@ -55,13 +54,13 @@ pub(crate) fn run(workspace: &Workspace) -> Result<()> {
         say(&format!("{}: {}", finding.place, finding.message));
     }
     if !findings.is_empty() {
-        bail!("tidy found {} to put right", findings.len());
+        bail!("tidy: problems found: {}", findings.len());
     }
-    progress("tidy: nothing to put right");
+    progress("tidy: no problems found");
     Ok(())
 }
 
-/// Holds the whole tree against all rules.
+/// Checks the whole tree against all rules.
 fn check(workspace: &Workspace) -> Result<Vec<Finding>> {
     let tree = Tree::read(workspace.root())?;
     let packages = packages::read(workspace)?;

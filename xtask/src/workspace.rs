@@ -48,8 +48,8 @@ impl Workspace {
         self.root.join("target")
     }
 
-    /// Cargo at the top of the tree, free of what the Cargo that runs this program has set: a
-    /// build script that watches such a variable would be built again each time.
+    /// Cargo at the top of the tree, without the variables that describe the xtask package. They
+    /// would rerun every build script that watches them.
     pub(crate) fn cargo(&self) -> Command {
         let mut cargo = Command::new(cargo_program());
         cargo.current_dir(&self.root);

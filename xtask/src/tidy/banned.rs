@@ -5,7 +5,7 @@ use super::packages::Package;
 use super::source::{code, line_of, word_offsets};
 use super::tree::Tree;
 
-/// Notes to oneself, in pieces so that this file does not hold them.
+/// Markers of unfinished work, split so that this file passes its own check.
 const NOTES: [&str; 2] = [concat!("TO", "DO"), concat!("FIX", "ME")];
 
 /// Code, and what to do instead.

@@ -1,11 +1,11 @@
-//! The real clock is read in files named after it, so that `ls` shows every contact with time.
+//! Only files whose names end in `clock.rs` may read the real clock, so every use is easy to find.
 
 use super::Finding;
 use super::packages::Package;
 use super::source::{code, line_of};
 use super::tree::Tree;
 
-/// What clippy.toml bans is let through where this stands.
+/// The lint that code must suppress to call the clock functions that clippy.toml bans.
 const EXCEPTION: &str = "clippy::disallowed_methods";
 
 pub(super) fn check(tree: &Tree, _: &[Package]) -> Vec<Finding> {

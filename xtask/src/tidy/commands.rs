@@ -11,7 +11,7 @@ const CALL: &str = "cargo xtask ";
 
 pub(super) fn check(tree: &Tree, _: &[Package]) -> Vec<Finding> {
     let mut program = crate::command_line();
-    // The subcommand `help` is there only once the rest is put together.
+    // The subcommand `help` exists only after `build`.
     program.build();
     let mut findings = Vec::new();
     for (path, text) in tree.files() {
@@ -28,7 +28,7 @@ pub(super) fn check(tree: &Tree, _: &[Package]) -> Vec<Finding> {
     findings
 }
 
-/// The words up to the first that names no subcommand of the one before it.
+/// The call up to and including its first unknown subcommand; `None` if all exist.
 fn unknown_word<'text>(program: &Command, call: &'text str) -> Option<&'text str> {
     let (mut command, mut at) = (program, 0);
     while command.has_subcommands() {

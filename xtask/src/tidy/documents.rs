@@ -9,7 +9,7 @@ use super::tree::Tree;
 
 const MAP: &str = "docs/ARCHITECTURE.md";
 
-/// Where a path that a document writes begins, if it means a place in this tree.
+/// A path in a document refers to this tree if it begins with one of these.
 const TOP_FOLDERS: [&str; 4] = ["crates/", "docs/", "scripts/", "xtask/"];
 
 pub(super) fn check(tree: &Tree, packages: &[Package]) -> Vec<Finding> {
@@ -48,7 +48,7 @@ fn names(text: &str, name: &str) -> bool {
     text.match_indices(name).any(|(at, _)| !continues(&text[at + name.len()..]))
 }
 
-/// Each path below a top in a text; one with a wildcard or an ellipsis names no single place.
+/// The paths in a text that begin with `top`, except those with a wildcard or an ellipsis.
 fn written_paths<'text>(
     text: &'text str,
     top: &'static str,

@@ -64,9 +64,9 @@ const TABLE: [Row; 22] = [
     row("app", "dynamo-client", &[MODEL, TEXT, TRANSPORT]),
     row("app", "dynamo-json", &[MODEL]),
     row("app", "dynamo-node", &[MODEL, MACHINES, PROTOCOL, STORAGE, TEXT, TRANSPORT, JSON]),
-    // The one look upwards: `dynamo bench` is how people start the load generator.
+    // The only use of a higher layer: `dynamo bench` is how people start the load generator.
     row("app", "dynamo-cli", &[MODEL, TEXT, TRANSPORT, CLIENT, JSON, BENCH]),
-    // What judges a history knows nobody who runs a cluster.
+    // The checker is independent of the crates that run a cluster.
     row("check", "dynamo-checker", &[MODEL]),
     row("check", "dynamo-simulator", ALL),
     row("check", "dynamo-chaos", ALL),
@@ -78,7 +78,7 @@ const TABLE: [Row; 22] = [
 /// Layers from the bottom up: the tests of a crate may use its own layer and what is below it.
 const ORDER: [&str; 5] = ["model", "protocol", "io", "app", "check"];
 
-/// Crates of others that only one of ours may know.
+/// External crates, each with the only crate of ours that may use it.
 const CONFINED: [(&str, &str); 5] = [
     ("rocksdb", "dynamo-storage"),
     ("quinn", "dynamo-transport"),
@@ -87,7 +87,7 @@ const CONFINED: [(&str, &str); 5] = [
     ("axum", "dynamo-node"),
 ];
 
-/// Crates of others that reach neither a clock nor a file nor a socket, so pure crates may use them.
+/// External crates that use no clock, file or socket, so pure crates may use them.
 const PURE: [&str; 9] = [
     "base64",
     "blake3",

@@ -1,4 +1,4 @@
-//! Cargo.lock holds no version with a known hole, and one TLS provider only.
+//! Cargo.lock holds no version with a known vulnerability, and one TLS provider only.
 
 use super::Finding;
 use super::packages::Package;
@@ -6,7 +6,7 @@ use super::tree::Tree;
 
 const LOCK: &str = "Cargo.lock";
 
-/// The first version without the hole that is named.
+/// Each crate with its first safe version, and the advisories against earlier ones.
 const MINIMUM: [(&str, [u32; 3], &str); 4] = [
     ("bytes", [1, 11, 1], "RUSTSEC-2026-0007"),
     ("quinn-proto", [0, 11, 15], "RUSTSEC-2026-0037 and RUSTSEC-2026-0185"),
@@ -56,7 +56,7 @@ fn locked(lock: &str) -> impl Iterator<Item = (&str, &str)> {
     })
 }
 
-/// The three numbers of a version. A pre-release comes before its release, so it counts as none.
+/// The three numbers of a version. `None` for a pre-release, which may lack the fix.
 fn parsed(version: &str) -> Option<[u32; 3]> {
     let release = version.split('+').next()?;
     let mut numbers = release.split('.').map(str::parse);

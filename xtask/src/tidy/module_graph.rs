@@ -6,7 +6,7 @@ use super::packages::{Package, RootKind};
 use super::source::{closing_brace, code, code_outside_tests, is_word, word_offsets};
 use super::tree::Tree;
 
-/// The files of a package that something compiles, each with whether only tests do.
+/// The compiled files of a package. The value says whether only tests compile the file.
 pub(super) fn reached(tree: &Tree, package: &Package) -> BTreeMap<String, bool> {
     let mut reached = BTreeMap::new();
     for root in &package.roots {
@@ -83,7 +83,7 @@ fn declarations(text: &str) -> Vec<Declaration> {
     found
 }
 
-/// The file that an attribute between the item before and this one names.
+/// The value of the `#[path]` attribute on the item at `at`.
 fn path_attribute(text: &str, code: &str, at: usize) -> Option<String> {
     let start = code[..at].rfind([';', '{', '}']).map_or(0, |before| before + 1);
     let attribute = code[start..at].find("#[path")?;

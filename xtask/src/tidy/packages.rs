@@ -10,11 +10,10 @@ use crate::workspace::{Workspace, cargo_program};
 /// One member of the workspace.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Package {
-    /// Its name.
     pub(super) name: String,
     /// Its folder, from the top of the tree.
     pub(super) folder: String,
-    /// What it uses, ours and others'.
+    /// Both workspace members and external crates.
     pub(super) dependencies: Vec<Dependency>,
     /// The files that Cargo compiles; all others are reached from these.
     pub(super) roots: Vec<Root>,
@@ -26,7 +25,7 @@ impl Package {
         format!("{}/Cargo.toml", self.folder)
     }
 
-    /// The layer that its folder says: `crates/<layer>/<name>`; empty for those outside.
+    /// The layer in the folder `crates/<layer>/<name>`; empty for a package elsewhere.
     pub(super) fn layer(&self) -> &str {
         let mut parts = self.folder.split('/');
         match (parts.next(), parts.next()) {
@@ -39,11 +38,10 @@ impl Package {
 /// One use of a package by another.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Dependency {
-    /// Which.
     pub(super) name: String,
     /// What the manifest calls it: its name, unless it is renamed there.
     pub(super) key: String,
-    /// Only tests and examples see it, or those who ask for it by a feature named `testing`.
+    /// Whether it is a dev-dependency, or enabled only by the feature `testing`.
     pub(super) only_for_tests: bool,
 }
 
@@ -52,7 +50,6 @@ pub(super) struct Dependency {
 pub(super) struct Root {
     /// The file, from the top of the tree.
     pub(super) path: String,
-    /// What it becomes.
     pub(super) kind: RootKind,
 }
 

@@ -31,7 +31,7 @@ pub(super) fn code_outside_tests(text: &str, code: &str) -> String {
         let start = from + found;
         let Some(length) = code[start..].find(']') else { break };
         from = start + length + 1;
-        // The text, since the names of features are literals.
+        // Read the original text, because `code` has blanked the names of features.
         let condition = text[start + CFG.len()..from - 1].replace(char::is_whitespace, "");
         if is_for_tests(condition.trim_end_matches(')')) {
             let end = item_end(code.as_bytes(), from);

@@ -26,8 +26,8 @@ use crate::upkeep::{Cluster, Upkeep};
 
 pub(crate) use attempts::{Attempt, CallOptions};
 
-/// How long [`Client::connect`] waits for connections to all members after the first one. Members
-/// that take longer join later.
+/// How long [`Client::connect`] waits for connections to all members after the first one. Slower
+/// members are connected in the background.
 const MEMBERS_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Longer timeouts count as this one, a year, so that no deadline overflows the clock.
@@ -163,8 +163,8 @@ impl Client {
         settings: BucketSettings,
     ) -> Result<BucketInfo, SettingsError> {
         let request = Request::PutBucket { bucket: bucket.clone(), settings };
-        // This request cannot tell the node how long to try. A long attempt hears the node's own
-        // verdict, and still leaves time for a second one.
+        // This request cannot tell the node how long to try. Half the timeout lets the node report
+        // its own failure, and leaves time for a second attempt.
         let attempt_timeout = Some(self.inner.attempt_timeout.max(self.inner.timeout / 2));
         let options = CallOptions { attempt_timeout, changes: true, ..CallOptions::default() };
         let id = RequestId(0);
@@ -297,7 +297,7 @@ impl Client {
         self.transfers_of(None).await
     }
 
-    /// Returns the transfers in progress as this node knows them, and the data that it still holds
+    /// Returns the transfers in progress as `node` knows them, and the data that it still holds
     /// for partitions that it no longer owns.
     ///
     /// # Errors
@@ -314,7 +314,7 @@ impl Client {
     }
 
     /// Returns the state of the whole cluster as one node judges it: the JSON document of
-    /// `GET /v1/overview`. `None` if no node is connected whose release is later than 0.1.0.
+    /// `GET /v1/overview`. `None` unless a connected node runs a release later than 0.1.0.
     ///
     /// # Errors
     /// See [`DescribeError`].
@@ -340,8 +340,8 @@ impl Client {
         self.inner.connections.candidates().into_iter().map(|c| c.node).collect()
     }
 
-    /// Closes the connections of all clones; requests in flight fail. Waits a few round trips,
-    /// until no late packet can disturb anyone. A caller in a hurry may drop the future after a few
+    /// Closes the connections of all clones; requests in flight fail. Waits a few round trips for
+    /// QUIC to drain the connections. A caller in a hurry may drop the future after a few
     /// milliseconds.
     pub async fn close(self) {
         // Upkeep would reconnect.

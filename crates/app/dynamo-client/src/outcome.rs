@@ -1,8 +1,8 @@
 //! What is known about a request after several attempts. No IO.
 //!
 //! An attempt *certainly* failed if its request never left the client, or if the node said that
-//! nothing was applied. After no answer, a broken connection or a node that does not know, the
-//! outcome is open. Only a later attempt that succeeds can settle it (protocol rule 7).
+//! nothing was applied. The outcome is unknown after a timeout, a broken connection, or a reply
+//! that says so. Only a later attempt that succeeds can settle it (protocol rule 7).
 
 use std::time::Duration;
 
@@ -100,8 +100,8 @@ impl Failed {
         self.last = error;
     }
 
-    /// What is known if the request repeats an earlier call whose outcome is unknown. Only a
-    /// refusal that the earlier call must have got too is certain for both.
+    /// What is known if the request repeats an earlier call whose outcome is unknown. The failure
+    /// is certain only if the request is invalid, so that the earlier call was refused too.
     pub(crate) fn repeated(mut self) -> Self {
         self.certain &= matches!(
             &self.last,

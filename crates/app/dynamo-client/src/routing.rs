@@ -38,7 +38,7 @@ pub(crate) struct Latency {
     average: Option<(Duration, Instant)>,
 }
 
-/// The weight of a new sample is one part in this many. With an eighth, the average follows a
+/// A new sample has the weight 1 / `SMOOTHING`. With an eighth, the average follows a
 /// change within about ten requests.
 const SMOOTHING: u32 = 8;
 /// The estimate halves in this time without a new sample, so that the client tries a node again

@@ -132,7 +132,7 @@ impl Upkeep {
                 self.cluster.set_table(table);
                 return true;
             }
-            debug!(%node, "did not tell members and table");
+            debug!(%node, "the node sent no members or no valid partition table");
         }
         false
     }
@@ -156,8 +156,8 @@ impl Upkeep {
         }
     }
 
-    /// Dials the members that the last answering node can reach. Waits until all are connected or
-    /// have failed, or until `deadline`.
+    /// Dials the members that the last refresh listed as reachable. Waits until all are connected
+    /// or have failed, or until `deadline`.
     pub(crate) async fn connect_members(&self, deadline: Instant) {
         let (mut dialling, mut dials) = (BTreeSet::new(), JoinSet::new());
         let mut members = self.cluster.members();

@@ -97,7 +97,7 @@ pub struct RemovedHint {
     pub there: bool,
 }
 
-/// One attempt at a write, made after an attempt with an open outcome, that failed for certain.
+/// A retry that a node refused as not applied, after an earlier attempt with an unknown outcome.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct RefusedRetry {
     /// The write.
@@ -108,7 +108,7 @@ pub struct RefusedRetry {
     pub answered: Instant,
 }
 
-/// How far right clocks may differ, with the errors of reading them.
+/// The largest difference between correct clocks, including the error of reading them.
 pub const CLOCK_SKEW_MAX: Duration = Duration::from_secs(3);
 
 /// Everything that the checks may look at.
@@ -118,9 +118,9 @@ pub struct Evidence {
     pub history: History,
     /// True causality, rebuilt from what clients had read.
     pub ancestry: Ancestry,
-    /// Like `ancestry`, but surer about deletes without context that were minted twice: such a
-    /// delete covers only what both of its coordinators saw, because a client that read one
-    /// tombstone may know nothing of the other. None if there is no such delete.
+    /// Like `ancestry`, but conservative about a delete without context that was minted twice. Here
+    /// it covers only what both of its coordinators saw, because a client that read one tombstone
+    /// may know nothing of the other. None if there is no such delete.
     pub sure_ancestry: Option<Ancestry>,
     /// The dots of each write, in the order seen; more than one if it was minted more than once.
     pub minted: BTreeMap<WriteId, Vec<Minted>>,
@@ -141,7 +141,7 @@ pub struct Evidence {
     /// Deletes whose tombstones a replica garbage-collected because all replicas had them. They
     /// still count as replacing what they covered.
     pub collected: BTreeSet<WriteId>,
-    /// Versions of acknowledged hints that fallbacks removed.
+    /// Versions of acknowledging hints that fallbacks removed.
     pub hints_removed: Vec<RemovedHint>,
     /// What the disks hold at the end: every row of every node, by key.
     pub disks: BTreeMap<(KeyIndex, HostIndex), HeldRecord>,
@@ -213,8 +213,7 @@ impl Evidence {
         self.retry_window.is_some_and(|window| by >= write.invoked + window)
     }
 
-    /// Whether a value may have expired by this time, and its key's other values too that are not
-    /// younger.
+    /// Whether this value, and so every older value of its key, may have expired by this time.
     #[must_use]
     pub fn may_have_expired(&self, write: &Write, by: Instant) -> bool {
         let time_to_live = self.times_to_live.get(&write.key);

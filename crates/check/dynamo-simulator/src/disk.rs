@@ -255,12 +255,12 @@ impl Disk {
         unreported
     }
 
-    /// Keeps a copy of the durable rows.
+    /// Keeps a copy of the durable rows for [`Disk::roll_back`].
     pub fn put_aside(&mut self) {
         self.old = Some((self.durable.clone(), self.format));
     }
 
-    /// Whether a copy was kept.
+    /// Whether [`Disk::put_aside`] has kept a copy.
     #[must_use]
     pub fn has_old(&self) -> bool {
         self.old.is_some()

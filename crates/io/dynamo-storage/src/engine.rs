@@ -48,8 +48,8 @@ pub trait StorageEngine: Send + Sync + 'static {
     /// column, and then create it. If a crash comes between the two, the next opening creates it.
     ///
     /// # Errors
-    /// The name is reserved or taken, the disk refuses the column, or the engine creates columns
-    /// only when it is opened, as it does without an implementation of this method.
+    /// The name is reserved or taken, the disk refuses the column, or the engine cannot create
+    /// columns while it is open. The default implementation always reports the last.
     fn create_column(&self, spec: ColumnSpec) -> Result<Column, CreateColumnError> {
         Err(CreateColumnError::Unsupported { name: spec.name })
     }
@@ -66,8 +66,8 @@ pub trait StorageEngine: Send + Sync + 'static {
     ) -> Result<(), ScanError>;
 
     /// A view of all columns as they are now, which later writes do not change. Columns created
-    /// later are empty in it. While it lives, the
-    /// engine cannot reclaim overwritten rows, so drop it after one task.
+    /// later are empty in it. While the snapshot lives, the engine cannot reclaim overwritten rows,
+    /// so drop it after one task.
     fn snapshot(&self) -> Box<dyn Snapshot + '_>;
 
     /// Copies the current state to `target`. That path must not exist, but its parent directory

@@ -1,4 +1,4 @@
-//! An in-memory engine for tests and simulation, which simulates the faults of a disk on command.
+//! An in-memory engine for tests, which simulates the faults of a disk on command.
 //!
 //! It tracks which writes a power loss would destroy, whether a sync failed, whether the disk is
 //! full, and which rows are corrupt.
@@ -137,7 +137,7 @@ impl State {
             return Err(WriteError::Stopped);
         }
         if self.full && adds_data {
-            return Err(WriteError::DiskFull { detail: "told to be full".into() });
+            return Err(WriteError::DiskFull { detail: "injected fault".into() });
         }
         Ok(())
     }
@@ -165,16 +165,16 @@ impl StorageEngine for MemoryEngine {
         match state.next_fault(durability) {
             None => {}
             Some(WriteFault::DiskFull) => {
-                return Err(WriteError::DiskFull { detail: "told to fail".into() });
+                return Err(WriteError::DiskFull { detail: "injected fault".into() });
             }
             Some(WriteFault::SyncFailed { survives }) => {
                 state.stopped = true;
                 if survives {
                     state.surviving.extend_from_slice(batches);
                 }
-                return Err(WriteError::SyncFailed { detail: "told to fail".into() });
+                return Err(WriteError::SyncFailed { detail: "injected fault".into() });
             }
-            Some(WriteFault::Io) => return Err(WriteError::Io { detail: "told to fail".into() }),
+            Some(WriteFault::Io) => return Err(WriteError::Io { detail: "injected fault".into() }),
         }
         for batch in batches {
             state.apply(batch);

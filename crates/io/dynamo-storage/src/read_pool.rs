@@ -34,7 +34,7 @@ impl Default for ReadPoolLimits {
     }
 }
 
-/// A read that runs on a thread of the pool and itself delivers its result.
+/// A read that runs on a thread of the pool and delivers its own result.
 pub type ReadJob = Box<dyn FnOnce(&dyn StorageEngine) + Send>;
 
 /// Threads that run [`ReadJob`]s in the order of submission. Dropping the pool first runs all

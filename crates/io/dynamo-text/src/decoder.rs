@@ -121,7 +121,7 @@ impl<R: Read> Read for Decoder<R> {
 #[derive(Debug, Clone, Copy)]
 enum Encoding {
     Utf8,
-    /// With the function that reads a code unit in the stream's byte order.
+    /// Holds the function that reads a code unit in the stream's byte order.
     Utf16(fn([u8; 2]) -> u16),
 }
 

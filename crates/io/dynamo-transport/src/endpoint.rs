@@ -60,7 +60,9 @@ pub enum BindError {
     Runtime(#[source] tokio::runtime::TryCurrentError),
     /// The oldest version is above the newest, or the fingerprint is too long.
     #[error(
-        "hello with versions {version_min} to {version_max} and a fingerprint of {fingerprint_bytes} bytes"
+        "cannot announce versions {version_min} to {version_max} with a fingerprint of \
+         {fingerprint_bytes} bytes: name the oldest version first, and use at most {max} bytes",
+        max = crate::hello::FINGERPRINT_BYTES_MAX
     )]
     Hello {
         /// The oldest version.
@@ -95,7 +97,7 @@ pub enum BindError {
 #[non_exhaustive]
 pub enum RenewError {
     /// The certificate names another peer.
-    #[error("certificate of {found} for the endpoint of {own}")]
+    #[error("the new certificate names {found}, but this endpoint is {own}")]
     OtherPeer {
         /// The identity of the endpoint.
         own: PeerIdentity,
@@ -143,7 +145,7 @@ pub enum DialError {
         address: SocketAddr,
     },
     /// The peer is not the expected node, or it is this node itself.
-    #[error("found {found} at {address}")]
+    #[error("found the unexpected node {found} at {address}")]
     NameMismatch {
         /// The address that was dialled.
         address: SocketAddr,
@@ -241,8 +243,8 @@ impl Endpoint {
         self.shared.registry().remove_peer(name);
     }
 
-    /// Connects to a node once, whichever name is smaller. This is how a new node reaches a node
-    /// that does not know it yet.
+    /// Connects to a node once, even if that node would usually dial. This is how a new node
+    /// reaches a node that does not know it yet.
     ///
     /// # Errors
     /// [`DialError`] names the step that failed.
@@ -281,7 +283,7 @@ impl Endpoint {
         self.shared.registry().node_link_ended(name).is_some()
     }
 
-    /// Why one side refused the other at the last dial to a node of [`add_peer`](Self::add_peer).
+    /// Why the last dial to an [added](Self::add_peer) node was refused, by either side.
     /// `None` if the node has connected since, or merely does not answer.
     #[must_use]
     pub fn refusal(&self, name: &PeerName) -> Option<String> {

@@ -155,8 +155,8 @@ impl EventSink {
         self.queue.send(Queued { event, charged }).map_err(|_| SinkClosed)
     }
 
-    /// Queues a link's last event. Waits for room, but does without it if the endpoint is shutting
-    /// down. Each link has only one such event, which bounds their number.
+    /// Queues a link's last event. Waits for room, but exceeds the budget if the endpoint is
+    /// shutting down. Each link has only one such event, which bounds their number.
     pub(crate) async fn send_last(&self, event: Event) {
         let charged = self.charge(&event);
         let charged = match self.budget.acquire_many(charged).await {

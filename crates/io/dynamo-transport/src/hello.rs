@@ -158,7 +158,7 @@ impl Hello {
         body.push(short(&self.fingerprint));
         body.extend(&self.fingerprint);
 
-        let length = u16::try_from(body.len()).expect("two short fields and eight bytes");
+        let length = u16::try_from(body.len()).expect("two short fields and six bytes");
         let mut bytes = Vec::with_capacity(HELLO_HEADER_BYTES + body.len());
         bytes.extend(length.to_le_bytes());
         bytes.push(HELLO_FORMAT);

@@ -37,7 +37,7 @@ pub struct Limits {
     pub handshake_timeout: Duration,
     /// With this many incoming handshakes in progress, a new peer must first prove its address,
     /// which takes one more round trip. 64: far more than a cluster needs when it starts, and far
-    /// fewer than a flood.
+    /// fewer than in a flood.
     pub handshakes_before_retry: usize,
     /// With this many incoming handshakes in progress, further ones are refused. 512: each takes
     /// about 64 KiB.

@@ -141,7 +141,7 @@ impl SumTree {
     }
 
     /// Sets a leaf to the sum that a scan of its records found, and returns the drift. A drift
-    /// other than [`Sum::EMPTY`] is damage worth counting.
+    /// other than [`Sum::EMPTY`] means that the tree or a record was damaged.
     pub fn correct_leaf(&mut self, leaf: NodePath, found: Sum) -> Sum {
         let Some(held) = self.sum(leaf) else { return Sum::EMPTY };
         if leaf.depth() < self.depth() {

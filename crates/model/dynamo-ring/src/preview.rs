@@ -1,8 +1,8 @@
 //! What a plan means for an operator, before anyone carries it out.
 //!
 //! It tells which node would fetch which copy from which other, what each node holds before and
-//! after, and how many partitions survive the loss of a zone. A caller that knows the sizes of
-//! partitions and the speed of links turns this into bytes and time.
+//! after, and how many partitions have all their replicas in different zones. A caller that knows
+//! the sizes of partitions and the speed of links turns this into bytes and time.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -17,7 +17,7 @@ use crate::replica_set::ReplicaSet;
 /// What a plan means.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Preview {
-    /// Partitions whose replicas are other nodes afterwards.
+    /// The number of partitions whose replica set changes.
     pub partitions_changed: u32,
     /// Every copy that has to be fetched, in the order of partitions; as many as [`Plan::moved`].
     pub transfers: Vec<Transfer>,
@@ -69,8 +69,7 @@ impl NodeChange {
 impl Preview {
     /// Describes the change from `old` to a plan that was made from it. `before` and `after` are
     /// the members of the two layouts. `can_send` tells which nodes are up, since a dead node sends
-    /// nothing. Each copy comes from the node that sends least so far in this plan, as joining
-    /// nodes will choose.
+    /// nothing. Each copy comes from the old replica that has the fewest copies to send so far.
     ///
     /// # Panics
     /// If the plan is for a ring of another size.
@@ -139,7 +138,8 @@ impl Preview {
     }
 }
 
-/// Partitions that have every replica in a zone of its own. A replica that is no member has none.
+/// Partitions that have every replica in a zone of its own. A partition with a replica outside
+/// `members` does not count.
 fn zone_safe(layout: &Layout, members: &[RingMember]) -> u32 {
     let zones: BTreeMap<NodeId, &Zone> = members.iter().map(|m| (m.node, &m.zone)).collect();
     let is_safe = |set: &ReplicaSet| {
@@ -207,7 +207,7 @@ mod tests {
         assert_eq!((replaced.after, replaced.sent, replaced.dropped()), (0, 0, 48));
         assert_eq!(preview.transfers.len(), 48);
         let nobody = Preview::new(&old, &plan, &before, &after, |_| false);
-        assert_eq!(nobody.out_of_reach().count(), 48, "who holds it cannot be asked");
+        assert_eq!(nobody.out_of_reach().count(), 48, "no old replica can send");
         assert!(nobody.links().is_empty());
     }
 

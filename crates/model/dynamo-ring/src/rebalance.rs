@@ -10,7 +10,7 @@
 //! 4. `augment`: where no direct transfer is allowed, the cheapest chain of transfers.
 //! 5. `lower_bound`: the fewest copies that any layout can move, whatever steps 1 to 4 did. If they
 //!    move more, some shares are rounded differently.
-//! 6. `order`: every node is first in an equal part of its sets.
+//! 6. `order`: every node is the preferred replica in 1/N of its sets.
 //!
 //! **Laws** (`tests/properties`):
 //!
@@ -90,11 +90,12 @@ pub enum RebalanceError {
     #[error("node {0} is listed twice")]
     DuplicateNode(NodeId),
     /// N and Q are fixed at genesis.
-    #[error("the old layout has other numbers of replicas or partitions")]
+    #[error("the old layout has a different number of replicas or partitions")]
     OtherShape,
 }
 
-/// The most members that a layout can have. The solver's table of pairs then takes 16 MiB.
+/// The most members that a layout can have. The solver keeps up to 17 bytes per pair of members,
+/// which is 68 MiB then.
 pub const MEMBERS_MAX: usize = 2048;
 
 /// The first layout of these members.

@@ -24,7 +24,7 @@ pub enum ReplicaSetError {
     #[error("a replica set has 1 to {CAPACITY} nodes, not {0}")]
     Size(usize),
     /// A node occurs twice, so that one copy would count as two.
-    #[error("node {0} is twice in one replica set")]
+    #[error("node {0} occurs twice in one replica set")]
     Twice(NodeId),
 }
 

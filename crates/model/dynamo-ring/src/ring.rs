@@ -1,4 +1,4 @@
-//! A layout together with the names of its nodes: keys in, names out.
+//! A layout together with the names of its nodes, which maps a key to the names of its replicas.
 
 mod encoding;
 mod node;

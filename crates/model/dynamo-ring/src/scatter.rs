@@ -3,7 +3,7 @@
 use dynamo_types::{NodeId, PartitionId};
 
 /// Mixes a partition and a node into 64 bits that look random (the finalizer of SplitMix64, twice).
-/// Not a defence against chosen ids: those come from operators' keys.
+/// It need not resist crafted ids, because only operators create nodes.
 pub(crate) fn scatter(partition: PartitionId, node: NodeId) -> u64 {
     const GOLDEN: u64 = 0x9e37_79b9_7f4a_7c15;
     let place = GOLDEN.wrapping_mul(u64::from(partition.0) + 1);

@@ -34,7 +34,7 @@ pub(crate) struct CallOptions {
     /// Whether the request changes anything.
     pub(crate) changes: bool,
     /// Whether the request must not be repeated after an attempt that may have taken effect. Its
-    /// one attempt may take all the time there is.
+    /// one attempt may take the whole timeout.
     pub(crate) once: bool,
 }
 
@@ -48,7 +48,8 @@ pub(crate) struct Attempt {
 }
 
 impl Client {
-    /// Makes attempts at a request until a node does what it asks. Returns that node and its reply.
+    /// Makes attempts at a request until one succeeds. Returns the node that answered, and its
+    /// reply.
     pub(crate) async fn call(
         &self,
         options: CallOptions,

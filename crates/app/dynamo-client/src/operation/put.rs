@@ -228,7 +228,8 @@ impl Delete {
             }
         }
         match self.change.send(Content::Tombstone).await {
-            // The earlier call was applied somewhere. Its context was that of its own read.
+            // The earlier call was applied with the context of its own read, so the node takes this
+            // call for a different delete under the same id.
             Err(PutError::Invalid { reason: Invalid::RequestIdReused, .. }) if reads && repeats => {
                 Err(unknown.into())
             }

@@ -41,7 +41,7 @@ async fn a_change_is_planned_and_committed_under_the_plans_id() {
     let committed = client.commit_change(&planned).await.unwrap();
     assert_eq!((planned.view.committed, committed.committed), (false, true));
     let (nodes, asked): (Vec<NodeId>, Vec<Request>) = cluster.asked().into_iter().unzip();
-    assert_eq!(nodes, [planned.planned_by; 2], "who planned it commits it");
+    assert_eq!(nodes, [planned.planned_by; 2], "the same node plans and commits");
     let expected = [
         Request::PlanChange { changes: join() },
         Request::CommitChange { changes: join(), plan: PLAN },

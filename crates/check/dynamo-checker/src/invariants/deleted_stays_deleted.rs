@@ -2,17 +2,10 @@
 //! arrives late.
 //!
 //! Check: after the healed cluster has fallen silent, no disk holds and no read shows a value that
-//! an acknowledged delete covers. During the faults the same holds for each strict read that began
-//! after the delete was acknowledged, if r and the copies in the delete's receipt exceed N
-//! together. Then at least one replica that the read asked had the tombstone or had
-//! garbage-collected it.
-//!
-//! For reads during the faults, copies on fallbacks and lost disks do not count. These are exempt:
-//!
-//! - keys with a damaged row, and `buffered` keys after a power loss;
-//! - deletes from before a disk returned to an earlier state;
-//! - values that only one of two coordinators saw, when both minted the same delete without
-//!   context.
+//! an acknowledged delete covers. During the faults the same holds for each read that
+//! [must reflect](Evidence::must_reflect) the delete: at least one replica that it asked had the
+//! tombstone or had garbage-collected it. Such a read may still show a value that only one of two
+//! coordinators saw, if both minted the same delete without context.
 //!
 //! Always exempt are:
 //!

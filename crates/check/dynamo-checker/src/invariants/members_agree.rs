@@ -1,5 +1,6 @@
 //! **Agreement.** Within a bounded time after healing, all running nodes know the same members and
-//! the same bucket settings, use the same format, and each knows every other running node's address and considers it up.
+//! bucket settings, and use the same format. Each knows every other running node's address and
+//! considers it up.
 
 use super::Violation;
 use crate::evidence::Evidence;
@@ -59,7 +60,7 @@ mod tests {
             |known| known.members = 1,
             |known| known.buckets = 1,
             |known| known.format = 2,
-            |known| known.mistakes.push("holds n2 for down".to_owned()),
+            |known| known.mistakes.push("considers n2 down".to_owned()),
         ];
         for (number, change) in changes.into_iter().enumerate() {
             let mut evidence = evidence();

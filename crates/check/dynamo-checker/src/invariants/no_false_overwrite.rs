@@ -7,12 +7,8 @@
 //!   record does not hold, a descendant of that write is in the same context or record. Otherwise
 //!   the record claims a replacement that no client made, and would delete the write wherever it
 //!   still exists.
-//! - A strict read that began after a write was acknowledged shows the write or a descendant, if r
-//!   and the copies in the write's receipt exceed N together. The read may miss the write if a
-//!   client tried a delete that covers it.
-//!
-//! For the second check, copies on fallbacks and on lost disks do not count. Keys with a damaged
-//! row are exempt, and so are `buffered` keys after a power loss.
+//! - A read that [must reflect](Evidence::must_reflect) a write shows the write or a descendant. It
+//!   may miss the write if that may have expired, or if a client tried a delete that covers it.
 
 use super::Violation;
 use crate::evidence::Evidence;

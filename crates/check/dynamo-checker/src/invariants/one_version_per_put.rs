@@ -18,7 +18,8 @@
 //! - A wall clock that jumps ahead by minutes ends the time for which puts are remembered.
 //! - A retry that comes after the retry window is a new put.
 //! - A node that lost its disk no longer remembers the put.
-//! - A replica mints a delete again, with the same timestamp, over values that lost against it.
+//! - Where the last write wins, a replica mints a delete again with the same timestamp, to replace
+//!   values that lost against it.
 
 use dynamo_types::{Durability, Instant};
 
@@ -76,8 +77,7 @@ fn unexcused(evidence: &Evidence, id: WriteId, write: &Write, again: &Minted) ->
         faults.iter().any(|(at, host)| hosts.contains(host) && meanwhile.contains(at))
     };
     let forgotten = buffered && struck(&evidence.power_losses, replicas);
-    // Puts are remembered for ten minutes of wall time, because a restart would begin a monotonic
-    // window anew.
+    // A restarted node measures the retry window by the wall clock.
     let expired = struck(&evidence.forgetting_jumps, replicas);
     let outlived = evidence.outlived_window(write, again.at);
     // A node remembers puts on its disk.

@@ -47,7 +47,7 @@ pub fn check(evidence: &Evidence) -> Result<u64, Violation> {
     let quiet = &evidence.quiet;
     if !quiet.reached {
         let detail = format!(
-            "{} windows of silence after healing, and in the last {} object rows were written",
+            "none of {} rounds after healing was silent; the last one wrote {} object rows",
             quiet.rounds, quiet.writes_in_last_round
         );
         return Err(Violation { invariant: NAME, key: None, detail });

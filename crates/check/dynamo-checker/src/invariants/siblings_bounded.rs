@@ -1,6 +1,6 @@
-//! **Siblings are concurrent**, so there are never more than true concurrency made. In every read
-//! and in every record at the end, no version stands beside one that replaced it. If the last write
-//! wins in a bucket, its replies show at most one version. No reply shows a write twice.
+//! **Siblings are concurrent**, so their number never exceeds that of concurrent writes. In every
+//! read and in every record at the end, no version stands beside one that replaced it. If the last
+//! write wins in a bucket, its replies show at most one version. No reply shows a write twice.
 //!
 //! Exceptions:
 //!

@@ -19,7 +19,7 @@ struct Arguments {
     /// Where CSV and SVG files go.
     #[arg(long, global = true, default_value = "docs/paper")]
     out: PathBuf,
-    /// Where random draws begin.
+    /// The seed of the first random draw.
     #[arg(long, global = true, default_value_t = 0)]
     seed: u64,
 }

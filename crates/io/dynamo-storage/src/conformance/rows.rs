@@ -72,7 +72,7 @@ pub(super) fn empty_and_large_values_read_back(subject: &mut impl Subject) {
             match engine.get_cached(column, size.to_string().as_bytes()).expect("not damaged") {
                 CachedRead::Found(found) => assert!(found == pattern(size)),
                 CachedRead::NotCached => {}
-                CachedRead::Absent => panic!("memory denies a value of {size} bytes"),
+                CachedRead::Absent => panic!("the cache reports {size} stored bytes as absent"),
             }
         }
     }

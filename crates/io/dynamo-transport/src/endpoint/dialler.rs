@@ -112,7 +112,7 @@ async fn greet(
     expected_name: Option<&PeerName>,
 ) -> Result<Link, DialError> {
     let mut address = connection.remote_address();
-    // An IPv6 socket reports IPv4 peers in a mapped form that nobody has typed.
+    // An IPv6 socket reports IPv4 peers as `::ffff:a.b.c.d`. Errors show the plain address.
     address.set_ip(address.ip().to_canonical());
     let hello = shared.hello(protocol);
     let greeted = greeting::as_dialler(&connection, protocol, &shared.own, &hello, expected_name);

@@ -1,4 +1,4 @@
-//! Says which refusals are news to an operator: a peer that cannot connect tries again all the time.
+//! Limits how often refusals are logged, because a refused peer keeps trying.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -11,19 +11,18 @@ use tokio::time::Instant;
 use crate::clock;
 use crate::close::CloseCode;
 
-/// The same refusal is news again after this long.
+/// The same refusal is logged again after this long.
 const LOG_INTERVAL: Duration = Duration::from_secs(60);
 
-/// Refusals that are remembered. Beyond that, which takes hundreds of refused machines within a
-/// minute, none is news.
+/// The most refusals that are logged in one interval. Only hundreds of refused machines exceed it.
 const REMEMBERED_MAX: usize = 256;
 
-/// The refusals that were last news.
+/// When each recent refusal was logged.
 #[derive(Debug, Default)]
 pub(super) struct Refusals(Mutex<BTreeMap<(IpAddr, String), Instant>>);
 
 impl Refusals {
-    /// Whether to tell the operator of a refusal, with the peer's address and the reason.
+    /// Whether to log this refusal now. If so, it counts as logged.
     pub(super) fn should_log(&self, peer: IpAddr, reason: &str) -> bool {
         let mut logged = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let now = clock::now();
@@ -37,7 +36,7 @@ impl Refusals {
     }
 }
 
-/// Whether a greeting that ended with this code would end so again.
+/// Whether an immediate retry would be refused with the same code.
 pub(super) fn is_permanent(code: CloseCode) -> bool {
     use CloseCode::{Dropped, HelloTimeout, Replaced, Shutdown};
     !matches!(code, Dropped | HelloTimeout | Replaced | Shutdown)

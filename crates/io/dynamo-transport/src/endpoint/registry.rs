@@ -19,8 +19,7 @@ pub(super) struct Registry {
     /// The newest link of each node: there is one at a time.
     node_links: BTreeMap<PeerName, LinkId>,
     client_links: usize,
-    /// The oldest version that nodes may speak, if that is not the one in the hello's
-    /// configuration.
+    /// The oldest version that [`Self::require_version`] allows; 0 before its first call.
     version_min: u16,
 }
 
@@ -119,8 +118,8 @@ impl Registry {
         }
     }
 
-    /// Adds a link. If the same node has an earlier link, closes that one and returns its end,
-    /// which must come before the new link is announced.
+    /// Adds a link. If the same node has an earlier link, closes that link and returns a handle to
+    /// wait for its end. The new link must not be announced before then.
     ///
     /// # Errors
     /// There are too many client links, or nodes have to speak a newer version by now.

@@ -221,7 +221,7 @@ impl Shared {
             std::mem::take(&mut *tasks)
         };
         let all_ended = async { while tasks.join_next().await.is_some() {} };
-        // Links may take the whole flush timeout to flush. The other half is for everything else.
+        // Links may take the whole flush timeout, so the tasks get half as long again to end.
         let _in_time = timeout(self.limits.flush_timeout * 3 / 2, all_ended).await;
         tasks.shutdown().await;
         self.quinn.close(CloseCode::Shutdown.wire(), CloseCode::Shutdown.text().as_bytes());

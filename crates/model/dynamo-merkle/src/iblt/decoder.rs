@@ -65,9 +65,9 @@ pub enum DecodeError {
     #[error("more than {SYMBOLS_MAX} symbols")]
     TooMany,
     /// The symbols contain more items than there are symbols. Those of a real set never do.
-    #[error("{symbols} symbols show more items than that")]
+    #[error("{symbols} symbols decode to more than {symbols} items, which no real set does")]
     Nonsense {
-        /// How many symbols were there.
+        /// How many symbols were received.
         symbols: usize,
     },
 }
@@ -197,7 +197,7 @@ impl Decoder {
     }
 
     /// Whether a symbol can contain this item alone. The 32-bit checksum misses one error in four
-    /// billion. Together with this check, errors are out of reach.
+    /// billion. This check makes a false item far less likely still.
     fn is_plausible(&self, item: ItemId, count: i32, number: usize) -> bool {
         let is_ours = self.ours.set().contains(item);
         is_ours == (count < 0)

@@ -1,4 +1,4 @@
-//! The rows of one side of an exchange: keys in, keys out.
+//! Maps the rows of one side of an exchange to items, and items back to keys.
 
 use alloc::vec::Vec;
 

@@ -6,7 +6,7 @@ use thiserror::Error;
 
 use crate::digest::ItemDigest;
 
-/// A number that gives each exchange items of its own.
+/// A number that both sides mix into their items, so that a collision affects only one exchange.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Salt(pub u64);
 
@@ -43,10 +43,10 @@ pub(super) fn mix(mut x: u64) -> u64 {
     x ^ (x >> 31)
 }
 
-/// An item is twice in a set, and the two would cancel out in the set's symbols. Try another salt,
-/// unless the same record was given twice.
+/// An item occurs twice in a set, and the two would cancel out in the set's symbols. Try another
+/// salt, unless the same record was given twice.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
-#[error("item {:016x} is twice in the set", .0.0)]
+#[error("item {:016x} occurs twice in the set", .0.0)]
 pub struct DuplicateItem(pub ItemId);
 
 /// A set of distinct items.

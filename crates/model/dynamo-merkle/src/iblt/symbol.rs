@@ -21,10 +21,10 @@ pub struct Symbol {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
 pub enum SymbolBytesError {
     /// The bytes end too early.
-    #[error("a symbol ends in its middle")]
+    #[error("a symbol is truncated")]
     Short,
     /// The count is beyond what a set can hold.
-    #[error("the count of a symbol is beyond any set")]
+    #[error("the item count of a symbol is out of range")]
     Count,
 }
 

@@ -1,4 +1,5 @@
-//! A logarithm in integers: floating point differs between platforms, an order must not.
+//! A logarithm in integers. Floating point differs between platforms, but all nodes must compute
+//! the same order of fallbacks.
 
 /// Bits after the point.
 const FRACTION: u32 = 32;

@@ -144,7 +144,7 @@ impl<'a> Change<'a> {
         paid + ceilings.iter().take(missing).sum::<i64>()
     }
 
-    /// Prices by which no exchange in the plan would pay, or what is found of them in
+    /// Prices at which no exchange would make the plan cheaper, or the approximation after
     /// [`ROUNDS_MAX`] rounds. They are shortest paths, found by the Bellman-Ford algorithm.
     fn suggested_prices(&self, plan: &[u16], with_rounding: bool) -> Vec<i32> {
         let mut prices = vec![0; self.shares.len()];

@@ -115,7 +115,7 @@ impl<'a> Table<'a> {
         self.zones
     }
 
-    /// The number of a vacant place.
+    /// The member number that marks a vacant place.
     pub(super) fn vacant(&self) -> usize {
         self.members.len()
     }
@@ -212,8 +212,7 @@ impl<'a> Table<'a> {
             .filter(move |zone| all.clone().filter(|other| other == zone).count() >= self.zones.cap)
     }
 
-    /// How often the entering member is together already with the members that it would join in
-    /// this row.
+    /// How many rows the entering member already shares with each member that stays, summed.
     pub(super) fn closeness(&self, row: usize, leaving: usize, entering: usize) -> u32 {
         self.row(row)
             .iter()
@@ -231,7 +230,7 @@ impl<'a> Table<'a> {
     /// Replaces one member, or vacancy, of a row by another.
     pub(super) fn replace(&mut self, row: usize, leaving: usize, entering: usize) {
         let place = self.row(row).iter().position(|p| usize::from(*p) == leaving);
-        let place = row * self.width + place.expect("who leaves is there");
+        let place = row * self.width + place.expect("the leaving member is in the row");
         for other in 0..self.width {
             let other = self.row(row)[other];
             if usize::from(other) != leaving {

@@ -10,8 +10,8 @@ use super::table::Table;
 ///
 /// The zone with the most copies left to place, relative to its capacity in a row, goes first, and
 /// within it the member with the largest deficit. As in the Havel-Hakimi construction, serving the
-/// most demanding member first leaves the fewest dead ends. Among equals, the member wins that is
-/// together least often with the others of the row.
+/// most demanding member first leaves the fewest dead ends. Ties go to the member that shares the
+/// fewest rows with the other members of this row.
 pub(super) fn fill_vacancies(table: &mut Table<'_>) {
     let vacant = table.vacant();
     let rows: Vec<usize> = table.rows_of(vacant).collect();
@@ -90,8 +90,8 @@ pub(super) fn give_surplus(table: &mut Table<'_>) {
     }
 }
 
-/// After it has ranked a donor's rows, the solver moves one in this many of the copies that are to
-/// move, and then ranks the rows anew. Ranking them for each copy would take quadratic time:
+/// After it has ranked a donor's rows, the solver moves 1 / `RERANK_DIVISOR` of the remaining
+/// copies, and then ranks the rows again. Ranking them for each copy would take quadratic time:
 /// seconds for a large ring on few nodes. Ranking them only once would ignore which members have
 /// come together since.
 const RERANK_DIVISOR: u32 = 128;

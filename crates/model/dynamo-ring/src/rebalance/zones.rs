@@ -15,8 +15,8 @@ pub(super) struct Zones {
     pub(super) of_member: Vec<usize>,
     /// How many members each zone has.
     pub(super) sizes: Vec<usize>,
-    /// The smallest number of replicas per zone and set that lets N of them find a place:
-    /// ceil(N / zones), more only if some zones have too few nodes.
+    /// The most replicas of one set that a zone may hold: ceil(N / zones), or more if some zones
+    /// have too few nodes.
     pub(super) cap: usize,
 }
 

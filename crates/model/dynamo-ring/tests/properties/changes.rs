@@ -7,7 +7,7 @@ use proptest::prelude::*;
 
 use crate::{assert_fair, assert_lawful, member, moved, n, named, q};
 
-/// One decision. Places count round the members, so that every decision has a subject.
+/// One decision. Indices wrap around, so that each names an existing member.
 #[derive(Debug, Clone)]
 enum Decision {
     Join {

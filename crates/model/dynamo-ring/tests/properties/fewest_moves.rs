@@ -18,7 +18,7 @@ fn fewest_moved(
     members: &[RingMember],
     ranges: &BTreeMap<NodeId, RangeInclusive<i64>>,
 ) -> i64 {
-    /// What makes a node's least number of copies come before everything else.
+    /// A reward so large that every node first gets its minimum number of copies.
     const LEAST_FIRST: i64 = 1_000_000;
     struct Arc {
         from: usize,
@@ -116,6 +116,6 @@ proptest! {
         let plan = rebalance(Some(&old), &after, n(width), q(bits)).unwrap();
         let fewest = fewest_moved(&old, &after, &fair(&old, &after));
         prop_assert_eq!(i64::from(plan.moved), fewest);
-        prop_assert_eq!(i64::from(plan.lower_bound), fewest, "a bound that is no use or none at all");
+        prop_assert_eq!(i64::from(plan.lower_bound), fewest, "the bound is not the true minimum");
     }
 }

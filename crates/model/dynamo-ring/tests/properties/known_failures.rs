@@ -1,4 +1,4 @@
-//! Failures of placement that other systems had, by name.
+//! Regression tests for failures of placement that other systems had.
 
 use std::collections::BTreeMap;
 
@@ -108,7 +108,7 @@ fn rebalance_keeps_every_key() {
         for node in is.without(*was) {
             let mut fetched = preview.transfers.iter().filter(|t| t.partition == partition);
             let fetched = fetched.find(|t| t.target == node).expect("who is new fetches");
-            assert!(was.contains(fetched.source.expect("all are up")), "from one who has it");
+            assert!(was.contains(fetched.source.expect("all are up")), "the source has a copy");
         }
     }
 }

@@ -289,7 +289,7 @@ fn in_a_grown_cluster_any_two_nodes_share_a_partition() {
     let mean = f64::from(3 * (1 << 12)) / 66.0;
     let (least, most) = (counts.iter().min().unwrap(), counts.iter().max().unwrap());
     assert_eq!(counts.len(), 66, "all pairs");
-    // Copies that stay keep their company, so growth is less even than a first layout.
+    // Replicas that stay keep their pairings, so growth is less even than a first layout.
     assert!(f64::from(*least) > 0.6 * mean && f64::from(*most) < 1.5 * mean, "{counts:?}");
 }
 
