@@ -62,12 +62,16 @@ pub struct BatchReport {
     /// How many facts each check looked at.
     pub checked: BTreeMap<&'static str, u64>,
     success_percents: Vec<u64>,
+    /// The first eight bytes of each seed's trace hash, combined by XOR, so that the order in which
+    /// seeds end does not matter.
+    trace: u64,
 }
 
 impl BatchReport {
     fn add(&mut self, report: SeedReport, repeats: bool) {
         self.runs += 1;
         self.steps += report.steps;
+        self.trace ^= u64::from_be_bytes(core::array::from_fn(|at| report.trace_hash[at]));
         self.simulated += report.simulated;
         let counts = report.operations;
         self.operations.ok += counts.ok;
@@ -143,11 +147,12 @@ impl fmt::Display for BatchReport {
         let hours = self.simulated.as_secs() / 36;
         writeln!(
             f,
-            "{} seeds, {}.{:02} simulated hours, {} steps",
+            "{} seeds, {}.{:02} simulated hours, {} steps, trace {:016x}",
             self.runs,
             hours / 100,
             hours % 100,
-            self.steps
+            self.steps,
+            self.trace
         )?;
         let OperationCounts { ok, failed, unknown } = self.operations;
         writeln!(
