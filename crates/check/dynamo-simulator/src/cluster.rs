@@ -23,7 +23,7 @@ use bytes::Bytes;
 use dynamo_checker::evidence::Evidence;
 use dynamo_checker::history::{History, HostIndex, KeyIndex, WriteId};
 use dynamo_messages::{ClusterChange, Reply, Request};
-use dynamo_protocol::{Column, Event, LoadId, MemberInfo, Node, NodeConfig, ScanId};
+use dynamo_protocol::{Column, Effect, Event, LoadId, MemberInfo, Node, NodeConfig, ScanId};
 use dynamo_register::Epoch;
 use dynamo_ring::ReplicaSet;
 use dynamo_types::{ClusterId, Format, Instant, NodeId, Now, ObjectName, PartitionId};
@@ -227,6 +227,8 @@ pub struct Cluster {
     pub(crate) hosts: Vec<Host>,
     pub(crate) config: NodeConfig,
     pub(crate) network: Network,
+    /// Empty between turns, and kept only for their capacity.
+    turn_buffers: (Vec<Event>, Vec<Effect>),
     clients: Vec<Client>,
     buckets: Vec<WorkloadBucket>,
     /// Each key with the index of its bucket, and its partition.

@@ -65,6 +65,7 @@ impl Cluster {
             buckets,
             keys,
             attempts: BTreeMap::new(),
+            turn_buffers: Default::default(),
             attempt_counter: 0,
             process_counter: 0,
             audit_answers: BTreeMap::new(),

@@ -52,8 +52,8 @@ impl Cluster {
             return;
         }
         let count = state.inbox.len().min(TURN_EVENTS_MAX);
-        let mut events: Vec<Event> = state.inbox.drain(..count).collect();
-        let mut effects = Vec::new();
+        let (mut events, mut effects) = core::mem::take(&mut self.turn_buffers);
+        events.extend(self.host(host).inbox.drain(..count));
         let mut first = true;
         // Loads from the cache end within the same turn, so their events are handled here too.
         while first || !events.is_empty() {
@@ -83,6 +83,7 @@ impl Cluster {
                 return;
             }
         }
+        self.turn_buffers = (events, effects);
         self.arm_timer(host);
         if !self.host(host).inbox.is_empty() {
             self.schedule_turn(host);
