@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail};
 
 use crate::console::{progress, say, table};
-use crate::simulate::{self, SimulateOptions};
+use crate::simulate::{self, SimulateOptions, Simulator};
 use crate::workspace::{Workspace, must_succeed};
 use crate::{
     alerts, browser, chaos, clock, crates, examples, model, package, programs, release, scripts,
@@ -30,6 +30,9 @@ pub(crate) struct Options {
     /// Fewer seeds, no planted bugs, no model, no packages and no chaos: for the minutes before a commit.
     #[arg(long)]
     quick: bool,
+    /// Run only one of two parts, which can run side by side.
+    #[arg(long)]
+    part: Option<Part>,
     /// Leave out a check that has run by itself already; may repeat.
     #[arg(long, value_name = "STEP")]
     skip: Vec<String>,
@@ -38,6 +41,17 @@ pub(crate) struct Options {
     #[arg(long, value_name = "MINUTES")]
     minutes: Option<u64>,
 }
+
+#[derive(Debug, Clone, Copy, PartialEq, clap::ValueEnum)]
+enum Part {
+    /// Lints, tests, and everything that starts real processes.
+    Programs,
+    /// The model, the planted bugs and the seeds. They have a build of their own, and no real clock.
+    Simulations,
+}
+
+/// The steps of [`Part::Simulations`].
+const SIMULATIONS: [&str; 3] = ["planted bugs", "model", "simulate"];
 
 type Check = dyn Fn(&Workspace) -> Result<()>;
 
@@ -67,14 +81,14 @@ pub(crate) fn run(workspace: &Workspace, options: &Options) -> Result<()> {
         step("examples", |workspace| examples::run(workspace, &examples::Options::default())),
         step("crates", crates::run),
         step("browser", |workspace| browser::run(workspace, &browser::Options::default())),
-        step("model", |workspace| model::run(workspace, &model::Options::default())),
-        step("planted bugs", planted_bugs),
         step("package", package),
         step("chaos", move |workspace| chaos_until(workspace, end)),
+        step("planted bugs", planted_bugs),
+        step("model", |workspace| model::run(workspace, &model::Options::default())),
         // Last, since it takes the time that is left.
         step("simulate", move |workspace| simulate_until(workspace, end)),
     ];
-    let quick = step("simulate", |workspace| simulate_runs(workspace, 1, RUNS_QUICK));
+    let quick = step("simulate", |workspace| simulate::run(workspace, &seeds(1, RUNS_QUICK)));
     let mut steps: Vec<Step> = full.into();
     if options.quick {
         steps.retain(|step| {
@@ -89,6 +103,9 @@ pub(crate) fn run(workspace: &Workspace, options: &Options) -> Result<()> {
             bail!("there is no check named {skipped:?}; the checks are: {}", names.join(", "));
         };
         steps.remove(position);
+    }
+    if let Some(part) = options.part {
+        steps.retain(|step| SIMULATIONS.contains(&step.name) == (part == Part::Simulations));
     }
     let mut ran = Vec::new();
     let outcome = steps.iter().try_for_each(|step| {
@@ -130,6 +147,7 @@ fn chaos_until(workspace: &Workspace, end: Option<Instant>) -> Result<()> {
 
 /// Plays all seeds, or those that can begin before `end`.
 fn simulate_until(workspace: &Workspace, end: Option<Instant>) -> Result<()> {
+    let simulator = Simulator::build_with_tests(workspace)?;
     let mut played = 0;
     while played < RUNS {
         if played >= RUNS_AT_LEAST && end.is_some_and(|end| clock::now() >= end) {
@@ -141,19 +159,14 @@ fn simulate_until(workspace: &Workspace, end: Option<Instant>) -> Result<()> {
             ));
             break;
         }
-        simulate_runs(workspace, played + 1, RUNS_AT_ONCE)?;
+        simulator.run(&seeds(played + 1, RUNS_AT_ONCE))?;
         played += RUNS_AT_ONCE;
     }
     Ok(())
 }
 
-fn simulate_runs(workspace: &Workspace, first_seed: u64, runs: u64) -> Result<()> {
-    let options = SimulateOptions {
-        first_seed: Some(first_seed),
-        runs: Some(runs),
-        ..SimulateOptions::default()
-    };
-    simulate::run(workspace, &options)
+fn seeds(first: u64, runs: u64) -> SimulateOptions {
+    SimulateOptions { first_seed: Some(first), runs: Some(runs), ..SimulateOptions::default() }
 }
 
 fn planted_bugs(workspace: &Workspace) -> Result<()> {
@@ -162,9 +175,8 @@ fn planted_bugs(workspace: &Workspace) -> Result<()> {
         expect_found_within: Some(PLANTED_WITHIN),
         ..SimulateOptions::default()
     };
-    simulate::run(workspace, &options)?;
-    let packages = ["dynamo-repair", "dynamo-register", "dynamo-protocol", "dynamo-simulator"];
-    simulate::test_with_planted_bugs(workspace, &packages)
+    Simulator::build_with_tests(workspace)?.run(&options)?;
+    must_succeed(&mut simulate::planted_bug_tests(workspace))
 }
 
 fn summary(ran: &[(&str, Duration, bool)], planned: usize) -> Vec<Vec<String>> {

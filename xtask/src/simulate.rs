@@ -4,12 +4,20 @@
 //! to prove that its checks find them, and in a target directory of its own, so that no other
 //! build ever holds them.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context, Result};
 
 use crate::workspace::{Workspace, must_succeed};
+
+/// The crates whose tests switch planted bugs on.
+const TESTED: [&str; 4] =
+    ["dynamo-repair", "dynamo-register", "dynamo-protocol", "dynamo-simulator"];
+
+/// Switches on the planted bugs and every `debug_assert!`. The profile's `debug-assertions` would also
+/// check each pointer inside the standard library, which is slow and finds nothing in safe code.
+const FLAGS: &str = r#"build.rustflags=["--cfg=planted_bugs","--cfg=debug_assertions","--allow=explicit_builtin_cfgs_in_flags"]"#;
 
 #[derive(Debug, clap::Args, Default)]
 pub(crate) struct SimulateOptions {
@@ -93,12 +101,28 @@ fn replayed(what: &str) -> Result<String> {
     }
 }
 
-/// Runs the tests of crates that switch planted bugs on, in a build that holds them. No other test
-/// runs beside them: a planted bug is on for the whole process.
-pub(crate) fn test_with_planted_bugs(workspace: &Workspace, packages: &[&str]) -> Result<()> {
+/// Cargo with the tests that switch planted bugs on. No other test runs beside them, because a planted
+/// bug is on for the whole process.
+pub(crate) fn planted_bug_tests(workspace: &Workspace) -> Command {
     let mut cargo = with_planted_bugs(workspace, "test");
-    cargo.args(packages.iter().flat_map(|package| ["--package", package]));
-    must_succeed(cargo.args(["--test", "it", "planted_bugs"]))
+    cargo.args(TESTED.iter().flat_map(|package| ["--package", package]));
+    cargo.args(["--test", "it", "planted_bugs"]);
+    cargo
+}
+
+/// The program that Cargo builds along with [`planted_bug_tests`]. Tests select more features, so
+/// [`run`] would compile the simulator a second time.
+pub(crate) struct Simulator(PathBuf);
+
+impl Simulator {
+    pub(crate) fn build_with_tests(workspace: &Workspace) -> Result<Self> {
+        must_succeed(planted_bug_tests(workspace).arg("--no-run"))?;
+        Ok(Self(workspace.target().join("simulation/simulation/simulate")))
+    }
+
+    pub(crate) fn run(&self, options: &SimulateOptions) -> Result<()> {
+        must_succeed(Command::new(&self.0).args(options.arguments()))
+    }
 }
 
 /// `cargo run` of the simulator, up to its own arguments.
@@ -115,7 +139,7 @@ pub(crate) fn with_planted_bugs(workspace: &Workspace, command: &str) -> Command
     cargo.env_remove("RUSTFLAGS").env_remove("CARGO_ENCODED_RUSTFLAGS");
     cargo.args([command, "--quiet", "--profile", "simulation", "--target-dir"]);
     cargo.arg(workspace.target().join("simulation"));
-    cargo.args(["--config", r#"build.rustflags=["--cfg","planted_bugs"]"#]);
+    cargo.args(["--config", FLAGS]);
     cargo
 }
 
