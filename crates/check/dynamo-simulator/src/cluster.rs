@@ -190,9 +190,9 @@ pub(crate) struct Host {
     /// Whether the shell knows that the disk was lost and the node has not recorded it yet.
     disk_lost: bool,
     /// After a lost disk: until when the node may not know the buckets' settings again.
-    hears_until: Instant,
+    settings_unknown_until: Instant,
     /// How often the node came up with another address.
-    moves: u32,
+    address_changes: u32,
     /// The members' addresses, as the state machine told the shell.
     addresses: BTreeMap<NodeId, String>,
     /// The newest format that the node's program knows.
@@ -262,7 +262,7 @@ pub struct Cluster {
     spares: Vec<MemberInfo>,
     /// How many nodes operators have taken out. Operators on two sides of a network split do not
     /// know of each other's changes, but together they must leave N members.
-    taken_out: u8,
+    departures: u8,
     /// The replica set of each epoch of each partition, as the nodes stored it.
     epochs: BTreeMap<(PartitionId, Epoch), ReplicaSet>,
     history: History,
@@ -334,7 +334,7 @@ impl Cluster {
 
     fn dispatch(&mut self, happening: Happening) {
         match happening {
-            Happening::Network(event) => self.network_happens(event),
+            Happening::Network(event) => self.handle_network_event(event),
             Happening::Turn { host, process } => {
                 if self.is_current(host, process) {
                     self.turn(host);
@@ -392,9 +392,9 @@ impl Cluster {
         host.machine.is_some() && host.process == process
     }
 
-    fn network_happens(&mut self, event: NetworkEvent) {
-        let news = self.network.handle(self.now, event, &mut self.markers);
-        for (host, event) in news {
+    fn handle_network_event(&mut self, event: NetworkEvent) {
+        let events = self.network.handle(self.now, event, &mut self.markers);
+        for (host, event) in events {
             self.deliver(host, event);
         }
     }

@@ -215,7 +215,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_batch_that_misses_a_path_is_told() {
+    fn a_path_that_a_batch_misses_is_reported() {
         let mut markers = Markers::default();
         assert!(markers.too_rare(10).all(|(_, _, least)| least >= 10));
         assert!(markers.too_rare(1000).any(|(marker, ..)| marker == Marker::Crashed));

@@ -296,10 +296,10 @@ impl Network {
         if doubled {
             markers.hit(Marker::MessageDoubled);
             let delay = self.draw_delay();
-            self.travel(now, (from, to), delay, frame.clone(), queue);
+            self.schedule_arrival(now, (from, to), delay, frame.clone(), queue);
         }
         let delay = self.draw_delay();
-        self.travel(now, (from, to), delay, frame, queue);
+        self.schedule_arrival(now, (from, to), delay, frame, queue);
         doubled
     }
 
@@ -336,7 +336,7 @@ impl Network {
         delay
     }
 
-    fn travel(
+    fn schedule_arrival(
         &mut self,
         now: Instant,
         (from, to): (HostIndex, HostIndex),
@@ -377,16 +377,16 @@ impl Network {
     /// the other ends notice; the node itself knows.
     pub fn raise(&mut self, host: HostIndex, format: Format) -> Vec<(HostIndex, Event)> {
         self.formats[host.index()].in_use = format;
-        let mut news = Vec::new();
+        let mut events = Vec::new();
         for peer in self.peers(host) {
             if self.agreed(host, peer) < format && self.link(host, peer).open {
                 self.link(host, peer).close();
                 if self.link(peer, host).open {
-                    news.extend(self.close(peer, host));
+                    events.extend(self.close(peer, host));
                 }
             }
         }
-        news
+        events
     }
 
     /// A process started (`true`) or ended.
@@ -401,7 +401,7 @@ impl Network {
         self.paused[host.index()] = false;
         for peer in self.peers(host) {
             self.link(host, peer).close();
-            self.review(now, host, peer, queue);
+            self.update_reachability(now, host, peer, queue);
         }
     }
 
@@ -415,7 +415,7 @@ impl Network {
     ) {
         self.paused[host.index()] = paused;
         for peer in self.peers(host) {
-            self.review(now, host, peer, queue);
+            self.update_reachability(now, host, peer, queue);
         }
     }
 
@@ -428,7 +428,7 @@ impl Network {
         queue: &mut EventQueue<Happening>,
     ) {
         self.link(from, to).cut = cut;
-        self.review(now, from, to, queue);
+        self.update_reachability(now, from, to, queue);
     }
 
     /// Makes a link hold back all further messages.
@@ -451,7 +451,7 @@ impl Network {
         }
         let delay = self.knobs.delay_min;
         for frame in stuck {
-            self.travel(now, (from, to), delay, frame, queue);
+            self.schedule_arrival(now, (from, to), delay, frame, queue);
         }
     }
 
@@ -466,14 +466,14 @@ impl Network {
         for from in (0..self.count()).map(HostIndex) {
             for to in self.peers(from) {
                 self.link(from, to).cut = false;
-                self.review(now, from, to, queue);
+                self.update_reachability(now, from, to, queue);
                 self.unclog(now, (from, to), queue);
             }
         }
     }
 
     /// Reacts to a change of whether two nodes reach each other.
-    fn review(
+    fn update_reachability(
         &mut self,
         now: Instant,
         a: HostIndex,
@@ -504,7 +504,7 @@ impl Network {
             for (from, to) in [(a, b), (b, a)] {
                 for frame in core::mem::take(&mut self.link(from, to).held) {
                     let delay = self.draw_delay();
-                    self.travel(now, (from, to), delay, frame, queue);
+                    self.schedule_arrival(now, (from, to), delay, frame, queue);
                 }
             }
         } else {
@@ -556,10 +556,10 @@ impl Network {
                     markers.hit(Marker::ProgramRefused);
                     return Vec::new();
                 }
-                let mut news = Vec::new();
+                let mut events = Vec::new();
                 for (one, other) in [(host, peer), (peer, host)] {
                     if self.link(one, other).open {
-                        news.extend(self.close(one, other));
+                        events.extend(self.close(one, other));
                     }
                 }
                 let pair = self.pair(host, peer);
@@ -570,9 +570,10 @@ impl Network {
                     link.open = true;
                     link.last_arrival = [now; 4];
                     link.written_at = [now; 4];
-                    news.push((one, Event::Connected { node: self.nodes[other.index()], format }));
+                    events
+                        .push((one, Event::Connected { node: self.nodes[other.index()], format }));
                 }
-                news
+                events
             }
         }
     }

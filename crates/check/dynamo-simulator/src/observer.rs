@@ -125,7 +125,7 @@ impl Observer {
         self.hints.insert((host, row), writes.filter(|_| acknowledging).collect());
     }
 
-    fn hints_are(&mut self, host: HostIndex, disk: &Disk) {
+    fn reload_hints(&mut self, host: HostIndex, disk: &Disk) {
         self.hints.retain(|(of, _), _| *of != host);
         for (row, value) in disk.rows(Column::Hints) {
             if let Some((acknowledging, stored)) = value.and_then(rows::decode_hint) {
@@ -143,7 +143,7 @@ impl Observer {
     /// differ from those observed last.
     pub fn disk_may_differ(&mut self, host: HostIndex, disk: &Disk) {
         self.tombstones.retain(|(of, _), _| *of != host);
-        self.hints_are(host, disk);
+        self.reload_hints(host, disk);
         for (row, value) in disk.rows(Column::Objects) {
             if let Some(stored) = value.and_then(|value| StoredRecord::decode(value).ok()) {
                 self.holds(host, row.clone(), &stored.record);

@@ -219,20 +219,21 @@ impl SeedOptions {
             };
             FaultClass::ALL.into_iter().filter(|class| random.chance(odds(class))).collect()
         };
-        let elastic = faults.contains(&FaultClass::OperatorsChangeMembers);
+        let has_spares = faults.contains(&FaultClass::OperatorsChangeMembers);
         // More members make each step slower, and show little that five do not.
-        let nodes = if elastic { nodes.min(FOUNDERS_MAX) } else { nodes };
-        let spares = if elastic { u8::try_from(random.between(1, 2)).expect("small") } else { 0 };
+        let nodes = if has_spares { nodes.min(FOUNDERS_MAX) } else { nodes };
+        let spares =
+            if has_spares { u8::try_from(random.between(1, 2)).expect("small") } else { 0 };
         let (programs, return_window) = draw_programs(seed);
         let large = LargeValues::of_seed(seed);
         // After leaves, the wrong clock could be one of only two.
-        let expiry = if elastic { None } else { draw_expiry(seed, nodes) };
+        let expiry = if has_spares { None } else { draw_expiry(seed, nodes) };
         let mut options = Self {
             seed,
             duration,
             nodes: nodes + spares,
             founders: nodes,
-            zones: if elastic { None } else { draw_zones(seed, replication, nodes) },
+            zones: if has_spares { None } else { draw_zones(seed, replication, nodes) },
             replication,
             partitions: PartitionCount::new(partitions).expect("powers of two"),
             timing: Timing { return_window, ..draw_timing(&mut random) },
@@ -411,7 +412,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_seed_always_decides_the_same() {
+    fn a_seed_always_draws_the_same_options() {
         let draw = |seed| SeedOptions::of_seed(seed, Duration::from_secs(1)).to_string();
         assert_eq!(draw(4), draw(4));
         assert_ne!(draw(4), draw(5));

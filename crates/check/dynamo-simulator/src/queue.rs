@@ -11,7 +11,7 @@ use dynamo_types::Instant;
 /// The heap moves only small entries. Events are large and stay in their slots until they are due.
 #[derive(Debug)]
 pub struct EventQueue<E> {
-    heap: BinaryHeap<Reverse<Place>>,
+    heap: BinaryHeap<Reverse<Entry>>,
     slots: Vec<Option<E>>,
     free: Vec<usize>,
     scheduled: u64,
@@ -20,7 +20,7 @@ pub struct EventQueue<E> {
 /// When an event is due, and the slot where it waits. No two entries have the same sequence number,
 /// so the slot never decides the order.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct Place {
+struct Entry {
     at: Instant,
     sequence: u64,
     slot: usize,
@@ -42,18 +42,18 @@ impl<E> EventQueue<E> {
             self.slots.len() - 1
         });
         self.slots[slot] = Some(event);
-        self.heap.push(Reverse(Place { at, sequence, slot }));
+        self.heap.push(Reverse(Entry { at, sequence, slot }));
     }
 
     /// When the next event is due.
     #[must_use]
     pub fn next_at(&self) -> Option<Instant> {
-        self.heap.peek().map(|Reverse(place)| place.at)
+        self.heap.peek().map(|Reverse(entry)| entry.at)
     }
 
     /// Takes the next event out of the queue.
     pub fn pop(&mut self) -> Option<(Instant, E)> {
-        let Reverse(Place { at, slot, .. }) = self.heap.pop()?;
+        let Reverse(Entry { at, slot, .. }) = self.heap.pop()?;
         self.free.push(slot);
         let event = self.slots[slot].take().expect("a place in the heap owns its slot");
         Some((at, event))

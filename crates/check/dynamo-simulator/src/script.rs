@@ -262,10 +262,10 @@ impl Script {
     ///
     /// # Panics
     /// If the node does not accept the settings.
-    pub fn expire_after(&mut self, life: Duration) {
+    pub fn expire_after(&mut self, time_to_live: Duration) {
         let n = self.cluster.config.layout.replication();
         let settings = BucketSettings::of_profile(Profile::BusinessLogic, n);
-        self.set_bucket(BucketSettings { expiry: Some(life), ..settings });
+        self.set_bucket(BucketSettings { expiry: Some(time_to_live), ..settings });
     }
 
     /// Moves a node's wall clock ahead, or back if the number is negative.
@@ -298,10 +298,10 @@ impl Script {
         &mut self,
         within: Duration,
         step: Duration,
-        is_so: impl Fn(&Self) -> bool,
+        condition: impl Fn(&Self) -> bool,
     ) -> bool {
         let until = self.cluster.now() + within;
-        while !is_so(self) {
+        while !condition(self) {
             if self.cluster.now() >= until {
                 return false;
             }
@@ -575,7 +575,7 @@ impl Script {
     /// If the node does not answer.
     pub fn force(&mut self, at: HostIndex, given_up: &[HostIndex]) -> Reply {
         self.cancelled = false;
-        let given_up = given_up.iter().map(|host| called(*host)).collect();
+        let given_up = given_up.iter().map(|host| node_name(*host)).collect();
         self.operate(at, Request::ForceMoves { given_up, commit: true })
     }
 
@@ -736,14 +736,14 @@ impl Script {
             let status = self.known_status(first, host);
             // Joining and leaving nodes finish by themselves, unless their transfers were
             // cancelled.
-            let climbs = !self.cancelled && hosts.contains(&host);
-            let is_on_its_way = match status {
-                Some(MemberStatus::Joining) => holds(host) && climbs,
-                Some(MemberStatus::Leaving) => !holds(host) && climbs,
+            let can_finish = !self.cancelled && hosts.contains(&host);
+            let is_unfinished = match status {
+                Some(MemberStatus::Joining) => holds(host) && can_finish,
+                Some(MemberStatus::Leaving) => !holds(host) && can_finish,
                 Some(MemberStatus::Removed) => holds(host),
                 Some(MemberStatus::Active) | None => false,
             };
-            if is_on_its_way {
+            if is_unfinished {
                 return Some(format!("{host} is {status:?}, and holds something: {}", holds(host)));
             }
         }
@@ -754,28 +754,28 @@ impl Script {
 /// The change that admits a joining node.
 #[must_use]
 pub fn join(host: HostIndex) -> ClusterChange {
-    ClusterChange::Join { node: called(host) }
+    ClusterChange::Join { node: node_name(host) }
 }
 
 /// The change that makes a node hand over its data and leave.
 #[must_use]
 pub fn leave(host: HostIndex) -> ClusterChange {
-    ClusterChange::Leave { node: called(host) }
+    ClusterChange::Leave { node: node_name(host) }
 }
 
 /// The change that removes a node that is gone for good.
 #[must_use]
 pub fn remove(host: HostIndex) -> ClusterChange {
-    ClusterChange::Remove { node: called(host) }
+    ClusterChange::Remove { node: node_name(host) }
 }
 
 /// The change of a node's weight.
 #[must_use]
 pub fn reweight(host: HostIndex, weight: u32) -> ClusterChange {
-    ClusterChange::Reweight { node: called(host), weight }
+    ClusterChange::Reweight { node: node_name(host), weight }
 }
 
-fn called(host: HostIndex) -> String {
+fn node_name(host: HostIndex) -> String {
     format!("n{}", host.0)
 }
 

@@ -74,7 +74,7 @@ impl Cluster {
         for read in &mut self.history.reads[reads_before..] {
             read.after_convergence = true;
         }
-        self.look_at_disks();
+        self.inspect_disks();
         self.write_everywhere();
     }
 
@@ -102,27 +102,27 @@ impl Cluster {
             self.evidence.quiet.writes_in_last_round = written;
             if written > 0 {
                 self.markers.hit(Marker::RepairedAfterHealing);
-            } else if self.unhealed().is_none() {
+            } else if self.unfinished_healing().is_none() {
                 self.evidence.quiet.reached = true;
                 break;
             }
         }
-        if let Some(why) = self.unhealed() {
+        if let Some(why) = self.unfinished_healing() {
             self.evidence.strays.push(why);
         }
     }
 
     /// Why the nodes cannot be at rest yet; none if they can.
-    fn unhealed(&self) -> Option<String> {
+    fn unfinished_healing(&self) -> Option<String> {
         for host in self.host_indices() {
             let state = &self.hosts[host.index()];
             let Some(machine) = &state.machine else { return Some(format!("{host} does not run")) };
             if machine.unsettled_partitions() > 0 {
-                let told = |host: HostIndex| {
+                let transfers_of = |host: HostIndex| {
                     let machine = self.hosts[host.index()].machine.as_ref();
                     machine.map(|machine| format!("\n    {host}: {}", machine.moves_told()))
                 };
-                let why: String = self.host_indices().filter_map(told).collect();
+                let why: String = self.host_indices().filter_map(transfers_of).collect();
                 let count = machine.unsettled_partitions();
                 return Some(format!("{host} knows of {count} partitions on their way:{why}"));
             }
@@ -151,7 +151,7 @@ impl Cluster {
             if let Some(row) = vanished.find(|row| is_replica(row) && elsewhere(row)) {
                 return Some(format!("{host} does not miss {row:?}"));
             }
-            if let Some(why) = self.needless_row(host) {
+            if let Some(why) = self.uncollected_row(host) {
                 return Some(why);
             }
         }
@@ -160,7 +160,7 @@ impl Cluster {
 
     /// Describes a row of a node that nothing needs any more: a record of which no client can see
     /// anything, or a journal row after its retry window.
-    fn needless_row(&self, host: HostIndex) -> Option<String> {
+    fn uncollected_row(&self, host: HostIndex) -> Option<String> {
         let disk = &self.hosts[host.index()].disk;
         let expired_by = WallClock::default().at(self.now - CLOCK_SKEW_MAX);
         let nothing_was_lost = self.options.theme == Some(Theme::NetworkOnly);
@@ -173,7 +173,7 @@ impl Cluster {
             let is_hidden =
                 record.siblings().iter().all(|s| s.is_tombstone() || s.is_expired(expired_by))
                     || newest_wins && record.newest().is_some_and(Sibling::is_tombstone);
-            let is_known = self.all_have(row, record.context());
+            let is_known = self.all_have_incorporated(row, record.context());
             if is_hidden && is_known {
                 return Some(format!("{host} still holds what was deleted or expired: {row:?}"));
             }
@@ -190,7 +190,7 @@ impl Cluster {
     /// Whether all replicas of a row's key have incorporated all of these dots. A crash between two
     /// effects can leave a dot without a version. A record whose context covers such a dot is never
     /// garbage-collected.
-    fn all_have(&self, row: &bytes::Bytes, dots: &DotSet) -> bool {
+    fn all_have_incorporated(&self, row: &bytes::Bytes, dots: &DotSet) -> bool {
         let Some(key) = self.key_of_row.get(row).copied() else { return false };
         let partition = self.keys[usize::from(key.0)].2;
         self.history.key(key).replicas.iter().all(|host| {
@@ -278,7 +278,7 @@ impl Cluster {
         }
     }
 
-    fn look_at_disks(&mut self) {
+    fn inspect_disks(&mut self) {
         for host in self.host_indices() {
             self.compare_counts(host);
             let rows: Vec<(bytes::Bytes, Option<bytes::Bytes>)> = self.hosts[host.index()]
@@ -312,20 +312,21 @@ impl Cluster {
     fn compare_counts(&mut self, host: HostIndex) {
         let state = &self.hosts[host.index()];
         let Some(machine) = &state.machine else { return };
-        let mut there: BTreeMap<PartitionId, (u64, u64)> = BTreeMap::new();
+        let mut on_disk: BTreeMap<PartitionId, (u64, u64)> = BTreeMap::new();
         for (row, value) in state.disk.rows(Column::Objects) {
             let stored = value.and_then(|value| StoredRecord::decode(value).ok());
             if let (Some(key), Some(stored)) = (self.key_of_row.get(row), stored) {
-                let (records, bytes) = there.entry(self.keys[usize::from(key.0)].2).or_default();
+                let (records, bytes) = on_disk.entry(self.keys[usize::from(key.0)].2).or_default();
                 *records += 1;
                 *bytes += (row.len() + stored.record.encoded_len()) as u64;
             }
         }
         for partition in self.options.partitions.partitions() {
-            let there = there.get(&partition).copied().unwrap_or_default();
+            let on_disk = on_disk.get(&partition).copied().unwrap_or_default();
             let counted = machine.counted(partition);
-            if counted != there {
-                let what = format!("{host} counts {counted:?} in {partition}: there are {there:?}");
+            if counted != on_disk {
+                let what =
+                    format!("{host} counts {counted:?} in {partition}: there are {on_disk:?}");
                 self.evidence.strays.push(what);
             }
         }
@@ -349,11 +350,13 @@ impl Cluster {
                 self.markers.hit(Marker::MintedTwice);
             }
         }
-        let moved = self.epochs.keys().filter(|(_, epoch)| *epoch != dynamo_register::Epoch::FIRST);
-        let moved: BTreeSet<_> = moved.map(|(id, _)| *id).collect();
+        let transferred =
+            self.epochs.keys().filter(|(_, epoch)| *epoch != dynamo_register::Epoch::FIRST);
+        let transferred: BTreeSet<_> = transferred.map(|(id, _)| *id).collect();
         let keys = self.history.key_indices();
-        let has_moved = |key: &KeyIndex| moved.contains(&self.keys[usize::from(key.0)].2);
-        self.evidence.moved_keys = keys.filter(has_moved).collect();
+        let was_transferred =
+            |key: &KeyIndex| transferred.contains(&self.keys[usize::from(key.0)].2);
+        self.evidence.moved_keys = keys.filter(was_transferred).collect();
         self.evidence.minted = observer.minted;
         self.evidence.stored = observer.stored;
         self.evidence.asked = observer.asked;

@@ -15,11 +15,11 @@ use super::{Answer, Attempt, Cluster, Happening};
 use crate::markers::Marker;
 
 /// How long transfers may take after healing.
-const MOVES_WITHIN: Duration = Duration::from_secs(120);
+const TRANSFERS_WITHIN: Duration = Duration::from_secs(120);
 /// After this time without progress, nodes let an operator force a partition.
 const STUCK_AFTER: Duration = Duration::from_secs(30);
 /// How often to check whether the transfers are done.
-const LOOK_EVERY: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 impl Cluster {
     /// What a node announces about itself if it is not a member at genesis; none for the others.
@@ -45,13 +45,13 @@ impl Cluster {
     pub(super) fn operator_changes_members(&mut self, host: HostIndex) {
         if self.fault_random.chance(120) {
             self.markers.hit(Marker::MovesCancelled);
-            self.request_of_operator(host, Request::CancelMoves);
+            self.send_operator_request(host, Request::CancelMoves);
             return;
         }
         let Some(change) = self.draw_change(host) else { return };
         let changes = Vec::from([change]);
         let attempt =
-            self.request_of_operator(host, Request::PlanChange { changes: changes.clone() });
+            self.send_operator_request(host, Request::PlanChange { changes: changes.clone() });
         let (low, high) = (Duration::from_millis(10), Duration::from_millis(1_000));
         let thinks = self.fault_random.duration_by_magnitude(low, high);
         self.schedule(thinks, Happening::OperatorCommits { attempt, host, changes });
@@ -66,17 +66,17 @@ impl Cluster {
     ) {
         if let Some(Answer::Reply(Reply::Plan(view))) = self.audit_answers.remove(&attempt) {
             self.markers.hit(Marker::ChangeCommitted);
-            let takes_out = |change: &ClusterChange| {
+            let is_departure = |change: &ClusterChange| {
                 matches!(change, ClusterChange::Leave { .. } | ClusterChange::Remove { .. })
             };
-            self.taken_out += u8::from(changes.iter().any(takes_out));
+            self.departures += u8::from(changes.iter().any(is_departure));
             self.trace.line(self.now, || format!("OPERATOR commits {changes:?} at {host}"));
-            self.request_of_operator(host, Request::CommitChange { changes, plan: view.plan });
+            self.send_operator_request(host, Request::CommitChange { changes, plan: view.plan });
         }
     }
 
     /// Sends an operator's request to a node. No client gets the answer.
-    pub(super) fn request_of_operator(&mut self, host: HostIndex, request: Request) -> u64 {
+    pub(super) fn send_operator_request(&mut self, host: HostIndex, request: Request) -> u64 {
         self.attempt_counter += 1;
         let attempt = self.attempt_counter;
         self.attempts.insert(attempt, Attempt { client: None, host, process: None });
@@ -97,7 +97,7 @@ impl Cluster {
             return None;
         }
         let n = self.options.replication.get();
-        let may_shrink = self.taken_out + n < self.options.founders;
+        let may_shrink = self.departures + n < self.options.founders;
         let random = &mut self.fault_random;
         let any = random.pick(&active).clone();
         Some(match random.below(100) {
@@ -119,10 +119,12 @@ impl Cluster {
 
     /// Observes a partition configuration that a node stores: each epoch of a partition must have
     /// exactly one replica set.
-    pub(super) fn observe_register(&mut self, key: &Bytes, value: &Bytes) {
+    pub(super) fn observe_configuration(&mut self, key: &Bytes, value: &Bytes) {
         let Some(partition) = rows::parse_register_key(key) else { return };
         let Ok(state) = AcceptorState::decode(value) else {
-            return self.odd(format!("the register of {partition} is stored and does not decode"));
+            return self.report_anomaly(format!(
+                "the register of {partition} is stored and does not decode"
+            ));
         };
         let register = state.register;
         self.observe_set(partition, register.epoch, register.current);
@@ -147,29 +149,29 @@ impl Cluster {
             Some(known) => {
                 let what =
                     format!("epoch {epoch:?} of {partition} has two sets: {known:?}, {set:?}");
-                self.odd(what);
+                self.report_anomaly(what);
             }
         }
     }
 
     /// Waits until every partition is where operators want it, and records each key's replicas from
     /// then on.
-    pub(super) fn await_moves(&mut self) {
+    pub(super) fn await_transfers(&mut self) {
         if self.evidence.lost_disks.len() > 1 {
             self.force_after_lost_disks();
         }
-        self.await_rest(MOVES_WITHIN);
+        self.await_rest(TRANSFERS_WITHIN);
         // A cancel leaves every partition where it is, so an operator has to plan the rest again.
-        if self.moves_are_under_way() {
-            self.plan_anew();
-            self.await_rest(MOVES_WITHIN);
+        if self.transfers_are_under_way() {
+            self.plan_again();
+            self.await_rest(TRANSFERS_WITHIN);
         }
         // Some transfers need force: operators on two sides of a split may together have removed a
         // majority, or a lost disk may have held the only memory of a decision.
         for host in self.serving_hosts() {
-            if self.moves_are_under_way() {
+            if self.transfers_are_under_way() {
                 self.force(host);
-                self.await_rest(MOVES_WITHIN);
+                self.await_rest(TRANSFERS_WITHIN);
             }
         }
         let sets: Vec<Vec<HostIndex>> = self
@@ -198,8 +200,8 @@ impl Cluster {
 
     fn await_rest(&mut self, within: Duration) {
         let until = self.now + within;
-        while self.moves_are_under_way() && self.now < until {
-            self.advance_to(self.now + LOOK_EVERY);
+        while self.transfers_are_under_way() && self.now < until {
+            self.advance_to(self.now + POLL_INTERVAL);
         }
     }
 
@@ -215,7 +217,7 @@ impl Cluster {
 
     /// Commits an empty change at a node that serves, so that the cluster transfers what is still
     /// misplaced.
-    fn plan_anew(&mut self) {
+    fn plan_again(&mut self) {
         let Some(host) = self.serving_hosts().first().copied() else { return };
         let changes = Vec::new();
         let plan = self.ask_one(host, Request::PlanChange { changes: changes.clone() });
@@ -226,7 +228,7 @@ impl Cluster {
         }
     }
 
-    fn moves_are_under_way(&self) -> bool {
+    fn transfers_are_under_way(&self) -> bool {
         self.hosts.iter().any(|host| {
             host.machine.as_ref().is_none_or(|machine| {
                 let is_out = |node| {

@@ -18,9 +18,9 @@ use crate::workload::{Goal, Intent, Known, Operation, Standing, Then, draw_inten
 
 /// Keys with this index modulo 4 also see deletes without context. The checks cannot judge those
 /// keys as strictly.
-const UNSEEN_DELETES_REST: u16 = 3;
+const UNSEEN_DELETES_REMAINDER: u16 = 3;
 /// Keys with this index modulo 4 also see writes with any w, and are never damaged.
-const ANY_QUORUM_REST: u16 = 1;
+const ANY_QUORUM_REMAINDER: u16 = 1;
 /// More than a value needs besides its padding.
 const PROVENANCE_BYTES_MAX: usize = 64 << 10;
 
@@ -39,7 +39,7 @@ impl Cluster {
     }
 
     pub(super) fn uses_any_quorum(key: KeyIndex) -> bool {
-        key.0 % 4 == ANY_QUORUM_REST
+        key.0 % 4 == ANY_QUORUM_REMAINDER
     }
 
     pub(super) fn client_wakes(&mut self, client: usize) {
@@ -74,7 +74,7 @@ impl Cluster {
         let known = match intent {
             Intent::Read(then) => return self.begin_read(client, key, then),
             Intent::List => return self.begin_list(client, key),
-            Intent::UnseenDelete if key.0 % 4 == UNSEEN_DELETES_REST => {
+            Intent::UnseenDelete if key.0 % 4 == UNSEEN_DELETES_REMAINDER => {
                 self.markers.hit(Marker::UnseenDelete);
                 return self.begin_write(client, key, WriteKind::DeleteUnseen, Vec::new());
             }
@@ -199,7 +199,9 @@ impl Cluster {
         for text in contexts {
             match ClientContext::open(text, &self.context_key, self.cluster_id, name) {
                 Ok(context) => self.contexts.entry(id).or_default().union_with(&context.dots),
-                Err(error) => self.odd(format!("a context of {id} does not open: {error}")),
+                Err(error) => {
+                    self.report_anomaly(format!("a context of {id} does not open: {error}"))
+                }
             }
         }
     }
@@ -376,7 +378,7 @@ impl Cluster {
                 self.markers.hit(Marker::TooManySiblings);
             }
             Failure::Invalid { reason, detail } => {
-                self.odd(format!("{host} refuses a good request: {reason:?}, {detail}"));
+                self.report_anomaly(format!("{host} refuses a good request: {reason:?}, {detail}"));
             }
             Failure::StorageFull | Failure::StorageFailed => {}
         }
@@ -409,7 +411,7 @@ impl Cluster {
             }
             Goal::Read { .. } | Goal::List => self.operations.failed += 1,
         }
-        self.rest(client);
+        self.schedule_next_operation(client);
     }
 
     fn conclude(&mut self, id: WriteId, outcome: Outcome) {
@@ -430,7 +432,7 @@ impl Cluster {
         write.ended = Some(now);
     }
 
-    fn rest(&mut self, client: usize) {
+    fn schedule_next_operation(&mut self, client: usize) {
         let most = self.options.workload.think_max;
         let think = self.clients[client].random.duration(Duration::from_micros(100), most);
         // Clients sometimes hurry, so that their operations overlap.
@@ -446,7 +448,7 @@ impl Cluster {
                 let known =
                     self.note_read((client, host), key, (r, strict, operation.began), object);
                 match then {
-                    Then::Nothing => self.rest(client),
+                    Then::Nothing => self.schedule_next_operation(client),
                     Then::Put => self.begin_write(client, key, WriteKind::Value, vec![known]),
                     Then::Delete => self.begin_write(client, key, WriteKind::Delete, vec![known]),
                 }
@@ -456,7 +458,9 @@ impl Cluster {
                 let write = self.history.write(id);
                 if receipt.copies < write.w {
                     let w = write.w;
-                    self.odd(format!("{host} acknowledges {id} with {receipt:?} and not w={w}"));
+                    self.report_anomaly(format!(
+                        "{host} acknowledges {id} with {receipt:?} and not w={w}"
+                    ));
                 }
                 let write = self.history.write(id);
                 let (key, mut parents) = (write.key, write.parents.clone());
@@ -466,11 +470,13 @@ impl Cluster {
                     Ok(opened) => {
                         self.evidence.acknowledged_hlc.insert(id, opened.hlc_max);
                     }
-                    Err(error) => self.odd(format!("{host} sends a bad context: {error}")),
+                    Err(error) => {
+                        self.report_anomaly(format!("{host} sends a bad context: {error}"))
+                    }
                 }
                 let memory = self.clients[client].memory.entry(key).or_default();
                 memory.put = Some(Known { context, parents });
-                self.rest(client);
+                self.schedule_next_operation(client);
             }
             (Goal::List, Reply::Page(page)) => {
                 self.operations.ok += 1;
@@ -480,13 +486,13 @@ impl Cluster {
                     .iter()
                     .find(|key| !self.keys.iter().any(|(name, ..)| name.key == **key));
                 if let Some(key) = unknown {
-                    self.odd(format!("{host} lists {key}, which nobody wrote"));
+                    self.report_anomaly(format!("{host} lists {key}, which nobody wrote"));
                 }
-                self.rest(client);
+                self.schedule_next_operation(client);
             }
             (goal, reply) => {
-                self.odd(format!("{host} answers {goal:?} with {reply:?}"));
-                self.rest(client);
+                self.report_anomaly(format!("{host} answers {goal:?} with {reply:?}"));
+                self.schedule_next_operation(client);
             }
         }
     }
@@ -520,7 +526,7 @@ impl Cluster {
             r,
             // A node that does not know the bucket's settings yet shows all siblings, so its reads
             // prove nothing.
-            strict: strict && invoked >= self.hosts[host.index()].hears_until,
+            strict: strict && invoked >= self.hosts[host.index()].settings_unknown_until,
             invoked,
             ended: self.now,
             values,

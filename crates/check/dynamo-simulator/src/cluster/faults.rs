@@ -73,13 +73,13 @@ impl Cluster {
 
     /// Draws how long a fault lasts: mostly briefly, so that clients make progress, and sometimes
     /// longer than any timeout of the nodes.
-    fn draw_spell(&mut self) -> Duration {
+    fn draw_fault_duration(&mut self) -> Duration {
         let (low, high) = (Duration::from_millis(20), Duration::from_millis(6_000));
         self.fault_random.duration_by_magnitude(low, high)
     }
 
-    fn end_after(&mut self, spell: Duration, end: FaultEnd) {
-        self.schedule(spell, Happening::FaultEnds(end));
+    fn end_after(&mut self, duration: Duration, end: FaultEnd) {
+        self.schedule(duration, Happening::FaultEnds(end));
     }
 
     fn strike(&mut self, class: FaultClass) {
@@ -119,28 +119,28 @@ impl Cluster {
             }
             FaultClass::CutLinks => {
                 self.markers.hit(Marker::LinksCut);
-                let spell = self.draw_spell();
+                let duration = self.draw_fault_duration();
                 for other in self.host_indices().filter(|other| *other != host) {
                     if self.fault_random.chance(500) {
-                        self.cut(host, other, spell);
-                        self.cut(other, host, spell);
+                        self.cut(host, other, duration);
+                        self.cut(other, host, duration);
                     }
                 }
             }
             FaultClass::CutOneWay => {
                 self.markers.hit(Marker::LinkCutOneWay);
                 let other = self.draw_host();
-                let spell = self.draw_spell();
+                let duration = self.draw_fault_duration();
                 if other != host {
-                    self.cut(host, other, spell);
+                    self.cut(host, other, duration);
                 }
             }
             FaultClass::Isolate => {
                 self.markers.hit(Marker::LinksCut);
-                let spell = self.draw_spell();
+                let duration = self.draw_fault_duration();
                 for other in self.host_indices().filter(|other| *other != host) {
-                    self.cut(host, other, spell);
-                    self.cut(other, host, spell);
+                    self.cut(host, other, duration);
+                    self.cut(other, host, duration);
                 }
             }
             FaultClass::SplitGroups => self.split_groups(host),
@@ -149,29 +149,29 @@ impl Cluster {
                 self.markers.hit(Marker::DiskSlow);
                 let times = self.fault_random.magnitude(4, 500);
                 self.host(host).disk.slowness = u32::try_from(times).expect("small");
-                let spell = self.draw_spell();
-                self.end_after(spell, FaultEnd::DiskFast(host));
+                let duration = self.draw_fault_duration();
+                self.end_after(duration, FaultEnd::DiskFast(host));
             }
             FaultClass::FullDisk => {
                 self.markers.hit(Marker::DiskFull);
                 self.host(host).disk.full = true;
-                let spell = self.draw_spell();
-                self.end_after(spell, FaultEnd::DiskRoomy(host));
+                let duration = self.draw_fault_duration();
+                self.end_after(duration, FaultEnd::DiskRoomy(host));
             }
             FaultClass::FailingReads => {
                 self.markers.hit(Marker::ReadsFailed);
                 let odds = self.fault_random.magnitude(20, 1_000);
                 self.host(host).disk.read_failures_per_mille =
                     u32::try_from(odds).expect("at most a thousand");
-                let spell = self.draw_spell();
-                self.end_after(spell, FaultEnd::ReadsFine(host));
+                let duration = self.draw_fault_duration();
+                self.end_after(duration, FaultEnd::ReadsFine(host));
             }
             FaultClass::FailedSync => {
                 self.markers.hit(Marker::SyncFailed);
                 self.host(host).disk.fail_next_sync = true;
                 // An operator notices eventually and restarts the node.
-                let spell = self.draw_spell();
-                self.end_after(spell, FaultEnd::Restart(host));
+                let duration = self.draw_fault_duration();
+                self.end_after(duration, FaultEnd::Restart(host));
             }
             FaultClass::DamagedRow => self.damage(host),
             FaultClass::OperatorSetsBucket => self.operator_sets_bucket(host),
@@ -195,11 +195,11 @@ impl Cluster {
         }
         self.markers.hit(Marker::GroupsSplit);
         self.trace.line(self.now, || format!("{one:?} and {two:?} meet at {bridge} alone"));
-        let spell = self.draw_spell();
+        let duration = self.draw_fault_duration();
         for a in &one {
             for b in &two {
-                self.cut(*a, *b, spell);
-                self.cut(*b, *a, spell);
+                self.cut(*a, *b, duration);
+                self.cut(*b, *a, duration);
             }
         }
     }
@@ -207,21 +207,21 @@ impl Cluster {
     /// Holds messages back on some of a node's links, in one direction or both. Connections stand
     /// and datagrams pass, so nothing indicates a fault.
     fn clog_links(&mut self, host: HostIndex) {
-        let spell = self.draw_spell();
+        let duration = self.draw_fault_duration();
         for other in self.host_indices().filter(|other| *other != host) {
             for (from, to) in [(host, other), (other, host)] {
                 if self.fault_random.chance(400) {
                     self.markers.hit(Marker::LinkClogged);
                     self.network.clog((from, to));
-                    self.end_after(spell, FaultEnd::Unclog(from, to));
+                    self.end_after(duration, FaultEnd::Unclog(from, to));
                 }
             }
         }
     }
 
-    fn cut(&mut self, from: HostIndex, to: HostIndex, spell: Duration) {
+    fn cut(&mut self, from: HostIndex, to: HostIndex, duration: Duration) {
         self.network.set_cut(self.now, (from, to), true, &mut self.queue);
-        self.end_after(spell, FaultEnd::Mend(from, to));
+        self.end_after(duration, FaultEnd::Mend(from, to));
     }
 
     fn pause(&mut self, host: HostIndex) {
@@ -232,8 +232,8 @@ impl Cluster {
         state.paused = true;
         self.markers.hit(Marker::Paused);
         self.network.set_paused(self.now, host, true, &mut self.queue);
-        let spell = self.draw_spell();
-        self.end_after(spell, FaultEnd::Resume(host));
+        let duration = self.draw_fault_duration();
+        self.end_after(duration, FaultEnd::Resume(host));
     }
 
     pub(super) fn fault_ends(&mut self, end: FaultEnd) {
@@ -332,7 +332,7 @@ impl Cluster {
         let meta = state.disk.rows(Column::Meta);
         let meta = meta.map(|(key, value)| (key.clone(), value.cloned())).collect();
         if state.disk_lost {
-            state.hears_until = now + HEARS_WITHIN;
+            state.settings_unknown_until = now + LEARNS_SETTINGS_WITHIN;
         }
         let mut recovered = Recovered { meta, incomplete: state.disk_lost, ..Recovered::default() };
         for (key, value) in state.disk.rows(Column::Hints) {
@@ -346,7 +346,7 @@ impl Cluster {
                 state.machine = Some(machine);
             }
             Err(error) => {
-                self.odd(format!("{host} does not start: {error}"));
+                self.report_anomaly(format!("{host} does not start: {error}"));
                 return;
             }
         }
@@ -393,16 +393,16 @@ impl Cluster {
         if self.clients_work {
             self.heal_under_load();
         }
-        self.await_moves();
+        self.await_transfers();
     }
 
     /// Demands that all copies become complete while the clients go on. Then lets the clients end.
     fn heal_under_load(&mut self) {
         let until = self.now + HEALS_UNDER_LOAD_WITHIN;
-        let is_whole = |host: &Host| {
+        let is_complete = |host: &Host| {
             host.machine.as_ref().is_some_and(|node| node.incomplete_partitions() == 0)
         };
-        while let Some(host) = self.hosts.iter().position(|host| !is_whole(host)) {
+        while let Some(host) = self.hosts.iter().position(|host| !is_complete(host)) {
             if self.now >= until {
                 self.evidence.strays.push(format!("n{host} stays incomplete while clients work"));
                 break;
@@ -418,7 +418,7 @@ impl Cluster {
 /// How long a node with an empty disk may take to learn the buckets' settings: links are up again
 /// within seconds if none is cut. Until then the node uses the defaults. With N = 1, no other
 /// replica could tell it sooner.
-const HEARS_WITHIN: Duration = Duration::from_secs(5);
+const LEARNS_SETTINGS_WITHIN: Duration = Duration::from_secs(5);
 
 /// How long an empty disk may take to fill at the smallest background budget of any seed.
 const HEALS_UNDER_LOAD_WITHIN: Duration = Duration::from_secs(300);

@@ -64,7 +64,7 @@ impl Cluster {
     pub(super) fn format_raised(&mut self, host: HostIndex, format: Format) {
         self.markers.hit(Marker::FormatRaised);
         if self.hosts.iter().all(|other| other.disk.format < format) {
-            self.check_first_rise(host, format);
+            self.check_first_use(host, format);
             // Another node restarts at this very moment, perhaps with the old program.
             if let Some(other) = self.host_indices().find(|other| self.storm && *other != host) {
                 self.crash(other, Crash::Process);
@@ -78,7 +78,7 @@ impl Cluster {
 
     /// The first node to use a format cuts off all programs that do not know it. So no member may
     /// have run one for long enough that the node could know.
-    fn check_first_rise(&mut self, host: HostIndex, format: Format) {
+    fn check_first_use(&mut self, host: HostIndex, format: Format) {
         let Some(machine) = &self.hosts[host.index()].machine else { return };
         let member = |node: NodeId| {
             machine.members().get(node).is_some_and(|known| known.status != MemberStatus::Removed)
@@ -91,7 +91,9 @@ impl Cluster {
                 && member(other.id)
         });
         if let Some(old) = old.map(|old| old.id) {
-            self.odd(format!("{host} begins {format}, which member {old} does not know"));
+            self.report_anomaly(format!(
+                "{host} begins {format}, which member {old} does not know"
+            ));
         }
     }
 
@@ -103,7 +105,7 @@ impl Cluster {
             let needed = rows::format_of(*column, key, value);
             if needed.is_none_or(|needed| needed > in_use) {
                 let row = format!("a row of {column:?} that needs {needed:?}");
-                self.odd(format!("{host}, which uses {in_use}, stores {row}: {key:?}"));
+                self.report_anomaly(format!("{host}, which uses {in_use}, stores {row}: {key:?}"));
             }
         }
     }
@@ -123,7 +125,7 @@ impl Cluster {
         };
         if !is_allowed {
             let message = &envelope.message;
-            self.odd(format!("{host}, which uses {in_use}, sends to {to}: {message:?}"));
+            self.report_anomaly(format!("{host}, which uses {in_use}, sends to {to}: {message:?}"));
         }
     }
 }

@@ -42,11 +42,11 @@ impl Cluster {
         }
         let keys = name_keys(&options, &buckets);
         for (index, (_, bucket, _)) in (0u16..).zip(&keys) {
-            let life = buckets[*bucket].settings.expiry;
+            let time_to_live = buckets[*bucket].settings.expiry;
             let short = options.expiry.map(|knobs| knobs.short);
-            evidence
-                .times_to_live
-                .extend(life.filter(|_| life == short).map(|l| (KeyIndex(index), l)));
+            evidence.times_to_live.extend(
+                time_to_live.filter(|_| time_to_live == short).map(|l| (KeyIndex(index), l)),
+            );
         }
         let history = History {
             keys: facts(&options, &keys, &buckets, &config, &nodes),
@@ -84,7 +84,7 @@ impl Cluster {
             contexts: BTreeMap::new(),
             observer: Observer::default(),
             spares,
-            taken_out: 0,
+            departures: 0,
             epochs: BTreeMap::new(),
             history,
             evidence,
@@ -109,7 +109,8 @@ impl Cluster {
             let request = Request::PutBucket { bucket, settings };
             match self.ask_one(host, request) {
                 Some(Reply::Bucket { .. }) => {}
-                other => self.odd(format!("{host} answers the settings of a bucket: {other:?}")),
+                other => self
+                    .report_anomaly(format!("{host} answers the settings of a bucket: {other:?}")),
             }
         }
         for host in hosts {
@@ -133,7 +134,7 @@ impl Cluster {
             }
             self.advance_to(self.now + core::time::Duration::from_millis(500));
         }
-        self.odd(format!("{host} has not the settings put: {last:?}"));
+        self.report_anomaly(format!("{host} has not the settings put: {last:?}"));
     }
 }
 
@@ -221,7 +222,7 @@ fn facts(
             last_write_wins: buckets[*bucket].settings.reconciliation
                 == dynamo_types::Reconciliation::LastWriteWins,
             durability: buckets[*bucket].settings.durability,
-            // The replicas at genesis. `await_moves` replaces them after the last transfer.
+            // The replicas at genesis. `await_transfers` replaces them after the last transfer.
             replicas: config.layout.replica_set(*partition).iter().filter_map(index_of).collect(),
             damaged_rows: 0,
             has_vanished: false,
@@ -253,8 +254,8 @@ fn host(options: &SeedOptions, index: usize, id: NodeId) -> Host {
         monotonic_base: 0,
         dies_mid_turn: false,
         disk_lost: false,
-        hears_until: dynamo_types::Instant::ZERO,
-        moves: 0,
+        settings_unknown_until: dynamo_types::Instant::ZERO,
+        address_changes: 0,
         addresses: BTreeMap::new(),
         newest: Format::FIRST,
         started_at: dynamo_types::Instant::ZERO,

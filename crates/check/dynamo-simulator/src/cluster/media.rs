@@ -54,7 +54,7 @@ impl Cluster {
         let copies = self.config.layout.iter().filter(|(_, set)| set.contains(state.id)).count();
         let incomplete = state.machine.as_ref().map(|node| node.counters().partitions_incomplete);
         if incomplete.is_some_and(|incomplete| incomplete < copies as u64) {
-            self.odd(format!("{host} has lost its disk, and takes a copy for complete"));
+            self.report_anomaly(format!("{host} has lost its disk, and takes a copy for complete"));
         }
     }
 
@@ -116,7 +116,7 @@ impl Cluster {
         self.keys[usize::from(key.0)].2
     }
 
-    fn copy_went(&mut self, key: KeyIndex) {
+    fn count_lost_copy(&mut self, key: KeyIndex) {
         self.history.keys[usize::from(key.0)].damaged_rows += 1;
     }
 
@@ -129,7 +129,7 @@ impl Cluster {
         }
         if self.host(host).disk.damage(Column::Objects, row) {
             self.markers.hit(Marker::RowDamaged);
-            self.copy_went(key);
+            self.count_lost_copy(key);
             self.rows_damaged_in.entry(partition).or_default().insert(host);
             self.trace.line(self.now, || format!("{host} has a damaged row of {key:?}"));
         }
@@ -148,7 +148,7 @@ impl Cluster {
         }
         if self.host(host).disk.vanish(Column::Objects, row.clone()) {
             self.markers.hit(Marker::RowVanished);
-            self.copy_went(key);
+            self.count_lost_copy(key);
             self.history.keys[usize::from(key.0)].has_vanished = true;
             self.rows_vanished_in.insert(partition, host);
             self.observer.vanished(host, &row);
@@ -173,7 +173,7 @@ impl Cluster {
         let (key, row) = self.fault_random.pick(&candidates).clone();
         if self.host(host).disk.damage(Column::Hints, row.clone()) {
             self.markers.hit(Marker::HintDamaged);
-            self.copy_went(key);
+            self.count_lost_copy(key);
             self.observer.hint_removed(host, &row);
             self.trace.line(self.now, || format!("{host} has a damaged hint of {key:?}"));
         }

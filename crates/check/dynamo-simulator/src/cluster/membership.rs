@@ -17,36 +17,36 @@ use crate::markers::Marker;
 use crate::theme::Theme;
 
 /// How many restarts in a thousand give the node another address.
-const MOVES_PER_MILLE: u32 = 200;
+const NEW_ADDRESS_PER_MILLE: u32 = 200;
 /// How many buckets the operator changes. Clients do not use them, because new settings would
 /// change what clients may expect.
 const SPARE_BUCKETS: u64 = 3;
 /// How often to check whether all nodes agree.
-const LOOK_EVERY: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 impl Cluster {
     /// What a starting node announces about itself. During the storm, it may have moved to another
     /// address.
     pub(super) fn announcement(&mut self, host: HostIndex) -> Announcement {
-        if self.storm && self.fault_random.chance(MOVES_PER_MILLE) {
+        if self.storm && self.fault_random.chance(NEW_ADDRESS_PER_MILLE) {
             self.markers.hit(Marker::RestartedElsewhere);
-            self.host(host).moves += 1;
+            self.host(host).address_changes += 1;
         }
-        self.whereabouts(host)
+        self.last_announcement(host)
     }
 
     /// What a node last announced about itself.
-    fn whereabouts(&self, host: HostIndex) -> Announcement {
-        let Host { id, moves, .. } = &self.hosts[host.index()];
+    fn last_announcement(&self, host: HostIndex) -> Announcement {
+        let Host { id, address_changes, .. } = &self.hosts[host.index()];
         let mut all = self.config.members.iter().chain(&self.spares);
         let first = all.find(|member| member.node == *id);
         let first = Announcement::from(first.expect("every host is a member or a spare node"));
-        if *moves == 0 {
+        if *address_changes == 0 {
             return first;
         }
         Announcement {
-            address: format!("m{moves}.{}", first.address),
-            http_address: format!("m{moves}.{}", first.http_address),
+            address: format!("m{address_changes}.{}", first.address),
+            http_address: format!("m{address_changes}.{}", first.http_address),
             ..first
         }
     }
@@ -64,11 +64,11 @@ impl Cluster {
         let most = u64::from(n.get());
         settings.w = u8::try_from(self.fault_random.between(1, most)).expect("at most n");
         let bucket = Bucket::new(format!("spare.{number}")).expect("a good name");
-        self.request_of_operator(host, Request::PutBucket { bucket, settings });
+        self.send_operator_request(host, Request::PutBucket { bucket, settings });
     }
 
     /// Records the address of a member, as a node told its shell.
-    pub(super) fn member_told(&mut self, host: HostIndex, node: NodeId, member: &Member) {
+    pub(super) fn record_address(&mut self, host: HostIndex, node: NodeId, member: &Member) {
         self.host(host).addresses.insert(node, member.details.address.clone());
     }
 
@@ -106,7 +106,7 @@ impl Cluster {
                 self.evidence.known_of_cluster = known;
                 return;
             }
-            self.advance_to(self.now + LOOK_EVERY);
+            self.advance_to(self.now + POLL_INTERVAL);
         }
     }
 
@@ -123,7 +123,8 @@ impl Cluster {
                 if liveness != Liveness::Up {
                     mistakes.push(format!("holds {other}, which runs, for {}", liveness.name()));
                 }
-                let (told, address) = (addresses.get(&node), self.whereabouts(*other).address);
+                let (told, address) =
+                    (addresses.get(&node), self.last_announcement(*other).address);
                 if told != Some(&address) {
                     mistakes.push(format!("looks for {other} at {told:?}, not at {address}"));
                 }

@@ -28,7 +28,7 @@ impl Cluster {
     pub(super) fn process_ends_itself(&mut self, host: HostIndex) {
         let state = self.host(host);
         if state.snapshot != Some(state.seed) {
-            self.odd(format!("{host} takes itself for a reverted process"));
+            self.report_anomaly(format!("{host} takes itself for a reverted process"));
         }
         self.crash(host, Crash::Process);
     }

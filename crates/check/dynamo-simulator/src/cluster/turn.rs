@@ -134,13 +134,15 @@ impl Cluster {
             Effect::Send { to, lane, envelope } => self.send(host, to, lane, envelope),
             Effect::Datagram { to, bytes } => {
                 let Some(to) = self.index_of(to) else {
-                    self.odd(format!("{host} sends a datagram to {to}, which is no member"));
+                    self.report_anomaly(format!(
+                        "{host} sends a datagram to {to}, which is no member"
+                    ));
                     return;
                 };
                 let (now, route) = (self.now, (host, to));
                 self.network.send_datagram(now, route, bytes, &mut self.queue, &mut self.markers);
             }
-            Effect::MemberChanged { node, member } => self.member_told(host, node, &member),
+            Effect::MemberChanged { node, member } => self.record_address(host, node, &member),
             Effect::LivenessChanged { .. } => {}
             Effect::Reply { client, reply } => self.reply(host, client, reply),
             Effect::Load { load, column, key } => match self.host(host).disk.load_delay() {
@@ -192,7 +194,7 @@ impl Cluster {
             envelope
         };
         let Some(to) = self.index_of(to) else {
-            self.odd(format!("{host} sends to {to}, which is no member"));
+            self.report_anomaly(format!("{host} sends to {to}, which is no member"));
             return;
         };
         self.check_sent_format(host, to, &envelope);
@@ -216,7 +218,7 @@ impl Cluster {
         match self.attempts.get_mut(&attempt) {
             Some(waiting) if waiting.process == Some(process) => waiting.process = None,
             Some(_) | None => {
-                self.odd(format!("{host} answers attempt {attempt} twice: {reply:?}"));
+                self.report_anomaly(format!("{host} answers attempt {attempt} twice: {reply:?}"));
                 return;
             }
         }
@@ -269,7 +271,7 @@ impl Cluster {
                     self.observer.removed(host, &key);
                 }
                 StoreWrite::Put { column: Column::Meta, key, value } => {
-                    self.observe_register(&key, &value);
+                    self.observe_configuration(&key, &value);
                 }
                 StoreWrite::DeleteRange { column: Column::Objects, from, to } => {
                     self.markers.hit(Marker::CopyWiped);
@@ -294,26 +296,28 @@ impl Cluster {
         let Some(target) = self.index_of(target) else { return };
         // If members change, a fallback hands the hint of a former member to another replica, which
         // may have left by now as well. So accept the data at any node.
-        let is_elastic = self.options.founders < self.options.nodes;
-        let takers = if is_elastic {
+        let has_spares = self.options.founders < self.options.nodes;
+        let receivers = if has_spares {
             self.host_indices().collect::<Vec<HostIndex>>()
         } else {
             Vec::from([target])
         };
         let row_of_object = rows::object_key(&name);
-        let held: Vec<StoredRecord> = takers
+        let held: Vec<StoredRecord> = receivers
             .iter()
-            .filter_map(|taker| {
-                let row = self.hosts[taker.index()].disk.peek(Column::Objects, &row_of_object)?;
+            .filter_map(|receiver| {
+                let row =
+                    self.hosts[receiver.index()].disk.peek(Column::Objects, &row_of_object)?;
                 StoredRecord::decode(row).ok()
             })
             .collect();
         let at = self.now;
         let kept = self.observer.hint_removed(host, row);
         let removed = kept.into_iter().map(|(write, dot)| {
-            let taken = |taker: &HostIndex| self.observer.stored.contains_key(&(write, *taker));
+            let taken =
+                |receiver: &HostIndex| self.observer.stored.contains_key(&(write, *receiver));
             let there = held.iter().any(|held| held.record.covers(dot))
-                || is_elastic && takers.iter().any(taken);
+                || has_spares && receivers.iter().any(taken);
             RemovedHint { at, by: host, target, write, there }
         });
         self.evidence.hints_removed.extend(removed);
@@ -359,7 +363,7 @@ impl Cluster {
         let key = self.key_of_row.get(&object).copied()?;
         let partition = self.keys[usize::from(key.0)].2;
         let Some(stored) = stored else {
-            self.odd(format!("{host} stores a row that does not decode"));
+            self.report_anomaly(format!("{host} stores a row that does not decode"));
             return None;
         };
         self.observer.see(self.now, (partition, key), &stored.record, host);
@@ -384,7 +388,7 @@ impl Cluster {
         }
     }
 
-    pub(super) fn odd(&mut self, what: String) {
+    pub(super) fn report_anomaly(&mut self, what: String) {
         self.trace.line(self.now, || format!("ODD {what}"));
         self.evidence.odd_replies.push(what);
     }

@@ -134,7 +134,8 @@ pub(crate) fn a_delete_that_one_replica_may_lose_is_not_collected() -> Result<()
 
 /// All replicas lose a row of another key at once, and therefore forget their clocks. Only their
 /// horizons still know what they had collected, and a fallback still keeps an older hint.
-pub(crate) fn what_copies_had_collected_stays_gone_though_all_are_damaged() -> Result<(), String> {
+pub(crate) fn a_collected_value_stays_deleted_though_all_copies_are_damaged() -> Result<(), String>
+{
     let mut script = Script::new(5);
     let hosts = script.replicas_first(KEY);
     let replicas = &hosts[..3];
@@ -168,8 +169,8 @@ pub(crate) fn what_copies_had_collected_stays_gone_though_all_are_damaged() -> R
 
 #[test]
 #[cfg(not(planted_bugs))]
-fn what_all_copies_had_collected_stays_gone_though_they_are_damaged_at_once() {
-    assert_eq!(what_copies_had_collected_stays_gone_though_all_are_damaged(), Ok(()));
+fn damage_to_all_copies_at_once_brings_no_collected_value_back() {
+    assert_eq!(a_collected_value_stays_deleted_though_all_copies_are_damaged(), Ok(()));
 }
 
 #[test]

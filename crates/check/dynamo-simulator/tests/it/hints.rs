@@ -76,14 +76,16 @@ fn history_35_a_fallback_that_stays_takes_the_hint_over() {
     let keeps = |script: &Script, host: HostIndex| script.hints_of(host, KEY) == [away];
     let (keepers, others): (Vec<HostIndex>, Vec<HostIndex>) =
         hosts[3..].iter().partition(|host| keeps(&script, **host));
-    let ([keeper], [leaver, heir]) = (&keepers[..], &others[..]) else { panic!("{keepers:?}") };
+    let ([keeper], [leaver, successor]) = (&keepers[..], &others[..]) else {
+        panic!("{keepers:?}")
+    };
     committed(&script.change(at, &[leave(*keeper), leave(*leaver)]));
     let handed_over = script.wait_for(AT_REST, milliseconds(1), |script| {
         let has_copy = |host: &&HostIndex| script.has_row(**host, KEY) || keeps(script, **host);
         assert!(hosts.iter().filter(has_copy).count() >= 3, "a copy is gone");
         !keeps(script, *keeper)
     });
-    assert!(handed_over && keeps(&script, *heir) && !keeps(&script, *leaver));
+    assert!(handed_over && keeps(&script, *successor) && !keeps(&script, *leaver));
     resume(&mut script, &[away]);
     script.await_rest(AT_REST * 2);
     assert!(script.has_row(away, KEY));

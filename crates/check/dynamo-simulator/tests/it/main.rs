@@ -1,25 +1,25 @@
 //! Whole clusters: a few random seeds, and single histories as scripts.
 
 mod collected;
-#[cfg(not(planted_bugs))]
-mod elastic;
-#[cfg(not(planted_bugs))]
-mod elastic_faults;
-#[cfg(not(planted_bugs))]
-mod elastic_histories;
-mod elastic_members;
-mod growing;
+mod garbage_collection;
 mod hints;
+mod join_speed;
 mod large;
-mod machines;
-mod moved;
-mod needless_rows;
+mod machine_faults;
+mod member_changes;
 #[cfg(planted_bugs)]
 mod planted_bugs;
+#[cfg(not(planted_bugs))]
+mod reconfiguration;
 #[cfg(not(planted_bugs))]
 mod scenarios;
 #[cfg(not(planted_bugs))]
 mod seeds;
 #[cfg_attr(planted_bugs, expect(dead_code, reason = "other histories use the rest"))]
 mod steps;
+#[cfg(not(planted_bugs))]
+mod transfer_faults;
+mod transfer_races;
+#[cfg(not(planted_bugs))]
+mod transfers;
 mod zones;

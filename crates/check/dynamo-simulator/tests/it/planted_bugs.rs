@@ -5,29 +5,29 @@ use std::panic::catch_unwind;
 use dynamo_types::planted::{Finder, PlantedBug, plant};
 
 use crate::collected::{
+    a_collected_value_stays_deleted_though_all_copies_are_damaged,
     a_delete_that_one_replica_may_lose_is_not_collected,
     a_hint_is_not_shown_after_its_delete_was_collected,
     a_tombstone_stays_while_what_it_replaced_is_on_its_way,
-    what_copies_had_collected_stays_gone_though_all_are_damaged,
 };
-use crate::elastic_members::{
+use crate::hints::history_35_a_hint_is_not_left_to_a_replica_that_has_the_version;
+use crate::join_speed;
+use crate::large::an_object_larger_than_a_lane_is_read_and_deleted_everywhere;
+use crate::member_changes::{
     history_21_double_force_then_heal,
     history_24_a_dead_new_member_holds_a_leave_up_until_it_is_replaced,
     history_48_a_joiner_that_never_heard_of_its_plan_becomes_a_member,
     joiners_know_what_was_deleted_after_a_force,
 };
-use crate::growing;
-use crate::hints::history_35_a_hint_is_not_left_to_a_replica_that_has_the_version;
-use crate::large::an_object_larger_than_a_lane_is_read_and_deleted_everywhere;
-use crate::moved::{
-    a_copy_stands_in_where_no_fallback_is_left, a_get_of_who_is_behind_is_not_answered_by_a_leaver,
-    a_joiner_is_filled_by_a_majority, a_put_of_who_is_behind_needs_both_sets,
-    what_a_leaver_alone_has_beside_other_versions_is_kept,
+use crate::transfer_races::{
+    a_copy_stands_in_where_no_fallback_is_left, a_joiner_is_filled_by_a_majority,
+    a_leaving_node_answers_no_get_of_a_stale_coordinator,
+    a_put_of_a_stale_coordinator_needs_both_sets, a_sibling_that_only_a_leaving_node_has_is_kept,
 };
 use crate::zones::{
     a_lost_zone_takes_no_acknowledged_write, a_lost_zone_takes_no_write_whose_hint_went_there,
 };
-use crate::{machines, needless_rows};
+use crate::{garbage_collection, machine_faults};
 
 /// A history that returns what it found if a promise is broken.
 type History = fn() -> Result<(), String>;
@@ -36,50 +36,56 @@ const CAUGHT_BY: &[(PlantedBug, History)] = &[
     (PlantedBug::HintsReadWithoutAsking, a_hint_is_not_shown_after_its_delete_was_collected),
     (PlantedBug::CollectDotsOnly, a_tombstone_stays_while_what_it_replaced_is_on_its_way),
     (PlantedBug::ReportBeforeSync, a_delete_that_one_replica_may_lose_is_not_collected),
-    (PlantedBug::CollectedForgotten, what_copies_had_collected_stays_gone_though_all_are_damaged),
+    (PlantedBug::CollectedForgotten, a_collected_value_stays_deleted_though_all_copies_are_damaged),
     (PlantedBug::ForceForgetsDeletes, joiners_know_what_was_deleted_after_a_force),
-    (PlantedBug::StaleWritesTaken, a_put_of_who_is_behind_needs_both_sets),
-    (PlantedBug::PutKeepsItsSets, a_put_of_who_is_behind_needs_both_sets),
-    (PlantedBug::FormerMemberAnswers, a_get_of_who_is_behind_is_not_answered_by_a_leaver),
+    (PlantedBug::StaleWritesTaken, a_put_of_a_stale_coordinator_needs_both_sets),
+    (PlantedBug::PutKeepsItsSets, a_put_of_a_stale_coordinator_needs_both_sets),
+    (PlantedBug::FormerMemberAnswers, a_leaving_node_answers_no_get_of_a_stale_coordinator),
     (PlantedBug::JoinerCompleteAtOnce, a_joiner_is_filled_by_a_majority),
-    (PlantedBug::TransfersWithoutFloor, growing::a_transfer_keeps_its_floor),
-    (PlantedBug::TreeNotFolded, growing::an_empty_copy_is_filled_from_one_leaf),
-    (PlantedBug::RefusedTransferWaits, growing::a_refused_transfer_asks_again_soon),
-    (PlantedBug::TransfersLimitedAsRepairs, growing::transfers_have_sessions_of_their_own),
-    (PlantedBug::LeftoversNotOffered, || played(history_21_double_force_then_heal)),
+    (PlantedBug::TransfersWithoutFloor, join_speed::a_transfer_keeps_its_minimum_rate),
+    (PlantedBug::TreeNotFolded, join_speed::an_empty_copy_is_filled_from_one_leaf),
+    (PlantedBug::RefusedTransferWaits, join_speed::a_refused_transfer_asks_again_soon),
+    (PlantedBug::TransfersLimitedAsRepairs, join_speed::transfers_have_sessions_of_their_own),
+    (PlantedBug::LeftoversNotOffered, || catching_panics(history_21_double_force_then_heal)),
     (PlantedBug::HintsTakenByOne, || {
-        played(history_35_a_hint_is_not_left_to_a_replica_that_has_the_version)
+        catching_panics(history_35_a_hint_is_not_left_to_a_replica_that_has_the_version)
     }),
     (PlantedBug::LeftoversTakenByOne, a_copy_stands_in_where_no_fallback_is_left),
-    (PlantedBug::LeaverKeepsWhatBothHold, what_a_leaver_alone_has_beside_other_versions_is_kept),
+    (PlantedBug::LeaverKeepsWhatBothHold, a_sibling_that_only_a_leaving_node_has_is_kept),
     (PlantedBug::SentWithoutWindow, an_object_larger_than_a_lane_is_read_and_deleted_everywhere),
     (PlantedBug::LeaverWipedAfterOne, || {
-        played(history_24_a_dead_new_member_holds_a_leave_up_until_it_is_replaced)
+        catching_panics(history_24_a_dead_new_member_holds_a_leave_up_until_it_is_replaced)
     }),
     (PlantedBug::ReplacedNotNamed, || {
-        played(needless_rows::history_47_a_tombstone_over_what_a_fallback_replaced_is_collected)
+        catching_panics(
+            garbage_collection::history_47_a_tombstone_over_what_a_fallback_replaced_is_collected,
+        )
     }),
     (PlantedBug::LateVersionsStayOpen, || {
-        played(needless_rows::history_47_a_tombstone_over_a_hint_that_came_late_is_collected)
+        catching_panics(
+            garbage_collection::history_47_a_tombstone_over_a_hint_that_came_late_is_collected,
+        )
     }),
     (PlantedBug::LostValuesStay, || {
-        played(needless_rows::history_42_a_value_that_lost_against_a_delete_is_collected)
+        catching_panics(
+            garbage_collection::history_42_a_value_that_lost_against_a_delete_is_collected,
+        )
     }),
     (PlantedBug::AdmissionLostWithPlan, || {
-        played(history_48_a_joiner_that_never_heard_of_its_plan_becomes_a_member)
+        catching_panics(history_48_a_joiner_that_never_heard_of_its_plan_becomes_a_member)
     }),
     (PlantedBug::RevertedProcessGoesOn, || {
-        played(machines::history_31_a_reverted_machine_loses_no_later_write)
+        catching_panics(machine_faults::history_31_a_reverted_machine_loses_no_later_write)
     }),
     (PlantedBug::RefilledFromOne, || {
-        played(machines::a_write_with_three_copies_survives_two_lost_disks)
+        catching_panics(machine_faults::a_write_with_three_copies_survives_two_lost_disks)
     }),
     (PlantedBug::EachNodeIsAZone, a_lost_zone_takes_no_acknowledged_write),
     (PlantedBug::HintsStayInTheirZone, a_lost_zone_takes_no_write_whose_hint_went_there),
 ];
 
 /// Runs a history that panics if a promise is broken.
-fn played(history: fn()) -> Result<(), String> {
+fn catching_panics(history: fn()) -> Result<(), String> {
     catch_unwind(history).map_err(|_| "the history panicked, see above".to_owned())
 }
 

@@ -211,7 +211,7 @@ fn a_retry_succeeds_though_two_of_five_nodes_are_gone() {
 /// Both replicas that know the put and its delete stall for longer than a coordinator waits for
 /// late answers. The third replica and the fallbacks have missed both writes.
 #[test]
-fn a_retry_is_not_made_anew_while_those_who_know_it_stall() {
+fn a_retry_is_not_minted_again_while_the_replicas_that_know_it_stall() {
     let mut script = Script::without_anti_entropy(5);
     let hosts = script.replicas_first(KEY);
     let (know, missed) = hosts.split_at(2);
@@ -342,7 +342,7 @@ fn wiped_node_same_id() {
 
 /// The same, but nothing on the node says that it ever ran. The other replicas tell it.
 #[test]
-fn wiped_node_same_id_that_knows_of_nothing_is_told_by_the_others() {
+fn a_wiped_node_learns_of_its_loss_from_the_other_replicas() {
     let mut script = Script::new(5);
     let keys = keys_of_one_set(&script, 20);
     let hosts = script.replicas_first(&keys[0]);

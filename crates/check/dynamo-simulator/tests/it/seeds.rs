@@ -31,10 +31,10 @@ fn equal_seeds_take_equal_steps_and_other_seeds_do_not() {
 #[test]
 fn reading_the_trace_changes_nothing() {
     let run = |readable| run_seed(SeedOptions::of_seed(5, STORM), readable);
-    let (silent, told) = (run(false), run(true));
-    assert_eq!(silent.trace_hash, told.trace_hash);
+    let (silent, logged) = (run(false), run(true));
+    assert_eq!(silent.trace_hash, logged.trace_hash);
     assert!(silent.lines.is_empty());
-    assert!(!told.lines.is_empty());
+    assert!(!logged.lines.is_empty());
 }
 
 /// Runs a seed for a simulated minute, as a batch does.
@@ -74,7 +74,7 @@ fn seed_19224_all_copies_are_incomplete_and_a_hint_is_late() {
 /// "All members have taken the data" is now trivially true, but the node must keep the data for the
 /// successor.
 #[test]
-fn seed_44220_what_is_left_over_waits_for_whoever_comes_in_the_stead_of_a_removed_member() {
+fn seed_44220_orphaned_data_waits_for_the_successor_of_a_removed_member() {
     holds(44220);
 }
 
@@ -82,7 +82,7 @@ fn seed_44220_what_is_left_over_waits_for_whoever_comes_in_the_stead_of_a_remove
 /// partition's clock earlier, and must keep it. Otherwise it accepts values from a removed node
 /// that were replaced long ago.
 #[test]
-fn seed_3492_a_force_brings_in_none_but_joiners() {
+fn seed_3492_a_forced_set_has_only_joining_nodes() {
     holds(3492);
 }
 
@@ -90,14 +90,14 @@ fn seed_3492_a_force_brings_in_none_but_joiners() {
 /// has a copy, and the rest are hints. The receipt must count those hints, or it promises a reader
 /// of two replicas a value that they do not have.
 #[test]
-fn seed_2675_a_receipt_tells_of_the_hints_of_either_set() {
+fn seed_2675_a_receipt_counts_the_hints_of_both_sets() {
     holds(2675);
 }
 
 /// A fifth node joins a ring with one partition, which three other nodes hold. When two of those
 /// leave at once, the fifth must count as an admitted member, although it holds nothing yet.
 #[test]
-fn seed_10775_who_joined_without_a_share_is_counted_on() {
+fn seed_10775_an_admitted_node_without_partitions_counts_as_a_member() {
     holds(10775);
 }
 
@@ -105,7 +105,7 @@ fn seed_10775_who_joined_without_a_share_is_counted_on() {
 /// again, the node accepts puts, and dies before it has stored the configuration. Its next process
 /// must still know of these puts.
 #[test]
-fn seed_49810_who_joined_on_a_full_disk_remembers_what_it_took() {
+fn seed_49810_a_node_that_joined_on_a_full_disk_remembers_its_puts() {
     holds(49810);
 }
 
@@ -113,6 +113,6 @@ fn seed_49810_who_joined_on_a_full_disk_remembers_what_it_took() {
 /// node knows everything that was collected, but not that its own versions were replaced since.
 /// Only the vanished row knew, and no horizon did yet.
 #[test]
-fn seed_20845_a_leaver_knows_what_was_collected_and_has_what_was_replaced_since() {
+fn seed_20845_a_former_member_holds_versions_that_a_vanished_row_replaced() {
     holds(20845);
 }

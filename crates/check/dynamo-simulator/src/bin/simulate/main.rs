@@ -28,7 +28,7 @@ fn main() -> ExitCode {
     match &arguments.command {
         Some(Command::Replay { what }) => replay::replay(what, &arguments),
         None if arguments.seed.is_some() => replay::one_seed(&arguments),
-        None if arguments.planted.is_some() => planted::hunt(&arguments),
+        None if arguments.planted.is_some() => planted::find_bugs(&arguments),
         None => console::batch(&arguments),
     }
 }

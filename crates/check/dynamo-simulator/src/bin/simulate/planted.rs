@@ -37,7 +37,7 @@ fn plant(bug: PlantedBug) -> Result<(), String> {
 }
 
 /// Runs `--planted`.
-pub(crate) fn hunt(arguments: &Arguments) -> ExitCode {
+pub(crate) fn find_bugs(arguments: &Arguments) -> ExitCode {
     let name = arguments.planted.as_deref().unwrap_or("all");
     let bugs = if name == "all" {
         let found_here = |bug: &&PlantedBug| bug.finder() == Finder::Simulator;
@@ -57,12 +57,12 @@ pub(crate) fn hunt(arguments: &Arguments) -> ExitCode {
             crate::console::say(&why);
             return ExitCode::FAILURE;
         }
-        all_found &= hunt_one(arguments, bug);
+        all_found &= find_bug(arguments, bug);
     }
     if all_found { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
-fn hunt_one(arguments: &Arguments, bug: PlantedBug) -> bool {
+fn find_bug(arguments: &Arguments, bug: PlantedBug) -> bool {
     use dynamo_simulator::batch::{BatchPlan, run_batch};
     let watch = crate::clock::Stopwatch::start();
     let plan = BatchPlan {

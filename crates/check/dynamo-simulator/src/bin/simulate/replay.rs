@@ -126,7 +126,7 @@ mod tests {
     use super::Header;
 
     #[test]
-    fn a_log_says_which_run_it_is_of() {
+    fn the_header_of_a_log_identifies_its_run() {
         for planted in [None, Some("lww_in_merge".to_owned())] {
             let header = Header { seed: 17, seconds: 60, planted };
             assert_eq!(Header::parse(&header.write()), Some(header));

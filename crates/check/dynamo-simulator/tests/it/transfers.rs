@@ -130,9 +130,9 @@ fn reconfigure_fast() {
         let all = keys("chain", 30);
         let mut chains = Chains::begin(&mut script, hosts[0], &all, Options::default());
         let pause = milliseconds(pause);
-        insist(&mut script, hosts[0], &[join(hosts[4])]);
+        commit_with_retries(&mut script, hosts[0], &[join(hosts[4])]);
         chains.put_for(&mut script, pause);
-        insist(&mut script, hosts[2], &[reweight(hosts[1], 4)]);
+        commit_with_retries(&mut script, hosts[2], &[reweight(hosts[1], 4)]);
         chains.put_for(&mut script, pause);
         script.cancel(hosts[3]);
         chains.put_for(&mut script, pause);
@@ -145,7 +145,7 @@ fn reconfigure_fast() {
         chains.put_for(&mut script, pause);
         script.change(hosts[2], &[reweight(hosts[3], 3), reweight(hosts[2], 1)]);
         chains.put_for(&mut script, Duration::from_secs(1));
-        insist(&mut script, hosts[1], &[]);
+        commit_with_retries(&mut script, hosts[1], &[]);
         script.await_rest(AT_REST);
         chains.all_are_there(&mut script);
         rows_are_where_they_belong(&script, &all);
@@ -155,7 +155,7 @@ fn reconfigure_fast() {
 
 /// Commits a change. If the cluster changes between plan and commit, plans again, as an operator
 /// would.
-fn insist(script: &mut Script, at: HostIndex, changes: &[ClusterChange]) {
+fn commit_with_retries(script: &mut Script, at: HostIndex, changes: &[ClusterChange]) {
     let mut reply = script.change(at, changes);
     for _ in 0..20 {
         if matches!(reply, Reply::Failed(_)) {
@@ -266,7 +266,7 @@ fn n_distinct_nodes_incl_wraparound() {
 /// other members, the leaving one included, finds no difference, and the leaving node learns that
 /// every member has all its data.
 #[test]
-fn at_rest_a_move_sends_each_record_once() {
+fn at_rest_a_transfer_sends_each_record_once() {
     let mut script = Script::with_spares(3, 1);
     let (hosts, new) = (script.hosts(), HostIndex(3));
     let keys = keys("key", 600);
@@ -285,7 +285,7 @@ fn at_rest_a_move_sends_each_record_once() {
 
 /// A load balancer needs some time to notice that a node is no longer ready.
 #[test]
-fn who_leaves_serves_until_clients_had_time_to_go() {
+fn a_leaving_node_serves_until_clients_had_time_to_go() {
     let mut script = Script::new(4);
     let hosts = script.hosts();
     let (leaver, other) = (hosts[0], hosts[1]);
@@ -343,7 +343,7 @@ fn a_plan_states_the_bytes_that_partitions_have() {
 /// records than planned and none twice, although a leaving node's copies are stale by the time that
 /// they are compared.
 #[test]
-fn under_load_a_move_sends_no_more_records_than_its_plan() {
+fn under_load_a_transfer_sends_no_more_records_than_planned() {
     let mut script = Script::with_spares(3, 1);
     let (hosts, new) = (script.hosts(), HostIndex(3));
     let (still, written) = (keys("still", 1_000), keys("written", 200));

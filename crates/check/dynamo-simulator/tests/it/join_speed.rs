@@ -12,7 +12,7 @@ const MEMBERS: [HostIndex; 3] = [HostIndex(0), HostIndex(1), HostIndex(2)];
 const NEW: HostIndex = HostIndex(3);
 
 /// The new node gets 600 records. At the least share, they alone would take six seconds.
-pub(crate) fn a_transfer_keeps_its_floor() -> Result<(), String> {
+pub(crate) fn a_transfer_keeps_its_minimum_rate() -> Result<(), String> {
     joins_within(&mut Script::overloaded(8), 800, milliseconds(1_000))
 }
 
@@ -76,8 +76,8 @@ mod tests {
     use crate::steps::{COLLECTED, Chains, SETTLED, all_are_there, shown, stored, strict};
 
     #[test]
-    fn a_join_is_fast_at_the_least_share() {
-        assert_eq!(a_transfer_keeps_its_floor(), Ok(()));
+    fn a_join_is_fast_at_the_smallest_background_share() {
+        assert_eq!(a_transfer_keeps_its_minimum_rate(), Ok(()));
         assert_eq!(an_empty_copy_is_filled_from_one_leaf(), Ok(()));
         assert_eq!(a_refused_transfer_asks_again_soon(), Ok(()));
         assert_eq!(transfers_have_sessions_of_their_own(), Ok(()));

@@ -106,7 +106,7 @@ fn history_17_dead_member_replaced_with_a_read_engine_bucket() {
 /// A transfer gets stuck because its new nodes die. Puts continue, also by hints, and a cancel ends
 /// the transfer.
 #[test]
-fn history_18_puts_succeed_by_hints_amid_a_move() {
+fn history_18_puts_succeed_by_hints_during_a_transfer() {
     let mut script = Script::with_spares(5, 2);
     let hosts = script.hosts();
     let joiners = [HostIndex(5), HostIndex(6)];
@@ -190,27 +190,28 @@ fn sorted(values: [&str; 2]) -> Vec<String> {
 
 /// A coordinator that has not heard of a transfer asks members that have.
 #[test]
-fn history_19_a_coordinator_that_is_behind_is_told() {
+fn history_19_a_stale_coordinator_learns_of_the_transfer() {
     let (mut stale, mut behind) = (0, 0);
     for delay in (0..24).map(|step| step * 100) {
         let mut script = Script::new(5);
         let hosts = script.replicas_first(KEY);
         // The unaware node is a member, so it coordinates the requests that it gets.
-        let (friend, unaware, reader) = (hosts[1], hosts[2], hosts[3]);
+        let (informed, unaware, reader) = (hosts[1], hosts[2], hosts[3]);
         let partition = script.partition_of(KEY);
         let first = stored(&script.put(hosts[0], KEY, "first", &[]));
         // The unaware node reaches one other member, which forwards nothing while the first member
         // is up.
-        for other in script.hosts().into_iter().filter(|other| ![unaware, friend].contains(other)) {
+        for other in script.hosts().into_iter().filter(|other| ![unaware, informed].contains(other))
+        {
             script.cut(unaware, other, true);
         }
         script.wait(SETTLED);
         committed(&script.change(reader, &[leave(hosts[0])]));
         let stage = if delay % 200 == 0 { Stage::Synced } else { Stage::Decided };
-        let arrived = |script: &Script| script.register(friend, partition).stage() >= Some(stage);
+        let arrived = |script: &Script| script.register(informed, partition).stage() >= Some(stage);
         assert!(script.wait_for(AT_REST, Duration::from_micros(100), arrived));
         script.wait(Duration::from_micros(delay));
-        let is_behind = script.register(unaware, partition) < script.register(friend, partition);
+        let is_behind = script.register(unaware, partition) < script.register(informed, partition);
         behind += u32::from(is_behind);
         if delay % 400 == 0 {
             // Once a transfer is decided, two members of the old set are not enough for a get.

@@ -41,13 +41,13 @@ fn await_stage(script: &mut Script, hosts: &[HostIndex], stage: Stage) {
 
 /// Three members, of which the first two or the last two leave, while two nodes join. The last
 /// member reaches only the second one, and has not heard of the change.
-fn two_of_three_move(phase: u64, leavers: [usize; 2]) -> (Script, Vec<HostIndex>, String) {
+fn replace_two_of_three(phase: u64, leavers: [usize; 2]) -> (Script, Vec<HostIndex>, String) {
     let mut script = Script::with_spares(3, 2);
     let hosts = script.replicas_first(KEY);
-    let behind = hosts[2];
+    let stale = hosts[2];
     let context = stored(&script.put(hosts[0], KEY, "first", &[]));
     for other in [hosts[0], hosts[3], hosts[4]] {
-        script.cut(behind, other, true);
+        script.cut(stale, other, true);
     }
     script.wait(SETTLED + milliseconds(phase * 130));
     // Slow disks keep the transfer in the decided stage for a while.
@@ -61,41 +61,41 @@ fn two_of_three_move(phase: u64, leavers: [usize; 2]) -> (Script, Vec<HostIndex>
 
 /// A stale coordinator and a member of the old set that knows of the transfer are no quorum for a
 /// put.
-pub(crate) fn a_put_of_who_is_behind_needs_both_sets() -> Result<(), String> {
-    let mut behind = 0;
+pub(crate) fn a_put_of_a_stale_coordinator_needs_both_sets() -> Result<(), String> {
+    let mut stale = 0;
     for phase in 0..PHASES {
-        let (mut script, hosts, context) = two_of_three_move(phase, [0, 1]);
-        let (first, friend, unaware, new) = (hosts[0], hosts[1], hosts[2], hosts[3]);
-        await_stage(&mut script, &[friend, new, hosts[4]], Stage::Decided);
+        let (mut script, hosts, context) = replace_two_of_three(phase, [0, 1]);
+        let (first, informed, unaware, new) = (hosts[0], hosts[1], hosts[2], hosts[3]);
+        await_stage(&mut script, &[informed, new, hosts[4]], Stage::Decided);
         // With only one member of the old set left, the transfer stays in this stage.
         script.pause(first);
         let partition = script.partition_of(KEY);
-        behind += u32::from(script.register(unaware, partition).movement.is_none());
+        stale += u32::from(script.register(unaware, partition).movement.is_none());
         let reply = script.mutate(unaware, KEY, Some("second"), &[&context], strict());
-        script.pause(friend);
+        script.pause(informed);
         if let Reply::Stored { .. } = reply {
             shows(&mut script, new, KEY, "second")?;
         }
     }
-    assert!(behind > 0, "nobody was behind");
+    assert!(stale > 0, "nobody was behind");
     Ok(())
 }
 
 /// A stale coordinator and a leaving member are no quorum for a get.
-pub(crate) fn a_get_of_who_is_behind_is_not_answered_by_a_leaver() -> Result<(), String> {
-    let mut behind = 0;
+pub(crate) fn a_leaving_node_answers_no_get_of_a_stale_coordinator() -> Result<(), String> {
+    let mut stale = 0;
     for phase in 0..PHASES {
-        let (mut script, hosts, context) = two_of_three_move(phase, [1, 2]);
-        let (at, friend, unaware) = (hosts[0], hosts[1], hosts[2]);
+        let (mut script, hosts, context) = replace_two_of_three(phase, [1, 2]);
+        let (at, informed, unaware) = (hosts[0], hosts[1], hosts[2]);
         script.slow_disk(at, 1);
-        script.slow_disk(friend, 1);
-        await_stage(&mut script, &[at, friend, hosts[3], hosts[4]], Stage::Committed);
+        script.slow_disk(informed, 1);
+        await_stage(&mut script, &[at, informed, hosts[3], hosts[4]], Stage::Committed);
         let partition = script.partition_of(KEY);
-        behind += u32::from(script.register(unaware, partition).movement.is_none());
+        stale += u32::from(script.register(unaware, partition).movement.is_none());
         stored(&script.mutate(at, KEY, Some("second"), &[&context], strict()));
         shows(&mut script, unaware, KEY, "second")?;
     }
-    assert!(behind > 0, "nobody was behind");
+    assert!(stale > 0, "nobody was behind");
     Ok(())
 }
 
@@ -129,7 +129,7 @@ pub(crate) fn a_joiner_is_filled_by_a_majority() -> Result<(), String> {
 
 /// A write reached only one replica, which leaves. The other replicas have another version of the
 /// key.
-pub(crate) fn what_a_leaver_alone_has_beside_other_versions_is_kept() -> Result<(), String> {
+pub(crate) fn a_sibling_that_only_a_leaving_node_has_is_kept() -> Result<(), String> {
     let mut script = Script::without_anti_entropy(4);
     let hosts = script.replicas_first(KEY);
     let (leaver, at, new) = (hosts[0], hosts[1], hosts[3]);
@@ -251,13 +251,13 @@ fn sorted<const N: usize>(mut hosts: [HostIndex; N]) -> [HostIndex; N] {
 #[cfg(not(planted_bugs))]
 mod tests {
     #[test]
-    fn a_put_of_who_is_behind_needs_both_sets() {
-        assert_eq!(super::a_put_of_who_is_behind_needs_both_sets(), Ok(()));
+    fn a_put_of_a_stale_coordinator_needs_both_sets() {
+        assert_eq!(super::a_put_of_a_stale_coordinator_needs_both_sets(), Ok(()));
     }
 
     #[test]
-    fn a_get_of_who_is_behind_is_not_answered_by_a_leaver() {
-        assert_eq!(super::a_get_of_who_is_behind_is_not_answered_by_a_leaver(), Ok(()));
+    fn a_leaving_node_answers_no_get_of_a_stale_coordinator() {
+        assert_eq!(super::a_leaving_node_answers_no_get_of_a_stale_coordinator(), Ok(()));
     }
 
     #[test]
@@ -266,8 +266,8 @@ mod tests {
     }
 
     #[test]
-    fn what_a_leaver_alone_has_beside_other_versions_is_kept() {
-        assert_eq!(super::what_a_leaver_alone_has_beside_other_versions_is_kept(), Ok(()));
+    fn a_sibling_that_only_a_leaving_node_has_is_kept() {
+        assert_eq!(super::a_sibling_that_only_a_leaving_node_has_is_kept(), Ok(()));
     }
 
     #[test]

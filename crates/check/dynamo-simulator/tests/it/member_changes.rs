@@ -102,7 +102,7 @@ pub(crate) fn history_21_double_force_then_heal() {
 /// still have the value. When they return, the new members accept it, because they have never seen
 /// it.
 #[test]
-fn what_the_given_up_hold_is_taken_though_the_horizon_of_a_damaged_survivor_spans_it() {
+fn data_of_given_up_nodes_is_accepted_though_the_horizon_of_a_damaged_survivor_spans_it() {
     let mut script = Script::new(5);
     let hosts = script.replicas_first(KEY);
     let (given_up, survivor, other) = ([hosts[0], hosts[2]], hosts[1], hosts[3]);
@@ -138,7 +138,7 @@ fn what_the_given_up_hold_is_taken_though_the_horizon_of_a_damaged_survivor_span
 /// what was deleted, and refuse it from a removed node that was paused all the time.
 #[test]
 #[cfg(not(planted_bugs))]
-fn what_joiners_knew_as_deleted_outlives_a_force() {
+fn deletes_that_joining_nodes_copied_outlive_a_force() {
     assert_eq!(joiners_know_what_was_deleted_after_a_force(), Ok(()));
 }
 
@@ -225,7 +225,7 @@ fn history_22_leave_below_n_refused() {
 /// without the new node. When the old node leaves, the cluster must count the new one, because it
 /// was admitted. Otherwise too few nodes would remain.
 #[test]
-fn who_was_let_in_by_a_plan_that_was_overtaken_is_counted_on() {
+fn a_node_admitted_by_a_superseded_plan_becomes_a_member() {
     let mut script = Script::with_spares(3, 1);
     let hosts = script.hosts();
     let [one, other, old, new] = hosts[..] else { panic!("four nodes") };
@@ -248,7 +248,7 @@ fn who_was_let_in_by_a_plan_that_was_overtaken_is_counted_on() {
 
 /// The joining node hears only of the plan after the cancel, and not of the cancel itself.
 #[test]
-fn who_was_let_in_by_a_plan_that_was_cancelled_is_not_counted_on() {
+fn a_node_admitted_by_a_cancelled_plan_stays_joining() {
     let mut script = Script::with_spares(4, 1);
     let hosts = script.hosts();
     let [one, other, .., new] = hosts[..] else { panic!("five nodes") };
@@ -420,7 +420,7 @@ fn rows_are_where_they_belong_but_for(script: &Script, keys: &[String], dead: Ho
 /// After a cancelled transfer, the joining node keeps its copies until every member has taken them
 /// over, and reports which members it waits for.
 #[test]
-fn transfers_tell_who_has_not_taken_what_is_left_over() {
+fn transfers_name_the_members_that_orphaned_data_waits_for() {
     let mut script = Script::with_spares(3, 1);
     let hosts = script.replicas_first(KEY);
     let (at, down, new) = (hosts[0], hosts[2], HostIndex(3));
