@@ -30,7 +30,7 @@ pub struct BatchPlan {
     pub runs: u64,
     /// How many threads to use. Each seed runs on one.
     pub jobs: usize,
-    /// How long each storm lasts.
+    /// How long clients work and faults strike in each seed.
     pub duration: Duration,
     /// Whether to stop at the first failure.
     pub stop_at_failure: bool,
@@ -47,7 +47,7 @@ pub struct BatchReport {
     pub failures_by_invariant: BTreeMap<&'static str, u64>,
     /// The first failures of each promise, by seed.
     pub failures: BTreeMap<u64, crate::run::Failure>,
-    /// Seeds whose second run took other steps than the first.
+    /// Seeds whose second run differed from the first.
     pub unrepeatable: Vec<u64>,
     /// The steps of all runs together.
     pub steps: u64,

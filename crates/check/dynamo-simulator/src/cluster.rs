@@ -42,7 +42,7 @@ use crate::workload::{Client, WorkloadBucket};
 
 pub use faults::FaultEnd;
 
-/// A run with more steps than this is in an endless loop. Usual runs take a hundredth.
+/// A run with more steps than this is in an endless loop. Usual runs stay far below it.
 const STEPS_MAX: u64 = 5_000_000;
 
 /// What a client learns about one attempt.
@@ -157,7 +157,7 @@ pub struct PendingScan {
     limits: (usize, usize),
 }
 
-/// An attempt whose answer somebody waits for.
+/// A request that a client, an operator or the audit has sent to a node.
 #[derive(Debug, Clone, Copy)]
 struct Attempt {
     /// The client's index and its operation. None for operators and for the audit after healing.
@@ -182,14 +182,14 @@ pub(crate) struct Host {
     pub(crate) wall: WallClock,
     /// The seed of the process.
     seed: u64,
-    /// The seed of the process of which a snapshot was taken.
+    /// The seed of the process in the snapshot, if one was taken.
     snapshot: Option<u64>,
     /// What the process's monotonic clock showed when the run began.
     monotonic_base: u64,
     dies_mid_turn: bool,
     /// Whether the shell knows that the disk was lost and the node has not recorded it yet.
     disk_lost: bool,
-    /// After a lost disk: until when the node may not know the buckets' settings again.
+    /// Until this time, a node that lost its disk may still lack the buckets' settings.
     settings_unknown_until: Instant,
     /// How often the node came up with another address.
     address_changes: u32,
@@ -207,7 +207,7 @@ impl Host {
     }
 }
 
-/// How many operations of clients ended in which way.
+/// The clients' operations, counted by outcome.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct OperationCounts {
     /// Operations that succeeded.
@@ -260,8 +260,8 @@ pub struct Cluster {
     observer: Observer,
     /// The nodes that are not members at genesis.
     spares: Vec<MemberInfo>,
-    /// How many nodes operators have taken out. Operators on two sides of a network split do not
-    /// know of each other's changes, but together they must leave N members.
+    /// How many leaves and removals operators have tried to commit. Operators on two sides of a
+    /// network split do not know of each other's changes, but together they must leave N members.
     departures: u8,
     /// The replica set of each epoch of each partition, as the nodes stored it.
     epochs: BTreeMap<(PartitionId, Epoch), ReplicaSet>,
@@ -328,7 +328,7 @@ impl Cluster {
         let Some((at, happening)) = self.queue.pop() else { return };
         debug_assert!(at >= self.now, "time does not run backwards");
         self.now = at;
-        assert!(self.trace.events() < STEPS_MAX, "the run goes in circles");
+        assert!(self.trace.events() < STEPS_MAX, "the run is in an endless loop");
         self.dispatch(happening);
     }
 

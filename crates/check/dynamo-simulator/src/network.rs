@@ -5,8 +5,8 @@
 //! process died, and then all messages in flight are lost. The nodes connect again within a second
 //! after that becomes possible.
 //!
-//! A seed may also limit what a lane carries in a second. The queue of a lane is then as long as in
-//! the shell, and what exceeds it is lost.
+//! A seed may also limit what a lane carries in a second. Each lane's queue then has the same bound
+//! as in the shell, and drops messages beyond it.
 //!
 //! A seed may also choose faults that no real connection has: single messages are lost, delivered
 //! twice, or overtake each other.
@@ -373,8 +373,8 @@ impl Network {
         self.pair(a, b).agreed
     }
 
-    /// A node uses a newer format: closes its links to programs that do not know it. Returns what
-    /// the other ends notice; the node itself knows.
+    /// A node uses a newer format: closes its links to programs that do not know it. Returns the
+    /// events for its peers; the node itself needs none.
     pub fn raise(&mut self, host: HostIndex, format: Format) -> Vec<(HostIndex, Event)> {
         self.formats[host.index()].in_use = format;
         let mut events = Vec::new();

@@ -105,7 +105,7 @@ pub enum Programs {
     /// All know the newest format, with which the cluster began.
     New,
     /// In the storm, each start of a node takes either program, as when nodes are upgraded one by
-    /// one and taken back. After healing, all run the new one.
+    /// one and rolled back. After healing, all run the new one.
     Mixed,
 }
 
@@ -126,20 +126,20 @@ pub struct WorkloadKnobs {
     pub hot_per_mille: u32,
     /// Keys of each bucket.
     pub keys_per_bucket: u16,
-    /// Values in a thousand of the first key that may have any length up to the limit.
+    /// How many in a thousand values of the first key are large, up to the size limit.
     pub large_per_mille: u32,
 }
 
 /// Values that expire, and one node whose wall clock is wrong during the whole run.
 #[derive(Debug, Clone, Copy)]
 pub struct ExpiryKnobs {
-    /// How long values live in buckets of which nothing may expire during the run.
+    /// The time to live in buckets whose values must outlast the run.
     pub long: Duration,
-    /// How long values live in buckets of which all must be gone at the end of the run.
+    /// The time to live in buckets whose values must be gone when the run ends.
     pub short: Duration,
     /// The index of the node with the wrong clock.
     pub wrong_host: u8,
-    /// How far its clock is ahead, in microseconds: by more than `long`, or behind by as much.
+    /// That clock's error in microseconds, negative if it is behind. The error exceeds `long`.
     pub offset_microseconds: i64,
 }
 
@@ -192,7 +192,7 @@ pub struct SeedOptions {
     pub clock_offset_max: Duration,
     /// The nodes' programs.
     pub programs: Programs,
-    /// Only some seeds have values that expire. All clocks but one are right in them.
+    /// Set if values expire in this seed. All clocks but one are then right within half a second.
     pub expiry: Option<ExpiryKnobs>,
     /// The situation that the seed concentrates on.
     pub theme: Option<Theme>,
@@ -301,7 +301,7 @@ impl SeedOptions {
 const FOUNDERS_MAX: u8 = 5;
 
 /// Large values, and lanes with a limit. Copying the values costs a hundred times what a usual seed
-/// costs, so few seeds have them, and these only on one key.
+/// costs, so few seeds have them, and only on one key.
 struct LargeValues {
     per_mille: u32,
     value_bytes_max: usize,

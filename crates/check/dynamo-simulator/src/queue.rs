@@ -55,7 +55,7 @@ impl<E> EventQueue<E> {
     pub fn pop(&mut self) -> Option<(Instant, E)> {
         let Reverse(Entry { at, slot, .. }) = self.heap.pop()?;
         self.free.push(slot);
-        let event = self.slots[slot].take().expect("a place in the heap owns its slot");
+        let event = self.slots[slot].take().expect("an entry of the heap owns its slot");
         Some((at, event))
     }
 }

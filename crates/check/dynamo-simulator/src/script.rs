@@ -30,7 +30,7 @@ use crate::options::{Programs, SeedOptions, WorkloadKnobs};
 pub struct Script {
     cluster: Cluster,
     requests: u128,
-    /// How many records processes that have ended since had sent in exchanges.
+    /// Records sent in exchanges by the processes that [`Script::crash`] has ended.
     sent_before: u64,
     /// Whether transfers were cancelled, and no change was committed since.
     cancelled: bool,
@@ -39,7 +39,7 @@ pub struct Script {
 /// What a read showed, and the context for the next put.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Shown {
-    /// The values in order.
+    /// The values, sorted.
     pub values: Vec<String>,
     /// The context.
     pub context: String,
@@ -258,7 +258,7 @@ impl Script {
         self.set_bucket(BucketSettings::of_profile(profile, n));
     }
 
-    /// Lets values expire that are put from now on.
+    /// Gives all later puts this time to live.
     ///
     /// # Panics
     /// If the node does not accept the settings.
@@ -375,7 +375,8 @@ impl Script {
     }
 
     /// Ends a process and empties its disk. It starts again within seconds, and its shell knows of
-    /// the loss.
+    /// the loss. Does nothing if this method or [`Script::lose_disks`] has already destroyed a
+    /// disk.
     pub fn lose_disk(&mut self, host: HostIndex) {
         self.cluster.lose_disk(host);
     }
@@ -469,7 +470,7 @@ impl Script {
         machine.expect("the node runs").incomplete_partitions()
     }
 
-    /// How many object rows all nodes have written so far.
+    /// How often the nodes have stored a record or a hint, or deleted a record.
     #[must_use]
     pub fn object_rows_written(&self) -> u64 {
         self.cluster.object_rows_written
@@ -521,7 +522,8 @@ impl Script {
         self.machine(host).expect("it runs").anti_entropy()
     }
 
-    /// How many records all nodes have sent in exchanges, including processes that have ended.
+    /// How many records all nodes have sent in exchanges, including processes that
+    /// [`Script::crash`] has ended. Other faults discard a process's count.
     #[must_use]
     pub fn records_sent(&self) -> u64 {
         let machines = self.hosts().into_iter().filter_map(|host| self.machine(host));
@@ -711,10 +713,10 @@ impl Script {
         for host in hosts {
             let Some(machine) = self.machine(*host) else { return Some(format!("{host} is down")) };
             if machine.unsettled_partitions() > 0 && serving.contains(host) {
-                return Some(format!("{host} knows of moves: {}", machine.moves_told()));
+                return Some(format!("{host} knows of transfers: {}", machine.moves_told()));
             }
             if machine.leftover_partitions() > 0 {
-                return Some(format!("{host} still holds what is others'"));
+                return Some(format!("{host} still has orphaned data"));
             }
             if machine.incomplete_partitions() > 0 && serving.contains(host) {
                 return Some(format!("{host} is incomplete"));
@@ -725,7 +727,7 @@ impl Script {
             let mut known = asked.iter().map(|host| self.register(*host, partition));
             let first = known.next()?;
             if known.any(|register| register != first) {
-                return Some(format!("{partition} is known by several registers"));
+                return Some(format!("nodes disagree on the configuration of {partition}"));
             }
         }
         let first = *asked.first()?;

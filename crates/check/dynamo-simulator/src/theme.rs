@@ -24,7 +24,8 @@ pub enum Theme {
     HealingUnderLoad,
     /// Operators raise r and w of buckets that clients use.
     RaisedQuorums,
-    /// A disk is set back. Among other faults of media that is rare, because it takes two steps.
+    /// A disk is set back. Other seeds rarely get that far: the fault takes two steps, and any
+    /// earlier damage rules it out.
     OlderDisk,
 }
 
@@ -90,7 +91,8 @@ impl Theme {
                 options.faults.extend([Fault::OldDisk; 3]);
             }
             Self::RaisedQuorums => {
-                // A node without its disk applies the default quorums until it hears of others.
+                // A node that lost its disk applies the default quorums until it learns the
+                // settings again.
                 keep_disks(options);
                 options.faults.extend([Fault::OperatorSetsBucket; 4]);
             }

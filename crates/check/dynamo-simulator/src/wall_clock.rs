@@ -9,7 +9,7 @@ const EPOCH_MICROSECONDS: i64 = 1_763_000_000_000_000;
 /// A wall clock.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct WallClock {
-    /// The clock's error at the beginning of the run, in microseconds.
+    /// The clock's error without its drift, in microseconds. Jumps change it.
     pub offset_microseconds: i64,
     /// How much too fast the clock runs, in parts per million.
     pub drift_per_million: i64,

@@ -177,9 +177,9 @@ pub struct Operation {
     pub began: Instant,
     /// The state of each attempt so far, by the attempt's number.
     pub attempts: BTreeMap<u64, Standing>,
-    /// When each attempt was sent that was marked as a retry, by the attempt's number.
+    /// The sending times of attempts marked as retries, by the attempt's number.
     pub retries: BTreeMap<u64, Instant>,
-    /// The most attempts.
+    /// The client stops retrying after this many attempts.
     pub attempts_max: usize,
     /// The node of the first attempt.
     pub first_host: HostIndex,

@@ -124,11 +124,11 @@ impl Cluster {
                 };
                 let why: String = self.host_indices().filter_map(transfers_of).collect();
                 let count = machine.unsettled_partitions();
-                return Some(format!("{host} knows of {count} partitions on their way:{why}"));
+                return Some(format!("{host} knows of {count} unfinished transfers:{why}"));
             }
             if machine.leftover_partitions() > 0 {
                 let count = machine.leftover_partitions();
-                return Some(format!("{host} still holds {count} partitions that are others'"));
+                return Some(format!("{host} still has orphaned data in {count} partitions"));
             }
             if machine.incomplete_partitions() > 0 {
                 let count = machine.incomplete_partitions();
@@ -138,7 +138,7 @@ impl Cluster {
                 return Some(format!("{host} still keeps the hint {row:?}"));
             }
             if let Some((row, _)) = state.disk.rows(Column::Objects).find(|(_, v)| v.is_none()) {
-                return Some(format!("{host} has not met the damage of {row:?}"));
+                return Some(format!("{host} has not repaired the damaged row {row:?}"));
             }
             let elsewhere = |row: &bytes::Bytes| {
                 self.hosts.iter().any(|other| other.disk.has(Column::Objects, row))
@@ -149,7 +149,7 @@ impl Cluster {
             };
             let mut vanished = state.disk.vanished(Column::Objects);
             if let Some(row) = vanished.find(|row| is_replica(row) && elsewhere(row)) {
-                return Some(format!("{host} does not miss {row:?}"));
+                return Some(format!("{host} has not restored the vanished row {row:?}"));
             }
             if let Some(why) = self.uncollected_row(host) {
                 return Some(why);
@@ -158,8 +158,9 @@ impl Cluster {
         None
     }
 
-    /// Describes a row of a node that nothing needs any more: a record of which no client can see
-    /// anything, or a journal row after its retry window.
+    /// Describes a row that the node should have garbage-collected: a record without a visible
+    /// version, or a journal row after its retry window. If only the network has failed, also
+    /// reports a record that could never be collected.
     fn uncollected_row(&self, host: HostIndex) -> Option<String> {
         let disk = &self.hosts[host.index()].disk;
         let expired_by = WallClock::default().at(self.now - CLOCK_SKEW_MAX);
@@ -288,12 +289,15 @@ impl Cluster {
                 .collect();
             for (row, value) in rows {
                 let Some(key) = self.key_of_row.get(&row).copied() else {
-                    self.evidence.strays.push(format!("{host} has a row of no key: {row:?}"));
+                    self.evidence
+                        .strays
+                        .push(format!("{host} has a row of an unknown key: {row:?}"));
                     continue;
                 };
                 let replicas = &self.history.key(key).replicas;
                 if !replicas.contains(&host) {
-                    let stray = format!("{host} has a row of {key:?}, which is {replicas:?}'s");
+                    let stray =
+                        format!("{host} has a row of {key:?}, whose replicas are {replicas:?}");
                     self.evidence.strays.push(stray);
                 }
                 let partition = self.keys[usize::from(key.0)].2;
@@ -325,8 +329,7 @@ impl Cluster {
             let on_disk = on_disk.get(&partition).copied().unwrap_or_default();
             let counted = machine.counted(partition);
             if counted != on_disk {
-                let what =
-                    format!("{host} counts {counted:?} in {partition}: there are {on_disk:?}");
+                let what = format!("{host} counts {counted:?} in {partition}, but has {on_disk:?}");
                 self.evidence.strays.push(what);
             }
         }
@@ -365,9 +368,9 @@ impl Cluster {
         self.evidence.history = core::mem::take(&mut self.history);
     }
 
-    /// Parents that clients cannot name: tombstones behind their contexts, and what deletes without
-    /// context covered. If such a delete was minted more than once, `sure` takes only what all its
-    /// versions covered, and otherwise what any of them covered.
+    /// Parents that clients cannot name: tombstones that their contexts cover, and what deletes
+    /// without context covered. If such a delete was minted more than once, `sure` takes only what
+    /// all its versions covered, and otherwise what any of them covered.
     fn hidden_parents(&self, sure: bool) -> BTreeMap<WriteId, Vec<WriteId>> {
         let mut hidden: BTreeMap<WriteId, Vec<WriteId>> = BTreeMap::new();
         let mut deletes: BTreeMap<KeyIndex, Vec<(Dot, WriteId)>> = BTreeMap::new();

@@ -123,7 +123,7 @@ impl Cluster {
         let Some(partition) = rows::parse_register_key(key) else { return };
         let Ok(state) = AcceptorState::decode(value) else {
             return self.report_anomaly(format!(
-                "the register of {partition} is stored and does not decode"
+                "the stored configuration of {partition} does not decode"
             ));
         };
         let register = state.register;
@@ -224,7 +224,7 @@ impl Cluster {
         if let Some(Reply::Plan(view)) = plan {
             let plan = view.plan;
             let reply = self.ask_one(host, Request::CommitChange { changes, plan });
-            self.trace.line(self.now, || format!("OPERATOR plans anew at {host}: {reply:?}"));
+            self.trace.line(self.now, || format!("OPERATOR plans again at {host}: {reply:?}"));
         }
     }
 

@@ -21,7 +21,7 @@ use crate::workload::{Goal, Intent, Known, Operation, Standing, Then, draw_inten
 const UNSEEN_DELETES_REMAINDER: u16 = 3;
 /// Keys with this index modulo 4 also see writes with any w, and are never damaged.
 const ANY_QUORUM_REMAINDER: u16 = 1;
-/// More than a value needs besides its padding.
+/// An upper bound on the length of a value without its padding.
 const PROVENANCE_BYTES_MAX: usize = 64 << 10;
 
 impl Cluster {
@@ -356,7 +356,8 @@ impl Cluster {
         }
     }
 
-    /// Records a certain failure if the attempt was a retry, for the checker to judge by itself.
+    /// Records a certain failure if the attempt was a retry, so that the checker can judge that
+    /// attempt separately.
     fn note_refusal(&mut self, client: usize, attempt: u64) {
         if let Some(operation) = &self.clients[client].current
             && let Goal::Write(write) = operation.goal
@@ -378,7 +379,9 @@ impl Cluster {
                 self.markers.hit(Marker::TooManySiblings);
             }
             Failure::Invalid { reason, detail } => {
-                self.report_anomaly(format!("{host} refuses a good request: {reason:?}, {detail}"));
+                self.report_anomaly(format!(
+                    "{host} refuses a valid request: {reason:?}, {detail}"
+                ));
             }
             Failure::StorageFull | Failure::StorageFailed => {}
         }

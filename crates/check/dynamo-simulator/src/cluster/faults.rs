@@ -194,7 +194,7 @@ impl Cluster {
             if joins { &mut one } else { &mut two }.push(*other);
         }
         self.markers.hit(Marker::GroupsSplit);
-        self.trace.line(self.now, || format!("{one:?} and {two:?} meet at {bridge} alone"));
+        self.trace.line(self.now, || format!("{one:?} and {two:?} are connected only by {bridge}"));
         let duration = self.draw_fault_duration();
         for a in &one {
             for b in &two {
@@ -396,7 +396,7 @@ impl Cluster {
         self.await_transfers();
     }
 
-    /// Demands that all copies become complete while the clients go on. Then lets the clients end.
+    /// Demands that all copies become complete while the clients go on. Then stops the clients.
     fn heal_under_load(&mut self) {
         let until = self.now + HEALS_UNDER_LOAD_WITHIN;
         let is_complete = |host: &Host| {

@@ -52,7 +52,7 @@ impl Cluster {
         self.healed_at > Instant::ZERO
     }
 
-    /// Ends a process of the old program, so that the node starts with the new one.
+    /// Ends a process of the old program, so that the node can start with the new one.
     pub(super) fn end_old_program(&mut self, host: HostIndex) {
         let is_mixed = self.options.programs == Programs::Mixed;
         if is_mixed && self.hosts[host.index()].newest < Format::NEWEST {
@@ -76,8 +76,8 @@ impl Cluster {
         }
     }
 
-    /// The first node to use a format cuts off all programs that do not know it. So no member may
-    /// have run one for long enough that the node could know.
+    /// The first node to use a format cuts off all programs that do not know it. That is a mistake
+    /// if a member has run such a program for so long that the node must have noticed.
     fn check_first_use(&mut self, host: HostIndex, format: Format) {
         let Some(machine) = &self.hosts[host.index()].machine else { return };
         let member = |node: NodeId| {
@@ -110,8 +110,8 @@ impl Cluster {
         }
     }
 
-    /// Whatever a node sends must be known to the receiver and, if it may be stored, to the whole
-    /// cluster.
+    /// The receiver must know a message's format. If the content may be stored, the whole cluster
+    /// must know it.
     pub(super) fn check_sent_format(
         &mut self,
         host: HostIndex,

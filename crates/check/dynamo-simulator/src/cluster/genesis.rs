@@ -134,7 +134,7 @@ impl Cluster {
             }
             self.advance_to(self.now + core::time::Duration::from_millis(500));
         }
-        self.report_anomaly(format!("{host} has not the settings put: {last:?}"));
+        self.report_anomaly(format!("{host} lacks a bucket's new settings: {last:?}"));
     }
 }
 

@@ -54,7 +54,7 @@ impl Cluster {
         let copies = self.config.layout.iter().filter(|(_, set)| set.contains(state.id)).count();
         let incomplete = state.machine.as_ref().map(|node| node.counters().partitions_incomplete);
         if incomplete.is_some_and(|incomplete| incomplete < copies as u64) {
-            self.report_anomaly(format!("{host} has lost its disk, and takes a copy for complete"));
+            self.report_anomaly(format!("{host} has lost its disk, but treats a copy as complete"));
         }
     }
 
@@ -152,7 +152,7 @@ impl Cluster {
             self.history.keys[usize::from(key.0)].has_vanished = true;
             self.rows_vanished_in.insert(partition, host);
             self.observer.vanished(host, &row);
-            self.trace.line(self.now, || format!("{host} misses its row of {key:?}"));
+            self.trace.line(self.now, || format!("{host} silently loses its row of {key:?}"));
         }
     }
 

@@ -121,7 +121,7 @@ impl Cluster {
                 let node = self.hosts[other.index()].id;
                 let liveness = machine.liveness(node);
                 if liveness != Liveness::Up {
-                    mistakes.push(format!("holds {other}, which runs, for {}", liveness.name()));
+                    mistakes.push(format!("considers the running {other} {}", liveness.name()));
                 }
                 let (told, address) =
                     (addresses.get(&node), self.last_announcement(*other).address);

@@ -1,7 +1,7 @@
 //! Snapshots of a machine with its memory.
 //!
-//! A process that has just started consists of its seed and what it read from its disk. So a snapshot
-//! is taken at a start, and a revert starts from the same disk with the same seed.
+//! The state of a newly started process depends only on its seed and its disk. So a snapshot is
+//! taken at a start, and a revert starts from the same disk with the same seed.
 
 use dynamo_checker::history::HostIndex;
 
@@ -28,7 +28,7 @@ impl Cluster {
     pub(super) fn process_ends_itself(&mut self, host: HostIndex) {
         let state = self.host(host);
         if state.snapshot != Some(state.seed) {
-            self.report_anomaly(format!("{host} takes itself for a reverted process"));
+            self.report_anomaly(format!("{host} wrongly concludes that it was reverted"));
         }
         self.crash(host, Crash::Process);
     }

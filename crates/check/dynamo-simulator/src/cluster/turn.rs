@@ -106,7 +106,7 @@ impl Cluster {
             match self.fault_random.below(3) {
                 0 => effects.truncate(self.fault_random.index(effects.len())),
                 1 => effects.retain(|effect| !matches!(effect, Effect::Store { .. })),
-                // A newer format is noted before anything of it is stored.
+                // The shell records a newer format before it stores any row in that format.
                 _ => effects.retain(|effect| {
                     matches!(effect, Effect::Store { .. } | Effect::FormatRaised { .. })
                 }),
@@ -135,7 +135,7 @@ impl Cluster {
             Effect::Datagram { to, bytes } => {
                 let Some(to) = self.index_of(to) else {
                     self.report_anomaly(format!(
-                        "{host} sends a datagram to {to}, which is no member"
+                        "{host} sends a datagram to {to}, which is not a member"
                     ));
                     return;
                 };
@@ -194,7 +194,7 @@ impl Cluster {
             envelope
         };
         let Some(to) = self.index_of(to) else {
-            self.report_anomaly(format!("{host} sends to {to}, which is no member"));
+            self.report_anomaly(format!("{host} sends to {to}, which is not a member"));
             return;
         };
         self.check_sent_format(host, to, &envelope);
@@ -389,7 +389,7 @@ impl Cluster {
     }
 
     pub(super) fn report_anomaly(&mut self, what: String) {
-        self.trace.line(self.now, || format!("ODD {what}"));
+        self.trace.line(self.now, || format!("ANOMALY {what}"));
         self.evidence.odd_replies.push(what);
     }
 }

@@ -8,10 +8,10 @@ use super::{Script, calm};
 
 impl Script {
     /// Three members and one spare node, with hash trees as deep as those of real nodes. Their
-    /// share of background work stays at the least, as if requests were always slow.
+    /// share of background work stays at its minimum, as if requests were always slow.
     ///
     /// # Panics
-    /// If `partitions` is no power of two.
+    /// If `partitions` is not a power of two.
     #[must_use]
     pub fn overloaded(partitions: u32) -> Self {
         let mut options = calm(4);

@@ -114,7 +114,8 @@ pub(crate) fn a_delete_that_one_replica_may_lose_is_not_collected() -> Result<()
     assert_eq!(holders(&script, &hosts[..3]), 3);
     delete(&mut script, hosts[0], &context);
     script.wait(Duration::from_millis(50));
-    // After the restart, they have no clock to report yet. A report would make the loser sync.
+    // After a restart, the other replicas have no clock to report yet. A report would make the
+    // loser sync.
     for other in others {
         script.crash(other, Crash::Process);
     }

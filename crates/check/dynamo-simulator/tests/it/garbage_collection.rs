@@ -1,4 +1,4 @@
-//! What no client can see any more leaves the disks (protocol rule 5).
+//! Replicas garbage-collect records that no client can see any more (protocol rule 5).
 
 use dynamo_checker::history::HostIndex;
 use dynamo_simulator::disk::Crash;

@@ -1,4 +1,4 @@
-//! A node joins a cluster whose background budget is at its least. All times are simulated.
+//! A node joins a cluster whose background budget is at its minimum. All times are simulated.
 
 use core::time::Duration;
 
@@ -11,7 +11,7 @@ use crate::steps::{AT_REST, committed, keys, milliseconds, put_all, rows_are_whe
 const MEMBERS: [HostIndex; 3] = [HostIndex(0), HostIndex(1), HostIndex(2)];
 const NEW: HostIndex = HostIndex(3);
 
-/// The new node gets 600 records. At the least share, they alone would take six seconds.
+/// The new node gets 600 records. At the minimum share, they alone would take six seconds.
 pub(crate) fn a_transfer_keeps_its_minimum_rate() -> Result<(), String> {
     joins_within(&mut Script::overloaded(8), 800, milliseconds(1_000))
 }

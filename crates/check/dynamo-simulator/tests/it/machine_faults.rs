@@ -24,8 +24,8 @@ pub(crate) fn history_31_a_reverted_machine_loses_no_later_write() {
     }
 }
 
-/// The third replica goes away at some moment while the two empty disks are filled. They must not
-/// take each other's word that the key is missing.
+/// Two replicas lose their disks while the third is cut off. The two must not take each other's
+/// word that the key is missing.
 #[cfg_attr(not(planted_bugs), test)]
 pub(crate) fn a_write_with_three_copies_survives_two_lost_disks() {
     let mut script = Script::new(3);

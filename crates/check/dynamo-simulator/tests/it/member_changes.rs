@@ -380,7 +380,7 @@ pub(crate) fn history_24_a_dead_new_member_holds_a_leave_up_until_it_is_replaced
         script.register(at, partition).stage() >= Some(Stage::Decided)
     });
     assert!(decided, "{:?}", script.unrest(&hosts));
-    let joined = script.next_set(at, partition).expect("a move");
+    let joined = script.next_set(at, partition).expect("a transfer");
     let dead = *joined.iter().find(|host| !hosts[..3].contains(host)).expect("a joiner");
     script.pause(dead);
     script.wait(AT_REST);

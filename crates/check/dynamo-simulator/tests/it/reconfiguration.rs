@@ -69,7 +69,7 @@ fn history_16_duelling_plans_on_both_sides_of_a_split() {
         }
         rows_are_where_they_belong(&script, &[KEY.to_owned()]);
     }
-    assert!(during > 3 && puts > 100 && gets > 100, "{during} moves, {puts} puts, {gets} gets");
+    assert!(during > 3 && puts > 100 && gets > 100, "{during} transfers, {puts} puts, {gets} gets");
 }
 
 /// Strict options with a short timeout.
@@ -123,7 +123,7 @@ fn history_18_puts_succeed_by_hints_during_a_transfer() {
         let known = |id| hosts.iter().all(|host| script.next_set(*host, id).is_some());
         moving.next().is_some_and(known) && moving.all(known)
     };
-    assert!(script.wait_for(AT_REST, milliseconds(1), fenced), "all know of the move");
+    assert!(script.wait_for(AT_REST, milliseconds(1), fenced), "all know of the transfer");
     for joiner in joiners {
         script.pause(joiner);
     }
@@ -136,7 +136,7 @@ fn history_18_puts_succeed_by_hints_during_a_transfer() {
     let partition =
         script.partitions().into_iter().find(both).expect("a partition of both joiners");
     let old = script.replica_set(hosts[0], partition);
-    let next = script.next_set(hosts[0], partition).expect("a move");
+    let next = script.next_set(hosts[0], partition).expect("a transfer");
     let outside = |host: &HostIndex| !old.contains(host) && !next.contains(host);
     let fallback = hosts[..5].iter().copied().find(outside).expect("a fallback");
     let of_it: Vec<&String> =
@@ -144,7 +144,7 @@ fn history_18_puts_succeed_by_hints_during_a_transfer() {
     assert!(of_it.len() >= 4, "{of_it:?}");
     let amid = |script: &Script, by: HostIndex| {
         let stage = script.register(by, partition).stage();
-        assert!(stage.is_some() && stage <= Some(Stage::Synced), "amid the move: {stage:?}");
+        assert!(stage.is_some() && stage <= Some(Stage::Synced), "during the transfer: {stage:?}");
         assert_eq!(script.replica_set(by, partition), old);
     };
     // The joining nodes are dead: hints for them complete the w copies in the new set.
@@ -219,7 +219,7 @@ fn history_19_a_stale_coordinator_learns_of_the_transfer() {
                 assert_eq!(values, ["first"], "{delay} us");
             }
         }
-        // Put without a context, which would send the put to the coordinator of the first one.
+        // Use no context: it would route this put to the coordinator of the first one.
         let second = context(&script.mutate(unaware, KEY, Some("second"), &[], strict()));
         stale += script.counters(unaware).requests_stale;
         let mut expected = second.as_ref().map_or("first", |_| "second");
@@ -293,7 +293,7 @@ fn history_20_cancel_collect_replan() {
         script.isolate(new, true);
         script.wait(SETTLED);
         let stage = script.register(at, script.partition_of(KEY)).stage();
-        assert!(stage.is_some() && stage <= Some(Stage::Synced), "amid the move: {stage:?}");
+        assert!(stage.is_some() && stage <= Some(Stage::Synced), "during the transfer: {stage:?}");
         let left = deleted.iter().filter(|key| script.has_row(new, key)).count();
         assert!(left > 0, "nothing is left behind");
         script.cancel(hosts[2]);
@@ -314,7 +314,7 @@ fn history_20_cancel_collect_replan() {
         script.isolate(new, false);
         script.await_rest(AT_REST);
         if !at_once {
-            assert_eq!(script.object_rows(new), 0, "it wipes what is not its own");
+            assert_eq!(script.object_rows(new), 0, "it wipes its orphaned data");
             committed(&script.change(at, &[]));
             script.await_rest(AT_REST);
         }

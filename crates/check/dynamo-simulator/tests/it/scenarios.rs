@@ -114,7 +114,7 @@ fn notfound_needs_a_replica() {
     for patience in [Duration::ZERO, Duration::from_secs(10)] {
         script.wait(patience);
         let reply = script.get(hosts[3], KEY, None);
-        assert!(matches!(reply, Reply::Failed(_)), "nobody who knows was asked: {reply:?}");
+        assert!(matches!(reply, Reply::Failed(_)), "no replica could answer: {reply:?}");
     }
 }
 

@@ -1,4 +1,4 @@
-//! Steps that several histories of transfers have in common.
+//! Steps that several histories have in common.
 
 use core::time::Duration;
 use std::collections::BTreeSet;

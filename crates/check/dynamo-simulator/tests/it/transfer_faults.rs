@@ -112,7 +112,7 @@ fn kill_mid_stream() {
             let there = script.object_rows(new);
             assert!(there < STREAMED, "{killed} is killed too late: {there} records came");
             let stage = script.register(at, script.partition_of(KEY)).stage();
-            assert_eq!(stage, Some(Stage::Fenced), "{killed} is killed amid the move");
+            assert_eq!(stage, Some(Stage::Fenced), "{killed} is killed during the transfer");
             script.crash(killed, crash);
         }
         let arrived = |script: &Script| script.object_rows(new) == STREAMED;
@@ -356,7 +356,7 @@ fn replaced_node_stays_out() {
     }
     assert_eq!(script.object_rows(replaced), 0, "it keeps nothing");
     for at in staying {
-        assert_eq!(script.read(at, &unseen).values, ["unseen"], "{at} has not what only it had");
+        assert_eq!(script.read(at, &unseen).values, ["unseen"], "{at} lacks the orphaned key");
         for key in &deleted {
             assert!(script.read(at, key).values.is_empty(), "{key} is back at {at}");
         }

@@ -77,7 +77,7 @@ pub(crate) fn a_put_of_a_stale_coordinator_needs_both_sets() -> Result<(), Strin
             shows(&mut script, new, KEY, "second")?;
         }
     }
-    assert!(stale > 0, "nobody was behind");
+    assert!(stale > 0, "no coordinator was stale");
     Ok(())
 }
 
@@ -95,7 +95,7 @@ pub(crate) fn a_leaving_node_answers_no_get_of_a_stale_coordinator() -> Result<(
         stored(&script.mutate(at, KEY, Some("second"), &[&context], strict()));
         shows(&mut script, unaware, KEY, "second")?;
     }
-    assert!(stale > 0, "nobody was behind");
+    assert!(stale > 0, "no coordinator was stale");
     Ok(())
 }
 
@@ -175,7 +175,7 @@ pub(crate) fn a_copy_stands_in_where_no_fallback_is_left() -> Result<(), String>
     let reply = script.mutate(at, KEY, Some("value"), &[], Options { strict: false, ..all });
     let Reply::Stored { receipt, .. } = reply else { return Err(format!("{reply:?}")) };
     assert_eq!((receipt.copies, receipt.hints), (3, 1), "{receipt:?}");
-    // A put marked as a retry: the first attempt reaches no earlier version, the second one does.
+    // Send a retry twice: the first finds no earlier version of the put, and the second finds one.
     let other = &keys_beside(&script, KEY, 1)[0];
     for _ in 0..2 {
         stored(&script.retry(at, other, "again", &[], RequestId(1_000)));
@@ -186,7 +186,7 @@ pub(crate) fn a_copy_stands_in_where_no_fallback_is_left() -> Result<(), String>
     script.cut(new, leaver, false);
     script.wait(COLLECTED);
     let partition = script.partition_of(KEY);
-    assert!(script.register(at, partition).movement.is_none(), "the move was cancelled");
+    assert!(script.register(at, partition).movement.is_none(), "the transfer was cancelled");
     let copies = script.holders(KEY).into_iter().filter(|host| *host != dead).count();
     if copies < 3 {
         return Err(format!("{copies} of 3 copies that were acknowledged are left"));
@@ -219,7 +219,7 @@ fn a_copy_that_stood_in_waits_for_the_successor_of_a_removed_member() {
         script.partitions().into_iter().find(is_known)
     };
     assert!(script.wait_for(AT_REST, milliseconds(1), |script| moving(script).is_some()));
-    let partition = moving(&script).expect("one that moves");
+    let partition = moving(&script).expect("a partition in transfer");
     let mut names = (0..).map(|number| format!("key-{number}"));
     let key = names.find(|key| script.partition_of(key) == partition).expect("endless");
     let all = Options { w: Some(3), ..Options::default() };

@@ -193,7 +193,7 @@ fn put_forwarded_in_handoff_coordinated_once() {
             }
         }
     }
-    assert!(during >= 6, "only {during} puts met a move");
+    assert!(during >= 6, "only {during} puts met a transfer");
 }
 
 /// Known bug: only one side collects a delete that was made during a transfer. The value returns,
@@ -223,7 +223,7 @@ fn delete_during_handoff_reaped_both() {
         }
         assert_eq!(script.holders(KEY), []);
     }
-    assert!(during >= 3, "only {during} deletes met a move");
+    assert!(during >= 3, "only {during} deletes met a transfer");
 }
 
 /// Known bug: where the ring wraps around, one node holds two replicas of a partition.
@@ -258,7 +258,7 @@ fn n_distinct_nodes_incl_wraparound() {
         rows_are_where_they_belong(&script, &keys);
     }
     let edges: BTreeSet<_> = keys.iter().map(|key| script.partition_of(key)).collect();
-    assert_eq!(edges.len(), script.partitions().len(), "the seam is among what was looked at");
+    assert_eq!(edges.len(), script.partitions().len(), "the keys cover the wraparound too");
     all_are_there(&mut script, &keys);
 }
 
@@ -361,7 +361,7 @@ fn under_load_a_transfer_sends_no_more_records_than_planned() {
             chains.put(&mut script, serving[chains.acknowledged % serving.len()]);
         }
         let puts = chains.acknowledged - puts_before;
-        assert!(puts > written.len(), "{puts} puts during the move");
+        assert!(puts > written.len(), "{puts} puts during the transfer");
         let gained = rows(&script)
             .into_iter()
             .zip(before)

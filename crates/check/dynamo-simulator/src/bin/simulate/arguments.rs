@@ -8,7 +8,7 @@ use clap::{Parser, Subcommand};
 #[derive(Debug, Clone, Parser)]
 #[command(name = "simulate")]
 pub(crate) struct Arguments {
-    /// What else to do than to run seeds.
+    /// An action other than running a batch of seeds.
     #[command(subcommand)]
     pub(crate) command: Option<Command>,
     /// How many seeds to run.
@@ -23,7 +23,7 @@ pub(crate) struct Arguments {
     /// Simulated seconds of work and faults per seed.
     #[arg(long, default_value_t = 60, global = true)]
     pub(crate) seconds: u64,
-    /// Run this seed alone and print everything about it.
+    /// Run only this seed and print its outcome.
     #[arg(long)]
     pub(crate) seed: Option<u64>,
     /// Switch on a planted bug, or `all` in turn, and demand that it is found.
@@ -43,7 +43,7 @@ pub(crate) struct Arguments {
     pub(crate) keep_going: bool,
 }
 
-/// What else to do than to run seeds.
+/// An action other than running a batch of seeds.
 #[derive(Debug, Clone, Subcommand)]
 pub(crate) enum Command {
     /// Print a seed step by step.

@@ -91,7 +91,7 @@ fn read_header(path: &str) -> Result<Header, String> {
     let log =
         std::fs::read_to_string(path).map_err(|error| format!("cannot read {path}: {error}"))?;
     Header::parse(&log)
-        .ok_or_else(|| format!("{path} is no event log: its first line names no seed"))
+        .ok_or_else(|| format!("{path} is not an event log: its first line names no seed"))
 }
 
 /// Runs a seed again and writes its log.
