@@ -1,0 +1,250 @@
+//! What a script can see of placement, nodes and disks. Nothing here lets time pass.
+
+use bytes::Bytes;
+use dynamo_checker::history::HostIndex;
+use dynamo_membership::{Liveness, MemberStatus};
+use dynamo_protocol::{AntiEntropyCounters, Column, Counters, MemberInfo, Node, rows};
+use dynamo_register::Register;
+use dynamo_ring::{RingMember, Zone, preference_list};
+use dynamo_types::{NodeId, PartitionId, Position};
+
+use super::{Script, name};
+
+impl Script {
+    /// All nodes.
+    #[must_use]
+    pub fn hosts(&self) -> Vec<HostIndex> {
+        self.cluster.host_indices().collect()
+    }
+
+    /// The node with this id.
+    ///
+    /// # Panics
+    /// If no node of the cluster has the id.
+    #[must_use]
+    pub fn host_of(&self, node: NodeId) -> HostIndex {
+        self.cluster.index_of(node).expect("a node of the cluster")
+    }
+
+    /// All partitions.
+    #[must_use]
+    pub fn partitions(&self) -> Vec<PartitionId> {
+        self.cluster.config.layout.partition_count().partitions().collect()
+    }
+
+    /// The partition of a key.
+    #[must_use]
+    pub fn partition_of(&self, key: &str) -> PartitionId {
+        let count = self.cluster.config.layout.partition_count();
+        count.partition_of(Position::of_object(&name(key)))
+    }
+
+    /// All nodes, with the key's replicas at genesis first.
+    #[must_use]
+    pub fn replicas_first(&self, key: &str) -> Vec<HostIndex> {
+        let position = Position::of_object(&name(key));
+        let (_, set) = self.cluster.config.layout.replicas_of(position);
+        let mut hosts: Vec<HostIndex> =
+            set.iter().filter_map(|node| self.cluster.index_of(node)).collect();
+        let others = self.cluster.host_indices().filter(|host| !hosts.contains(host));
+        let others: Vec<HostIndex> = others.collect();
+        hosts.extend(others);
+        hosts
+    }
+
+    /// All nodes in the order in which they are asked to hold a key at genesis, if copies count by
+    /// member: the replicas, then the fallbacks.
+    #[must_use]
+    pub fn preference_list(&self, key: &str) -> Vec<HostIndex> {
+        let config = &self.cluster.config;
+        let member = |info: &MemberInfo| RingMember {
+            node: info.node,
+            weight: info.weight,
+            zone: Zone::new(info.zone.as_str()),
+        };
+        let members: Vec<RingMember> = config.members.iter().map(member).collect();
+        let list = preference_list(&config.layout, self.partition_of(key), &members);
+        list.map(|node| self.host_of(node)).collect()
+    }
+
+    /// A partition's configuration, as a node knows it.
+    ///
+    /// # Panics
+    /// If the node does not run.
+    #[must_use]
+    pub fn register(&self, at: HostIndex, partition: PartitionId) -> Register {
+        self.machine(at).expect("the node runs").register_version(partition)
+    }
+
+    /// The replica set of a partition, as far as a node knows it to be decided.
+    #[must_use]
+    pub fn replica_set(&self, at: HostIndex, partition: PartitionId) -> Vec<HostIndex> {
+        self.register(at, partition).settled_set().iter().map(|node| self.host_of(node)).collect()
+    }
+
+    /// The replica set that a partition is being transferred to, as a node knows it; none without a
+    /// transfer.
+    #[must_use]
+    pub fn next_set(&self, at: HostIndex, partition: PartitionId) -> Option<Vec<HostIndex>> {
+        let movement = self.register(at, partition).movement?;
+        Some(movement.next.iter().map(|node| self.host_of(node)).collect())
+    }
+
+    /// Whether a node's process runs.
+    #[must_use]
+    pub fn runs(&self, host: HostIndex) -> bool {
+        self.cluster.hosts[host.index()].machine.is_some()
+    }
+
+    /// The nodes that can serve requests: they run, are not paused, and no running node knows them
+    /// as removed.
+    #[must_use]
+    pub fn serving(&self) -> Vec<HostIndex> {
+        let awake = self.awake();
+        let removed = |host: &HostIndex| {
+            let mut seen = awake.iter().filter_map(|by| self.known_status(*by, *host));
+            seen.any(|status| status == MemberStatus::Removed)
+        };
+        awake.iter().copied().filter(|host| !removed(host)).collect()
+    }
+
+    /// A node's membership status, as another node knows it.
+    ///
+    /// # Panics
+    /// If the observer does not run, or does not know the node.
+    #[must_use]
+    pub fn status(&self, observer: HostIndex, subject: HostIndex) -> MemberStatus {
+        self.known_status(observer, subject).expect("known there")
+    }
+
+    /// What one node thinks of another node's liveness.
+    ///
+    /// # Panics
+    /// If the observer does not run.
+    #[must_use]
+    pub fn liveness(&self, observer: HostIndex, subject: HostIndex) -> Liveness {
+        self.cluster.liveness(observer, subject).expect("the observer runs")
+    }
+
+    /// Whether a node has handed over its data and only serves the clients that it still has.
+    ///
+    /// # Panics
+    /// If the node does not run.
+    #[must_use]
+    pub fn is_retiring(&self, host: HostIndex) -> bool {
+        self.machine(host).expect("the node runs").is_retiring()
+    }
+
+    /// How many of a node's copies of partitions are incomplete.
+    ///
+    /// # Panics
+    /// If the node does not run.
+    #[must_use]
+    pub fn incomplete_partitions(&self, host: HostIndex) -> usize {
+        let machine = self.cluster.hosts[host.index()].machine.as_ref();
+        machine.expect("the node runs").incomplete_partitions()
+    }
+
+    /// The counters of a node's current process.
+    ///
+    /// # Panics
+    /// If the node does not run.
+    #[must_use]
+    pub fn counters(&self, host: HostIndex) -> Counters {
+        let machine = self.cluster.hosts[host.index()].machine.as_ref();
+        *machine.expect("the node runs").counters()
+    }
+
+    /// How often the running processes have noticed that their disk was set back.
+    #[must_use]
+    pub fn rollbacks_noticed(&self) -> u64 {
+        let machines = self.cluster.hosts.iter().filter_map(|host| host.machine.as_ref());
+        machines.map(|machine| machine.counters().rollbacks_noticed).sum()
+    }
+
+    /// The anti-entropy counters of a node's current process.
+    ///
+    /// # Panics
+    /// If the node does not run.
+    #[must_use]
+    pub fn exchanges_of(&self, host: HostIndex) -> AntiEntropyCounters {
+        self.machine(host).expect("it runs").anti_entropy()
+    }
+
+    /// How many records all nodes have sent in exchanges, including processes that
+    /// [`Script::crash`] has ended. Other faults discard a process's count.
+    #[must_use]
+    pub fn records_sent(&self) -> u64 {
+        let machines = self.hosts().into_iter().filter_map(|host| self.machine(host));
+        self.sent_before + machines.map(|node| node.anti_entropy().records_sent).sum::<u64>()
+    }
+
+    /// Whether a node's disk has a readable row of a key.
+    #[must_use]
+    pub fn has_row(&self, host: HostIndex, key: &str) -> bool {
+        let row = rows::object_key(&name(key));
+        self.cluster.hosts[host.index()].disk.has(Column::Objects, &row)
+    }
+
+    /// The nodes whose disks have a readable row of a key.
+    #[must_use]
+    pub fn holders(&self, key: &str) -> Vec<HostIndex> {
+        self.hosts().into_iter().filter(|host| self.has_row(*host, key)).collect()
+    }
+
+    /// How many object rows a node's disk has.
+    #[must_use]
+    pub fn object_rows(&self, host: HostIndex) -> usize {
+        self.cluster.hosts[host.index()].disk.rows(Column::Objects).count()
+    }
+
+    /// How many bytes a node's object rows have, with their keys.
+    #[must_use]
+    pub fn object_bytes(&self, host: HostIndex) -> usize {
+        let rows = self.cluster.hosts[host.index()].disk.rows(Column::Objects);
+        rows.map(|(key, value)| key.len() + value.map_or(0, Bytes::len)).sum()
+    }
+
+    /// How often the nodes have stored a record or a hint, or deleted a record.
+    #[must_use]
+    pub fn object_rows_written(&self) -> u64 {
+        self.cluster.object_rows_written
+    }
+
+    /// How many hints a node's disk keeps.
+    #[must_use]
+    pub fn hints(&self, host: HostIndex) -> usize {
+        self.cluster.hosts[host.index()].disk.rows(Column::Hints).count()
+    }
+
+    /// The targets of a node's hints for a key.
+    #[must_use]
+    pub fn hints_of(&self, host: HostIndex, key: &str) -> Vec<HostIndex> {
+        let rows = self.cluster.hosts[host.index()].disk.rows(Column::Hints);
+        let targets = rows.filter_map(|(row, _)| rows::parse_hint_key(row));
+        let targets = targets.filter(|(.., of)| *of == name(key));
+        targets.filter_map(|(target, ..)| self.cluster.index_of(target)).collect()
+    }
+
+    pub(super) fn machine(&self, host: HostIndex) -> Option<&Node> {
+        self.cluster.hosts[host.index()].machine.as_ref()
+    }
+
+    pub(super) fn known_status(
+        &self,
+        observer: HostIndex,
+        subject: HostIndex,
+    ) -> Option<MemberStatus> {
+        let members = self.machine(observer)?.members();
+        let mut all = members.iter();
+        let found = all.find(|(node, _)| self.cluster.index_of(*node) == Some(subject));
+        found.map(|(_, member)| member.status)
+    }
+
+    fn awake(&self) -> Vec<HostIndex> {
+        let is_awake = |host: &HostIndex| {
+            self.machine(*host).is_some() && !self.cluster.hosts[host.index()].paused
+        };
+        self.hosts().into_iter().filter(is_awake).collect()
+    }
+}

@@ -1,0 +1,153 @@
+//! A script's puts and gets, and the settings of their bucket.
+
+use core::time::Duration;
+
+use bytes::Bytes;
+use dynamo_checker::history::HostIndex;
+use dynamo_messages::{Mutation, Options, Reply, Request};
+use dynamo_types::{BucketSettings, Durability, Profile, RequestId};
+use dynamo_versioning::Content;
+
+use super::{Script, name};
+
+/// What a read showed, and the context for the next put.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Shown {
+    /// The values, sorted.
+    pub values: Vec<String>,
+    /// The context.
+    pub context: String,
+}
+
+impl Script {
+    /// Puts a value and returns the reply.
+    pub fn put(&mut self, at: HostIndex, key: &str, value: &str, contexts: &[&str]) -> Reply {
+        self.mutate(at, key, Some(value), contexts, Options::default())
+    }
+
+    /// Puts a value, or a tombstone if there is none, with these options. Returns the reply.
+    ///
+    /// # Panics
+    /// If the node does not answer in time.
+    pub fn mutate(
+        &mut self,
+        at: HostIndex,
+        key: &str,
+        value: Option<&str>,
+        contexts: &[&str],
+        options: Options,
+    ) -> Reply {
+        self.requests += 1;
+        let request = RequestId(self.requests);
+        self.attempt(at, key, value, contexts, options, (request, false))
+    }
+
+    /// The request id of the last write.
+    #[must_use]
+    pub fn last_request(&self) -> RequestId {
+        RequestId(self.requests)
+    }
+
+    /// Sends a put again under its request id, and returns the reply.
+    pub fn retry(
+        &mut self,
+        at: HostIndex,
+        key: &str,
+        value: &str,
+        contexts: &[&str],
+        request: RequestId,
+    ) -> Reply {
+        self.attempt(at, key, Some(value), contexts, Options::default(), (request, true))
+    }
+
+    fn attempt(
+        &mut self,
+        at: HostIndex,
+        key: &str,
+        value: Option<&str>,
+        contexts: &[&str],
+        options: Options,
+        (request, retry): (RequestId, bool),
+    ) -> Reply {
+        let content = value.map_or(Content::Tombstone, |value| Content::Value {
+            bytes: Bytes::copy_from_slice(value.as_bytes()),
+            content_type: "text/plain".into(),
+        });
+        let contexts = contexts.iter().map(|context| (*context).to_owned()).collect();
+        let mutation =
+            Mutation { contexts, retry, options, ..Mutation::new(name(key), content, request) };
+        self.cluster.ask_one(at, Request::Mutate(mutation)).expect("a live node answers")
+    }
+
+    /// Reads a key and returns the reply. Without `r`, the bucket's r applies.
+    ///
+    /// # Panics
+    /// If the node does not answer in time.
+    pub fn get(&mut self, at: HostIndex, key: &str, r: Option<u8>) -> Reply {
+        self.get_with(at, key, Options { r, ..Options::default() })
+    }
+
+    /// Reads a key with these options, and returns the reply.
+    ///
+    /// # Panics
+    /// If the node does not answer in time.
+    pub fn get_with(&mut self, at: HostIndex, key: &str, options: Options) -> Reply {
+        let request = Request::Get { name: name(key), options };
+        self.cluster.ask_one(at, request).expect("a live node answers")
+    }
+
+    /// Reads a key, which must succeed.
+    ///
+    /// # Panics
+    /// If the get fails.
+    pub fn read(&mut self, at: HostIndex, key: &str) -> Shown {
+        match self.get(at, key, None) {
+            Reply::Object(object) => {
+                let text = |bytes: &Bytes| String::from_utf8_lossy(bytes).into_owned();
+                let mut values: Vec<String> =
+                    object.siblings.iter().map(|sibling| text(&sibling.value)).collect();
+                values.sort_unstable();
+                Shown { values, context: object.context }
+            }
+            other => panic!("{at} answers a get with {other:?}"),
+        }
+    }
+
+    /// Makes the bucket of all keys `buffered`: one replica syncs each write, and the others
+    /// acknowledge it from memory.
+    ///
+    /// # Panics
+    /// If the node does not accept the settings.
+    pub fn buffer_writes(&mut self) {
+        let n = self.cluster.config.layout.replication();
+        let mut settings = BucketSettings::of_profile(Profile::BusinessLogic, n);
+        settings.durability = Durability::Buffered;
+        self.set_bucket(settings);
+    }
+
+    /// Gives the bucket of all keys the settings of this profile.
+    ///
+    /// # Panics
+    /// If the node does not accept the settings.
+    pub fn set_profile(&mut self, profile: Profile) {
+        let n = self.cluster.config.layout.replication();
+        self.set_bucket(BucketSettings::of_profile(profile, n));
+    }
+
+    /// Gives all later puts this time to live.
+    ///
+    /// # Panics
+    /// If the node does not accept the settings.
+    pub fn expire_after(&mut self, time_to_live: Duration) {
+        let n = self.cluster.config.layout.replication();
+        let settings = BucketSettings::of_profile(Profile::BusinessLogic, n);
+        self.set_bucket(BucketSettings { expiry: Some(time_to_live), ..settings });
+    }
+
+    fn set_bucket(&mut self, settings: BucketSettings) {
+        let bucket = name("any").bucket;
+        let reply = self.cluster.ask_one(HostIndex(0), Request::PutBucket { bucket, settings });
+        assert!(matches!(reply, Some(Reply::Bucket { .. })), "{reply:?}");
+        self.wait(Duration::from_secs(2));
+    }
+}

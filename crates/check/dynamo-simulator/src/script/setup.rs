@@ -1,0 +1,163 @@
+//! The clusters that a script can begin with.
+
+use core::time::Duration;
+
+use dynamo_checker::history::HostIndex;
+use dynamo_protocol::{BudgetConfig, Timing};
+use dynamo_types::limits::VALUE_BYTES_CEILING;
+use dynamo_types::{Instant, Limits, PartitionCount, Replication};
+
+use super::Script;
+use crate::cluster::Cluster;
+use crate::disk::DiskKnobs;
+use crate::network::NetworkKnobs;
+use crate::options::{Programs, SeedOptions, WorkloadKnobs};
+
+impl Script {
+    /// A running cluster of this many nodes, with N = 3.
+    ///
+    /// # Panics
+    /// If there are fewer than three nodes.
+    #[must_use]
+    pub fn new(nodes: u8) -> Self {
+        Self::of(calm(nodes))
+    }
+
+    /// Like [`Script::new`], but without anti-entropy: only requests and hints repair replicas.
+    ///
+    /// # Panics
+    /// If there are fewer than three nodes.
+    #[must_use]
+    pub fn without_anti_entropy(nodes: u8) -> Self {
+        let mut options = calm(nodes);
+        options.timing.anti_entropy_interval = Duration::from_secs(24 * 3600);
+        Self::of(options)
+    }
+
+    /// Like [`Script::new`], but with few failure zones, by which copies count. The nodes are dealt
+    /// out to the zones in turn.
+    ///
+    /// # Panics
+    /// If there are fewer than three nodes.
+    #[must_use]
+    pub fn in_zones(nodes: u8, zones: u8) -> Self {
+        Self::of(SeedOptions { zones: Some(zones), ..calm(nodes) })
+    }
+
+    /// Like [`Script::new`], but with values up to the largest configurable size, and with lanes that
+    /// lose what exceeds their queues.
+    ///
+    /// # Panics
+    /// If there are fewer than three nodes.
+    #[must_use]
+    pub fn with_limited_lanes(nodes: u8) -> Self {
+        let mut options = calm(nodes);
+        options.limits.value_bytes_max = VALUE_BYTES_CEILING;
+        options.network.lane_bytes_per_second = Some(500_000_000);
+        Self::of(options)
+    }
+
+    /// A running cluster with spare nodes, which have announced themselves and hold nothing.
+    ///
+    /// # Panics
+    /// If there are fewer than three members, or if the members do not hear of the spare nodes.
+    #[must_use]
+    pub fn with_spares(members: u8, spares: u8) -> Self {
+        let mut options = calm(members + spares);
+        options.founders = members;
+        let mut script = Self::of(options);
+        let all = script.hosts();
+        let known = |script: &Self| {
+            let known = |host: &HostIndex| all.iter().all(|other| script.knows(*host, *other));
+            all.iter().all(known)
+        };
+        let heard = script.wait_for(Duration::from_secs(10), Duration::from_millis(100), known);
+        assert!(heard, "the spare nodes did not make themselves known");
+        script
+    }
+
+    /// Three members and one spare node, with hash trees as deep as those of real nodes. Their
+    /// share of background work stays at its minimum, as if requests were always slow.
+    ///
+    /// # Panics
+    /// If `partitions` is not a power of two.
+    #[must_use]
+    pub fn overloaded(partitions: u32) -> Self {
+        let mut options = calm(4);
+        options.founders = 3;
+        options.partitions = PartitionCount::new(partitions).expect("a power of two");
+        options.tree_depth = 2;
+        options.background.start = 1;
+        options.background.window = Duration::MAX;
+        Self::of(options)
+    }
+
+    fn of(options: SeedOptions) -> Self {
+        assert!(options.nodes >= 3, "N is 3");
+        let mut cluster = Cluster::new(options, false);
+        cluster.start_all();
+        cluster.advance_to(Instant(2_000_000_000));
+        Self { cluster, requests: 0, sent_before: 0, cancelled: false }
+    }
+
+    fn knows(&self, observer: HostIndex, subject: HostIndex) -> bool {
+        self.known_status(observer, subject).is_some()
+    }
+}
+
+fn calm(nodes: u8) -> SeedOptions {
+    let milliseconds = Duration::from_millis;
+    SeedOptions {
+        seed: 0,
+        duration: Duration::ZERO,
+        nodes,
+        founders: nodes,
+        zones: None,
+        replication: Replication::new(3).expect("from 1 to 7"),
+        partitions: PartitionCount::new(8).expect("a power of two"),
+        timing: Timing {
+            request_timeout: milliseconds(1_000),
+            hop_timeout: milliseconds(200),
+            ..Timing::default()
+        },
+        limits: Limits::default(),
+        requests_max: 1_000,
+        hint_bytes_max: 64 << 20,
+        background: BudgetConfig::default(),
+        tree_depth: 1,
+        network: NetworkKnobs {
+            delay_min: Duration::from_micros(100),
+            delay_max: milliseconds(1),
+            straggling_per_mille: 0,
+            loss_per_mille: 0,
+            duplicate_per_mille: 0,
+            reorder: false,
+            datagram_loss_per_mille: 0,
+            lane_bytes_per_second: None,
+        },
+        disk: DiskKnobs {
+            cached_per_mille: 500,
+            load_max: Duration::from_micros(200),
+            sync_max: milliseconds(1),
+            group_max: 16,
+        },
+        workload: WorkloadKnobs {
+            clients: 0,
+            think_max: Duration::ZERO,
+            patience: milliseconds(5_000),
+            reply_loss_per_mille: 0,
+            double_per_mille: 0,
+            hot_per_mille: 0,
+            keys_per_bucket: 1,
+            large_per_mille: 0,
+        },
+        faults: Vec::new(),
+        fault_pause_max: Duration::ZERO,
+        drain_each_event: false,
+        check_encoding: true,
+        clock_offset_max: Duration::ZERO,
+        programs: Programs::New,
+        expiry: None,
+        theme: None,
+    }
+}
