@@ -12,15 +12,11 @@ use dynamo_messages::{Options, Reply};
 use dynamo_simulator::disk::Crash;
 use dynamo_simulator::script::Script;
 
-use crate::steps::{all_are_there, keys_beside, put_all};
+use crate::steps::{COLLECTED, SETTLED, all_are_there, keys_beside, put_all, stored};
 
 const KEY: &str = "cart";
 /// The first value, which is deleted.
 const DELETED: &str = "milk";
-/// Longer than connections take to time out and to come back.
-const SETTLED: Duration = Duration::from_secs(8);
-/// Longer than checkpoints, clock reports and a round of anti-entropy take.
-const COLLECTED: Duration = Duration::from_secs(60);
 
 /// Puts the value while one replica is cut off. Returns the context of the put, and the node that
 /// keeps the hint.
@@ -39,13 +35,6 @@ fn put_with_hint(
 
 fn delete(script: &mut Script, at: HostIndex, context: &str) {
     stored(&script.mutate(at, KEY, None, &[context], Options::default()));
-}
-
-fn stored(reply: &Reply) -> String {
-    match reply {
-        Reply::Stored { context, .. } => context.clone(),
-        other => panic!("not stored: {other:?}"),
-    }
 }
 
 /// Checks that a read of this many replicas shows no value.

@@ -9,9 +9,9 @@ use dynamo_messages::{Options, Reply};
 use dynamo_simulator::script::Script;
 use dynamo_types::limits::VALUE_BYTES_CEILING;
 
+use crate::steps::SETTLED;
+
 const KEY: &str = "cart";
-/// Longer than connections take to time out and to come back.
-const SETTLED: Duration = Duration::from_secs(8);
 /// Longer than several rounds of anti-entropy take.
 const REPAIRED: Duration = Duration::from_secs(60);
 

@@ -9,16 +9,9 @@ use dynamo_simulator::disk::Crash;
 use dynamo_simulator::script::Script;
 use dynamo_types::{Profile, RequestId};
 
-use crate::steps::SETTLED;
+use crate::steps::{SETTLED, stored};
 
 const KEY: &str = "cart";
-
-fn context_of(reply: &Reply) -> String {
-    match reply {
-        Reply::Stored { context, .. } => context.clone(),
-        other => panic!("not stored: {other:?}"),
-    }
-}
 
 #[test]
 fn timeout_is_unknown_not_failed() {
@@ -37,7 +30,7 @@ fn timeout_is_unknown_not_failed() {
 fn no_writes_on_read() {
     let mut script = Script::new(5);
     let hosts = script.replicas_first(KEY);
-    context_of(&script.put(hosts[0], KEY, "milk", &[]));
+    stored(&script.put(hosts[0], KEY, "milk", &[]));
     script.wait(Duration::from_secs(1));
     let before = script.object_rows_written();
     assert!(before >= 3, "all replicas have it");
@@ -54,15 +47,15 @@ fn no_writes_on_read() {
 fn blind_put_and_stale_context() {
     let mut script = Script::new(4);
     let hosts = script.replicas_first(KEY);
-    let first = context_of(&script.put(hosts[0], KEY, "a", &[]));
-    context_of(&script.put(hosts[1], KEY, "b", &[&first]));
+    let first = stored(&script.put(hosts[0], KEY, "a", &[]));
+    stored(&script.put(hosts[1], KEY, "b", &[&first]));
     assert_eq!(script.read(hosts[3], KEY).values, ["b"]);
-    context_of(&script.put(hosts[2], KEY, "blind", &[]));
+    stored(&script.put(hosts[2], KEY, "blind", &[]));
     assert_eq!(script.read(hosts[3], KEY).values, ["b", "blind"]);
-    context_of(&script.put(hosts[0], KEY, "stale", &[&first]));
+    stored(&script.put(hosts[0], KEY, "stale", &[&first]));
     let all = script.read(hosts[3], KEY);
     assert_eq!(all.values, ["b", "blind", "stale"]);
-    context_of(&script.put(hosts[3], KEY, "merged", &[&all.context]));
+    stored(&script.put(hosts[3], KEY, "merged", &[&all.context]));
     assert_eq!(script.read(hosts[1], KEY).values, ["merged"]);
 }
 
@@ -72,9 +65,9 @@ fn a_delete_with_the_context_of_an_empty_reply_deletes_nothing() {
     let hosts = script.replicas_first(KEY);
     let nothing = script.read(hosts[0], KEY);
     assert!(nothing.values.is_empty());
-    context_of(&script.put(hosts[0], KEY, "unseen", &[]));
+    stored(&script.put(hosts[0], KEY, "unseen", &[]));
     let delete = script.mutate(hosts[1], KEY, None, &[&nothing.context], Options::default());
-    context_of(&delete);
+    stored(&delete);
     assert_eq!(script.read(hosts[2], KEY).values, ["unseen"]);
 }
 
@@ -82,9 +75,9 @@ fn a_delete_with_the_context_of_an_empty_reply_deletes_nothing() {
 fn a_delete_without_context_deletes_what_is_there() {
     let mut script = Script::new(4);
     let hosts = script.replicas_first(KEY);
-    context_of(&script.put(hosts[0], KEY, "a", &[]));
-    context_of(&script.put(hosts[1], KEY, "b", &[]));
-    context_of(&script.mutate(hosts[3], KEY, None, &[], Options::default()));
+    stored(&script.put(hosts[0], KEY, "a", &[]));
+    stored(&script.put(hosts[1], KEY, "b", &[]));
+    stored(&script.mutate(hosts[3], KEY, None, &[], Options::default()));
     assert!(script.read(hosts[2], KEY).values.is_empty());
 }
 
@@ -97,7 +90,7 @@ fn sibling_no_explosion() {
         for client in 0..2 {
             let value = format!("{client}-{round}");
             let reply = script.put(hosts[client], KEY, &value, &[&contexts[client]]);
-            contexts[client] = context_of(&reply);
+            contexts[client] = stored(&reply);
         }
         assert!(script.read(hosts[2], KEY).values.len() <= 2, "in round {round}");
     }
@@ -107,7 +100,7 @@ fn sibling_no_explosion() {
 fn notfound_needs_a_replica() {
     let mut script = Script::new(5);
     let hosts = script.replicas_first(KEY);
-    context_of(&script.put(hosts[3], KEY, "milk", &[]));
+    stored(&script.put(hosts[3], KEY, "milk", &[]));
     for host in &hosts[..3] {
         script.pause(*host);
     }
@@ -163,7 +156,7 @@ fn put_forwarded_in_handoff_coordinated_once() {
         // The paused replica may get the put first. The forwarding node then tries the next one,
         // and the paused replica later wakes up to an old request.
         script.pause(hosts[silent]);
-        context_of(&script.put(hosts[3], KEY, "milk", &[]));
+        stored(&script.put(hosts[3], KEY, "milk", &[]));
         script.resume(hosts[silent]);
         script.wait(Duration::from_secs(2));
         assert_eq!(script.read(hosts[4], KEY).values, ["milk"]);
@@ -174,11 +167,11 @@ fn put_forwarded_in_handoff_coordinated_once() {
 fn a_retry_after_its_version_was_deleted_does_not_bring_it_back() {
     let mut script = Script::new(4);
     let hosts = script.replicas_first(KEY);
-    context_of(&script.put(hosts[0], KEY, "milk", &[]));
+    stored(&script.put(hosts[0], KEY, "milk", &[]));
     let request = script.last_request();
     let seen = script.read(hosts[3], KEY);
-    context_of(&script.mutate(hosts[2], KEY, None, &[&seen.context], Options::default()));
-    context_of(&script.retry(hosts[1], KEY, "milk", &[], request));
+    stored(&script.mutate(hosts[2], KEY, None, &[&seen.context], Options::default()));
+    stored(&script.retry(hosts[1], KEY, "milk", &[], request));
     assert!(script.read(hosts[3], KEY).values.is_empty());
 }
 
@@ -191,7 +184,7 @@ fn a_retry_of_all_copies_succeeds_though_a_replica_has_just_died() {
     let hosts = script.replicas_first(KEY);
     script.pause(hosts[2]);
     for (at, number) in hosts[..2].iter().chain(&hosts[3..]).zip(1_000..) {
-        context_of(&script.retry(*at, KEY, "milk", &[], RequestId(number)));
+        stored(&script.retry(*at, KEY, "milk", &[], RequestId(number)));
     }
 }
 
@@ -204,7 +197,7 @@ fn a_retry_succeeds_though_two_of_five_nodes_are_gone() {
     script.wait(SETTLED);
     script.pause(hosts[2]);
     for (at, number) in [hosts[0], hosts[3], hosts[4]].into_iter().zip(1_000..) {
-        context_of(&script.retry(at, KEY, "milk", &[], RequestId(number)));
+        stored(&script.retry(at, KEY, "milk", &[], RequestId(number)));
     }
 }
 
@@ -217,9 +210,9 @@ fn a_retry_is_not_minted_again_while_the_replicas_that_know_it_stall() {
     let (know, missed) = hosts.split_at(2);
     script.split(know, true);
     script.wait(SETTLED);
-    context_of(&script.put(know[0], KEY, "milk", &[]));
+    stored(&script.put(know[0], KEY, "milk", &[]));
     let (request, seen) = (script.last_request(), script.read(know[0], KEY));
-    context_of(&script.mutate(know[0], KEY, None, &[&seen.context], Options::default()));
+    stored(&script.mutate(know[0], KEY, None, &[&seen.context], Options::default()));
     script.split(know, false);
     script.wait(SETTLED);
     for host in know {
@@ -240,7 +233,7 @@ fn read_repair_on_notfound_first() {
     let hosts = script.replicas_first(KEY);
     script.isolate(hosts[2], true);
     script.wait(Duration::from_secs(8));
-    context_of(&script.put(hosts[0], KEY, "milk", &[]));
+    stored(&script.put(hosts[0], KEY, "milk", &[]));
     script.isolate(hosts[2], false);
     script.wait(Duration::from_secs(5));
     assert!(!script.has_row(hosts[2], KEY), "nobody told it yet");
@@ -256,7 +249,7 @@ fn power_loss_all() {
     let hosts = script.replicas_first(KEY);
     let keys: Vec<String> = (0..20).map(|number| format!("key-{number}")).collect();
     for key in &keys {
-        context_of(&script.put(hosts[0], key, key, &[]));
+        stored(&script.put(hosts[0], key, key, &[]));
     }
     script.power_cut();
     script.wait(Duration::from_secs(10));
@@ -269,12 +262,12 @@ fn power_loss_all() {
 fn a_coordinator_that_lost_its_own_put_does_not_cover_it() {
     let mut script = Script::new(3);
     let hosts = script.replicas_first(KEY);
-    let first = context_of(&script.put(hosts[0], KEY, "first", &[]));
-    context_of(&script.put(hosts[0], KEY, "second", &[]));
+    let first = stored(&script.put(hosts[0], KEY, "first", &[]));
+    stored(&script.put(hosts[0], KEY, "second", &[]));
     // The two other replicas keep their copies. The coordinator restarts and gets an old context.
     script.crash(hosts[0], Crash::Power);
     script.wait(Duration::from_secs(10));
-    context_of(&script.put(hosts[0], KEY, "third", &[&first]));
+    stored(&script.put(hosts[0], KEY, "third", &[&first]));
     assert_eq!(script.read(hosts[1], KEY).values, ["second", "third"]);
 }
 
@@ -285,7 +278,7 @@ fn replicas_heal_without_anyone_asking() {
     let hosts = script.replicas_first(KEY);
     script.isolate(hosts[2], true);
     script.wait(Duration::from_secs(8));
-    context_of(&script.put(hosts[0], KEY, "milk", &[]));
+    stored(&script.put(hosts[0], KEY, "milk", &[]));
     script.isolate(hosts[2], false);
     script.wait(Duration::from_secs(30));
     assert!(script.has_row(hosts[2], KEY));
@@ -314,7 +307,7 @@ fn wiped_node_same_id() {
     let keys = keys_of_one_set(&script, 20);
     let hosts = script.replicas_first(&keys[0]);
     for key in &keys {
-        context_of(&script.put(hosts[0], key, key, &[]));
+        stored(&script.put(hosts[0], key, key, &[]));
     }
     script.lose_disk(hosts[0]);
     // Another replica is unreachable, so the node cannot tell whether its copy is complete.
@@ -347,7 +340,7 @@ fn a_wiped_node_learns_of_its_loss_from_the_other_replicas() {
     let keys = keys_of_one_set(&script, 20);
     let hosts = script.replicas_first(&keys[0]);
     for key in &keys {
-        context_of(&script.put(hosts[0], key, key, &[]));
+        stored(&script.put(hosts[0], key, key, &[]));
     }
     // Wait until the others have the reports of the node's clock.
     script.wait(Duration::from_secs(30));
@@ -377,7 +370,7 @@ fn hint_flood_on_return() {
     let all = Options { w: Some(3), ..Options::default() };
     for (number, key) in keys.iter().enumerate() {
         let at = hosts[1 + number % 6];
-        context_of(&script.mutate(at, key, Some(&value), &[], all));
+        stored(&script.mutate(at, key, Some(&value), &[], all));
     }
     let kept = |script: &Script| hosts.iter().map(|host| script.hints(*host)).sum::<usize>();
     assert!(kept(&script) >= keys.len(), "{} hints", kept(&script));
@@ -417,7 +410,7 @@ fn wiped_node_is_refilled_by_anti_entropy_alone() {
     let hosts = script.replicas_first(KEY);
     let keys: Vec<String> = (0..50).map(|number| format!("key-{number}")).collect();
     for key in &keys {
-        context_of(&script.put(hosts[0], key, key, &[]));
+        stored(&script.put(hosts[0], key, key, &[]));
     }
     script.lose_disk(hosts[0]);
     script.wait(Duration::from_secs(60));
@@ -435,11 +428,11 @@ fn wiped_node_is_refilled_by_anti_entropy_alone() {
 fn tombstones_go_when_every_replica_has_them_and_not_before() {
     let mut script = Script::new(3);
     let hosts = script.replicas_first(KEY);
-    let put = context_of(&script.put(hosts[0], KEY, "milk", &[]));
+    let put = stored(&script.put(hosts[0], KEY, "milk", &[]));
     script.isolate(hosts[2], true);
     script.wait(Duration::from_secs(8));
     let options = Options::default();
-    context_of(&script.mutate(hosts[0], KEY, None, &[&put], options));
+    stored(&script.mutate(hosts[0], KEY, None, &[&put], options));
     script.wait(Duration::from_secs(120));
     assert!(script.has_row(hosts[0], KEY), "one replica has not seen the delete");
     script.isolate(hosts[2], false);
