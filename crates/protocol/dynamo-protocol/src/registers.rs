@@ -10,7 +10,7 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 
 use bytes::Bytes;
-use dynamo_register::requests::{read_set, write_sets};
+use dynamo_register::requests::{holds_leftovers, read_set, write_sets};
 use dynamo_register::{Acceptor, AcceptorState, Register, Stage};
 use dynamo_ring::{Layout, ReplicaSet};
 use dynamo_types::planted::{PlantedBug, planted};
@@ -177,11 +177,7 @@ impl Registers {
 
     /// Whether puts must reach a node.
     pub(crate) fn is_holder(&self, id: PartitionId, node: NodeId) -> bool {
-        let register = self.register(id);
-        match register.movement {
-            None => register.current.contains(node),
-            Some(_) => self.write_sets(id).iter().any(|set| set.contains(node)),
-        }
+        !holds_leftovers(self.register(id), node)
     }
 
     /// Whether a node is in the current or the next replica set of a partition.

@@ -28,6 +28,7 @@ use dynamo_types::planted::{PlantedBug, planted};
 
 use crate::ballot::Ballot;
 use crate::register::{Move, Register, Stage, majority};
+use crate::requests::is_stale;
 
 /// What a driver asks of a node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -257,15 +258,17 @@ impl Acceptor {
     }
 
     /// Decides whether the node accepts a put or get that its coordinator sends under the
-    /// configuration `label`. If that configuration is later than the node's own, the node adopts
-    /// it first. If it is earlier, the node answers that it is stale (history 19).
-    pub fn admit(&mut self, label: &Register) -> Admission {
-        let is_ahead = self.state.register > *label && !self.state.register.asks_as(label);
-        if is_ahead && !planted(PlantedBug::AcceptsOneStageBehind) {
-            return Admission::Stale(self.state.register);
-        }
-        self.climb(label);
-        if !self.takes_part() {
+    /// configuration `sent`: [`learn`](Self::learn), then [`is_stale`], then
+    /// [`takes_part`](Self::takes_part).
+    ///
+    /// A running node takes these steps in separate messages, because a request carries only a tag.
+    /// If the node's configuration is the older one, the coordinator sends its own and repeats the
+    /// request.
+    pub fn admit(&mut self, sent: &Register) -> Admission {
+        self.learn(sent);
+        if is_stale(self.state.register.tag(), sent.tag()) {
+            Admission::Stale(self.state.register)
+        } else if !self.takes_part() {
             Admission::Unsure
         } else if self.asked > self.stored {
             Admission::AfterStore(self.asked)

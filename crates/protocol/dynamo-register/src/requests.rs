@@ -5,13 +5,16 @@
 //! configuration and starts again with the same version. Copies stored under the old configuration
 //! do not count: their holders may have advanced since, without what the new configuration asks
 //! for.
+//!
+//! The node and the model check both call these functions, and both count the copies of a put with
+//! `dynamo-coordination`.
 
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 
 use dynamo_ring::ReplicaSet;
-use dynamo_types::NodeId;
 use dynamo_types::planted::{PlantedBug, planted};
+use dynamo_types::{NodeId, RegisterTag};
 
 use crate::register::{Register, Stage};
 
@@ -24,15 +27,23 @@ pub struct CopyOf {
     pub holder: NodeId,
 }
 
+/// Whether a node must answer `stale` to a request that was sent under the tag `sent` (history 19).
+/// Tags have no order, so either side may have the older configuration.
+#[must_use]
+pub fn is_stale(own: RegisterTag, sent: RegisterTag) -> bool {
+    own != sent && !planted(PlantedBug::AcceptsOneStageBehind)
+}
+
 /// The sets in which a put needs w copies each: two during a reconfiguration until it is committed,
 /// else one.
 #[must_use]
 pub fn write_sets(register: &Register) -> Vec<ReplicaSet> {
-    match register.movement {
-        None => Vec::from([register.current]),
-        Some(movement) if movement.stage == Stage::Committed => Vec::from([movement.next]),
-        Some(movement) => Vec::from([register.current, movement.next]),
-    }
+    each_write_set(register).copied().collect()
+}
+
+fn each_write_set(register: &Register) -> impl Iterator<Item = &ReplicaSet> {
+    let current = (register.stage() != Some(Stage::Committed)).then_some(&register.current);
+    current.into_iter().chain(register.movement.as_ref().map(|movement| &movement.next))
 }
 
 /// The set from which a get needs r answers.
@@ -50,11 +61,11 @@ pub fn read_set(register: &Register) -> ReplicaSet {
 /// a member counts once, whichever nodes hold its copies. Hints count during a reconfiguration too
 /// (history 18), except under `quorum=strict`.
 #[must_use]
+#[deprecated(note = "nodes count copies with `dynamo_coordination::put::PutAcknowledgements`")]
 pub fn has_enough_copies(register: &Register, w: u8, strict: bool, copies: &[CopyOf]) -> bool {
     let counted = copies.iter().filter(|copy| !strict || copy.member == copy.holder);
     let members: BTreeSet<NodeId> = counted.map(|copy| copy.member).collect();
-    write_sets(register)
-        .iter()
+    each_write_set(register)
         .all(|set| set.iter().filter(|node| members.contains(node)).count() >= usize::from(w))
 }
 
@@ -72,5 +83,5 @@ pub fn is_read_from(register: &Register, member: NodeId) -> bool {
 /// the set at that time.
 #[must_use]
 pub fn holds_leftovers(register: &Register, node: NodeId) -> bool {
-    write_sets(register).iter().all(|set| !set.contains(node))
+    each_write_set(register).all(|set| !set.contains(node))
 }

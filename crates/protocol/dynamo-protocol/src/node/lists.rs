@@ -10,6 +10,7 @@ use dynamo_messages::{
     Failure, Invalid, ListPage, OperationId, Options, PeerMessage, ReplicaScan, ReplicaScanReply,
     Reply, ScannedKey,
 };
+use dynamo_register::requests;
 use dynamo_types::limits::LIST_LIMIT_MAX;
 use dynamo_types::{Bucket, Key, NodeId, PartitionId, Position};
 
@@ -167,7 +168,8 @@ impl Node {
     pub(super) fn replica_scan_received(&mut self, from: NodeId, scan: ReplicaScan) {
         let count = self.registers.count();
         let exists = count.contains(scan.partition);
-        let is_same = exists && self.registers.tag(scan.partition) == scan.register;
+        let is_same =
+            exists && !requests::is_stale(self.registers.tag(scan.partition), scan.register);
         if exists && !is_same {
             self.tell_register(from, Lane::Background, scan.partition);
         }
@@ -243,7 +245,7 @@ impl Node {
             reached,
             complete: !failed
                 && !stuck
-                && self.registers.tag(scan.partition) == scan.register
+                && !requests::is_stale(self.registers.tag(scan.partition), scan.register)
                 && self.registers.remembers_promises(scan.partition)
                 && self.replica.is_complete(scan.partition),
         };

@@ -4,6 +4,7 @@ use alloc::vec;
 use alloc::vec::Vec;
 
 use dynamo_messages::{KnownRequest, PeerMessage, PiecePlace, ReadOutcome, ReplicaRead};
+use dynamo_register::requests;
 use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_types::{Instant, NodeId, ObjectName, Position};
 use dynamo_versioning::{Record, StoredRecord};
@@ -186,14 +187,14 @@ impl Node {
 
     /// Whether the asker acts under another partition configuration than this node.
     fn is_read_stale(&self, read: &PendingRead) -> bool {
-        let partition = self.partition_of(&read.question.name);
-        read.question.register.is_some_and(|register| register != self.registers.tag(partition))
+        let own = self.registers.tag(self.partition_of(&read.question.name));
+        read.question.register.is_some_and(|sent| requests::is_stale(own, sent))
             && !planted(PlantedBug::FormerMemberAnswers)
     }
 
     fn is_read_from(&self, name: &ObjectName) -> bool {
         let partition = self.partition_of(name);
-        self.registers.read_set(partition).contains(self.config.node)
+        requests::is_read_from(self.registers.register(partition), self.config.node)
     }
 
     /// Whether this node can say that a version is missing: its copy is complete, and it remembers

@@ -12,6 +12,7 @@ use dynamo_messages::{
     Failure, HintFor, OperationId, PeerMessage, Receipt, ReplicaWrite, ReplicaWriteReply, Reply,
     WriteOutcome,
 };
+use dynamo_register::requests;
 use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_types::{Bucket, Durability, NodeId, Position};
 use dynamo_versioning::{Applied, ClientContext, Record};
@@ -328,7 +329,7 @@ impl Node {
         };
         let partition = self.partition_of(&write.name);
         if let Some(register) = write.register
-            && register != self.registers.tag(partition)
+            && requests::is_stale(self.registers.tag(partition), register)
             && !planted(PlantedBug::StaleWritesTaken)
         {
             // Answers take this lane too, so the sender learns the configuration before it reads

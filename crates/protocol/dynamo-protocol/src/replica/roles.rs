@@ -17,6 +17,7 @@
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 
+use dynamo_register::requests;
 use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_types::{NodeId, PartitionId, RegisterTag};
 use dynamo_versioning::{DotClock, DotSet};
@@ -148,7 +149,8 @@ impl Replica {
         let Some(partition) = self.partitions.get(id) else { return true };
         let is_other = match register {
             Some(register) => {
-                partition.standing.tag != Some(register) && !planted(PlantedBug::StaleWritesTaken)
+                partition.standing.tag.is_none_or(|own| requests::is_stale(own, register))
+                    && !planted(PlantedBug::StaleWritesTaken)
             }
             // Delayed messages belong to the nodes that hold the partition from now on.
             None => !partition.standing.holds,

@@ -3,13 +3,16 @@
 
 use std::collections::BTreeSet;
 
-use dynamo_register::requests::{CopyOf, has_enough_copies, holds_leftovers, read_set, write_sets};
+use dynamo_coordination::put::Placement;
+use dynamo_register::requests::{self, CopyOf, holds_leftovers, read_set, write_sets};
 use dynamo_register::{
     Acceptor, AcceptorEffect, AcceptorState, Admission, Answer, Driver, DriverEffect, Goal,
     Register, Request, Stage, Vote,
 };
 use dynamo_ring::ReplicaSet;
 use dynamo_types::NodeId;
+
+use crate::copies::acknowledges;
 
 const DRIVER: NodeId = NodeId(100);
 
@@ -45,6 +48,15 @@ fn ask(acceptor: &mut Acceptor, request: Request) -> Answer {
         }
     }
     answered.unwrap()
+}
+
+/// Whether a node acknowledges a put with these copies.
+#[expect(deprecated, reason = "the released function must agree with the node")]
+fn has_enough_copies(register: &Register, w: u8, strict: bool, copies: &[CopyOf]) -> bool {
+    let placements = copies.iter().map(|&CopyOf { member, holder }| Placement { member, holder });
+    let is_enough = acknowledges(register, w, strict, &placements.collect::<Vec<_>>());
+    assert_eq!(requests::has_enough_copies(register, w, strict, copies), is_enough);
+    is_enough
 }
 
 /// Nodes of which some are down. Those that are up exchange and compare at once.

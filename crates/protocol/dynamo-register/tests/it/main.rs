@@ -6,6 +6,7 @@
 
 #[cfg(not(planted_bugs))]
 mod checks;
+mod copies;
 #[cfg(not(planted_bugs))]
 mod histories;
 #[cfg(not(planted_bugs))]

@@ -1,16 +1,20 @@
 //! Carries out actions on the cluster.
 
+use std::cell::RefCell;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use dynamo_coordination::put::Placement;
 use dynamo_register::{
     Acceptor, AcceptorEffect, AcceptorState, Admission, Ballot, DriverEffect, Register, Request,
-    Vote, requests,
+    Vote,
 };
 use dynamo_types::NodeId;
 
 use super::Scope;
 use super::cluster::{Action, Cluster, Coordinator, Member, Message};
 use super::scope::Mistake;
+use crate::copies::acknowledges;
 
 /// Drivers are not members of the cluster. Node ids from here on stand for them.
 const DRIVERS: u64 = 100;
@@ -110,10 +114,7 @@ impl Cluster {
                 self.put.answered.insert(node);
             }
         }
-        let own = |node: &NodeId| requests::CopyOf { member: *node, holder: *node };
-        let copies: Vec<_> = self.put.answered.iter().map(own).collect();
-        let w = u8::try_from(scope.majority()).unwrap();
-        if requests::has_enough_copies(&self.put.view, w, true, &copies) {
+        if self.put.is_acknowledged() {
             // The get's coordinator may know only the first configuration.
             self.get = Some(Coordinator { view: scope.first(), answered: [].into() });
         }
@@ -217,6 +218,20 @@ impl Cluster {
 }
 
 impl Coordinator {
+    /// Whether a node would acknowledge the put now.
+    fn is_acknowledged(&self) -> bool {
+        thread_local! {
+            /// Millions of states share a few coordinators, and tests build the counting machine
+            /// without optimisation.
+            static KNOWN: RefCell<BTreeMap<Coordinator, bool>> = RefCell::default();
+        }
+        let count = || {
+            let copies: Vec<_> = self.answered.iter().copied().map(Placement::own).collect();
+            acknowledges(&self.view, u8::try_from(self.view.majority()).unwrap(), true, &copies)
+        };
+        KNOWN.with_borrow_mut(|known| *known.entry(self.clone()).or_insert_with(count))
+    }
+
     /// Adopts a later configuration, and starts again under it.
     fn see(&mut self, register: &Register) {
         if self.view.merge(register) {

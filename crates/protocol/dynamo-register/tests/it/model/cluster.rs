@@ -32,7 +32,7 @@ pub(crate) struct Mover {
 }
 
 /// The coordinator of a put or a get, with w and r of a majority.
-#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct Coordinator {
     /// The configuration that it knows.
     pub(crate) view: Register,
