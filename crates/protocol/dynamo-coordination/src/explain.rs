@@ -89,22 +89,17 @@ impl Explain {
     #[must_use]
     pub fn new(plan: ExplainPlan, now: Instant) -> Self {
         let mut effects = VecDeque::new();
-        let replicas = plan.replicas.into_iter().map(|(node, reachable)| {
+        let mut ask = |(node, reachable): (NodeId, bool)| {
             if !reachable {
                 return (node, Answer::Without(ReplicaState::Unreachable));
             }
             effects.push_back(ExplainEffect::Ask { node });
             (node, Answer::Waiting(Record::new(), PieceTally::default()))
-        });
-        let replicas = replicas.collect();
-        let others = plan.others.into_iter().map(|node| {
-            effects.push_back(ExplainEffect::Ask { node });
-            (node, Answer::Waiting(Record::new(), PieceTally::default()))
-        });
+        };
         let mut explain = Self {
             partition: plan.partition,
-            replicas,
-            others: others.collect(),
+            replicas: plan.replicas.into_iter().map(&mut ask).collect(),
+            others: plan.others.into_iter().map(|node| ask((node, true))).collect(),
             verified_ms_ago: plan.verified_ms_ago,
             ends: plan.deadline.min(now + WAIT_MAX),
             done: false,

@@ -82,13 +82,12 @@ impl Forward {
     /// Tries the first candidate.
     #[must_use]
     pub fn new(plan: ForwardPlan, now: Instant) -> Self {
-        let uncertain = false;
         let mut forward = Self {
             retry: plan.retry,
             plan,
             next: 0,
             open: Vec::new(),
-            uncertain,
+            uncertain: false,
             failure: None,
             hop_ends: now,
             done: false,
@@ -158,10 +157,6 @@ impl Forward {
             return;
         }
         match reply {
-            Reply::Failed(Failure::OutcomeUnknown { .. }) => {
-                self.uncertain = true;
-                self.finish(reply);
-            }
             // The next coordinator may have room, or reach more replicas.
             Reply::Failed(
                 failure @ (Failure::Overloaded { .. }
@@ -188,7 +183,7 @@ impl Forward {
             }
             // No other attempt can have applied the put, so this refusal is final. So are the other
             // replies.
-            Reply::Failed(Failure::Invalid { .. })
+            Reply::Failed(Failure::Invalid { .. } | Failure::OutcomeUnknown { .. })
             | Reply::Stored { .. }
             | Reply::Object(_)
             | Reply::Page(_)

@@ -334,23 +334,15 @@ impl Get {
                 return;
             }
             // The replica owes a reply to a collection check, and sent a new read answer instead.
-            match outcome {
-                ReadOutcome::Unsure
-                | ReadOutcome::Overloaded
-                | ReadOutcome::NoHint
-                | ReadOutcome::Stale => {
-                    return self.give_up_on(from);
-                }
-                // The replica has received some of those versions by now, so it answers the read
-                // again. That says nothing about the other versions, so a later check asks about
-                // them again.
-                ReadOutcome::Piece { .. } | ReadOutcome::Missing => {
-                    self.vetting.remove(&from);
-                    self.vetted.retain(|(node, _)| *node != from);
-                    self.answers.remove(&from);
-                    self.waiting.push(from);
-                }
+            if !matches!(outcome, ReadOutcome::Piece { .. } | ReadOutcome::Missing) {
+                return self.give_up_on(from);
             }
+            // The replica has received some of those versions by now. That says nothing about the
+            // other versions, so a later check asks about them again.
+            self.vetting.remove(&from);
+            self.vetted.retain(|(node, _)| *node != from);
+            self.answers.remove(&from);
+            self.waiting.push(from);
         }
         let (record, without_values, at) = match outcome {
             ReadOutcome::Piece { record, without_values, at } => (record, without_values, at),
@@ -578,8 +570,7 @@ impl Get {
         }
         let answers = replicas().map(|(node, answer)| (node, answer.record.clone()));
         let answers = answers.chain(unsure.into_iter().map(|node| (node, Record::new()))).collect();
-        let without_value = merged.siblings().iter().map(|sibling| sibling.dot);
-        let without_value = without_value.filter(|dot| !self.has_value(*dot)).collect();
+        let without_value = merged.dots().filter(|dot| !self.has_value(*dot)).collect();
         self.effects.push_back(GetEffect::Differed { merged, answers, without_value });
     }
 

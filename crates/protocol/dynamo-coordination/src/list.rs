@@ -81,6 +81,21 @@ struct Part {
     answers: BTreeMap<NodeId, ReplicaScanReply>,
 }
 
+impl Part {
+    fn ask_next(&mut self, effects: &mut VecDeque<ListEffect>) {
+        if let Some(&node) = self.replicas.get(self.next) {
+            self.next += 1;
+            self.ask(node, effects);
+        }
+    }
+
+    fn ask(&mut self, node: NodeId, effects: &mut VecDeque<ListEffect>) {
+        self.waiting.push(node);
+        let after = self.after.clone();
+        effects.push_back(ListEffect::Ask { node, partition: self.partition, after });
+    }
+}
+
 /// The state machine of one listing.
 #[derive(Debug)]
 pub struct List {
@@ -164,19 +179,10 @@ impl List {
         for part in &mut self.parts {
             if partition.is_none_or(|p| p == part.partition) && part.waiting.contains(&node) {
                 part.waiting.retain(|waiting| *waiting != node);
-                Self::ask_next(part, &mut self.effects);
+                part.ask_next(&mut self.effects);
             }
         }
         self.settle();
-    }
-
-    fn ask_next(part: &mut Part, effects: &mut VecDeque<ListEffect>) {
-        if let Some(&node) = part.replicas.get(part.next) {
-            part.next += 1;
-            part.waiting.push(node);
-            let after = part.after.clone();
-            effects.push_back(ListEffect::Ask { node, partition: part.partition, after });
-        }
     }
 
     fn fill(&mut self) {
@@ -193,7 +199,7 @@ impl List {
                 answers: BTreeMap::new(),
             };
             for _ in 0..self.plan.needed {
-                Self::ask_next(&mut part, &mut self.effects);
+                part.ask_next(&mut self.effects);
             }
             self.next += 1;
             self.parts.push_back(part);
@@ -227,13 +233,8 @@ impl List {
                 // Some replicas stopped early. Continue from the earliest place where one stopped.
                 Some(place) => {
                     part.after = Some(place);
-                    let again: Vec<NodeId> = part.answers.keys().copied().collect();
-                    part.answers.clear();
-                    for node in again {
-                        part.waiting.push(node);
-                        let after = part.after.clone();
-                        let partition = part.partition;
-                        self.effects.push_back(ListEffect::Ask { node, partition, after });
+                    for node in core::mem::take(&mut part.answers).into_keys() {
+                        part.ask(node, &mut self.effects);
                     }
                     return;
                 }

@@ -363,8 +363,7 @@ impl PutAcknowledgements {
                 continue;
             }
             let copy = Copy { placement: *placement, synced };
-            let same = |known: &Copy| known.placement.member == placement.member;
-            match copies.iter_mut().find(|known| same(known)) {
+            match copies.iter_mut().find(|known| known.placement.member == placement.member) {
                 Some(known) if known.placement.is_hint() => *known = copy,
                 Some(_) => {}
                 None => copies.push(copy),

@@ -197,27 +197,19 @@ fn set(
 ///
 /// Refuses a name that no node has, that several nodes have, or that only removed nodes have.
 pub fn find_member(members: &Members, name: &str) -> Result<NodeId, ChangeError> {
-    let is_id = u64::from_str_radix(name, 16).ok().filter(|_| name.len() == 16).map(NodeId);
-    if let Some(node) = is_id.filter(|node| members.get(*node).is_some()) {
-        let status = status_of(members, node);
-        if status == MemberStatus::Removed {
-            return Err(ChangeError::Gone { node: name.into(), status: status.name() });
-        }
-        return Ok(node);
-    }
-    let called = members.iter().filter(|(_, member)| member.details.name == name);
-    let called: Vec<(NodeId, MemberStatus)> =
-        called.map(|(node, member)| (node, member.status)).collect();
-    let here = called.iter().filter(|(_, status)| *status != MemberStatus::Removed);
-    let mut here = here.map(|(node, _)| *node);
-    match (here.next(), here.next()) {
-        (Some(node), None) => Ok(node),
-        (Some(_), Some(_)) => Err(ChangeError::Ambiguous(name.into())),
-        (None, _) if called.is_empty() => Err(ChangeError::Unknown(name.into())),
-        (None, _) => {
-            let status = MemberStatus::Removed.name();
-            Err(ChangeError::Gone { node: name.into(), status })
-        }
+    let id = u64::from_str_radix(name, 16).ok().filter(|_| name.len() == 16).map(NodeId);
+    let id = id.filter(|node| members.get(*node).is_some());
+    let named = members.iter().filter(|(node, member)| match id {
+        Some(id) => *node == id,
+        None => member.details.name == name,
+    });
+    let (removed, present): (Vec<_>, Vec<_>) =
+        named.partition(|(_, member)| member.status == MemberStatus::Removed);
+    match present[..] {
+        [(node, _)] => Ok(node),
+        [] if removed.is_empty() => Err(ChangeError::Unknown(name.into())),
+        [] => Err(ChangeError::Gone { node: name.into(), status: MemberStatus::Removed.name() }),
+        [..] => Err(ChangeError::Ambiguous(name.into())),
     }
 }
 
@@ -330,6 +322,18 @@ mod tests {
         );
         let zone = ClusterChange::Rezone { node: named(1), zone: "a b".into() };
         assert_eq!(refused(zone), ChangeError::Zone("a b".into()));
+    }
+
+    #[test]
+    fn a_shared_name_needs_an_id_until_one_of_its_nodes_is_removed() {
+        let mut members = members(3, 0);
+        members.set_details(NodeId(3), details(2), NodeId(1));
+        let id = "0000000000000002";
+        assert_eq!(find_member(&members, &named(2)), Err(ChangeError::Ambiguous(named(2))));
+        assert_eq!(find_member(&members, id), Ok(NodeId(2)));
+        members.climb(NodeId(2), MemberStatus::Removed);
+        assert_eq!(find_member(&members, &named(2)), Ok(NodeId(3)));
+        assert!(matches!(find_member(&members, id), Err(ChangeError::Gone { .. })));
     }
 
     #[test]

@@ -16,7 +16,7 @@ use thiserror::Error;
 
 /// The greatest length of a name or address, in bytes: a host name has at most 253, and a port
 /// follows.
-pub(crate) const TEXT_BYTES_MAX: usize = 260;
+const TEXT_BYTES_MAX: usize = 260;
 
 /// The genesis of a cluster. The fields are public for programs that write and read the file. Call
 /// [`validate`](Self::validate) before using them.
@@ -181,9 +181,6 @@ impl Genesis {
 impl GenesisMember {
     fn validate(&self) -> Result<(), GenesisError> {
         let node = self.node;
-        let is_text = |text: &str| {
-            (1..=TEXT_BYTES_MAX).contains(&text.len()) && !text.chars().any(char::is_control)
-        };
         if !is_text(&self.name) {
             return Err(GenesisError::Name { node, name: self.name.clone() });
         }
@@ -204,6 +201,11 @@ impl GenesisMember {
         }
         Ok(())
     }
+}
+
+/// Whether a text may be the name or an address of a member.
+pub(crate) fn is_text(text: &str) -> bool {
+    (1..=TEXT_BYTES_MAX).contains(&text.len()) && !text.chars().any(char::is_control)
 }
 
 #[cfg(test)]

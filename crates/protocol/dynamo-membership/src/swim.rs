@@ -67,6 +67,9 @@ pub use config::SwimConfig;
 pub use event::{Liveness, SwimEffect, SwimEvent, SwimRefusal};
 pub use identity::SwimIdentity;
 
+type Detector = Foca<SwimIdentity, SwimCodec, Xoshiro256PlusPlus, NoCustomBroadcast>;
+type Runtime = AccumulatingRuntime<SwimIdentity>;
+
 /// The failure detector of one node.
 ///
 /// - First pass in the members, then every datagram ([`handle`](Self::handle)).
@@ -77,8 +80,8 @@ pub use identity::SwimIdentity;
 /// Time must never go back. Memory is bounded by the number of members.
 pub struct Swim {
     config: SwimConfig,
-    detector: Foca<SwimIdentity, SwimCodec, Xoshiro256PlusPlus, NoCustomBroadcast>,
-    runtime: AccumulatingRuntime<SwimIdentity>,
+    detector: Detector,
+    runtime: Runtime,
     rng: Xoshiro256PlusPlus,
     /// Opinions about all members except this node. A suspect is `Up` here; only the detector knows
     /// that it is suspected.
@@ -146,11 +149,7 @@ impl Swim {
     /// The opinion about a node.
     #[must_use]
     pub fn liveness(&self, node: NodeId) -> Liveness {
-        let suspected = || {
-            self.detector
-                .iter_members()
-                .any(|member| member.id().node == node && member.state() == State::Suspect)
-        };
+        let suspected = || self.suspects().any(|member| member.id().node == node);
         match self.opinions.get(&node) {
             None => Liveness::Unknown,
             Some(Liveness::Up) if suspected() => Liveness::Suspect,
@@ -269,12 +268,13 @@ impl Swim {
             return Err(SwimRefusal::Misdirected);
         }
         self.outrun(now, &datagram);
-        if let Some(present) = self.later_life(header.src) {
+        let latest = SwimIdentity { node: from, incarnation: self.incarnation(from).unwrap_or(0) };
+        if latest.incarnation > header.src.incarnation {
             // The sender uses an old incarnation. The detector would only tell it that it is down,
             // and the sender would return with the next incarnation. If its clock went back by an
             // hour of milliseconds, that would repeat millions of times. Told of its latest known
             // incarnation, the sender exceeds that at once.
-            self.run(now, |detector, runtime| detector.announce(present, runtime));
+            self.run(now, |detector, runtime| detector.announce(latest, runtime));
             return Ok(());
         }
         let own = self.identity();
@@ -304,7 +304,7 @@ impl Swim {
         };
         let understood = self.run(now, |detector, runtime| detector.handle_data(body, runtime));
         let src = datagram.header.src;
-        if self.is_suspect(src) {
+        if self.suspects().any(|member| *member.id() == src) {
             // The sender is alive and does not know that it is suspected, so tell it. The node that
             // first suspected it may have died since, and no other node decides that suspicion.
             self.alarms.set(now, Duration::ZERO, Alarm::Remind(src));
@@ -318,15 +318,8 @@ impl Swim {
         if understood { Ok(()) } else { Err(SwimRefusal::Nonsense) }
     }
 
-    fn is_suspect(&self, life: SwimIdentity) -> bool {
-        let mut known = self.detector.iter_members();
-        known.any(|member| *member.id() == life && member.state() == State::Suspect)
-    }
-
-    /// The known incarnation of a member, if it is later than the given one.
-    fn later_life(&self, life: SwimIdentity) -> Option<SwimIdentity> {
-        let known = self.detector.iter_membership_state().find(|m| m.id().node == life.node)?;
-        (known.id().incarnation > life.incarnation).then(|| *known.id())
+    fn suspects(&self) -> impl Iterator<Item = &Member<SwimIdentity>> {
+        self.detector.iter_members().filter(|member| member.state() == State::Suspect)
     }
 
     /// Raises this node's incarnation above every one that another node remembers. Otherwise a node
@@ -368,12 +361,8 @@ impl Swim {
                 // The suspect has refuted in the meantime. The detector would not declare it down,
                 // but would still tell it that it is (foca 2.0.0), and the member would believe
                 // that.
-                let is_suspect = self.detector.iter_members().any(|member| {
-                    member.id() == member_id
-                        && member.incarnation() == *incarnation
-                        && member.state() == State::Suspect
-                });
-                if !is_suspect {
+                let suspect = self.suspects().find(|member| member.id() == member_id);
+                if suspect.is_none_or(|member| member.incarnation() != *incarnation) {
                     return;
                 }
                 let doubts = self.health.was_late_since(now - self.config.probe_period);
@@ -416,8 +405,7 @@ impl Swim {
 
     /// Tells a suspect that it is suspected, and repeats that until it refutes or is declared down.
     fn remind(&mut self, now: Instant, suspect: SwimIdentity) {
-        let known = self.detector.iter_members().find(|member| *member.id() == suspect);
-        let Some(known) = known.filter(|member| member.state() == State::Suspect) else { return };
+        let Some(known) = self.suspects().find(|member| *member.id() == suspect) else { return };
         let header = foca::Header {
             src: self.identity(),
             src_incarnation: self.own_counter,
@@ -479,8 +467,7 @@ impl Swim {
         if self.is_stopping {
             return;
         }
-        let known = self.detector.iter_membership_state().find(|m| m.id().node == node);
-        let to = known.map_or(SwimIdentity { node, incarnation: 0 }, |member| *member.id());
+        let to = SwimIdentity { node, incarnation: self.incarnation(node).unwrap_or(0) };
         self.run(now, |detector, runtime| detector.announce(to, runtime));
     }
 
@@ -513,10 +500,7 @@ impl Swim {
     fn run(
         &mut self,
         now: Instant,
-        step: impl FnOnce(
-            &mut Foca<SwimIdentity, SwimCodec, Xoshiro256PlusPlus, NoCustomBroadcast>,
-            &mut AccumulatingRuntime<SwimIdentity>,
-        ) -> Result<(), foca::Error>,
+        step: impl FnOnce(&mut Detector, &mut Runtime) -> Result<(), foca::Error>,
     ) -> bool {
         let outcome = step(&mut self.detector, &mut self.runtime);
         while let Some((to, body)) = self.runtime.to_send() {
@@ -563,8 +547,7 @@ impl Swim {
                 }
             }
             OwnedNotification::Active => self.is_connected = true,
-            OwnedNotification::Idle => self.is_connected = false,
-            OwnedNotification::Defunct => self.is_connected = false,
+            OwnedNotification::Idle | OwnedNotification::Defunct => self.is_connected = false,
             OwnedNotification::Rejoin(_) => {
                 self.is_connected = false;
                 if self.config.local_health {

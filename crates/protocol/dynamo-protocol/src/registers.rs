@@ -71,10 +71,9 @@ impl Registers {
             acceptors: BTreeMap::new(),
             groups: [0; REGISTER_GROUPS],
         };
-        for index in 0..registers.entries.len() {
-            let digest = registers.entries[index].digest;
+        for (index, entry) in registers.entries.iter().enumerate() {
             let group = &mut registers.groups[index % REGISTER_GROUPS];
-            *group = group.wrapping_add(digest);
+            *group = group.wrapping_add(entry.digest);
         }
         for (key, value) in &recovered.meta {
             let Some(id) = rows::parse_register_key(key) else { continue };
@@ -163,15 +162,11 @@ impl Registers {
     /// All nodes that puts must reach, with the replicas that answer gets first. So every replica
     /// that is read from is also written to.
     pub(crate) fn holders(&self, id: PartitionId) -> Vec<NodeId> {
-        let mut holders: Vec<NodeId> = self.read_set(id).iter().collect();
-        if self.register(id).movement.is_none() {
-            return holders;
+        let read = self.read_set(id);
+        let mut holders: Vec<NodeId> = read.iter().collect();
+        if self.register(id).movement.is_some() {
+            holders.extend(self.write_sets(id).iter().flat_map(|set| set.without(read)));
         }
-        for set in self.write_sets(id) {
-            holders.extend(set.iter());
-        }
-        let mut seen = BTreeSet::new();
-        holders.retain(|node| seen.insert(*node));
         holders
     }
 
@@ -227,18 +222,14 @@ impl Registers {
         if !register.is_decided() {
             members.retain(|node| register.current.contains(*node));
         }
-        let role = if register.current.contains(self.here) {
-            Role::Member
-        } else if self.is_involved(id, self.here) {
-            if register.is_decided() {
-                Role::Member
-            } else {
-                let sources: Vec<NodeId> = register.current.iter().collect();
-                let at_once = planted(PlantedBug::JoinerCompleteAtOnce);
-                Role::Joiner { sources, needed: if at_once { 0 } else { register.majority() } }
-            }
-        } else {
+        let role = if !self.is_involved(id, self.here) {
             Role::Outside
+        } else if register.current.contains(self.here) || register.is_decided() {
+            Role::Member
+        } else {
+            let sources: Vec<NodeId> = register.current.iter().collect();
+            let at_once = planted(PlantedBug::JoinerCompleteAtOnce);
+            Role::Joiner { sources, needed: if at_once { 0 } else { register.majority() } }
         };
         Standing {
             tag: Some(self.tag(id)),
@@ -271,11 +262,8 @@ impl Registers {
     /// This node's promises and votes about a partition. Call [`refresh`](Self::refresh) after a
     /// change.
     pub(crate) fn acceptor(&mut self, id: PartitionId) -> &mut Acceptor {
-        let register = self.entries[usize::from(id.0)].register;
-        let here = self.here;
-        self.acceptors
-            .entry(id)
-            .or_insert_with(|| Acceptor::new(here, AcceptorState::new(register)))
+        let state = AcceptorState::new(*self.register(id));
+        self.acceptors.entry(id).or_insert_with(|| Acceptor::new(self.here, state))
     }
 
     /// Partitions in which this node has voted, or was asked to.

@@ -27,7 +27,7 @@ use dynamo_types::NodeId;
 use dynamo_types::planted::{PlantedBug, planted};
 
 use crate::ballot::Ballot;
-use crate::register::{Move, Register, Stage, majority};
+use crate::register::{Register, Stage, majority};
 use crate::requests::is_stale;
 
 /// What a driver asks of a node.
@@ -170,11 +170,8 @@ impl Acceptor {
     /// shown it an epoch in which it cannot have acted (history 21).
     #[must_use]
     pub fn after_rollback(node: NodeId, state: AcceptorState) -> Self {
-        // A lone replica has no other member to ask, and none that it could contradict.
-        let alone = state.register.current.len() == 1;
-        let memory = if alone { Memory::Whole } else { Memory::Asking { told: BTreeSet::new() } };
-        let mut acceptor = Self::new(node, AcceptorState { memory, may_vote: false, ..state });
-        acceptor.store();
+        let mut acceptor = Self::new(node, state);
+        acceptor.rolled_back();
         acceptor
     }
 
@@ -203,19 +200,15 @@ impl Acceptor {
         }
     }
 
-    /// Learns a configuration from a node that wants no answer.
-    pub fn learn(&mut self, register: &Register) {
-        self.climb(register);
-    }
-
     /// The disk turned out to be older than the last stored state: see
     /// [`after_rollback`](Self::after_rollback).
     pub fn rolled_back(&mut self) {
-        let state = self.state.clone();
-        let (asked, stored) = (self.asked, self.stored);
-        *self = Self { asked, stored, ..Self::new(self.node, state.clone()) };
-        let forgot = Self::after_rollback(self.node, state);
-        self.state = forgot.state;
+        // A lone replica has no other member to ask, and none that it could contradict.
+        let alone = self.state.register.current.len() == 1;
+        self.state.memory = if alone { Memory::Whole } else { Memory::Asking { told: [].into() } };
+        self.state.may_vote = false;
+        self.waiting.clear();
+        self.effects.clear();
         self.store();
     }
 
@@ -228,19 +221,16 @@ impl Acceptor {
     /// Handles a driver's request.
     pub fn handle(&mut self, from: NodeId, request: Request) {
         let (Request::Promise(shown) | Request::Accept(shown) | Request::Learn(shown)) = request;
-        self.climb(&shown);
-        let vote = match (request, shown.movement) {
-            (Request::Learn(_), _) | (_, None) => None,
-            (Request::Promise(_) | Request::Accept(_), _) if !self.takes_part() => None,
-            (Request::Promise(_), Some(Move { ballot, .. })) => Some(Vote::Promised(ballot))
-                .filter(|_| self.stands_at(&shown, ballot))
-                .or(Some(Vote::Barred(ballot))),
-            (Request::Accept(_), Some(Move { ballot, .. })) => Some(Vote::Accepted(ballot))
-                .filter(|_| self.accept(&shown, ballot))
-                .or(Some(Vote::Barred(ballot))),
-        };
+        self.learn(&shown);
+        let ballot = shown.ballot().filter(|_| self.takes_part());
+        let vote = ballot.and_then(|ballot| match request {
+            Request::Promise(_) if self.stands_at(&shown, ballot) => Some(Vote::Promised(ballot)),
+            Request::Accept(_) if self.accept(&shown, ballot) => Some(Vote::Accepted(ballot)),
+            Request::Promise(_) | Request::Accept(_) => Some(Vote::Barred(ballot)),
+            Request::Learn(_) => None,
+        });
         let answer = Answer { vote, register: self.state.register, promised: self.state.promised };
-        if self.asked == self.stored {
+        if self.is_synced() {
             self.effects.push_back(AcceptorEffect::Answer { to: from, answer });
         } else if self.waiting.len() < WAITING_MAX {
             self.waiting.push_back((self.asked, from, answer));
@@ -285,7 +275,7 @@ impl Acceptor {
     /// Voting again in the same epoch would be unsafe, whichever members have answered. An answer
     /// that this node gave before may still be on its way, and would count beside the new one.
     pub fn told(&mut self, from: NodeId, register: &Register) {
-        self.climb(register);
+        self.learn(register);
         let holders = self.state.register.settled_set();
         let Memory::Asking { told } = &mut self.state.memory else { return };
         if !holders.contains(from) || from == self.node || !told.insert(from) {
@@ -312,8 +302,8 @@ impl Acceptor {
         self.effects.pop_front()
     }
 
-    /// Adopts a later configuration.
-    fn climb(&mut self, shown: &Register) {
+    /// Adopts a configuration if it is later than the node's own. Answers nothing.
+    pub fn learn(&mut self, shown: &Register) {
         if *shown <= self.state.register {
             return;
         }
@@ -321,12 +311,10 @@ impl Acceptor {
         if before.epoch != shown.epoch {
             self.state.promised = None;
         }
-        let ballot = shown.movement.map(|movement| movement.ballot);
-        let stood_there = before.epoch == shown.epoch
-            && before.movement.map(|movement| movement.ballot) == ballot;
-        if !stood_there {
-            let from_below = before < shown.at(Stage::Fenced) && ballot > self.state.promised;
-            self.state.may_vote = from_below;
+        let ballot = shown.ballot();
+        if before.epoch != shown.epoch || before.ballot() != ballot {
+            // The node may vote for a new ballot only if it reaches it from below.
+            self.state.may_vote = before < shown.at(Stage::Fenced) && ballot > self.state.promised;
         }
         self.state.promised = self.state.promised.max(ballot);
         if let Memory::Abstains { through } = self.state.memory
@@ -342,7 +330,7 @@ impl Acceptor {
         let register = &self.state.register;
         self.state.may_vote
             && register.epoch == shown.epoch
-            && register.movement.is_some_and(|movement| movement.ballot == ballot)
+            && register.ballot() == Some(ballot)
             && self.state.promised == Some(ballot)
     }
 

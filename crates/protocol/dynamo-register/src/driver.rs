@@ -86,7 +86,7 @@ impl Driver {
             goal_of: known.cleaned().epoch,
             known,
             proposal: None,
-            highest: known.movement.map(|movement| movement.ballot),
+            highest: known.ballot(),
             promised: BTreeSet::new(),
             asked_votes: false,
             accepted: BTreeSet::new(),
@@ -131,18 +131,16 @@ impl Driver {
             self.see(&cleaned, None);
         }
         if self.known.is_decided() {
-            let known = self.known;
-            self.send_all(&known.everyone(), Request::Learn(known));
+            self.send_all(self.known.everyone(), Request::Learn(self.known));
             return Ok(());
         }
         let Some(proposal) = self.proposed()? else { return Ok(()) };
         self.asked_votes = self.is_synced();
-        let voters: Vec<NodeId> = self.voters().iter().collect();
         if self.asked_votes {
-            self.send_all(&voters, Request::Accept(proposal));
+            self.send_all(&self.voters(), Request::Accept(proposal));
         } else {
-            self.send_all(&voters, Request::Promise(proposal));
-            self.send_all(&proposal.joiners(), Request::Learn(proposal));
+            self.send_all(&self.voters(), Request::Promise(proposal));
+            self.send_all(proposal.joiners(), Request::Learn(proposal));
         }
         Ok(())
     }
@@ -163,19 +161,15 @@ impl Driver {
     /// Takes in a node's answer.
     pub fn answered(&mut self, from: NodeId, answer: &Answer) {
         self.see(&answer.register, answer.promised);
-        let asked = self.proposal.and_then(|proposal| proposal.movement);
-        let counts = self.voters().contains(from);
-        match (answer.vote, asked) {
-            (Some(Vote::Promised(ballot)), Some(asked)) if ballot == asked.ballot && counts => {
-                self.promised.insert(from);
+        if let Some(vote) = answer.vote.filter(|_| self.voters().contains(from)) {
+            let (ballot, voters) = match vote {
+                Vote::Promised(ballot) => (ballot, &mut self.promised),
+                Vote::Accepted(ballot) => (ballot, &mut self.accepted),
+                Vote::Barred(ballot) => (ballot, &mut self.barred),
+            };
+            if self.proposal.is_some_and(|proposal| proposal.ballot() == Some(ballot)) {
+                voters.insert(from);
             }
-            (Some(Vote::Accepted(ballot)), Some(asked)) if ballot == asked.ballot && counts => {
-                self.accepted.insert(from);
-            }
-            (Some(Vote::Barred(ballot)), Some(asked)) if ballot == asked.ballot && counts => {
-                self.barred.insert(from);
-            }
-            _ => {}
         }
         let records = answer.register.epoch == self.known.epoch && answer.register.is_decided();
         if records && self.known.current.contains(from) {
@@ -188,7 +182,7 @@ impl Driver {
     /// copy was after it had promised this ballot and synced the promise.
     pub fn exchanged(&mut self, ballot: Ballot, joiner: NodeId, source: NodeId) {
         let Some(proposal) = self.proposal else { return };
-        let is_asked = proposal.movement.is_some_and(|movement| movement.ballot == ballot);
+        let is_asked = proposal.ballot() == Some(ballot);
         if is_asked && proposal.joiners().contains(&joiner) && proposal.current.contains(source) {
             self.exchanged.insert((joiner, source));
             self.climb();
@@ -256,14 +250,13 @@ impl Driver {
 
     /// The proposal to continue with: the present one if it can still win, else a new one.
     fn proposed(&mut self) -> Result<Option<Register>, ProposeError> {
-        let ballot = |register: &Register| register.movement.map(|movement| movement.ballot);
         // A proposal can no longer win if there are votes for another ballot, or a promise to a
         // higher one. A single member that will not vote does not matter while a majority has
         // promised. A new ballot would make the joining nodes exchange everything again.
         let stands = |proposal: &Register| {
             let promised = self.promised.difference(&self.barred).count();
             self.known <= proposal.at(Stage::Synced)
-                && ballot(proposal) >= self.highest
+                && proposal.ballot() >= self.highest
                 && (self.barred.is_empty() || promised >= proposal.majority())
         };
         if self.proposal.as_ref().is_some_and(stands) {
@@ -284,7 +277,7 @@ impl Driver {
         let same = self.known.movement.is_some_and(|movement| movement.next == next);
         let is_barred = !self.barred.is_empty();
         self.drop_proposal();
-        let proposal = if same && ballot(&known) == self.highest && !is_barred {
+        let proposal = if same && known.ballot() == self.highest && !is_barred {
             // Another driver began this proposal: help to finish it, under its ballot.
             known
         } else {
@@ -308,8 +301,7 @@ impl Driver {
         let newly_decided = register.is_decided() && !self.known.is_decided();
         self.known.merge(register);
         if register.epoch == self.known.epoch {
-            let ballot = register.movement.map(|movement| movement.ballot);
-            self.highest = self.highest.max(ballot).max(promised);
+            self.highest = self.highest.max(register.ballot()).max(promised);
         }
         if newly_decided && self.known.is_decided() {
             self.drop_proposal();
@@ -322,8 +314,7 @@ impl Driver {
             let Some(proposal) = self.proposal else { return };
             if self.is_synced() && !self.asked_votes {
                 self.asked_votes = true;
-                let voters: Vec<NodeId> = self.voters().iter().collect();
-                self.send_all(&voters, Request::Accept(proposal));
+                self.send_all(&self.voters(), Request::Accept(proposal));
             }
             if self.accepted.len() < proposal.majority() {
                 return;
@@ -350,7 +341,7 @@ impl Driver {
         let everyone = self.known.everyone();
         self.see(&register, None);
         self.effects.push_back(DriverEffect::Entered(register));
-        self.send_all(&everyone, Request::Learn(register));
+        self.send_all(everyone, Request::Learn(register));
     }
 
     /// Whether a majority of the current set is fenced, and every joining node has the data of a
@@ -392,7 +383,7 @@ impl Driver {
         self.exchanged.clear();
     }
 
-    fn send_all(&mut self, nodes: &[NodeId], request: Request) {
-        self.effects.extend(nodes.iter().map(|to| DriverEffect::Send { to: *to, request }));
+    fn send_all(&mut self, nodes: impl IntoIterator<Item = NodeId>, request: Request) {
+        self.effects.extend(nodes.into_iter().map(|to| DriverEffect::Send { to, request }));
     }
 }

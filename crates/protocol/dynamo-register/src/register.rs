@@ -167,6 +167,11 @@ impl Register {
         self.movement.map(|movement| movement.stage)
     }
 
+    /// The ballot of the reconfiguration under way.
+    pub(crate) fn ballot(&self) -> Option<Ballot> {
+        self.movement.map(|movement| movement.ballot)
+    }
+
     /// Whether the next set is decided.
     #[must_use]
     pub fn is_decided(&self) -> bool {
@@ -176,10 +181,7 @@ impl Register {
     /// The set that holds the partition once the decided reconfiguration, if any, is complete.
     #[must_use]
     pub fn settled_set(&self) -> ReplicaSet {
-        match self.movement {
-            Some(movement) if movement.stage >= Stage::Decided => movement.next,
-            _ => self.current,
-        }
+        self.cleaned().current
     }
 
     /// The highest ballot that may have votes, as far as this configuration shows, with its
@@ -235,9 +237,7 @@ impl Register {
             Some((ballot, voted)) => (Some(ballot), voted),
             None => (None, next),
         };
-        if next.len() != base.current.len() {
-            return Err(ProposeError::Size { current: base.current.len(), next: next.len() });
-        }
+        base.check_size(&next)?;
         if lamport > LAMPORT_MAX {
             return Err(ProposeError::Exhausted);
         }
@@ -258,10 +258,7 @@ impl Register {
         given_up: &BTreeSet<NodeId>,
     ) -> Result<Forced, ProposeError> {
         let highest = seen.iter().max().ok_or(ProposeError::Unseen)?;
-        if set.len() != highest.current.len() {
-            let current = highest.current.len();
-            return Err(ProposeError::Size { current, next: set.len() });
-        }
+        highest.check_size(&set)?;
         if let Some(node) = set.iter().find(|node| given_up.contains(node)) {
             return Err(ProposeError::GivenUp(node));
         }
@@ -278,6 +275,11 @@ impl Register {
         let knew = |node: &NodeId| seen.iter().any(|register| register.current.contains(*node));
         let newcomers = set.iter().filter(|node| !knew(node)).collect();
         Ok(Forced { register: Self { epoch, current: set, movement: None }, newcomers, given_up })
+    }
+
+    fn check_size(&self, next: &ReplicaSet) -> Result<(), ProposeError> {
+        let (current, next) = (self.current.len(), next.len());
+        if current == next { Ok(()) } else { Err(ProposeError::Size { current, next }) }
     }
 
     /// Adopts the other configuration if it is later. Returns whether anything changed.
@@ -313,8 +315,7 @@ impl Ord for Register {
         let rank = |register: &Self| {
             let decided = register.stage().filter(|stage| *stage >= Stage::Decided);
             let evidence = register.evidence().map(|(ballot, _)| ballot);
-            let ballot = register.movement.map(|movement| movement.ballot);
-            (register.epoch, decided, evidence, ballot, register.stage())
+            (register.epoch, decided, evidence, register.ballot(), register.stage())
         };
         // The fields compared so far determine the sets, unless a node's memory is faulty.
         // Comparing the sets too makes all nodes choose the same value even then.

@@ -170,23 +170,18 @@ pub struct Budget {
     window_began: Instant,
     worked_at: Option<Instant>,
     transferred_at: Option<Instant>,
-    transfer: Allowance,
-    exchange: Allowance,
-    upkeep: Allowance,
+    /// One for each kind of [`Work`].
+    allowances: [Allowance; 3],
 }
 
 /// The work that may begin now, in parts of a unit. Negative after a large piece of work.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Copy)]
 struct Allowance {
     parts: i64,
     filled_at: Instant,
 }
 
 impl Allowance {
-    fn new(now: Instant) -> Self {
-        Self { parts: KEPT_MIN * UNIT, filled_at: now }
-    }
-
     /// Adds what was earned since the last call. `rate` is in parts a nanosecond.
     fn fill(&mut self, now: Instant, rate: u64) {
         let elapsed = now.saturating_since(self.filled_at).min(Duration::from_secs(3600));
@@ -219,9 +214,7 @@ impl Budget {
             window_began: now,
             worked_at: None,
             transferred_at: None,
-            transfer: Allowance::new(now),
-            exchange: Allowance::new(now),
-            upkeep: Allowance::new(now),
+            allowances: [Allowance { parts: KEPT_MIN * UNIT, filled_at: now }; 3],
         }
     }
 
@@ -236,7 +229,8 @@ impl Budget {
         let learned = self.config.learned;
         if planted(PlantedBug::RepairWaitsForQuiet) {
             self.share = SHARE_MIN;
-            self.exchange = Allowance { parts: 0, filled_at: now + Duration::from_secs(10) };
+            self.allowances[Work::Exchange as usize] =
+                Allowance { parts: 0, filled_at: now + Duration::from_secs(10) };
         }
         // Transfers go on at the least share, and their delays must not become usual.
         let works_little = self.share <= SHARE_MIN && self.has_rested(now, self.transferred_at);
@@ -286,7 +280,7 @@ impl Budget {
     /// Whether another piece of work of this kind may begin now.
     pub fn has_room(&mut self, now: Instant, work: Work) -> bool {
         self.fill(now);
-        self.share == 100 || self.allowance(work).parts > 0
+        self.share == 100 || self.allowances[work as usize].parts > 0
     }
 
     /// Counts a piece of work that begins, or turns out to be larger than counted.
@@ -297,7 +291,7 @@ impl Budget {
             self.transferred_at = Some(now);
         }
         let is_bounded = self.share < 100;
-        let parts = &mut self.allowance(work).parts;
+        let parts = &mut self.allowances[work as usize].parts;
         *parts = parts.saturating_sub(i64::from(units).saturating_mul(UNIT));
         if !is_bounded {
             // Work that had no limit leaves no debt.
@@ -308,20 +302,7 @@ impl Budget {
     /// When another piece of work may begin, if the share stays as it is.
     #[must_use]
     pub fn next_room(&self, work: Work) -> Instant {
-        let allowance = match work {
-            Work::Transfer => &self.transfer,
-            Work::Exchange => &self.exchange,
-            Work::Upkeep => &self.upkeep,
-        };
-        allowance.next(self.rate(work))
-    }
-
-    fn allowance(&mut self, work: Work) -> &mut Allowance {
-        match work {
-            Work::Transfer => &mut self.transfer,
-            Work::Exchange => &mut self.exchange,
-            Work::Upkeep => &mut self.upkeep,
-        }
+        self.allowances[work as usize].next(self.rate(work))
     }
 
     fn has_rested(&self, now: Instant, since: Option<Instant>) -> bool {
@@ -341,7 +322,7 @@ impl Budget {
     fn fill(&mut self, now: Instant) {
         for work in [Work::Transfer, Work::Exchange, Work::Upkeep] {
             let rate = self.rate(work);
-            self.allowance(work).fill(now, rate);
+            self.allowances[work as usize].fill(now, rate);
         }
     }
 }

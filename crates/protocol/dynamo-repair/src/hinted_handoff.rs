@@ -62,6 +62,8 @@ impl Default for HandoffConfig {
 /// Rows that one scan reads: as many as two windows take. They are held in memory for each target
 /// that is up.
 const ROWS_PER_SCAN: u32 = 128;
+/// The window on a new link. It is small because all fallbacks of a target begin at once.
+const FIRST_WINDOW: usize = 8;
 
 /// Identifies one delivery of a hint.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -317,7 +319,7 @@ impl HintedHandoff {
             after: None,
             ready: VecDeque::new(),
             in_flight: BTreeMap::new(),
-            window: 8,
+            window: FIRST_WINDOW,
             wait_until: Instant::ZERO,
         })
     }
@@ -332,7 +334,7 @@ impl HintedHandoff {
         target.passing = false;
         target.ready.clear();
         target.after = None;
-        target.window = 8;
+        target.window = FIRST_WINDOW;
         let open = core::mem::take(&mut target.in_flight);
         for delivery in open.keys() {
             self.deliveries.remove(delivery);

@@ -8,7 +8,7 @@
 //! Many gets of a hot key may see the same difference before the first repair arrives. A replica is
 //! therefore sent the same key at most once a second.
 
-use alloc::collections::{BTreeMap, VecDeque};
+use alloc::collections::{BTreeSet, VecDeque};
 use alloc::vec::Vec;
 use core::time::Duration;
 
@@ -33,7 +33,7 @@ pub struct RepairWrite {
 /// Plans repairs and remembers the recent ones.
 #[derive(Debug, Default)]
 pub struct ReadRepair {
-    recent: BTreeMap<(NodeId, ObjectName), Instant>,
+    recent: BTreeSet<(NodeId, ObjectName)>,
     order: VecDeque<(Instant, NodeId, ObjectName)>,
 }
 
@@ -76,14 +76,11 @@ impl ReadRepair {
     }
 
     fn may_repair(&mut self, now: Instant, node: NodeId, name: &ObjectName) -> bool {
-        let key = (node, name.clone());
-        if self.recent.contains_key(&key) {
-            return false;
+        let is_new = self.recent.insert((node, name.clone()));
+        if is_new {
+            self.order.push_back((now + PAUSE, node, name.clone()));
         }
-        let until = now + PAUSE;
-        self.recent.insert(key, until);
-        self.order.push_back((until, node, name.clone()));
-        true
+        is_new
     }
 }
 
@@ -96,11 +93,9 @@ fn missing(merged: &Record, held: &Record, without_value: &[Dot]) -> Vec<Record>
         return Vec::new();
     }
     let lacks = |piece: &Record| {
-        let unseen = piece.siblings().iter().any(|sibling| !held.covers(sibling.dot));
-        let replaces = held.dots().any(|dot| {
-            piece.covers(dot) && !piece.siblings().iter().any(|sibling| sibling.dot == dot)
-        });
-        let bare = piece.siblings().iter().any(|sibling| without_value.contains(&sibling.dot));
+        let unseen = piece.dots().any(|dot| !held.covers(dot));
+        let replaces = held.dots().any(|dot| piece.covers(dot) && piece.sibling(dot).is_none());
+        let bare = piece.dots().any(|dot| without_value.contains(&dot));
         (unseen || replaces) && !bare
     };
     merged.pieces().filter(lacks).collect()

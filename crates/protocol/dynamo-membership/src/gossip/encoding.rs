@@ -24,7 +24,7 @@ use dynamo_types::checksummed::{Checksummed, ChecksummedError};
 use dynamo_types::cursor::{Cursor, CursorError};
 use thiserror::Error;
 
-use crate::genesis::TEXT_BYTES_MAX;
+use crate::genesis::is_text;
 use crate::members::{Member, MemberDetails, MemberStatus, Members, Stamp};
 
 const FORMAT: Checksummed = Checksummed { version: 1, purpose: "dynamo gossip 1" };
@@ -282,15 +282,9 @@ pub(super) fn check_sound(details: &MemberDetails) -> Result<(), DecodeGossipErr
     if details.weight == 0 {
         return Err(DecodeGossipError::Weight);
     }
-    let is_sound = |text: &&String| {
-        (1..=TEXT_BYTES_MAX).contains(&text.len()) && !text.chars().any(char::is_control)
-    };
-    let mut texts = [&details.name, &details.address, &details.http_address].into_iter();
-    if texts.all(|text| is_sound(&text)) && details.zone.is_sound() {
-        Ok(())
-    } else {
-        Err(DecodeGossipError::Text)
-    }
+    let texts = [&details.name, &details.address, &details.http_address];
+    let is_sound = texts.iter().all(|text| is_text(text)) && details.zone.is_sound();
+    if is_sound { Ok(()) } else { Err(DecodeGossipError::Text) }
 }
 
 /// Reads a text with its length in two bytes.

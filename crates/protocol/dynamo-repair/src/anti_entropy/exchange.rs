@@ -54,7 +54,7 @@ pub(super) struct Exchange {
     here_incomplete: bool,
     there_incomplete: bool,
     /// Whether this side, or the other, is a former member.
-    sides: Sides,
+    pub(super) sides: Sides,
     /// Names of records to read, and then to send or list. Bounded, like `expected`, by how many
     /// settled records an initiator allows before they are exchanged.
     to_read: VecDeque<ObjectName>,
@@ -95,7 +95,7 @@ pub(super) struct Exchange {
     sent: bool,
     theirs: Option<Sent>,
     /// Everything that went wrong so far.
-    pub(super) faults: Faults,
+    faults: Faults,
     effects: VecDeque<ExchangeEffect>,
 }
 

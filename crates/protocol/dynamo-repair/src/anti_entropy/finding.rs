@@ -248,13 +248,10 @@ pub(super) fn differing<'a>(
     let mut held: BTreeMap<&ObjectName, HeldBy> =
         here.into_iter().map(|name| (name, HeldBy::Here)).collect();
     for name in there {
-        held.entry(name)
-            .and_modify(|held| {
-                if *held == HeldBy::Here {
-                    *held = HeldBy::Both;
-                }
-            })
-            .or_insert(HeldBy::There);
+        let held_by = held.entry(name).or_insert(HeldBy::There);
+        if *held_by == HeldBy::Here {
+            *held_by = HeldBy::Both;
+        }
     }
     held.into_iter().map(|(name, held_by)| Differing { name: name.clone(), held_by }).collect()
 }

@@ -386,27 +386,20 @@ impl Initiator {
     }
 
     fn give_up(&mut self, leaf: NodePath) {
-        let held = match self.leaves.remove(&leaf) {
-            Some(Leaf::ReadingAgain(found)) => {
-                self.settling_items -= found.len();
-                true
-            }
-            Some(Leaf::Settling { items, .. }) => {
-                self.settling_items -= items;
-                true
-            }
-            Some(Leaf::Reading | Leaf::Solving { .. }) => true,
+        match self.leaves.remove(&leaf) {
+            Some(Leaf::ReadingAgain(found)) => self.settling_items -= found.len(),
+            Some(Leaf::Settling { items, .. }) => self.settling_items -= items,
+            Some(Leaf::Reading | Leaf::Solving { .. }) => {}
             None => {
                 let place = self.pausing.iter().position(|(_, pausing, _)| *pausing == leaf);
-                let pausing = place.and_then(|place| self.pausing.remove(place));
-                self.pausing_items -= pausing.as_ref().map_or(0, |(_, _, found)| found.len());
-                pausing.is_some()
+                let Some((.., found)) = place.and_then(|at| self.pausing.remove(at)) else {
+                    return;
+                };
+                self.pausing_items -= found.len();
             }
-        };
-        if held {
-            self.ask(Question::Leave { leaf });
-            self.outcome.unresolved += 1;
         }
+        self.ask(Question::Leave { leaf });
+        self.outcome.unresolved += 1;
     }
 
     /// Asks and begins as much as the bounds allow.
@@ -415,12 +408,10 @@ impl Initiator {
             return;
         }
         let Some(descent) = &mut self.descent else { return };
-        let mut nodes: Vec<NodePath> = core::iter::from_fn(|| descent.question()).collect();
+        let nodes: Vec<NodePath> = core::iter::from_fn(|| descent.question()).collect();
         self.asked.extend(nodes.iter().copied());
-        while !nodes.is_empty() {
-            let rest = nodes.split_off(nodes.len().min(SUMS_AT_ONCE));
-            self.ask(Question::Sums { nodes });
-            nodes = rest;
+        for nodes in nodes.chunks(SUMS_AT_ONCE) {
+            self.ask(Question::Sums { nodes: nodes.to_vec() });
         }
         while self.leaves.len() < self.config.leaves_at_once {
             // Prefer leaves whose pause is over, since their differences hold memory.

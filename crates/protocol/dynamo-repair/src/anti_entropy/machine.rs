@@ -707,7 +707,7 @@ impl AntiEntropy {
 
     fn is_lane_full(&self, peer: NodeId) -> bool {
         let with = self.sessions.iter().filter(|(key, _)| key.peer == peer);
-        with.map(|(_, session)| session.bytes_in_flight()).sum::<usize>() >= PEER_BYTES_MAX
+        with.map(|(_, session)| session.exchange.bytes_in_flight()).sum::<usize>() >= PEER_BYTES_MAX
     }
 
     /// Lets sessions that were held back send records again, as far as there is room.
@@ -715,7 +715,7 @@ impl AntiEntropy {
         if !core::mem::take(&mut self.is_room_short) {
             return;
         }
-        let waiting = self.sessions.iter().filter(|(_, session)| session.waits_for_room());
+        let waiting = self.sessions.iter().filter(|(_, session)| session.exchange.waits_for_room());
         for key in waiting.map(|(key, _)| *key).collect::<Vec<_>>() {
             if self.is_lane_full(key.peer) {
                 self.is_room_short = true;
@@ -816,7 +816,7 @@ impl AntiEntropy {
         match ending {
             // This node is a former member. It has handed over its copy, but did not ask for the
             // other side's records, so nothing is verified.
-            Ending::Complete(_) if session.sides.here_left => self.counters.exchanges += 1,
+            Ending::Complete(_) if session.exchange.sides.here_left => self.counters.exchanges += 1,
             Ending::Complete(clock) => {
                 self.counters.exchanges += 1;
                 self.peers.set_verified(key.peer, partition, Some(session.began));
@@ -828,7 +828,7 @@ impl AntiEntropy {
                     partition,
                     with: key.peer,
                     clock,
-                    from_incomplete: session.is_other_incomplete(),
+                    from_incomplete: session.exchange.is_other_incomplete(),
                     losses: session.losses,
                 });
             }

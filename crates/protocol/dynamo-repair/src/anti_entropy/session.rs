@@ -15,7 +15,7 @@ use dynamo_versioning::{Dot, DotClock, DotSet, Record};
 use super::config::AntiEntropyConfig;
 use super::event::LeafItem;
 use super::exchange::{Exchange, ExchangeEffect};
-use super::finding::{Effect, Event, FindingConfig, Outcome, Sides, Snapshot};
+use super::finding::{Effect, Event, FindingConfig, Outcome, Snapshot};
 use super::initiator::Initiator;
 use super::peers::Cause;
 use super::responder::Responder;
@@ -40,36 +40,17 @@ pub(super) struct Session {
     pub(super) losses: u64,
     /// When its snapshot was taken. A complete exchange verifies the partition as of this time.
     pub(super) began: Instant,
-    /// Which sides are former members of the partition.
-    pub(super) sides: Sides,
     /// Our clock in the snapshot; `None` if the copy is incomplete.
     ours: Option<Arc<DotClock>>,
     /// The other side's clock, empty if its copy is incomplete. `None` until it takes part.
     theirs: Option<Arc<DotClock>>,
     role: Role,
-    exchange: Exchange,
-    /// Whether the other side's copy is incomplete.
-    other_is_incomplete: bool,
+    pub(super) exchange: Exchange,
     /// When the other side or the disk last gave a sign of life.
     heard: Instant,
     config: AntiEntropyConfig,
     is_over: bool,
     effects: VecDeque<SessionEffect>,
-}
-
-/// The parts of the snapshot that the session keeps.
-struct SnapshotOf {
-    partition: PartitionId,
-    losses: u64,
-    ours: Option<Arc<DotClock>>,
-    sides: Sides,
-}
-
-impl SnapshotOf {
-    fn of(mine: &Snapshot) -> Self {
-        let Snapshot { partition, losses, ref clock, sides, .. } = *mine;
-        Self { partition, losses, ours: clock.clone(), sides }
-    }
 }
 
 /// The machine that finds differences.
@@ -145,9 +126,8 @@ impl Session {
         // No write is on its way to a former member, so there is nothing to pause for.
         let pause = if mine.sides.any_left() { Duration::ZERO } else { config.pause };
         let finding = FindingConfig { pause, leaves_at_once };
-        let of = SnapshotOf::of(&mine);
-        let role = Role::Initiator(Initiator::new(finding, key.session, mine));
-        Self::new(now, config, key, of, role)
+        let role = |mine| Role::Initiator(Initiator::new(finding, key.session, mine));
+        Self::new(now, config, key, mine, role)
     }
 
     /// Answers a session that a peer opens.
@@ -159,30 +139,27 @@ impl Session {
         opening: Opening,
     ) -> Self {
         let finding = FindingConfig { pause: config.pause, leaves_at_once: config.leaves_max };
-        let of = SnapshotOf::of(&mine);
-        let role = Role::Responder(Responder::new(finding, key.session, mine, opening));
-        Self::new(now, config, key, of, role)
+        let role = |mine| Role::Responder(Responder::new(finding, key.session, mine, opening));
+        Self::new(now, config, key, mine, role)
     }
 
     fn new(
         now: Instant,
         config: AntiEntropyConfig,
         key: SessionKey,
-        SnapshotOf { partition, losses, ours, sides }: SnapshotOf,
-        role: Role,
+        mine: Snapshot,
+        role: impl FnOnce(Snapshot) -> Role,
     ) -> Self {
         let mut session = Self {
             cause: Cause::Repair,
             key,
-            partition,
-            losses,
+            partition: mine.partition,
+            losses: mine.losses,
             began: now,
-            exchange: Exchange::new(ours.is_none(), sides),
-            sides,
-            other_is_incomplete: false,
-            ours,
+            exchange: Exchange::new(mine.clock.is_none(), mine.sides),
+            ours: mine.clock.clone(),
             theirs: None,
-            role,
+            role: role(mine),
             heard: now,
             config,
             is_over: false,
@@ -308,11 +285,6 @@ impl Session {
         }
     }
 
-    /// Whether the other side's copy is incomplete.
-    pub(super) fn is_other_incomplete(&self) -> bool {
-        self.other_is_incomplete
-    }
-
     /// How many leaves this session reads or encodes as the responder.
     pub(super) fn leaves_answered(&self) -> usize {
         match &self.role {
@@ -334,16 +306,6 @@ impl Session {
         if self.exchange.hold_back(is_held_back) {
             self.go_on(now);
         }
-    }
-
-    /// Whether records of this session wait only for room on the lane.
-    pub(super) fn waits_for_room(&self) -> bool {
-        self.exchange.waits_for_room()
-    }
-
-    /// Bytes of records that the peer has not stored yet.
-    pub(super) fn bytes_in_flight(&self) -> usize {
-        self.exchange.bytes_in_flight()
     }
 
     /// What finding differences has come to so far.
@@ -383,14 +345,10 @@ impl Session {
         if !self.is_over
             && let Some(outcome) = self.exchange.outcome()
         {
-            let horizon = match outcome {
-                Ok(horizon) => Some(horizon),
-                Err(_) if planted(PlantedBug::PartialExchangeJoinsClocks) => Some(None),
-                Err(_) => None,
-            };
-            match horizon {
-                Some(horizon) => self.complete(horizon),
-                None => self.end(Ending::Incomplete),
+            match outcome {
+                Ok(horizon) => self.complete(horizon),
+                Err(_) if planted(PlantedBug::PartialExchangeJoinsClocks) => self.complete(None),
+                Err(_) => self.end(Ending::Incomplete),
             }
         }
     }
@@ -400,36 +358,27 @@ impl Session {
     fn poll_role(&mut self) -> bool {
         let session = self.key.session;
         match &mut self.role {
-            Role::Initiator(initiator) => match initiator.poll_effect() {
-                Some(Effect::Send(question)) => {
-                    let message = RepairMessage::Question { session, question };
-                    self.effects.push_back(SessionEffect::Send(message));
-                }
-                Some(other) => self.found(other),
-                None => return false,
-            },
-            Role::Responder(responder) => match responder.poll_effect() {
-                Some(Effect::Send(answer)) => {
-                    let message = RepairMessage::Answer { session, answer };
-                    self.effects.push_back(SessionEffect::Send(message));
-                }
-                Some(other) => self.found(other),
-                None => return false,
-            },
+            Role::Initiator(initiator) => {
+                let Some(effect) = initiator.poll_effect() else { return false };
+                self.found(effect, |question| RepairMessage::Question { session, question });
+            }
+            Role::Responder(responder) => {
+                let Some(effect) = responder.poll_effect() else { return false };
+                self.found(effect, |answer| RepairMessage::Answer { session, answer });
+            }
         }
         true
     }
 
-    fn found<M>(&mut self, effect: Effect<M>) {
+    fn found<M>(&mut self, effect: Effect<M>, wrap: impl FnOnce(M) -> RepairMessage) {
         match effect {
-            Effect::Send(_) => {}
+            Effect::Send(message) => self.effects.push_back(SessionEffect::Send(wrap(message))),
             Effect::Opened { clock } => {
-                self.other_is_incomplete = clock.is_none();
                 self.exchange.opened(clock.is_none());
                 self.theirs = Some(clock.unwrap_or_default());
             }
             Effect::Agreed { clock } => {
-                self.other_is_incomplete = clock.is_none();
+                self.exchange.opened(clock.is_none());
                 self.theirs = Some(clock.unwrap_or_default());
                 self.complete(None);
             }
@@ -451,7 +400,7 @@ impl Session {
                 // A former member accepts no new writes, so its records count as delayed. Its clock
                 // may be up to date though, so leave it out: an empty clock makes the receiver
                 // apply the rule for delayed messages.
-                let known = self.theirs.as_ref().filter(|_| !self.sides.there_left);
+                let known = self.theirs.as_ref().filter(|_| !self.exchange.sides.there_left);
                 let sender = known.cloned().unwrap_or_default();
                 self.effects.push_back(SessionEffect::Store {
                     number,
