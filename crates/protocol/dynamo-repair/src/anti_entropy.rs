@@ -75,7 +75,6 @@ mod leaf_solver;
 mod machine;
 mod peers;
 mod responder;
-mod roots;
 mod session;
 
 pub use config::AntiEntropyConfig;

@@ -1,0 +1,218 @@
+//! Decides which sessions this node opens, and which it answers.
+
+use alloc::vec::Vec;
+
+use dynamo_merkle::Sum;
+use dynamo_messages::repair::{Answer, Opening, Refusal, SessionId};
+use dynamo_messages::{KnownBy, RepairMessage};
+use dynamo_types::planted::{PlantedBug, planted};
+use dynamo_types::{Instant, NodeId, PartitionId};
+use rand_core::Rng;
+
+use super::{AntiEntropy, Local};
+use crate::anti_entropy::event::{AntiEntropyEffect, PartitionState};
+use crate::anti_entropy::peers::Cause;
+use crate::anti_entropy::session::{Session, SessionKey};
+use crate::budget::part_of;
+
+/// Sessions that transfers may open at any budget: enough to hide round trips and syncs.
+const TRANSFER_SESSIONS_MIN: usize = 8;
+/// Records in an average leaf of a folded tree. Requests wait while the node hashes a leaf.
+const FOLDED_RECORDS_MAX: u64 = 256;
+/// Bytes in an average leaf of a folded tree. The peer hears nothing while the node reads a leaf.
+const FOLDED_BYTES_MAX: u64 = 1 << 20;
+
+impl AntiEntropy {
+    /// Opens the sessions that are due, as many as the budget allows: incomplete partitions first,
+    /// then those verified longest ago.
+    pub(super) fn begin_sessions(&mut self, local: Local<'_>, cause: Cause) {
+        let room = self.room_to_open(cause);
+        if room == 0 {
+            return;
+        }
+        let mut due: Vec<(bool, Option<Instant>, NodeId, PartitionId)> = self
+            .peers
+            .due(cause, local.now)
+            .map(|(node, partition, verified)| {
+                (!local.is_incomplete(partition), verified, node, partition)
+            })
+            .collect();
+        // Transfers keep their order of arrival, so that each ends soon after it has begun.
+        if cause == Cause::Repair {
+            due.sort_unstable();
+        }
+        let mut begun = 0;
+        for (_, _, node, partition) in due {
+            if begun == room {
+                break;
+            }
+            if self.is_held_up(local, partition) {
+                // When the other exchange ends, it schedules this one at once. The later time is
+                // for an exchange that fails.
+                self.peers.clear_due(node, partition);
+                self.peers.set_due(node, partition, local.now + self.config.interval);
+                continue;
+            }
+            begun += 1;
+            self.begin_session(local, cause, node, partition);
+        }
+    }
+
+    /// Whether a session about this partition must wait until another one has ended.
+    fn is_held_up(&self, local: Local<'_>, partition: PartitionId) -> bool {
+        local.partitions.state(partition).is_some_and(|state| state.one_at_a_time)
+            && self.sessions.values().any(|session| session.partition == partition)
+    }
+
+    fn begin_session(
+        &mut self,
+        local: Local<'_>,
+        cause: Cause,
+        node: NodeId,
+        partition: PartitionId,
+    ) {
+        self.peers.clear_due(node, partition);
+        let Some(mine) = local.snapshot(partition, node) else {
+            // The partition's tree is still being built.
+            return self.peers.set_due(node, partition, local.now + self.config.retry);
+        };
+        let session = SessionId(self.rng.next_u64());
+        let key = SessionKey { peer: node, session, is_initiator: true };
+        let leaves = (self.config.leaves_max / (self.initiators() + 1)).max(1);
+        self.counters.sessions_begun += 1;
+        self.add(key, cause, Session::open(local.now, self.config, leaves, key, mine));
+        self.carry_out(local, key);
+    }
+
+    pub(super) fn answer_opening(&mut self, local: Local<'_>, key: SessionKey, opening: Opening) {
+        if self.sessions.contains_key(&key) {
+            self.counters.messages_ignored += 1; // a duplicate
+            return;
+        }
+        let partition = opening.partition;
+        let is_shared = self.peers.link(key.peer, partition).is_some();
+        let mine = local.snapshot(partition, key.peer);
+        let Some(mut mine) = mine.filter(|_| is_shared) else {
+            return self.refuse(key, Refusal::NoMember);
+        };
+        let state = local.partitions.state(partition);
+        let Some(state) = state.filter(|state| state.register == opening.register) else {
+            return self.refuse(key, Refusal::OtherRegister);
+        };
+        let known = opening.known.clone();
+        if !self.met(local, partition, key.peer, opening.clock.is_none(), known) {
+            return self.refuse(key, Refusal::Busy);
+        }
+        if let Some(before) = self.peers.session(key.peer, partition) {
+            let is_opening = self.sessions.get(&before).is_some_and(Session::is_opening);
+            // If both nodes opened a session at once, the one of the lower node id continues. A
+            // session that this node answered must have ended at the peer, or the peer would not
+            // open another.
+            if before.is_initiator && (!is_opening || self.config.node < key.peer) {
+                return self.refuse(key, Refusal::Busy);
+            }
+            if is_opening && let Some(session) = self.sessions.get_mut(&before) {
+                session.give_way();
+                self.carry_out(local, before);
+            } else {
+                self.abort(local, Vec::from([before]));
+            }
+        }
+        if self.is_held_up(local, partition) {
+            return self.refuse(key, Refusal::Busy);
+        }
+        let cause = if state.is_moving { Cause::Transfer } else { Cause::Repair };
+        let answered = self.sessions_for(cause).filter(|key| !key.is_initiator).count();
+        if answered >= self.initiators_max(cause).max(1) * 2 {
+            return self.refuse(key, Refusal::Busy);
+        }
+        // An empty copy lacks every record. Small leaves would narrow nothing down, and each costs
+        // four scans and five messages.
+        let knows_size = !state.incomplete && state.records > 0;
+        if opening.root == Sum::EMPTY && knows_size && !planted(PlantedBug::TreeNotFolded) {
+            mine.tree = mine.tree.fold(folded_depth(&state));
+        }
+        self.counters.sessions_answered += 1;
+        self.add(key, cause, Session::answer(local.now, self.config, key, mine, opening));
+        self.carry_out(local, key);
+    }
+
+    /// Compares checkpoints with a responder that takes part. Returns whether the exchange may
+    /// continue.
+    pub(super) fn answer_met(
+        &mut self,
+        local: Local<'_>,
+        key: SessionKey,
+        answer: &Answer,
+    ) -> bool {
+        let (Answer::Agreed { clock, known } | Answer::Opened { clock, known, .. }) = answer else {
+            return true;
+        };
+        match self.sessions.get(&key).filter(|session| session.is_opening()) {
+            Some(session) => {
+                let partition = session.partition;
+                self.met(local, partition, key.peer, clock.is_none(), known.clone())
+            }
+            None => true, // a duplicate, or of no session
+        }
+    }
+
+    /// Reports that another member is about to exchange a partition with this one. Returns false if
+    /// this node's disk has not taken a checkpoint that the member knows it by: the disk was set
+    /// back.
+    fn met(
+        &mut self,
+        local: Local<'_>,
+        partition: PartitionId,
+        with: NodeId,
+        incomplete: bool,
+        known: Vec<KnownBy>,
+    ) -> bool {
+        let mut by = known.iter().filter(|known| known.member == local.node);
+        let has_taken = by.all(|known| local.partitions.has_taken(partition, &known.checkpoints));
+        self.effects.push_back(AntiEntropyEffect::Met { partition, with, incomplete, known });
+        has_taken
+    }
+
+    fn refuse(&mut self, key: SessionKey, why: Refusal) {
+        self.counters.sessions_refused += 1;
+        let answer = Answer::Refused(why);
+        self.send(key.peer, RepairMessage::Answer { session: key.session, answer });
+    }
+
+    fn add(&mut self, key: SessionKey, cause: Cause, mut session: Session) {
+        session.cause = cause;
+        self.peers.session_began(session.partition, key);
+        self.sessions.insert(key, session);
+    }
+
+    fn sessions_for(&self, cause: Cause) -> impl Iterator<Item = &SessionKey> {
+        self.sessions.iter().filter(move |(_, session)| session.cause == cause).map(|(key, _)| key)
+    }
+
+    pub(super) fn room_to_open(&self, cause: Cause) -> usize {
+        let open = self.sessions_for(cause).filter(|key| key.is_initiator).count();
+        self.initiators_max(cause).saturating_sub(open)
+    }
+
+    fn initiators(&self) -> usize {
+        self.sessions.keys().filter(|key| key.is_initiator).count()
+    }
+
+    fn initiators_max(&self, cause: Cause) -> usize {
+        let allowed = part_of(self.config.sessions_max, self.budget);
+        match cause {
+            Cause::Transfer if planted(PlantedBug::TransfersLimitedAsRepairs) => allowed,
+            Cause::Transfer => allowed.max(TRANSFER_SESSIONS_MIN).min(self.config.sessions_max),
+            Cause::Repair => allowed,
+        }
+    }
+}
+
+/// The least depth at which the leaves of a copy are small enough to be read in one go.
+fn folded_depth(state: &PartitionState<'_>) -> u8 {
+    let by_records = state.records.div_ceil(FOLDED_RECORDS_MAX);
+    let leaves = by_records.max(state.bytes.div_ceil(FOLDED_BYTES_MAX));
+    let deepest = state.tree.depth();
+    (0..deepest).find(|depth| leaves <= 1 << (4 * depth)).unwrap_or(deepest)
+}

@@ -1,0 +1,243 @@
+//! Passes events to open sessions, carries out their effects, and acts on how they end.
+
+use alloc::vec::Vec;
+use core::time::Duration;
+
+use dynamo_messages::RepairMessage;
+use dynamo_messages::repair::{Refusal, StateMessage};
+use dynamo_types::planted::{PlantedBug, planted};
+use dynamo_types::{Instant, NodeId, PartitionId};
+use dynamo_versioning::Dot;
+
+use super::{AntiEntropy, Awaited, Local, Purpose};
+use crate::anti_entropy::event::{AntiEntropyEffect, ReadId, StateToken};
+use crate::anti_entropy::peers::{Cause, Link};
+use crate::anti_entropy::session::{Ending, SessionEffect, SessionEvent, SessionKey};
+
+/// While all sessions with a peer together have this many bytes of records under way, they send no
+/// more. The peer's lane holds 35 MiB and drops the rest, and a session that loses a message fails.
+const PEER_BYTES_MAX: usize = 16 << 20;
+/// How soon a transfer asks again after the first refusal: about one sync of the peer's disk. Each
+/// further refusal doubles the time.
+const TRANSFER_RETRY: Duration = Duration::from_millis(10);
+
+impl AntiEntropy {
+    pub(super) fn stored(
+        &mut self,
+        local: Local<'_>,
+        token: StateToken,
+        outcome: Result<Vec<Dot>, ()>,
+    ) {
+        if let Some((key, awaited)) = self.stores.remove(&token) {
+            let event = match awaited {
+                Awaited::State { number, place } => SessionEvent::Stored { number, place, outcome },
+                Awaited::Drop => SessionEvent::Dropped(outcome.map(|_| ())),
+            };
+            self.tell(local, key, event);
+        }
+    }
+
+    pub(super) fn tell(&mut self, local: Local<'_>, key: SessionKey, event: SessionEvent) {
+        let is_full = self.is_lane_full(key.peer);
+        match self.sessions.get_mut(&key) {
+            Some(session) => {
+                self.is_room_short |= is_full;
+                session.hold_back(local.now, is_full);
+                session.handle(local.now, event);
+                self.carry_out(local, key);
+            }
+            None => self.counters.messages_ignored += 1,
+        }
+    }
+
+    pub(super) fn abort(&mut self, local: Local<'_>, keys: Vec<SessionKey>) {
+        for key in keys {
+            if let Some(session) = self.sessions.get_mut(&key) {
+                session.abort();
+                self.carry_out(local, key);
+            }
+        }
+    }
+
+    fn is_lane_full(&self, peer: NodeId) -> bool {
+        let with = self.sessions.iter().filter(|(key, _)| key.peer == peer);
+        with.map(|(_, session)| session.exchange.bytes_in_flight()).sum::<usize>() >= PEER_BYTES_MAX
+    }
+
+    /// Lets sessions that were held back send records again, as far as there is room.
+    pub(super) fn share_room(&mut self, local: Local<'_>) {
+        if !core::mem::take(&mut self.is_room_short) {
+            return;
+        }
+        let waiting = self.sessions.iter().filter(|(_, session)| session.exchange.waits_for_room());
+        for key in waiting.map(|(key, _)| *key).collect::<Vec<_>>() {
+            if self.is_lane_full(key.peer) {
+                self.is_room_short = true;
+            } else if let Some(session) = self.sessions.get_mut(&key) {
+                session.hold_back(local.now, false);
+                self.carry_out(local, key);
+            }
+        }
+    }
+
+    /// Carries out the effects of a session.
+    pub(super) fn carry_out(&mut self, local: Local<'_>, key: SessionKey) {
+        while let Some(session) = self.sessions.get_mut(&key)
+            && let Some(effect) = session.poll_effect()
+        {
+            let partition = session.partition;
+            match effect {
+                SessionEffect::Send(message) => {
+                    if let RepairMessage::State { state, .. } = &message {
+                        self.count(state);
+                    }
+                    self.send(key.peer, message);
+                }
+                SessionEffect::ReadLeaf(leaf) => {
+                    let read = ReadId(self.next_id());
+                    self.reads.insert(read, (key, Purpose::Leaf(leaf)));
+                    self.effects.push_back(AntiEntropyEffect::ReadLeaf { read, partition, leaf });
+                }
+                SessionEffect::ReadRecord(name) => {
+                    let read = ReadId(self.next_id());
+                    self.reads.insert(read, (key, Purpose::Record(name.clone())));
+                    self.effects.push_back(AntiEntropyEffect::ReadRecord { read, partition, name });
+                }
+                SessionEffect::Store { number, place, name, pieces, sender } => {
+                    let token = StateToken(self.next_id());
+                    self.stores.insert(token, (key, Awaited::State { number, place }));
+                    self.effects.push_back(AntiEntropyEffect::StoreState {
+                        token,
+                        partition,
+                        name,
+                        pieces,
+                        sender,
+                        from: key.peer,
+                    });
+                }
+                SessionEffect::Drop { name, dots } => {
+                    self.counters.versions_dropped += dots.len() as u64;
+                    let token = StateToken(self.next_id());
+                    self.stores.insert(token, (key, Awaited::Drop));
+                    self.effects.push_back(AntiEntropyEffect::DropVersions {
+                        token,
+                        partition,
+                        name,
+                        dots,
+                    });
+                }
+                SessionEffect::LeafAgrees { leaf, scanned } => {
+                    self.counters.leaves_agreed += 1;
+                    self.effects.push_back(AntiEntropyEffect::LeafAgrees {
+                        partition,
+                        leaf,
+                        scanned,
+                    });
+                }
+                SessionEffect::AllSent => match local.partitions.state(partition) {
+                    Some(state) => session.say_sent(local.now, state.clock),
+                    None => session.abort(),
+                },
+                SessionEffect::Over(ending) => self.over(local, key, ending),
+            }
+        }
+    }
+
+    fn count(&mut self, sent: &StateMessage) {
+        match sent {
+            StateMessage::State { records, .. } => {
+                let whole =
+                    records.iter().filter(|record| record.last && !record.pieces.is_empty());
+                self.counters.records_sent += whole.count() as u64;
+                self.counters.record_bytes_sent += sent.cost().total();
+            }
+            StateMessage::Held { .. } => self.counters.record_bytes_sent += sent.cost().total(),
+            StateMessage::Stored { .. } | StateMessage::Sent { .. } | StateMessage::Aborted => {}
+        }
+    }
+
+    fn over(&mut self, local: Local<'_>, key: SessionKey, ending: Ending) {
+        let Some(session) = self.sessions.remove(&key) else { return };
+        self.reads.retain(|_, (of, _)| *of != key);
+        self.stores.retain(|_, (of, _)| *of != key);
+        let partition = session.partition;
+        self.peers.session_ended(partition, key);
+        let outcome = session.outcome();
+        self.counters.leaves += u64::from(outcome.leaves);
+        self.counters.leaves_unresolved += u64::from(outcome.unresolved);
+        let recovers = local.is_incomplete(partition);
+        let retry = local.now + self.config.retry + self.random_up_to(self.config.retry);
+        match ending {
+            // This node is a former member. It has handed over its copy, but did not ask for the
+            // other side's records, so nothing is verified.
+            Ending::Complete(_) if session.exchange.sides.here_left => self.counters.exchanges += 1,
+            Ending::Complete(clock) => {
+                self.counters.exchanges += 1;
+                self.peers.set_verified(key.peer, partition, Some(session.began));
+                if recovers {
+                    // Sessions with other members waited for this exchange: open them now.
+                    self.set_due_where(local.now, partition, |link| link.verified.is_none());
+                }
+                self.effects.push_back(AntiEntropyEffect::Exchanged {
+                    partition,
+                    with: key.peer,
+                    clock,
+                    from_incomplete: session.exchange.is_other_incomplete(),
+                    losses: session.losses,
+                });
+            }
+            Ending::Refused(why)
+                if session.cause == Cause::Transfer
+                    && !planted(PlantedBug::RefusedTransferWaits) =>
+            {
+                self.retry_transfer(local.now, key.peer, partition, why);
+            }
+            // By then, the node with the older partition configuration will have learned the newer
+            // one.
+            Ending::Refused(Refusal::Busy | Refusal::OtherRegister) => {
+                self.peers.set_due(key.peer, partition, retry);
+            }
+            Ending::Refused(Refusal::NoMember) => self.counters.sessions_failed += 1,
+            Ending::GaveWay => {}
+            Ending::Incomplete => {
+                self.counters.sessions_failed += 1;
+                if recovers {
+                    self.peers.set_due(key.peer, partition, retry);
+                }
+            }
+        }
+    }
+
+    /// Asks again for an exchange that a transfer waits for. Both sides store a new configuration at
+    /// the same moment, so the peer has mostly refused because its own store has not ended yet.
+    fn retry_transfer(&mut self, now: Instant, peer: NodeId, partition: PartitionId, why: Refusal) {
+        let refusals = self.peers.link(peer, partition).map_or(0, |link| link.refusals);
+        let delay = match why {
+            Refusal::NoMember | Refusal::OtherRegister => {
+                TRANSFER_RETRY.saturating_mul(2_u32.saturating_pow(refusals))
+            }
+            // A busy peer pays for each opening from its budget, so haste would only slow it down.
+            Refusal::Busy => self.config.retry,
+        };
+        self.peers.count_refusal(peer, partition);
+        self.peers.set_due(peer, partition, now + delay.min(self.config.retry));
+        // The refused session may have held up those with other sources.
+        self.set_due_where(now, partition, |link| {
+            link.cause == Cause::Transfer && link.refusals == 0
+        });
+    }
+
+    /// Schedules a session about a partition at once with every peer whose link is `chosen`.
+    fn set_due_where(&mut self, now: Instant, partition: PartitionId, chosen: fn(&Link) -> bool) {
+        for node in self.peers.sharing(partition) {
+            if self.peers.link(node, partition).is_some_and(chosen) {
+                self.peers.set_due(node, partition, now);
+            }
+        }
+    }
+
+    fn next_id(&mut self) -> u64 {
+        self.next_id += 1;
+        self.next_id
+    }
+}
