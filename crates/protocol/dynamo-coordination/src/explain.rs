@@ -183,14 +183,14 @@ impl Explain {
             return;
         }
         self.done = true;
-        let mut together = Record::new();
+        let mut merged = Record::new();
         for (_, answer) in &self.replicas {
             if let Answer::Whole(record) = answer {
-                together.merge(record);
+                merged.merge(record);
             }
         }
         let replicas = core::mem::take(&mut self.replicas);
-        let replicas = replicas.into_iter().map(|(node, answer)| view(node, &answer, &together));
+        let replicas = replicas.into_iter().map(|(node, answer)| view(node, &answer, &merged));
         let replicas = replicas.collect();
         let hints = core::mem::take(&mut self.others);
         let hints = hints.into_iter().filter_map(|(node, answer)| hint(node, &answer)).collect();
@@ -200,7 +200,7 @@ impl Explain {
     }
 }
 
-fn view(node: NodeId, answer: &Answer, together: &Record) -> ReplicaView {
+fn view(node: NodeId, answer: &Answer, merged: &Record) -> ReplicaView {
     let without = |state, behind| ReplicaView {
         node,
         state,
@@ -214,12 +214,12 @@ fn view(node: NodeId, answer: &Answer, together: &Record) -> ReplicaView {
             node,
             state: ReplicaState::Present,
             digest: Some(record.versions_digest()),
-            behind: !record.same_versions(together),
+            behind: !record.same_versions(merged),
             siblings: record.siblings().iter().map(sibling_view).collect(),
             context_intervals: u32::try_from(record.context().interval_count()).unwrap_or(u32::MAX),
         },
         Answer::Without(state) => {
-            let lacks = *state == ReplicaState::Missing && !together.siblings().is_empty();
+            let lacks = *state == ReplicaState::Missing && !merged.siblings().is_empty();
             without(*state, lacks)
         }
         // A partial answer does not show that a replica is stale: the rest may still be on its way.

@@ -312,7 +312,7 @@ mod tests {
     }
 
     #[test]
-    fn a_refusal_beside_an_attempt_that_is_open_or_lost_is_not_the_last_word() {
+    fn a_refusal_is_not_final_while_another_attempt_is_open_or_lost() {
         let refused = || {
             let reason = dynamo_messages::Invalid::TooManySiblings;
             Reply::Failed(Failure::Invalid { reason, detail: "100 siblings".into() })
@@ -357,7 +357,7 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_of_the_silent_one_still_counts() {
+    fn a_late_answer_of_a_silent_coordinator_still_counts() {
         let mut put = forward(&[1, 2]);
         put.handle_timeout(Instant(500_000_000));
         effects(&mut put);

@@ -169,9 +169,9 @@ pub struct Get {
     unsure: Vec<NodeId>,
     answers: BTreeMap<NodeId, Answer>,
     /// Replicas that still owe the reply to a collection check.
-    vetting: BTreeSet<NodeId>,
+    checking: BTreeSet<NodeId>,
     /// The versions that each replica was asked about in collection checks.
-    vetted: BTreeSet<(NodeId, Dot)>,
+    checked: BTreeSet<(NodeId, Dot)>,
     /// Versions that a replica has reported as collected. They are left out once the replica has
     /// answered a new read.
     to_leave_out: BTreeMap<NodeId, Vec<Dot>>,
@@ -200,8 +200,8 @@ impl Get {
             waiting: Vec::new(),
             unsure: Vec::new(),
             answers: BTreeMap::new(),
-            vetting: BTreeSet::new(),
-            vetted: BTreeSet::new(),
+            checking: BTreeSet::new(),
+            checked: BTreeSet::new(),
             to_leave_out: BTreeMap::new(),
             collected: BTreeSet::new(),
             unexplained: BTreeSet::new(),
@@ -223,13 +223,13 @@ impl Get {
         match event {
             GetEvent::Answered { from, outcome } => self.answered(from, outcome),
             GetEvent::Lost { node } => self.give_up_on(node),
-            GetEvent::Vetted { from, collected } => self.vetted(from, collected),
+            GetEvent::Vetted { from, collected } => self.check_answered(from, collected),
             GetEvent::HedgeGranted => {
                 self.ask_next();
             }
             GetEvent::Needed(needed) => {
                 self.plan.needed = needed;
-                while self.phase == Phase::Asking && self.in_play() < usize::from(needed) {
+                while self.phase == Phase::Asking && self.possible_answers() < usize::from(needed) {
                     if !self.ask_next() {
                         break;
                     }
@@ -251,7 +251,7 @@ impl Get {
                     }
                 }
                 if self.stand_in_at.is_some_and(|at| now >= at) {
-                    self.pass_over_silent();
+                    self.give_up_unanswered_checks();
                     self.stand_in_at = None;
                     let missing =
                         usize::from(self.plan.needed).saturating_sub(self.whole().count());
@@ -268,11 +268,11 @@ impl Get {
 
     /// Gives up on replicas that have not replied to a collection check, if enough other replicas
     /// have answered.
-    fn pass_over_silent(&mut self) {
-        let speaks = |node: &NodeId| !self.is_fallback(*node) && !self.vetting.contains(node);
-        let others = self.whole().filter(|(node, _)| speaks(node)).count();
+    fn give_up_unanswered_checks(&mut self) {
+        let counts = |node: &NodeId| !self.is_fallback(*node) && !self.checking.contains(node);
+        let others = self.whole().filter(|(node, _)| counts(node)).count();
         if others >= usize::from(self.plan.needed) {
-            for node in self.vetting.clone() {
+            for node in self.checking.clone() {
                 self.give_up_on(node);
             }
         }
@@ -330,7 +330,7 @@ impl Get {
 
     fn answered(&mut self, from: NodeId, outcome: ReadOutcome) {
         if !self.waiting.contains(&from) {
-            if !self.vetting.contains(&from) {
+            if !self.checking.contains(&from) {
                 return;
             }
             // The replica owes a reply to a collection check, and sent a new read answer instead.
@@ -339,8 +339,8 @@ impl Get {
             }
             // The replica has received some of those versions by now. That says nothing about the
             // other versions, so a later check asks about them again.
-            self.vetting.remove(&from);
-            self.vetted.retain(|(node, _)| *node != from);
+            self.checking.remove(&from);
+            self.checked.retain(|(node, _)| *node != from);
             self.answers.remove(&from);
             self.waiting.push(from);
         }
@@ -372,7 +372,7 @@ impl Get {
             self.fastest.get_or_insert(from);
             self.waiting.retain(|node| *node != from);
             if let Some(collected) = self.to_leave_out.remove(&from) {
-                self.vetting.remove(&from);
+                self.checking.remove(&from);
                 self.leave_out(collected);
             }
         }
@@ -391,12 +391,12 @@ impl Get {
         self.unexplained.extend(self.to_leave_out.remove(&node).into_iter().flatten());
         let before = self.waiting.len();
         self.waiting.retain(|waiting| *waiting != node);
-        let unvetted = self.vetting.remove(&node);
-        if unvetted {
+        let was_checking = self.checking.remove(&node);
+        if was_checking {
             // Without the reply to the collection check, the replica's answer may not count.
             self.answers.remove(&node);
         }
-        if self.waiting.len() < before || unvetted {
+        if self.waiting.len() < before || was_checking {
             // The node will not complete a partial answer, or one without values. If that answer
             // stayed, the get would ask an overloaded node for the values again at once.
             let complete = |answer: &Answer| answer.whole && !answer.without_values;
@@ -406,7 +406,7 @@ impl Get {
             // Until the stand-in delay has passed, ask no fallback while enough nodes may still
             // answer.
             let fallback_is_next = self.next >= self.plan.replicas.len();
-            let enough = self.in_play() >= usize::from(self.plan.needed);
+            let enough = self.possible_answers() >= usize::from(self.plan.needed);
             let needless = fallback_is_next && enough && self.stand_in_at.is_some();
             if self.phase == Phase::Asking && !needless {
                 self.ask_next();
@@ -418,7 +418,7 @@ impl Get {
         self.answers.iter().filter(|(_, answer)| answer.whole).map(|(node, answer)| (*node, answer))
     }
 
-    fn in_play(&self) -> usize {
+    fn possible_answers(&self) -> usize {
         let silent = self.waiting.iter().filter(|node| !self.is_whole(**node)).count();
         silent + self.whole().count()
     }
@@ -433,7 +433,7 @@ impl Get {
             Phase::Asking => {
                 if self.whole().count() >= usize::from(self.plan.needed) {
                     self.try_to_answer(now);
-                } else if self.in_play() < usize::from(self.plan.needed)
+                } else if self.possible_answers() < usize::from(self.plan.needed)
                     && self.next >= self.candidates()
                 {
                     self.fail();
@@ -462,12 +462,15 @@ impl Get {
 
     fn try_to_answer(&mut self, now: Instant) {
         let record = self.merged();
-        let bare = |record: &Record| record.siblings().iter().any(|s| !self.has_value(s.dot));
-        if self.plan.values && bare(&record) {
+        let lacks_values =
+            |record: &Record| record.siblings().iter().any(|s| !self.has_value(s.dot));
+        if self.plan.values && lacks_values(&record) {
             let fetch: Vec<NodeId> = self
                 .whole()
                 .filter(|(node, answer)| {
-                    answer.without_values && bare(&answer.record) && !self.waiting.contains(node)
+                    answer.without_values
+                        && lacks_values(&answer.record)
+                        && !self.waiting.contains(node)
                 })
                 .map(|(node, _)| node)
                 .collect();
@@ -476,7 +479,7 @@ impl Get {
             }
             return;
         }
-        if !self.vet(&record) {
+        if !self.check_collection(&record) {
             return;
         }
         if self.is_unexplained(&record) {
@@ -500,13 +503,13 @@ impl Get {
 
     /// Asks each replica that lacks a version of `record` whether it has collected that version.
     /// Returns true if no reply is outstanding.
-    fn vet(&mut self, record: &Record) -> bool {
+    fn check_collection(&mut self, record: &Record) -> bool {
         let mut questions = Vec::new();
         // A replica gets one collection check at a time, and a fallback gets none.
-        let may_say = |node: &NodeId| !self.is_fallback(*node) && !self.vetting.contains(node);
-        for (node, answer) in self.whole().filter(|(node, _)| may_say(node)) {
+        let may_check = |node: &NodeId| !self.is_fallback(*node) && !self.checking.contains(node);
+        for (node, answer) in self.whole().filter(|(node, _)| may_check(node)) {
             let lacks = |dot: &Dot| {
-                answer.record.sibling(*dot).is_none() && !self.vetted.contains(&(node, *dot))
+                answer.record.sibling(*dot).is_none() && !self.checked.contains(&(node, *dot))
             };
             let dots: Vec<Dot> = record.dots().filter(lacks).collect();
             if !dots.is_empty() {
@@ -514,24 +517,24 @@ impl Get {
             }
         }
         for (node, dots) in questions {
-            self.vetted.extend(dots.iter().map(|dot| (node, *dot)));
-            self.vetting.insert(node);
+            self.checked.extend(dots.iter().map(|dot| (node, *dot)));
+            self.checking.insert(node);
             self.effects.push_back(GetEffect::Vet { node, dots });
         }
-        self.vetting.is_empty()
+        self.checking.is_empty()
     }
 
-    fn vetted(&mut self, from: NodeId, collected: Vec<Dot>) {
-        let is_awaited = self.vetting.contains(&from) && !self.to_leave_out.contains_key(&from);
+    fn check_answered(&mut self, from: NodeId, collected: Vec<Dot>) {
+        let is_awaited = self.checking.contains(&from) && !self.to_leave_out.contains_key(&from);
         if !is_awaited {
             return;
         }
         if collected.is_empty() || planted(PlantedBug::HintsReadWithoutAsking) {
-            self.vetting.remove(&from);
+            self.checking.remove(&from);
         } else {
             self.to_leave_out.insert(from, collected);
             self.answers.remove(&from);
-            self.vetted.retain(|(node, _)| *node != from);
+            self.checked.retain(|(node, _)| *node != from);
             self.ask(from, true);
         }
     }
@@ -542,7 +545,7 @@ impl Get {
 
     fn fail(&mut self) {
         let counts = |(node, answer): &(NodeId, &Answer)| {
-            !self.vetting.contains(node) && !self.is_unexplained(&answer.record)
+            !self.checking.contains(node) && !self.is_unexplained(&answer.record)
         };
         let reached = self.whole().filter(counts).count();
         let reached = u8::try_from(reached).unwrap_or(u8::MAX);

@@ -259,7 +259,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_is_taken_for_unknown_before_all_answered_or_patience_ends() {
+    fn a_request_is_unknown_only_after_all_answers_or_the_timeout() {
         let mut check = check();
         missing(&mut check, 1, None);
         missing(&mut check, 2, None);

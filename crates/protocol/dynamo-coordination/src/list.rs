@@ -72,7 +72,7 @@ pub enum ListEffect {
 
 /// The state of one partition's scan.
 #[derive(Debug)]
-struct Part {
+struct PartitionScan {
     partition: PartitionId,
     replicas: Vec<NodeId>,
     next: usize,
@@ -81,7 +81,7 @@ struct Part {
     answers: BTreeMap<NodeId, ReplicaScanReply>,
 }
 
-impl Part {
+impl PartitionScan {
     fn ask_next(&mut self, effects: &mut VecDeque<ListEffect>) {
         if let Some(&node) = self.replicas.get(self.next) {
             self.next += 1;
@@ -103,7 +103,7 @@ pub struct List {
     /// Index of the next partition in `plan.partitions` to scan.
     next: usize,
     /// Partitions being scanned, in ring order.
-    parts: VecDeque<Part>,
+    scans: VecDeque<PartitionScan>,
     keys: Vec<Key>,
     done: bool,
     effects: VecDeque<ListEffect>,
@@ -116,7 +116,7 @@ impl List {
         let mut list = Self {
             plan,
             next: 0,
-            parts: VecDeque::new(),
+            scans: VecDeque::new(),
             keys: Vec::new(),
             done: false,
             effects: VecDeque::new(),
@@ -131,10 +131,10 @@ impl List {
         if !reply.complete {
             return self.lost_in(from, Some(partition));
         }
-        let part = self.parts.iter_mut().find(|part| part.partition == partition);
-        if let Some(part) = part.filter(|part| part.waiting.contains(&from)) {
-            part.waiting.retain(|node| *node != from);
-            part.answers.insert(from, reply);
+        let scan = self.scans.iter_mut().find(|scan| scan.partition == partition);
+        if let Some(scan) = scan.filter(|scan| scan.waiting.contains(&from)) {
+            scan.waiting.retain(|node| *node != from);
+            scan.answers.insert(from, reply);
         }
         self.settle();
     }
@@ -150,7 +150,7 @@ impl List {
             // The keys so far make a page, because the next page can continue after the last of
             // them.
             if self.keys.is_empty() {
-                let reached = self.parts.front().map_or(0, |part| part.answers.len());
+                let reached = self.scans.front().map_or(0, |scan| scan.answers.len());
                 self.fail(reached);
             } else {
                 self.finish(true);
@@ -176,21 +176,21 @@ impl List {
     }
 
     fn lost_in(&mut self, node: NodeId, partition: Option<PartitionId>) {
-        for part in &mut self.parts {
-            if partition.is_none_or(|p| p == part.partition) && part.waiting.contains(&node) {
-                part.waiting.retain(|waiting| *waiting != node);
-                part.ask_next(&mut self.effects);
+        for scan in &mut self.scans {
+            if partition.is_none_or(|p| p == scan.partition) && scan.waiting.contains(&node) {
+                scan.waiting.retain(|waiting| *waiting != node);
+                scan.ask_next(&mut self.effects);
             }
         }
         self.settle();
     }
 
     fn fill(&mut self) {
-        while self.parts.len() < PARTITIONS_AT_ONCE
+        while self.scans.len() < PARTITIONS_AT_ONCE
             && let Some((partition, replicas)) = self.plan.partitions.get(self.next)
         {
             let after = if self.next == 0 { self.plan.after.clone() } else { None };
-            let mut part = Part {
+            let mut scan = PartitionScan {
                 partition: *partition,
                 replicas: replicas.clone(),
                 next: 0,
@@ -199,27 +199,27 @@ impl List {
                 answers: BTreeMap::new(),
             };
             for _ in 0..self.plan.needed {
-                part.ask_next(&mut self.effects);
+                scan.ask_next(&mut self.effects);
             }
             self.next += 1;
-            self.parts.push_back(part);
+            self.scans.push_back(scan);
         }
     }
 
     fn settle(&mut self) {
         while !self.done {
-            let Some(part) = self.parts.front_mut() else {
+            let Some(scan) = self.scans.front_mut() else {
                 return self.finish(false);
             };
             let needed = usize::from(self.plan.needed);
-            if part.answers.len() < needed {
-                if part.answers.len() + part.waiting.len() < needed {
-                    let reached = part.answers.len();
+            if scan.answers.len() < needed {
+                if scan.answers.len() + scan.waiting.len() < needed {
+                    let reached = scan.answers.len();
                     self.fail(reached);
                 }
                 return;
             }
-            let (records, reached) = Self::merge(&self.plan.bucket, part);
+            let (records, reached) = Self::merge(&self.plan.bucket, scan);
             for (key, record) in records {
                 let view = View::of(&record, self.plan.reconciliation, self.plan.wall);
                 if !view.visible.is_empty() {
@@ -232,14 +232,14 @@ impl List {
             match reached {
                 // Some replicas stopped early. Continue from the earliest place where one stopped.
                 Some(place) => {
-                    part.after = Some(place);
-                    for node in core::mem::take(&mut part.answers).into_keys() {
-                        part.ask(node, &mut self.effects);
+                    scan.after = Some(place);
+                    for node in core::mem::take(&mut scan.answers).into_keys() {
+                        scan.ask(node, &mut self.effects);
                     }
                     return;
                 }
                 None => {
-                    self.parts.pop_front();
+                    self.scans.pop_front();
                     self.fill();
                 }
             }
@@ -248,10 +248,10 @@ impl List {
 
     /// The merged records up to the place that every replica has scanned. Returns that place too,
     /// if a replica stopped before the end of the partition.
-    fn merge(bucket: &Bucket, part: &Part) -> (Vec<(Key, Record)>, Option<Place>) {
-        let reached = part.answers.values().filter_map(|answer| answer.reached.clone()).min();
+    fn merge(bucket: &Bucket, scan: &PartitionScan) -> (Vec<(Key, Record)>, Option<Place>) {
+        let reached = scan.answers.values().filter_map(|answer| answer.reached.clone()).min();
         let mut merged: BTreeMap<Place, Record> = BTreeMap::new();
-        for ScannedKey { key, record } in part.answers.values().flat_map(|answer| &answer.keys) {
+        for ScannedKey { key, record } in scan.answers.values().flat_map(|answer| &answer.keys) {
             let place = (Position::of(bucket, key), key.clone());
             if reached.as_ref().is_none_or(|reached| place <= *reached) {
                 merged.entry(place).or_default().merge(record);

@@ -159,7 +159,7 @@ pub enum PutEffect {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Standing {
+enum CopyState {
     Waiting,
     Stored { synced: bool },
     Refused { disk_full: bool },
@@ -178,7 +178,7 @@ pub struct PutAcknowledgements {
     /// If copies count by zone: the zone of each node.
     zones: Option<Zones>,
     /// At most one own copy and one hint for each member.
-    standing: Vec<(Placement, Standing)>,
+    states: Vec<(Placement, CopyState)>,
     /// Members for which a fallback has been asked for once, whether or not one was found.
     stood_in: BTreeSet<NodeId>,
     /// Those of them for which no fallback was left.
@@ -207,7 +207,7 @@ impl PutAcknowledgements {
             zones: None,
             stood_in: stood_in.collect(),
             without_fallback,
-            standing: plan.placements.iter().map(|to| (*to, Standing::Waiting)).collect(),
+            states: plan.placements.iter().map(|to| (*to, CopyState::Waiting)).collect(),
             wanted: 0,
             decided: false,
             deadline_passed: false,
@@ -225,22 +225,22 @@ impl PutAcknowledgements {
     pub fn handle(&mut self, event: PutEvent) {
         match event {
             PutEvent::Answered { from, outcome } => {
-                let standing = match outcome {
-                    WriteOutcome::Stored { synced } => Standing::Stored { synced },
+                let state = match outcome {
+                    WriteOutcome::Stored { synced } => CopyState::Stored { synced },
                     WriteOutcome::DiskFull | WriteOutcome::HintsFull => {
-                        Standing::Refused { disk_full: true }
+                        CopyState::Refused { disk_full: true }
                     }
                     WriteOutcome::Overloaded | WriteOutcome::Stale => {
-                        Standing::Refused { disk_full: false }
+                        CopyState::Refused { disk_full: false }
                     }
-                    WriteOutcome::Failed => Standing::Unknown,
+                    WriteOutcome::Failed => CopyState::Unknown,
                 };
-                self.set(from, standing);
+                self.set(from, state);
             }
-            PutEvent::Lost { node } => self.set(node, Standing::Unknown),
+            PutEvent::Lost { node } => self.set(node, CopyState::Unknown),
             PutEvent::StandIn(placement) => {
                 self.wanted = self.wanted.saturating_sub(1);
-                self.standing.push((placement, Standing::Waiting));
+                self.states.push((placement, CopyState::Waiting));
             }
             PutEvent::NoStandIn { member } => {
                 self.wanted = self.wanted.saturating_sub(1);
@@ -255,7 +255,7 @@ impl PutAcknowledgements {
     pub fn handle_timeout(&mut self, now: Instant) {
         if self.stand_in_at.is_some_and(|at| now >= at) || now >= self.deadline {
             self.stand_in_at = None;
-            self.stand_in_for_the_silent();
+            self.stand_in_for_silent_holders();
         }
         if now < self.deadline {
             return;
@@ -306,29 +306,29 @@ impl PutAcknowledgements {
 
     /// All nodes that were asked to keep a copy.
     pub fn holders(&self) -> impl Iterator<Item = NodeId> + '_ {
-        self.standing.iter().map(|(placement, _)| placement.holder)
+        self.states.iter().map(|(placement, _)| placement.holder)
     }
 
     /// The copies whose holders have not answered.
     fn waiting(&self) -> impl Iterator<Item = Placement> + '_ {
-        let waiting = self.standing.iter().filter(|(_, s)| *s == Standing::Waiting);
+        let waiting = self.states.iter().filter(|(_, s)| *s == CopyState::Waiting);
         waiting.map(|(placement, _)| *placement)
     }
 
-    fn set(&mut self, holder: NodeId, standing: Standing) {
+    fn set(&mut self, holder: NodeId, state: CopyState) {
         let of_holder = self
-            .standing
+            .states
             .iter_mut()
-            .find(|(placement, s)| placement.holder == holder && *s == Standing::Waiting);
+            .find(|(placement, s)| placement.holder == holder && *s == CopyState::Waiting);
         let Some((placement, held)) = of_holder else { return };
-        *held = standing;
+        *held = state;
         let member = placement.member;
-        if matches!(standing, Standing::Refused { .. } | Standing::Unknown) {
+        if matches!(state, CopyState::Refused { .. } | CopyState::Unknown) {
             self.stand_in(member);
         }
     }
 
-    fn stand_in_for_the_silent(&mut self) {
+    fn stand_in_for_silent_holders(&mut self) {
         let silent: Vec<NodeId> = self.waiting().map(|placement| placement.member).collect();
         for member in silent {
             self.stand_in(member);
@@ -338,10 +338,10 @@ impl PutAcknowledgements {
     /// Asks for a fallback at most once for each member: if the stand-in fails too, there is no
     /// second one.
     fn stand_in(&mut self, member: NodeId) {
-        let is_stored = |(placement, standing): &(Placement, Standing)| {
-            placement.member == member && matches!(standing, Standing::Stored { .. })
+        let is_stored = |(placement, state): &(Placement, CopyState)| {
+            placement.member == member && matches!(state, CopyState::Stored { .. })
         };
-        if self.standing.iter().any(is_stored) || !self.stood_in.insert(member) {
+        if self.states.iter().any(is_stored) || !self.stood_in.insert(member) {
             return;
         }
         self.wanted += 1;
@@ -349,15 +349,15 @@ impl PutAcknowledgements {
         self.effects.push_back(PutEffect::WantStandIn { member, acknowledging });
     }
 
-    /// One copy for each member, preferring its own copy over a hint. With `hoped_for`, copies that
+    /// One copy for each member, preferring its own copy over a hint. With `with_pending`, copies that
     /// may still arrive are included.
-    fn copies(&self, hoped_for: bool) -> Vec<Copy> {
+    fn copies(&self, with_pending: bool) -> Vec<Copy> {
         let mut copies: Vec<Copy> = Vec::new();
-        for (placement, standing) in &self.standing {
-            let synced = match *standing {
-                Standing::Stored { synced } => synced,
-                Standing::Waiting if hoped_for => false,
-                Standing::Waiting | Standing::Refused { .. } | Standing::Unknown => continue,
+        for (placement, state) in &self.states {
+            let synced = match *state {
+                CopyState::Stored { synced } => synced,
+                CopyState::Waiting if with_pending => false,
+                CopyState::Waiting | CopyState::Refused { .. } | CopyState::Unknown => continue,
             };
             if self.strict && placement.is_hint() {
                 continue;
@@ -410,10 +410,9 @@ impl PutAcknowledgements {
     /// The number of copies in the set that has fewest.
     fn reached(&self) -> u8 {
         let copies = if planted(PlantedBug::HintAndOwnCopyCountTwice) {
-            let stored = |(_, standing): &&(Placement, Standing)| {
-                matches!(standing, Standing::Stored { .. })
-            };
-            self.standing.iter().filter(stored).count()
+            let stored =
+                |(_, state): &&(Placement, CopyState)| matches!(state, CopyState::Stored { .. });
+            self.states.iter().filter(stored).count()
         } else {
             self.least_of_sets(&self.copies(false))
         };
@@ -436,7 +435,7 @@ impl PutAcknowledgements {
     }
 
     /// How many members have a copy or may still get one, in the set that has fewest.
-    fn hopeful(&self) -> usize {
+    fn possible_copies(&self) -> usize {
         self.least_of_sets(&self.copies(true)) + if self.strict { 0 } else { self.wanted }
     }
 
@@ -453,20 +452,20 @@ impl PutAcknowledgements {
             // Wait until the owner has named the fallbacks.
             return;
         }
-        let refusals = self.standing.iter().filter_map(|(_, standing)| match standing {
-            Standing::Refused { disk_full } => Some(*disk_full),
-            Standing::Waiting | Standing::Stored { .. } | Standing::Unknown => None,
+        let refusals = self.states.iter().filter_map(|(_, state)| match state {
+            CopyState::Refused { disk_full } => Some(*disk_full),
+            CopyState::Waiting | CopyState::Stored { .. } | CopyState::Unknown => None,
         });
         let refusals: Vec<bool> = refusals.collect();
         let waiting = self.waiting().count();
-        if refusals.len() == self.standing.len() && self.made_before {
+        if refusals.len() == self.states.len() && self.made_before {
             self.decide(PutEffect::Unknown { reached, needed });
-        } else if refusals.len() == self.standing.len() {
+        } else if refusals.len() == self.states.len() {
             let disk_full = refusals.into_iter().any(|full| full);
             self.decide(PutEffect::Refused { disk_full });
-        } else if self.hopeful() < usize::from(needed)
+        } else if self.possible_copies() < usize::from(needed)
             // While all answers so far are refusals, the remaining holders may refuse too.
-            && refusals.len() + waiting < self.standing.len()
+            && refusals.len() + waiting < self.states.len()
         {
             self.decide(PutEffect::Unknown { reached, needed });
         }

@@ -165,7 +165,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_entry_is_refused() {
+    fn a_malformed_entry_is_refused() {
         let good = entry(1, 3).encode();
         let refused = |at: usize, value: u8| {
             let mut bytes = good.to_vec();

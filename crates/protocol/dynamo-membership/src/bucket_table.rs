@@ -225,7 +225,7 @@ mod tests {
     }
 
     #[test]
-    fn what_nobody_can_have_set_is_left_out() {
+    fn impossible_entries_are_ignored() {
         let mut table = table();
         let settings = BucketSettings { w: 3, ..table.get(&bucket("b")).settings };
         assert!(!table.merge_entry(bucket("b"), BucketEntry { settings, version: 0 }));
@@ -235,7 +235,7 @@ mod tests {
     }
 
     #[test]
-    fn an_entry_far_ahead_of_its_time_is_left_out() {
+    fn an_entry_whose_version_is_far_ahead_is_ignored() {
         let mut table = table();
         let settings = table.get(&bucket("b")).settings;
         // A hundred years with a change every second are still plausible.
@@ -247,7 +247,7 @@ mod tests {
     }
 
     #[test]
-    fn what_differs_is_found_by_its_groups() {
+    fn group_digests_find_the_entries_that_differ() {
         let (mut a, mut b) = (table(), table());
         let settings = a.get(&bucket("x")).settings;
         for i in 0..200 {

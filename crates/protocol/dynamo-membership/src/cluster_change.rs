@@ -268,13 +268,13 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_only_made_itself_known_gets_nothing() {
+    fn a_node_that_is_not_admitted_gets_no_partition() {
         let planned = plan(&members(3, 1), &[]).unwrap();
         assert_eq!((planned.plan.moved, planned.after.len()), (0, 3));
     }
 
     #[test]
-    fn a_join_and_a_leave_at_once_move_what_has_to_move() {
+    fn a_join_with_a_leave_transfers_only_the_copies_of_the_leaving_node() {
         let changes =
             [ClusterChange::Join { node: named(5) }, ClusterChange::Leave { node: named(2) }];
         let planned = plan(&members(4, 1), &changes).unwrap();
@@ -287,7 +287,7 @@ mod tests {
     }
 
     #[test]
-    fn who_joins_and_gets_no_share_is_a_member_at_once() {
+    fn a_joining_node_without_partitions_is_active_at_once() {
         let members = members(3, 1);
         let active = counted_on(&members, &BTreeSet::new());
         let (n, one) = (Replication::new(3).unwrap(), PartitionCount::new(1).unwrap());
@@ -308,7 +308,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_is_refused() {
+    fn impossible_input_is_refused() {
         let members = members(4, 1);
         let refused = |change| plan(&members, &[change]).unwrap_err();
         assert_eq!(refused(ClusterChange::Join { node: named(9) }), ChangeError::Unknown(named(9)));
@@ -337,7 +337,7 @@ mod tests {
     }
 
     #[test]
-    fn a_removed_node_can_only_be_named_to_be_refused() {
+    fn a_change_of_a_removed_node_is_refused() {
         let mut members = members(5, 0);
         members.climb(NodeId(2), MemberStatus::Removed);
         let refused = plan(&members, &[ClusterChange::Remove { node: named(2) }]);

@@ -153,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn it_rises_once_all_members_knew_the_next_format_for_the_window() {
+    fn the_format_rises_once_all_members_have_known_it_for_the_window() {
         let mut upgrade = upgrade();
         upgrade.connected(NodeId(1), SECOND);
         upgrade.connected(NodeId(2), SECOND);
@@ -198,7 +198,7 @@ mod tests {
     }
 
     #[test]
-    fn whoever_hears_of_the_format_uses_it_at_once_and_drops_old_programs() {
+    fn a_node_that_hears_of_the_format_uses_it_at_once_and_drops_old_programs() {
         let mut upgrade = upgrade();
         upgrade.connected(NodeId(1), SECOND);
         upgrade.connected(NodeId(2), Format::FIRST);

@@ -273,7 +273,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_sound_is_refused_by_name() {
+    fn a_refusal_names_the_invalid_value() {
         let check = |change: fn(&mut Genesis), expected: &str| {
             let mut genesis = genesis(3);
             change(&mut genesis);

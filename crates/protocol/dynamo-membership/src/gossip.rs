@@ -142,7 +142,7 @@ impl Gossip {
                 let entries: Vec<_> = members.iter().map(|(n, m)| (n, m.clone())).collect();
                 let sound = members.iter().try_for_each(|(_, m)| check_sound(&m.details));
                 match sound.and_then(|()| check_plausible(&entries, &self.members)) {
-                    Ok(()) if self.members.merge(&members) => self.take_change(None),
+                    Ok(()) if self.members.merge(&members) => self.members_changed(None),
                     Ok(()) => {}
                     Err(error) => {
                         let from = self.config.own;
@@ -167,7 +167,7 @@ impl Gossip {
     pub fn handle_timeout(&mut self, now: Instant) {
         if now >= self.next {
             self.next = now + self.config.period;
-            self.tell_some(1, None);
+            self.send_digests(1, None);
         }
     }
 
@@ -206,7 +206,7 @@ impl Gossip {
                     self.send(from, &GossipMessage::Entries { entries, wanted: Vec::new() });
                 }
                 if is_new {
-                    self.take_change(Some(from));
+                    self.members_changed(Some(from));
                 }
             }
         }
@@ -235,18 +235,18 @@ impl Gossip {
         }
     }
 
-    fn take_change(&mut self, from: Option<NodeId>) {
+    fn members_changed(&mut self, from: Option<NodeId>) {
         self.fingerprint = fingerprint(&self.members);
         self.effects.push_back(GossipEffect::Changed);
-        self.tell_some(self.config.fanout, from);
+        self.send_digests(self.config.fanout, from);
     }
 
-    /// Sends the digest to `count` random other nodes, except `but`, from which this node has the
+    /// Sends the digest to `count` random other nodes, except `except`, from which this node has the
     /// news.
-    fn tell_some(&mut self, count: usize, but: Option<NodeId>) {
+    fn send_digests(&mut self, count: usize, except: Option<NodeId>) {
         let own = self.config.own;
         let others = self.members.iter().filter(|(node, member)| {
-            *node != own && Some(*node) != but && member.status != MemberStatus::Removed
+            *node != own && Some(*node) != except && member.status != MemberStatus::Removed
         });
         let mut others: Vec<(u64, NodeId)> =
             others.map(|(node, _)| (self.rng.next_u64(), node)).collect();

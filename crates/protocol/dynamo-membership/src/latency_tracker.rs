@@ -109,7 +109,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_latency_lies_in_its_bucket_and_an_eighth_wide() {
+    fn every_latency_lies_in_a_bucket_that_is_an_eighth_wide() {
         for us in (0..10_000).chain([1 << 20, (1 << 20) + 1, (1 << 33) - 1]) {
             let latency = Duration::from_micros(us);
             let bucket = bucket(latency);

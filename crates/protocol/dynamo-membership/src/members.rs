@@ -82,8 +82,8 @@ impl Member {
     /// Commutative, associative and idempotent, since each part takes the maximum. If an author
     /// ever used a stamp twice, all nodes would choose the same details.
     pub fn merge(&mut self, other: &Self) -> bool {
-        let climbs = other.status > self.status;
-        if climbs {
+        let advances = other.status > self.status;
+        if advances {
             self.status = other.status;
         }
         let mut later = (other.stamp, &other.details) > (self.stamp, &self.details);
@@ -94,7 +94,7 @@ impl Member {
             self.stamp = other.stamp;
             self.details = other.details.clone();
         }
-        climbs || later
+        advances || later
     }
 }
 

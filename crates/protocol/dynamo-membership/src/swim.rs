@@ -93,7 +93,7 @@ pub struct Swim {
     /// The counter that this node last raised to refute suspicions of itself.
     own_counter: u16,
     /// The number of members and the health multiplier that the detector was last told.
-    told: (usize, u32),
+    configured: (usize, u32),
     /// Whether the detector knows a live member and has not been declared down itself.
     is_connected: bool,
     is_stopping: bool,
@@ -109,8 +109,8 @@ impl Swim {
     pub fn new(config: SwimConfig, identity: SwimIdentity, seed: u64) -> Self {
         let mut rng = Xoshiro256PlusPlus::seed_from_u64(seed);
         let for_detector = Xoshiro256PlusPlus::from_rng(&mut rng);
-        let told = (1, 1);
-        let for_foca = config.for_foca(told.0, told.1, FRAME_BYTES);
+        let configured = (1, 1);
+        let for_foca = config.for_foca(configured.0, configured.1, FRAME_BYTES);
         Self {
             config,
             detector: Foca::new(identity, for_foca, for_detector, SwimCodec),
@@ -122,7 +122,7 @@ impl Swim {
             health: LocalHealth::default(),
             probe: None,
             own_counter: 0,
-            told,
+            configured,
             is_connected: false,
             is_stopping: false,
             effects: VecDeque::new(),
@@ -191,7 +191,7 @@ impl Swim {
                 self.run(now, |detector, runtime| detector.leave_cluster(runtime));
             }
         }
-        self.tell_detector();
+        self.configure_detector();
     }
 
     /// Does everything that is due by now.
@@ -203,7 +203,7 @@ impl Swim {
                 Alarm::Remind(suspect) => self.remind(now, suspect),
                 Alarm::Detector(timer) => self.handle_timer(now, timer),
             }
-            self.tell_detector();
+            self.configure_detector();
         }
     }
 
@@ -267,7 +267,7 @@ impl Swim {
         if header.src.node != from || header.dst.node != own.node {
             return Err(SwimRefusal::Misdirected);
         }
-        self.outrun(now, &datagram);
+        self.raise_incarnation(now, &datagram);
         let latest = SwimIdentity { node: from, incarnation: self.incarnation(from).unwrap_or(0) };
         if latest.incarnation > header.src.incarnation {
             // The sender uses an old incarnation. The detector would only tell it that it is down,
@@ -324,7 +324,7 @@ impl Swim {
 
     /// Raises this node's incarnation above every one that another node remembers. Otherwise a node
     /// whose clock went back between two starts would lose to its own past.
-    fn outrun(&mut self, now: Instant, datagram: &Datagram) {
+    fn raise_incarnation(&mut self, now: Instant, datagram: &Datagram) {
         let own = self.identity();
         let named = datagram.news.iter().map(|member| *member.id()).chain([datagram.header.dst]);
         let highest = named
@@ -367,7 +367,7 @@ impl Swim {
                 }
                 let doubts = self.health.was_late_since(now - self.config.probe_period);
                 if self.config.local_health && doubts {
-                    let again = self.config.suspicion(self.told.0) * self.told.1;
+                    let again = self.config.suspicion(self.configured.0) * self.configured.1;
                     return self.alarms.set(now, again, Alarm::Detector(timer));
                 }
             }
@@ -437,7 +437,7 @@ impl Swim {
             }
         }
         self.greet_some(now);
-        let patience = 2 * self.config.suspicion(self.told.0) * self.told.1;
+        let patience = 2 * self.config.suspicion(self.configured.0) * self.configured.1;
         // The detector reports only deaths of members that it knew alive. Take over the others
         // here.
         let dead = self.detector.iter_membership_state().filter(|m| m.state() == State::Down);
@@ -486,11 +486,11 @@ impl Swim {
     }
 
     /// Passes changed periods to the detector.
-    fn tell_detector(&mut self) {
-        let now_told = (self.opinions.len() + 1, self.health.multiplier());
-        if now_told != self.told {
-            self.told = now_told;
-            let config = self.config.for_foca(now_told.0, now_told.1, FRAME_BYTES);
+    fn configure_detector(&mut self) {
+        let wanted = (self.opinions.len() + 1, self.health.multiplier());
+        if wanted != self.configured {
+            self.configured = wanted;
+            let config = self.config.for_foca(wanted.0, wanted.1, FRAME_BYTES);
             self.detector.set_config(config).expect("only what may change was changed");
         }
     }

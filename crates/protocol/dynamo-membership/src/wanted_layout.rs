@@ -259,7 +259,7 @@ mod tests {
     }
 
     #[test]
-    fn it_reads_back_and_a_flipped_bit_is_refused() {
+    fn a_layout_reads_back_and_a_flipped_bit_is_refused() {
         let (q, n) = shape();
         for sets in [None, Some(Vec::from([set([3, 1, 2]), set([9, 2, 3])]))] {
             let wanted = wanted(5, sets);
@@ -275,7 +275,7 @@ mod tests {
     }
 
     #[test]
-    fn one_of_a_cluster_of_another_size_is_refused() {
+    fn a_layout_for_a_cluster_of_another_size_is_refused() {
         let (_, n) = shape();
         let bytes = wanted(5, Some(Vec::from([set([3, 1, 2]), set([9, 2, 3])]))).encode();
         let refused = WantedLayout::decode(&bytes, PartitionCount::new(4).unwrap(), n);
@@ -283,7 +283,7 @@ mod tests {
     }
 
     #[test]
-    fn every_later_one_remembers_a_cancel() {
+    fn every_later_layout_remembers_a_cancel() {
         let sets = Some(Vec::from([set([3, 1, 2]), set([9, 2, 3])]));
         let [first, cancel, last] = [sets.clone(), None, sets]
             .into_iter()
@@ -300,7 +300,7 @@ mod tests {
     }
 
     #[test]
-    fn the_later_one_is_greater() {
+    fn the_later_layout_is_greater() {
         let sets = Some(Vec::from([set([3, 1, 2]), set([9, 2, 3])]));
         assert!(wanted(6, None) > wanted(5, sets));
     }

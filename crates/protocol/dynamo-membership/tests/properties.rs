@@ -77,7 +77,7 @@ proptest! {
     }
 
     #[test]
-    fn a_status_only_climbs(a in members(), b in members()) {
+    fn a_status_only_advances(a in members(), b in members()) {
         let after = merged(a.clone(), &b);
         for (node, member) in a.iter() {
             prop_assert!(after.get(node).is_some_and(|m| m.status >= member.status));
@@ -119,7 +119,7 @@ proptest! {
     }
 
     #[test]
-    fn bytes_are_an_entry_only_if_it_writes_them(
+    fn only_canonical_bytes_decode_as_an_entry(
         entry in entry(), at in 0..22usize, byte in any::<u8>(), cut in 0..=22usize,
     ) {
         let mut bytes = entry.encode().to_vec();

@@ -220,12 +220,12 @@ impl Acceptor {
 
     /// Handles a driver's request.
     pub fn handle(&mut self, from: NodeId, request: Request) {
-        let (Request::Promise(shown) | Request::Accept(shown) | Request::Learn(shown)) = request;
-        self.learn(&shown);
-        let ballot = shown.ballot().filter(|_| self.takes_part());
+        let (Request::Promise(sent) | Request::Accept(sent) | Request::Learn(sent)) = request;
+        self.learn(&sent);
+        let ballot = sent.ballot().filter(|_| self.takes_part());
         let vote = ballot.and_then(|ballot| match request {
-            Request::Promise(_) if self.stands_at(&shown, ballot) => Some(Vote::Promised(ballot)),
-            Request::Accept(_) if self.accept(&shown, ballot) => Some(Vote::Accepted(ballot)),
+            Request::Promise(_) if self.may_vote_for(&sent, ballot) => Some(Vote::Promised(ballot)),
+            Request::Accept(_) if self.accept(&sent, ballot) => Some(Vote::Accepted(ballot)),
             Request::Promise(_) | Request::Accept(_) => Some(Vote::Barred(ballot)),
             Request::Learn(_) => None,
         });
@@ -303,22 +303,22 @@ impl Acceptor {
     }
 
     /// Adopts a configuration if it is later than the node's own. Answers nothing.
-    pub fn learn(&mut self, shown: &Register) {
-        if *shown <= self.state.register {
+    pub fn learn(&mut self, sent: &Register) {
+        if *sent <= self.state.register {
             return;
         }
-        let before = core::mem::replace(&mut self.state.register, *shown);
-        if before.epoch != shown.epoch {
+        let before = core::mem::replace(&mut self.state.register, *sent);
+        if before.epoch != sent.epoch {
             self.state.promised = None;
         }
-        let ballot = shown.ballot();
-        if before.epoch != shown.epoch || before.ballot() != ballot {
+        let ballot = sent.ballot();
+        if before.epoch != sent.epoch || before.ballot() != ballot {
             // The node may vote for a new ballot only if it reaches it from below.
-            self.state.may_vote = before < shown.at(Stage::Fenced) && ballot > self.state.promised;
+            self.state.may_vote = before < sent.at(Stage::Fenced) && ballot > self.state.promised;
         }
         self.state.promised = self.state.promised.max(ballot);
         if let Memory::Abstains { through } = self.state.memory
-            && shown.epoch.number > through
+            && sent.epoch.number > through
         {
             self.state.memory = Memory::Whole;
         }
@@ -326,25 +326,25 @@ impl Acceptor {
     }
 
     /// Whether the node is fenced at this ballot of the given epoch and may vote for it.
-    fn stands_at(&self, shown: &Register, ballot: Ballot) -> bool {
+    fn may_vote_for(&self, sent: &Register, ballot: Ballot) -> bool {
         let register = &self.state.register;
         self.state.may_vote
-            && register.epoch == shown.epoch
+            && register.epoch == sent.epoch
             && register.ballot() == Some(ballot)
             && self.state.promised == Some(ballot)
     }
 
-    fn accept(&mut self, shown: &Register, ballot: Ballot) -> bool {
+    fn accept(&mut self, sent: &Register, ballot: Ballot) -> bool {
         let register = &self.state.register;
         if planted(PlantedBug::VotesBelowPromise)
-            && register.epoch == shown.epoch
+            && register.epoch == sent.epoch
             && register.stage() == Some(Stage::Fenced)
         {
-            self.state.register = shown.at(Stage::Synced);
+            self.state.register = sent.at(Stage::Synced);
             self.store();
             return true;
         }
-        let votes = self.stands_at(shown, ballot);
+        let votes = self.may_vote_for(sent, ballot);
         if votes && self.state.register.stage() == Some(Stage::Fenced) {
             self.state.register = self.state.register.at(Stage::Synced);
             self.store();

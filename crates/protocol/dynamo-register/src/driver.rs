@@ -52,7 +52,7 @@ pub struct Driver {
     goal: Goal,
     /// The epoch that the goal is for. In any other epoch, the driver only finishes what is under
     /// way.
-    goal_of: Epoch,
+    goal_epoch: Epoch,
     /// The latest configuration seen.
     known: Register,
     /// The proposal that the driver asks votes for: a fenced configuration of the known epoch.
@@ -83,7 +83,7 @@ impl Driver {
     pub fn new(known: Register, goal: Goal) -> Self {
         Self {
             goal,
-            goal_of: known.cleaned().epoch,
+            goal_epoch: known.cleaned().epoch,
             known,
             proposal: None,
             highest: known.ballot(),
@@ -126,15 +126,15 @@ impl Driver {
     pub fn step(&mut self) -> Result<(), ProposeError> {
         let cleaned = self.known.cleaned();
         let committed = self.known.stage() == Some(Stage::Committed);
-        if committed && self.goal != Goal::Finish && self.goal_of == cleaned.epoch {
+        if committed && self.goal != Goal::Finish && self.goal_epoch == cleaned.epoch {
             // The next reconfiguration does not wait for leaving nodes that are not done.
-            self.see(&cleaned, None);
+            self.learn(&cleaned, None);
         }
         if self.known.is_decided() {
             self.send_all(self.known.everyone(), Request::Learn(self.known));
             return Ok(());
         }
-        let Some(proposal) = self.proposed()? else { return Ok(()) };
+        let Some(proposal) = self.choose_proposal()? else { return Ok(()) };
         self.asked_votes = self.is_synced();
         if self.asked_votes {
             self.send_all(&self.voters(), Request::Accept(proposal));
@@ -154,13 +154,13 @@ impl Driver {
     /// Sets a new goal.
     pub fn want(&mut self, goal: Goal) {
         self.goal = goal;
-        self.goal_of = self.known.cleaned().epoch;
+        self.goal_epoch = self.known.cleaned().epoch;
         self.drop_proposal();
     }
 
     /// Takes in a node's answer.
     pub fn answered(&mut self, from: NodeId, answer: &Answer) {
-        self.see(&answer.register, answer.promised);
+        self.learn(&answer.register, answer.promised);
         if let Some(vote) = answer.vote.filter(|_| self.voters().contains(from)) {
             let (ballot, voters) = match vote {
                 Vote::Promised(ballot) => (ballot, &mut self.promised),
@@ -175,7 +175,7 @@ impl Driver {
         if records && self.known.current.contains(from) {
             self.recorded.insert(from);
         }
-        self.climb();
+        self.advance();
     }
 
     /// A joining node has received everything from a member of the current set, as the member's
@@ -185,7 +185,7 @@ impl Driver {
         let is_asked = proposal.ballot() == Some(ballot);
         if is_asked && proposal.joiners().contains(&joiner) && proposal.current.contains(source) {
             self.exchanged.insert((joiner, source));
-            self.climb();
+            self.advance();
         }
     }
 
@@ -195,7 +195,7 @@ impl Driver {
         let Some(movement) = self.known.movement else { return };
         if self.known.leavers().contains(&leaver) && movement.next.contains(member) {
             self.compared.insert((leaver, member));
-            self.climb();
+            self.advance();
         }
     }
 
@@ -208,7 +208,7 @@ impl Driver {
     ///   get.
     pub fn give_up(&mut self, node: NodeId) {
         if self.known.everyone().contains(&node) && self.given_up.insert(node) {
-            self.climb();
+            self.advance();
         }
     }
 
@@ -249,17 +249,17 @@ impl Driver {
     }
 
     /// The proposal to continue with: the present one if it can still win, else a new one.
-    fn proposed(&mut self) -> Result<Option<Register>, ProposeError> {
+    fn choose_proposal(&mut self) -> Result<Option<Register>, ProposeError> {
         // A proposal can no longer win if there are votes for another ballot, or a promise to a
         // higher one. A single member that will not vote does not matter while a majority has
         // promised. A new ballot would make the joining nodes exchange everything again.
-        let stands = |proposal: &Register| {
+        let can_win = |proposal: &Register| {
             let promised = self.promised.difference(&self.barred).count();
             self.known <= proposal.at(Stage::Synced)
                 && proposal.ballot() >= self.highest
                 && (self.barred.is_empty() || promised >= proposal.majority())
         };
-        if self.proposal.as_ref().is_some_and(stands) {
+        if self.proposal.as_ref().is_some_and(can_win) {
             return Ok(self.proposal);
         }
         let next = match self.goal() {
@@ -285,12 +285,12 @@ impl Driver {
             self.known.propose(lamport, next)?
         };
         self.proposal = Some(proposal);
-        self.see(&proposal, None);
+        self.learn(&proposal, None);
         Ok(Some(proposal))
     }
 
     /// Takes in a configuration and the highest ballot that its sender has promised.
-    fn see(&mut self, register: &Register, promised: Option<Ballot>) {
+    fn learn(&mut self, register: &Register, promised: Option<Ballot>) {
         if register.epoch > self.known.epoch {
             self.drop_proposal();
             self.recorded.clear();
@@ -309,7 +309,7 @@ impl Driver {
     }
 
     /// Enters all stages that the answers allow.
-    fn climb(&mut self) {
+    fn advance(&mut self) {
         if !self.known.is_decided() {
             let Some(proposal) = self.proposal else { return };
             if self.is_synced() && !self.asked_votes {
@@ -339,7 +339,7 @@ impl Driver {
 
     fn enter(&mut self, register: Register) {
         let everyone = self.known.everyone();
-        self.see(&register, None);
+        self.learn(&register, None);
         self.effects.push_back(DriverEffect::Entered(register));
         self.send_all(everyone, Request::Learn(register));
     }
@@ -356,14 +356,14 @@ impl Driver {
         if self.given_up.contains(&joiner) {
             return true;
         }
-        let sources = self.exchanged.iter().filter(|(who, _)| *who == joiner).count();
+        let sources = self.exchanged.iter().filter(|(node, _)| *node == joiner).count();
         let enough =
             if planted(PlantedBug::JoinsFromOneSource) { 1 } else { self.known.majority() };
         sources >= enough
     }
 
     fn goal(&self) -> Goal {
-        if self.goal_of == self.known.epoch { self.goal } else { Goal::Finish }
+        if self.goal_epoch == self.known.epoch { self.goal } else { Goal::Finish }
     }
 
     /// The members whose votes count.

@@ -91,9 +91,9 @@ const SHARE_MIN: u8 = 1;
 const STEP: u8 = 1;
 /// How long unused allowance accumulates, so that small pieces of work need not wait for each
 /// other.
-const KEPT: Duration = Duration::from_millis(20);
+const BURST: Duration = Duration::from_millis(20);
 /// At least this many units accumulate: otherwise no work could begin at a low share.
-const KEPT_MIN: i64 = 16;
+const BURST_UNITS_MIN: i64 = 16;
 /// Parts in a unit. At a rate of one unit a second, each nanosecond earns one part.
 const UNIT: i64 = 1_000_000_000;
 
@@ -155,7 +155,7 @@ impl Waits {
         self.usual.samples >= learned
     }
 
-    fn is_pressed(&self) -> bool {
+    fn is_slow(&self) -> bool {
         self.samples >= SAMPLES_MIN && self.long > 1 && self.long * LONG_ONE_IN > self.samples
     }
 }
@@ -186,18 +186,19 @@ impl Allowance {
     fn fill(&mut self, now: Instant, rate: u64) {
         let elapsed = now.saturating_since(self.filled_at).min(Duration::from_secs(3600));
         self.filled_at = self.filled_at.max(now);
-        let kept = u64::try_from(KEPT.as_nanos()).unwrap_or(0).saturating_mul(rate);
-        let kept = i64::try_from(kept).unwrap_or(i64::MAX).max(KEPT_MIN * UNIT);
+        let burst = u64::try_from(BURST.as_nanos()).unwrap_or(0).saturating_mul(rate);
+        let burst = i64::try_from(burst).unwrap_or(i64::MAX).max(BURST_UNITS_MIN * UNIT);
         let elapsed = u64::try_from(elapsed.as_nanos()).unwrap_or(u64::MAX);
         let earned = i64::try_from(elapsed.saturating_mul(rate)).unwrap_or(i64::MAX);
-        self.parts = self.parts.saturating_add(earned).min(kept);
+        self.parts = self.parts.saturating_add(earned).min(burst);
     }
 
     /// When work may begin again: a little later than possible, so that several pieces begin
     /// together.
     fn next(&self, rate: u64) -> Instant {
         let missing = self.parts.min(0).unsigned_abs();
-        let wanted = missing.saturating_add(KEPT_MIN.unsigned_abs() / 2 * UNIT.unsigned_abs());
+        let wanted =
+            missing.saturating_add(BURST_UNITS_MIN.unsigned_abs() / 2 * UNIT.unsigned_abs());
         self.filled_at + Duration::from_nanos(wanted / rate)
     }
 }
@@ -214,7 +215,7 @@ impl Budget {
             window_began: now,
             worked_at: None,
             transferred_at: None,
-            allowances: [Allowance { parts: KEPT_MIN * UNIT, filled_at: now }; 3],
+            allowances: [Allowance { parts: BURST_UNITS_MIN * UNIT, filled_at: now }; 3],
         }
     }
 
@@ -253,21 +254,21 @@ impl Budget {
         self.fill(now);
         let before = self.share;
         let learned = self.config.learned;
-        let stands_still = store_since.is_some_and(|since| {
+        let disk_hangs = store_since.is_some_and(|since| {
             let waited = now.saturating_since(since);
             waited >= self.config.window && self.stores.is_long(waited)
         });
-        let is_pressed = self.stores.is_pressed() || self.reads.is_pressed() || stands_still;
+        let is_slow = self.stores.is_slow() || self.reads.is_slow() || disk_hangs;
         let samples = self.stores.samples + self.reads.samples;
-        let nobody_waits = samples < SAMPLES_MIN && store_since.is_none();
+        let is_idle = samples < SAMPLES_MIN && store_since.is_none();
         let is_known = self.stores.is_known(learned) || self.reads.is_known(learned);
         if self.has_rested(now, self.worked_at) {
             self.share = self.config.start.clamp(SHARE_MIN, 100);
-        } else if is_pressed {
+        } else if is_slow {
             let least = if planted(PlantedBug::BudgetRunsDry) { 0 } else { SHARE_MIN };
             self.share = (self.share / 2).max(least);
-        } else if nobody_waits || is_known {
-            let more = if nobody_waits { self.share } else { STEP };
+        } else if is_idle || is_known {
+            let more = if is_idle { self.share } else { STEP };
             self.share = (self.share + more).min(100);
         }
         for waits in [&mut self.stores, &mut self.reads] {

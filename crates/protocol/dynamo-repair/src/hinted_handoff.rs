@@ -253,12 +253,12 @@ impl HintedHandoff {
                 self.window_max = part_of(self.config.window_max, share).max(1);
                 let nodes: Vec<NodeId> = self.targets.keys().copied().collect();
                 for node in nodes {
-                    self.go_on(now, node);
+                    self.advance(now, node);
                 }
                 return;
             }
         };
-        self.go_on(now, target);
+        self.advance(now, target);
     }
 
     /// Gives up deliveries that were not answered in time, and sends again to targets whose pause
@@ -280,7 +280,7 @@ impl HintedHandoff {
             if !late.is_empty() {
                 self.refused(now, node);
             }
-            self.go_on(now, node);
+            self.advance(now, node);
         }
     }
 
@@ -355,7 +355,7 @@ impl HintedHandoff {
     }
 
     /// Does what the target's state allows now.
-    fn go_on(&mut self, now: Instant, node: NodeId) {
+    fn advance(&mut self, now: Instant, node: NodeId) {
         let most = self.window_max;
         loop {
             let target = self.target(node);

@@ -86,7 +86,7 @@ fn every_replica_is_asked_and_waited_for() {
 }
 
 #[test]
-fn whoever_lacks_a_version_is_behind() {
+fn a_replica_that_lacks_a_version_is_stale() {
     let (mut explain, _) = explain([true; 3], 2 * SECOND);
     answer(&mut explain, A, record(1, value("milk")));
     answer(&mut explain, B, record(2, Content::Tombstone));
@@ -99,7 +99,7 @@ fn whoever_lacks_a_version_is_behind() {
 }
 
 #[test]
-fn concurrent_versions_apart_leave_both_holders_behind() {
+fn two_replicas_with_different_siblings_are_both_stale() {
     let (mut explain, _) = explain([true, true, false], 2 * SECOND);
     let mut other = DotSet::new();
     other.insert_interval(ActorId(7), 0, 1);
@@ -113,7 +113,7 @@ fn concurrent_versions_apart_leave_both_holders_behind() {
 }
 
 #[test]
-fn a_key_that_nobody_has_is_agreed_upon() {
+fn replicas_that_all_lack_a_key_agree() {
     let (mut explain, _) = explain([true; 3], 2 * SECOND);
     for from in [A, B, C] {
         explain.handle(ExplainEvent::Answered { from, outcome: ReadOutcome::Missing });
@@ -148,7 +148,7 @@ fn a_client_in_a_hurry_is_answered_at_its_deadline() {
 }
 
 #[test]
-fn those_that_cannot_say_are_told_apart() {
+fn each_replica_without_a_record_shows_its_reason() {
     let (mut explain, _) = explain([true; 3], 2 * SECOND);
     explain.handle(ExplainEvent::Answered { from: A, outcome: ReadOutcome::Unsure });
     explain.handle(ExplainEvent::Answered { from: B, outcome: ReadOutcome::Overloaded });
@@ -188,7 +188,7 @@ fn a_replica_is_shown_only_once_all_its_pieces_came() {
 }
 
 #[test]
-fn who_keeps_hints_is_told_and_who_keeps_none_is_not() {
+fn only_fallbacks_with_a_hint_are_listed() {
     let [holder, without] = [NodeId(8), NodeId(9)];
     let plan = ExplainPlan {
         partition: PartitionId(5),

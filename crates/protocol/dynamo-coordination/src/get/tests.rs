@@ -86,7 +86,7 @@ fn the_best_r_are_asked_and_the_first_for_everything() {
 }
 
 #[test]
-fn equal_answers_are_told_at_once_and_write_nothing() {
+fn equal_answers_reach_the_client_at_once_and_need_no_repair() {
     let mut get = get(2);
     effects(&mut get);
     assert_eq!(answer(&mut get, B, whole(record(&[1], b"v"))), []);
@@ -129,7 +129,7 @@ fn missing_everywhere_is_an_answer() {
 }
 
 #[test]
-fn who_cannot_know_does_not_count_and_is_replaced() {
+fn an_unsure_replica_does_not_count_and_is_replaced() {
     let mut get = get(2);
     effects(&mut get);
     assert_eq!(asks(&answer(&mut get, A, ReadOutcome::Unsure)), [C]);
@@ -421,7 +421,7 @@ fn a_replica_that_answers_anew_is_asked_about_the_rest_again() {
 /// for it reached B. B's next answer holds only a third version, which replaced its own `second`
 /// (seed 21509).
 #[test]
-fn what_was_collected_amid_a_read_is_left_out_for_what_replaced_it() {
+fn a_version_collected_during_a_read_gives_way_to_its_successor() {
     let both = record(&[1, 2], b"v");
     let [first, second, third] = [1, 2, 3].map(|number| Dot::new(ActorId(9), number));
     // The context of the newest version is reduced to its own dot.
@@ -445,7 +445,7 @@ fn what_was_collected_amid_a_read_is_left_out_for_what_replaced_it() {
 }
 
 #[test]
-fn what_is_collected_is_not_shown_though_who_said_so_is_lost() {
+fn a_collected_version_stays_hidden_after_the_reporting_replica_is_lost() {
     let mut get = sloppy();
     effects(&mut get);
     answer(&mut get, A, ReadOutcome::Missing);

@@ -72,7 +72,7 @@ fn a_key_is_shown_if_a_get_would_find_something() {
 }
 
 #[test]
-fn partitions_are_asked_side_by_side_and_told_in_order() {
+fn partitions_are_scanned_concurrently_and_listed_in_order() {
     let mut list = list(2, 10);
     assert_eq!(effects(&mut list).len(), 4, "two replicas of two partitions");
     for node in [1, 2] {
@@ -131,7 +131,7 @@ fn a_lost_replica_is_replaced_and_without_a_quorum_the_listing_fails() {
 }
 
 #[test]
-fn the_deadline_gives_what_is_known_if_that_is_a_key_to_go_on_after() {
+fn the_deadline_ends_the_page_if_it_has_a_key_to_continue_after() {
     let mut list = list(20, 10);
     effects(&mut list);
     for node in [1, 2] {

@@ -144,7 +144,7 @@ fn a_member_and_the_hint_for_it_are_one_copy() {
 }
 
 #[test]
-fn a_straggler_gets_a_courtesy_hint_once_the_client_was_told() {
+fn a_straggler_gets_a_best_effort_hint_after_the_client_has_its_answer() {
     let mut put = three(2);
     answer(&mut put, 1, STORED);
     assert!(matches!(answer(&mut put, 2, STORED), Some(PutEffect::Stored { .. })));
@@ -155,7 +155,7 @@ fn a_straggler_gets_a_courtesy_hint_once_the_client_was_told() {
 }
 
 #[test]
-fn with_a_strict_quorum_hints_are_a_courtesy_and_count_nothing() {
+fn with_a_strict_quorum_hints_are_best_effort_and_do_not_count() {
     let hint = Placement { member: NodeId(3), holder: FALLBACK };
     let placements = vec![Placement::own(NodeId(1)), Placement::own(NodeId(2)), hint];
     let mut put = PutAcknowledgements::new(PutPlan { placements, strict: true, ..plan(2) });

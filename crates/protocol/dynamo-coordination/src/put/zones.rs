@@ -69,9 +69,9 @@ impl Zones {
     #[must_use]
     pub fn zones_to_lose(&self, copies: impl IntoIterator<Item = Placement>) -> usize {
         let zones_of = |copy: Placement| {
-            let at_last =
+            let last_holder =
                 if planted(PlantedBug::HintsStayInTheirZone) { copy.holder } else { copy.member };
-            [self.of(copy.holder), self.of(at_last)]
+            [self.of(copy.holder), self.of(last_holder)]
         };
         fewest_to_lose(&copies.into_iter().map(zones_of).collect::<Vec<_>>())
     }

@@ -46,7 +46,7 @@ fn offs(time: ClusterTime, at: Instant) -> [i64; 3] {
 }
 
 #[test]
-fn the_median_counts_and_of_two_clocks_in_the_middle_each_where_it_does_no_harm() {
+fn the_median_counts_and_of_two_middle_clocks_the_safer_one() {
     for (clocks, median, later) in [
         (vec![HOUR], HOUR, HOUR),
         (vec![HOUR, 5], 5, HOUR),
@@ -87,7 +87,7 @@ fn nothing_has_expired_until_a_majority_is_known() {
 
 /// Members with an older release say only when their processes started.
 #[test]
-fn what_clocks_show_at_least_is_enough_to_remove_what_expired_long_ago() {
+fn lower_bounds_suffice_to_remove_versions_that_expired_long_ago() {
     let mut clock = started(3, DAY, None);
     for member in 1..=2 {
         clock.heard(seconds(9), NodeId(member), shows(-HOUR, seconds(9)), None);
@@ -102,7 +102,7 @@ fn what_clocks_show_at_least_is_enough_to_remove_what_expired_long_ago() {
 }
 
 #[test]
-fn a_slow_answer_proves_only_what_the_clock_shows_at_least() {
+fn a_slow_answer_gives_only_a_lower_bound() {
     let mut clock = started(2, 0, None);
     let at = seconds(20);
     clock.heard(at, NodeId(1), shows(-9 * SECOND, at), Some(Duration::from_secs(9)));
@@ -153,7 +153,7 @@ fn the_clock_of_a_former_member_does_not_count() {
 }
 
 #[test]
-fn an_offset_is_told_in_seconds() {
+fn an_offset_is_displayed_in_seconds() {
     let told = [-1_500_000, 0, 999, 86_400_000_000].map(|off| format!("{}", ClockOffset(off)));
     assert_eq!(told, ["-1.500", "0.000", "0.000", "86400.000"]);
 }

@@ -153,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_cut_or_longer_is_refused() {
+    fn a_truncated_or_extended_datagram_is_refused() {
         for datagram in all_kinds() {
             let body = datagram.write().unwrap();
             for length in 0..body.len() {
@@ -177,7 +177,7 @@ mod tests {
     }
 
     #[test]
-    fn what_reads_is_what_would_be_written() {
+    fn only_canonical_bytes_are_decoded() {
         // Leave out the checksum, so that the decoder's own checks are tested.
         for datagram in all_kinds() {
             let body = datagram.write().unwrap();

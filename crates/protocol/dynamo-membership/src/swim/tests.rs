@@ -52,17 +52,18 @@ fn datagram() -> impl Strategy<Value = Datagram> {
 
 #[test]
 fn a_suspect_that_is_heard_from_is_told_although_others_suspect_it() {
-    let life = |node| SwimIdentity { node: NodeId(node), incarnation: 5 };
-    let mut swim = Swim::new(SwimConfig::default(), life(1), 7);
+    let identity_of = |node| SwimIdentity { node: NodeId(node), incarnation: 5 };
+    let mut swim = Swim::new(SwimConfig::default(), identity_of(1), 7);
     let now = Instant::ZERO;
     swim.handle(now, SwimEvent::Members((1..=3).map(NodeId).collect()));
     let say = |swim: &mut Swim, node: u64, message, news| {
-        let header = Header { src: life(node), src_incarnation: 0, dst: life(1), message };
+        let header =
+            Header { src: identity_of(node), src_incarnation: 0, dst: identity_of(1), message };
         let bytes = seal(&Datagram { header, news }.write().expect("little news"));
         swim.handle(now, SwimEvent::Datagram { from: NodeId(node), bytes });
     };
     say(&mut swim, 2, Message::Gossip, Vec::new());
-    let news = alloc::vec![Member::new(life(2), 0, State::Suspect)];
+    let news = alloc::vec![Member::new(identity_of(2), 0, State::Suspect)];
     say(&mut swim, 3, Message::Gossip, news.clone());
     assert_eq!(swim.liveness(NodeId(2)), Liveness::Suspect);
     while swim.poll_effect().is_some() {}
@@ -93,7 +94,7 @@ proptest! {
         let mut now = Instant::ZERO;
         swim.handle(now, SwimEvent::Members(members.clone()));
         let mut opinions = BTreeMap::new();
-        let mut life = swim.identity();
+        let mut last_identity = swim.identity();
         for (datagram, wait, is_true) in steps {
             now = now + Duration::from_millis(wait);
             swim.handle_timeout(now);
@@ -117,8 +118,8 @@ proptest! {
                     SwimEffect::WasCalledDown | SwimEffect::Refused { .. } => {}
                 }
             }
-            prop_assert!(swim.identity() >= life, "a life never ends in a former one");
-            life = swim.identity();
+            prop_assert!(swim.identity() >= last_identity, "an incarnation never goes back");
+            last_identity = swim.identity();
             prop_assert!(swim.alarms.count() <= 64, "{} alarms", swim.alarms.count());
         }
     }

@@ -233,7 +233,7 @@ fn a_decision_reaches_a_hundred_nodes_within_seconds_and_then_all_is_quiet() {
 }
 
 #[test]
-fn what_was_lost_is_made_up_for_within_the_rhythm() {
+fn periodic_gossip_makes_up_for_lost_messages() {
     let mut cluster = Cluster::new(5);
     let mut change = Members::new();
     change.merge_member(id(1), &member(1, 1, MemberStatus::Removed));
@@ -257,7 +257,10 @@ fn a_new_link_makes_up_for_what_was_missed_at_once() {
     cluster.nodes[2].handle(cluster.now, GossipEvent::Connected(id(0)));
     cluster.nodes[2].handle(cluster.now, GossipEvent::Connected(id(77)));
     cluster.drain(2);
-    assert_eq!(cluster.sent, 3, "two when it was decided, one to the new link, none to strangers");
+    assert_eq!(
+        cluster.sent, 3,
+        "two when it was decided, one to the new link, none to unknown nodes"
+    );
     cluster.deliver_all();
     assert!(cluster.agree());
 }
@@ -272,7 +275,7 @@ fn nodes_that_start_together_do_not_speak_together() {
 }
 
 #[test]
-fn a_decision_that_others_would_refuse_does_not_begin() {
+fn a_node_refuses_its_own_decision_if_others_would() {
     let mut cluster = Cluster::new(3);
     let mut unnamed = member(1, 1, MemberStatus::Active);
     unnamed.details.name.clear();

@@ -109,7 +109,7 @@ fn a_split_is_seen_on_both_sides_and_heals() {
 }
 
 #[test]
-fn who_has_a_new_link_is_greeted_at_once() {
+fn a_member_with_a_new_link_is_greeted_at_once() {
     let mut world = settled(4, Weather::default(), 18);
     world.cut_between(&[0, 1], &[2, 3], true);
     world.run_for(seconds(60));
@@ -123,7 +123,7 @@ fn who_has_a_new_link_is_greeted_at_once() {
 }
 
 #[test]
-fn who_does_not_answer_is_a_suspect_before_it_is_down() {
+fn a_silent_member_is_suspect_before_it_is_down() {
     let mut world = settled(3, Weather::default(), 19);
     world.kill(1);
     let by_then = |liveness| move |world: &World| world.machine(0).liveness(node(1)) == liveness;
@@ -134,7 +134,7 @@ fn who_does_not_answer_is_a_suspect_before_it_is_down() {
 }
 
 #[test]
-fn a_node_alone_finds_back() {
+fn an_isolated_node_rejoins() {
     let mut world = settled(3, Weather::default(), 9);
     world.cut_between(&[0], &[1, 2], true);
     world.run_for(seconds(120));
@@ -216,7 +216,7 @@ fn a_member_that_the_others_call_down_is_down_for_a_newcomer_too() {
 }
 
 #[test]
-fn who_is_no_member_any_more_is_neither_heard_nor_spoken_of() {
+fn a_former_member_is_neither_heard_nor_mentioned() {
     let mut world = settled(4, Weather::default(), 15);
     for place in [0, 1, 2] {
         world.tell(place, SwimEvent::Members((0..3).map(node).collect()));

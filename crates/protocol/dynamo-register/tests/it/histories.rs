@@ -144,7 +144,7 @@ fn history_17_a_dead_member_is_replaced_by_a_majority() {
 }
 
 #[test]
-fn history_18_hints_count_for_puts_in_a_move_and_for_nothing_else() {
+fn history_18_hints_count_only_for_puts_during_a_transfer() {
     let register = fenced(1, [0, 3, 4]);
     let hint = |member, holder| CopyOf { member: NodeId(member), holder: NodeId(holder) };
     // One hint for node 0 is enough for w = 1, because node 0 is in both sets.
@@ -181,7 +181,7 @@ fn history_18_a_plan_whose_joiners_are_dead_is_cancelled() {
 }
 
 #[test]
-fn history_19_who_is_one_stage_behind_is_told_so() {
+fn history_19_a_stale_coordinator_is_refused() {
     let mut member = acceptor(0);
     let register = fenced(1, [0, 1, 3]);
     ask(&mut member, Request::Promise(register));
@@ -189,7 +189,7 @@ fn history_19_who_is_one_stage_behind_is_told_so() {
 }
 
 #[test]
-fn history_19_who_is_behind_learns_from_the_request_and_syncs_that_first() {
+fn history_19_a_stale_member_learns_and_syncs_the_configuration_first() {
     let mut member = acceptor(0);
     let register = fenced(1, [0, 1, 3]);
     let Admission::AfterStore(number) = member.admit(&register) else { panic!("it was behind") };
@@ -214,7 +214,7 @@ fn history_20_exchanges_are_good_for_one_ballot() {
 }
 
 #[test]
-fn history_20_who_is_in_no_set_holds_leftovers() {
+fn history_20_a_copy_outside_all_sets_is_orphaned() {
     let register = fenced(1, [0, 1, 3]);
     let (leaver, joiner) = (NodeId(2), NodeId(3));
     for (register, left) in [

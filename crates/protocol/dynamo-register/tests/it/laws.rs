@@ -100,7 +100,7 @@ proptest! {
     }
 
     #[test]
-    fn what_is_proposed_is_ahead_of_what_it_was_proposed_from(
+    fn a_proposal_is_later_than_the_configuration_it_starts_from(
         register in any_register(), next in any_set(),
     ) {
         if let Ok(proposed) = register.propose(100, next) {
@@ -122,7 +122,7 @@ proptest! {
     }
 
     #[test]
-    fn an_acceptor_climbs_remembers_and_never_votes_below_its_promise(
+    fn an_acceptor_advances_remembers_and_never_votes_below_its_promise(
         shown in rivals(), asked in proptest::collection::vec((0_usize..12, 0_u8..3), 1..30),
     ) {
         let mut acceptor = Acceptor::new(NodeId(0), AcceptorState::new(shown[0]));

@@ -61,10 +61,10 @@ pub(super) struct Exchange {
     /// At a member: what this side holds of records that both sides hold, not listed to the former
     /// member yet.
     held: Vec<(ObjectName, Record)>,
-    /// At a former member: records that the member will list first (`untold`), and what it listed
-    /// for those that are now to be read (`told`).
-    untold: BTreeSet<NameKey>,
-    told: BTreeMap<ObjectName, Record>,
+    /// At a former member: records that the member will list first (`unlisted`), and what it listed
+    /// for those that are now to be read (`listed`).
+    unlisted: BTreeSet<NameKey>,
+    listed: BTreeMap<ObjectName, Record>,
     /// Reads under way. Their estimated sizes together fit the window.
     reading: usize,
     /// Records that are read but not sent, with their sizes in bytes.
@@ -164,12 +164,12 @@ impl Exchange {
     /// Sets whether the lane to the other side is too full for more records. Returns whether the
     /// exchange goes on now.
     pub(super) fn hold_back(&mut self, is_held_back: bool) -> bool {
-        let goes_on = self.is_held_back && !is_held_back;
+        let resumes = self.is_held_back && !is_held_back;
         self.is_held_back = is_held_back;
-        if goes_on {
-            self.go_on();
+        if resumes {
+            self.advance();
         }
-        goes_on
+        resumes
     }
 
     /// Whether records wait only for room on the lane.
@@ -197,14 +197,14 @@ impl Exchange {
             if held_by != HeldBy::Here && asks {
                 self.expected.insert(NameKey::of(&name));
             }
-            let is_told_of = held_by == HeldBy::Both;
-            if is_told_of && self.is_told() {
-                self.untold.insert(NameKey::of(&name));
-            } else if (held_by != HeldBy::There && offers) || (is_told_of && self.tells()) {
+            let both_hold = held_by == HeldBy::Both;
+            if both_hold && self.receives_lists() {
+                self.unlisted.insert(NameKey::of(&name));
+            } else if (held_by != HeldBy::There && offers) || (both_hold && self.sends_lists()) {
                 self.to_read.push_back(name);
             }
         }
-        self.go_on();
+        self.advance();
     }
 
     /// No more records will be added. `complete` is whether this side compared everything that
@@ -212,7 +212,7 @@ impl Exchange {
     pub(super) fn found(&mut self, complete: bool) {
         self.found = true;
         self.faults.left_out_here |= !complete;
-        self.go_on();
+        self.advance();
     }
 
     /// A record was read, as it is now. `None` if it does not exist.
@@ -220,11 +220,11 @@ impl Exchange {
         self.reading = self.reading.saturating_sub(1);
         let bytes = record.map_or(0, Record::encoded_len) + NAME_BYTES;
         self.typical_bytes = bytes.max(self.typical_bytes / 2);
-        if self.tells() {
-            self.tell_of(name, record);
-            return self.go_on();
+        if self.sends_lists() {
+            self.list(name, record);
+            return self.advance();
         }
-        let record = match self.told.remove(&name) {
+        let record = match self.listed.remove(&name) {
             Some(mut other) => record.filter(|record| {
                 other.merge(record) && !planted(PlantedBug::LeaverKeepsWhatBothHold)
             }),
@@ -240,18 +240,18 @@ impl Exchange {
                 self.push(StateRecord { name: name.clone(), pieces: alloc::vec![piece], last });
             }
         }
-        self.go_on();
+        self.advance();
     }
 
     /// A record could not be read.
     pub(super) fn unreadable(&mut self, name: ObjectName) {
         self.reading = self.reading.saturating_sub(1);
-        if self.tells() {
-            self.tell_of(name, None);
+        if self.sends_lists() {
+            self.list(name, None);
         } else {
             self.faults.left_out_here = true;
         }
-        self.go_on();
+        self.advance();
     }
 
     /// Takes in a message of the other side. Returns false if the session must end, because the
@@ -261,9 +261,9 @@ impl Exchange {
         match message {
             StateMessage::Held { records } => {
                 for (name, record) in records {
-                    if self.untold.remove(&NameKey::of(&name)) {
+                    if self.unlisted.remove(&NameKey::of(&name)) {
                         let is_small = record.encoded_len() <= HELD_BYTES_MAX;
-                        self.told
+                        self.listed
                             .insert(name.clone(), if is_small { record } else { Record::new() });
                         self.to_read.push_back(name);
                     }
@@ -295,7 +295,7 @@ impl Exchange {
             }
             StateMessage::Aborted => return false,
         }
-        self.go_on();
+        self.advance();
         true
     }
 
@@ -311,7 +311,7 @@ impl Exchange {
             Err(()) => storing.refused = true,
         }
         self.end_stored(number);
-        self.go_on();
+        self.advance();
     }
 
     /// Versions that the other side has collected were dropped here, or the disk refused to drop
@@ -339,7 +339,7 @@ impl Exchange {
     /// How many settled records are not exchanged yet, in both directions.
     pub(super) fn backlog(&self) -> usize {
         let in_flight: usize = self.in_flight.values().map(|(names, _)| names.len()).sum();
-        let to_send = self.untold.len() + self.to_read.len() + self.reading + self.outgoing.len();
+        let to_send = self.unlisted.len() + self.to_read.len() + self.reading + self.outgoing.len();
         to_send + in_flight + self.expected.len()
     }
 
@@ -367,16 +367,16 @@ impl Exchange {
 
     /// Whether this side is a member and the other a former one: this side lists what it has, and
     /// sends no records.
-    fn tells(&self) -> bool {
+    fn sends_lists(&self) -> bool {
         self.sides.there_left && !self.sides.here_left && !self.here_incomplete
     }
 
     /// Whether this side is a former member, to which the member lists what it has.
-    fn is_told(&self) -> bool {
+    fn receives_lists(&self) -> bool {
         self.sides.here_left && !self.sides.there_left && !self.there_incomplete
     }
 
-    fn tell_of(&mut self, name: ObjectName, record: Option<&Record>) {
+    fn list(&mut self, name: ObjectName, record: Option<&Record>) {
         let record = record.map(Record::without_values);
         let small = record.filter(|record| record.encoded_len() <= HELD_BYTES_MAX);
         self.held.push((name, small.unwrap_or_default()));
@@ -390,7 +390,7 @@ impl Exchange {
     }
 
     /// Reads and sends as much as the window allows.
-    fn go_on(&mut self) {
+    fn advance(&mut self) {
         while !self.to_read.is_empty() && self.reading < READS_AT_ONCE {
             let held = self.in_flight_bytes + self.outgoing_bytes;
             let under_way = held + self.reading * self.typical_bytes;
@@ -410,11 +410,11 @@ impl Exchange {
             && !self.outgoing.is_empty()
             && (self.reading == 0
                 || self.outgoing_bytes >= BATCH_BYTES
-                || self.is_told() && self.outgoing.len() >= SILENT_MAX)
+                || self.receives_lists() && self.outgoing.len() >= SILENT_MAX)
         {
             self.send_batch();
         }
-        let is_read = self.untold.is_empty() && self.to_read.is_empty() && self.reading == 0;
+        let is_read = self.unlisted.is_empty() && self.to_read.is_empty() && self.reading == 0;
         if self.found && is_read && self.outgoing.is_empty() && !self.sent {
             self.effects.push_back(ExchangeEffect::AllSent);
         }

@@ -153,19 +153,19 @@ impl Initiator {
             Event::Leaf { leaf, items } => self.handle_leaf(now, leaf, &items),
             Event::LeafUnreadable { leaf } => self.give_up(leaf),
         }
-        self.go_on(now);
+        self.advance(now);
     }
 
     /// Tells the machine how many settled records are not exchanged yet. While there are many, it
     /// settles no more.
     pub fn set_backlog(&mut self, now: Instant, records: usize) {
         self.backlog = records;
-        self.go_on(now);
+        self.advance(now);
     }
 
     /// Continues with the leaves whose pause is over.
     pub fn handle_timeout(&mut self, now: Instant) {
-        self.go_on(now);
+        self.advance(now);
     }
 
     /// When [`handle_timeout`](Self::handle_timeout) is due.
@@ -403,7 +403,7 @@ impl Initiator {
     }
 
     /// Asks and begins as much as the bounds allow.
-    fn go_on(&mut self, now: Instant) {
+    fn advance(&mut self, now: Instant) {
         if self.is_done {
             return;
         }

@@ -42,9 +42,9 @@ pub struct AntiEntropy {
     /// For each cause, at most `sessions_max` as the initiator, and twice as many as the responder.
     sessions: BTreeMap<SessionKey, Session>,
     /// Reads under way: one for each leaf and record that the sessions read.
-    reads: BTreeMap<ReadId, (SessionKey, Purpose)>,
+    reads: BTreeMap<ReadId, (SessionKey, ReadPurpose)>,
     /// Stores under way: as many as fit the windows of all sessions.
-    stores: BTreeMap<StateToken, (SessionKey, Awaited)>,
+    stores: BTreeMap<StateToken, (SessionKey, StorePurpose)>,
     next_id: u64,
     next_roots_number: u32,
     budget: u8,
@@ -59,7 +59,7 @@ pub struct AntiEntropy {
 
 /// What a store under way is for.
 #[derive(Debug, Clone, Copy)]
-enum Awaited {
+enum StorePurpose {
     /// A received record: its place in the message with this number.
     State { number: u32, place: u32 },
     /// A record without the versions that the other side has collected.
@@ -68,7 +68,7 @@ enum Awaited {
 
 /// What a read under way is for.
 #[derive(Debug)]
-enum Purpose {
+enum ReadPurpose {
     Leaf(NodePath),
     Record(ObjectName),
 }
@@ -107,23 +107,23 @@ impl AntiEntropy {
             AntiEntropyEvent::PeerLost { node } => self.lost(local, node),
             AntiEntropyEvent::Received { from, message } => self.received(local, from, message),
             AntiEntropyEvent::LeafRead { read, items } => {
-                if let Some((key, Purpose::Leaf(leaf))) = self.reads.remove(&read) {
-                    self.tell(local, key, SessionEvent::Leaf { leaf, items });
+                if let Some((key, ReadPurpose::Leaf(leaf))) = self.reads.remove(&read) {
+                    self.pass_to_session(local, key, SessionEvent::Leaf { leaf, items });
                 }
             }
             AntiEntropyEvent::LeafUnreadable { read } => {
-                if let Some((key, Purpose::Leaf(leaf))) = self.reads.remove(&read) {
-                    self.tell(local, key, SessionEvent::LeafUnreadable { leaf });
+                if let Some((key, ReadPurpose::Leaf(leaf))) = self.reads.remove(&read) {
+                    self.pass_to_session(local, key, SessionEvent::LeafUnreadable { leaf });
                 }
             }
             AntiEntropyEvent::RecordRead { read, record } => {
-                if let Some((key, Purpose::Record(name))) = self.reads.remove(&read) {
-                    self.tell(local, key, SessionEvent::Record { name, record });
+                if let Some((key, ReadPurpose::Record(name))) = self.reads.remove(&read) {
+                    self.pass_to_session(local, key, SessionEvent::Record { name, record });
                 }
             }
             AntiEntropyEvent::RecordUnreadable { read } => {
-                if let Some((key, Purpose::Record(name))) = self.reads.remove(&read) {
-                    self.tell(local, key, SessionEvent::RecordUnreadable { name });
+                if let Some((key, ReadPurpose::Record(name))) = self.reads.remove(&read) {
+                    self.pass_to_session(local, key, SessionEvent::RecordUnreadable { name });
                 }
             }
             AntiEntropyEvent::StateStored { token, collected } => {
@@ -144,7 +144,7 @@ impl AntiEntropy {
             }
             AntiEntropyEvent::Budget(share) => self.budget = share.min(100),
         }
-        self.go_on(local);
+        self.advance(local);
     }
 
     /// Does everything that is due by now.
@@ -169,7 +169,7 @@ impl AntiEntropy {
         for node in due {
             self.ask_roots(local, node);
         }
-        self.go_on(local);
+        self.advance(local);
     }
 
     /// When [`handle_timeout`](Self::handle_timeout) is to be called.
@@ -223,14 +223,14 @@ impl AntiEntropy {
     }
 
     fn share(&mut self, local: Local<'_>, node: NodeId, shared: Vec<PartitionId>) {
-        let orphans = self.peers.share(node, shared);
-        self.abort(local, orphans);
-        self.recover(local, node);
+        let unshared = self.peers.share(node, shared);
+        self.abort(local, unshared);
+        self.schedule_recovery(local, node);
     }
 
     fn share_partition(&mut self, local: Local<'_>, partition: PartitionId, nodes: &[NodeId]) {
-        let orphans = self.peers.share_partition(partition, nodes);
-        self.abort(local, orphans);
+        let unshared = self.peers.share_partition(partition, nodes);
+        self.abort(local, unshared);
         for node in nodes {
             if local.recovers_from(partition, *node) {
                 self.peers.set_due(*node, partition, local.now);
@@ -239,8 +239,8 @@ impl AntiEntropy {
     }
 
     fn connected(&mut self, local: Local<'_>, node: NodeId, shared: Vec<PartitionId>) {
-        let orphans = self.peers.share(node, shared);
-        self.abort(local, orphans);
+        let unshared = self.peers.share(node, shared);
+        self.abort(local, unshared);
         // Ask soon, but spread the questions: after a start, all peers connect at once.
         let next_roots = local.now + self.random_up_to(self.config.interval / 10);
         if let Some(peer) = self.peers.get_mut(node)
@@ -250,12 +250,12 @@ impl AntiEntropy {
             peer.asked = None;
             peer.next_roots = Some(next_roots);
         }
-        self.recover(local, node);
+        self.schedule_recovery(local, node);
     }
 
     /// Schedules sessions about incomplete partitions at once, because such a copy does not count
     /// in reads.
-    fn recover(&mut self, local: Local<'_>, node: NodeId) {
+    fn schedule_recovery(&mut self, local: Local<'_>, node: NodeId) {
         let Some(peer) = self.peers.get(node).filter(|peer| peer.is_connected) else { return };
         let incomplete: Vec<PartitionId> = peer
             .links
@@ -319,7 +319,7 @@ impl AntiEntropy {
                         if let Some(session) = self.sessions.get_mut(&key) {
                             session.set_room(!is_full);
                         }
-                        self.tell(local, key, SessionEvent::Question(question));
+                        self.pass_to_session(local, key, SessionEvent::Question(question));
                     }
                 }
             }
@@ -331,14 +331,14 @@ impl AntiEntropy {
                     let state = StateMessage::Aborted;
                     self.send(from, RepairMessage::State { session, by_initiator: true, state });
                 }
-                if !self.answer_met(local, key, &answer) {
+                if !self.check_responder(local, key, &answer) {
                     return self.abort(local, Vec::from([key]));
                 }
-                self.tell(local, key, SessionEvent::Answer(answer));
+                self.pass_to_session(local, key, SessionEvent::Answer(answer));
             }
             RepairMessage::State { session, by_initiator, state } => {
                 let key = SessionKey { peer: from, session, is_initiator: !by_initiator };
-                self.tell(local, key, SessionEvent::State(state));
+                self.pass_to_session(local, key, SessionEvent::State(state));
             }
         }
     }
@@ -348,8 +348,8 @@ impl AntiEntropy {
     }
 
     /// Ends every call: resumes and opens sessions as far as there is room, and sets the timer.
-    fn go_on(&mut self, local: Local<'_>) {
-        self.share_room(local);
+    fn advance(&mut self, local: Local<'_>) {
+        self.resume_sessions(local);
         for cause in Cause::ALL {
             self.begin_sessions(local, cause);
         }

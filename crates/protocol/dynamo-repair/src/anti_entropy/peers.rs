@@ -94,11 +94,11 @@ impl Peers {
     pub(super) fn share(&mut self, node: NodeId, shared: Vec<PartitionId>) -> Vec<SessionKey> {
         let shared: BTreeSet<PartitionId> = shared.into_iter().collect();
         let peer = self.peers.entry(node).or_default();
-        let mut orphans = Vec::new();
+        let mut unshared = Vec::new();
         peer.links.retain(|partition, link| {
             let stays = shared.contains(partition);
             if !stays {
-                orphans.extend(link.session);
+                unshared.extend(link.session);
                 if let Some(due) = link.due {
                     self.due.remove(&(link.cause, due, node, *partition));
                 }
@@ -108,7 +108,7 @@ impl Peers {
         for partition in shared {
             peer.links.entry(partition).or_default();
         }
-        orphans
+        unshared
     }
 
     /// Sets the peers that share a partition. Returns its sessions with all other peers.
@@ -117,16 +117,16 @@ impl Peers {
         partition: PartitionId,
         nodes: &[NodeId],
     ) -> Vec<SessionKey> {
-        let mut orphans = Vec::new();
+        let mut unshared = Vec::new();
         for node in self.sharing(partition).into_iter().filter(|node| !nodes.contains(node)) {
             self.clear_due(node, partition);
             let link = self.get_mut(node).and_then(|peer| peer.links.remove(&partition));
-            orphans.extend(link.and_then(|link| link.session));
+            unshared.extend(link.and_then(|link| link.session));
         }
         for node in nodes {
             self.peers.entry(*node).or_default().links.entry(partition).or_default();
         }
-        orphans
+        unshared
     }
 
     /// Records that both nodes hold the same as of that time, so no session is due. With `None`,
@@ -258,7 +258,7 @@ mod tests {
     }
 
     #[test]
-    fn the_earliest_wish_counts_and_a_session_holds_it_back() {
+    fn the_earliest_due_time_counts_once_the_open_session_ends() {
         let mut peers = connected();
         peers.set_due(NODE, PARTITION, Instant(50));
         peers.set_due(NODE, PARTITION, Instant(200));
@@ -278,7 +278,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_verified_is_not_due_and_never_gets_older() {
+    fn verifying_cancels_the_due_session_and_keeps_the_latest_time() {
         let mut peers = connected();
         peers.set_due(NODE, PARTITION, Instant(50));
         peers.set_verified(NODE, PARTITION, Some(Instant(60)));

@@ -165,7 +165,7 @@ impl Session {
             is_over: false,
             effects: VecDeque::new(),
         };
-        session.go_on(now);
+        session.advance(now);
         session
     }
 
@@ -213,7 +213,7 @@ impl Session {
             }
             (SessionEvent::Dropped(outcome), _) => self.exchange.dropped(outcome),
         }
-        self.go_on(now);
+        self.advance(now);
     }
 
     /// Aborts the session if the other side or the disk was silent for too long. Otherwise
@@ -232,7 +232,7 @@ impl Session {
             }
             initiator.handle_timeout(now);
         }
-        self.go_on(now);
+        self.advance(now);
     }
 
     /// When [`handle_timeout`](Self::handle_timeout) is due.
@@ -259,7 +259,7 @@ impl Session {
             return self.abort();
         }
         self.exchange.say_sent(grown.map(|before| collected_since(before, clock)));
-        self.go_on(now);
+        self.advance(now);
     }
 
     /// Aborts the session and tells the other side.
@@ -304,7 +304,7 @@ impl Session {
     /// share it.
     pub(super) fn hold_back(&mut self, now: Instant, is_held_back: bool) {
         if self.exchange.hold_back(is_held_back) {
-            self.go_on(now);
+            self.advance(now);
         }
     }
 
@@ -329,10 +329,10 @@ impl Session {
     }
 
     /// Passes on the effects of both machines, and ends the session once the exchange is over.
-    fn go_on(&mut self, now: Instant) {
+    fn advance(&mut self, now: Instant) {
         loop {
             if let Some(effect) = self.exchange.poll_effect() {
-                self.carry_out(effect);
+                self.carry_out_exchange(effect);
                 continue;
             }
             if let Role::Initiator(initiator) = &mut self.role {
@@ -360,17 +360,20 @@ impl Session {
         match &mut self.role {
             Role::Initiator(initiator) => {
                 let Some(effect) = initiator.poll_effect() else { return false };
-                self.found(effect, |question| RepairMessage::Question { session, question });
+                self.carry_out_finding(effect, |question| RepairMessage::Question {
+                    session,
+                    question,
+                });
             }
             Role::Responder(responder) => {
                 let Some(effect) = responder.poll_effect() else { return false };
-                self.found(effect, |answer| RepairMessage::Answer { session, answer });
+                self.carry_out_finding(effect, |answer| RepairMessage::Answer { session, answer });
             }
         }
         true
     }
 
-    fn found<M>(&mut self, effect: Effect<M>, wrap: impl FnOnce(M) -> RepairMessage) {
+    fn carry_out_finding<M>(&mut self, effect: Effect<M>, wrap: impl FnOnce(M) -> RepairMessage) {
         match effect {
             Effect::Send(message) => self.effects.push_back(SessionEffect::Send(wrap(message))),
             Effect::Opened { clock } => {
@@ -392,7 +395,7 @@ impl Session {
         }
     }
 
-    fn carry_out(&mut self, effect: ExchangeEffect) {
+    fn carry_out_exchange(&mut self, effect: ExchangeEffect) {
         match effect {
             ExchangeEffect::Send(state) => self.send_state(state),
             ExchangeEffect::Read(name) => self.effects.push_back(SessionEffect::ReadRecord(name)),

@@ -54,7 +54,7 @@ impl World {
 }
 
 #[test]
-fn work_begins_gently_and_grows_to_the_whole_while_nobody_is_slower() {
+fn the_share_starts_small_and_grows_to_100_while_requests_stay_fast() {
     let mut world = World::used();
     assert_eq!(world.budget.share(), BudgetConfig::default().start);
     world.budget.spend(world.now, Work::Exchange, 1);
@@ -68,7 +68,7 @@ fn work_begins_gently_and_grows_to_the_whole_while_nobody_is_slower() {
 }
 
 #[test]
-fn while_nobody_asks_the_share_doubles() {
+fn without_requests_the_share_doubles() {
     let mut world = World::used();
     world.budget.spend(world.now, Work::Exchange, 1);
     assert_eq!(world.share_after(6, 0, USUAL), 100);
@@ -87,7 +87,7 @@ fn slower_requests_halve_the_share_but_never_to_nothing_and_it_grows_again_slowl
 }
 
 #[test]
-fn who_begins_with_work_learns_what_is_usual_before_there_is_more() {
+fn a_node_that_starts_with_work_learns_the_usual_latency_before_the_share_grows() {
     let mut world = World::new();
     let start = world.budget.share();
     assert_eq!(world.share_after(learned() / 40, 40, SLOW), start);
@@ -95,7 +95,7 @@ fn who_begins_with_work_learns_what_is_usual_before_there_is_more() {
 }
 
 #[test]
-fn one_slow_request_is_no_sign_and_neither_are_a_few() {
+fn a_few_slow_requests_do_not_lower_the_share() {
     let mut world = World::used();
     world.budget.spend(world.now, Work::Exchange, 1);
     assert_eq!(world.share_after(100, 40, USUAL), 100);
@@ -108,7 +108,7 @@ fn one_slow_request_is_no_sign_and_neither_are_a_few() {
 }
 
 #[test]
-fn what_is_usual_is_learned_at_rest_or_beside_next_to_no_work() {
+fn the_usual_latency_is_learned_at_rest_or_at_the_least_share() {
     // If requests become slower while there is no background work, the slower time becomes the
     // usual one.
     let mut world = World::used();
@@ -180,7 +180,7 @@ fn a_share_is_a_rate_whatever_the_pieces() {
 }
 
 #[test]
-fn at_the_whole_there_is_no_bound_and_nothing_is_owed_afterwards() {
+fn the_full_share_has_no_limit_and_leaves_no_debt() {
     let config = BudgetConfig { start: 100, ..BudgetConfig::default() };
     let mut budget = Budget::new(config, Instant::ZERO);
     for _ in 0..100_000 {
@@ -209,7 +209,7 @@ fn one_kind_of_work_takes_nothing_from_the_other() {
 }
 
 #[test]
-fn a_disk_that_stands_still_is_no_sign_that_nobody_waits() {
+fn a_hanging_disk_does_not_count_as_idle() {
     let mut world = World::used();
     let mut left = None;
     for _ in 0..10 {

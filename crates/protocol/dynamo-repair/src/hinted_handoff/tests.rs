@@ -95,7 +95,7 @@ fn a_delivery_that_nobody_answers_is_made_again() {
 }
 
 #[test]
-fn a_target_that_goes_and_comes_begins_anew() {
+fn a_target_that_reconnects_gets_a_new_pass() {
     let mut handoff = begun();
     handoff.handle(at(2), scanned(vec![row(1)], false));
     let sent = delivered(&effects(&mut handoff));

@@ -42,7 +42,7 @@ fn healed(held: &Record, merged: &Record, without_value: &[Dot]) -> Record {
 }
 
 #[test]
-fn whoever_lacks_a_version_comes_to_hold_it() {
+fn a_replica_that_lacks_a_version_gets_it() {
     let merged = record(&[(1, 2), (2, 3)], &[(1, 2), (2, 3)]);
     for held in [Record::new(), record(&[(1, 2)], &[(1, 2)]), record(&[(1, 1)], &[(1, 1)])] {
         assert!(healed(&held, &merged, &[]).same_versions(&merged), "from {held:?}");
@@ -50,7 +50,7 @@ fn whoever_lacks_a_version_comes_to_hold_it() {
 }
 
 #[test]
-fn whoever_still_holds_a_replaced_version_loses_it() {
+fn a_replica_that_holds_a_replaced_version_loses_it() {
     let merged = record(&[(1, 2)], &[(1, 2)]);
     let held = {
         let mut both = record(&[(1, 1)], &[(1, 1)]);

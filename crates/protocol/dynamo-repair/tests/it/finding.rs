@@ -167,7 +167,7 @@ fn equal_replicas_agree_in_one_question() {
 }
 
 #[test]
-fn what_was_on_its_way_is_no_difference() {
+fn a_write_in_flight_is_not_a_difference() {
     let (mut here, mut there) = (replica(1, [(1, 1), (2, 1)]), replica(1, [(1, 1), (3, 1)]));
     let report =
         compare(&mut here, &mut there, FindingConfig::default(), 7, |now, here, there, _| {
@@ -183,7 +183,7 @@ fn what_was_on_its_way_is_no_difference() {
 }
 
 #[test]
-fn what_arrives_at_the_responder_last_is_no_difference() {
+fn a_write_that_reaches_the_responder_last_is_not_a_difference() {
     let (mut here, mut there) = (replica(1, [(1, 1), (2, 1)]), replica(1, [(1, 1)]));
     let report = compare(&mut here, &mut there, FindingConfig::default(), 7, |now, _, there, _| {
         // The initiator has read its leaf again, and its question is on its way.
@@ -195,7 +195,7 @@ fn what_arrives_at_the_responder_last_is_no_difference() {
 }
 
 #[test]
-fn what_changes_during_the_pause_is_exchanged_under_its_name() {
+fn a_record_that_changes_during_the_pause_is_exchanged_under_its_name() {
     for changed_side in [0, 1] {
         let (mut here, mut there) = (replica(1, [(1, 1), (2, 1)]), replica(1, [(1, 1), (3, 1)]));
         let report =

@@ -47,7 +47,7 @@ fn large(bytes: usize) -> Content {
 }
 
 #[test]
-fn aae_idle_when_equal() {
+fn equal_members_only_compare_roots() {
     let mut world = world(3, 1);
     for key in 0..20 {
         world.write_everywhere(key, key % 3, value("v"));
@@ -61,7 +61,7 @@ fn aae_idle_when_equal() {
 }
 
 #[test]
-fn aae_hash_canonical() {
+fn equal_versions_with_different_contexts_have_equal_roots() {
     // Both members hold the same versions with different contexts: they received the writes in
     // another order, and one of them has cut down a context.
     let mut world = world(2, 2);
@@ -101,12 +101,13 @@ fn aae_hash_canonical() {
 }
 
 #[test]
-fn aae_tree_rot() {
+fn a_corrupt_tree_is_corrected() {
     let mut world = world(2, 3);
     for key in 0..20 {
         world.write_everywhere(key, 0, value("v"));
     }
-    world.members[1].rot(PartitionId(0), Position::of_object(&world.truth.names[4].clone()));
+    world.members[1]
+        .corrupt_tree(PartitionId(0), Position::of_object(&world.truth.names[4].clone()));
     world.run(30 * SECOND);
     assert_eq!(world.members.iter().map(|member| member.corrected).collect::<Vec<_>>(), [0, 1]);
     assert_eq!(total(&world, |counters| counters.records_sent), 0);
@@ -116,7 +117,7 @@ fn aae_tree_rot() {
 }
 
 #[test]
-fn what_one_member_missed_reaches_it() {
+fn a_member_gets_the_writes_that_it_missed() {
     let mut world = world(2, 4);
     for key in 0..10 {
         world.write(key, key % 2, value("v"));
@@ -128,7 +129,7 @@ fn what_one_member_missed_reaches_it() {
 }
 
 #[test]
-fn who_has_left_hands_over_what_it_has_and_gets_and_learns_nothing() {
+fn a_former_member_hands_over_its_records_and_receives_nothing() {
     for (left, stays) in [(0, 1), (1, 0)] {
         let mut world = world(2, 6);
         for key in 0..10 {
@@ -163,7 +164,7 @@ fn who_has_left_hands_over_what_it_has_and_gets_and_learns_nothing() {
 }
 
 #[test]
-fn who_has_left_sends_only_what_would_change_the_record_of_a_member() {
+fn a_former_member_sends_only_records_that_would_change_a_members_copy() {
     for (left, stays) in [(0, 1), (1, 0)] {
         let mut world = world(2, 7);
         for key in 0..18 {
@@ -194,7 +195,7 @@ fn who_has_left_sends_only_what_would_change_the_record_of_a_member() {
 }
 
 #[test]
-fn what_was_on_its_way_is_not_sent_again() {
+fn a_write_in_flight_is_not_sent_again() {
     let mut world = world(2, 5);
     world.run(5 * SECOND);
     for key in 0..10 {
@@ -264,7 +265,7 @@ fn a_rolled_back_member_drops_what_the_others_collected() {
 }
 
 #[test]
-fn what_was_collected_during_a_session_is_known_to_be_collected_afterwards() {
+fn the_peer_learns_of_a_collection_during_the_session() {
     for seed in 0..60 {
         let mut world = world(2, seed);
         world.write_everywhere(0, 0, value("d"));
@@ -285,7 +286,7 @@ fn what_was_collected_during_a_session_is_known_to_be_collected_afterwards() {
 }
 
 #[test]
-fn what_was_collected_during_a_session_teaches_nobody_what_was_lost_before_it() {
+fn a_collection_during_a_session_does_not_pass_off_lost_versions_as_collected() {
     let partition = PartitionId(0);
     for seed in 0..60 {
         let mut world = world(2, seed);
@@ -343,7 +344,7 @@ fn what_was_collected_during_a_session_teaches_nobody_what_was_lost_before_it() 
 }
 
 #[test]
-fn what_an_incomplete_member_took_in_late_is_judged_when_it_is_complete() {
+fn an_incomplete_member_judges_delayed_writes_once_it_is_complete() {
     for seed in 0..60 {
         let mut world = world(3, seed);
         world.write_everywhere(0, 0, value("d"));
@@ -450,7 +451,7 @@ fn a_lost_peer_ends_its_sessions_and_goes_on_when_it_is_back() {
 }
 
 #[test]
-fn two_that_open_at_once_hold_one_session() {
+fn two_members_that_open_at_once_hold_one_session() {
     let mut world = world(2, 13);
     world.disconnect(0, 1);
     for key in 0..10 {
@@ -471,7 +472,7 @@ fn two_that_open_at_once_hold_one_session() {
 }
 
 #[test]
-fn a_stranger_and_one_that_is_no_member_are_refused() {
+fn unknown_nodes_and_nodes_outside_the_partition_are_refused() {
     let mut world = world(2, 14);
     let opening = |partition| Opening {
         partition,
@@ -485,8 +486,8 @@ fn a_stranger_and_one_that_is_no_member_are_refused() {
         session: SessionId(session),
         question: Question::Open(opening(PartitionId(partition))),
     };
-    let stranger = NodeId(99);
-    let event = AntiEntropyEvent::Received { from: stranger, message: open(1, 0) };
+    let unknown = NodeId(99);
+    let event = AntiEntropyEvent::Received { from: unknown, message: open(1, 0) };
     world.tell(0, event);
     assert_eq!(world.sent.get("answer"), None, "nobody knows it");
     let event = AntiEntropyEvent::Received { from: NodeId(1), message: open(2, 7) };

@@ -77,7 +77,7 @@ proptest! {
     }
 
     #[test]
-    fn what_reads_is_what_would_be_written(
+    fn only_canonical_bytes_are_decoded(
         message in any_message(), at in any::<prop::sample::Index>(), value in any::<u8>(),
     ) {
         // The tag is right, so that the checks of the fields are tested.
@@ -124,7 +124,7 @@ fn members_on_disk_read_back_and_nothing_else_is_taken_for_them() {
 }
 
 #[test]
-fn what_cannot_be_is_refused() {
+fn impossible_input_is_refused() {
     let refused = |change: fn(&mut Member)| {
         let mut changed = member(MemberStatus::Active, 1);
         change(&mut changed);

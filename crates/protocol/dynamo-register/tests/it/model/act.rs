@@ -37,7 +37,7 @@ impl Cluster {
                     from,
                     answer,
                 });
-                self.mover_mut(driver).driver.answered(from, &answer);
+                self.proposer_mut(driver).driver.answered(from, &answer);
                 self.pump(scope, driver);
             }
             Action::Sync(node) => {
@@ -59,8 +59,8 @@ impl Cluster {
                 }
                 let has_version = self.member(source).has_version;
                 self.member_mut(joiner).has_version |= has_version;
-                for number in (0..).take(self.movers.len()) {
-                    self.mover_mut(number).driver.exchanged(ballot, joiner, source);
+                for number in (0..).take(self.proposers.len()) {
+                    self.proposer_mut(number).driver.exchanged(ballot, joiner, source);
                     self.pump(scope, number);
                 }
             }
@@ -74,15 +74,15 @@ impl Cluster {
     }
 
     fn step(&mut self, scope: &Scope, number: u8) {
-        let mover = self.mover_mut(number);
-        mover.steps_left -= 1;
-        mover.driver.step().expect("the sets have one size");
-        let ballot = mover.driver.proposal().and_then(|proposal| proposal.movement);
+        let proposer = self.proposer_mut(number);
+        proposer.steps_left -= 1;
+        proposer.driver.step().expect("the sets have one size");
+        let ballot = proposer.driver.proposal().and_then(|proposal| proposal.movement);
         if let Some(movement) = ballot {
             self.sets.insert(movement.ballot, movement.next);
             let known: Vec<(Ballot, NodeId, NodeId)> = self.copied.iter().copied().collect();
             for (ballot, joiner, source) in known {
-                self.mover_mut(number).driver.exchanged(ballot, joiner, source);
+                self.proposer_mut(number).driver.exchanged(ballot, joiner, source);
             }
         }
         self.pump(scope, number);
@@ -166,7 +166,7 @@ impl Cluster {
                             answer,
                         });
                     } else {
-                        self.mover_mut(driver).driver.answered(node, &answer);
+                        self.proposer_mut(driver).driver.answered(node, &answer);
                         self.pump(scope, driver);
                     }
                 }
@@ -182,7 +182,7 @@ impl Cluster {
     /// Carries out a driver's effects.
     fn pump(&mut self, scope: &Scope, number: u8) {
         loop {
-            let driver = &mut self.mover_mut(number).driver;
+            let driver = &mut self.proposer_mut(number).driver;
             if !scope.requests {
                 // Without requests there is no data, so joining nodes have everything at once.
                 if let Some(proposal) = driver.proposal().copied() {

@@ -26,7 +26,7 @@ pub(crate) struct Member {
 
 /// A driver and the number of steps that it may still take.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
-pub(crate) struct Mover {
+pub(crate) struct Proposer {
     pub(crate) driver: Driver,
     pub(crate) steps_left: u8,
 }
@@ -81,7 +81,7 @@ pub(crate) enum Action {
 pub(crate) struct Cluster {
     /// `Arc`s share what an action leaves unchanged with the state before.
     pub(crate) members: Vec<Arc<Member>>,
-    pub(crate) movers: Vec<Arc<Mover>>,
+    pub(crate) proposers: Vec<Arc<Proposer>>,
     pub(crate) network: Arc<BTreeSet<Message>>,
     pub(crate) restarts_left: u8,
     /// The votes for each ballot. Only the checker knows them all.
@@ -102,10 +102,11 @@ impl Cluster {
             let acceptor = Acceptor::new(NodeId(node), disk.clone());
             Member { acceptor, disk, storing: None, has_version: false }
         };
-        let mover = |goal: &_| Mover { driver: Driver::new(first, *goal), steps_left: scope.steps };
+        let proposer =
+            |goal: &_| Proposer { driver: Driver::new(first, *goal), steps_left: scope.steps };
         let mut cluster = Self {
             members: (0..scope.nodes).map(member).map(Arc::new).collect(),
-            movers: scope.goals.iter().map(mover).map(Arc::new).collect(),
+            proposers: scope.goals.iter().map(proposer).map(Arc::new).collect(),
             network: Arc::default(),
             restarts_left: scope.restarts,
             votes: BTreeMap::new(),
@@ -147,21 +148,21 @@ impl Cluster {
         Arc::make_mut(&mut self.members[usize::try_from(node.0).unwrap()])
     }
 
-    pub(crate) fn mover_mut(&mut self, number: u8) -> &mut Mover {
-        Arc::make_mut(&mut self.movers[usize::from(number)])
+    pub(crate) fn proposer_mut(&mut self, number: u8) -> &mut Proposer {
+        Arc::make_mut(&mut self.proposers[usize::from(number)])
     }
 
     /// All configurations that a node or driver knows.
     pub(crate) fn registers(&self) -> BTreeSet<Register> {
         let nodes = self.members.iter().map(|member| *member.acceptor.register());
-        nodes.chain(self.movers.iter().map(|mover| *mover.driver.known())).collect()
+        nodes.chain(self.proposers.iter().map(|proposer| *proposer.driver.known())).collect()
     }
 
     /// The actions that are possible now.
     pub(crate) fn actions(&self, scope: &Scope) -> Vec<Action> {
         let mut actions = Vec::new();
-        for (number, mover) in (0..).zip(&self.movers) {
-            if mover.steps_left > 0 {
+        for (number, proposer) in (0..).zip(&self.proposers) {
+            if proposer.steps_left > 0 {
                 actions.push(Action::Step(number));
             }
         }
@@ -189,7 +190,7 @@ impl Cluster {
     /// promise.
     fn copies(&self, scope: &Scope) -> Vec<Action> {
         let mut copies = Vec::new();
-        for proposal in self.movers.iter().filter_map(|mover| mover.driver.proposal()) {
+        for proposal in self.proposers.iter().filter_map(|proposer| proposer.driver.proposal()) {
             let Some(movement) = proposal.movement else { continue };
             for source in proposal.current.iter() {
                 let disk = &self.member(source).disk.register;

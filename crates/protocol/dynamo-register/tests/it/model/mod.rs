@@ -31,7 +31,8 @@ impl Model for Scope {
     fn actions(&self, state: &Cluster, actions: &mut Vec<Action>) {
         // Without requests, nothing of interest happens after a reconfiguration is committed. With
         // them, the data is checked until all nodes have heard of it.
-        let is_over = state.movers.iter().any(|mover| mover.driver.known().epoch.number > 1);
+        let is_over =
+            state.proposers.iter().any(|proposer| proposer.driver.known().epoch.number > 1);
         if self.requests || !is_over {
             actions.extend(state.actions(self));
         }

@@ -31,8 +31,8 @@ pub(crate) fn all(scope: &Scope) -> Vec<Property<Scope>> {
             state.get.as_ref().is_none_or(|get| get.answered.len() < scope.majority())
         }),
         Property::sometimes(COMMITTED, |_: &Scope, state: &Cluster| {
-            state.movers.iter().any(|mover| {
-                let known = mover.driver.known();
+            state.proposers.iter().any(|proposer| {
+                let known = proposer.driver.known();
                 known.stage() == Some(Stage::Committed) || known.epoch.number > 1
             })
         }),

@@ -148,7 +148,7 @@ fn no_more_than_the_window_is_read_or_under_way() {
 }
 
 #[test]
-fn whoever_sends_beyond_the_window_ends_the_session() {
+fn a_message_beyond_the_window_ends_the_session() {
     let messages = messages_of(&record(20, 40_000));
     let mut exchange = Exchange::new(false, Sides::default());
     exchange.differ(vec![differing(0, HeldBy::There)]);
@@ -158,7 +158,7 @@ fn whoever_sends_beyond_the_window_ends_the_session() {
 }
 
 #[test]
-fn what_nobody_asked_for_is_answered_and_not_stored() {
+fn an_unexpected_record_is_answered_but_not_stored() {
     let mut exchange = Exchange::new(false, Sides::default());
     let record = StateRecord { name: name(7), pieces: vec![record(1, 5)], last: true };
     assert!(exchange.receive(StateMessage::State { number: 0, records: vec![record] }));

@@ -100,7 +100,7 @@ impl AntiEntropy {
             return self.refuse(key, Refusal::OtherRegister);
         };
         let known = opening.known.clone();
-        if !self.met(local, partition, key.peer, opening.clock.is_none(), known) {
+        if !self.compare_checkpoints(local, partition, key.peer, opening.clock.is_none(), known) {
             return self.refuse(key, Refusal::Busy);
         }
         if let Some(before) = self.peers.session(key.peer, partition) {
@@ -139,7 +139,7 @@ impl AntiEntropy {
 
     /// Compares checkpoints with a responder that takes part. Returns whether the exchange may
     /// continue.
-    pub(super) fn answer_met(
+    pub(super) fn check_responder(
         &mut self,
         local: Local<'_>,
         key: SessionKey,
@@ -151,7 +151,7 @@ impl AntiEntropy {
         match self.sessions.get(&key).filter(|session| session.is_opening()) {
             Some(session) => {
                 let partition = session.partition;
-                self.met(local, partition, key.peer, clock.is_none(), known.clone())
+                self.compare_checkpoints(local, partition, key.peer, clock.is_none(), known.clone())
             }
             None => true, // a duplicate, or of no session
         }
@@ -160,7 +160,7 @@ impl AntiEntropy {
     /// Reports that another member is about to exchange a partition with this one. Returns false if
     /// this node's disk has not taken a checkpoint that the member knows it by: the disk was set
     /// back.
-    fn met(
+    fn compare_checkpoints(
         &mut self,
         local: Local<'_>,
         partition: PartitionId,

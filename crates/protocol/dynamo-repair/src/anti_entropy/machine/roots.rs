@@ -14,7 +14,7 @@ use crate::anti_entropy::peers::Asked;
 
 impl AntiEntropy {
     pub(super) fn ask_roots(&mut self, local: Local<'_>, node: NodeId) {
-        self.recover(local, node);
+        self.schedule_recovery(local, node);
         self.schedule_roots(local.now, node);
         let number = self.next_roots_number;
         let Some(peer) = self.peers.get_mut(node) else { return };
@@ -48,7 +48,7 @@ impl AntiEntropy {
             root_of(partition, local.partitions.state(partition)?)
         });
         let asked = question.roots.iter().map(|root| root.partition);
-        self.take_verdict(local.now, from, asked, &answer);
+        self.verify_equal(local.now, from, asked, &answer);
         for partition in &answer.differing {
             // The asker opens the session. If it is held up, this node does so later.
             self.peers.set_due(from, *partition, local.now + self.config.interval);
@@ -64,7 +64,7 @@ impl AntiEntropy {
             self.counters.messages_ignored += 1;
             return;
         };
-        self.take_verdict(asked.at, from, asked.partitions.iter().copied(), answer);
+        self.verify_equal(asked.at, from, asked.partitions.iter().copied(), answer);
         for partition in &answer.differing {
             if asked.partitions.binary_search(partition).is_ok() {
                 self.peers.set_due(from, *partition, now);
@@ -73,7 +73,7 @@ impl AntiEntropy {
     }
 
     /// Marks the partitions that are equal as verified.
-    fn take_verdict(
+    fn verify_equal(
         &mut self,
         as_of: Instant,
         from: NodeId,

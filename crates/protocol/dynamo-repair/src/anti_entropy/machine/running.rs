@@ -9,7 +9,7 @@ use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_types::{Instant, NodeId, PartitionId};
 use dynamo_versioning::Dot;
 
-use super::{AntiEntropy, Awaited, Local, Purpose};
+use super::{AntiEntropy, Local, ReadPurpose, StorePurpose};
 use crate::anti_entropy::event::{AntiEntropyEffect, ReadId, StateToken};
 use crate::anti_entropy::peers::{Cause, Link};
 use crate::anti_entropy::session::{Ending, SessionEffect, SessionEvent, SessionKey};
@@ -30,14 +30,21 @@ impl AntiEntropy {
     ) {
         if let Some((key, awaited)) = self.stores.remove(&token) {
             let event = match awaited {
-                Awaited::State { number, place } => SessionEvent::Stored { number, place, outcome },
-                Awaited::Drop => SessionEvent::Dropped(outcome.map(|_| ())),
+                StorePurpose::State { number, place } => {
+                    SessionEvent::Stored { number, place, outcome }
+                }
+                StorePurpose::Drop => SessionEvent::Dropped(outcome.map(|_| ())),
             };
-            self.tell(local, key, event);
+            self.pass_to_session(local, key, event);
         }
     }
 
-    pub(super) fn tell(&mut self, local: Local<'_>, key: SessionKey, event: SessionEvent) {
+    pub(super) fn pass_to_session(
+        &mut self,
+        local: Local<'_>,
+        key: SessionKey,
+        event: SessionEvent,
+    ) {
         let is_full = self.is_lane_full(key.peer);
         match self.sessions.get_mut(&key) {
             Some(session) => {
@@ -65,7 +72,7 @@ impl AntiEntropy {
     }
 
     /// Lets sessions that were held back send records again, as far as there is room.
-    pub(super) fn share_room(&mut self, local: Local<'_>) {
+    pub(super) fn resume_sessions(&mut self, local: Local<'_>) {
         if !core::mem::take(&mut self.is_room_short) {
             return;
         }
@@ -95,17 +102,17 @@ impl AntiEntropy {
                 }
                 SessionEffect::ReadLeaf(leaf) => {
                     let read = ReadId(self.next_id());
-                    self.reads.insert(read, (key, Purpose::Leaf(leaf)));
+                    self.reads.insert(read, (key, ReadPurpose::Leaf(leaf)));
                     self.effects.push_back(AntiEntropyEffect::ReadLeaf { read, partition, leaf });
                 }
                 SessionEffect::ReadRecord(name) => {
                     let read = ReadId(self.next_id());
-                    self.reads.insert(read, (key, Purpose::Record(name.clone())));
+                    self.reads.insert(read, (key, ReadPurpose::Record(name.clone())));
                     self.effects.push_back(AntiEntropyEffect::ReadRecord { read, partition, name });
                 }
                 SessionEffect::Store { number, place, name, pieces, sender } => {
                     let token = StateToken(self.next_id());
-                    self.stores.insert(token, (key, Awaited::State { number, place }));
+                    self.stores.insert(token, (key, StorePurpose::State { number, place }));
                     self.effects.push_back(AntiEntropyEffect::StoreState {
                         token,
                         partition,
@@ -118,7 +125,7 @@ impl AntiEntropy {
                 SessionEffect::Drop { name, dots } => {
                     self.counters.versions_dropped += dots.len() as u64;
                     let token = StateToken(self.next_id());
-                    self.stores.insert(token, (key, Awaited::Drop));
+                    self.stores.insert(token, (key, StorePurpose::Drop));
                     self.effects.push_back(AntiEntropyEffect::DropVersions {
                         token,
                         partition,
@@ -138,7 +145,7 @@ impl AntiEntropy {
                     Some(state) => session.say_sent(local.now, state.clock),
                     None => session.abort(),
                 },
-                SessionEffect::Over(ending) => self.over(local, key, ending),
+                SessionEffect::Over(ending) => self.session_ended(local, key, ending),
             }
         }
     }
@@ -156,7 +163,7 @@ impl AntiEntropy {
         }
     }
 
-    fn over(&mut self, local: Local<'_>, key: SessionKey, ending: Ending) {
+    fn session_ended(&mut self, local: Local<'_>, key: SessionKey, ending: Ending) {
         let Some(session) = self.sessions.remove(&key) else { return };
         self.reads.retain(|_, (of, _)| *of != key);
         self.stores.retain(|_, (of, _)| *of != key);

@@ -232,9 +232,9 @@ impl Member {
     ) -> Received {
         let partition = partition_of(name);
         let mut row = self.row(name);
-        let cut = self.cut(partition);
+        let stable_set = self.stable_set(partition);
         let copy = self.copy(name);
-        if !copy.incomplete && row.record.is_empty() && collectable(piece, WALL, &cut) {
+        if !copy.incomplete && row.record.is_empty() && collectable(piece, WALL, &stable_set) {
             return Received::default();
         }
         let received = match sender {
@@ -307,11 +307,11 @@ impl Member {
         (!copy.incomplete).then(|| copy.clock.dots.clone())
     }
 
-    fn cut(&self, partition: PartitionId) -> DotSet {
+    fn stable_set(&self, partition: PartitionId) -> DotSet {
         let own = self.copies.0[&partition].clock.dots.clone();
         let others = (0..self.members).filter(|other| *other != self.number);
-        others.fold(own, |cut, other| match self.reports.get(&(partition, other)) {
-            Some(report) => cut.intersection(report),
+        others.fold(own, |stable_set, other| match self.reports.get(&(partition, other)) {
+            Some(report) => stable_set.intersection(report),
             None => DotSet::new(),
         })
     }
@@ -321,17 +321,17 @@ impl Member {
         let names: Vec<ObjectName> = self.rows.values().map(|(name, _)| name.clone()).collect();
         let mut gone = Vec::new();
         for name in names {
-            let cut = self.cut(partition_of(&name));
+            let stable_set = self.stable_set(partition_of(&name));
             if self.copy(&name).incomplete {
                 continue;
             }
             let mut row = self.row(&name);
             let before = row.record.clone();
-            if collectable(&before, WALL, &cut) {
+            if collectable(&before, WALL, &stable_set) {
                 self.copy(&name).clock.collected(before.context());
                 self.write(&name, StoredRecord::default());
                 gone.push(before);
-            } else if shrink(&mut row.record, &cut) {
+            } else if shrink(&mut row.record, &stable_set) {
                 self.copy(&name).clock.collected(before.context());
                 self.write(&name, row);
             }
@@ -496,14 +496,14 @@ impl Member {
     }
 
     /// Adds an error to a tree.
-    pub(crate) fn rot(&mut self, partition: PartitionId, position: Position) {
+    pub(crate) fn corrupt_tree(&mut self, partition: PartitionId, position: Position) {
         let copy = self.copies.0.get_mut(&partition).expect("a member");
         let leaf = copy.tree.leaf_of(position);
         copy.tree.add_to_leaf(leaf, Sum(1));
         self.corrected = 0;
     }
 
-    /// Checks that the trees match the rows, except for errors that [`rot`](Self::rot) added.
+    /// Checks that the trees match the rows, except for errors that [`corrupt_tree`](Self::corrupt_tree) added.
     pub(crate) fn check_trees(&self) -> Result<(), String> {
         for (partition, copy) in &self.copies.0 {
             let items = self.items(*partition, NodePath::ROOT);
