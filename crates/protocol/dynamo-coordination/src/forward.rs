@@ -1,11 +1,11 @@
 //! Hands a put to a replica that coordinates it (Paper §4.5, §5; protocol rule 7).
 //!
-//! A put is forwarded at most once: the node that receives it coordinates it or refuses. If that
-//! node stays silent for a short while, the next candidate gets the put. So a frozen node costs
-//! half a second, and not all the time that the client allows. The next attempt carries the same
-//! request id, and is marked as a retry if an earlier one may have made the version. The reply
-//! covers all attempts, those of the client included: the put has *failed* only if every attempt
-//! failed for certain.
+//! A put travels at most one hop: the node that receives it coordinates it or refuses. If that node
+//! stays silent for a short while, the next candidate gets the put. So a frozen node costs half a
+//! second, and not all the time that the client allows. The next attempt carries the same request
+//! id, and is marked as a retry if an earlier one may have made the version. The reply covers all
+//! attempts, those of the client included: the put has *failed* only if every attempt failed for
+//! certain.
 
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
@@ -164,7 +164,8 @@ impl Forward {
                 | Failure::StorageFailed
                 | Failure::NotEnoughReplicas { .. }),
             ) => {
-                // A coordinator also answers so if it has withdrawn the put for another attempt.
+                // A coordinator also answers `Overloaded` if it has withdrawn the put for another
+                // attempt.
                 self.retry |= matches!(failure, Failure::Overloaded { .. });
                 self.failure = Some(failure);
                 // While another attempt is open, a further one might make a second version.
@@ -181,8 +182,8 @@ impl Forward {
                     self.give_up();
                 }
             }
-            // No other attempt can have applied the put, so this refusal is final. So are the other
-            // replies.
+            // All other replies are final. So is `Invalid` here, since no other attempt can have
+            // applied the put.
             Reply::Failed(Failure::Invalid { .. } | Failure::OutcomeUnknown { .. })
             | Reply::Stored { .. }
             | Reply::Object(_)

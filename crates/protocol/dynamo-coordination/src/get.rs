@@ -1,23 +1,23 @@
 //! A get: ask, merge, answer, repair (Paper §4.5, §5; protocol rule 7).
 //!
 //! ```text
-//!   asking ──r answers──▶ [fetching values] ─▶ [vetting] ─▶ answered ──all answered, or the wait ends──▶ done
+//!   asking ──r answers──▶ [fetching values] ─▶ [checking] ─▶ answered ──all answered, or the wait ends──▶ done
 //!      └──too few can still answer, or the deadline──▶ failed
 //! ```
 //!
 //! The get asks the best replica for all values. The others may leave long values out, because
 //! their dots are enough to see whether all replicas agree. If a replica fails, the get asks one
-//! more, and also, within a budget, if the answer takes longer than usual. Differing answers are
-//! merged before the client sees them. The get names stale replicas only after it has answered, so
-//! repair never costs the client time.
+//! more. If an answer takes longer than usual, it hedges: it asks one more if the budget allows.
+//! Differing answers are merged before the client sees them. The get names stale replicas only
+//! after it has answered, so repair never costs the client time.
 //!
 //! One replica may show a version that another complete replica neither holds nor has replaced.
 //! Perhaps that version was deleted and the second replica has garbage-collected the delete, while
 //! an old hint or a late reply still shows the version. So the get sends the second replica a
-//! collection check (vetting, in the diagram), and leaves the version out if the replica has
-//! collected it (history 13). The replica's read answer is older than its reply to the check,
-//! though, and may lack a newer version that replaced the collected one. The get therefore reads
-//! the replica once more, and leaves the collected version out when the new answer has arrived.
+//! collection check, and leaves the version out if the replica has collected it (history 13). The
+//! replica's read answer is older than its reply to the check, though, and may lack a newer version
+//! that replaced the collected one. The get therefore reads the replica once more, and leaves the
+//! collected version out when the new answer has arrived.
 //!
 //! If too few replicas are reachable, or too few have answered after a while, the get also asks
 //! fallbacks (Paper §4.6). A fallback's answer counts only if it keeps a hint of the key: a
@@ -393,7 +393,7 @@ impl Get {
         self.waiting.retain(|waiting| *waiting != node);
         let was_checking = self.checking.remove(&node);
         if was_checking {
-            // Without the reply to the collection check, the replica's answer may not count.
+            // Without the reply to the collection check, the replica's answer must not count.
             self.answers.remove(&node);
         }
         if self.waiting.len() < before || was_checking {
@@ -418,6 +418,7 @@ impl Get {
         self.answers.iter().filter(|(_, answer)| answer.whole).map(|(node, answer)| (*node, answer))
     }
 
+    /// How many nodes have answered or still may.
     fn possible_answers(&self) -> usize {
         let silent = self.waiting.iter().filter(|node| !self.is_whole(**node)).count();
         silent + self.whole().count()
@@ -489,7 +490,7 @@ impl Get {
             }
             return;
         }
-        let fastest = self.fastest.expect("somebody answered");
+        let fastest = self.fastest.expect("r nodes have answered");
         self.effects.push_back(GetEffect::Answer { record, fastest });
         self.phase = Phase::Answered { repair_at: now + self.plan.repair_wait };
         if self.waiting.is_empty() {
@@ -559,8 +560,7 @@ impl Get {
     }
 
     /// Reports which replicas are stale, or nothing if all agree. A replica with a damaged row
-    /// counts as one that holds nothing: until the next put, no other node would tell it what it
-    /// lacks.
+    /// counts as one that holds nothing, so it gets every version back.
     fn repair(&mut self) {
         self.phase = Phase::Done;
         let merged = self.merged();

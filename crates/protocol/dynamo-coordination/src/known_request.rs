@@ -30,8 +30,9 @@ pub struct KnownRequestPlan {
     pub stand_ins: Vec<NodeId>,
     /// Answers needed: the put's w.
     pub needed: u8,
-    /// How many of these answers must come from members. If fewer members can tell, all of those
-    /// must answer. If w and this number are majorities, no acknowledged version is missed.
+    /// How many of these answers must come from members. If fewer members are reachable and
+    /// complete, all of those must answer. If w and this number are majorities, no acknowledged
+    /// version is missed.
     pub members_needed: u8,
     /// How long to wait for the other nodes once enough have answered.
     pub patience: Duration,

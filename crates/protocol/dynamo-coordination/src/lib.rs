@@ -11,10 +11,10 @@
 //! - [`explain`]: asks every replica what it holds of an object.
 //! - [`hedge_budget`]: keeps hedged reads a small part of all reads.
 //!
-//! Each machine has the same shape: `new`, `handle(now, event)`, `handle_timeout(now)`,
-//! `poll_timeout()`, `poll_effect()`. The machines decide which nodes are asked and when the client
-//! gets its answer. They store nothing: the node's replica does that. They know no buckets, health
-//! or placement either: each receives a complete plan.
+//! The owner passes in answers, calls `handle_timeout` when `poll_timeout` says so, and drains
+//! `poll_effect`. The machines decide which nodes are asked and when the client gets its answer.
+//! They store nothing: the node's replica does that. They know no buckets, health or placement
+//! either: each receives a complete plan.
 #![no_std]
 
 extern crate alloc;

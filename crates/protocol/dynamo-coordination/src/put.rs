@@ -130,9 +130,9 @@ pub enum PutEffect {
     /// Tell the client that enough copies exist. Of this effect and the ones below, a put emits
     /// exactly one.
     Stored {
-        /// The known copies, at most one for each member. During a transfer, these are copies in
-        /// the replica set that has fewer copies on its own members, and no more of them than the
-        /// other set has in all: a reader may ask either set.
+        /// The known copies, at most one for each member. During a transfer a reader may ask either
+        /// replica set, so the list describes the weaker one: the set with fewer copies on its own
+        /// members. The list is never longer than the count of either set.
         copies: Vec<Copy>,
     },
     /// Tell the client that fewer copies than needed are known. More may exist.
@@ -349,8 +349,8 @@ impl PutAcknowledgements {
         self.effects.push_back(PutEffect::WantStandIn { member, acknowledging });
     }
 
-    /// One copy for each member, preferring its own copy over a hint. With `with_pending`, copies that
-    /// may still arrive are included.
+    /// One copy for each member, preferring its own copy over a hint. `with_pending` includes
+    /// copies that may still arrive.
     fn copies(&self, with_pending: bool) -> Vec<Copy> {
         let mut copies: Vec<Copy> = Vec::new();
         for (placement, state) in &self.states {

@@ -27,13 +27,13 @@ pub struct BucketEntry {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
 pub enum DecodeBucketEntryError {
     /// The format of another program version.
-    #[error("bucket entry of unknown format {0}")]
+    #[error("bucket entry has the unknown format {0}")]
     Format(u8),
     /// Too few or too many bytes.
-    #[error("bucket entry of {0} bytes")]
+    #[error("bucket entry has a wrong length: {0} bytes")]
     Length(usize),
     /// A field has a value without a meaning.
-    #[error("bucket entry with {field} {value}")]
+    #[error("bucket entry has an invalid {field}: {value}")]
     Field {
         /// The name of the first field that could not be read.
         field: &'static str,

@@ -35,7 +35,7 @@ pub enum BucketTableError {
     #[error("the quorum does not fit the cluster")]
     Quorum(#[from] QuorumError),
     /// The expiry is zero, so every version would expire as soon as it is written.
-    #[error("an expiry is at least a millisecond")]
+    #[error("an expiry must be at least a millisecond")]
     ZeroExpiry,
 }
 

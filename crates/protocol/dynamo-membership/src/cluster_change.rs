@@ -33,9 +33,9 @@ pub struct PlannedChange {
     pub members: Members,
     /// The target layout, and its cost.
     pub plan: Plan,
-    /// The members that placement counted on before the change.
+    /// The members that were to hold copies before the change.
     pub before: Vec<RingMember>,
-    /// The members that placement counts on after the change.
+    /// The members that are to hold copies after the change.
     pub after: Vec<RingMember>,
 }
 
@@ -72,12 +72,10 @@ pub enum ChangeError {
     #[error("no member is called {0:?}; `dynamo cluster` lists their names and ids")]
     Unknown(String),
     /// Several members have that name.
-    #[error("several members are called {0:?}: say which one by its id")]
+    #[error("several members are called {0:?}; give the id instead")]
     Ambiguous(String),
     /// The node is not joining: it is a member already, or was one.
-    #[error(
-        "{node} is a {status} and cannot join; only a node that has just made itself known can"
-    )]
+    #[error("{node} cannot join: its status is `{status}`; only a new node can join")]
     CannotJoin {
         /// The node that was to join.
         node: String,
@@ -85,7 +83,7 @@ pub enum ChangeError {
         status: &'static str,
     },
     /// The node is leaving or was removed.
-    #[error("{node} is {status} already")]
+    #[error("{node} is already {status}")]
     Gone {
         /// The node that the change refers to.
         node: String,
@@ -93,13 +91,13 @@ pub enum ChangeError {
         status: &'static str,
     },
     /// The weight is 0, with which a node would hold nothing.
-    #[error("a weight is at least 1")]
+    #[error("a weight must be at least 1")]
     Weight,
     /// The zone's name is not valid.
     #[error("a zone has 1 to 64 characters of letters, digits, '.', '_' and '-', not {0:?}")]
     Zone(String),
     /// No layout is possible for the resulting members.
-    #[error("the cluster cannot be like that: {0}")]
+    #[error("this membership change is not possible: {0}")]
     Layout(#[from] RebalanceError),
 }
 

@@ -5,10 +5,10 @@
 //! right clocks as long as fewer than half of the clocks are wrong.
 //!
 //! A node compares all clocks with its own monotonic clock, which nobody sets. A clock that was
-//! read once therefore keeps its say while its member is down.
+//! read once therefore still counts while its member is down.
 //!
-//! What if some clocks are unknown, as after a start? Then a wrong guess must do no harm, and what
-//! does harm depends on the question. [`ClusterTime`] has an answer for each:
+//! After a start, some clocks are unknown. Whether it is safer to guess early or late depends on
+//! the question, so [`ClusterTime`] has a time for each:
 //!
 //! - *May this version be removed?* By the earliest time that the cluster may have. A clock that is
 //!   unknown may be behind all others, so until a majority is known, nothing has expired.
@@ -17,8 +17,8 @@
 //!   have, where unknown clocks count as ahead of all others. So a node with a slow clock makes no
 //!   version that has expired already.
 //!
-//! A member that was never asked, as one with an older release, still tells a little: a message
-//! that names a time proves that its sender's clock shows *at least* that time from then on.
+//! A member with an older release cannot be asked for its clock. But any message that names a time
+//! gives a lower bound for its sender's clock.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
@@ -28,17 +28,17 @@ use core::time::Duration;
 use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_types::{Instant, NodeId, Now, WallTime};
 
-/// An answer that took longer proves only what the clock shows at least. A shorter one gives the
-/// clock to half of this, which is well within [`ClockOffset::TOLERATED`].
+/// A slower answer gives only a lower bound for the clock. A faster one is off by at most half of
+/// this, which is well within [`ClockOffset::TOLERATED`].
 const ROUND_TRIP_MAX: Duration = Duration::from_secs(1);
 
-/// If the own wall clock gains more than this on the monotonic clock between two calls, in
-/// microseconds, it was set. Clocks that are steered gain less than a thousandth.
+/// If this node's wall clock gains more than this on the monotonic clock between two calls, in
+/// microseconds, it was set. A clock that NTP slews gains less than a thousandth.
 const JUMP_MIN: Lead = 1_000_000;
 
-/// For how long after its start a process shows versions that may have expired, unless a majority of
-/// the clocks was read earlier. Links are up again within seconds. A client that was not shown a
-/// living version would replace what it never saw.
+/// For this long after its start, a process shows versions that may have expired, unless a majority
+/// of the clocks was read earlier. Links are up again within seconds. A client that was not shown
+/// an unexpired version would replace what it never saw.
 const RECALLED_FOR: Duration = Duration::from_secs(60);
 
 /// How far a wall clock is ahead of this process's monotonic clock, in microseconds. It hardly
@@ -47,7 +47,7 @@ type Lead = i64;
 
 /// The cluster's time as one node knows it, where `earliest <= likely <= latest`. All three are
 /// equal once the node has read all clocks, unless two different ones are in the middle. Versions
-/// then rather live too long.
+/// then expire late, never early.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ClusterTime {
     /// The cluster's time is not before this. A version may be removed only if it expired by then.
@@ -100,11 +100,11 @@ pub struct ClusterClock {
     /// The time that the node's previous process knew last.
     recalled: Lead,
     recalled_until: Instant,
-    /// Of the other clocks that were read.
+    /// The middle of the other clocks that were read.
     read: Middle,
-    /// Of all other clocks, each as far behind as it may be.
+    /// The middle of all other clocks, each as far behind as it may be.
     earliest: Middle,
-    /// Of all other clocks, each as far ahead as it may be.
+    /// The middle of all other clocks, each as far ahead as it may be.
     latest: Middle,
     /// The median of the other clocks of which anything is known.
     heard: Lead,
@@ -121,7 +121,7 @@ struct MemberClock {
 /// How reliable the `lead` of a member's clock is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Evidence {
-    /// The clock shows at least that.
+    /// The lead is only a lower bound.
     AtLeast,
     /// The clock was read, and this node's own clock has jumped ahead since. Perhaps the machine
     /// was suspended and its monotonic clock stood still. Then the member's clock shows more.
@@ -193,7 +193,7 @@ impl ClusterClock {
     }
 
     /// A message says what a member's wall clock showed. `round_trip` is the time since this node
-    /// asked for it. Without a question, the message may be of any age.
+    /// asked for it. It is `None` if this node did not ask, so that the message may be of any age.
     pub fn heard(
         &mut self,
         now: Instant,
@@ -209,7 +209,7 @@ impl ClusterClock {
                 let lead = shown.saturating_add(half);
                 *clock = MemberClock { lead, evidence: Evidence::Read };
             }
-            // Such a time may come from before the clock was set, so it says nothing against a
+            // Such a time may come from before the clock was set, so it does not override a
             // reading.
             Some(_) | None if clock.evidence == Evidence::Read => return,
             Some(_) | None => clock.lead = clock.lead.max(shown),
@@ -227,8 +227,8 @@ impl ClusterClock {
             self.doubt_readings();
         }
         self.own = own;
-        // Unless a majority was read, the others only say what they showed once, and a clock may have
-        // been set back since.
+        // Until a majority is read, never go beyond this node's own clock: a clock may have been
+        // set back since it gave its lower bound.
         let bound = if self.is_sure { Lead::MAX } else { own };
         let earliest = self.earliest.median_with(own).min(bound);
         let read = self.read.median_with(own);

@@ -1,10 +1,12 @@
 //! When a node begins to use a newer format.
 //!
-//! All nodes of a cluster store and send one format. It rises by one as soon as a single node has
-//! links to all members, each with a program that knows the next format, and the return
-//! window has passed since it saw the last of them upgraded. Until then, every node can go back to
-//! the older program. The node then tells the others, and each uses the new format before it handles
-//! anything else.
+//! All nodes of a cluster store and send one format. Any node raises it by one when:
+//!
+//! - it has links to all members, and all their programs know the next format, and
+//! - the return window has passed since it saw the last member upgraded.
+//!
+//! Until then, every node can go back to the older program. The node tells the others of the new
+//! format, and each uses it before handling anything else.
 //!
 //! A node that uses a format notes it on its disk and keeps no links to programs that do not know
 //! it. So nothing of a new format ever reaches an old program, although no node waits for another.
@@ -33,7 +35,7 @@ pub struct FormatUpgrade {
     links: BTreeMap<NodeId, Format>,
     /// The members whose programs knew the next format when this node last had a link to them.
     upgraded: BTreeSet<NodeId>,
-    /// When this node started, or last knew of a member that is not among those.
+    /// When this node started, or last knew of a member that is not in `upgraded`.
     quiet_since: Instant,
 }
 
@@ -110,7 +112,7 @@ impl FormatUpgrade {
             if self.links.contains_key(&member) {
                 self.upgraded.remove(&member);
             }
-            // A member that is away may be upgraded only now, and must be able to go back too.
+            // An absent member may be in the middle of its upgrade. It gets the whole window too.
             if !self.upgraded.contains(&member) {
                 self.quiet_since = now;
             }

@@ -241,8 +241,7 @@ impl Gossip {
         self.send_digests(self.config.fanout, from);
     }
 
-    /// Sends the digest to `count` random other nodes, except `except`, from which this node has the
-    /// news.
+    /// Sends the digest to `count` random other nodes, but not to the source of the news.
     fn send_digests(&mut self, count: usize, except: Option<NodeId>) {
         let own = self.config.own;
         let others = self.members.iter().filter(|(node, member)| {

@@ -31,7 +31,7 @@ use dynamo_types::{Instant, NodeId};
 /// A request whose end the caller does not wait for may stay open; it is forgotten after 2 to 4
 /// seconds.
 ///
-/// Every node that is ever named takes a row, so name only members. This node itself needs no row.
+/// Each reported node takes memory until it is removed, so report only other members.
 #[derive(Debug, Clone, Default)]
 pub struct PeerHealth {
     peers: BTreeMap<NodeId, Peer>,
@@ -64,8 +64,8 @@ impl PeerHealth {
     /// again. Otherwise a peer that was slow once would never be asked again.
     pub const SAMPLE_LIFETIME: Duration = Duration::from_secs(5);
 
-    /// The latency that a timeout counts as. It is also how long a forwarded request waits before
-    /// the next replica gets it.
+    /// The latency that a timeout counts as. By default, a forwarded request waits just as long
+    /// before the next replica gets it.
     pub const TIMEOUT_LATENCY: Duration = Duration::from_millis(500);
 
     /// Creates an empty table, in which no peer is connected.
@@ -151,8 +151,7 @@ impl PeerHealth {
     }
 
     /// The expected cost of asking the node, in nanoseconds; less is better. It is the moving
-    /// average of the latency, times the number of requests under way to the node or waiting there,
-    /// plus one.
+    /// average of the latency times (1 + the requests under way to the node or waiting there).
     #[must_use]
     pub fn score(&self, node: NodeId, now: Instant) -> u64 {
         self.score_against(node, now, self.best_average(now))
@@ -208,7 +207,7 @@ impl Peer {
 }
 
 /// The number of requests that have not ended, in two generations. A request that is still open
-/// after two generations will not be ended any more.
+/// after two generations is forgotten.
 #[derive(Debug, Clone, Copy)]
 struct Outstanding {
     since: Instant,

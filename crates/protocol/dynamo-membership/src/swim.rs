@@ -12,7 +12,7 @@
 //!             suspected               nobody refuted in time
 //!      up ----------------> suspect ---------------------------> down
 //!       ^                      |                                  |
-//!       +--- it refutes -------+        a new life of the node    |
+//!       +--- it refutes -------+        a new incarnation         |
 //!       +---------------------------------------------------------+
 //! ```
 //!
@@ -323,7 +323,8 @@ impl Swim {
     }
 
     /// Raises this node's incarnation above every one that another node remembers. Otherwise a node
-    /// whose clock went back between two starts would lose to its own past.
+    /// whose clock went back between two starts would be ignored in favour of its earlier
+    /// incarnation.
     fn raise_incarnation(&mut self, now: Instant, datagram: &Datagram) {
         let own = self.identity();
         let named = datagram.news.iter().map(|member| *member.id()).chain([datagram.header.dst]);
@@ -438,8 +439,8 @@ impl Swim {
         }
         self.greet_some(now);
         let patience = 2 * self.config.suspicion(self.configured.0) * self.configured.1;
-        // The detector reports only deaths of members that it knew alive. Take over the others
-        // here.
+        // The detector reports only deaths of members that it knew alive. Members that were down
+        // when it first heard of them are declared down here.
         let dead = self.detector.iter_membership_state().filter(|m| m.state() == State::Down);
         let dead: Vec<NodeId> = dead.map(|member| member.id().node).collect();
         for node in dead {

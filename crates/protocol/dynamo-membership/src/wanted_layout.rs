@@ -1,9 +1,9 @@
 //! The target layout: one value for the whole cluster, merged by maximum.
 //!
-//! Only a commit or a cancel sets it. Every node knows and stores it, and transfers the partitions
-//! that concern it towards it, each by its own partition configuration (protocol rule 8). So a
-//! commit that reached only one node is still carried out completely in the end. Of two commits on
-//! the two sides of a network partition, the later one wins, and neither stays half done.
+//! Only a commit or a cancel sets it. Every node stores the layout, and reconfigures its own
+//! partitions until they match (protocol rule 8). So a commit that reached only one node is still
+//! carried out completely in the end. Of two commits on the two sides of a network partition, the
+//! later one wins, and neither stays half done.
 //!
 //! ```text
 //! version 1 byte; lamport 8, author 8; those of the last cancel, 16; kind 1: 0 stay, 1 a layout
@@ -50,24 +50,22 @@ pub struct WantedLayout {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
 pub enum DecodeWantedError {
     /// A format of another program version.
-    #[error("wanted layout has format version {0}")]
+    #[error("target layout has format version {0}")]
     Version(u8),
     /// The checksum does not match: the bytes were changed.
-    #[error("wanted layout does not fit its tag")]
+    #[error("target layout has a wrong checksum")]
     Tag,
     /// The bytes end inside a field.
-    #[error("wanted layout ends inside a field")]
+    #[error("target layout ends inside a field")]
     Truncated,
     /// The kind is unknown.
-    #[error("wanted layout has the unknown kind {0}")]
+    #[error("target layout has the unknown kind {0}")]
     Kind(u8),
     /// A stamp is above the greatest allowed one.
-    #[error("wanted layout has the lamport {0}, which cannot be")]
+    #[error("target layout has an impossible stamp: {0}")]
     Lamport(u64),
     /// The layout is for another N or Q than this cluster's.
-    #[error(
-        "wanted layout has {replication} replicas of {partitions} partitions, which this cluster has not"
-    )]
+    #[error("target layout has n={replication} and {partitions} partitions, unlike this cluster")]
     Shape {
         /// The number of replicas that the bytes state.
         replication: u8,
@@ -75,10 +73,10 @@ pub enum DecodeWantedError {
         partitions: u32,
     },
     /// The nodes do not form a replica set, or are not in order.
-    #[error("wanted layout has a set that cannot be")]
+    #[error("target layout has an impossible replica set")]
     Set,
     /// More bytes follow the last field.
-    #[error("{0} bytes follow the wanted layout")]
+    #[error("{0} bytes follow the target layout")]
     Trailing(usize),
 }
 

@@ -194,7 +194,8 @@ impl Registers {
             .expect("a set of N for each partition")
     }
 
-    /// A number that grows with every step of every configuration.
+    /// A number that grows whenever a partition is fenced, decided or committed, or begins an
+    /// epoch.
     pub(crate) fn version(&self) -> u64 {
         let steps = self.entries.iter().map(|entry| {
             let stage = match entry.register.stage() {
@@ -266,7 +267,8 @@ impl Registers {
         self.acceptors.entry(id).or_insert_with(|| Acceptor::new(self.here, state))
     }
 
-    /// Partitions in which this node has voted, or was asked to.
+    /// Partitions that have an acceptor: their configuration has changed, a driver has asked about
+    /// them, or this node has forgotten its promises.
     pub(crate) fn known_acceptors(&self) -> Vec<PartitionId> {
         self.acceptors.keys().copied().collect()
     }
@@ -310,8 +312,8 @@ impl Registers {
         places.fold(0, |sum, (place, group)| sum.wrapping_add(group.wrapping_mul(2 * place + 1)))
     }
 
-    /// The configurations of some groups, one bit for each group. Those that never changed since
-    /// genesis are left out, because every node knows them.
+    /// The configurations of some groups, one bit for each group. Partitions without an acceptor
+    /// are left out: they still have their genesis configuration, which every node knows.
     pub(crate) fn in_groups(&self, groups: u64) -> Vec<(PartitionId, Bytes)> {
         let changed = self.acceptors.keys().copied();
         let asked = changed.filter(|id| groups >> (usize::from(id.0) % REGISTER_GROUPS) & 1 == 1);

@@ -4,7 +4,7 @@
 //!
 //! - Any request with a later configuration advances it, from a driver or from a put's or get's
 //!   coordinator.
-//! - A sender with an earlier configuration is answered with the node's own.
+//! - If the sender has an earlier configuration, the node answers with its own.
 //! - The node says nothing that depends on an advance before it has synced that advance. Otherwise
 //!   a restart would take the advance back (histories 19, 21).
 //!
@@ -17,9 +17,9 @@
 //!   would promise, and report its vote. But then writes would go to the old set and the rival's.
 //!   Meanwhile the vote may have been the deciding one, so that gets ask the set that was voted
 //!   for. The order of configurations carries this rule: it ranks votes before ballots.
-//! - **A node votes for a ballot only if it has advanced to it from below and stayed there.** In
-//!   between, it could have accepted writes for another set, which the joining nodes of this one
-//!   lack.
+//! - **A node votes for a ballot only if it has advanced to it from below and stayed there.** A
+//!   node that followed another ballot in between could have accepted writes for another set, which
+//!   the joining nodes of this one lack.
 
 use alloc::collections::{BTreeSet, VecDeque};
 
@@ -97,7 +97,7 @@ pub enum Admission {
     /// The node refuses it, because the coordinator's configuration is outdated. The coordinator
     /// starts again under this one.
     Stale(Register),
-    /// The node refuses it, because it has forgotten its promises. Its copy counts for nothing.
+    /// The node refuses it, because it has forgotten its promises. Its copy does not count.
     Unsure,
 }
 

@@ -10,14 +10,15 @@ pub struct PlanHash(pub u128);
 /// each other.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Ballot {
-    /// Greater than the lamport of every ballot that the driver knew; at most [`LAMPORT_MAX`].
+    /// A Lamport timestamp: greater than that of every ballot that the driver knew; at most
+    /// [`LAMPORT_MAX`].
     pub lamport: u64,
     /// The digest of the proposal.
     pub plan: PlanHash,
 }
 
-/// The greatest lamport. No cluster makes so many proposals. Without this bound, one flipped high
-/// bit could use up all numbers.
+/// The greatest Lamport timestamp. No cluster makes this many proposals. Without this bound, one
+/// flipped high bit could use up all numbers.
 pub const LAMPORT_MAX: u64 = 1 << 48;
 
 /// A forced plan: an operator declares that a majority of a replica set is gone for good, and names

@@ -65,6 +65,7 @@ pub struct Driver {
     accepted: BTreeSet<NodeId>,
     /// Members that will not vote for the proposal.
     barred: BTreeSet<NodeId>,
+    /// Members of the current set that know the decision.
     recorded: BTreeSet<NodeId>,
     /// Pairs of joining node and member of the current set; at most N * N.
     exchanged: BTreeSet<(NodeId, NodeId)>,
@@ -178,8 +179,8 @@ impl Driver {
         self.advance();
     }
 
-    /// A joining node has received everything from a member of the current set, as the member's
-    /// copy was after it had promised this ballot and synced the promise.
+    /// A joining node has copied all data of a member of the current set. The copying began after
+    /// the member had synced its promise of this ballot.
     pub fn exchanged(&mut self, ballot: Ballot, joiner: NodeId, source: NodeId) {
         let Some(proposal) = self.proposal else { return };
         let is_asked = proposal.ballot() == Some(ballot);
@@ -213,8 +214,7 @@ impl Driver {
     }
 
     /// Pairs of a joining node and a member of the current set from which it has not received
-    /// everything yet. Nodes that have enough data, from a majority, are left out. Show this to
-    /// operators as what the reconfiguration waits for.
+    /// everything yet. Joining nodes that already have the data of a majority are left out.
     #[must_use]
     pub fn missing_exchanges(&self) -> Vec<(NodeId, NodeId)> {
         let Some(proposal) = self.proposal else { return Vec::new() };

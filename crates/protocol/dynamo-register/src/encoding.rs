@@ -40,34 +40,34 @@ const ANSWER: Checksummed = Checksummed { version: 1, purpose: "dynamo register 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
 pub enum DecodeRegisterError {
     /// The format of another program version.
-    #[error("register has format version {0}")]
+    #[error("partition configuration has format version {0}")]
     Version(u8),
     /// The checksum does not match: the bytes were changed.
-    #[error("register does not fit its tag")]
+    #[error("partition configuration has a wrong checksum")]
     Tag,
     /// The bytes end inside a field.
-    #[error("register ends inside a field")]
+    #[error("partition configuration ends inside a field")]
     Truncated,
     /// A flag that is neither 0 nor 1.
-    #[error("register has the flag {0}")]
+    #[error("partition configuration has an invalid flag: {0}")]
     Flag(u8),
     /// An unknown stage, or an unknown kind of memory or request.
-    #[error("register has the unknown stage {0}")]
+    #[error("partition configuration has the unknown stage {0}")]
     Stage(u8),
     /// Epochs are numbered from 1.
-    #[error("register has epoch 0")]
+    #[error("partition configuration has epoch 0")]
     Epoch,
     /// A lamport above the largest that is allowed.
-    #[error("register has the lamport {0}, which cannot be")]
+    #[error("partition configuration has an impossible ballot number: {0}")]
     Lamport(u64),
     /// The nodes do not form a replica set, or the two sets differ in size.
-    #[error("register has a set that cannot be")]
+    #[error("partition configuration has an impossible replica set")]
     Set,
     /// The ballot's digest does not match its proposal.
-    #[error("register has a ballot that names another plan")]
+    #[error("partition configuration has a ballot that names another plan")]
     Plan,
     /// More bytes follow the last field.
-    #[error("{0} bytes follow the register")]
+    #[error("{0} bytes follow the partition configuration")]
     Trailing(usize),
 }
 

@@ -33,7 +33,7 @@ pub enum Stage {
     /// A majority of the current set has voted: no other proposal can win.
     Decided,
     /// A majority of the current set knows the decision, so a get that still asks the current set
-    /// is told.
+    /// learns of it.
     Committed,
 }
 
@@ -56,7 +56,7 @@ pub struct Move {
 /// Of two configurations, the later one is found by these rules, in this order:
 ///
 /// 1. The later epoch.
-/// 2. A decided reconfiguration before an undecided one.
+/// 2. Committed wins over decided, and decided over undecided.
 /// 3. The one whose set was voted for under the higher ballot.
 /// 4. The higher ballot.
 /// 5. The later stage.
@@ -84,7 +84,7 @@ pub enum ProposeError {
         next: usize,
     },
     /// The reconfiguration under way is decided and must be committed first.
-    #[error("a move is decided and not yet committed")]
+    #[error("a reconfiguration is decided and must be committed first")]
     Decided,
     /// No higher ballot is possible in this epoch.
     #[error("no ballot number is left in this epoch")]
@@ -93,7 +93,7 @@ pub enum ProposeError {
     #[error("node {0} is given up and cannot hold the partition")]
     GivenUp(NodeId),
     /// No node's configuration is known, so there is nothing to force.
-    #[error("no register was seen")]
+    #[error("no configuration of the partition is known")]
     Unseen,
 }
 
@@ -102,8 +102,8 @@ pub enum ProposeError {
 pub struct Forced {
     /// The new configuration. Every reachable node has to learn it.
     pub register: Register,
-    /// Members of the new set that are in no current set of the configurations seen. They begin
-    /// incomplete, because no majority of the old set vouches for their data.
+    /// Members of the new set that held the partition in none of the known configurations. They
+    /// begin incomplete, because no majority of the old set vouches for their data.
     pub newcomers: Vec<NodeId>,
     /// Nodes whose copies are given up. Writes that only they had acknowledged are lost until they
     /// return and offer them.

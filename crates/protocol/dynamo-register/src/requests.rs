@@ -3,8 +3,8 @@
 //! A coordinator sends a request *under* the configuration that it knows, and counts only answers
 //! given under the same one. If a member answers `stale`, the coordinator adopts the newer
 //! configuration and starts again with the same version. Copies stored under the old configuration
-//! do not count: their holders may have advanced since, without what the new configuration asks
-//! for.
+//! do not count: a holder may have voted since, and the new configuration does not account for its
+//! copy.
 //!
 //! The node and the model check both call these functions, and both count the copies of a put with
 //! `dynamo-coordination`.

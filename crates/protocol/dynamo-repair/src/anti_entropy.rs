@@ -8,7 +8,7 @@
 //! 1. Both nodes walk down their trees to the leaves that differ, and find the records that differ
 //!    in them.
 //! 2. They pause, so that writes on their way can arrive.
-//! 3. They exchange the records that still differ.
+//! 3. They *settle* each leaf: they read it again, and exchange the records that still differ.
 //! 4. They join their clocks.
 //!
 //! [`dynamo_messages::repair`] draws the messages of a session.
@@ -23,7 +23,8 @@
 //! relies on this promise. So a replica may join another member's clock only if, for *every* key,
 //! it has incorporated a record at least as new as that member's was when the clock was taken. Each
 //! side takes its clock and its tree at one moment, when the session begins, and everything that it
-//! compares or sends is of that moment or later. So for each key one of these holds:
+//! compares or sends is of that moment or later. A record's *item* is its salted digest. For each
+//! key one of these holds:
 //!
 //! - The key lies under a tree node with equal sums, or its item is in both sets. Both sides then
 //!   hold the same versions, and equal versions mean equal history.

@@ -105,7 +105,8 @@ struct Waits {
     long: u32,
 }
 
-/// A running estimate of the 95th percentile of the samples.
+/// A running estimate of the 95th percentile of the samples. It moves in small steps, so that one
+/// burst of slow requests does not become usual.
 ///
 /// A longer sample raises the estimate by 19 parts, any other lowers it by one part. So it settles
 /// where one sample in twenty is longer. A part is a fraction of the estimate itself.
@@ -233,7 +234,8 @@ impl Budget {
             self.allowances[Work::Exchange as usize] =
                 Allowance { parts: 0, filled_at: now + Duration::from_secs(10) };
         }
-        // Transfers go on at the least share, and their delays must not become usual.
+        // Even at the least share, transfers run at their floor. The delays that they cause must
+        // not count as usual.
         let works_little = self.share <= SHARE_MIN && self.has_rested(now, self.transferred_at);
         let learns = self.has_rested(now, self.worked_at) || works_little;
         match what {

@@ -108,7 +108,7 @@ pub enum HandoffEvent {
     },
     /// [`HandoffEffect::Scan`] failed: the rows could not be read.
     ScanFailed(NodeId),
-    /// The target has synced a part of the hint. The rest may take as long again.
+    /// The target has synced a part of the hint. Its timeout starts again.
     Progressed(DeliveryId),
     /// The target has synced the hint.
     Taken(DeliveryId),

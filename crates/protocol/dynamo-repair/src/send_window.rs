@@ -80,7 +80,7 @@ impl<K: Ord, M> SendWindow<K, M> {
         });
     }
 
-    /// Forgets the other messages, sent or not.
+    /// Forgets every message whose key is not kept, whether it was sent or not.
     pub fn retain(&mut self, is_kept: impl Fn(&K) -> bool) {
         self.retain_waiting(|key, _| is_kept(key));
         self.retain_under_way(|key, _| is_kept(key));

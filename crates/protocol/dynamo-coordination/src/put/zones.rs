@@ -45,12 +45,13 @@ impl Zones {
         self.zone_of.get(&node).copied().unwrap_or(node)
     }
 
-    /// At most `most` of the nodes: the first one of each zone, then others, both in their order.
+    /// At most `most` of the nodes: first one from each zone, then the rest. Both parts keep the
+    /// given order.
     #[must_use]
     pub fn spread(&self, nodes: impl Iterator<Item = NodeId> + Clone, most: usize) -> Vec<NodeId> {
         let mut zones = BTreeSet::new();
         let firsts = nodes.clone().filter(|node| zones.insert(self.of(*node)));
-        // Once there is a node of every zone, the rest of the list has no other first one.
+        // Stop searching once every zone has a node.
         let mut spread: Vec<NodeId> = firsts.take(most.min(self.total)).collect();
         let others = nodes.filter(|node| !spread.contains(node));
         let others: Vec<NodeId> = others.take(most - spread.len()).collect();
@@ -64,8 +65,8 @@ impl Zones {
         nodes.into_iter().map(|node| self.of(node)).collect::<BTreeSet<NodeId>>().len()
     }
 
-    /// The smallest number of zones whose loss can take all these copies, each zone at its worst
-    /// moment. The copies are for different members.
+    /// The smallest number of zones whose loss can destroy all these copies, before or after hints
+    /// are handed over. The copies are for different members.
     #[must_use]
     pub fn zones_to_lose(&self, copies: impl IntoIterator<Item = Placement>) -> usize {
         let zones_of = |copy: Placement| {

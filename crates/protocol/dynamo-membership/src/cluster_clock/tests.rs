@@ -40,7 +40,7 @@ fn informed(offs: &[i64]) -> ClusterClock {
     clock
 }
 
-/// The three times as how far they are off, in microseconds.
+/// The errors of the three times, in microseconds.
 fn offs(time: ClusterTime, at: Instant) -> [i64; 3] {
     [time.earliest, time.likely, time.latest].map(|wall| lead(wall, at) - EPOCH)
 }
@@ -96,7 +96,8 @@ fn lower_bounds_suffice_to_remove_versions_that_expired_long_ago() {
     }
     let at = seconds(100);
     assert_eq!(offs(clock.time(now(DAY, at)), at), [-HOUR, DAY, DAY]);
-    // Perhaps the others were set back since. So nothing is removed that the own clock lets live.
+    // Perhaps the others were set back since. So nothing is removed that has not expired by this
+    // node's clock.
     let mut clock = ClusterClock { own: EPOCH - DAY, ..clock };
     assert_eq!(offs(clock.time(now(-DAY, at)), at), [-DAY, -DAY, -HOUR]);
 }

@@ -51,7 +51,7 @@ pub enum DecodeGossipError {
     #[error("message has format version {0}")]
     Version(u8),
     /// The checksum does not match: the message was changed on its way.
-    #[error("message does not fit its tag")]
+    #[error("message has a wrong checksum")]
     Tag,
     /// The kind of message is unknown.
     #[error("message has the unknown kind {0}")]
@@ -60,7 +60,7 @@ pub enum DecodeGossipError {
     #[error("message ends inside a field")]
     Truncated,
     /// The message counts more nodes than a cluster can have, or than its bytes can hold.
-    #[error("message counts {0} nodes, which cannot be")]
+    #[error("message has an impossible node count: {0}")]
     Count(u32),
     /// The nodes are not in ascending order.
     #[error("message does not name nodes in ascending order")]

@@ -47,6 +47,7 @@ impl Alarm {
 #[derive(Debug, Default)]
 pub(super) struct Alarms {
     queue: BTreeMap<(Instant, u8, u64), Alarm>,
+    /// How many timers were ever set. It keeps equal times and ranks in their order.
     set: u64,
 }
 

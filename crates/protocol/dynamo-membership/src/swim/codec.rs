@@ -41,7 +41,7 @@ pub enum DecodeSwimError {
     #[error("datagram has format version {0}")]
     Version(u8),
     /// The checksum does not match: the datagram was changed on its way.
-    #[error("datagram does not fit its tag")]
+    #[error("datagram has a wrong checksum")]
     Tag,
     /// There is a part that this kind of message does not have, or more bytes follow the last part.
     #[error("datagram has parts that its kind does not have")]

@@ -55,7 +55,7 @@ pub enum SwimEffect {
     WasCalledDown,
     /// A datagram was ignored.
     Refused {
-        /// The sender that the event named, which may be no member.
+        /// The sender that the event named, which need not be a member.
         from: NodeId,
         /// The first check that the datagram failed.
         refusal: SwimRefusal,
@@ -66,16 +66,16 @@ pub enum SwimEffect {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
 pub enum SwimRefusal {
     /// It cannot be decoded.
-    #[error("it cannot be read")]
+    #[error("the datagram is malformed")]
     Malformed(#[from] DecodeSwimError),
     /// Its sender is not a member.
-    #[error("its sender is no member")]
+    #[error("the sender is not a member")]
     Stranger,
     /// The sender or receiver in it is not the actual one.
-    #[error("it names another sender or receiver")]
+    #[error("the datagram names another sender or receiver")]
     Misdirected,
     /// It asks for something that makes no sense, such as that a node probes itself.
-    #[error("it makes no sense here")]
+    #[error("the datagram makes an impossible request")]
     Nonsense,
 }
 

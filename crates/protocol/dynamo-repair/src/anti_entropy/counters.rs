@@ -30,9 +30,10 @@ dynamo_types::counters! {
     /// Bytes of the messages that carry records, or list what a member already has: the traffic of
     /// transfers and repairs.
     record_bytes_sent,
-    /// Received pieces of records that were stored, or refused as obsolete.
+    /// Received pieces of records that were stored or found obsolete, and drops of collected
+    /// versions.
     pieces_stored,
-    /// Received pieces of records that could not be stored.
+    /// Received pieces of records that could not be stored, and drops that failed.
     pieces_refused,
     /// Versions dropped because another member had collected them.
     versions_dropped,

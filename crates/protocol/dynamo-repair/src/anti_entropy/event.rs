@@ -94,7 +94,7 @@ pub enum AntiEntropyEvent {
     PartitionShared {
         /// The partition.
         partition: PartitionId,
-        /// The other members; none if this node is no member.
+        /// The other members; empty if this node is not a member.
         nodes: Vec<NodeId>,
     },
     /// This node is connected to a peer.

@@ -42,9 +42,8 @@ const NAME_BYTES: usize = 64;
 /// longer, it lists nothing, and the former member sends the whole record. A list mostly takes some
 /// 100 bytes, and an initiator settles up to 4,096 records at once.
 const HELD_BYTES_MAX: usize = 1 << 10;
-/// After so many records, the side that reads sends a message, however little it has to say. The
-/// other side waits for a sign of life, and at the smallest share of the disk so many reads take
-/// seconds.
+/// In an exchange with a former member, a side sends a message after at most this many reads. At
+/// the least budget they take seconds, and a longer silence would abort the session.
 const SILENT_MAX: usize = 16;
 
 /// One side's part in the exchange of a session.
@@ -427,7 +426,7 @@ impl Exchange {
             && (records.is_empty() || gathered + bytes <= BATCH_BYTES)
             && records.len() < BATCH_RECORDS
         {
-            let (record, bytes) = self.outgoing.pop_front().expect("looked at");
+            let (record, bytes) = self.outgoing.pop_front().expect("the queue has a front");
             self.outgoing_bytes -= bytes;
             gathered += bytes;
             records.push(record);

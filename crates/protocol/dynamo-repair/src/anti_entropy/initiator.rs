@@ -25,9 +25,9 @@ const SETTLED_MAX: usize = 4096;
 /// If more items than this wait for the end of the pause, at 8 bytes each, no further leaf is
 /// begun.
 const FOUND_MAX: usize = 1 << 16;
-/// The most items that wait for the end of the pause. They take a megabyte here and half as much
-/// again at the responder. A leaf that would exceed this is compared again later. Two leaves never
-/// do.
+/// The most items that wait for the end of the pause. They take a megabyte here and 1.5 MiB at the
+/// responder. A leaf that would exceed this is compared again later. One leaf always fits beside
+/// [`FOUND_MAX`] items.
 const FOUND_CEILING: usize = 1 << 17;
 
 /// The state machine of the initiator:
@@ -419,7 +419,7 @@ impl Initiator {
                 && *due <= now
                 && self.may_settle(found)
             {
-                let (_, leaf, found) = self.pausing.pop_front().expect("looked at");
+                let (_, leaf, found) = self.pausing.pop_front().expect("the queue has a front");
                 self.pausing_items -= found.len();
                 self.settling_items += found.len();
                 self.leaves.insert(leaf, Leaf::ReadingAgain(found));

@@ -217,7 +217,7 @@ impl Session {
     }
 
     /// Aborts the session if the other side or the disk was silent for too long. Otherwise
-    /// continues with what paused.
+    /// continues with the leaves whose pause is over.
     pub(super) fn handle_timeout(&mut self, now: Instant) {
         if self.is_over {
             return;
@@ -308,7 +308,7 @@ impl Session {
         }
     }
 
-    /// What finding differences has come to so far.
+    /// The result so far of finding differences.
     pub(super) fn outcome(&self) -> Outcome {
         match &self.role {
             Role::Initiator(initiator) => initiator.outcome(),

@@ -215,8 +215,8 @@ impl AntiEntropy {
         }
     }
 
-    /// Asks again for an exchange that a transfer waits for. Both sides store a new configuration at
-    /// the same moment, so the peer has mostly refused because its own store has not ended yet.
+    /// Asks again for an exchange that a transfer waits for. Both sides store a new configuration
+    /// at the same moment, so the peer has usually refused because its own store has not ended yet.
     fn retry_transfer(&mut self, now: Instant, peer: NodeId, partition: PartitionId, why: Refusal) {
         let refusals = self.peers.link(peer, partition).map_or(0, |link| link.refusals);
         let delay = match why {

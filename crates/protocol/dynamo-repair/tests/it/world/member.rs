@@ -503,7 +503,7 @@ impl Member {
         self.corrected = 0;
     }
 
-    /// Checks that the trees match the rows, except for errors that [`corrupt_tree`](Self::corrupt_tree) added.
+    /// Checks that the trees match the rows, except for errors that `corrupt_tree` added.
     pub(crate) fn check_trees(&self) -> Result<(), String> {
         for (partition, copy) in &self.copies.0 {
             let items = self.items(*partition, NodePath::ROOT);
