@@ -9,7 +9,8 @@
 //!
 //! The model is simpler than a node. Each step ends before the next begins, so a missing slot is a
 //! mistake that a switch turns on. There are two keys, no values and no retries, and the members
-//! never change.
+//! never change. It has its own replicas so that it can leave out each rule, and play a history
+//! without timers or encoded messages. The simulator checks the replicas of real nodes.
 
 pub(crate) mod cluster;
 pub(crate) mod left_out;

@@ -49,10 +49,10 @@ struct Search {
 
 impl Search {
     fn for_mistake(rules: Rules) -> Self {
-        Self {
-            by_laws: first_failure(0..CAUGHT_WITHIN, rules),
-            by_promises: first_failure(0..CAUGHT_WITHIN, rules.by_promises()),
-        }
+        let by_laws = first_failure(0..CAUGHT_WITHIN, rules);
+        // That search checked the promises too, so all earlier histories keep them.
+        let from = by_laws.as_ref().map_or(CAUGHT_WITHIN, |failure| failure.seed);
+        Self { by_laws, by_promises: first_failure(from..CAUGHT_WITHIN, rules.by_promises()) }
     }
 }
 
