@@ -6,7 +6,8 @@
 //!   event happens.
 //! - A gauge goes into `metrics/status.rs`. The compiler then asks for its value in the event loop.
 //!
-//! Metrics with labels are written by `render` below. `docs/HTTP.md` lists all metrics.
+//! Metrics with labels are written by `render` below. Describe a metric that operators need in
+//! `docs/HTTP.md`.
 
 mod histogram;
 mod process;

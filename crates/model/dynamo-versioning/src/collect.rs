@@ -15,7 +15,8 @@ use crate::stored_record::{OwnWrite, StoredRecord};
 
 /// Whether the record may be removed: all its versions are tombstones or have expired at `wall`,
 /// and its whole context is causally stable. The caller then adds the context to the horizon. An
-/// incoming record that is collectable here is acknowledged, but not stored.
+/// incoming record that is collectable here and lies in the horizon is acknowledged, but not
+/// stored.
 #[must_use]
 pub fn collectable(record: &Record, wall: WallTime, stable: &DotSet) -> bool {
     if planted(PlantedBug::CollectDotsOnly) {
