@@ -8,7 +8,7 @@
 //! dependencies.
 
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
@@ -19,29 +19,38 @@ use crate::setup;
 use crate::workspace::{Workspace, must_succeed};
 
 /// The workspace of the unpacked archives. One line for each library follows.
+///
+/// Its empty root package is part of every command. It gives `syn`, `cc` and `libc` the features that
+/// they have when all libraries are built together. Otherwise Cargo compiles them, and everything
+/// above them, several times. No library uses them directly, so this hides no missing feature.
 const MANIFEST: &str = "\
 workspace = { resolver = '3', members = ['dynamo-*'] }
 profile.dev.debug = false
+package = { name = 'shared-features', edition = '2024' }
+lib = { path = 'empty.rs', doc = false }
+dependencies.libc = { version = '0.2', features = ['extra_traits'] }
+[build-dependencies]
+cc = { version = '1', features = ['parallel'] }
+syn2 = { package = 'syn', version = '2', features = ['extra-traits', 'full', 'visit', 'visit-mut'] }
+syn3 = { package = 'syn', version = '3', features = ['full'] }
 [patch.crates-io]
 ";
 
 /// Checks every package that may be published.
 pub(crate) fn run(workspace: &Workspace) -> Result<()> {
     setup::run(workspace)?;
-    let metadata = MetadataCommand::new().current_dir(workspace.root()).no_deps().exec();
-    let mut libraries = metadata.context("cannot read the manifests")?.packages;
-    libraries.retain(|package| package.publish.is_none());
-
+    let libraries = libraries(workspace)?;
     let mut package = workspace.cargo();
     package.args(["package", "--quiet", "--allow-dirty", "--no-verify", "--exclude-lockfile"]);
     must_succeed(package.args(libraries.iter().flat_map(|library| ["--package", &library.name])))?;
     let sources = workspace.target().join("crates/packed");
     unpack(workspace, &libraries, &sources)?;
 
-    let build = workspace.target().join("crates/build");
+    let build = build_directory(workspace);
     let cargo = |arguments: &[&str]| {
         let mut cargo = workspace.cargo();
         cargo.args(arguments).args(["--quiet", "--manifest-path"]).arg(sources.join("Cargo.toml"));
+        cargo.args(["--package", "shared-features"]);
         must_succeed(cargo.env("CARGO_TARGET_DIR", &build).env("RUSTDOCFLAGS", "--deny=warnings"))
     };
     progress("crates: compiling each crate alone");
@@ -58,6 +67,19 @@ pub(crate) fn run(workspace: &Workspace) -> Result<()> {
     cargo(&["doc", "--no-deps", "--workspace", "--all-features", "--keep-going"])?;
     say(&format!("{} packages passed; their docs are in {}/doc", libraries.len(), build.display()));
     Ok(())
+}
+
+/// The packages that may be published.
+pub(crate) fn libraries(workspace: &Workspace) -> Result<Vec<Package>> {
+    let metadata = MetadataCommand::new().current_dir(workspace.root()).no_deps().exec();
+    let mut libraries = metadata.context("cannot read the manifests")?.packages;
+    libraries.retain(|package| package.publish.is_none());
+    Ok(libraries)
+}
+
+/// Where the libraries' dependencies are compiled, without optimisation.
+pub(crate) fn build_directory(workspace: &Workspace) -> PathBuf {
+    workspace.target().join("crates/build")
 }
 
 /// Replaces a directory with a workspace of the archives' contents.
@@ -80,6 +102,7 @@ fn unpack(workspace: &Workspace, libraries: &[Package], root: &Path) -> Result<(
     }
     fs::copy(workspace.root().join("Cargo.lock"), root.join("Cargo.lock"))
         .with_context(unwritable)?;
+    fs::write(root.join("empty.rs"), "").with_context(unwritable)?;
     fs::write(root.join("Cargo.toml"), manifest).with_context(unwritable)
 }
 

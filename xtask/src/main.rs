@@ -4,10 +4,10 @@
 //! not compile. This file is the table of contents; each subcommand is the file of its name:
 //! [`setup`], [`test`], [`ci`], [`fix`], [`tidy`], [`scripts`], [`model`], [`simulate`] (with
 //! `replay`), [`chaos`], [`cluster`], [`bench`], [`examples`], [`package`], [`paper`], [`alerts`],
-//! [`fuzz`], [`crates`], [`browser`].
+//! [`fuzz`], [`crates`], [`semver`], [`browser`].
 //! Beneath them: [`workspace`] finds the tree and runs Cargo, [`programs`] builds others,
 //! [`release`] builds those of the last release, [`shared_cache`] keeps what all clones share,
-//! [`clock`] waits on conditions, [`console`] prints.
+//! [`tools`] installs third-party programs, [`clock`] waits on conditions, [`console`] prints.
 
 mod alerts;
 mod bench;
@@ -27,11 +27,13 @@ mod paper;
 mod programs;
 mod release;
 mod scripts;
+mod semver;
 mod setup;
 mod shared_cache;
 mod simulate;
 mod test;
 mod tidy;
+mod tools;
 mod workspace;
 
 use std::process::ExitCode;
@@ -87,6 +89,8 @@ enum Task {
     Package(package::Options),
     /// Package the libraries, and check that each package compiles and has docs without dead links.
     Crates,
+    /// Check that the libraries keep the API of the last release.
+    Semver,
 }
 
 /// The definition of the command line, against which `tidy` checks the documents.
@@ -101,6 +105,7 @@ fn main() -> ExitCode {
         Task::Test(options) => test::run(&workspace, &options),
         Task::Ci(options) => ci::run(&workspace, &options),
         Task::Crates => crates::run(&workspace),
+        Task::Semver => semver::run(&workspace),
         Task::Fix => fix::run(&workspace),
         Task::Tidy => tidy::run(&workspace),
         Task::Scripts(options) => scripts::run(&workspace, &options),

@@ -30,14 +30,29 @@ const PROGRAMS: [Program; 2] = [NODE, COMMAND];
 pub(crate) fn build(workspace: &Workspace) -> Result<PathBuf> {
     let directory = directory()?;
     make_once(&directory, is_whole, |directory| {
-        if let Some(obstacle) = missing_commit(workspace)? {
-            bail!("{obstacle}");
-        }
+        unpack(workspace, &directory.join("sources"))?;
         setup::run(workspace)?;
         progress(&format!("building release {VERSION} once for this machine: a few minutes"));
         compile(workspace, directory)
     })?;
     Ok(directory)
+}
+
+/// Replaces a directory with the release's sources.
+pub(crate) fn unpack(workspace: &Workspace, sources: &Path) -> Result<()> {
+    if let Some(obstacle) = missing_commit(workspace)? {
+        bail!("{obstacle}");
+    }
+    let unwritable = || format!("cannot write to {}", sources.display());
+    if sources.exists() {
+        fs::remove_dir_all(sources).with_context(unwritable)?;
+    }
+    fs::create_dir_all(sources).with_context(unwritable)?;
+    let archive = sources.join("sources.tar");
+    must_succeed(git(workspace).args(["archive", "--output"]).arg(&archive).arg(COMMIT))?;
+    // Without `-m`, Cargo could take what it compiled from an earlier release for up to date.
+    must_succeed(Command::new("tar").arg("-xmf").arg(&archive).arg("-C").arg(sources))?;
+    fs::remove_file(&archive).with_context(unwritable)
 }
 
 /// What keeps [`build`] from working in this clone; `None` if nothing does.
@@ -76,15 +91,9 @@ fn missing_commit(workspace: &Workspace) -> Result<Option<String>> {
     }))
 }
 
-/// Compiles the programs in an empty directory, and leaves nothing else there.
+/// Compiles the programs from `sources` in a directory, and leaves nothing else there.
 fn compile(workspace: &Workspace, directory: &Path) -> Result<()> {
-    let (archive, sources) = (directory.join("sources.tar"), directory.join("sources"));
-    let target = directory.join("target");
-    must_succeed(git(workspace).args(["archive", "--output"]).arg(&archive).arg(COMMIT))?;
-    fs::create_dir(&sources).with_context(|| format!("cannot create {}", sources.display()))?;
-    let mut tar = Command::new("tar");
-    must_succeed(tar.arg("--extract").arg("--file").arg(&archive).arg("-C").arg(&sources))?;
-
+    let (sources, target) = (directory.join("sources"), directory.join("target"));
     let cargo = || {
         let mut cargo = workspace.cargo();
         cargo.current_dir(&sources).env("CARGO_TARGET_DIR", &target);
@@ -113,7 +122,6 @@ fn compile(workspace: &Workspace, directory: &Path) -> Result<()> {
         fs::copy(&built, directory.join(program))
             .with_context(|| format!("cannot copy {}", built.display()))?;
     }
-    fs::remove_file(&archive).with_context(|| format!("cannot remove {}", archive.display()))?;
     for rest in [sources, target] {
         fs::remove_dir_all(&rest).with_context(|| format!("cannot remove {}", rest.display()))?;
     }

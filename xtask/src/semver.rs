@@ -1,0 +1,188 @@
+//! `cargo xtask semver`: checks that the libraries keep the API of the last release.
+//!
+//! cargo-semver-checks compares rustdoc's JSON of both trees. It does not follow re-exports into
+//! other crates, so the internal libraries are compared too, and so are the names that each crate's
+//! root re-exports. The tool does not notice a changed type of a field, parameter or result.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use anyhow::{Context, Result, ensure};
+use cargo_metadata::Package;
+use serde_json::Value;
+
+use crate::console::{progress, say};
+use crate::workspace::{Workspace, must_succeed, written};
+use crate::{crates, release, setup, tools};
+
+/// The tool must understand the toolchain's JSON. This version reads that of Rust 1.95.
+const TOOL_VERSION: &str = "0.48.0";
+
+/// Exhaustive types that grow with the node. They are exempt from [`GROWTH_LINTS`] and no others.
+const GROWING_TYPES: [(&str, &[&str]); 5] = [
+    ("dynamo-protocol", &["Effect", "Event", "NodeConfig", "Timing"]),
+    // Internal crates. No offered crate re-exported these types in the last release.
+    ("dynamo-coordination", &["GetPlan"]),
+    ("dynamo-messages", &["PeerMessage", "Reply", "Request"]),
+    ("dynamo-repair", &["AntiEntropyEvent", "HandoffEvent", "PartitionState", "Work"]),
+    ("dynamo-types", &["PlantedBug"]),
+];
+
+/// The lints that a new field or variant triggers.
+const GROWTH_LINTS: [&str; 5] = [
+    "constructible_struct_adds_field",
+    "enum_no_repr_variant_discriminant_changed",
+    "enum_struct_variant_field_added",
+    "enum_variant_added",
+    "partial_ord_enum_variants_reordered",
+];
+
+/// Compares every library with its last release, and prints each break.
+pub(crate) fn run(workspace: &Workspace) -> Result<()> {
+    let sources = workspace.target().join("semver/sources");
+    release::unpack(workspace, &sources)?;
+    setup::run(workspace)?;
+    let tool = tools::install(workspace, "cargo-semver-checks", TOOL_VERSION)?;
+    let libraries = crates::libraries(workspace)?;
+    progress("semver: documenting the last release and this tree");
+    let released = document(workspace, &sources, &libraries)?;
+    let current = document(workspace, workspace.root(), &libraries)?;
+
+    let mut breaks = Vec::new();
+    for Package { name, .. } in &libraries {
+        let file = format!("{}.json", name.replace('-', "_"));
+        let (released, current) = (released.join(&file), current.join(&file));
+        for finding in compare(&tool, &released, &current)? {
+            if !finding.is_exempt(name) {
+                breaks.push(format!("{name}: {}: {}", finding.lint, finding.item));
+            }
+        }
+        for lost in root_names(&released)?.difference(&root_names(&current)?) {
+            breaks.push(format!("{name}: the crate's root does not export {lost}"));
+        }
+    }
+    let advice = "keep each released item, and add the new one beside it";
+    ensure!(breaks.is_empty(), "the released API has changed:\n{}\n{advice}", breaks.join("\n"));
+    say(&format!("{} libraries keep the API of the last release", libraries.len()));
+    Ok(())
+}
+
+/// Writes the JSON of a tree's libraries, and returns its directory.
+fn document(workspace: &Workspace, tree: &Path, libraries: &[Package]) -> Result<PathBuf> {
+    // Cargo would take the crates of one tree for those of the other if their profiles were equal.
+    let (side, debug) = if tree == workspace.root() { ("current", 1) } else { ("released", 0) };
+    let target = workspace.target().join("semver").join(side);
+    let mut cargo = workspace.cargo();
+    cargo.args(["doc", "--quiet", "--locked", "--no-deps", "--all-features", "--manifest-path"]);
+    cargo.arg(tree.join("Cargo.toml")).args(["--config", &format!("profile.dev.debug={debug}")]);
+    cargo.args(libraries.iter().flat_map(|library| ["--package", &library.name]));
+    // With these two settings, Cargo reuses the dependencies that `cargo xtask crates` has compiled.
+    cargo.args(["--config", "profile.dev.package.'*'.opt-level=0"]);
+    cargo.env("CARGO_BUILD_BUILD_DIR", crates::build_directory(workspace));
+    cargo.env("RUSTDOC", workspace.root().join("xtask/src/semver/rustdoc-json.sh"));
+    must_succeed(cargo.env("CARGO_TARGET_DIR", &target))?;
+    Ok(target.join("doc"))
+}
+
+/// Runs the tool on the JSON of one library.
+fn compare(tool: &Path, released: &Path, current: &Path) -> Result<BTreeSet<Finding>> {
+    let mut check = Command::new(tool);
+    check.args(["semver-checks", "--release-type", "minor", "--color", "never"]);
+    check.arg("--baseline-rustdoc").arg(released).arg("--current-rustdoc").arg(current);
+    let output = check.output().with_context(|| format!("cannot start {}", written(&check)))?;
+    let findings = findings(&String::from_utf8_lossy(&output.stdout));
+    // The exit code is the same for a finding and for an error of the tool.
+    let log = String::from_utf8_lossy(&output.stderr);
+    let has_verdict = log.contains("semver requires new") && !findings.is_empty();
+    ensure!(output.status.success() || has_verdict, "{} failed: {log}", written(&check));
+    Ok(findings)
+}
+
+/// A failure or warning in the tool's report.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Finding {
+    lint: String,
+    /// For example `field Timing.return_window in src/config.rs:197`.
+    item: String,
+}
+
+impl Finding {
+    fn is_exempt(&self, library: &str) -> bool {
+        // In the lints of growth, the first capitalised word is the type.
+        let name =
+            self.item.split([' ', '.', ':']).find(|word| word.starts_with(char::is_uppercase));
+        let grows =
+            |name| GROWING_TYPES.iter().any(|(of, types)| *of == library && types.contains(&name));
+        GROWTH_LINTS.contains(&self.lint.as_str()) && name.is_some_and(grows)
+    }
+}
+
+/// Reads the tool's report, because its own settings can exempt only whole crates from a lint.
+fn findings(report: &str) -> BTreeSet<Finding> {
+    let mut findings = BTreeSet::new();
+    for section in report.split("\n--- ") {
+        let lint = section.split([' ', ':']).nth(1).unwrap_or_default();
+        // Text of an unknown form becomes findings too, so that it fails the check.
+        let items = section.split_once("Failed in:").map_or(section, |(_, items)| items);
+        for item in items.lines().map(str::trim).filter(|item| !item.is_empty()) {
+            findings.insert(Finding { lint: lint.to_owned(), item: item.to_owned() });
+        }
+    }
+    findings
+}
+
+/// The public names in a crate's root, defined there or re-exported.
+fn root_names(json: &Path) -> Result<BTreeSet<String>> {
+    let unreadable = || format!("cannot read {}", json.display());
+    let bytes = fs::read(json).with_context(unreadable)?;
+    let docs: Value = serde_json::from_slice(&bytes).with_context(unreadable)?;
+    let item = |id: &Value| &docs["index"][id.to_string()];
+    let ids =
+        item(&docs["root"])["inner"]["module"]["items"].as_array().with_context(unreadable)?;
+    let public = ids.iter().map(item).filter(|item| item["visibility"] == "public");
+    let names = public.map(|item| item["inner"].get("use").unwrap_or(item)["name"].as_str());
+    names.map(|name| name.map(str::to_owned).with_context(unreadable)).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::path::Path;
+
+    use super::{compare, findings};
+
+    const REPORT: &str = "
+--- failure enum_variant_added: enum variant added on exhaustive enum ---
+
+Description:
+An enum has a new variant.
+
+Failed in:
+  variant Effect:New in a.rs:1
+  variant Lane:Effect in a.rs:2
+
+--- failure enum_variant_missing: pub enum variant removed or renamed ---
+
+Failed in:
+  variant Effect::Old in a.rs:3
+";
+
+    fn breaks(library: &str, report: &str) -> Vec<String> {
+        let breaks = findings(report).into_iter().filter(|finding| !finding.is_exempt(library));
+        breaks.map(|finding| finding.item).collect()
+    }
+
+    #[test]
+    fn only_the_growth_of_a_named_type_in_its_own_crate_is_exempt() {
+        let expected = ["variant Lane:Effect in a.rs:2", "variant Effect::Old in a.rs:3"];
+        assert_eq!(breaks("dynamo-protocol", REPORT), expected);
+        assert_eq!(breaks("dynamo-ring", REPORT).len(), 3);
+    }
+
+    #[test]
+    fn an_unknown_report_or_a_failure_without_a_report_does_not_pass() {
+        assert_eq!(breaks("dynamo-protocol", "Effect grew"), ["Effect grew"]);
+        assert!(compare(Path::new("false"), Path::new("old"), Path::new("new")).is_err());
+    }
+}

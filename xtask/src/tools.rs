@@ -1,0 +1,38 @@
+//! Third-party Rust programs, which are compiled once per machine.
+
+use std::path::{Path, PathBuf};
+
+use anyhow::Result;
+
+use crate::console::progress;
+use crate::shared_cache::{self, make_once};
+use crate::workspace::{Workspace, must_succeed};
+
+/// Variables that would make Cargo build a tool for another machine, or leave files elsewhere.
+const MISLEADING: [&str; 3] = ["CARGO_BUILD_TARGET", "CARGO_BUILD_TARGET_DIR", "CARGO_TARGET_DIR"];
+
+/// The tools run for seconds, and optimising them would take minutes. Settings for single packages
+/// still apply, so the manifest of cargo-deb keeps its compression optimised.
+const UNOPTIMISED: [(&str, &str); 3] = [
+    ("CARGO_PROFILE_RELEASE_OPT_LEVEL", "0"),
+    ("CARGO_PROFILE_RELEASE_LTO", "off"),
+    ("CARGO_PROFILE_RELEASE_CODEGEN_UNITS", "4"),
+];
+
+/// Compiles a tool unless this machine has it, and returns its path.
+pub(crate) fn install(workspace: &Workspace, name: &str, version: &str) -> Result<PathBuf> {
+    let directory = shared_cache::path(&format!("tools/{name}-{version}"))?;
+    let program = Path::new("bin").join(name);
+    let is_complete = |directory: &Path| directory.join(&program).is_file();
+    make_once(&directory, is_complete, |directory| {
+        progress(&format!("compiling {name} {version} once for this machine: a minute or two"));
+        let mut cargo = workspace.cargo();
+        cargo.args(["install", name, "--locked", "--version", version, "--root"]).arg(directory);
+        for variable in MISLEADING {
+            cargo.env_remove(variable);
+        }
+        // Outside the workspace, so that the workspace's Cargo settings do not apply.
+        must_succeed(cargo.envs(UNOPTIMISED).current_dir(directory))
+    })?;
+    Ok(directory.join(program))
+}
