@@ -73,6 +73,20 @@ impl Versions {
     /// Names the versions that a reader sees now. Take it together with the
     /// [`values`](Self::values), and pass it to the write that is based on them. It is valid at
     /// every copy of this value, but at no other value.
+    ///
+    /// A context travels to a client and back as bytes:
+    ///
+    /// ```
+    /// # use dynamo_versioning::{DotSet, Versions};
+    /// # let mut cart = Versions::new();
+    /// # cart.put(1, "milk", &DotSet::new())?;
+    /// let mut token = Vec::new();
+    /// cart.context().encode(&mut token);
+    /// let (seen, _length) = DotSet::decode(&token)?;
+    /// cart.put(1, "milk, bread", &seen)?;
+    /// assert!(cart.values().eq(["milk, bread"]));
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
     #[must_use]
     pub fn context(&self) -> DotSet {
         self.record().context().clone()

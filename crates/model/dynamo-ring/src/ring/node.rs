@@ -67,6 +67,13 @@ impl<N: Into<String>, Z: AsRef<str>> From<(N, Z)> for RingNode {
     }
 }
 
+/// Lets a ring borrow its list of nodes, as in `Ring::new(3, &nodes)`.
+impl<T: Clone + Into<Self>> From<&T> for RingNode {
+    fn from(node: &T) -> Self {
+        node.clone().into()
+    }
+}
+
 impl From<&RingNode> for RingMember {
     fn from(node: &RingNode) -> Self {
         Self { node: NodeId::named(&node.name), weight: node.weight, zone: node.zone.clone() }
