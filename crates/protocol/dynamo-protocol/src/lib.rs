@@ -24,6 +24,7 @@ pub mod config;
 pub mod counters;
 pub mod effect;
 pub mod event;
+mod memory_disk;
 pub mod node;
 mod registers;
 mod replica;
@@ -35,6 +36,7 @@ pub use dynamo_repair::anti_entropy::AntiEntropyCounters;
 pub use dynamo_repair::budget::BudgetConfig;
 pub use effect::{Column, Effect, Lane, LoadId, ScanId, StoreId, StoreWrite};
 pub use event::{ClientId, Event, LoadedRow, ScannedRow, StoreResult};
+pub use memory_disk::MemoryDisk;
 pub use node::{FormatWait, Node, StartError};
 pub use replica::HintCount;
 
