@@ -256,7 +256,9 @@ impl Endpoint {
         dialler::connect(&self.shared, Protocol::Node, address, expected_name).await
     }
 
-    /// Connects to a node as a client. The link has the same events as any other link.
+    /// Connects to a node as a client. The link has the same events as any other link. A node's
+    /// certificate is refused here: nodes use [`add_peer`](Self::add_peer) or
+    /// [`dial_node`](Self::dial_node).
     ///
     /// # Errors
     /// [`DialError`] names the step that failed.
