@@ -18,6 +18,7 @@ mod clock;
 mod cluster;
 mod console;
 mod crates;
+mod drill;
 mod examples;
 mod fix;
 mod fuzz;
@@ -75,6 +76,8 @@ enum Task {
     Fuzz(fuzz::Options),
     /// Run real nodes under faults, and check every promise.
     Chaos(chaos::Options),
+    /// Measure an operator's event on real nodes, such as a lost disk or a growing cluster.
+    Drill(drill::Options),
     /// Start and stop a local cluster of real processes, and inject faults.
     Cluster(cluster::Options),
     /// Measure a local cluster of three nodes: the rows of docs/PERFORMANCE.md.
@@ -115,6 +118,7 @@ fn main() -> ExitCode {
         Task::Replay(options) => simulate::replay(&workspace, &options),
         Task::Fuzz(options) => fuzz::run(&workspace, &options),
         Task::Chaos(options) => chaos::run(&workspace, &options),
+        Task::Drill(options) => drill::run(&workspace, &options),
         Task::Cluster(options) => cluster::run(&workspace, options),
         Task::Bench(options) => bench::run(&workspace, &options),
         Task::Browser(options) => browser::run(&workspace, &options),

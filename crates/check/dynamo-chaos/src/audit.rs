@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use anyhow::ensure;
 use bytes::Bytes;
 use dynamo_checker::evidence::KnownOfCluster;
 use dynamo_checker::history::{HostIndex, KeyIndex, Outcome, WriteId, WriteKind};
@@ -119,36 +120,15 @@ impl<'a> Auditor<'a> {
     /// # Errors
     /// If a node has ended, or does not become ready in time.
     pub async fn wait_ready(&mut self) -> Result<(), AuditError> {
-        let deadline = clock::now() + SETTLE_WITHIN;
-        for host in self.cluster.members() {
-            while let Some(lacking) = self.lacking(host).await? {
-                self.check_running()?;
-                if clock::now() >= deadline {
-                    let log = self.cluster.log_end(host);
-                    return Err(AuditError::NodeGone(format!("{host} {lacking}\n{log}")));
-                }
-                clock::pause().await;
+        let (hosts, ids) = (self.cluster.members(), self.cluster.secrets().nodes);
+        let ready = self.cluster.wait_for_each(&hosts, SETTLE_WITHIN, async |address| {
+            for member in self.http.members_if_ready(address).await? {
+                let is_needed = hosts.iter().any(|host| ids[host.index()] == member.node);
+                ensure!(member.reachable || !is_needed, "it has no connection to {}", member.node);
             }
-        }
-        Ok(())
-    }
-
-    /// What a node lacks to serve every request, worded to follow the node's name; none if it lacks
-    /// nothing.
-    async fn lacking(&self, host: HostIndex) -> Result<Option<String>, AuditError> {
-        let address = self.address(host)?;
-        if !self.http.is_ready(address, PATIENCE).await {
-            return Ok(Some("is not ready".to_owned()));
-        }
-        let members = match self.http.cluster(address, PATIENCE).await {
-            Ok((members, _)) => members,
-            Err(error) => return Ok(Some(format!("does not tell its members: {error}"))),
-        };
-        let ids = self.cluster.secrets().nodes;
-        let needed: Vec<_> = self.cluster.members().iter().map(|node| ids[node.index()]).collect();
-        let missing =
-            members.iter().find(|member| !member.reachable && needed.contains(&member.node));
-        Ok(missing.map(|member| format!("has no connection to {}", member.node)))
+            Ok(())
+        });
+        ready.await.map_err(|error| AuditError::NodeGone(format!("{error:#}")))
     }
 
     /// Waits until all replicas of all keys hold the same versions and no hint is left, and gathers
@@ -202,7 +182,7 @@ impl<'a> Auditor<'a> {
         let mut mistakes = Vec::new();
         for other in self.cluster.members() {
             // Nodes must know the proxy's addresses: any other address would bypass the proxy.
-            let front = self.cluster.proxy().front(other).to_string();
+            let front = self.cluster.advertised(other).to_string();
             match members.iter().find(|member| member.node == ids[other.index()]) {
                 None => mistakes.push(format!("does not know {other}")),
                 Some(member) if member.liveness != "up" => {

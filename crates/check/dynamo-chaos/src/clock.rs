@@ -1,16 +1,27 @@
 //! The only module of this crate that reads a clock or waits.
 
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use tokio::time::Instant;
 
 /// How long to pause between two checks of a condition: short for a person, long for a processor.
-const POLL_INTERVAL: Duration = Duration::from_millis(20);
+pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The current monotonic time.
 #[must_use]
 pub fn now() -> Instant {
     Instant::now()
+}
+
+/// The seconds that have passed since a moment.
+pub(crate) fn seconds_since(moment: Instant) -> f64 {
+    (now() - moment).as_secs_f64()
+}
+
+/// The time of day in UTC, as in the nodes' logs.
+#[expect(clippy::disallowed_methods, reason = "this is the crate's clock")]
+pub(crate) fn time_of_day() -> String {
+    humantime::format_rfc3339_seconds(SystemTime::now()).to_string()[11..19].to_owned()
 }
 
 /// Waits for the duration of a fault or of a client's pause.

@@ -1,4 +1,4 @@
-//! Five real nodes: their files, processes and addresses.
+//! Real nodes: their files, processes and addresses.
 
 mod files;
 mod process;
@@ -15,6 +15,8 @@ use dynamo_checker::history::HostIndex;
 use dynamo_client::{ClientConfig, Identity, Trust};
 use dynamo_types::{ClusterId, NodeId};
 use dynamo_versioning::ContextKey;
+use nix::sys::signal::Signal;
+use tokio::time::Instant;
 
 use crate::clock;
 use crate::proxy::Proxy;
@@ -25,20 +27,25 @@ pub use releases::NodeProgram;
 use files::Files;
 use process::Process;
 
-/// How many nodes there are.
+/// How many nodes a scenario has.
 pub const NODES: u8 = 5;
 /// The node that joins later, in scenarios that change the members.
 pub const SPARE: HostIndex = HostIndex(NODES - 1);
 /// N, the number of replicas of each key.
 pub const REPLICATION: u8 = 3;
 
+/// Q in scenarios. There are few partitions, so that keys share partitions and their clocks.
+const PARTITIONS: u32 = 16;
+/// Without a proxy, node `i` listens for QUIC and HTTP on these ports plus `i`. They are below the
+/// range that the system hands out, so they stay free while a node is down.
+const PORT_BASES: (u16, u16) = (17_100, 18_100);
 /// How long a node may take from its start until it listens. It reads its database log first, and
 /// even a slow machine needs far less than this.
 const START_WITHIN: Duration = Duration::from_secs(60);
 /// How many lines to show from the end of a node's log.
 const LOG_LINES_SHOWN: usize = 15;
 
-/// All nodes, in order.
+/// All nodes of a scenario, in order.
 pub fn nodes() -> impl Iterator<Item = HostIndex> + Clone {
     (0..NODES).map(HostIndex)
 }
@@ -89,7 +96,9 @@ pub struct Cluster {
     members: Vec<HostIndex>,
     processes: Vec<Option<Process>>,
     paused: Vec<bool>,
-    proxy: Arc<Proxy>,
+    /// Drills have no proxy, because it would distort what they measure.
+    proxy: Option<Arc<Proxy>>,
+    advertised: Vec<SocketAddr>,
     http: HttpAddresses,
 }
 
@@ -113,17 +122,51 @@ impl Cluster {
         let proxy = Proxy::start(nodes().map(host).collect(), seed);
         let proxy = Arc::new(proxy.await.context("the proxy gets no sockets")?);
         let fronts: Vec<SocketAddr> = nodes().map(|node| proxy.front(node)).collect();
-        let hosts: Vec<IpAddr> = nodes().map(host).collect();
-        let files = Files::create(&program.path, directory, &fronts, &hosts, knobs)?;
-        Ok(Self {
-            programs: nodes().map(|_| program.clone()).collect(),
+        let options = format!("--nodes {NODES} --partitions {PARTITIONS}");
+        let files = Files::create(&program.path, directory, &options)?;
+        files.redirect(&fronts, knobs)?;
+        Ok(Self::new(program, files, NODES, fronts, Some(proxy)))
+    }
+
+    /// Creates the files of `total` nodes that have the default settings and reach each other
+    /// directly. The first `members` are in the genesis file; the others may join.
+    pub(crate) fn create_direct(
+        program: &NodeProgram,
+        directory: &Path,
+        (members, total): (u8, u8),
+        partitions: u32,
+    ) -> Result<Self> {
+        // A loopback address from the process id keeps this cluster apart from all others.
+        let host = Ipv4Addr::from(u32::from(Ipv4Addr::new(127, 64, 0, 0)) | std::process::id());
+        let (quic, http) = PORT_BASES;
+        let options = format!(
+            "--nodes {total} --partitions {partitions} --host {host} --quic-base {quic} \
+             --http-base {http}"
+        );
+        let files = Files::create(&program.path, directory, &options)?;
+        (0..total).try_for_each(|node| files.set_ready_file(HostIndex(node)))?;
+        (members..total).rev().try_for_each(|node| files.keep_spare(HostIndex(node)))?;
+        let advertised = (1..=total).map(|number| (host, quic + u16::from(number)).into());
+        Ok(Self::new(program, files, members, advertised.collect(), None))
+    }
+
+    fn new(
+        program: &NodeProgram,
+        files: Files,
+        members: u8,
+        advertised: Vec<SocketAddr>,
+        proxy: Option<Arc<Proxy>>,
+    ) -> Self {
+        Self {
+            programs: vec![program.clone(); advertised.len()],
             files,
-            members: nodes().collect(),
-            processes: nodes().map(|_| None).collect(),
-            paused: nodes().map(|_| false).collect(),
+            members: (0..members).map(HostIndex).collect(),
+            processes: advertised.iter().map(|_| None).collect(),
+            paused: vec![false; advertised.len()],
             proxy,
+            advertised,
             http: HttpAddresses::default(),
-        })
+        }
     }
 
     /// Takes [`SPARE`] out of the genesis, so that it has to join. No node may have run yet.
@@ -132,7 +175,7 @@ impl Cluster {
     /// If the files cannot be changed.
     pub fn keep_spare(&mut self) -> Result<()> {
         self.members.retain(|node| *node != SPARE);
-        self.files.keep_spare()
+        self.files.keep_spare(SPARE)
     }
 
     /// The nodes that have joined and not left.
@@ -148,7 +191,37 @@ impl Cluster {
     /// The network between the nodes.
     #[must_use]
     pub fn proxy(&self) -> Arc<Proxy> {
-        self.proxy.clone()
+        self.proxy.clone().expect("only drills run without a proxy")
+    }
+
+    /// The address where other nodes and native clients reach a node.
+    pub(crate) fn advertised(&self, node: HostIndex) -> SocketAddr {
+        self.advertised[node.index()]
+    }
+
+    /// Where a node serves HTTP, or did before it was killed.
+    pub(crate) fn address(&self, node: HostIndex) -> Result<SocketAddr> {
+        self.http.get(node).with_context(|| format!("{node} never listened"))
+    }
+
+    fn all(&self) -> impl Iterator<Item = HostIndex> + use<> {
+        (0..).map(HostIndex).take(self.processes.len())
+    }
+
+    /// The nodes that were started and not killed since, members or not.
+    pub(crate) fn running(&self) -> Vec<HostIndex> {
+        self.all().filter(|node| self.is_up(*node)).collect()
+    }
+
+    /// The node with this id, as the HTTP interface writes it.
+    pub(crate) fn node_of_id(&self, id: &str) -> Result<HostIndex> {
+        let found =
+            self.all().find(|node| self.files.secrets.nodes[node.index()].to_string() == id);
+        found.with_context(|| format!("no node has the id {id}"))
+    }
+
+    pub(crate) fn process_id(&self, node: HostIndex) -> Option<u32> {
+        self.processes[node.index()].as_ref().map(|process| process.child().id())
     }
 
     /// The addresses where nodes serve HTTP.
@@ -176,7 +249,7 @@ impl Cluster {
             (read("client/identity/certificate.pem")?, read("client/identity/key.pem")?);
         let identity = Identity::from_pem(&certificate, &key).context("the client's identity")?;
         let trust = Trust::from_pem(&read("ca/certificate.pem")?).context("the authority")?;
-        let seeds = self.members.iter().map(|node| self.proxy.front(*node).to_string()).collect();
+        let seeds = self.members.iter().map(|node| self.advertised(*node).to_string()).collect();
         Ok(ClientConfig::new(seeds, identity, trust))
     }
 
@@ -207,7 +280,9 @@ impl Cluster {
 
     fn learn_addresses(&self, node: HostIndex) -> Result<Option<()>> {
         let Some((quic, http)) = self.files.addresses(node)? else { return Ok(None) };
-        self.proxy.set_address(node, quic);
+        if let Some(proxy) = &self.proxy {
+            proxy.set_address(node, quic);
+        }
         self.http.set(node, http);
         Ok(Some(()))
     }
@@ -219,13 +294,13 @@ impl Cluster {
     pub fn kill(&mut self, which: &[HostIndex]) -> Result<()> {
         let mut dying = Vec::new();
         for node in which {
-            if let Some(mut process) = self.processes[node.index()].take() {
-                process.begin_kill().with_context(|| format!("cannot kill {node}"))?;
+            if let Some(process) = self.processes[node.index()].take() {
+                process.child().kill().with_context(|| format!("cannot kill {node}"))?;
                 dying.push(process);
             }
         }
-        for mut process in dying {
-            process.wait().context("a killed node does not end")?;
+        for process in dying {
+            process.child().wait().context("a killed node does not end")?;
         }
         Ok(())
     }
@@ -236,7 +311,7 @@ impl Cluster {
     /// If the process cannot be paused.
     pub fn pause(&mut self, node: HostIndex) -> Result<()> {
         if let Some(process) = &self.processes[node.index()] {
-            process.pause().with_context(|| format!("cannot pause {node}"))?;
+            process.signal(Signal::SIGSTOP).with_context(|| format!("cannot pause {node}"))?;
             self.paused[node.index()] = true;
         }
         Ok(())
@@ -248,7 +323,7 @@ impl Cluster {
     /// If the process cannot be resumed.
     pub fn resume(&mut self, node: HostIndex) -> Result<()> {
         if let Some(process) = &self.processes[node.index()] {
-            process.resume().with_context(|| format!("cannot resume {node}"))?;
+            process.signal(Signal::SIGCONT).with_context(|| format!("cannot resume {node}"))?;
             self.paused[node.index()] = false;
         }
         Ok(())
@@ -278,11 +353,47 @@ impl Cluster {
     ///
     /// # Errors
     /// If a node has ended by itself. The error has the end of its log.
-    pub fn check_running(&mut self) -> Result<()> {
-        for node in nodes() {
-            let Some(process) = &mut self.processes[node.index()] else { continue };
-            if let Some(status) = process.ended().context("a process cannot be looked at")? {
+    pub fn check_running(&self) -> Result<()> {
+        for node in self.all() {
+            let Some(process) = &self.processes[node.index()] else { continue };
+            if let Some(status) = process.ended()? {
                 bail!("{node} ended by itself, with {status}\n{}", self.log_end(node));
+            }
+        }
+        Ok(())
+    }
+
+    /// Repeats an attempt, with pauses, until it succeeds. Fails with its last error after the
+    /// deadline, and at once if a node has ended by itself.
+    pub(crate) async fn retry<T>(
+        &self,
+        deadline: Instant,
+        pause: Duration,
+        mut attempt: impl AsyncFnMut() -> Result<T>,
+    ) -> Result<T> {
+        loop {
+            self.check_running()?;
+            let outcome = attempt().await;
+            if outcome.is_ok() || clock::now() >= deadline {
+                return outcome;
+            }
+            clock::pass(pause).await;
+        }
+    }
+
+    /// Waits until each of these nodes passes a check, which gets the node's HTTP address.
+    pub(crate) async fn wait_for_each(
+        &self,
+        which: &[HostIndex],
+        within: Duration,
+        check: impl AsyncFn(SocketAddr) -> Result<()>,
+    ) -> Result<()> {
+        let deadline = clock::now() + within;
+        for node in which {
+            let address = self.address(*node)?;
+            let waited = self.retry(deadline, clock::POLL_INTERVAL, async || check(address).await);
+            if let Err(error) = waited.await {
+                bail!("gave up waiting for {node}: {error:#}\n{}", self.log_end(*node));
             }
         }
         Ok(())
@@ -300,7 +411,7 @@ impl Cluster {
     /// If a log cannot be read.
     pub fn panics(&self) -> Result<Vec<String>> {
         let mut found = Vec::new();
-        for node in nodes() {
+        for node in self.all().filter(|node| self.http.get(*node).is_some()) {
             let path = self.files.log(node);
             let text =
                 std::fs::read(&path).with_context(|| format!("cannot read {}", path.display()))?;
@@ -322,8 +433,7 @@ fn end_of(path: &Path) -> String {
 
 impl Drop for Cluster {
     fn drop(&mut self) {
-        let all: Vec<HostIndex> = nodes().collect();
         // If this fails, the kernel kills the nodes when this process ends.
-        drop(self.kill(&all));
+        drop(self.kill(&self.running()));
     }
 }

@@ -1,8 +1,8 @@
 //! A client of the nodes' HTTP interface, written like any other client.
 
-mod changes;
 mod explain;
 mod members;
+mod operator;
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -24,6 +24,7 @@ use tokio::time::timeout;
 
 pub use explain::{Explained, ExplainedReplica, ExplainedSibling};
 pub use members::SeenMember;
+pub(crate) use operator::Plan;
 
 const CONTEXT: &str = "dynamo-context";
 const RECEIPT: &str = "dynamo-receipt";
@@ -233,6 +234,7 @@ impl HttpClient {
             "r": settings.r,
             "w": settings.w,
             "durability": settings.durability.name(),
+            "expiry_ms": settings.expiry.map(|expiry| expiry.as_millis()),
         });
         let request = Request::put(format!("http://{address}/v1/buckets/{bucket}"))
             .body(Full::new(Bytes::from(body.to_string())))
@@ -303,14 +305,6 @@ impl HttpClient {
             serde_json::from_slice(&bodies[1]).map_err(|error| format!("buckets: {error}"))?;
         buckets.buckets.sort_by_key(ToString::to_string);
         Ok((members, format!("{:?}", buckets.buckets)))
-    }
-
-    /// The data format that a node's cluster uses; none if the node does not name one, as release
-    /// 0.1.0 does not.
-    pub async fn format(&self, address: SocketAddr, patience: Duration) -> Option<u64> {
-        let answer = self.get_path(address, "/v1/cluster", patience).await.ok()?;
-        let body: serde_json::Value = serde_json::from_slice(&answer.body).ok()?;
-        body.get("format")?.as_u64()
     }
 
     /// What each replica of an object holds.

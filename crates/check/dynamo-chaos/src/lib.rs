@@ -14,6 +14,7 @@
 //!   saw.
 //! - [`audit`]: what the healed cluster shows. [`bridge`]: turns this into the checker's evidence.
 //! - [`verdict`]: the outcome of a run. [`clock`]: the only clock.
+//! - [`drill`]: measures an operator's events on larger clusters, without the proxy.
 //!
 //! # What it does not do
 //! A run does not repeat packet by packet. The seed decides the faults, the clients and their
@@ -25,6 +26,7 @@ pub mod audit;
 pub mod bridge;
 pub mod clock;
 pub mod cluster;
+pub mod drill;
 pub mod http;
 pub mod nemesis;
 pub mod observations;

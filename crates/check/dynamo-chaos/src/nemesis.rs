@@ -15,6 +15,7 @@ use dynamo_types::Instant;
 use tokio::time::Instant as Deadline;
 
 use crate::clock::{self, RunClock};
+use crate::cluster::Cluster;
 
 pub use network::NetworkNemesis;
 pub use processes::ProcessNemesis;
@@ -58,6 +59,15 @@ impl Journal {
     fn fault(&self, name: &'static str, what: &str) {
         self.note(what);
         *self.lock().counts.entry(name).or_default() += 1;
+    }
+
+    /// Kills nodes. The kill is recorded both before and after, since it may destroy writes that
+    /// were sent meanwhile.
+    fn kill(&self, cluster: &mut Cluster, nodes: &[HostIndex]) -> anyhow::Result<()> {
+        self.killed(nodes);
+        cluster.kill(nodes)?;
+        self.killed(nodes);
+        Ok(())
     }
 
     fn killed(&self, nodes: &[HostIndex]) {

@@ -5,18 +5,19 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, bail};
+use anyhow::{Context as _, Result, bail, ensure};
 use dynamo_checker::evidence::Evidence;
 use dynamo_checker::history::HostIndex;
 use dynamo_client::Client;
 use dynamo_simulator::random::Stream;
+use dynamo_types::{Bucket, BucketSettings};
 use dynamo_versioning::Dot;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use crate::audit::{AuditError, Auditor, Convergence};
-use crate::bridge;
+use crate::bridge::{self, Audit};
 use crate::clock::{self, RunClock};
 use crate::cluster::{Cluster, NodeKnobs, NodeProgram, nodes};
 use crate::http::{Explained, HttpClient};
@@ -198,36 +199,41 @@ fn releases(options: &RunOptions) -> Result<Option<Releases>> {
 }
 
 /// Learns the replicas of each key, puts the buckets' settings and waits until all nodes have them.
-async fn prepare(cluster: &Cluster, workload: &Workload, recorder: &Recorder) -> Result<()> {
+pub(crate) async fn prepare(
+    cluster: &Cluster,
+    workload: &Workload,
+    recorder: &Recorder,
+) -> Result<()> {
     let http = HttpClient::default();
-    let addresses = cluster.http();
-    let address = |host: HostIndex| addresses.get(host).context("all nodes listen");
+    let first = cluster.address(HostIndex(0))?;
     for key in workload.key_indices() {
-        let explained = http.explain(address(HostIndex(0))?, workload.name(key), PATIENCE).await;
+        let explained = http.explain(first, workload.name(key), PATIENCE).await;
         let explained = explained.map_err(anyhow::Error::msg)?;
         let facts = workload.facts(key, replicas_of(cluster, &explained)?);
         recorder.lock().history.keys.push(facts);
     }
     for of in workload.buckets.iter().filter(|of| of.declared) {
-        let put =
-            http.put_settings(address(HostIndex(0))?, &of.bucket, &of.settings, PATIENCE).await;
-        if put != Ok(true) {
-            bail!("the settings of {} are not taken: {put:?}", of.bucket);
-        }
-    }
-    let deadline = clock::now() + SETTINGS_WITHIN;
-    for host in nodes() {
-        for of in workload.buckets.iter().filter(|of| of.declared) {
-            let expected = (of.settings.profile, of.settings.r, of.settings.w);
-            while http.settings(address(host)?, &of.bucket, PATIENCE).await != Ok(Some(expected)) {
-                if clock::now() >= deadline {
-                    bail!("{host} does not learn the settings of {}", of.bucket);
-                }
-                clock::pause().await;
-            }
-        }
+        declare_bucket(cluster, &of.bucket, &of.settings).await?;
     }
     Ok(())
+}
+
+/// Puts a bucket's settings, and waits until all running nodes have them.
+pub(crate) async fn declare_bucket(
+    cluster: &Cluster,
+    bucket: &Bucket,
+    settings: &BucketSettings,
+) -> Result<()> {
+    let http = HttpClient::default();
+    let put = http.put_settings(cluster.address(HostIndex(0))?, bucket, settings, PATIENCE).await;
+    ensure!(put == Ok(true), "cannot put the settings of {bucket}: {put:?}");
+    let has_them = async |address| {
+        let known = http.settings(address, bucket, PATIENCE).await;
+        let expected = (settings.profile, settings.r, settings.w);
+        ensure!(known == Ok(Some(expected)), "its settings of {bucket} are {known:?}");
+        Ok(())
+    };
+    cluster.wait_for_each(&cluster.running(), SETTINGS_WITHIN, has_them).await
 }
 
 fn replicas_of(cluster: &Cluster, explained: &Explained) -> Result<Vec<HostIndex>> {
@@ -338,21 +344,31 @@ async fn judge(
     if let Some(failure) = cluster.proxy().failure() {
         bail!("the network between the nodes broke: {failure}");
     }
+    let evidence = gather(cluster, recorder, audit, options.scenario.resizes())?;
+    report.blurred_keys = bridge::blurred_keys(&evidence).len();
+    write_histories(&options.directory, &evidence)?;
+    Ok(verdict::judge(evidence))
+}
+
+/// Empties the recorder, and joins its observations with the audit's.
+pub(crate) fn gather(
+    cluster: &Cluster,
+    recorder: &Recorder,
+    audit: Audit,
+    resized: bool,
+) -> Result<Evidence> {
     let mut observations = core::mem::take(&mut *recorder.lock());
+    let history = &mut observations.history;
     let mut moved_keys = BTreeSet::new();
-    if options.scenario.resizes() {
-        // Any key may have moved, even if it has ended where it began.
-        moved_keys.extend(workload.key_indices());
-        for (key, facts) in workload.key_indices().zip(&mut observations.history.keys) {
+    if resized {
+        // Any key may have been transferred, even if it has ended where it began.
+        moved_keys.extend(history.key_indices());
+        for (key, facts) in history.key_indices().zip(&mut history.keys) {
             let explained = audit.explained.get(&key).context("the audit explains every key")?;
             facts.replicas = replicas_of(cluster, explained)?;
         }
     }
-    let evidence =
-        Evidence { moved_keys, ..bridge::gather(observations, audit, &cluster.secrets().nodes) };
-    report.blurred_keys = bridge::blurred_keys(&evidence).len();
-    write_histories(&options.directory, &evidence)?;
-    Ok(verdict::judge(evidence))
+    Ok(Evidence { moved_keys, ..bridge::gather(observations, audit, &cluster.secrets().nodes) })
 }
 
 /// Writes the history of every key beside the nodes' logs, because a verdict shows only the

@@ -3,7 +3,9 @@
 use dynamo_checker::history::{HostIndex, KeyFacts, KeyIndex};
 use dynamo_simulator::random::Stream;
 use dynamo_simulator::workload::{WorkloadBucket, buckets};
-use dynamo_types::{Durability, Key, ObjectName, Reconciliation, Replication};
+use dynamo_types::{
+    Bucket, BucketSettings, Durability, Key, ObjectName, Profile, Reconciliation, Replication,
+};
 
 use crate::cluster::REPLICATION;
 
@@ -24,7 +26,9 @@ pub struct Workload {
     pub buckets: Vec<WorkloadBucket>,
     /// The smallest w of any write.
     pub w_min: u8,
+    /// The keys of the first bucket, then those of the second, and so on.
     keys: Vec<ObjectName>,
+    keys_per_bucket: usize,
 }
 
 impl Workload {
@@ -48,7 +52,24 @@ impl Workload {
             key: Key::new(format!("key-{within}")).expect("a short key"),
         };
         let keys = buckets.iter().flat_map(|of| (0..KEYS_PER_BUCKET).map(move |i| key(of, i)));
-        Self { keys: keys.collect(), w_min, buckets }
+        Self { keys: keys.collect(), keys_per_bucket: KEYS_PER_BUCKET.into(), w_min, buckets }
+    }
+
+    /// One bucket for each profile, with that profile's settings and an equal share of these keys.
+    pub(crate) fn of_profiles(numbers: impl ExactSizeIterator<Item = usize>) -> Self {
+        let n = Replication::new(REPLICATION).expect("N is between 1 and 7");
+        let buckets = Profile::ALL.map(|profile| WorkloadBucket {
+            bucket: Bucket::new(profile.name()).expect("a profile's name suits a bucket"),
+            settings: BucketSettings::of_profile(profile, n),
+            declared: true,
+            share: 33,
+        });
+        let keys_per_bucket = numbers.len().div_ceil(buckets.len());
+        let keys = numbers.enumerate().map(|(index, number)| ObjectName {
+            bucket: buckets[index / keys_per_bucket].bucket.clone(),
+            key: Key::new(number.to_string()).expect("a short key"),
+        });
+        Self { keys: keys.collect(), keys_per_bucket, w_min: n.majority(), buckets: buckets.into() }
     }
 
     /// All keys in order.
@@ -66,7 +87,7 @@ impl Workload {
     /// The bucket that a key lies in.
     #[must_use]
     pub fn bucket_of(&self, key: KeyIndex) -> &WorkloadBucket {
-        &self.buckets[usize::from(key.0 / KEYS_PER_BUCKET)]
+        &self.buckets[usize::from(key.0) / self.keys_per_bucket]
     }
 
     /// Whether the last write wins for a key, so that replies show at most one value.

@@ -1,5 +1,5 @@
-//! A cluster's files. `dynamo-node init` creates them. Then they are changed so that all traffic
-//! goes through the proxy, and the system chooses every port.
+//! A cluster's files. `dynamo-node init` creates them. For scenarios they are then changed so that
+//! all traffic goes through the proxy, and the system chooses every port.
 
 use std::io;
 use std::net::{IpAddr, SocketAddr};
@@ -13,10 +13,7 @@ use dynamo_types::{ClusterId, NodeId};
 use dynamo_versioning::ContextKey;
 use toml::{Table, Value};
 
-use super::{NODES, REPLICATION, SPARE, Secrets, name};
-
-/// Q. There are few partitions, so that keys share partitions and their clocks.
-const PARTITIONS: u32 = 16;
+use super::{REPLICATION, Secrets, host, name, nodes};
 
 /// The node settings that the seed decides.
 #[derive(Debug, Clone, Copy)]
@@ -44,32 +41,28 @@ pub(super) struct Files {
 }
 
 impl Files {
-    pub(super) fn create(
-        program: &Path,
-        directory: &Path,
-        fronts: &[SocketAddr],
-        hosts: &[IpAddr],
-        knobs: &[NodeKnobs],
-    ) -> Result<Self> {
+    /// Runs `dynamo-node init`. `options` are separated by spaces.
+    pub(super) fn create(program: &Path, directory: &Path, options: &str) -> Result<Self> {
         let made = Command::new(program)
             .arg("init")
             .arg("--dir")
             .arg(directory)
-            .args(["--nodes", &NODES.to_string(), "--replication", &REPLICATION.to_string()])
-            .args(["--partitions", &PARTITIONS.to_string(), "--name", "chaos"])
+            .args(["--replication", &REPLICATION.to_string(), "--name", "chaos"])
+            .args(options.split(' '))
             .stdin(Stdio::null())
             .output()
             .with_context(|| format!("cannot run {}", program.display()))?;
         if !made.status.success() {
-            bail!("no cluster was made: {}", String::from_utf8_lossy(&made.stderr));
+            bail!("cannot create the cluster: {}", String::from_utf8_lossy(&made.stderr));
         }
-        let secrets = read_secrets(directory)?;
-        let files = Self { directory: directory.to_owned(), secrets };
-        files.redirect_genesis(fronts)?;
-        for (node, (host, knobs)) in super::nodes().zip(hosts.iter().zip(knobs)) {
-            write(&files.config(node), &config_text(*host, *knobs))?;
-        }
-        Ok(files)
+        Ok(Self { directory: directory.to_owned(), secrets: read_secrets(directory)? })
+    }
+
+    /// Lets a node write its addresses to a file once it listens.
+    pub(super) fn set_ready_file(&self, node: HostIndex) -> Result<()> {
+        let mut config = read_table(&self.config(node))?;
+        config.insert("ready_file".to_owned(), "ready".into());
+        write(&self.config(node), &config.to_string())
     }
 
     fn node_directory(&self, node: HostIndex) -> PathBuf {
@@ -96,6 +89,10 @@ impl Files {
     /// Writes the file by which the `dynamo` command finds one node, and returns its path.
     pub(super) fn write_client(&self, node: HostIndex, front: SocketAddr) -> Result<PathBuf> {
         let path = self.directory.join(format!("client/{node}.toml"));
+        // Another command may be reading the file.
+        if path.exists() {
+            return Ok(path);
+        }
         let text = format!(
             "seeds = [\"{front}\"]\ncertificate = \"identity/certificate.pem\"\n\
              key = \"identity/key.pem\"\nca = \"../ca/certificate.pem\"\n"
@@ -108,8 +105,12 @@ impl Files {
         self.node_directory(node).join("ready")
     }
 
-    /// Replaces each node's address in the genesis file by that of the proxy.
-    fn redirect_genesis(&self, fronts: &[SocketAddr]) -> Result<()> {
+    /// Replaces each node's address in the genesis file by that of the proxy, and lets the node
+    /// listen elsewhere.
+    pub(super) fn redirect(&self, fronts: &[SocketAddr], knobs: &[NodeKnobs]) -> Result<()> {
+        for (node, knobs) in nodes().zip(knobs) {
+            write(&self.config(node), &config_text(host(node), *knobs))?;
+        }
         let path = self.directory.join("genesis.toml");
         let mut genesis = read_table(&path)?;
         let members = genesis.get_mut("members").and_then(Value::as_array_mut);
@@ -124,13 +125,13 @@ impl Files {
         write(&path, &toml::to_string(&genesis).context("the genesis cannot be written")?)
     }
 
-    /// Moves the last member's description from the genesis file to its own configuration.
-    pub(super) fn keep_spare(&self) -> Result<()> {
+    /// Moves the last member of the genesis file, which must be `node`, to its own configuration.
+    pub(super) fn keep_spare(&self, node: HostIndex) -> Result<()> {
         let path = self.directory.join("genesis.toml");
         let mut genesis = read_table(&path)?;
         let members = genesis.get_mut("members").and_then(Value::as_array_mut);
         let spare = members.and_then(Vec::pop).context("a genesis has members")?;
-        let mut config = read_table(&self.config(SPARE))?;
+        let mut config = read_table(&self.config(node))?;
         let sections =
             [("advertise", &["name", "address", "http_address"][..]), ("join", &["zone"])];
         for (section, fields) in sections {
@@ -138,7 +139,7 @@ impl Files {
             table.retain(|field, _| fields.contains(&field));
             config.insert(section.to_owned(), Value::Table(table));
         }
-        write(&self.config(SPARE), &config.to_string())?;
+        write(&self.config(node), &config.to_string())?;
         write(&path, &genesis.to_string())
     }
 
@@ -215,7 +216,7 @@ fn read_secrets(directory: &Path) -> Result<Secrets> {
 fn read_table(path: &Path) -> Result<Table> {
     let text =
         std::fs::read_to_string(path).with_context(|| format!("cannot read {}", path.display()))?;
-    text.parse().with_context(|| format!("{} is no TOML", path.display()))
+    text.parse().with_context(|| format!("{} is not TOML", path.display()))
 }
 
 fn write(path: &Path, text: &str) -> Result<()> {

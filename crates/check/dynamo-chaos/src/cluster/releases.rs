@@ -1,18 +1,20 @@
 //! Nodes that change their program, and commands of another release.
 
-use std::ffi::OsStr;
+use std::ffi::{OsStr, OsString};
 use std::path::{Path, PathBuf};
+use std::process::Stdio;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use dynamo_checker::history::HostIndex;
+use nix::sys::signal::Signal;
 
 use super::process::Process;
 use super::{Cluster, end_of};
 
 /// How long a node may take to end after SIGTERM. It lets requests finish for up to 5 s.
 const STOP_WITHIN: Duration = Duration::from_secs(30);
-/// How long a node may take to refuse a data directory, and a command to get its answer.
+/// How long a node may take to refuse a data directory.
 const END_WITHIN: Duration = Duration::from_secs(30);
 
 /// A program for nodes.
@@ -23,13 +25,15 @@ pub struct NodeProgram {
     /// Settings in addition to those of the node's file, as `KEY=VALUE`. Other releases may not
     /// know them.
     pub settings: Vec<&'static str>,
+    /// Environment variables of the process.
+    pub environment: Vec<(OsString, OsString)>,
 }
 
 impl NodeProgram {
     /// A program without settings of its own.
     #[must_use]
     pub fn new(path: PathBuf) -> Self {
-        Self { path, settings: Vec::new() }
+        Self { path, settings: Vec::new(), environment: Vec::new() }
     }
 
     pub(super) fn start(&self, config: &Path, log: &Path) -> Result<Process> {
@@ -37,7 +41,7 @@ impl NodeProgram {
         for setting in &self.settings {
             arguments.extend(["--set".as_ref(), OsStr::new(setting)]);
         }
-        Process::start(&self.path, &arguments, log)
+        Process::start(&self.path, &arguments, &self.environment, Stdio::null(), log)
     }
 }
 
@@ -52,8 +56,8 @@ impl Cluster {
     /// # Errors
     /// If the node does not end in time, or reports a failure.
     pub async fn stop(&mut self, node: HostIndex) -> Result<()> {
-        let Some(mut process) = self.processes[node.index()].take() else { return Ok(()) };
-        process.terminate()?;
+        let Some(process) = self.processes[node.index()].take() else { return Ok(()) };
+        process.signal(Signal::SIGTERM)?;
         let status = process.end_within(STOP_WITHIN).await;
         let log = || format!("{node} does not stop after SIGTERM\n{}", self.log_end(node));
         let status = status.with_context(log)?;
@@ -74,13 +78,14 @@ impl Cluster {
     /// If the program goes on running, or ends without a failure.
     pub async fn refusal(&self, node: HostIndex, program: &NodeProgram) -> Result<String> {
         let log = self.files.other_log(node);
-        let mut process = program.start(&self.files.config(node), &log)?;
+        let process = program.start(&self.files.config(node), &log)?;
         let status = process.end_within(END_WITHIN).await.with_context(|| end_of(&log))?;
         ensure!(!status.success(), "the program ended without a failure\n{}", end_of(&log));
         std::fs::read_to_string(&log).with_context(|| format!("cannot read {}", log.display()))
     }
 
-    /// Runs the `dynamo` command of any release. It finds the cluster through one node.
+    /// Runs the `dynamo` command of any release, which finds the cluster through one node. Returns
+    /// its output, which must fit a pipe.
     ///
     /// # Errors
     /// If the command fails, or does not end in time.
@@ -89,16 +94,18 @@ impl Cluster {
         command: &Path,
         node: HostIndex,
         arguments: &[&str],
-    ) -> Result<()> {
-        let config = self.files.write_client(node, self.proxy.front(node))?;
+        within: Duration,
+    ) -> Result<String> {
+        let config = self.files.write_client(node, self.advertised(node))?;
         let log = self.files.other_log(node);
         let mut all: Vec<&OsStr> = vec!["--config".as_ref(), config.as_ref()];
         all.extend(arguments.iter().map(OsStr::new));
-        let mut process = Process::start(command, &all, &log)?;
-        let status = process.end_within(END_WITHIN).await;
+        let process = Process::start(command, &all, &[], Stdio::piped(), &log)?;
+        let status = process.end_within(within).await;
         let failed = || format!("`dynamo {}`, asking {node}, fails", arguments.join(" "));
         let status = status.with_context(failed)?;
         ensure!(status.success(), "{} with {status}\n{}", failed(), end_of(&log));
-        Ok(())
+        let output = process.child().stdout.take().expect("the output is piped");
+        std::io::read_to_string(output).with_context(failed)
     }
 }

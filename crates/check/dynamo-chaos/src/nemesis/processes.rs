@@ -89,11 +89,7 @@ impl<'a> ProcessNemesis<'a> {
         until: Deadline,
     ) -> Result<()> {
         self.journal.fault(name, &format!("{which:?} killed for {down:?}"));
-        // Record the kill both before and after it, since it may destroy writes that were sent
-        // meanwhile.
-        self.journal.killed(which);
-        self.cluster.kill(which)?;
-        self.journal.killed(which);
+        self.journal.kill(self.cluster, which)?;
         self.start_after(which, down, until).await
     }
 
@@ -146,9 +142,7 @@ impl<'a> ProcessNemesis<'a> {
         let which = [self.victim];
         let down = self.random.duration_by_magnitude(DOWN.0, DOWN.1);
         self.journal.fault("wipe", &format!("{which:?} killed and wiped"));
-        self.journal.killed(&which);
-        self.cluster.kill(&which)?;
-        self.journal.killed(&which);
+        self.journal.kill(self.cluster, &which)?;
         self.cluster.wipe(self.victim)?;
         self.start_after(&which, down, until).await
     }

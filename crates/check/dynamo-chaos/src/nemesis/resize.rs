@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Context as _, Result};
 use dynamo_checker::history::HostIndex;
 use dynamo_simulator::random::Stream;
 use serde_json::json;
@@ -72,7 +72,7 @@ impl<'a> ResizeNemesis<'a> {
                 self.cluster.proxy().set_rule(from, to, slow);
             }
         }
-        let change = json!({ kind: name(node) });
+        let change = json!([{ kind: name(node) }]);
         self.insist(OPERATED, async |http, address| http.commit(address, &change).await).await?;
         self.journal.note(&format!("{change} committed"));
         for side in [Side::Receiver, Side::Sender] {
@@ -80,12 +80,8 @@ impl<'a> ResizeNemesis<'a> {
         }
         self.cluster.proxy().heal();
         for member in &members {
-            self.insist(*member, async |http, address| {
-                let view = http.transfers(address).await?;
-                ensure!(view.are_done(), "{change} does not end: {view:?}");
-                Ok(())
-            })
-            .await?;
+            let settled = self.insist(*member, HttpClient::check_settled).await;
+            settled.with_context(|| format!("{change} does not end"))?;
         }
         self.cluster.set_members(members);
         self.journal.note(&format!("{change} settled"));
@@ -110,34 +106,24 @@ impl<'a> ResizeNemesis<'a> {
             // A joining node asks the first member first.
             Side::Sender => ("kill sender", transfer.current.first()),
         };
-        let mut known = nodes().zip(self.cluster.secrets().nodes);
-        let victim = known.find(|(_, known)| Some(&known.to_string()) == id);
-        let which = [victim.with_context(|| format!("{transfer:?} has no {side:?}"))?.0];
+        let id = id.with_context(|| format!("{transfer:?} has no {side:?}"))?;
+        let which = [self.cluster.node_of_id(id)?];
         // An exchange takes about four round trips. Strike anywhere in them.
         clock::pass(self.random.duration_by_magnitude(DELAY, DELAY * 8)).await;
         self.journal.fault(fault, &format!("{fault} {which:?}"));
-        self.journal.killed(&which);
-        self.cluster.kill(&which)?;
-        self.journal.killed(&which);
+        self.journal.kill(self.cluster, &which)?;
         clock::pass(self.random.duration_by_magnitude(DOWN.0, DOWN.1)).await;
         self.cluster.start(&which).await
     }
 
     /// Asks a node until it gives the wanted answer. Returns the last error if the time runs out.
     async fn insist<T>(
-        &mut self,
+        &self,
         node: HostIndex,
         ask: impl AsyncFn(&HttpClient, SocketAddr) -> Result<T>,
     ) -> Result<T> {
-        let address = self.cluster.http().get(node).context("all nodes listen")?;
-        let deadline = clock::now() + STEP_WITHIN;
-        loop {
-            self.cluster.check_running()?;
-            let answer = ask(&self.http, address).await;
-            if answer.is_ok() || clock::now() >= deadline {
-                return answer.with_context(|| format!("at {node}"));
-            }
-            clock::pause().await;
-        }
+        let (address, deadline) = (self.cluster.address(node)?, clock::now() + STEP_WITHIN);
+        let attempt = async || ask(&self.http, address).await.with_context(|| format!("at {node}"));
+        self.cluster.retry(deadline, clock::POLL_INTERVAL, attempt).await
     }
 }

@@ -16,7 +16,7 @@ mod requests;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, bail, ensure};
+use anyhow::{Context as _, Result, ensure};
 use bytes::Bytes;
 use dynamo_checker::history::HostIndex;
 use dynamo_simulator::random::Stream;
@@ -43,6 +43,8 @@ const NEW_FORMAT: u64 = 2;
 const FORMAT_WITHIN: Duration = Duration::from_secs(60);
 /// How long nodes may take after a restart until all serve and no hint is left.
 const CALM_WITHIN: Duration = Duration::from_secs(60);
+/// How long a command may take to connect and get its answer.
+const COMMAND_WITHIN: Duration = Duration::from_secs(30);
 /// How long to wait for one answer.
 const PATIENCE: Duration = Duration::from_secs(10);
 /// The bucket of the requests that must not fail. The other clients do not use it.
@@ -147,41 +149,17 @@ impl<'a> UpgradeNemesis<'a> {
     }
 
     /// Waits until every node serves, considers all others up, and keeps no hints.
-    async fn wait_until_calm(&mut self) -> Result<()> {
-        let deadline = clock::now() + CALM_WITHIN;
-        for node in nodes() {
-            while let Some(lacking) = self.lacking(node).await {
-                self.cluster.check_running()?;
-                if clock::now() >= deadline {
-                    bail!("{node} still {lacking}\n{}", self.cluster.log_end(node));
-                }
-                clock::pause().await;
+    async fn wait_until_calm(&self) -> Result<()> {
+        let is_calm = async |address| {
+            for member in self.http.members_if_ready(address).await? {
+                let is_up = member.reachable && member.liveness == "up";
+                ensure!(is_up, "it cannot reach {}, or considers it down", member.node);
             }
-        }
-        Ok(())
-    }
-
-    /// What keeps a node from being calm, worded to follow its name; none if nothing does.
-    async fn lacking(&self, node: HostIndex) -> Option<String> {
-        let Some(address) = self.cluster.http().get(node) else {
-            return Some("does not listen".to_owned());
+            let bytes = self.http.counter(address, "dynamo_hint_space_bytes", PATIENCE).await;
+            ensure!(bytes == Some(0), "it keeps {bytes:?} bytes of hints");
+            Ok(())
         };
-        if !self.http.is_ready(address, PATIENCE).await {
-            return Some("is not ready".to_owned());
-        }
-        let members = match self.http.cluster(address, PATIENCE).await {
-            Ok((members, _)) => members,
-            Err(error) => return Some(format!("does not tell its members: {error}")),
-        };
-        let missing = members.iter().find(|member| !member.reachable || member.liveness != "up");
-        if let Some(member) = missing {
-            return Some(format!("cannot reach {}, or holds it for down", member.node));
-        }
-        match self.http.counter(address, "dynamo_hint_space_bytes", PATIENCE).await {
-            Some(0) => None,
-            Some(bytes) => Some(format!("keeps {bytes} bytes of hints")),
-            None => Some("does not tell its hints".to_owned()),
-        }
+        self.cluster.wait_for_each(&self.cluster.members(), CALM_WITHIN, is_calm).await
     }
 
     /// Puts an object through each node and gets it through the next one. Both requests need all
@@ -194,7 +172,7 @@ impl<'a> UpgradeNemesis<'a> {
                 bucket: Bucket::new(BUCKET).context("a bucket's name")?,
                 key: Key::new(key.clone()).context("a key")?,
             };
-            let address = |node| self.cluster.http().get(node).context("all nodes listen");
+            let address = |node| self.cluster.address(node);
             let value = Bytes::from(key);
             let query = Query { strict: true, timeout_ms: Some(5_000), ..Query::default() };
             let change = Change {
@@ -226,32 +204,23 @@ impl<'a> UpgradeNemesis<'a> {
         let (command, key) = (&self.releases.old_command, format!("{}-command", self.restarts));
         let all = REPLICATION.to_string();
         let put = ["put", BUCKET, &key, "value", "--strict", "-w", &all, "--timeout", "5s"];
-        self.cluster.run_command(command, node, &put).await?;
+        self.cluster.run_command(command, node, &put, COMMAND_WITHIN).await?;
         // This fails unless there is exactly one value.
         let get = ["get", BUCKET, &key, "--strict", "-r", &all, "--timeout", "5s"];
-        self.cluster.run_command(command, node, &get).await
+        self.cluster.run_command(command, node, &get, COMMAND_WITHIN).await.map(drop)
     }
 
-    async fn wait_for_new_format(&mut self) -> Result<()> {
-        let deadline = clock::now() + FORMAT_WITHIN;
-        for node in nodes() {
-            let address = self.cluster.http().get(node).context("all nodes listen")?;
-            loop {
-                let format = self.http.format(address, PATIENCE).await;
-                if format == Some(NEW_FORMAT) {
-                    break;
-                }
-                self.cluster.check_running()?;
-                if clock::now() >= deadline {
-                    bail!(
-                        "{node} does not begin format {NEW_FORMAT}: its format is {format:?}, and no \
-                         node has run release 0.1.0 for {FORMAT_WITHIN:?}\n{}",
-                        self.cluster.log_end(node)
-                    );
-                }
-                clock::pause().await;
-            }
-        }
+    async fn wait_for_new_format(&self) -> Result<()> {
+        let has_begun = async |address| {
+            let view: serde_json::Value = self.http.get_json(address, "/v1/cluster").await?;
+            let format = &view["format"];
+            ensure!(
+                *format == NEW_FORMAT,
+                "no node runs release 0.1.0, but its format is {format}"
+            );
+            Ok(())
+        };
+        self.cluster.wait_for_each(&self.cluster.members(), FORMAT_WITHIN, has_begun).await?;
         self.journal.note(&format!("all nodes have begun format {NEW_FORMAT}"));
         Ok(())
     }

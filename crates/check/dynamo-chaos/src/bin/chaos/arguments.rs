@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use clap::Parser;
 use dynamo_chaos::audit::Convergence;
+use dynamo_chaos::drill::DrillOptions;
 use dynamo_chaos::scenario::{self, Scenario};
 
 /// The longest run of a scenario. The checks' memory grows with the square of the writes to one
@@ -14,7 +15,22 @@ const SECONDS_MAX: u64 = 1200;
 
 /// Runs real nodes under faults, and checks every promise.
 #[derive(Debug, Parser)]
-#[command(name = "chaos")]
+#[command(name = "chaos", args_conflicts_with_subcommands = true, subcommand_negates_reqs = true)]
+pub(crate) struct CommandLine {
+    #[command(subcommand)]
+    pub(crate) command: Option<Command>,
+    #[command(flatten)]
+    pub(crate) scenarios: Option<Arguments>,
+}
+
+#[derive(Debug, clap::Subcommand)]
+pub(crate) enum Command {
+    /// Measure an operator's event on real nodes, and fail if a demand is not met.
+    #[command(override_usage = "cargo xtask drill [--profile PROFILE] <DRILL> [OPTIONS]")]
+    Drill(DrillOptions),
+}
+
+#[derive(Debug, clap::Args)]
 pub(crate) struct Arguments {
     /// The `dynamo-node` program.
     #[arg(long, value_name = "PROGRAM")]

@@ -2,8 +2,9 @@
 //!
 //! ```text
 //! chaos --node target/debug/dynamo-node                        all scenarios, 30 s each
-//! chaos --node … --scenario pause --seconds 120 --seed 7       one of them, longer, with other luck
+//! chaos --node … --scenario pause --seconds 120 --seed 7       one of them, longer, with another seed
 //! chaos --node … --scenario upgrade --old DIRECTORY            with programs of release 0.1.0
+//! chaos drill two-down --binaries target/release               a drill instead of scenarios
 //! ```
 #![expect(clippy::print_stdout, reason = "the report is what this program is for")]
 
@@ -11,30 +12,41 @@ mod arguments;
 mod console;
 
 use std::collections::BTreeMap;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use anyhow::{Context as _, Result};
 use clap::Parser as _;
+use dynamo_chaos::drill::{self, DrillOptions};
 use dynamo_chaos::run::{self, RunOptions};
-use dynamo_chaos::scenario::Scenario;
 use dynamo_chaos::verdict::Verdict;
+use tokio::runtime::Builder;
 use tokio::signal::unix::{SignalKind, signal};
 
-use arguments::Arguments;
+use arguments::{Arguments, Command, CommandLine};
 
 /// The exit code that shells use for an interrupted program.
 const INTERRUPTED: u8 = 130;
 
 fn main() -> ExitCode {
-    let arguments = Arguments::parse();
-    // Use one thread: the kernel kills each node when the thread that started it ends, and this one
-    // lives as long as the program.
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    // The kernel kills each node when the thread that started it ends. Nodes are therefore started
+    // only on this thread, never in spawned tasks.
+    let CommandLine { command, scenarios } = CommandLine::parse();
+    if let Some(Command::Drill(options)) = command {
+        // With more threads, starting or killing a node does not delay the measured requests.
+        return run_on(Builder::new_multi_thread(), run_drill(&options));
+    }
+    let arguments = scenarios.expect("clap demands --node without a subcommand");
+    run_on(Builder::new_current_thread(), run_all(&arguments))
+}
+
+/// Runs until the work ends or a signal interrupts it.
+fn run_on(mut runtime: Builder, work: impl Future<Output = Result<ExitCode>>) -> ExitCode {
+    let runtime = runtime.enable_all().build();
     let outcome = runtime.context("cannot start the runtime").and_then(|runtime| {
         runtime.block_on(async {
             tokio::select! {
-                outcome = run_all(&arguments) => outcome,
+                outcome = work => outcome,
                 interrupted = interrupted() => {
                     interrupted?;
                     console::complain("interrupted");
@@ -70,12 +82,11 @@ struct RunDirectory {
 }
 
 impl RunDirectory {
-    fn new(arguments: &Arguments, scenario: &Scenario) -> Result<Self> {
-        let dir = &arguments.dir;
+    fn new(dir: &Path, name: &str, seed: u64, keep: bool) -> Result<Self> {
         std::fs::create_dir_all(dir).with_context(|| format!("cannot make {}", dir.display()))?;
         let dir = dir.canonicalize().with_context(|| format!("cannot find {}", dir.display()))?;
-        let name = format!("{}-{}-{}", scenario.name, arguments.seed, std::process::id());
-        Ok(Self { path: dir.join(name), keep: arguments.keep })
+        let name = format!("{name}-{seed}-{}", std::process::id());
+        Ok(Self { path: dir.join(name), keep })
     }
 }
 
@@ -92,6 +103,16 @@ impl Drop for RunDirectory {
     }
 }
 
+async fn run_drill(options: &DrillOptions) -> Result<ExitCode> {
+    let mut directory = RunDirectory::new(&options.dir, "drill", options.seed, false)?;
+    let outcome = Box::pin(drill::run(options, &directory.path)).await;
+    if outcome.is_err() && directory.path.exists() {
+        directory.keep = true;
+        console::complain(&format!("logs: {}/node-*/log", directory.path.display()));
+    }
+    outcome.map(|()| ExitCode::SUCCESS)
+}
+
 /// Runs the requested scenarios, and stops at the first that fails.
 async fn run_all(arguments: &Arguments) -> Result<ExitCode> {
     let absolute = |path: &PathBuf| {
@@ -106,7 +127,8 @@ async fn run_all(arguments: &Arguments) -> Result<ExitCode> {
             println!("{}: left out, because --old is not set", scenario.name);
             continue;
         }
-        let mut directory = RunDirectory::new(arguments, scenario)?;
+        let mut directory =
+            RunDirectory::new(&arguments.dir, scenario.name, arguments.seed, arguments.keep)?;
         let options = RunOptions {
             scenario: *scenario,
             seed: arguments.seed,

@@ -1,0 +1,279 @@
+//! Drills: an operator's events on real nodes, at a size that tests do not reach.
+//!
+//! A drill prints what it measures, and fails if one of its demands is not met. Its nodes have the
+//! default settings and reach each other without the proxy. `docs/TESTING.md` lists the drills. This
+//! file has the steps that several of them share.
+
+mod clocks;
+mod console;
+mod elastic;
+mod latency;
+mod options;
+mod outages;
+
+use std::path::Path;
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, bail, ensure};
+use bytes::Bytes;
+use dynamo_checker::history::HostIndex;
+use dynamo_types::{Bucket, Key, ObjectName};
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+use serde_json::{Value, json};
+
+use crate::clock;
+use crate::cluster::{Cluster, NodeProgram, name};
+use crate::http::{Answer, Change, Explained, HttpClient, Plan, Query};
+
+pub use options::DrillOptions;
+
+use console::say;
+use options::Kind;
+
+/// The node that the operator asks. It never leaves.
+const FIRST: HostIndex = HostIndex(0);
+/// How long a drill waits for one answer.
+const PATIENCE: Duration = Duration::from_secs(20);
+/// How many requests [`each`] has under way: enough to keep a few cores busy.
+const REQUESTS_MAX: usize = 16;
+/// A wait checks its condition at most this often. Long waits thus disturb the nodes little, and
+/// short ones are precise.
+const CHECKS_MAX: u32 = 600;
+const HINTS: &str = "dynamo_hints";
+const INCOMPLETE: &str = "dynamo_incomplete_partitions";
+const BYTES_SENT: &str = "dynamo_transport_bytes_sent_total";
+
+/// Runs a drill on a new cluster in `directory`.
+///
+/// # Errors
+/// If a demand is not met, or the drill cannot go on.
+pub async fn run(options: &DrillOptions, directory: &Path) -> Result<()> {
+    let mut program = NodeProgram::new(options.binaries.join("dynamo-node"));
+    // Variables let an operator measure the effect of a setting.
+    program.environment.extend(std::env::vars_os());
+    let cluster = Cluster::create_direct(&program, directory, options.nodes(), options.partitions)?;
+    let mut drill = Drill { options, program, cluster, http: HttpClient::default(), unmet: 0 };
+    let members = drill.cluster.members();
+    drill.cluster.start(&members).await?;
+    drill.wait_ready(&members).await?;
+    say!("{} keys, {} partitions, seed {}", options.keys(), options.partitions, options.seed);
+    let outcome = match options.drill {
+        Kind::TwoDown => outages::two_down(&mut drill).await,
+        Kind::Wiped => outages::wiped(&mut drill).await,
+        Kind::Deletes => outages::deletes(&mut drill).await,
+        Kind::Elastic => elastic::run(&mut drill).await,
+        Kind::Grow => latency::at_full_load(&mut drill).await,
+        Kind::Latency => latency::at_part_load(&mut drill).await,
+        Kind::Clocks => clocks::run(&mut drill).await,
+    };
+    // A node that has ended explains any other failure.
+    drill.cluster.check_running().and(outcome)?;
+    let panics = drill.cluster.panics()?;
+    ensure!(panics.is_empty(), "{}", panics.join("\n"));
+    ensure!(drill.unmet == 0, "unmet demands: {}", drill.unmet);
+    say!("every demand was met");
+    Ok(())
+}
+
+struct Drill<'a> {
+    options: &'a DrillOptions,
+    program: NodeProgram,
+    cluster: Cluster,
+    http: HttpClient,
+    /// How many demands were not met so far.
+    unmet: u32,
+}
+
+/// A change of the members.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Step {
+    Join,
+    Leave,
+}
+
+impl Step {
+    fn name(self) -> &'static str {
+        match self {
+            Self::Join => "join",
+            Self::Leave => "leave",
+        }
+    }
+}
+
+impl Drill<'_> {
+    /// Notes a demand. If it is not met, the drill goes on measuring and fails at its end.
+    fn demand(&mut self, is_met: bool, otherwise: &str) {
+        if !is_met {
+            self.unmet += 1;
+            say!("FAILED: {otherwise}");
+        }
+    }
+
+    /// Waits for at most `seconds` until a check passes. Returns the seconds that this took.
+    async fn wait(&self, seconds: u32, check: impl AsyncFnMut() -> Result<()>) -> Result<f64> {
+        let (began, within) = (clock::now(), Duration::from_secs(seconds.into()));
+        let waited = self.cluster.retry(began + within, within / CHECKS_MAX, check).await;
+        waited.with_context(|| format!("gave up after {:.0} s", clock::seconds_since(began)))?;
+        Ok(clock::seconds_since(began))
+    }
+
+    async fn wait_ready(&self, nodes: &[HostIndex]) -> Result<()> {
+        let is_ready = async |address| self.http.members_if_ready(address).await.map(drop);
+        self.cluster.wait_for_each(nodes, Duration::from_secs(60), is_ready).await
+    }
+
+    /// A metric's sum over these nodes.
+    async fn total(&self, metric: &str, nodes: &[HostIndex]) -> Result<f64> {
+        let mut total = 0.0;
+        for node in nodes {
+            let metrics = self.http.metrics(self.cluster.address(*node)?).await?;
+            total += metrics.sum(metric)?.unwrap_or(0.0);
+        }
+        Ok(total)
+    }
+
+    /// Fails unless these gauges are zero on all running nodes.
+    async fn check_zero(&self, gauges: &[&str]) -> Result<()> {
+        for gauge in gauges {
+            let total = self.total(gauge, &self.cluster.running()).await?;
+            ensure!(total == 0.0, "{gauge} is {total}");
+        }
+        Ok(())
+    }
+
+    /// An object's values and context.
+    async fn get(
+        &self,
+        node: HostIndex,
+        object: &ObjectName,
+        query: Query,
+    ) -> Result<(Vec<Bytes>, String)> {
+        match self.http.get(self.cluster.address(node)?, object, query, PATIENCE).await {
+            Ok(Answer::Object(values, context)) => {
+                Ok((values.into_iter().map(|value| value.bytes).collect(), context))
+            }
+            other => bail!("{} answers a get of {object} with {other:?}", name(node)),
+        }
+    }
+
+    async fn write(&self, node: HostIndex, change: Change<'_>) -> Result<()> {
+        match self.http.change(self.cluster.address(node)?, &change, PATIENCE).await {
+            Ok(Answer::Stored(..)) => Ok(()),
+            other => bail!("{} answers a write to {} with {other:?}", name(node), change.name),
+        }
+    }
+
+    async fn explain(&self, object: &ObjectName) -> Result<Explained> {
+        let explained = self.http.explain(self.cluster.address(FIRST)?, object, PATIENCE).await;
+        explained.map_err(anyhow::Error::msg)
+    }
+
+    /// Waits until all replicas of these objects agree, and no node keeps a hint of them.
+    async fn wait_converged(&self, seconds: u32, objects: &[ObjectName]) -> Result<()> {
+        let agrees = async |_, object: &ObjectName| {
+            let explained = self.explain(object).await?;
+            ensure!(explained.is_settled(), "the replicas of {object} differ: {explained:?}");
+            Ok(())
+        };
+        let took = self.wait(seconds, async || each(objects, &agrees).await.map(drop)).await?;
+        say!("all replicas of {} keys agree {took:.1} s later", objects.len());
+        Ok(())
+    }
+
+    /// Starts new nodes, and waits until all members know that they want to join.
+    async fn start_joining(&mut self, nodes: &[HostIndex]) -> Result<()> {
+        self.cluster.start(nodes).await?;
+        for member in self.cluster.members() {
+            self.wait(30, async || self.check_state(member, nodes, "joining").await).await?;
+        }
+        Ok(())
+    }
+
+    /// Lets nodes join or leave in one plan, which node `at` commits.
+    async fn commit(&self, at: HostIndex, step: Step, nodes: &[HostIndex]) -> Result<Plan> {
+        let changes = nodes.iter().map(|node| json!({ step.name(): name(*node) })).collect();
+        self.http.commit(self.cluster.address(at)?, &changes).await
+    }
+
+    /// Fails unless node `at` sees these nodes in this state.
+    async fn check_state(&self, at: HostIndex, nodes: &[HostIndex], state: &str) -> Result<()> {
+        let view: Value = self.http.get_json(self.cluster.address(at)?, "/v1/cluster").await?;
+        let members = view["members"].as_array().context("/v1/cluster lists no members")?;
+        for node in nodes.iter().copied().map(name) {
+            let found =
+                members.iter().any(|member| member["name"] == node && member["state"] == state);
+            ensure!(found, "{} does not see {node} as {state}", name(at));
+        }
+        Ok(())
+    }
+
+    /// The members once a change has ended.
+    fn members_after(&self, step: Step, nodes: &[HostIndex]) -> Vec<HostIndex> {
+        let stays = |node: &HostIndex| step == Step::Join || !nodes.contains(node);
+        self.cluster.running().into_iter().filter(stays).collect()
+    }
+
+    /// Fails until a change has ended for all remaining members.
+    async fn check_ended(&self, step: Step, nodes: &[HostIndex]) -> Result<()> {
+        let state = if step == Step::Join { "member" } else { "removed" };
+        self.check_state(FIRST, nodes, state).await?;
+        for member in self.members_after(step, nodes) {
+            self.http.check_settled(self.cluster.address(member)?).await?;
+        }
+        Ok(())
+    }
+
+    /// Records a change that has ended, and stops the nodes that have left.
+    async fn finish(&mut self, step: Step, nodes: &[HostIndex]) -> Result<()> {
+        self.cluster.set_members(self.members_after(step, nodes));
+        if step == Step::Leave {
+            for node in nodes {
+                self.cluster.stop(*node).await?;
+            }
+        }
+        Ok(())
+    }
+}
+
+fn object(bucket: &'static str, key: impl ToString) -> ObjectName {
+    let bucket = Bucket::new(bucket).expect("the drills use valid names");
+    ObjectName { bucket, key: Key::new(key.to_string()).expect("a short key") }
+}
+
+/// A put without a context, or a delete if there is no value.
+fn blind(name: &ObjectName, value: Option<Bytes>) -> Change<'_> {
+    let query = Query { w: Some(2), ..Query::default() };
+    Change { name, value, contexts: &[], idempotency_key: None, query }
+}
+
+/// Does some work for each object and its index, several at a time, up to the first failure. The
+/// results are in any order.
+async fn each<T>(
+    objects: &[ObjectName],
+    work: impl AsyncFn(usize, &ObjectName) -> Result<T>,
+) -> Result<Vec<T>> {
+    let work = objects.iter().enumerate().map(|(index, object)| work(index, object));
+    stream::iter(work).buffer_unordered(REQUESTS_MAX).try_collect().await
+}
+
+/// The value below which this share of the values lies, interpolated; not a number if there are none.
+fn percentile(values: impl Iterator<Item = f64>, share: f64) -> f64 {
+    let mut values: Vec<f64> = values.collect();
+    values.sort_by(f64::total_cmp);
+    let Some(last) = values.len().checked_sub(1) else { return f64::NAN };
+    let rank = last as f64 * share;
+    let (below, above) = (values[rank as usize], values[rank.ceil() as usize]);
+    below + (above - below) * rank.fract()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn percentiles_run_from_the_least_value_over_the_median_to_the_greatest() {
+        let of = |share| percentile([8.0, 1.0, 4.0, 2.0].into_iter(), share);
+        assert_eq!([0.0, 0.5, 1.0].map(of), [1.0, 3.0, 8.0]);
+        assert!(percentile([].into_iter(), 0.5).is_nan());
+    }
+}

@@ -1,0 +1,312 @@
+//! A steady load of gets, puts and deletes over HTTP, recorded for the checker and timed.
+//!
+//! Unlike the sessions of a scenario, these clients use their buckets' quorums and are patient, so
+//! none of their requests may fail.
+
+use std::collections::BTreeSet;
+use std::net::SocketAddr;
+use std::ops::Range;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use anyhow::{Result, ensure};
+use dynamo_checker::history::{HostIndex, KeyIndex, WriteKind};
+use dynamo_simulator::random::Stream;
+use dynamo_simulator::workload::Known;
+use dynamo_types::ObjectName;
+use futures_util::future::join_all;
+use tokio::task::JoinSet;
+use tokio::time::Instant;
+
+use crate::clock::{self, RunClock};
+use crate::cluster::{HttpAddresses, name};
+use crate::drill::console::table;
+use crate::drill::{Drill, DrillOptions, PATIENCE, percentile, say};
+use crate::http::{Answer, Change, HttpClient, NoAnswer, Query};
+use crate::observations::{AnsweredRead, BegunWrite, Recorder};
+use crate::run;
+use crate::workload::Workload;
+
+/// The most keys in one history, because the checker's work grows with keys times requests.
+const GROUP_KEYS_MAX: usize = 500;
+/// How long a client resends a request whose connection broke, if the drill kills nodes.
+const RESEND_FOR: Duration = Duration::from_secs(15);
+/// A client that falls further behind skips the operations that it has missed.
+const BACKLOG_MAX: Duration = Duration::from_secs(5);
+/// How many failed requests are printed. The first ones explain the others.
+const FAILURES_SHOWN_MAX: usize = 10;
+/// The bytes that name a value's write and one parent, with the checksum.
+const VALUE_HEAD_BYTES: usize = 24;
+
+/// Keys that share a history.
+pub(super) struct Group {
+    pub(super) workload: Workload,
+    pub(super) recorder: Recorder,
+}
+
+/// What the drill tells its clients, and what they measure.
+#[derive(Default)]
+pub(super) struct Load {
+    /// The nodes that clients may ask.
+    pub(super) serving: BTreeSet<HostIndex>,
+    /// The mean time from one operation of a client to its next; zero at full speed.
+    interval: Duration,
+    is_stopped: bool,
+    operations: u32,
+    failed: usize,
+    resent: usize,
+    /// One entry for each successful request.
+    timings: Vec<Timing>,
+}
+
+struct Timing {
+    is_get: bool,
+    due: Instant,
+    sent: Instant,
+    ended: Instant,
+}
+
+/// The running clients. Dropping this ends them.
+pub(super) struct Clients {
+    pub(super) groups: Vec<Arc<Group>>,
+    load: Arc<Mutex<Load>>,
+    tasks: JoinSet<()>,
+    began: Instant,
+}
+
+impl Clients {
+    /// Writes all keys, and then starts the clients at full speed.
+    pub(super) async fn start(drill: &Drill<'_>) -> Result<Self> {
+        let Drill { cluster, options, .. } = drill;
+        let count = usize::from(options.clients);
+        ensure!(options.keys() >= count, "{count} clients need at least --keys {count}");
+        let (mut groups, mut keys) = (Vec::new(), Vec::new());
+        let stride = options.keys().div_ceil(GROUP_KEYS_MAX);
+        for first in 0..stride {
+            let workload = Workload::of_profiles((first..options.keys()).step_by(stride));
+            let recorder = Recorder::new(RunClock::start(), cluster.secrets());
+            run::prepare(cluster, &workload, &recorder).await?;
+            let group = Arc::new(Group { workload, recorder });
+            keys.extend(group.workload.key_indices().map(|key| (group.clone(), key)));
+            groups.push(group);
+        }
+        let serving = cluster.members().into_iter().collect();
+        let load = Arc::new(Mutex::new(Load { serving, ..Load::default() }));
+        let keys_of = |client: usize| keys.iter().skip(client % count).step_by(count).cloned();
+        let prepare = async |number: u16| {
+            let mut client = Client {
+                number,
+                options: (*options).clone(),
+                random: Stream::new(options.seed, &format!("client {number}")),
+                http: HttpClient::default(),
+                addresses: cluster.http(),
+                load: load.clone(),
+            };
+            let number = usize::from(number);
+            for (group, key) in keys_of(number) {
+                client.write(&group, key, WriteKind::Value, None, clock::now()).await;
+            }
+            // Two clients share each key, so that their writes conflict.
+            (client, keys_of(number).chain(keys_of(number + 1)).collect())
+        };
+        let clients = join_all((0..options.clients).map(prepare)).await;
+        let tasks = clients.into_iter().map(|(client, keys)| client.run(keys)).collect();
+        Ok(Self { groups, load, tasks, began: clock::now() })
+    }
+
+    pub(super) fn load(&self) -> MutexGuard<'_, Load> {
+        lock(&self.load)
+    }
+
+    /// Changes from full speed to the rate that the options ask for.
+    pub(super) fn slow_down(&self, options: &DrillOptions) {
+        let highest = f64::from(self.load().operations) / clock::seconds_since(self.began);
+        let rate = options.rate(highest);
+        self.load().interval = Duration::from_secs_f64(f64::from(options.clients) / rate);
+        say!("{highest:.0} operations/s at full speed; {rate:.0} from now on");
+    }
+
+    pub(super) async fn stop(&mut self) -> Result<()> {
+        self.load().is_stopped = true;
+        while self.tasks.join_next().await.transpose()?.is_some() {}
+        Ok(())
+    }
+
+    /// Prints the latencies of each window, and demands that no request has failed.
+    pub(super) fn report(&self, drill: &mut Drill<'_>, windows: &[(String, Range<Instant>)]) {
+        let Load { timings, failed, resent, .. } = &*self.load();
+        let row = |(what, window): &(String, Range<Instant>)| {
+            let inside = || timings.iter().filter(|timing| window.contains(&timing.sent));
+            let [gets, writes] = [true, false].map(|is_get| {
+                let millis = |since: fn(&Timing) -> Instant, share| {
+                    let chosen = inside().filter(|timing| timing.is_get == is_get);
+                    let took = chosen.map(|timing| (timing.ended - since(timing)).as_secs_f64());
+                    1000.0 * percentile(took, share)
+                };
+                let [p50, p99, p999] = [0.5, 0.99, 0.999].map(|share| millis(|t| t.due, share));
+                format!("{p50:.1}|{p99:.1}|{p999:.1}|{:.1}", millis(|t| t.sent, 0.999))
+            });
+            let seconds = (window.end - window.start).as_secs_f64();
+            format!("{what}|{seconds:.1}|{:.0}|{gets}|{writes}", inside().count() as f64 / seconds)
+        };
+        say!("milliseconds since a request was due; `sent`: since it was sent");
+        let heading =
+            "window|seconds|requests/s|get p50|p99|p99.9|sent p99.9|put p50|p99|p99.9|sent p99.9";
+        table(heading, &windows.iter().map(row).collect::<Vec<_>>());
+        say!("{} requests succeeded, {resent} of them after a broken connection", timings.len());
+        drill.demand(*failed == 0, &format!("{failed} requests failed"));
+    }
+}
+
+fn lock(load: &Mutex<Load>) -> MutexGuard<'_, Load> {
+    load.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+struct Client {
+    number: u16,
+    options: DrillOptions,
+    random: Stream,
+    http: HttpClient,
+    addresses: HttpAddresses,
+    load: Arc<Mutex<Load>>,
+}
+
+impl Client {
+    async fn run(mut self, keys: Vec<(Arc<Group>, KeyIndex)>) {
+        let mut next = clock::now();
+        while !lock(&self.load).is_stopped {
+            let (interval, now) = (lock(&self.load).interval, clock::now());
+            if interval.is_zero() || next + BACKLOG_MAX < now {
+                next = now;
+            }
+            let mut due = next;
+            if due > now {
+                clock::pass(due - now).await;
+                // Timers fire about a millisecond late, which is no latency of the nodes.
+                due = clock::now().min(due + Duration::from_millis(2));
+            }
+            let (group, key) = self.random.pick(&keys);
+            self.operate(group, *key, due).await;
+            lock(&self.load).operations += 1;
+            next += self.random.duration(interval / 2, interval * 3 / 2);
+        }
+    }
+
+    /// Of ten operations, five are gets, four are puts and one is a delete. Most writes read first.
+    async fn operate(&mut self, group: &Group, key: KeyIndex, due: Instant) {
+        let kind = match self.random.below(10) {
+            0..5 => None,
+            5..9 => Some(WriteKind::Value),
+            _ => Some(WriteKind::Delete),
+        };
+        // Every tenth key stays deleted, so that no later put hides a value that comes back.
+        let stays_deleted = key.0.is_multiple_of(10);
+        let blind_per_mille = if group.workload.last_write_wins(key) { 500 } else { 100 };
+        if kind == Some(WriteKind::Value) && !stays_deleted && self.random.chance(blind_per_mille) {
+            return self.write(group, key, WriteKind::Value, None, due).await;
+        }
+        if let (Some(known), Some(kind)) = (self.read(group, key, due).await, kind)
+            && !(stays_deleted && known.parents.is_empty())
+        {
+            self.write(group, key, kind, Some(known), clock::now()).await;
+        }
+    }
+
+    async fn read(&mut self, group: &Group, key: KeyIndex, due: Instant) -> Option<Known> {
+        let Group { workload, recorder } = group;
+        let (http, object, invoked) = (self.http.clone(), workload.name(key), recorder.now());
+        let get = |_, address| http.get(address, object, Query::default(), PATIENCE);
+        let (host, Answer::Object(values, context)) = self.send(("get", object), due, get).await?
+        else {
+            return None;
+        };
+        Some(recorder.read(AnsweredRead {
+            key,
+            client: self.number,
+            host,
+            r: workload.bucket_of(key).settings.r,
+            strict: false,
+            invoked,
+            values,
+            context,
+            after_convergence: false,
+        }))
+    }
+
+    async fn write(
+        &mut self,
+        group: &Group,
+        key: KeyIndex,
+        kind: WriteKind,
+        known: Option<Known>,
+        due: Instant,
+    ) {
+        let Group { workload, recorder } = group;
+        // The audit resends only values that are still there, so forget the bytes of the others.
+        for replaced in known.iter().flat_map(|known| &known.parents) {
+            recorder.lock().sent.remove(replaced);
+        }
+        let contexts = &Vec::from_iter(known.iter().map(|known| known.context.clone()));
+        let (id, value) = recorder.begin_write(BegunWrite {
+            key,
+            client: self.number,
+            kind,
+            known: Vec::from_iter(known),
+            w: workload.bucket_of(key).settings.w,
+            padding: self.options.size.saturating_sub(VALUE_HEAD_BYTES),
+        });
+        let idempotency_key = Some(&*recorder.idempotency_key(id, value.clone(), contexts));
+        let (http, name) = (self.http.clone(), workload.name(key));
+        let change = Change { name, value, contexts, idempotency_key, query: Query::default() };
+        let attempt = |host, address| {
+            recorder.attempt(id, host);
+            http.change(address, &change, PATIENCE)
+        };
+        if let Some((host, Answer::Stored(context, receipt))) =
+            self.send(("write", name), due, attempt).await
+        {
+            recorder.stored(id, host, (context, receipt));
+        } else {
+            recorder.given_up(id, false);
+        }
+    }
+
+    /// Sends a request to any serving node, and times it; none if it fails. If the drill kills nodes
+    /// and the connection breaks, another node gets the request.
+    async fn send<F: Future<Output = Result<Answer, NoAnswer>>>(
+        &mut self,
+        (kind, object): (&str, &ObjectName),
+        due: Instant,
+        attempt: impl Fn(HostIndex, SocketAddr) -> F,
+    ) -> Option<(HostIndex, Answer)> {
+        let (sent, mut broken) = (clock::now(), None);
+        let (host, answer) = loop {
+            let mut hosts = Vec::from_iter(lock(&self.load).serving.iter().copied());
+            hosts.retain(|host| Some(*host) != broken);
+            let host = *self.random.pick(&hosts);
+            let answer =
+                attempt(host, self.addresses.get(host).expect("serving nodes listen")).await;
+            if answer.is_ok() || !self.options.kill || clock::now() > sent + RESEND_FOR {
+                break (host, answer);
+            }
+            broken = Some(host);
+            clock::pass(Duration::from_millis(5)).await;
+        };
+        let (ended, mut load) = (clock::now(), lock(&self.load));
+        if let Ok(answer @ (Answer::Object(..) | Answer::Stored(..))) = answer {
+            let is_get = matches!(answer, Answer::Object(..));
+            load.timings.push(Timing { is_get, due, sent, ended });
+            load.resent += usize::from(broken.is_some());
+            return Some((host, answer));
+        }
+        load.failed += 1;
+        if load.failed <= FAILURES_SHOWN_MAX {
+            say!(
+                "a {kind} of {object} at {} fails after {:.2?}: {answer:?}",
+                name(host),
+                ended - sent
+            );
+        }
+        None
+    }
+}

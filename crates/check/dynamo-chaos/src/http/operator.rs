@@ -1,0 +1,165 @@
+//! An operator's requests: changes of the members, their progress, and metrics.
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, anyhow, bail, ensure};
+use bytes::Bytes;
+use http_body_util::Full;
+use hyper::{Method, Request, StatusCode};
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
+use serde_json::{Value, json};
+
+use super::{HttpClient, RawAnswer, SeenMember};
+
+/// How long an operator waits for an answer.
+const PATIENCE: Duration = Duration::from_secs(10);
+/// How often a change is planned if the cluster keeps changing between plan and commit.
+const PLANS_MAX: usize = 5;
+
+/// What `/v1/transfers` reports.
+#[derive(Debug, Deserialize)]
+pub(crate) struct Transfers {
+    pub(crate) transfers: Vec<Transfer>,
+    settled: u32,
+    partitions: u32,
+    leaving: Vec<String>,
+}
+
+/// One partition on its way, with the ids of both replica sets.
+#[derive(Debug, Deserialize)]
+pub(crate) struct Transfer {
+    pub(crate) stage: String,
+    pub(crate) current: Vec<String>,
+    pub(crate) next: Vec<String>,
+}
+
+/// A planned or committed change of the members.
+#[derive(Debug, Deserialize)]
+pub(crate) struct Plan {
+    plan: String,
+    pub(crate) copies: u32,
+    pub(crate) copies_moved: u32,
+    pub(crate) copies_lower_bound: u32,
+    pub(crate) bytes: f64,
+    pub(crate) links: Vec<PlannedLink>,
+}
+
+/// How many copies one node sends to another, by their ids.
+#[derive(Debug, Deserialize)]
+pub(crate) struct PlannedLink {
+    pub(crate) from: String,
+    pub(crate) to: String,
+    pub(crate) copies: u32,
+}
+
+/// The text of `/metrics`.
+#[derive(Debug)]
+pub(crate) struct Metrics(String);
+
+impl Metrics {
+    /// The sum of a metric's samples; none if it has no sample. An unknown name is an error.
+    pub(crate) fn sum(&self, name: &str) -> Result<Option<f64>> {
+        ensure!(self.0.contains(&format!("# TYPE {name} ")), "there is no metric {name}");
+        let mut sum = None;
+        for (series, value) in self.0.lines().filter_map(|line| line.rsplit_once(' ')) {
+            if series.split('{').next() == Some(name) {
+                *sum.get_or_insert(0.0) += value.parse::<f64>()?;
+            }
+        }
+        Ok(sum)
+    }
+}
+
+impl RawAnswer {
+    fn successful(&self) -> Result<&[u8]> {
+        ensure!(self.status == StatusCode::OK, "{}: {:?}", self.status, self.body);
+        Ok(&self.body)
+    }
+
+    fn json<T: DeserializeOwned>(&self) -> Result<T> {
+        Ok(serde_json::from_slice(self.successful()?)?)
+    }
+}
+
+impl HttpClient {
+    /// Plans changes of the members and commits them.
+    pub(crate) async fn commit(&self, address: SocketAddr, changes: &Value) -> Result<Plan> {
+        let post = async |path, body| self.call(address, Method::POST, path, Some(body)).await;
+        for _ in 0..PLANS_MAX {
+            let plan = post("/v1/cluster/plan", json!({ "changes": changes })).await?;
+            let Plan { plan, .. } =
+                plan.json().with_context(|| format!("cannot plan {changes}"))?;
+            let answer =
+                post("/v1/cluster/commit", json!({ "changes": changes, "plan": plan })).await?;
+            if answer.status != StatusCode::CONFLICT {
+                return answer.json().with_context(|| format!("cannot commit {changes}"));
+            }
+        }
+        bail!("the cluster changed {PLANS_MAX} times between plan and commit of {changes}")
+    }
+
+    /// The transfers that a node knows of.
+    pub(crate) async fn transfers(&self, address: SocketAddr) -> Result<Transfers> {
+        self.get_json(address, "/v1/transfers").await
+    }
+
+    /// Fails while a node knows of a transfer or a leave that has not ended.
+    pub(crate) async fn check_settled(&self, address: SocketAddr) -> Result<()> {
+        let Transfers { transfers, settled, partitions, leaving } = self.transfers(address).await?;
+        ensure!(
+            settled == partitions && transfers.is_empty() && leaving.is_empty(),
+            "{settled} of {partitions} partitions are settled; leaving: {leaving:?}; the first \
+             transfers: {:?}",
+            &transfers[..transfers.len().min(16)]
+        );
+        Ok(())
+    }
+
+    /// The members as a node knows them. Fails unless the node is ready.
+    pub(crate) async fn members_if_ready(&self, address: SocketAddr) -> Result<Vec<SeenMember>> {
+        self.get_json::<Value>(address, "/readyz").await?;
+        Ok(self.cluster(address, PATIENCE).await.map_err(anyhow::Error::msg)?.0)
+    }
+
+    pub(crate) async fn metrics(&self, address: SocketAddr) -> Result<Metrics> {
+        let answer = self.call(address, Method::GET, "/metrics", None).await?;
+        Ok(Metrics(String::from_utf8_lossy(answer.successful()?).into_owned()))
+    }
+
+    pub(crate) async fn get_json<T: DeserializeOwned>(
+        &self,
+        address: SocketAddr,
+        path: &str,
+    ) -> Result<T> {
+        self.call(address, Method::GET, path, None).await?.json().with_context(|| path.to_owned())
+    }
+
+    async fn call(
+        &self,
+        address: SocketAddr,
+        method: Method,
+        path: &str,
+        body: Option<Value>,
+    ) -> Result<RawAnswer> {
+        let body = body.map(|body| Bytes::from(body.to_string())).unwrap_or_default();
+        let request = Request::builder().method(method).uri(format!("http://{address}{path}"));
+        let answer = self.ask(request.body(Full::new(body))?, PATIENCE).await;
+        answer.map_err(|error| anyhow!("no answer from http://{address}{path}: {error:?}"))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_metric_is_summed_over_its_labels_and_a_misspelt_name_is_an_error() {
+        let text = "# TYPE a gauge\na{to=\"x y\"} 1\na{to=\"z\"} 2.5\nab 7\n# TYPE b gauge\n";
+        let metrics = Metrics(text.to_owned());
+        assert_eq!(metrics.sum("a").unwrap(), Some(3.5));
+        assert_eq!(metrics.sum("b").unwrap(), None);
+        assert_eq!(metrics.sum("c").unwrap_err().to_string(), "there is no metric c");
+    }
+}
