@@ -149,7 +149,7 @@ fn running(cluster: &Locked, node: u32) -> Result<Process> {
 /// Names the members that do not run, because transfers wait for them.
 fn warn_of_stopped_members(cluster: &Locked) -> Result<()> {
     for node in cluster.description.members() {
-        if cluster.process(node)?.is_none_or(|process| process.state() != State::Running) {
+        if cluster.state(node)? != State::Running {
             progress(&format!(
                 "transfers wait for node {node}, which is not running; press Ctrl-C, then restart \
                  the node or remove it with --dead"

@@ -42,11 +42,8 @@ pub(super) fn run(workspace: &Workspace, directory: &Directory, options: &Option
     grown.check()?;
     let node = grown.total();
     let at = change::any_node(&cluster, node)?;
-    let former = std::mem::replace(&mut cluster.description, grown);
-    if let Err(error) = make(&cluster, node, &programs, options) {
-        cluster.description = former;
-        return Err(error);
-    }
+    cluster.description = grown;
+    make(&cluster, node, &programs, options)?;
     // From here on `status`, `down` and `wipe` know it, whatever happens.
     cluster.save()?;
     change::write_seeds(&cluster)?;
@@ -98,7 +95,7 @@ fn make(cluster: &Locked, node: u32, programs: &Path, options: &Options) -> Resu
 
 fn let_in(cluster: &Locked, node: u32, at: u32, launch: &Launch) -> Result<()> {
     // It finds the others by itself; until one of them knows it, it cannot be named.
-    let known = change::wait_for_state(cluster, at, node, &["joining"], launch.patience());
+    let known = change::wait_for_state(cluster, at, node, "joining", launch.patience());
     known.with_context(|| {
         format!("node {at} has not heard of it after {} s", launch.patience().as_secs())
     })?;

@@ -7,7 +7,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail};
 use serde_json::{Value, json};
 
-use super::directory::Locked;
+use super::directory::{Locked, replace_file};
 use super::http::{self, Answer};
 use crate::clock::{self, wait_for};
 use crate::console::progress;
@@ -23,7 +23,7 @@ const TRANSFERS_INTERVAL: Duration = Duration::from_secs(1);
 /// Lets `dynamo` look for the cluster at the nodes that belong to it now.
 pub(super) fn write_seeds(cluster: &Locked) -> Result<()> {
     let path = cluster.path().join("client/client.toml");
-    let cannot = || format!("cannot renew {}", path.display());
+    let cannot = || format!("cannot read {}", path.display());
     let text = match fs::read_to_string(&path) {
         Ok(text) => text,
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
@@ -36,9 +36,7 @@ pub(super) fn write_seeds(cluster: &Locked) -> Result<()> {
         true => format!("seeds = {seeds:?}\n"),
         false => format!("{line}\n"),
     };
-    let text: String = text.lines().map(line).collect();
-    let half = path.with_extension("half");
-    fs::write(&half, text).and_then(|()| fs::rename(&half, &path)).with_context(cannot)
+    replace_file(&path, &text.lines().map(line).collect::<String>())
 }
 
 /// What people call a node: as `dynamo-node init` does.
@@ -103,18 +101,15 @@ pub(super) fn state_of(cluster: &Locked, at: u32, node: u32) -> Option<String> {
     Some(member["state"].as_str()?.to_owned())
 }
 
-/// Waits until node `at` sees the node in one of these states.
+/// Waits until node `at` sees the node in this state.
 pub(super) fn wait_for_state(
     cluster: &Locked,
     at: u32,
     node: u32,
-    states: &[&str],
+    state: &str,
     patience: Duration,
 ) -> Option<()> {
-    wait_for(patience, || {
-        let state = state_of(cluster, at, node)?;
-        states.contains(&state.as_str()).then_some(())
-    })
+    wait_for(patience, || (state_of(cluster, at, node)? == state).then_some(()))
 }
 
 /// Waits until node `at` knows of no move that is under way, and prints the progress.

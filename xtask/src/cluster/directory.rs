@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result, bail};
 
 use super::Description;
-use super::process::Process;
+use super::process::{Process, State};
 use crate::console::progress;
 use crate::workspace::Workspace;
 
@@ -83,10 +83,7 @@ impl Directory {
     ///
     /// What an interrupted `up` left is removed first: its description says that it is no whole
     /// cluster. A directory with anything else in it is refused.
-    pub(super) fn lock_or_begin(
-        &self,
-        begin: impl FnOnce() -> Result<Description>,
-    ) -> Result<Locked> {
+    pub(super) fn lock_or_begin(&self, description: Description) -> Result<Locked> {
         if let Some(cluster) = self.lock_if_there()? {
             if cluster.description.complete {
                 return Ok(cluster);
@@ -94,7 +91,6 @@ impl Directory {
             progress("removing half a cluster that an interrupted `up` left");
             cluster.remove()?;
         }
-        let description = begin()?;
         fs::create_dir_all(&self.path)
             .with_context(|| format!("cannot create {}", self.path.display()))?;
         let lock = self.acquire()?;
@@ -167,13 +163,13 @@ impl Locked {
         Process::read(&self.node(node).join("pid"))
     }
 
-    /// Writes the description, whole or not at all.
+    pub(super) fn state(&self, node: u32) -> Result<State> {
+        Ok(self.process(node)?.map_or(State::Dead, |process| process.state()))
+    }
+
+    /// Writes the description.
     pub(super) fn save(&self) -> Result<()> {
-        let path = self.path.join(DESCRIPTION);
-        let half = self.path.join(format!("{DESCRIPTION}.half"));
-        fs::write(&half, self.description.to_json())
-            .and_then(|()| fs::rename(&half, &path))
-            .with_context(|| format!("cannot write {}", path.display()))
+        replace_file(&self.path.join(DESCRIPTION), &self.description.to_json())
     }
 
     /// Removes everything; the description goes last, so that half a removal can be repeated.
@@ -204,4 +200,12 @@ pub(super) fn check_node(description: &Description, node: u32) -> Result<u32> {
         return Ok(node);
     }
     bail!("there is no node {node}: this cluster has 1 to {last}")
+}
+
+/// Writes a file atomically, so that an interrupt leaves either the old text or the new one.
+pub(super) fn replace_file(path: &Path, text: &str) -> Result<()> {
+    let half = path.with_extension("half");
+    fs::write(&half, text)
+        .and_then(|()| fs::rename(&half, path))
+        .with_context(|| format!("cannot write {}", path.display()))
 }

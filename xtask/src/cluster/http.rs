@@ -13,26 +13,10 @@ const PATIENCE: Duration = Duration::from_secs(1);
 const CHANGE_PATIENCE: Duration = Duration::from_secs(30);
 /// No answer about members or moves is longer.
 const ANSWER_BYTES_MAX: u64 = 64 << 20;
-/// The status line is at the very start; the rest of the answer is not read.
-const STATUS_LINE_BYTES_MAX: u64 = 64;
 
-/// The status of `GET <path>`, or `None` when nobody answers in HTTP within a second.
+/// The status of `GET <path>`; `None` if no HTTP answer comes within a second.
 pub(super) fn status(address: SocketAddr, path: &str) -> Option<u16> {
-    let mut stream = TcpStream::connect_timeout(&address, PATIENCE).ok()?;
-    stream.set_read_timeout(Some(PATIENCE)).ok()?;
-    stream.set_write_timeout(Some(PATIENCE)).ok()?;
-    let request = format!("GET {path} HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n\r\n");
-    stream.write_all(request.as_bytes()).ok()?;
-    let mut answer = Vec::new();
-    let mut limited = stream.take(STATUS_LINE_BYTES_MAX);
-    let mut piece = [0; STATUS_LINE_BYTES_MAX as usize];
-    while parse_status(&answer).is_none() {
-        match limited.read(&mut piece).ok()? {
-            0 => break,
-            length => answer.extend_from_slice(&piece[..length]),
-        }
-    }
-    parse_status(&answer)
+    parse_status(&exchange(address, path, None, PATIENCE).ok()?)
 }
 
 /// An answer in JSON.
@@ -44,7 +28,7 @@ pub(super) struct Answer {
 
 /// Asks in JSON, or with `GET` if there is nothing to say, and reads the whole answer.
 pub(super) fn json(address: SocketAddr, path: &str, body: Option<&Value>) -> Result<Answer> {
-    let answer = exchange(address, path, body)
+    let answer = exchange(address, path, body, CHANGE_PATIENCE)
         .with_context(|| format!("no whole answer from http://{address}{path}"))?;
     let malformed = || format!("http://{address}{path} does not answer in JSON over HTTP");
     let status = parse_status(&answer).with_context(malformed)?;
@@ -53,9 +37,14 @@ pub(super) fn json(address: SocketAddr, path: &str, body: Option<&Value>) -> Res
     Ok(Answer { status, body })
 }
 
-fn exchange(address: SocketAddr, path: &str, body: Option<&Value>) -> io::Result<Vec<u8>> {
+fn exchange(
+    address: SocketAddr,
+    path: &str,
+    body: Option<&Value>,
+    patience: Duration,
+) -> io::Result<Vec<u8>> {
     let mut stream = TcpStream::connect_timeout(&address, PATIENCE)?;
-    stream.set_read_timeout(Some(CHANGE_PATIENCE))?;
+    stream.set_read_timeout(Some(patience))?;
     stream.set_write_timeout(Some(PATIENCE))?;
     let (method, text) = match body {
         None => ("GET", String::new()),
@@ -72,7 +61,7 @@ fn exchange(address: SocketAddr, path: &str, body: Option<&Value>) -> io::Result
     Ok(answer)
 }
 
-/// `HTTP/1.1 200 OK` is 200; `None` until the number is complete.
+/// `HTTP/1.1 200 OK` is 200.
 fn parse_status(answer: &[u8]) -> Option<u16> {
     let text = std::str::from_utf8(answer).ok()?;
     let (version, rest) = text.split_once(' ')?;

@@ -10,6 +10,7 @@ use nix::errno::Errno;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
+use super::directory::replace_file;
 use crate::clock::wait_for;
 
 /// A signal that cannot be refused takes effect at once; the kernel tidies up within this.
@@ -91,10 +92,7 @@ impl Process {
 
     /// Writes a pid file, whole or not at all.
     pub(super) fn save(&self, pid_file: &Path) -> Result<()> {
-        let half = pid_file.with_extension("half");
-        fs::write(&half, format!("{} {}\n", self.pid, self.started))
-            .and_then(|()| fs::rename(&half, pid_file))
-            .with_context(|| format!("cannot write {}", pid_file.display()))
+        replace_file(pid_file, &format!("{} {}\n", self.pid, self.started))
     }
 
     /// The number.

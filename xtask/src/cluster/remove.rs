@@ -46,7 +46,7 @@ pub(super) fn run(directory: &Directory, options: &Options) -> Result<()> {
     if !options.dead {
         progress(&format!("waiting until node {node} has handed over what it has"));
     }
-    change::wait_for_state(&cluster, at, node, &["removed"], patience).with_context(|| {
+    change::wait_for_state(&cluster, at, node, "removed", patience).with_context(|| {
         format!(
             "node {node} is not removed after {} s; it goes on leaving, and `dynamo transfers \
              --watch` shows what it waits for",
@@ -76,7 +76,7 @@ fn check(cluster: &Locked, node: u32, dead: bool) -> Result<()> {
              {members}; add one first with `cargo xtask cluster add`"
         );
     }
-    let state = cluster.process(node)?.map_or(State::Dead, |process| process.state());
+    let state = cluster.state(node)?;
     match (dead, state) {
         (true, State::Running | State::Paused) => {
             bail!("node {node} is {}; kill it first, or let it leave without --dead", state.name())

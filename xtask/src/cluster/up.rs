@@ -155,7 +155,7 @@ pub(super) fn run(workspace: &Workspace, directory: &Directory, options: &Option
     }
     let programs = options.launch.programs(workspace, directory)?;
     let chosen = options.launch.choose(directory)?;
-    let mut cluster = directory.lock_or_begin(|| Ok(options.description()))?;
+    let mut cluster = directory.lock_or_begin(options.description())?;
     options.check_against(&cluster.description)?;
     cluster.description.programs = chosen;
     cluster.save()?;
@@ -164,14 +164,13 @@ pub(super) fn run(workspace: &Workspace, directory: &Directory, options: &Option
     }
     let mut started = Vec::new();
     for node in cluster.description.members() {
-        let alive = cluster.process(node)?.filter(|process| process.state() != State::Dead);
-        match alive.map(|process| process.state()) {
-            Some(State::Paused) => bail!(
+        match cluster.state(node)? {
+            State::Paused => bail!(
                 "node {node} is paused; let it go on with `cargo xtask cluster resume {node}{}`",
                 directory.option()
             ),
-            Some(_) => {}
-            None => started.push((node, start(&cluster, node, &programs)?)),
+            State::Running => {}
+            State::Dead => started.push((node, start(&cluster, node, &programs)?)),
         }
     }
     wait_until_ready(&cluster, &mut started, options.launch.patience())?;
@@ -185,11 +184,8 @@ pub(super) fn restart(
     directory: &Directory,
     options: &RestartOptions,
 ) -> Result<()> {
-    if let Some(found) = directory.read()? {
-        super::directory::check_node(&found, options.node)?;
-    } else {
-        bail!("{}", directory.absence());
-    }
+    let found = directory.read()?.with_context(|| directory.absence())?;
+    super::directory::check_node(&found, options.node)?;
     let programs = options.launch.programs(workspace, directory)?;
     let cluster = directory.lock()?;
     let node = cluster.check_node(options.node)?;

@@ -124,7 +124,12 @@ pub async fn run(options: &RunOptions) -> Result<RunReport> {
     }
     let began = clock::now();
     let mut hurt = match releases {
-        Some(releases) => upgrade(options, releases, &mut cluster, &recorder, &journal).await,
+        Some(releases) => {
+            let (recorder, journal) = (recorder.clone(), journal.clone());
+            let nemesis =
+                UpgradeNemesis::new(&mut cluster, releases, recorder, options.seed, journal);
+            nemesis.run(options.time).await
+        }
         None if options.scenario.resizes() => {
             ResizeNemesis::new(&mut cluster, options.seed, journal.clone()).run(options.time).await
         }
@@ -145,10 +150,7 @@ pub async fn run(options: &RunOptions) -> Result<RunReport> {
     journal.note("healed");
 
     let mut report = RunReport {
-        judgement: Judgement {
-            verdict: Verdict::Unknown("the run was not judged".to_owned()),
-            checked: BTreeMap::new(),
-        },
+        judgement: unknown("the run was not judged"),
         journal: Vec::new(),
         faults: journal.counts(),
         worked,
@@ -158,10 +160,7 @@ pub async fn run(options: &RunOptions) -> Result<RunReport> {
         settled_after: None,
     };
     report.judgement = match hurt {
-        Ok(()) if report.faults.is_empty() => Judgement {
-            verdict: Verdict::Unknown("no fault happened".to_owned()),
-            checked: BTreeMap::new(),
-        },
+        Ok(()) if report.faults.is_empty() => unknown("no fault happened"),
         Ok(()) => {
             judge(options, &mut cluster, &workload, &recorder, (&journal, healed), &mut report)
                 .await?
@@ -176,6 +175,10 @@ pub async fn run(options: &RunOptions) -> Result<RunReport> {
     report.network = cluster.proxy().counters();
     report.journal = journal.lines();
     Ok(report)
+}
+
+fn unknown(why: &str) -> Judgement {
+    Judgement { verdict: Verdict::Unknown(why.to_owned()), checked: BTreeMap::new() }
 }
 
 fn broken(invariant: &'static str, detail: &str) -> Judgement {
@@ -282,19 +285,6 @@ async fn hurt(options: &RunOptions, cluster: &mut Cluster, journal: &Journal) ->
     hurt
 }
 
-/// Upgrades the nodes instead of causing faults.
-async fn upgrade(
-    options: &RunOptions,
-    releases: Releases,
-    cluster: &mut Cluster,
-    recorder: &Recorder,
-    journal: &Journal,
-) -> Result<()> {
-    let (recorder, journal) = (recorder.clone(), journal.clone());
-    let nemesis = UpgradeNemesis::new(cluster, releases, recorder, options.seed, journal);
-    nemesis.run(options.time).await
-}
-
 /// Heals all links, and resumes or restarts all nodes.
 async fn heal(cluster: &mut Cluster) -> Result<()> {
     cluster.proxy().heal();
@@ -325,10 +315,7 @@ async fn judge(
     match looked {
         Ok(()) => {}
         Err(AuditError::NodeGone(what)) => return Ok(broken("nodes_run", &what)),
-        Err(AuditError::Unknown(what)) => {
-            let verdict = Verdict::Unknown(what);
-            return Ok(Judgement { verdict, checked: BTreeMap::new() });
-        }
+        Err(AuditError::Unknown(what)) => return Ok(unknown(&what)),
         // Judge anyway: the evidence shows how the replicas differ.
         Err(AuditError::NotSettled(keys)) => {
             journal.note(&format!("{} keys do not settle", keys.len()));
@@ -336,8 +323,7 @@ async fn judge(
     }
     journal.note("looked at everything");
     audit.kills = journal.kills();
-    let everyone: Vec<HostIndex> = nodes().collect();
-    cluster.kill(&everyone)?;
+    cluster.kill(&cluster.running())?;
     if let Some(panic) = cluster.panics()?.first() {
         return Ok(broken("nodes_run", panic));
     }

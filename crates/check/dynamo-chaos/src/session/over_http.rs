@@ -34,7 +34,7 @@ impl Session {
         match answer {
             Ok(Answer::Object(values, context)) => return Some((values, context)),
             Err(NoAnswer::NotSent | NoAnswer::Lost) => {}
-            Ok(Answer::Problem(kind)) if may_refuse_a_read(&kind) => {}
+            Ok(Answer::Problem(kind)) if REFUSALS.contains(&kind.as_str()) => {}
             Ok(other) => {
                 let host = self.favourite;
                 self.recorder.odd(format!("{host} answers a get of {name} with {other:?}"));
@@ -61,7 +61,7 @@ impl Session {
                     self.recorder.odd(format!("{host} lists {key}, which nobody wrote"));
                 }
             }
-            Ok(Answer::Problem(kind)) if may_refuse_a_read(&kind) => {}
+            Ok(Answer::Problem(kind)) if REFUSALS.contains(&kind.as_str()) => {}
             Ok(other) => self.recorder.odd(format!("{host} answers a list with {other:?}")),
             Err(NoAnswer::NotSent | NoAnswer::Lost) => {}
         }
@@ -138,10 +138,6 @@ impl Session {
             Err(NoAnswer::Lost) => Sent::Unknown,
         }
     }
-}
-
-fn may_refuse_a_read(kind: &str) -> bool {
-    REFUSALS.contains(&kind)
 }
 
 /// Ranks two answers to the same write by what they prove: 3 for stored, 2 for possibly stored, 1
