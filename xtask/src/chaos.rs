@@ -1,4 +1,4 @@
-//! `cargo xtask chaos`: builds the nodes and who hurts them, and runs scenarios.
+//! `cargo xtask chaos`: builds `dynamo-node` and `chaos`, and runs scenarios.
 //!
 //! Both are built in the development profile unless told otherwise: every assertion and overflow
 //! check is left on, and CI has compiled most of it for the tests by then. The scenario `upgrade` also
@@ -20,7 +20,7 @@ pub(crate) struct Options {
     /// How long clients work under faults, in each scenario [default: 30].
     #[arg(long)]
     pub(crate) seconds: Option<u64>,
-    /// Decides faults, clients and luck [default: 1].
+    /// Decides the faults and the clients' choices [default: 1].
     #[arg(long)]
     pub(crate) seed: Option<u64>,
     /// Keep the clusters' files even if every promise held.
@@ -29,13 +29,13 @@ pub(crate) struct Options {
     /// Also empty the disks of nodes, where a scenario kills.
     #[arg(long)]
     pub(crate) wipe: bool,
-    /// Who makes replicas agree after healing [default: reads].
+    /// Whether reads help replicas to converge after healing [default: reads].
     #[arg(long, value_name = "reads|alone")]
     pub(crate) converge: Option<String>,
     /// The Cargo profile of the nodes.
     #[arg(long, default_value = "dev")]
     pub(crate) profile: String,
-    /// Given to the program as they are.
+    /// Further arguments for `chaos`.
     #[arg(last = true)]
     pub(crate) further: Vec<String>,
     /// Whether `all` leaves out the scenario `upgrade`.

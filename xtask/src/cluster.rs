@@ -1,14 +1,14 @@
-//! `cargo xtask cluster`: real nodes on this machine, started, hurt and stopped by number.
+//! `cargo xtask cluster`: starts, kills, pauses and stops real nodes on this machine, by number.
 //!
 //! Nodes run detached, in sessions of their own, and outlive this program; what it knows about
 //! them is in the cluster's directory. Node `i` counts from 1 and listens on the bases plus `i`.
 //!
 //! ```text
 //! target/cluster/
-//!     cluster.json     what `up` was asked for: written first, so that only what is ours is wiped
+//!     cluster.json     the options of `up`; `wipe` removes only a directory that has this file
 //!     genesis.toml  ca/  client/          made by `dynamo-node init`
 //!     node-1/          dynamo.toml  identity/  data/
-//!         pid          process and its start time, so that a reused number is never signalled
+//!         pid          process id and start time, so that a reused id is never signalled
 //!         log          all that the node ever printed
 //! ```
 //!
@@ -51,32 +51,32 @@ pub(crate) struct Options {
 
 #[derive(Debug, Subcommand)]
 enum ClusterCommand {
-    /// Make a cluster if there is none, start what is not running, wait until all are ready.
+    /// Make a cluster if there is none, start the stopped nodes, and wait until all are ready.
     Up(up::Options),
     /// Stop every node: SIGTERM, then SIGKILL for those that take longer than ten seconds.
     Down,
     /// Show every node: process, state, readiness, addresses.
     Status {
-        /// For programs.
+        /// Print JSON.
         #[arg(long)]
         json: bool,
     },
     /// Kill a node without warning (SIGKILL).
     Kill { node: u32 },
-    /// Stop a node in its tracks (SIGSTOP); `resume` lets it go on.
+    /// Pause a node (SIGSTOP): it stays alive but silent.
     Pause { node: u32 },
-    /// Let a paused node go on (SIGCONT).
+    /// Resume a paused node (SIGCONT).
     Resume { node: u32 },
     /// Stop a node if it runs and start it; waits until it serves HTTP, not for its peers.
     Restart(up::RestartOptions),
     /// Make one more node, start it and let it join; returns when the join is committed.
     Add(add::Options),
-    /// Let a node leave, wait until it has handed over what it has, and stop it.
+    /// Let a node leave, wait until it has handed over its data, and stop it.
     Remove(remove::Options),
-    /// Print what a node printed.
+    /// Print a node's log.
     Logs {
         node: u32,
-        /// Go on printing as the node does.
+        /// Keep printing new lines.
         #[arg(long, short)]
         follow: bool,
     },
@@ -107,7 +107,7 @@ pub(crate) fn run(workspace: &Workspace, options: Options) -> Result<()> {
         ClusterCommand::Resume { node } => {
             let cluster = directory.lock()?;
             running(&cluster, node)?.resume()?;
-            done(node, "goes on")
+            done(node, "is running")
         }
         ClusterCommand::Restart(options) => up::restart(workspace, &directory, &options),
         ClusterCommand::Add(options) => add::run(workspace, &directory, &options),

@@ -1,4 +1,4 @@
-//! `add`: one more node, made, started and let in.
+//! `add`: creates a node, starts it and commits its join.
 
 use std::path::Path;
 use std::process::{Command, Stdio};
@@ -15,16 +15,16 @@ use crate::workspace::{Workspace, must_succeed};
 
 #[derive(Debug, clap::Args)]
 pub(super) struct Options {
-    /// Its failure zone; without one it is a zone of its own.
+    /// The node's failure zone; by default it is a zone of its own.
     #[arg(long)]
     zone: Option<String>,
-    /// Its capacity, relative to the others.
+    /// The node's capacity, relative to the others.
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..))]
     weight: u32,
-    /// Return only when all data has moved.
+    /// Return only when all transfers have ended.
     #[arg(long)]
     wait_moves: bool,
-    /// How long to wait for the moves, in seconds.
+    /// How long to wait for the transfers, in seconds.
     #[arg(long, value_name = "SECONDS", default_value_t = 600)]
     moves_wait: u64,
     #[command(flatten)]
@@ -38,21 +38,21 @@ pub(super) fn run(workspace: &Workspace, directory: &Directory, options: &Option
     let mut cluster = directory.lock()?;
     let mut grown = cluster.description.clone();
     grown.added += 1;
-    // The ports of the newcomer may not exist.
+    // The new node's ports may be out of range.
     grown.check()?;
     let node = grown.total();
     let at = change::any_node(&cluster, node)?;
     cluster.description = grown;
     make(&cluster, node, &programs, options)?;
-    // From here on `status`, `down` and `wipe` know it, whatever happens.
+    // From here on `status`, `down` and `wipe` know the node, whatever happens.
     cluster.save()?;
     change::write_seeds(&cluster)?;
     let option = directory.option();
     up::serve(&cluster, node, &programs, &options.launch, directory)?;
     let_in(&cluster, node, at, &options.launch).with_context(|| {
         format!(
-            "node {node} runs and is no member yet; let it in with `dynamo cluster commit --join \
-             {}`, or take it away again with `cargo xtask cluster kill {node}{option}` and `cargo \
+            "node {node} runs but is not a member yet; admit it with `dynamo cluster commit --join \
+             {}`, or remove it with `cargo xtask cluster kill {node}{option}` and `cargo \
              xtask cluster remove {node} --dead{option}`",
             change::name(node)
         )
@@ -61,17 +61,16 @@ pub(super) fn run(workspace: &Workspace, directory: &Directory, options: &Option
         super::warn_of_stopped_members(&cluster)?;
         change::wait_for_moves(&cluster, at, Duration::from_secs(options.moves_wait))?;
     } else {
-        progress("data moves in the background; `dynamo transfers --watch` shows the time left");
+        progress("transfers run in the background; `dynamo transfers --watch` shows the time left");
     }
     let address = cluster.description.http(node);
     done(node, &format!("has joined and serves http://{address}"))
 }
 
-/// Lets the node program make identity and configuration. Those of an `add` that was interrupted right
-/// after it are used.
+/// Creates the node's identity and configuration, unless an interrupted `add` has left them.
 fn make(cluster: &Locked, node: u32, programs: &Path, options: &Options) -> Result<()> {
     if cluster.node(node).join("dynamo.toml").is_file() {
-        progress(&format!("going on with node {node}, which an interrupted `add` left"));
+        progress(&format!("continuing with node {node}, which an interrupted `add` left"));
         return Ok(());
     }
     progress(&format!("making node {node}"));
@@ -89,15 +88,15 @@ fn make(cluster: &Locked, node: u32, programs: &Path, options: &Options) -> Resu
     if let Some(zone) = &options.zone {
         add.args(["--zone", zone]);
     }
-    // It says how to go on by hand, which is what this program is for.
+    // Hide its instructions for the next steps, since this task takes them.
     must_succeed(add.stdout(Stdio::null()))
 }
 
 fn let_in(cluster: &Locked, node: u32, at: u32, launch: &Launch) -> Result<()> {
-    // It finds the others by itself; until one of them knows it, it cannot be named.
+    // The new node announces itself. A member can plan the join only after it has heard that.
     let known = change::wait_for_state(cluster, at, node, "joining", launch.patience());
     known.with_context(|| {
-        format!("node {at} has not heard of it after {} s", launch.patience().as_secs())
+        format!("node {at} has not heard of node {node} after {} s", launch.patience().as_secs())
     })?;
     change::plan_and_commit(cluster, at, &json!({ "join": change::name(node) }))
 }

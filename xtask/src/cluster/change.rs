@@ -1,4 +1,4 @@
-//! Changes of the members: asked of any node that answers, planned and committed in one go.
+//! Plans and commits changes of the members, through any node that answers.
 
 use std::fs;
 use std::io::ErrorKind;
@@ -12,15 +12,15 @@ use super::http::{self, Answer};
 use crate::clock::{self, wait_for};
 use crate::console::progress;
 
-/// The problem of a change that came too late for its plan, or that cannot be.
+/// The problem type of a change that is impossible, or whose plan is out of date.
 const REFUSED: &str = "urn:dynamo:problem:change-refused";
-/// Between a plan and its commit another change may come; then it is planned again, so often.
+/// How often a change is planned if the cluster keeps changing between plan and commit.
 const PLANS_MAX: usize = 5;
 /// How often a wait asks for the transfers. The answer lists each of them, which is work for a busy
 /// node.
 const TRANSFERS_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Lets `dynamo` look for the cluster at the nodes that belong to it now.
+/// Makes the current members the seeds of the `dynamo` command.
 pub(super) fn write_seeds(cluster: &Locked) -> Result<()> {
     let path = cluster.path().join("client/client.toml");
     let cannot = || format!("cannot read {}", path.display());
@@ -39,18 +39,18 @@ pub(super) fn write_seeds(cluster: &Locked) -> Result<()> {
     replace_file(&path, &text.lines().map(line).collect::<String>())
 }
 
-/// What people call a node: as `dynamo-node init` does.
+/// The name that `dynamo-node init` gives a node.
 pub(super) fn name(node: u32) -> String {
     format!("node-{node}")
 }
 
-/// A node that answers for the cluster, another one than `but`.
+/// Any member that serves HTTP, except node `but`.
 pub(super) fn any_node(cluster: &Locked, but: u32) -> Result<u32> {
     let mut members = cluster.description.members().into_iter().filter(|node| *node != but);
     let serves =
         |node: &u32| http::status(cluster.description.http(*node), "/healthz") == Some(200);
     members.find(serves).with_context(|| {
-        format!("no other node than {but} serves HTTP: nobody can be asked to change the members")
+        format!("cannot change the members: no node other than {but} serves HTTP; start one")
     })
 }
 
@@ -72,10 +72,10 @@ pub(super) fn plan_and_commit(cluster: &Locked, at: u32, change: &Value) -> Resu
         }
         let done = accepted(done, &format!("node {at} did not commit this"))?;
         if done["committed"] != true {
-            bail!("node {at} answers as if it had not committed this: {done}");
+            bail!("node {at} does not confirm the commit: {done}");
         }
         progress(&format!(
-            "committed: {} partitions change, {} copies move",
+            "committed: {} partitions change, {} copies are transferred",
             done["partitions_changed"], done["copies_moved"]
         ));
         return Ok(());
@@ -83,7 +83,7 @@ pub(super) fn plan_and_commit(cluster: &Locked, at: u32, change: &Value) -> Resu
     bail!("the cluster changed {PLANS_MAX} times between plan and commit: try again")
 }
 
-/// The body of an answer that is no problem.
+/// The body of a successful answer.
 fn accepted(answer: Answer, refusal: &str) -> Result<Value> {
     let Answer { status, body } = answer;
     match (status, body["detail"].as_str()) {
@@ -112,9 +112,9 @@ pub(super) fn wait_for_state(
     wait_for(patience, || (state_of(cluster, at, node)? == state).then_some(()))
 }
 
-/// Waits until node `at` knows of no move that is under way, and prints the progress.
+/// Waits until node `at` knows of no open transfer, and prints the progress.
 pub(super) fn wait_for_moves(cluster: &Locked, at: u32, patience: Duration) -> Result<()> {
-    progress("waiting until all moves are done");
+    progress("waiting until all transfers have ended");
     let address = cluster.description.http(at);
     let is_empty = |list: &Value| list.as_array().is_some_and(Vec::is_empty);
     let began = clock::now();
@@ -135,7 +135,7 @@ pub(super) fn wait_for_moves(cluster: &Locked, at: u32, patience: Duration) -> R
     });
     ended.with_context(|| {
         format!(
-            "moves are still under way after {} s; `dynamo transfers --watch` shows them",
+            "transfers are still under way after {} s; `dynamo transfers --watch` shows them",
             patience.as_secs()
         )
     })

@@ -1,4 +1,4 @@
-//! What a local cluster was asked to be: `cluster.json` in its directory.
+//! The description of a local cluster: `cluster.json` in its directory.
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
@@ -7,14 +7,14 @@ use std::path::PathBuf;
 use anyhow::{Context, Result, bail};
 use serde_json::{Value, json};
 
-/// The shape of a cluster: fixed when it is made, but for the nodes that come and go.
+/// A cluster's sizes and addresses, and the nodes that were added or removed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Description {
     /// How many nodes it was made with, numbered from 1.
     pub(super) nodes: u32,
     /// How many nodes were added since, with the numbers that follow.
     pub(super) added: u32,
-    /// Nodes that are members no more; their directories are still there.
+    /// Former members. Their directories stay.
     pub(super) removed: BTreeSet<u32>,
     /// Replicas of each partition.
     pub(super) replication: u32,
@@ -26,7 +26,7 @@ pub(super) struct Description {
     pub(super) quic_base: u16,
     /// Node `i` serves HTTP on this port plus `i`.
     pub(super) http_base: u16,
-    /// `dynamo-node init` ended well; until then what lies around is half a cluster.
+    /// Whether `dynamo-node init` has succeeded. Until then, files may be missing.
     pub(super) complete: bool,
     /// The programs that the last `up` ran.
     pub(super) programs: Programs,
@@ -48,7 +48,7 @@ impl Default for Programs {
 }
 
 impl Description {
-    /// Refuses, before anything is made, what the nodes would refuse later.
+    /// Refuses impossible sizes and ports before any file is created.
     pub(super) fn check(&self) -> Result<()> {
         let Self { replication, partitions, .. } = *self;
         let (made_with, nodes) = (self.nodes, self.total());
@@ -82,7 +82,7 @@ impl Description {
         self.nodes + self.added
     }
 
-    /// The numbers of all nodes, those that were removed too.
+    /// The numbers of all nodes, including removed ones.
     pub(super) fn numbers(&self) -> impl Iterator<Item = u32> + use<> {
         1..=self.total()
     }
@@ -132,16 +132,16 @@ impl Description {
         let fields: Value = serde_json::from_str(text).context("it is not JSON")?;
         let number = |name: &str| {
             let number = fields[name].as_u64().and_then(|number| u32::try_from(number).ok());
-            number.with_context(|| format!("`{name}` is missing or no number"))
+            number.with_context(|| format!("`{name}` is missing or not a number"))
         };
-        // Descriptions from before nodes could come and go have neither.
+        // Older files lack `added` and `removed`.
         let added = if fields["added"].is_null() { 0 } else { number("added")? };
         let removed = match fields["removed"].as_array() {
             None => BTreeSet::new(),
             Some(removed) => {
                 let node = |node: &Value| node.as_u64().and_then(|node| u32::try_from(node).ok());
                 let nodes: Option<BTreeSet<u32>> = removed.iter().map(node).collect();
-                nodes.context("`removed` holds something that is no number")?
+                nodes.context("`removed` holds something that is not a number")?
             }
         };
         let port = |name: &str| u16::try_from(number(name)?).context("a port is too large");
@@ -152,7 +152,7 @@ impl Description {
             removed,
             replication: number("replication")?,
             partitions: number("partitions")?,
-            host: host.context("`host` is missing or no address")?,
+            host: host.context("`host` is missing or not an address")?,
             quic_base: port("quic_base")?,
             http_base: port("http_base")?,
             complete: fields["complete"].as_bool().context("`complete` is missing")?,
@@ -206,7 +206,7 @@ mod tests {
     #[test]
     fn a_damaged_description_is_refused_with_its_reason() {
         let error = Description::from_json("{}").unwrap_err();
-        assert_eq!(error.to_string(), "`nodes` is missing or no number");
+        assert_eq!(error.to_string(), "`nodes` is missing or not a number");
         assert_eq!(Description::from_json("half").unwrap_err().to_string(), "it is not JSON");
         let wrong = five().to_json().replace("1024", "1000");
         assert!(Description::from_json(&wrong).is_err());

@@ -1,4 +1,4 @@
-//! A cluster's directory: who may change it, and where things are in it.
+//! A cluster's directory: its lock and its files.
 
 use std::fs::{self, File};
 use std::os::unix::fs::MetadataExt;
@@ -36,12 +36,12 @@ impl Directory {
         &self.path
     }
 
-    /// What a person adds to `cargo xtask cluster …` to mean this cluster.
+    /// The option that selects this cluster, for commands in messages.
     pub(super) fn option(&self) -> String {
         if self.chosen { format!(" --dir {}", self.path.display()) } else { String::new() }
     }
 
-    /// The cluster that is there, without the right to change it.
+    /// Reads the description without locking; `None` if there is no cluster.
     pub(super) fn read(&self) -> Result<Option<Description>> {
         let path = self.path.join(DESCRIPTION);
         if !path.exists() {
@@ -54,12 +54,12 @@ impl Directory {
         Ok(Some(description))
     }
 
-    /// The cluster that must be there, and the right to change it.
+    /// Locks the cluster, which must exist.
     pub(super) fn lock(&self) -> Result<Locked> {
         self.lock_if_there()?.with_context(|| self.absence())
     }
 
-    /// What to say when no cluster is there.
+    /// The error message for a missing cluster.
     pub(super) fn absence(&self) -> String {
         format!(
             "no cluster in {}; make one with `cargo xtask cluster up{}`",
@@ -68,7 +68,7 @@ impl Directory {
         )
     }
 
-    /// The cluster, if there is one, and the right to change it.
+    /// Locks the cluster; `None` if there is none.
     pub(super) fn lock_if_there(&self) -> Result<Option<Locked>> {
         if self.read()?.is_none() {
             return Ok(None);
@@ -79,16 +79,15 @@ impl Directory {
         Ok(description.map(|description| self.locked(description, lock)))
     }
 
-    /// The cluster that is there, or an empty place with this description to make it in.
+    /// Locks the existing cluster, or else a new directory that holds only this description.
     ///
-    /// What an interrupted `up` left is removed first: its description says that it is no whole
-    /// cluster. A directory with anything else in it is refused.
+    /// An incomplete cluster is removed first. A directory with other files is refused.
     pub(super) fn lock_or_begin(&self, description: Description) -> Result<Locked> {
         if let Some(cluster) = self.lock_if_there()? {
             if cluster.description.complete {
                 return Ok(cluster);
             }
-            progress("removing half a cluster that an interrupted `up` left");
+            progress("removing the incomplete cluster that an interrupted `up` left");
             cluster.remove()?;
         }
         fs::create_dir_all(&self.path)
@@ -100,7 +99,7 @@ impl Directory {
         let unreadable = || format!("cannot read {}", self.path.display());
         if self.path.read_dir().with_context(unreadable)?.next().is_some() {
             bail!(
-                "{} holds something that is no cluster of ours; choose another --dir",
+                "{} is not empty and holds no local cluster; choose another --dir",
                 self.path.display()
             );
         }
@@ -113,7 +112,7 @@ impl Directory {
         Locked { path: self.path.clone(), description, _lock: lock }
     }
 
-    /// Locks the directory itself: no file is left behind, and it works beside a wipe.
+    /// Locks the directory itself, since a concurrent `wipe` would remove a lock file.
     fn acquire(&self) -> Result<File> {
         let cannot = || format!("cannot lock {}", self.path.display());
         loop {
@@ -125,7 +124,7 @@ impl Directory {
             let held = lock.metadata().with_context(cannot)?.ino();
             match fs::metadata(&self.path) {
                 Ok(there) if there.ino() == held => return Ok(lock),
-                // Removed and made again meanwhile: the lock is on the one that is gone.
+                // The directory was removed and created again meanwhile, so lock the new one.
                 Ok(_) => {}
                 Err(error) => return Err(error).with_context(cannot),
             }
@@ -137,13 +136,11 @@ impl Directory {
 #[derive(Debug)]
 pub(super) struct Locked {
     path: PathBuf,
-    /// What it was asked to be.
     pub(super) description: Description,
     _lock: File,
 }
 
 impl Locked {
-    /// The directory.
     pub(super) fn path(&self) -> &Path {
         &self.path
     }
@@ -158,7 +155,7 @@ impl Locked {
         check_node(&self.description, node)
     }
 
-    /// What was last started as this node, alive or not.
+    /// The node's latest process, alive or not.
     pub(super) fn process(&self, node: u32) -> Result<Option<Process>> {
         Process::read(&self.node(node).join("pid"))
     }
@@ -172,7 +169,7 @@ impl Locked {
         replace_file(&self.path.join(DESCRIPTION), &self.description.to_json())
     }
 
-    /// Removes everything; the description goes last, so that half a removal can be repeated.
+    /// Removes everything; the description goes last, so that an interrupted removal can be repeated.
     pub(super) fn remove(self) -> Result<()> {
         let cannot = |path: &Path| format!("cannot remove {}", path.display());
         for entry in self.path.read_dir().with_context(|| cannot(&self.path))? {

@@ -1,4 +1,4 @@
-//! One HTTP request, as much as a readiness check or a change of the members needs.
+//! A minimal HTTP client for readiness and changes of the members. A library would slow the build.
 
 use std::io::{self, Read, Write};
 use std::net::{SocketAddr, TcpStream};
@@ -11,7 +11,7 @@ use serde_json::Value;
 const PATIENCE: Duration = Duration::from_secs(1);
 /// A change of the members waits for a majority of them.
 const CHANGE_PATIENCE: Duration = Duration::from_secs(30);
-/// No answer about members or moves is longer.
+/// No answer about members or transfers is longer.
 const ANSWER_BYTES_MAX: u64 = 64 << 20;
 
 /// The status of `GET <path>`; `None` if no HTTP answer comes within a second.
@@ -26,10 +26,10 @@ pub(super) struct Answer {
     pub(super) body: Value,
 }
 
-/// Asks in JSON, or with `GET` if there is nothing to say, and reads the whole answer.
+/// Sends a `POST` with a JSON body, or a `GET` without one, and reads the whole answer.
 pub(super) fn json(address: SocketAddr, path: &str, body: Option<&Value>) -> Result<Answer> {
     let answer = exchange(address, path, body, CHANGE_PATIENCE)
-        .with_context(|| format!("no whole answer from http://{address}{path}"))?;
+        .with_context(|| format!("no complete answer from http://{address}{path}"))?;
     let malformed = || format!("http://{address}{path} does not answer in JSON over HTTP");
     let status = parse_status(&answer).with_context(malformed)?;
     let end = answer.windows(4).position(|four| four == b"\r\n\r\n").with_context(malformed)?;

@@ -1,4 +1,4 @@
-//! `logs`: what a node printed, and goes on printing.
+//! `logs`: prints and follows a node's log.
 
 use std::fs::File;
 use std::io::{self, Read, Seek, SeekFrom, Write};

@@ -1,4 +1,4 @@
-//! One node's process: started in a session of its own, found again by number and start time.
+//! One node's process: started in a session of its own, found again by id and start time.
 
 use std::fs::{self, File};
 use std::path::Path;
@@ -13,17 +13,16 @@ use nix::unistd::Pid;
 use super::directory::replace_file;
 use crate::clock::wait_for;
 
-/// A signal that cannot be refused takes effect at once; the kernel tidies up within this.
+/// How long the kernel may take to kill, pause or resume a process.
 const KERNEL_PATIENCE: Duration = Duration::from_secs(10);
 
 /// What a process is doing.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum State {
-    /// Alive.
     Running,
     /// Stopped by SIGSTOP: alive, and doing nothing.
     Paused,
-    /// Gone, whatever has its number now.
+    /// Ended, even if another process has its id now.
     Dead,
 }
 
@@ -38,7 +37,7 @@ impl State {
     }
 }
 
-/// A process, by its number and when it started: a number alone is given out again.
+/// A process, known by its id and start time, because the system reuses ids.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Process {
     pid: i32,
@@ -70,7 +69,7 @@ impl Process {
         Ok((Self { pid, started }, child))
     }
 
-    /// What a pid file says; `None` when there is none.
+    /// Reads a pid file; `None` when there is none.
     pub(super) fn read(pid_file: &Path) -> Result<Option<Self>> {
         let text = match fs::read_to_string(pid_file) {
             Ok(text) => text,
@@ -90,22 +89,19 @@ impl Process {
         process.with_context(damaged).map(Some)
     }
 
-    /// Writes a pid file, whole or not at all.
     pub(super) fn save(&self, pid_file: &Path) -> Result<()> {
         replace_file(pid_file, &format!("{} {}\n", self.pid, self.started))
     }
 
-    /// The number.
     pub(super) fn pid(&self) -> i32 {
         self.pid
     }
 
-    /// What it is doing.
     pub(super) fn state(&self) -> State {
         match read_stat(self.pid) {
             Some((letter, started)) if started == self.started => match letter {
                 'T' | 't' => State::Paused,
-                // A zombie holds nothing any more but its number.
+                // A zombie has released its ports and files.
                 'Z' | 'X' | 'x' => State::Dead,
                 _ => State::Running,
             },
@@ -113,36 +109,34 @@ impl Process {
         }
     }
 
-    /// Asks it to end; a paused one goes on first, or it would never hear.
+    /// Sends SIGTERM, and then SIGCONT, because a paused process cannot handle a signal.
     pub(super) fn terminate(&self) -> Result<()> {
         self.signal(Signal::SIGTERM)?;
         self.signal(Signal::SIGCONT)
     }
 
-    /// Ends it without warning and waits until it is gone.
+    /// Sends SIGKILL and waits until the process has ended.
     pub(super) fn kill(&self) -> Result<()> {
         self.signal(Signal::SIGKILL)?;
-        self.wait_until(State::Dead, KERNEL_PATIENCE).context("it outlives SIGKILL")
+        self.wait_until(State::Dead, KERNEL_PATIENCE).context("the process survives SIGKILL")
     }
 
-    /// Stops it in its tracks.
     pub(super) fn pause(&self) -> Result<()> {
         self.signal(Signal::SIGSTOP)?;
-        self.wait_until(State::Paused, KERNEL_PATIENCE).context("it outruns SIGSTOP")
+        self.wait_until(State::Paused, KERNEL_PATIENCE).context("the process does not pause")
     }
 
-    /// Lets it go on.
     pub(super) fn resume(&self) -> Result<()> {
         self.signal(Signal::SIGCONT)?;
-        self.wait_until(State::Running, KERNEL_PATIENCE).context("it ignores SIGCONT")
+        self.wait_until(State::Running, KERNEL_PATIENCE).context("the process does not resume")
     }
 
-    /// Waits for a state; `None` when patience ends first.
+    /// Waits for a state; `None` on a timeout.
     pub(super) fn wait_until(&self, state: State, patience: Duration) -> Option<()> {
         wait_for(patience, || (self.state() == state).then_some(()))
     }
 
-    /// Signals it if it is still the one that was started; a dead one is left in peace.
+    /// Sends a signal, unless the process has ended: its id may then belong to another one.
     fn signal(&self, signal: Signal) -> Result<()> {
         if self.state() == State::Dead {
             return Ok(());

@@ -1,4 +1,4 @@
-//! `remove`: a node leaves, or is given up.
+//! `remove`: lets a running node leave, or removes a dead one.
 
 use std::time::Duration;
 
@@ -12,12 +12,12 @@ use crate::console::progress;
 
 #[derive(Debug, clap::Args)]
 pub(super) struct Options {
-    /// Which node.
+    /// The node's number.
     node: u32,
-    /// It is gone for good: remove it at once, and let nobody wait for what it has.
+    /// The node is gone for good: remove it at once, without waiting for its data.
     #[arg(long)]
     dead: bool,
-    /// Return only when all data has moved. A node that leaves has moved its own anyway.
+    /// Return only when all transfers have ended, not only those of a leaving node.
     #[arg(long)]
     wait_moves: bool,
     /// How long to wait, in seconds.
@@ -44,7 +44,7 @@ pub(super) fn run(directory: &Directory, options: &Options) -> Result<()> {
         change::plan_and_commit(&cluster, at, &json!({ kind: change::name(node) }))?;
     }
     if !options.dead {
-        progress(&format!("waiting until node {node} has handed over what it has"));
+        progress(&format!("waiting until node {node} has handed over its data"));
     }
     change::wait_for_state(&cluster, at, node, "removed", patience).with_context(|| {
         format!(
@@ -60,10 +60,10 @@ pub(super) fn run(directory: &Directory, options: &Options) -> Result<()> {
     if options.wait_moves {
         change::wait_for_moves(&cluster, at, patience)?;
     }
-    done(node, "is no member any more, and is stopped")
+    done(node, "is removed and stopped")
 }
 
-/// Refuses, before anything is asked, what the cluster would refuse, and what was probably not meant.
+/// Refuses a removal that leaves too few nodes, or whose `--dead` contradicts the node's state.
 fn check(cluster: &Locked, node: u32, dead: bool) -> Result<()> {
     let description = &cluster.description;
     if description.removed.contains(&node) {
@@ -72,7 +72,7 @@ fn check(cluster: &Locked, node: u32, dead: bool) -> Result<()> {
     let (members, replication) = (description.members().len(), description.replication);
     if members <= usize::try_from(replication).unwrap_or(usize::MAX) {
         bail!(
-            "node {node} cannot go: {replication} replicas need as many nodes, and there are \
+            "cannot remove node {node}: {replication} replicas need as many nodes, and there are \
              {members}; add one first with `cargo xtask cluster add`"
         );
     }
@@ -82,7 +82,7 @@ fn check(cluster: &Locked, node: u32, dead: bool) -> Result<()> {
             bail!("node {node} is {}; kill it first, or let it leave without --dead", state.name())
         }
         (false, State::Dead | State::Paused) => bail!(
-            "node {node} is {} and cannot hand over what it has; let it run, or give it up with --dead",
+            "node {node} is {} and cannot hand over its data; let it run, or give it up with --dead",
             state.name()
         ),
         _ => Ok(()),

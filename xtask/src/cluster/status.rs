@@ -48,7 +48,7 @@ fn look(directory: &Directory, description: &Description, node: u32) -> Result<N
     Ok(NodeStatus { node, pid, state, ready })
 }
 
-/// Of a node that is no member any more it matters only whether it still runs.
+/// The state in the table. For a removed node, it names the process only if that is alive.
 fn state(description: &Description, status: &NodeStatus) -> String {
     let state = status.state.name();
     match (description.removed.contains(&status.node), status.state) {

@@ -1,4 +1,4 @@
-//! `down` and `kill`: ends nodes, politely or not.
+//! `down` and `kill`: ends nodes with SIGTERM or SIGKILL.
 
 use std::time::Duration;
 
@@ -20,7 +20,7 @@ pub(super) fn all(cluster: &Locked) -> Result<()> {
     Ok(())
 }
 
-/// Asks these nodes to end, waits for all together, kills those that did not; says how many ran.
+/// Sends SIGTERM to these nodes, and kills those that do not end in time. Returns how many ran.
 pub(super) fn gently(cluster: &Locked, nodes: &[u32]) -> Result<usize> {
     let mut alive: Vec<(u32, Process)> = Vec::new();
     for node in nodes {
@@ -42,7 +42,7 @@ pub(super) fn gently(cluster: &Locked, nodes: &[u32]) -> Result<usize> {
     Ok(stopped)
 }
 
-/// Kills one node; a dead one is as dead as was asked for.
+/// Kills one node. Succeeds if it is dead already.
 pub(super) fn kill(cluster: &Locked, node: u32) -> Result<()> {
     match cluster.process(node)? {
         Some(process) => process.kill().with_context(|| format!("cannot kill node {node}")),

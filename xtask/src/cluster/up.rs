@@ -27,7 +27,7 @@ const HTTP_BASE: u16 = 8100;
 /// How much of a dead node's log is worth showing.
 const LOG_LINES_SHOWN: usize = 20;
 
-/// What is run, and how long it may take.
+/// Which programs to start, and how long to wait for them.
 #[derive(Debug, clap::Args)]
 pub(super) struct Launch {
     /// The Cargo profile of the nodes [default: what the last `up` ran, else release].
@@ -95,7 +95,7 @@ pub(super) struct Options {
 }
 
 impl Options {
-    /// The cluster that is asked for when there is none yet.
+    /// The description of a new cluster.
     fn description(&self) -> Description {
         Description {
             nodes: self.nodes.unwrap_or(NODES),
@@ -111,10 +111,10 @@ impl Options {
         }
     }
 
-    /// Refuses to take an existing cluster for another one.
+    /// Refuses options that contradict the existing cluster.
     fn check_against(&self, found: &Description) -> Result<()> {
         let members = u32::try_from(found.members().len()).unwrap_or(u32::MAX);
-        // As many as it was made with, or as many as it has now.
+        // `--nodes` may name the original number of nodes or the current one.
         let nodes = self.nodes.filter(|wanted| *wanted != found.nodes);
         let wanted = [
             ("--nodes", nodes, members),
@@ -126,13 +126,13 @@ impl Options {
         for (option, wanted, found) in wanted {
             if let Some(wanted) = wanted.filter(|wanted| *wanted != found) {
                 bail!(
-                    "the cluster that is there has {option} {found}, not {wanted}; leave the \
-                     option away, or `cargo xtask cluster wipe` it first"
+                    "the existing cluster has {option} {found}, not {wanted}; omit the \
+                     option, or `cargo xtask cluster wipe` it first"
                 );
             }
         }
         if let Some(wanted) = self.host.filter(|wanted| *wanted != found.host) {
-            bail!("the cluster that is there has --host {}, not {wanted}", found.host);
+            bail!("the existing cluster has --host {}, not {wanted}", found.host);
         }
         Ok(())
     }
@@ -140,7 +140,7 @@ impl Options {
 
 #[derive(Debug, clap::Args)]
 pub(super) struct RestartOptions {
-    /// Which node.
+    /// The node's number.
     node: u32,
     #[command(flatten)]
     launch: Launch,
@@ -148,7 +148,7 @@ pub(super) struct RestartOptions {
 
 /// Makes the cluster if there is none, starts what is missing, waits until all are ready.
 pub(super) fn run(workspace: &Workspace, directory: &Directory, options: &Options) -> Result<()> {
-    // Whatever can be refused is refused before minutes of building.
+    // Check the options before the build, which may take minutes.
     match directory.read()?.filter(|found| found.complete) {
         Some(found) => options.check_against(&found)?,
         None => options.description().check()?,
@@ -166,7 +166,7 @@ pub(super) fn run(workspace: &Workspace, directory: &Directory, options: &Option
     for node in cluster.description.members() {
         match cluster.state(node)? {
             State::Paused => bail!(
-                "node {node} is paused; let it go on with `cargo xtask cluster resume {node}{}`",
+                "node {node} is paused; resume it with `cargo xtask cluster resume {node}{}`",
                 directory.option()
             ),
             State::Running => {}
@@ -241,7 +241,7 @@ fn initialise(cluster: &mut Locked, programs: &Path) -> Result<()> {
     ] {
         init.args([option.to_owned(), value]);
     }
-    // It says how to start nodes one by one, which is what this program is for.
+    // Hide its instructions for starting the nodes, since this task starts them.
     must_succeed(init.stdout(Stdio::null()))?;
     cluster.description.complete = true;
     cluster.save()
@@ -261,7 +261,7 @@ fn start(cluster: &Locked, node: u32, programs: &Path) -> Result<Child> {
     Ok(child)
 }
 
-/// Says who is in the way, instead of letting the node die of it.
+/// Names a port that is taken, and the option that avoids it, before the node fails to bind.
 fn check_ports(description: &Description, node: u32) -> Result<()> {
     let (http, quic) = (description.http(node), description.quic(node));
     let tcp = TcpListener::bind(http).map(drop).map_err(|error| (http, "--http-base", error));
@@ -308,7 +308,7 @@ fn has_ended(child: &mut Child) -> bool {
     !matches!(child.try_wait(), Ok(None))
 }
 
-/// Why a node died, in its own last words.
+/// The error for a node that died while starting, with the end of its log.
 fn death(cluster: &Locked, node: u32) -> anyhow::Error {
     let log = cluster.node(node).join("log");
     let words = fs::read(&log).map(|bytes| logs::last_lines(&bytes, LOG_LINES_SHOWN));
@@ -363,7 +363,7 @@ All {nodes} nodes are ready. Try:
     say(&format!("\nWatch the cluster at http://{first}/"));
 }
 
-/// A path as seen from here, when it is beneath.
+/// A path relative to the current directory, if it lies below that.
 fn short(path: &Path) -> String {
     let here = std::env::current_dir().unwrap_or_default();
     path.strip_prefix(here).unwrap_or(path).display().to_string()

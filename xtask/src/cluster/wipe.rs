@@ -23,7 +23,7 @@ pub(super) fn all(cluster: Locked) -> Result<()> {
 /// Removes the data of one node, which keeps its identity and with it its place in the ring.
 pub(super) fn data_of(cluster: &Locked, node: u32) -> Result<()> {
     if cluster.state(node)? != State::Dead {
-        bail!("node {node} is running; kill it first, its disk does not vanish while it writes");
+        bail!("node {node} is running; kill it first");
     }
     let data = cluster.node(node).join("data");
     match fs::remove_dir_all(&data) {

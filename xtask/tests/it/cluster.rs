@@ -52,7 +52,7 @@ fn another_shape_than_the_one_that_is_there_is_refused() {
     let here = Playground::new();
     here.must("up --nodes 3");
     let error = here.must_fail("up --nodes 5");
-    assert!(error.contains("the cluster that is there has --nodes 3, not 5"), "{error}");
+    assert!(error.contains("the existing cluster has --nodes 3, not 5"), "{error}");
 }
 
 #[test]
@@ -205,7 +205,7 @@ fn a_directory_with_something_else_in_it_is_left_alone() {
     fs::create_dir(here.directory()).unwrap();
     fs::write(here.directory().join("thesis.tex"), "years of work").unwrap();
     let error = here.must_fail("up --nodes 3");
-    assert!(error.contains("something that is no cluster of ours"), "{error}");
+    assert!(error.contains("is not empty and holds no local cluster"), "{error}");
     here.must("wipe");
     assert!(here.directory().join("thesis.tex").exists());
 }

@@ -39,7 +39,7 @@ fn a_removed_node_has_left_and_is_stopped_and_stays_so() {
     let here = Playground::new();
     here.must("up --nodes 4");
     let said = here.must("remove 2");
-    assert_eq!(said, "node 2 is no member any more, and is stopped\n");
+    assert_eq!(said, "node 2 is removed and stopped\n");
     assert_eq!(state(&here, 2), "removed");
     assert_eq!(here.states(), [READY, DEAD, READY, READY]);
     assert_eq!(here.status()[1]["removed"], true);
@@ -103,7 +103,7 @@ fn a_refused_change_is_told_and_a_late_one_is_planned_again() {
     let error = here.must_fail("remove 1");
     assert!(error.contains("refuses to plan this (409): this cannot be done"), "{error}");
     let error = here.must_fail("add");
-    assert!(error.contains("node 5 runs and is no member yet"), "{error}");
+    assert!(error.contains("node 5 runs but is not a member yet"), "{error}");
     assert_eq!(here.states(), [READY; 5]);
     fs::remove_file(refuse).unwrap();
     fs::write(here.folder().join("late"), "").unwrap();
@@ -117,7 +117,7 @@ fn without_any_node_that_answers_nothing_is_begun() {
     here.must("up --nodes 4");
     here.must("down");
     let error = here.must_fail("add");
-    assert!(error.contains("nobody can be asked to change the members"), "{error}");
+    assert!(error.contains("cannot change the members: no node other than"), "{error}");
     assert!(!here.node(5).exists());
     let error = here.must_fail("remove 9");
     assert!(error.contains("there is no node 9: this cluster has 1 to 4"), "{error}");

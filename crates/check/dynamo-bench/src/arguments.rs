@@ -8,13 +8,13 @@ use dynamo_client::{Bucket, Profile};
 /// `dynamo bench`.
 #[derive(Debug, Clone, Args)]
 pub struct BenchArguments {
-    /// What is done: the mixes of the Yahoo Cloud Serving Benchmark, or one operation only.
+    /// The operations: a mix of the Yahoo Cloud Serving Benchmark, or one operation only.
     #[arg(long, value_enum, default_value_t = Mix::A)]
     pub mix: Mix,
-    /// Callers at once; in open loop, the most operations under way at once.
+    /// Concurrent callers; with --rate, the most operations under way at once.
     #[arg(long, default_value_t = 64, value_parser = clap::value_parser!(u32).range(1..=65_536))]
     pub clients: u32,
-    /// Open loop: operations that become due in a second.
+    /// Starts this many operations per second, without waiting for answers (open loop).
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..=10_000_000))]
     pub rate: Option<u32>,
     /// Speaks HTTP instead of the native protocol.
@@ -26,13 +26,13 @@ pub struct BenchArguments {
     /// Bytes of a value.
     #[arg(long, default_value_t = 1024, value_parser = clap::value_parser!(u32).range(0..=16_777_216))]
     pub value_bytes: u32,
-    /// How often which object is chosen.
+    /// How the operations are distributed over the objects.
     #[arg(long, value_enum, default_value_t = Distribution::Zipfian)]
     pub distribution: Distribution,
     /// How long to measure, such as 30s.
     #[arg(long, value_parser = humantime::parse_duration, default_value = "10s")]
     pub duration: Duration,
-    /// Ends after so many operations, if that is earlier.
+    /// Ends after this many operations, if that is earlier.
     #[arg(long)]
     pub operations: Option<u64>,
     /// How long to run before measuring.
@@ -68,7 +68,7 @@ pub struct BenchArguments {
     pub json: bool,
 }
 
-/// What is done how often.
+/// The shares of the operations.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub enum Mix {
     /// Half reads, half updates.
@@ -77,7 +77,7 @@ pub enum Mix {
     B,
     /// Reads only.
     C,
-    /// 95 % reads of what is new, 5 % inserts.
+    /// 95 % reads, mostly of recent inserts, 5 % inserts.
     D,
     /// Half reads, half read-modify-writes.
     F,
@@ -87,7 +87,7 @@ pub enum Mix {
     Get,
 }
 
-/// How often which object is chosen.
+/// How the operations are distributed over the objects.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub enum Distribution {
     /// All equally often.

@@ -63,8 +63,7 @@ impl Load {
         self.recorder.into_inner().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Whether an operation may begin that begins or is due at this time. If so, it counts towards
-    /// the limit.
+    /// Whether an operation that is due at this time may begin. If so, it counts towards the limit.
     fn may_begin(&self, at: Instant) -> bool {
         if at < self.measure_from {
             return true;

@@ -12,7 +12,7 @@ use crate::arguments::{Distribution, Mix};
 
 /// The exponent of Zipf's law, as in YCSB.
 const EXPONENT: f64 = 0.99;
-/// At how many places of the random pool a value may begin: so many that few values are equal.
+/// Values are slices of a random pool. With this many offsets, few values are equal.
 const POOL_BYTES: usize = 1 << 20;
 
 /// A class of operations, with its own histogram.

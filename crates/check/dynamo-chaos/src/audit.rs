@@ -39,12 +39,12 @@ const REPLICA_WRITES: &str = "dynamo_replica_writes_total";
 /// The client number of the audit's reads.
 const AUDITOR: u16 = 999;
 
-/// Who makes replicas agree after healing.
+/// Whether reads help replicas to converge after healing.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 pub enum Convergence {
     /// Every key is read, and reads repair.
     Reads,
-    /// Nobody asks: the nodes do it by themselves.
+    /// No key is read: hints and anti-entropy repair.
     Alone,
 }
 
@@ -186,7 +186,7 @@ impl<'a> Auditor<'a> {
             match members.iter().find(|member| member.node == ids[other.index()]) {
                 None => mistakes.push(format!("does not know {other}")),
                 Some(member) if member.liveness != "up" => {
-                    mistakes.push(format!("holds {other}, which runs, for {}", member.liveness));
+                    mistakes.push(format!("considers the running {other} {}", member.liveness));
                 }
                 Some(member) if member.address != front => {
                     mistakes.push(format!("looks for {other} at {}, not {front}", member.address));
@@ -258,7 +258,7 @@ impl<'a> Auditor<'a> {
     /// all do.
     fn untold(&self, keys: &[KeyIndex]) -> Option<AuditError> {
         let untold = |key: &KeyIndex| match self.audit.explained.get(key) {
-            None => Some("nobody explains it".to_owned()),
+            None => Some("no node explains it".to_owned()),
             Some(explained) => {
                 let replica = explained.replicas.iter().find(|replica| !replica.is_known())?;
                 Some(format!("{} is {}", replica.node, replica.state))
@@ -341,7 +341,7 @@ impl<'a> Auditor<'a> {
             let address = self.address(host)?;
             let count = self.http.counter(address, REPLICA_WRITES, PATIENCE).await;
             sum += count.ok_or_else(|| {
-                AuditError::Unknown(format!("{host} does not tell {REPLICA_WRITES}"))
+                AuditError::Unknown(format!("{host} does not report {REPLICA_WRITES}"))
             })?;
         }
         Ok(sum)
@@ -382,7 +382,8 @@ impl<'a> Auditor<'a> {
             }
         }
         if unknown > unknown_max {
-            let failure = format!("{unknown} writes that all replicas hold are not known again");
+            let failure =
+                format!("{unknown} resent writes that all replicas hold are not recognised");
             self.audit.failures.push(failure);
         }
         Ok(())

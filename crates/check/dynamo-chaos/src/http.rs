@@ -438,7 +438,7 @@ fn parse_dot(text: &str) -> Result<Dot, String> {
         let actor: ActorId = actor.parse().ok()?;
         Some(Dot { actor, counter: counter.parse().ok()? })
     });
-    dot.ok_or_else(|| format!("`{text}` is no dot"))
+    dot.ok_or_else(|| format!("`{text}` is not a dot"))
 }
 
 fn parse_time(text: &str) -> Result<WallTime, String> {

@@ -10,7 +10,7 @@
 //! stands for this pair. If B answers to that socket, the answer reaches A from B's front. Each
 //! direction obeys the rule of its own link, whichever of the two nodes dialled.
 //!
-//! Packets of native clients pass without any fault: the scenarios hurt only the nodes.
+//! Packets of native clients pass without any fault: scenarios disturb only links between nodes.
 //!
 //! The seed decides what happens to the first packet of each link, to its second, and so on. When
 //! packets arrive is up to the nodes and the machine, so a run repeats in kind, not packet by

@@ -76,14 +76,14 @@ pub const ALL: [Scenario; 9] = [
     },
     Scenario {
         name: "pause",
-        about: "nodes stand still for seconds and go on as if nothing had been",
+        about: "nodes are paused for seconds and then resume",
         process: &[ProcessFault::Pause, ProcessFault::Pause, ProcessFault::PauseTwo],
         network: &[],
         procedure: None,
     },
     Scenario {
         name: "cut",
-        about: "links are cut, one way or between some",
+        about: "links are cut, in one direction or in both",
         process: &[],
         network: &[
             NetworkFault::CutOneWay,
@@ -95,7 +95,7 @@ pub const ALL: [Scenario; 9] = [
     },
     Scenario {
         name: "isolate",
-        about: "the nodes fall into a majority and a minority",
+        about: "the network splits into a majority and a minority",
         process: &[],
         network: &[NetworkFault::Split],
         procedure: None,

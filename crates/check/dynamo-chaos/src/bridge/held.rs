@@ -31,7 +31,7 @@ pub(super) fn disks(
             let place = nodes.iter().position(|node| *node == replica.node);
             let host = place.and_then(|place| u8::try_from(place).ok()).map(HostIndex);
             let Some(host) = host.filter(|host| facts.replicas.contains(host)) else {
-                strays.push(format!("{} is no replica of {}", replica.node, facts.name));
+                strays.push(format!("{} is not a replica of {}", replica.node, facts.name));
                 continue;
             };
             let versions: Vec<HeldVersion> = replica

@@ -42,7 +42,7 @@ impl NetworkNemesis {
             last(time, until).await;
             if clock::now() < until {
                 self.proxy.heal();
-                self.journal.note("the network is whole");
+                self.journal.note("the network is healed");
             }
         }
     }

@@ -112,7 +112,7 @@ impl<'a> ProcessNemesis<'a> {
     async fn pause_some(&mut self, count: usize, until: Deadline) -> Result<()> {
         let which = draw_nodes(&mut self.random, count);
         let time = self.random.duration_by_magnitude(PAUSE.0, PAUSE.1);
-        self.journal.fault("pause", &format!("{which:?} stopped for {time:?}"));
+        self.journal.fault("pause", &format!("{which:?} paused for {time:?}"));
         for node in &which {
             self.cluster.pause(*node)?;
         }
@@ -121,7 +121,7 @@ impl<'a> ProcessNemesis<'a> {
             for node in &which {
                 self.cluster.resume(*node)?;
             }
-            self.journal.note(&format!("{which:?} going on"));
+            self.journal.note(&format!("{which:?} resumed"));
         }
         Ok(())
     }

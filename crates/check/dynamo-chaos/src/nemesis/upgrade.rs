@@ -2,7 +2,7 @@
 //!
 //! 1. Every node restarts once with the old program. This shows what restarts alone cost clients.
 //! 2. All nodes change to the new program, then back to the old one, then to the new one for good.
-//!    No more requests may fail than in step 1.
+//!    The share of failed requests may exceed that of step 1 only by a margin for chance.
 //! 3. The cluster begins the next format.
 //! 4. The old program refuses the data of a node and leaves it unchanged. The new one serves it.
 //!

@@ -146,7 +146,7 @@ impl Link {
     }
 }
 
-/// The shortest extra delay on a link without delay.
+/// The extra delay of a reordered or duplicated packet may reach this, even on a link without delay.
 const REORDER_MIN: Duration = Duration::from_millis(5);
 
 #[cfg(test)]

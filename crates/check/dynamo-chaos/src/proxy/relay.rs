@@ -56,7 +56,7 @@ pub(super) async fn serve_front(shared: Arc<Shared>, receiver: HostIndex) {
     loop {
         let (length, source) = match front.recv_from(&mut buffer).await {
             Ok(received) => received,
-            Err(error) => return shared.fail("a front receives nothing", &error),
+            Err(error) => return shared.fail("a front cannot receive", &error),
         };
         let sender = shared.node_at(source).map_or(Sender::Foreign(source), Sender::Node);
         let relay = match relay_of(&shared, sender, receiver, source).await {
@@ -111,7 +111,7 @@ async fn serve_relay(
     loop {
         let (length, source) = match socket.recv_from(&mut buffer).await {
             Ok(received) => received,
-            Err(error) => return shared.fail("a relay receives nothing", &error),
+            Err(error) => return shared.fail("a relay cannot receive", &error),
         };
         // Only the receiver knows this socket. Drop stray packets from elsewhere.
         if shared.node_at(source) != Some(receiver) {

@@ -49,7 +49,7 @@ pub(crate) struct Arguments {
     /// this is less.
     #[arg(long, default_value_t = 30, value_parser = clap::value_parser!(u64).range(5..=SECONDS_MAX))]
     seconds: u64,
-    /// What is drawn; each scenario of several has its own luck from the same seed.
+    /// Decides the faults and the clients' choices, but not their timing.
     #[arg(long, default_value_t = 1)]
     pub(crate) seed: u64,
     /// Keep the clusters' files even if every promise held.
@@ -58,7 +58,7 @@ pub(crate) struct Arguments {
     /// Also empty the disks of nodes, where a scenario kills.
     #[arg(long)]
     pub(crate) wipe: bool,
-    /// Who makes replicas agree after healing.
+    /// Whether reads help replicas to converge after healing.
     #[arg(long, value_enum, default_value = "reads")]
     pub(crate) converge: Convergence,
     /// Print everything that was done.
@@ -76,7 +76,7 @@ fn scenarios(name: &str) -> Result<Scenarios, String> {
     }
     let known = || {
         let lines = scenario::ALL.map(|scenario| format!("{}: {}", scenario.name, scenario.about));
-        format!("there are all and\n{}", lines.join("\n"))
+        format!("choose `all` or one of\n{}", lines.join("\n"))
     };
     Scenario::of_name(name).map(|scenario| Scenarios(vec![scenario])).ok_or_else(known)
 }

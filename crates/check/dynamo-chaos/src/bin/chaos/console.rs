@@ -1,5 +1,5 @@
 //! All output of the program.
-#![expect(clippy::print_stderr, reason = "failures go where failures go")]
+#![expect(clippy::print_stderr, reason = "failures go to standard error")]
 
 use std::path::Path;
 
@@ -26,7 +26,7 @@ pub(crate) fn report(arguments: &Arguments, report: &RunReport) {
     let network = &report.network;
     println!(
         "  network: {} packets passed, {} lost, {} cut off, {} late, {} overtaken, {} doubled, {} \
-         for nobody, {} too many",
+         for nodes that had not started, {} dropped from a full queue",
         network.passed,
         network.lost,
         network.cut,
@@ -39,7 +39,7 @@ pub(crate) fn report(arguments: &Arguments, report: &RunReport) {
     let [answered, failed, unknown] = report.requests;
     println!("  clients: {answered} requests answered, {failed} failed, {unknown} unknown");
     if let Some(time) = report.settled_after {
-        println!("  all replicas held the same {:.1} s after healing", time.as_secs_f64());
+        println!("  all replicas agreed {:.1} s after healing", time.as_secs_f64());
     }
     let checked: Vec<String> =
         report.judgement.checked.iter().map(|(name, facts)| format!("{name} {facts}")).collect();
@@ -66,7 +66,7 @@ pub(crate) fn failure(
     }
     let directory = directory.display();
     eprintln!(
-        "  logs: {directory}/node-*/log; all keys: {directory}/{HISTORIES}; this: {directory}/{VERDICT}"
+        "  logs: {directory}/node-*/log; all keys: {directory}/{HISTORIES}; verdict: {directory}/{VERDICT}"
     );
-    eprintln!("  again, as far as processes repeat: {}", arguments.again(scenario));
+    eprintln!("  to repeat the faults (timing will differ): {}", arguments.again(scenario));
 }

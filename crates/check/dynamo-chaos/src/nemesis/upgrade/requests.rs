@@ -2,8 +2,8 @@
 
 use std::fmt;
 
-/// So many more percent of the requests may fail than twice the share of the restarts alone. This
-/// is far more than chance, and far less than if one node in five were not understood.
+/// The failed share may be twice that of plain restarts, plus this margin. Chance stays far below
+/// the margin, and one incompatible node in five would far exceed it.
 const MARGIN_PERCENT: u64 = 5;
 
 /// How requests ended.
