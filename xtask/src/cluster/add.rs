@@ -49,7 +49,7 @@ pub(super) fn run(workspace: &Workspace, directory: &Directory, options: &Option
     change::write_seeds(&cluster)?;
     let option = directory.option();
     up::serve(&cluster, node, &programs, &options.launch, directory)?;
-    let_in(&cluster, node, at, &options.launch).with_context(|| {
+    admit(&cluster, node, at, &options.launch).with_context(|| {
         format!(
             "node {node} runs but is not a member yet; admit it with `dynamo cluster commit --join \
              {}`, or remove it with `cargo xtask cluster kill {node}{option}` and `cargo \
@@ -59,7 +59,7 @@ pub(super) fn run(workspace: &Workspace, directory: &Directory, options: &Option
     })?;
     if options.wait_moves {
         super::warn_of_stopped_members(&cluster)?;
-        change::wait_for_moves(&cluster, at, Duration::from_secs(options.moves_wait))?;
+        change::wait_for_transfers(&cluster, at, Duration::from_secs(options.moves_wait))?;
     } else {
         progress("transfers run in the background; `dynamo transfers --watch` shows the time left");
     }
@@ -92,7 +92,7 @@ fn make(cluster: &Locked, node: u32, programs: &Path, options: &Options) -> Resu
     must_succeed(add.stdout(Stdio::null()))
 }
 
-fn let_in(cluster: &Locked, node: u32, at: u32, launch: &Launch) -> Result<()> {
+fn admit(cluster: &Locked, node: u32, at: u32, launch: &Launch) -> Result<()> {
     // The new node announces itself. A member can plan the join only after it has heard that.
     let known = change::wait_for_state(cluster, at, node, "joining", launch.patience());
     known.with_context(|| {

@@ -113,7 +113,7 @@ pub(super) fn wait_for_state(
 }
 
 /// Waits until node `at` knows of no open transfer, and prints the progress.
-pub(super) fn wait_for_moves(cluster: &Locked, at: u32, patience: Duration) -> Result<()> {
+pub(super) fn wait_for_transfers(cluster: &Locked, at: u32, patience: Duration) -> Result<()> {
     progress("waiting until all transfers have ended");
     let address = cluster.description.http(at);
     let is_empty = |list: &Value| list.as_array().is_some_and(Vec::is_empty);
@@ -128,7 +128,12 @@ pub(super) fn wait_for_moves(cluster: &Locked, at: u32, patience: Duration) -> R
         let body = http::json(address, "/v1/transfers", None).ok()?.body;
         let (settled, partitions) = (body["settled"].as_u64()?, body["partitions"].as_u64()?);
         if told.replace(settled) != Some(settled) {
-            progress(&how_far(*first.get_or_insert(settled), settled, partitions, now - began));
+            progress(&progress_line(
+                *first.get_or_insert(settled),
+                settled,
+                partitions,
+                now - began,
+            ));
         }
         (settled == partitions && is_empty(&body["transfers"]) && is_empty(&body["leaving"]))
             .then_some(())
@@ -142,7 +147,7 @@ pub(super) fn wait_for_moves(cluster: &Locked, at: u32, patience: Duration) -> R
 }
 
 /// A line of progress. It took `elapsed` to get from `first` settled partitions to `settled`.
-fn how_far(first: u64, settled: u64, partitions: u64, elapsed: Duration) -> String {
+fn progress_line(first: u64, settled: u64, partitions: u64, elapsed: Duration) -> String {
     let line = format!("{settled} of {partitions} partitions settled");
     let (done, open) = (settled.saturating_sub(first), partitions.saturating_sub(settled));
     if done == 0 || open == 0 {
@@ -158,7 +163,7 @@ mod tests {
 
     #[test]
     fn partitions_that_never_moved_do_not_count_towards_the_pace() {
-        let line = |settled| how_far(256, settled, 1024, Duration::from_secs(5));
+        let line = |settled| progress_line(256, settled, 1024, Duration::from_secs(5));
         assert_eq!(line(256), "256 of 1024 partitions settled");
         assert_eq!(line(512), "512 of 1024 partitions settled; about 10 s left");
         assert_eq!(line(1024), "1024 of 1024 partitions settled");

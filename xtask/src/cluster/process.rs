@@ -201,7 +201,7 @@ mod tests {
     }
 
     #[test]
-    fn a_paused_process_hears_that_it_should_end() {
+    fn a_paused_process_can_be_terminated() {
         let (process, mut child) = sleeper();
         process.pause().unwrap();
         process.terminate().unwrap();

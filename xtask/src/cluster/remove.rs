@@ -53,12 +53,12 @@ pub(super) fn run(directory: &Directory, options: &Options) -> Result<()> {
             options.wait
         )
     })?;
-    stop::gently(&cluster, &[node])?;
+    stop::terminate(&cluster, &[node])?;
     cluster.description.removed.insert(node);
     cluster.save()?;
     change::write_seeds(&cluster)?;
     if options.wait_moves {
-        change::wait_for_moves(&cluster, at, patience)?;
+        change::wait_for_transfers(&cluster, at, patience)?;
     }
     done(node, "is removed and stopped")
 }

@@ -10,18 +10,18 @@ use crate::clock::wait_for;
 use crate::console::{progress, say};
 
 /// How long a node may take to flush and close.
-const POLITE_PATIENCE: Duration = Duration::from_secs(10);
+const STOP_WITHIN: Duration = Duration::from_secs(10);
 
 /// Stops every node.
 pub(super) fn all(cluster: &Locked) -> Result<()> {
     let nodes: Vec<u32> = cluster.description.numbers().collect();
-    let stopped = gently(cluster, &nodes)?;
+    let stopped = terminate(cluster, &nodes)?;
     say(&format!("{stopped} of {} nodes were running; none is now", nodes.len()));
     Ok(())
 }
 
 /// Sends SIGTERM to these nodes, and kills those that do not end in time. Returns how many ran.
-pub(super) fn gently(cluster: &Locked, nodes: &[u32]) -> Result<usize> {
+pub(super) fn terminate(cluster: &Locked, nodes: &[u32]) -> Result<usize> {
     let mut alive: Vec<(u32, Process)> = Vec::new();
     for node in nodes {
         let process = cluster.process(*node)?;
@@ -31,7 +31,7 @@ pub(super) fn gently(cluster: &Locked, nodes: &[u32]) -> Result<usize> {
         process.terminate().with_context(|| format!("cannot stop node {node}"))?;
     }
     let stopped = alive.len();
-    wait_for(POLITE_PATIENCE, || {
+    wait_for(STOP_WITHIN, || {
         alive.retain(|(_, process)| process.state() != State::Dead);
         alive.is_empty().then_some(())
     });

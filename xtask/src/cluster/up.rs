@@ -189,7 +189,7 @@ pub(super) fn restart(
     let programs = options.launch.programs(workspace, directory)?;
     let cluster = directory.lock()?;
     let node = cluster.check_node(options.node)?;
-    stop::gently(&cluster, &[node])?;
+    stop::terminate(&cluster, &[node])?;
     serve(&cluster, node, &programs, &options.launch, directory)?;
     say(&format!("node {node} serves http://{}", cluster.description.http(node)));
     Ok(())

@@ -13,7 +13,7 @@ use crate::console::say;
 /// Stops every node and removes the whole directory.
 pub(super) fn all(cluster: Locked) -> Result<()> {
     let nodes: Vec<u32> = cluster.description.numbers().collect();
-    stop::gently(&cluster, &nodes)?;
+    stop::terminate(&cluster, &nodes)?;
     let path = cluster.path().to_owned();
     cluster.remove()?;
     say(&format!("{} is gone", path.display()));

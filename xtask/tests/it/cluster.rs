@@ -48,7 +48,7 @@ fn up_again_starts_only_what_is_missing() {
 }
 
 #[test]
-fn another_shape_than_the_one_that_is_there_is_refused() {
+fn options_that_contradict_the_existing_cluster_are_refused() {
     let here = Playground::new();
     here.must("up --nodes 3");
     let error = here.must_fail("up --nodes 5");
@@ -100,7 +100,7 @@ fn restart_does_not_wait_until_the_node_is_ready() {
 }
 
 #[test]
-fn what_cannot_be_done_to_a_dead_or_unknown_node_is_said() {
+fn commands_for_a_dead_or_unknown_node_fail_with_the_reason() {
     let here = Playground::new();
     let error = here.must_fail("kill 1");
     assert!(error.contains("no cluster in"), "{error}");

@@ -58,7 +58,7 @@ fn a_removed_node_has_left_and_is_stopped_and_stays_so() {
 }
 
 #[test]
-fn a_node_that_is_gone_is_given_up_only_when_that_is_said() {
+fn removing_a_dead_node_needs_the_dead_option() {
     let here = Playground::new();
     here.must("up --nodes 4");
     let error = here.must_fail("remove 3 --dead");
@@ -71,7 +71,7 @@ fn a_node_that_is_gone_is_given_up_only_when_that_is_said() {
 }
 
 #[test]
-fn no_node_goes_that_the_replicas_need() {
+fn a_removal_that_leaves_fewer_nodes_than_replicas_is_refused() {
     let here = Playground::new();
     here.must("up --nodes 3");
     let error = here.must_fail("remove 1");
@@ -95,7 +95,7 @@ fn a_node_that_cannot_hand_over_goes_on_leaving_and_remove_goes_on_waiting() {
 }
 
 #[test]
-fn a_refused_change_is_told_and_a_late_one_is_planned_again() {
+fn a_refused_change_is_reported_and_an_outdated_one_is_planned_again() {
     let here = Playground::new();
     here.must("up --nodes 4");
     let refuse = here.folder().join("refuse");

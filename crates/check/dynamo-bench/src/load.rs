@@ -178,13 +178,13 @@ mod tests {
     use dynamo_client::Bucket;
 
     use crate::arguments::{Distribution, Mix};
-    use crate::target::Way;
+    use crate::target::Protocol;
 
     const STALL: Duration = Duration::from_millis(300);
 
     fn stalling_load(operations: u64) -> Arc<Load> {
         let bucket = Bucket::new("b").expect("a bucket");
-        let target = Target { bucket, way: Way::StallsOnce(STALL), with_contexts: false };
+        let target = Target { bucket, protocol: Protocol::StallsOnce(STALL), with_contexts: false };
         let workload = Workload::new(Mix::Get, Distribution::Uniform, 10, 10, 1);
         let long = Duration::from_secs(60);
         Arc::new(Load::new(target, workload, Duration::ZERO, long, Some(operations)))

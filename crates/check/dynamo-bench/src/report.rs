@@ -52,14 +52,14 @@ impl Report {
     #[must_use]
     pub fn text(&self) -> String {
         let mut text = String::new();
-        let way = if self.arguments.http { "HTTP" } else { "native" };
+        let protocol = if self.arguments.http { "HTTP" } else { "native" };
         let how = match self.arguments.rate {
             Some(rate) => format!("open loop, {rate}/s due"),
             None => format!("closed loop, {} callers", self.arguments.clients),
         };
         let mut line = |line: String| writeln!(text, "{line}").expect("a string takes all");
         line(format!(
-            "mix {:?}, {way}, {how}, {} records of {} bytes, {:.1} s",
+            "mix {:?}, {protocol}, {how}, {} records of {} bytes, {:.1} s",
             self.arguments.mix, self.arguments.records, self.arguments.value_bytes, self.seconds
         ));
         line(format!(

@@ -15,7 +15,7 @@ use crate::http::HttpTarget;
 use crate::load::{Load, closed_loop, open_loop, write_records};
 use crate::process_cpu::{self, CpuSource};
 use crate::report::Report;
-use crate::target::{Target, Way};
+use crate::target::{Protocol, Target};
 use crate::workload::Workload;
 
 /// Why a benchmark could not run.
@@ -66,13 +66,13 @@ pub async fn run(
     client.set_bucket(&arguments.bucket, settings).await?;
 
     let http = HttpTarget::new(http_addresses);
-    let way = if arguments.http {
-        Way::Http(http.clone(), Mutex::default())
+    let protocol = if arguments.http {
+        Protocol::Http(http.clone(), Mutex::default())
     } else {
-        Way::Native(client, Mutex::default())
+        Protocol::Native(client, Mutex::default())
     };
     let with_contexts = arguments.profile != Profile::Timestamp;
-    let mut target = Target { bucket: arguments.bucket.clone(), way, with_contexts };
+    let mut target = Target { bucket: arguments.bucket.clone(), protocol, with_contexts };
     let workload = |seed| {
         let BenchArguments { mix, distribution, records, value_bytes, .. } = arguments;
         Workload::new(mix, distribution, records, value_bytes as usize, seed)

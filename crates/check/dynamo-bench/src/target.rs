@@ -18,14 +18,14 @@ type Contexts<T> = Mutex<BTreeMap<u64, T>>;
 #[derive(Debug)]
 pub(crate) struct Target {
     pub(crate) bucket: Bucket,
-    pub(crate) way: Way,
+    pub(crate) protocol: Protocol,
     /// Whether puts carry the last context that was seen for their key.
     pub(crate) with_contexts: bool,
 }
 
 /// The protocol in use.
 #[derive(Debug)]
-pub(crate) enum Way {
+pub(crate) enum Protocol {
     Native(Client, Contexts<Context>),
     Http(HttpTarget, Contexts<HeaderValue>),
     /// A server that takes this long for the first operation, and no time for the others.
@@ -44,7 +44,7 @@ impl Target {
         value: Bytes,
     ) -> Result<(), String> {
         #[cfg(test)]
-        if let Way::StallsOnce(stall) = &self.way {
+        if let Protocol::StallsOnce(stall) = &self.protocol {
             if turn == 0 {
                 tokio::time::sleep(*stall).await;
             }
@@ -62,25 +62,25 @@ impl Target {
     }
 
     async fn get(&self, turn: u64, record: u64, key: &Key) -> Result<(), String> {
-        match &self.way {
-            Way::Native(client, contexts) => {
+        match &self.protocol {
+            Protocol::Native(client, contexts) => {
                 let object = client.get(&self.bucket, key).send().await;
                 let object = object.map_err(|error| get_kind(&error).to_owned())?;
                 self.remember(contexts, record, Some(object.context));
             }
-            Way::Http(http, contexts) => {
+            Protocol::Http(http, contexts) => {
                 let context = http.get(turn, &self.bucket, key).await?;
                 self.remember(contexts, record, context);
             }
             #[cfg(test)]
-            Way::StallsOnce(_) => unreachable!("it is answered at once"),
+            Protocol::StallsOnce(_) => unreachable!("it is answered at once"),
         }
         Ok(())
     }
 
     async fn put(&self, turn: u64, record: u64, key: &Key, value: Bytes) -> Result<(), String> {
-        match &self.way {
-            Way::Native(client, contexts) => {
+        match &self.protocol {
+            Protocol::Native(client, contexts) => {
                 let mut put = client.put(&self.bucket, key, value);
                 if let Some(context) = recall(contexts, record) {
                     put = put.context(context);
@@ -88,13 +88,13 @@ impl Target {
                 let stored = put.send().await.map_err(|error| put_kind(&error).to_owned())?;
                 self.remember(contexts, record, Some(stored.context));
             }
-            Way::Http(http, contexts) => {
+            Protocol::Http(http, contexts) => {
                 let context = recall(contexts, record);
                 let context = http.put(turn, &self.bucket, key, value, context).await?;
                 self.remember(contexts, record, context);
             }
             #[cfg(test)]
-            Way::StallsOnce(_) => unreachable!("it is answered at once"),
+            Protocol::StallsOnce(_) => unreachable!("it is answered at once"),
         }
         Ok(())
     }

@@ -166,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn zipfian_choices_favour_few_and_uniform_ones_nobody() {
+    fn only_zipfian_choices_favour_a_few_records() {
         let (_, records) = counts(Mix::C, Distribution::Zipfian);
         assert!(records[&0] > 2000, "the first is chosen {} times", records[&0]);
         assert!(records.keys().all(|record| *record < 1000));
@@ -175,7 +175,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_new_is_read_most_often_and_only_after_it_was_inserted() {
+    fn new_records_are_read_most_often_and_never_before_their_insert() {
         let mut workload = Workload::new(Mix::D, Distribution::Zipfian, 100, 10, 7);
         let mut inserted = 100;
         let mut newest = 0;

@@ -235,8 +235,8 @@ impl<'a> Auditor<'a> {
             }
             self.check_running()?;
             if clock::now() >= deadline {
-                return Err(match self.untold(&unsettled) {
-                    Some(untold) => last_error.unwrap_or(untold),
+                return Err(match self.unreported(&unsettled) {
+                    Some(unreported) => last_error.unwrap_or(unreported),
                     None => AuditError::NotSettled(unsettled),
                 });
             }
@@ -256,15 +256,15 @@ impl<'a> Auditor<'a> {
 
     /// An error for the first of these keys where a replica does not report what it holds; none if
     /// all do.
-    fn untold(&self, keys: &[KeyIndex]) -> Option<AuditError> {
-        let untold = |key: &KeyIndex| match self.audit.explained.get(key) {
+    fn unreported(&self, keys: &[KeyIndex]) -> Option<AuditError> {
+        let unreported = |key: &KeyIndex| match self.audit.explained.get(key) {
             None => Some("no node explains it".to_owned()),
             Some(explained) => {
                 let replica = explained.replicas.iter().find(|replica| !replica.is_known())?;
                 Some(format!("{} is {}", replica.node, replica.state))
             }
         };
-        let (key, why) = keys.iter().find_map(|key| Some((key, untold(key)?)))?;
+        let (key, why) = keys.iter().find_map(|key| Some((key, unreported(key)?)))?;
         Some(AuditError::Unknown(format!("{}: {why}", self.workload.name(*key))))
     }
 

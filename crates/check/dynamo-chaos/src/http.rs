@@ -464,7 +464,7 @@ mod tests {
     }
 
     #[test]
-    fn objects_of_no_one_and_several_values_are_told_apart() {
+    fn objects_with_zero_one_or_several_values_are_told_apart() {
         let context = [("dynamo-context", "abc")];
         let none = object_answer(&raw(404, &context, r#"{"type":"urn:dynamo:problem:no-such"}"#));
         assert_eq!(none, Answer::Object(vec![], "abc".into()));

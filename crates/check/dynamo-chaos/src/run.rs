@@ -123,7 +123,7 @@ pub async fn run(options: &RunOptions) -> Result<RunReport> {
         sessions.spawn(session.run(stopped.clone()));
     }
     let began = clock::now();
-    let mut hurt = match releases {
+    let mut outcome = match releases {
         Some(releases) => {
             let (recorder, journal) = (recorder.clone(), journal.clone());
             let nemesis =
@@ -133,7 +133,7 @@ pub async fn run(options: &RunOptions) -> Result<RunReport> {
         None if options.scenario.resizes() => {
             ResizeNemesis::new(&mut cluster, options.seed, journal.clone()).run(options.time).await
         }
-        None => hurt(options, &mut cluster, &journal).await,
+        None => cause_faults(options, &mut cluster, &journal).await,
     };
     let worked = clock::now() - began;
     // Clients stop while the last faults are still active. Otherwise their reads would repair
@@ -144,8 +144,8 @@ pub async fn run(options: &RunOptions) -> Result<RunReport> {
     }
     journal.note("clients ended");
     let healed = clock::now();
-    if hurt.is_ok() {
-        hurt = heal(&mut cluster).await;
+    if outcome.is_ok() {
+        outcome = heal(&mut cluster).await;
     }
     journal.note("healed");
 
@@ -159,7 +159,7 @@ pub async fn run(options: &RunOptions) -> Result<RunReport> {
         blurred_keys: 0,
         settled_after: None,
     };
-    report.judgement = match hurt {
+    report.judgement = match outcome {
         Ok(()) if report.faults.is_empty() => unknown("no fault happened"),
         Ok(()) => {
             judge(options, &mut cluster, &workload, &recorder, (&journal, healed), &mut report)
@@ -270,7 +270,11 @@ async fn start_sessions(
 }
 
 /// Causes faults for the time of the run.
-async fn hurt(options: &RunOptions, cluster: &mut Cluster, journal: &Journal) -> Result<()> {
+async fn cause_faults(
+    options: &RunOptions,
+    cluster: &mut Cluster,
+    journal: &Journal,
+) -> Result<()> {
     let until = clock::now() + options.time;
     let mut process_faults = options.scenario.process.to_vec();
     if options.wipes && !process_faults.is_empty() {
@@ -278,11 +282,11 @@ async fn hurt(options: &RunOptions, cluster: &mut Cluster, journal: &Journal) ->
     }
     let network = NetworkNemesis::new(cluster.proxy(), options.seed, journal.clone());
     let processes = ProcessNemesis::new(cluster, options.seed, journal.clone());
-    let ((), hurt) = tokio::join!(
+    let ((), outcome) = tokio::join!(
         network.run(options.scenario.network, until),
         processes.run(&process_faults, until)
     );
-    hurt
+    outcome
 }
 
 /// Heals all links, and resumes or restarts all nodes.
@@ -306,13 +310,13 @@ async fn judge(
     report: &mut RunReport,
 ) -> Result<Judgement> {
     let mut auditor = Auditor::new(cluster, workload, recorder, options.seed);
-    let mut looked = auditor.wait_ready().await;
-    if looked.is_ok() {
-        looked = auditor.look(options.convergence).await;
+    let mut audited = auditor.wait_ready().await;
+    if audited.is_ok() {
+        audited = auditor.look(options.convergence).await;
     }
     report.settled_after = auditor.settled().map(|settled| settled - healed);
     let mut audit = auditor.into_audit();
-    match looked {
+    match audited {
         Ok(()) => {}
         Err(AuditError::NodeGone(what)) => return Ok(broken("nodes_run", &what)),
         Err(AuditError::Unknown(what)) => return Ok(unknown(&what)),

@@ -59,7 +59,7 @@ const OF_CAUSALITY: [&str; 4] = [
 const MAY_FIND_NOTHING: [&str; 1] = [invariants::failed_means_not_applied::NAME];
 
 /// Checks of facts that cannot be observed from outside the nodes.
-const OUT_OF_SIGHT: [&str; 1] = [invariants::hints_are_handed_over::NAME];
+const UNOBSERVABLE: [&str; 1] = [invariants::hints_are_handed_over::NAME];
 
 /// Checks every promise against the evidence.
 #[must_use]
@@ -71,8 +71,8 @@ pub fn judge(mut evidence: Evidence) -> Judgement {
         if of_causality {
             bridge::forget(&mut evidence, &blurred);
         }
-        let in_sight = invariants::ALL.iter().filter(|i| !OUT_OF_SIGHT.contains(&i.name));
-        let checks = in_sight.filter(|i| needs_causality(i) == of_causality);
+        let observable = invariants::ALL.iter().filter(|i| !UNOBSERVABLE.contains(&i.name));
+        let checks = observable.filter(|i| needs_causality(i) == of_causality);
         for invariant in checks {
             match (invariant.check)(&evidence) {
                 Ok(facts) => {

@@ -15,9 +15,9 @@ const KEYS_PER_BUCKET: u16 = 6;
 const HOT_PER_MILLE: u32 = 200;
 /// Keys with this index modulo 4 also see deletes without context. Only its coordinator knows what
 /// such a delete covered, so fewer checks can judge these keys.
-const UNSEEN_DELETES_REST: u16 = 3;
+const UNSEEN_DELETES_REMAINDER: u16 = 3;
 /// Keys with this index modulo 4 also see writes with any w.
-const ANY_QUORUM_REST: u16 = 1;
+const ANY_QUORUM_REMAINDER: u16 = 1;
 
 /// All buckets and keys.
 #[derive(Debug)]
@@ -135,13 +135,13 @@ impl Workload {
 /// Whether clients delete this key without context.
 #[must_use]
 pub fn sees_unseen_deletes(key: KeyIndex) -> bool {
-    key.0 % 4 == UNSEEN_DELETES_REST
+    key.0 % 4 == UNSEEN_DELETES_REMAINDER
 }
 
 /// Whether clients write this key with any w.
 #[must_use]
 pub fn uses_any_quorum(key: KeyIndex) -> bool {
-    key.0 % 4 == ANY_QUORUM_REST
+    key.0 % 4 == ANY_QUORUM_REMAINDER
 }
 
 #[cfg(test)]

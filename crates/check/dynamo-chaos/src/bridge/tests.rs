@@ -256,7 +256,7 @@ fn a_version_that_nobody_wrote_or_of_another_length_is_found() {
 }
 
 #[test]
-fn what_a_node_that_stood_still_stores_after_replicas_agreed_is_known_by_the_last_reads() {
+fn the_last_reads_identify_a_late_write_of_a_paused_node() {
     for (settled, broken) in [(true, None), (false, Some("no_invention"))] {
         let mut story = Story::new();
         let (a_id, known, a) = story.put(vec![]);
@@ -347,7 +347,7 @@ fn a_delete_of_unknown_outcome_stands_for_what_its_client_had_read_and_for_nothi
 }
 
 #[test]
-fn whoever_saw_a_delete_replaces_what_it_replaced() {
+fn a_write_over_a_delete_also_replaces_the_deleted_values() {
     for (saw_it, broken) in [(true, Some("siblings_bounded")), (false, None)] {
         let mut story = Story::new();
         let (a_id, known, a) = story.put(vec![]);

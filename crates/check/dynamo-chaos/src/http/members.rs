@@ -52,7 +52,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn opinions_are_kept_apart_from_what_all_should_know() {
+    fn liveness_is_left_out_of_the_details_that_nodes_must_agree_on() {
         let parsed = |rest: &str| {
             let member = format!(r#"{{"id": "00000000000000aa", "address": "a:1"{rest}}}"#);
             parse(format!(r#"{{"members": [{member}]}}"#).as_bytes())

@@ -17,7 +17,7 @@ const DOWN: (Duration, Duration) = (Duration::from_millis(50), Duration::from_se
 /// How long a node is paused.
 const PAUSE: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(20));
 /// How long a node stays down if all nodes are killed, at once or one after the other.
-const DARK: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(2));
+const DOWN_IN_STORM: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(2));
 
 /// Causes faults of processes.
 #[derive(Debug)]
@@ -66,7 +66,7 @@ impl<'a> ProcessNemesis<'a> {
             ProcessFault::Pause => self.pause_some(1, until).await,
             ProcessFault::PauseTwo => self.pause_some(2, until).await,
             ProcessFault::KillAll => {
-                let down = self.random.duration_by_magnitude(DARK.0, DARK.1);
+                let down = self.random.duration_by_magnitude(DOWN_IN_STORM.0, DOWN_IN_STORM.1);
                 let all: Vec<HostIndex> = nodes().collect();
                 self.kill("kill all", &all, down, until).await
             }
@@ -132,7 +132,7 @@ impl<'a> ProcessNemesis<'a> {
             if clock::now() >= until {
                 break;
             }
-            let down = self.random.duration_by_magnitude(DARK.0, DARK.1);
+            let down = self.random.duration_by_magnitude(DOWN_IN_STORM.0, DOWN_IN_STORM.1);
             self.kill("roll", &[node], down, until).await?;
         }
         Ok(())

@@ -73,14 +73,14 @@ impl<'a> ResizeNemesis<'a> {
             }
         }
         let change = json!([{ kind: name(node) }]);
-        self.insist(OPERATED, async |http, address| http.commit(address, &change).await).await?;
+        self.retry_at(OPERATED, async |http, address| http.commit(address, &change).await).await?;
         self.journal.note(&format!("{change} committed"));
         for side in [Side::Receiver, Side::Sender] {
             self.kill_half_way(side).await?;
         }
         self.cluster.proxy().heal();
         for member in &members {
-            let settled = self.insist(*member, HttpClient::check_settled).await;
+            let settled = self.retry_at(*member, HttpClient::check_settled).await;
             settled.with_context(|| format!("{change} does not end"))?;
         }
         self.cluster.set_members(members);
@@ -90,7 +90,7 @@ impl<'a> ResizeNemesis<'a> {
 
     /// Kills one side of a transfer whose data is on its way, unless all data has arrived.
     async fn kill_half_way(&mut self, side: Side) -> Result<()> {
-        let fenced = self.insist(OPERATED, async |http, address| {
+        let fenced = self.retry_at(OPERATED, async |http, address| {
             let open = http.transfers(address).await?.transfers;
             if open.is_empty() {
                 return Ok(None);
@@ -117,7 +117,7 @@ impl<'a> ResizeNemesis<'a> {
     }
 
     /// Asks a node until it gives the wanted answer. Returns the last error if the time runs out.
-    async fn insist<T>(
+    async fn retry_at<T>(
         &self,
         node: HostIndex,
         ask: impl AsyncFn(&HttpClient, SocketAddr) -> Result<T>,

@@ -127,7 +127,7 @@ impl Link {
         let mut due = now + self.random.duration(least, most);
         if self.random.chance(rule.reorder_per_mille) {
             // Long enough for packets that arrive now, without an extra delay, to overtake it.
-            due += most + self.random.duration(Duration::from_millis(1), most.max(REORDER_MIN));
+            due += most + self.random.duration(Duration::from_millis(1), most.max(EXTRA_DELAY));
             self.counters.reordered += 1;
         } else {
             due = self.last_due.map_or(due, |last| last.max(due));
@@ -137,7 +137,7 @@ impl Link {
             self.counters.delayed += 1;
         }
         let doubled = self.random.chance(rule.duplicate_per_mille);
-        let second = doubled.then(|| due + self.random.duration(least, most.max(REORDER_MIN)));
+        let second = doubled.then(|| due + self.random.duration(least, most.max(EXTRA_DELAY)));
         if doubled {
             self.counters.duplicated += 1;
         }
@@ -147,7 +147,7 @@ impl Link {
 }
 
 /// The extra delay of a reordered or duplicated packet may reach this, even on a link without delay.
-const REORDER_MIN: Duration = Duration::from_millis(5);
+const EXTRA_DELAY: Duration = Duration::from_millis(5);
 
 #[cfg(test)]
 mod tests {
@@ -213,7 +213,7 @@ mod tests {
     }
 
     #[test]
-    fn a_seed_decides_the_luck_of_a_link() {
+    fn a_seed_decides_the_faults_of_a_link() {
         let rule = Rule { loss_per_mille: 500, ..Rule::CLEAR };
         let fate = |seed| {
             let mut link = Link::new(Stream::new(seed, "link"));

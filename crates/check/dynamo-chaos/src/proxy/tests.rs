@@ -156,7 +156,7 @@ async fn a_node_is_found_again_on_its_new_port_and_known_by_its_address() {
 }
 
 #[tokio::test]
-async fn whoever_is_no_node_passes_every_rule() {
+async fn packets_of_clients_pass_every_rule() {
     let Pair { proxy, b, .. } = pair().await;
     proxy.set_rule(A, B, Rule::CUT);
     let client = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();

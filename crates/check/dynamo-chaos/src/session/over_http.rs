@@ -231,7 +231,7 @@ mod tests {
     }
 
     #[test]
-    fn refusals_that_nobody_deserved_are_noted() {
+    fn refusals_of_valid_writes_are_recorded() {
         let session = session();
         let judge = |answer| session.judge((HostIndex(0), answer));
         assert!(matches!(judge(problem("request-id-reused")), Sent::Failed));
