@@ -229,8 +229,8 @@ impl Node {
                     let record = stored.record.without_values();
                     keys.push(ScannedKey { key: name.key, record });
                 }
-                // The other replicas of the quorum still list the key.
-                None => self.counters.rows_damaged += 1,
+                // The copy becomes incomplete, so the coordinator asks another replica.
+                None => self.replica.found_corrupt_row(&name, &mut self.counters),
             }
             if keys.len() >= scan.limit as usize {
                 full = true;

@@ -130,6 +130,22 @@ fn a_listing_shows_each_living_key_once() {
 }
 
 #[test]
+fn a_listing_from_one_replica_shows_a_key_whose_row_is_corrupt_there() {
+    let mut cluster = Cluster::new(3, 3);
+    cluster.put(node(1), "k", "v", "");
+    cluster.plant_row(node(1), &name("k"), Bytes::from_static(b"damage"));
+    let request = Request::List {
+        bucket: name("k").bucket,
+        after: None,
+        prefix: Bytes::new(),
+        limit: 10,
+        options: Options { r: Some(1), ..Options::default() },
+    };
+    let Reply::Page(page) = cluster.request(node(1), request) else { panic!("not a page") };
+    assert_eq!(page.keys, [name("k").key]);
+}
+
+#[test]
 fn a_listing_gets_past_a_row_of_another_bucket_that_fills_a_scan() {
     let mut cluster = Cluster::new(3, 3);
     for key in ["a", "b", "c", "d", "e", "f"] {
