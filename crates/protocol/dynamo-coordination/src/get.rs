@@ -242,7 +242,14 @@ impl Get {
     /// Handles the timers that are due.
     pub fn handle_timeout(&mut self, now: Instant) {
         match self.phase {
-            Phase::Asking if now >= self.plan.deadline => self.fail(),
+            Phase::Asking if now >= self.plan.deadline => {
+                // The last of r answers may have arrived after the stand-in delay.
+                self.give_up_unanswered_checks();
+                self.settle(now);
+                if self.phase == Phase::Asking {
+                    self.fail();
+                }
+            }
             Phase::Asking => {
                 if self.hedge_at.is_some_and(|at| now >= at) {
                     self.hedge_at = None;
@@ -283,7 +290,8 @@ impl Get {
     pub fn poll_timeout(&self) -> Option<Instant> {
         match self.phase {
             Phase::Asking => {
-                let stand_in_at = self.stand_in_at.filter(|_| self.next < self.candidates());
+                let may_help = self.next < self.candidates() || !self.checking.is_empty();
+                let stand_in_at = self.stand_in_at.filter(|_| may_help);
                 let earlier = self.hedge_at.into_iter().chain(stand_in_at);
                 Some(earlier.fold(self.plan.deadline, Instant::min))
             }

@@ -513,3 +513,47 @@ fn a_replica_that_is_lost_before_it_said_what_it_collected_does_not_count() {
     let end = answer(&mut get, G, ReadOutcome::NoHint);
     assert_eq!(end, [GetEffect::Failed { reached: 1, needed: 2 }]);
 }
+
+/// A get that has asked every node. A lacks B's version, and owes the reply to a collection check.
+fn awaiting_a_check() -> Get {
+    let mut get = Get::new(plan(2, 3), Instant::ZERO);
+    answer(&mut get, A, ReadOutcome::Missing);
+    answer(&mut get, B, whole(record(&[1], b"v")));
+    assert_eq!(next_timeout(&mut get), [], "no replica is left for a hedge");
+    get
+}
+
+fn next_timeout(get: &mut Get) -> Vec<GetEffect> {
+    get.handle_timeout(get.poll_timeout().unwrap());
+    effects(get)
+}
+
+#[test]
+fn an_ignored_check_ends_after_the_stand_in_delay_although_no_node_is_left_to_ask() {
+    let mut get = awaiting_a_check();
+    answer(&mut get, C, whole(record(&[1], b"v")));
+    assert_eq!(get.poll_timeout(), Some(get.plan.stand_in_at));
+    assert_eq!(answered(&next_timeout(&mut get)), Some(&record(&[1], b"v")));
+}
+
+#[test]
+fn an_ignored_check_does_not_fail_a_get_whose_last_answer_is_late() {
+    let mut get = awaiting_a_check();
+    get.handle_timeout(get.plan.stand_in_at);
+    let outcome = whole(record(&[1], b"v"));
+    get.handle(Instant(600_000_000), GetEvent::Answered { from: C, outcome });
+    assert_eq!(answered(&next_timeout(&mut get)), Some(&record(&[1], b"v")));
+}
+
+#[test]
+fn hints_never_make_up_for_an_ignored_check() {
+    let mut get = sloppy();
+    get.handle(Instant::ZERO, GetEvent::HedgeGranted);
+    answer(&mut get, A, ReadOutcome::Missing);
+    for fallback in [F, G] {
+        assert_eq!(answered(&answer(&mut get, fallback, whole(record(&[1], b"deleted?")))), None);
+    }
+    while !get.is_done() {
+        assert_eq!(answered(&next_timeout(&mut get)), None);
+    }
+}
