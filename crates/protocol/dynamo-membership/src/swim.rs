@@ -286,7 +286,7 @@ impl Swim {
                 && member.state() == State::Suspect
                 && member.incarnation() >= self.own_counter
         };
-        if datagram.news.iter().any(accuses) {
+        if self.config.local_health && datagram.news.iter().any(accuses) {
             self.health.worsen();
         }
         // Remove news of unknown nodes, which the detector would probe, and of this node's earlier

@@ -77,6 +77,14 @@ fn a_node_that_runs_late_condemns_nobody_until_it_runs_in_time() {
 }
 
 #[test]
+fn accusations_leave_the_score_alone_if_local_health_is_off() {
+    let config = SwimConfig { local_health: false, ..SwimConfig::default() };
+    let mut world = World::new(5, config, Weather { loss_permille: 300, ..Weather::default() }, 5);
+    world.run_for(seconds(30));
+    assert_eq!([0, 1, 2, 3, 4].map(|place| world.machine(place).local_health()), [0; 5]);
+}
+
+#[test]
 fn one_way_link() {
     let mut world = settled(5, Weather::default(), 6);
     world.cut.insert((0, 1));
