@@ -82,8 +82,11 @@ pub enum GenesisError {
         /// The refused name, as it was given.
         name: String,
     },
-    /// An address is not `host:port`.
-    #[error("member {node} has the address {address:?}: it should be host:port")]
+    /// An address is not `host:port`, or is too long.
+    #[error(
+        "member {node} has the address {address:?}: it should be host:port, in at most \
+         {TEXT_BYTES_MAX} bytes"
+    )]
     Address {
         /// The first member with such an address.
         node: NodeId,
@@ -187,9 +190,9 @@ impl GenesisMember {
         for address in [&self.address, &self.http_address] {
             let parts = address.rsplit_once(':');
             let is_sound = parts.is_some_and(|(host, port)| {
-                is_text(host) && port.parse::<u16>().is_ok_and(|port| port > 0)
+                !host.is_empty() && port.parse::<u16>().is_ok_and(|port| port > 0)
             });
-            if !is_sound {
+            if !is_sound || !is_text(address) {
                 return Err(GenesisError::Address { node, address: address.clone() });
             }
         }
@@ -269,6 +272,17 @@ mod tests {
             let mut other = genesis(5);
             change(&mut other);
             assert_ne!(other.fingerprint(), genesis(5).fingerprint(), "change {number}");
+        }
+    }
+
+    #[test]
+    fn a_genesis_and_gossip_accept_addresses_of_the_same_length() {
+        for (length, is_valid) in [(TEXT_BYTES_MAX, true), (TEXT_BYTES_MAX + 1, false)] {
+            let mut genesis = genesis(3);
+            genesis.members[0].address = format!("{}:7101", "h".repeat(length - 5));
+            let encoded = crate::Members::of_genesis(&genesis).encode();
+            assert_eq!(crate::Members::decode(&encoded).is_ok(), is_valid);
+            assert_eq!(genesis.validate().is_ok(), is_valid, "{length} bytes");
         }
     }
 
