@@ -115,13 +115,15 @@ impl Node {
     }
 
     pub(super) fn set_bucket_timed_out(&mut self, set: SetBucket) {
-        let reached = u8::try_from(set.stored.len()).unwrap_or(u8::MAX);
-        let needed = self.member_majority();
+        let (reached, needed) = self.settings_quorum(&set);
         self.fail(set.origin, Failure::OutcomeUnknown { reached, needed });
     }
 
-    fn member_majority(&self) -> u8 {
-        u8::try_from(self.current_members().count() / 2 + 1).unwrap_or(u8::MAX)
+    /// How many admitted members have stored a change, and how many make a majority.
+    fn settings_quorum(&self, set: &SetBucket) -> (u8, u8) {
+        let members = self.admitted_members();
+        let count = |nodes: usize| u8::try_from(nodes).unwrap_or(u8::MAX);
+        (count(set.stored.intersection(&members).count()), count(members.len() / 2 + 1))
     }
 
     /// A member, which may be this node, has synced the settings.
@@ -129,7 +131,8 @@ impl Node {
         match self.take(id) {
             Some(Operation::SetBucket(mut set)) => {
                 set.stored.insert(node);
-                if set.stored.len() >= usize::from(self.member_majority()) {
+                let (reached, needed) = self.settings_quorum(&set);
+                if reached >= needed {
                     self.timers.set(id, None);
                     let (settings, version) = (set.entry.settings, set.entry.version);
                     let reply = Reply::Bucket { bucket: set.bucket, settings, version };

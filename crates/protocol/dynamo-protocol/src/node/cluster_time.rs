@@ -6,10 +6,9 @@
 //!
 //! [`ClusterClock`]: dynamo_membership::ClusterClock
 
-use alloc::collections::BTreeSet;
 use core::time::Duration;
 
-use dynamo_membership::{ClockOffset, ClusterTime, MemberStatus};
+use dynamo_membership::{ClockOffset, ClusterTime};
 use dynamo_messages::PeerMessage;
 use dynamo_types::{Format, Instant, NodeId, Now, WallTime};
 
@@ -64,15 +63,10 @@ impl Node {
         }
     }
 
-    /// Counts the clocks of all members, except joining nodes that no plan has admitted. Such a
-    /// node may have vanished, and its unknown clock would hold up the removal of expired versions.
+    /// Counts only the clocks of admitted members: the unknown clock of a vanished node would hold
+    /// up the removal of expired versions.
     pub(super) fn choose_clocks(&mut self) {
-        let mut admitted = None;
-        let counted = self.current_members().filter(|(node, member)| {
-            member.status != MemberStatus::Joining
-                || admitted.get_or_insert_with(|| self.admitted()).contains(node)
-        });
-        let counted: BTreeSet<NodeId> = counted.map(|(node, _)| node).collect();
+        let counted = self.admitted_members();
         self.clocks.set_members(&counted);
     }
 

@@ -99,6 +99,17 @@ impl Node {
         self.members().iter().filter(|(_, member)| member.status != MemberStatus::Removed)
     }
 
+    /// The current members, except joining nodes that no plan has admitted. Such a node holds
+    /// nothing and may have vanished.
+    pub(super) fn admitted_members(&self) -> BTreeSet<NodeId> {
+        let mut admitted = None;
+        let members = self.current_members().filter(|(node, member)| {
+            member.status != MemberStatus::Joining
+                || admitted.get_or_insert_with(|| self.admitted()).contains(node)
+        });
+        members.map(|(node, _)| node).collect()
+    }
+
     pub(super) fn other_members(&self) -> impl Iterator<Item = NodeId> {
         let members = self.current_members().map(|(node, _)| node);
         members.filter(|node| *node != self.config.node)

@@ -190,3 +190,27 @@ fn settings_that_a_full_disk_refused_are_written_before_they_are_confirmed() {
     cluster.event(node(2), Event::Received { from: node(3), envelope });
     assert!(cluster.stored_settings(node(2), &carts));
 }
+
+/// Sets a bucket at node 1 while some nodes are away. Nodes 1 to 3 are members, and 4 to 6 have
+/// only asked to join.
+fn set_without(away: &[u64]) -> Reply {
+    let mut cluster = Cluster::new(3, 3);
+    (4..=6).for_each(|number| cluster.add_joining(node(number)));
+    for number in away {
+        cluster.isolate(node(*number));
+    }
+    let client = cluster.ask(node(1), set(Profile::Timestamp));
+    cluster.pass(dynamo_protocol::Timing::default().request_timeout);
+    cluster.answer(client).unwrap().clone()
+}
+
+#[test]
+fn settings_do_not_wait_for_nodes_that_were_never_admitted() {
+    assert_eq!(version(&set_without(&[3, 4, 5, 6])), 1);
+}
+
+#[test]
+fn nodes_that_were_never_admitted_make_no_majority_for_settings() {
+    let unknown = Failure::OutcomeUnknown { reached: 1, needed: 2 };
+    assert_eq!(set_without(&[2, 3]), Reply::Failed(unknown));
+}

@@ -123,6 +123,17 @@ pub(crate) fn name(key: &'static str) -> ObjectName {
     ObjectName { bucket: Bucket::new("carts").unwrap(), key: Key::new(key).unwrap() }
 }
 
+fn member_info(number: u64, zone: u64) -> MemberInfo {
+    MemberInfo {
+        node: NodeId(number),
+        name: format!("node-{number}"),
+        address: format!("host-{number}:7100"),
+        http_address: format!("host-{number}:8100"),
+        weight: 1,
+        zone: format!("zone-{zone}"),
+    }
+}
+
 impl Cluster {
     /// `count` connected nodes, numbered from 1, each in a zone of its own.
     pub(crate) fn new(count: u64, n: u8) -> Self {
@@ -142,14 +153,7 @@ impl Cluster {
 
     fn of(count: u64, n: u8, zones: Option<u64>, format: Format) -> Self {
         let infos: Vec<MemberInfo> = (1..=count)
-            .map(|number| MemberInfo {
-                node: NodeId(number),
-                name: format!("node-{number}"),
-                address: format!("host-{number}:7100"),
-                http_address: format!("host-{number}:8100"),
-                weight: 1,
-                zone: format!("zone-{}", zones.map_or(number, |zones| number % zones)),
-            })
+            .map(|number| member_info(number, zones.map_or(number, |zones| number % zones)))
             .collect();
         let mut cluster = Self {
             members: BTreeMap::new(),
@@ -230,7 +234,7 @@ impl Cluster {
             cluster: ClusterId(7),
             cluster_secret: [9; 32],
             members: self.infos.clone(),
-            joins: None,
+            joins: self.infos.iter().all(|info| info.node != id).then(|| member_info(id.0, id.0)),
             announcement: self.announcements.get(&id).cloned(),
             layout: self.layout(),
             limits: self.limits,
@@ -262,6 +266,14 @@ impl Cluster {
             node.count_copies_by_zone();
         }
         self.members.insert(id, Member { node, disk, held: VecDeque::new() });
+    }
+
+    /// Starts a node that asks to join, and waits until node 1 has heard of it.
+    pub(crate) fn add_joining(&mut self, id: NodeId) {
+        self.start(id, Rows::new());
+        self.rejoin(id);
+        self.pass(std::time::Duration::from_secs(3));
+        assert!(self.node(node(1)).members().get(id).is_some());
     }
 
     /// Kills a node between two events and starts it again with its disk. An isolated node stays
