@@ -161,6 +161,8 @@ pub struct Node {
     /// Client requests and forwarded puts under way.
     requests: usize,
     checkpoint_at: Instant,
+    /// Whether the shell still waits for [`Effect::IncompletenessRecorded`].
+    loss_is_unconfirmed: bool,
     effects: VecDeque<Effect>,
     counters: Counters,
 }
@@ -249,6 +251,7 @@ impl Node {
             gated: VecDeque::new(),
             requests: 0,
             checkpoint_at: now.monotonic + config.timing.checkpoint_interval,
+            loss_is_unconfirmed: recovered.incomplete,
             effects: VecDeque::new(),
             counters,
             config,

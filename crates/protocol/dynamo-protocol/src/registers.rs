@@ -254,6 +254,12 @@ impl Registers {
         self.acceptors.get(&id).is_none_or(Acceptor::is_synced)
     }
 
+    /// Whether [`is_synced`](Self::is_synced) holds for every partition.
+    pub(crate) fn are_all_synced(&self) -> bool {
+        // The stores of a start end in ascending order, so a search from the back stops at once.
+        self.acceptors.values().rev().all(Acceptor::is_synced)
+    }
+
     /// Partitions about which this node has forgotten its promises.
     pub(crate) fn forgotten(&self) -> Vec<PartitionId> {
         let forgot = self.acceptors.iter().filter(|(_, acceptor)| !acceptor.takes_part());

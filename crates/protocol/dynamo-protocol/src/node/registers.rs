@@ -133,6 +133,7 @@ impl Node {
             if self.registers.is_synced(id) {
                 self.replica.standing_synced(id);
                 self.standing_is_synced(id);
+                self.confirm_recorded_loss();
             }
             self.drive_acceptor(id);
         } else {

@@ -195,9 +195,7 @@ impl Node {
                         self.caught_up_with(partition, member);
                     }
                 }
-                ReplicaEffect::IncompletenessRecorded => {
-                    self.effects.push_back(Effect::IncompletenessRecorded);
-                }
+                ReplicaEffect::IncompletenessRecorded => self.confirm_recorded_loss(),
                 ReplicaEffect::CollectionChecked { asker, verdict } => {
                     self.answer_collection_check(asker, verdict)
                 }
@@ -219,6 +217,18 @@ impl Node {
             // This node does not confirm settings that its disk refused. If too few members
             // confirm, the request reports an unknown outcome at its deadline.
             MetaTag::BucketSet(_) | MetaTag::BucketsFrom(..) | MetaTag::Nobody => {}
+        }
+    }
+
+    /// Lets the shell forget that the disk lost writes, once the disk records both consequences:
+    /// the node's copies, if it has any, are incomplete, and it has forgotten its promises.
+    pub(super) fn confirm_recorded_loss(&mut self) {
+        if self.loss_is_unconfirmed
+            && self.replica.has_recorded_incompleteness()
+            && self.registers.are_all_synced()
+        {
+            self.loss_is_unconfirmed = false;
+            self.effects.push_back(Effect::IncompletenessRecorded);
         }
     }
 }

@@ -95,6 +95,11 @@ impl Replica {
         self.batch.checkpoint.push(CheckpointTaken { partition: id, durable, incomplete });
     }
 
+    /// Whether every copy that lost writes before the start has a synced checkpoint since.
+    pub(crate) fn has_recorded_incompleteness(&self) -> bool {
+        self.unrecorded.is_empty()
+    }
+
     /// Notes that a store with checkpoints was applied.
     pub(super) fn checkpoints_stored(&mut self, taken: Vec<CheckpointTaken>, synced: bool) {
         let noted = !self.unrecorded.is_empty();

@@ -81,6 +81,8 @@ pub(crate) struct Cluster {
     pub(crate) full_disks: BTreeSet<NodeId>,
     /// Nodes whose disks fail, so that a store may be on disk or not.
     pub(crate) failing_disks: BTreeSet<NodeId>,
+    /// Nodes that are told at every start that their disk has lost writes, until they record it.
+    pub(crate) unrecorded_losses: BTreeSet<NodeId>,
     /// Rows that cannot be read, until they are written again.
     damaged: BTreeSet<(NodeId, Column, Bytes)>,
     /// The limits, the bound on hints and the depths of hash trees that nodes use from their next
@@ -177,6 +179,7 @@ impl Cluster {
             failing_loads: BTreeSet::new(),
             full_disks: BTreeSet::new(),
             failing_disks: BTreeSet::new(),
+            unrecorded_losses: BTreeSet::new(),
             damaged: BTreeSet::new(),
             limits: Limits { value_bytes_max: 1024, siblings_max: 4 },
             hint_bytes_max: 64 << 10,
@@ -255,7 +258,8 @@ impl Cluster {
             self.next_seed += 1;
             self.next_seed
         });
-        let mut recovered = Recovered { meta, ..Recovered::default() };
+        let incomplete = self.unrecorded_losses.contains(&id);
+        let mut recovered = Recovered { meta, incomplete, ..Recovered::default() };
         for ((column, key), value) in &disk {
             if *column == Column::Hints {
                 recovered.count_hint(key, value.len());
@@ -600,7 +604,7 @@ impl Cluster {
                     .handle(now, Event::Stored { store, result });
             }
             Effect::FormatRaised { format } => panic!("no node knows {format}"),
-            Effect::IncompletenessRecorded => {}
+            Effect::IncompletenessRecorded => assert!(self.unrecorded_losses.remove(&id)),
             Effect::EndProcess => self.restart(id),
             Effect::Scan { scan, column, from, to, rows_max, bytes_max } => {
                 let member = self.members.get_mut(&id).unwrap();

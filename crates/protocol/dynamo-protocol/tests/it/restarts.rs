@@ -88,3 +88,18 @@ fn a_row_of_a_killed_process_is_synced_before_it_counts_as_a_copy() {
     cluster.release_disks();
     assert!(matches!(cluster.answer(client), Some(Reply::Stored { .. })));
 }
+
+#[test]
+fn a_node_with_or_without_partitions_records_a_loss_once_its_disk_has_room() {
+    for id in [node(3), node(4)] {
+        let mut cluster = Cluster::new(3, 3);
+        cluster.add_joining(node(4));
+        cluster.unrecorded_losses.insert(id);
+        cluster.full_disks.insert(id);
+        cluster.restart(id);
+        assert!(cluster.unrecorded_losses.contains(&id), "{id} has stored nothing");
+        cluster.full_disks.clear();
+        cluster.pass(std::time::Duration::from_secs(5));
+        assert!(cluster.unrecorded_losses.is_empty(), "at {id}");
+    }
+}
