@@ -16,6 +16,9 @@ pub use changes::{join, leave, remove, reweight};
 pub use requests::Shown;
 
 /// A cluster that a test drives step by step. Nothing fails in it except what the script causes.
+///
+/// # Panics
+/// When it is dropped, if the simulator has seen an anomaly, such as a request answered twice.
 #[derive(Debug)]
 pub struct Script {
     cluster: Cluster,
@@ -61,9 +64,31 @@ impl Script {
     }
 }
 
+impl Drop for Script {
+    fn drop(&mut self) {
+        // A second panic would abort the process and hide the first.
+        if !std::thread::panicking() {
+            let anomalies = self.cluster.anomalies();
+            assert!(anomalies.is_empty(), "the script met anomalies: {anomalies:#?}");
+        }
+    }
+}
+
 fn name(key: &str) -> ObjectName {
     ObjectName {
         bucket: Bucket::new("plain").expect("a good name"),
         key: Key::new(key.to_owned()).expect("a short key"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_anomaly_fails_the_script() {
+        let history = || Script::new(3).cluster.report_anomaly("a node answers twice".into());
+        let panic = std::panic::catch_unwind(history).unwrap_err();
+        assert!(panic.downcast_ref::<String>().unwrap().contains("a node answers twice"));
     }
 }

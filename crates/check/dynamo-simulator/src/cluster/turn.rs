@@ -388,7 +388,12 @@ impl Cluster {
         }
     }
 
-    pub(super) fn report_anomaly(&mut self, what: String) {
+    /// What nodes have done so far that no correct node does, such as a second answer.
+    pub(crate) fn anomalies(&self) -> &[String] {
+        &self.evidence.odd_replies
+    }
+
+    pub(crate) fn report_anomaly(&mut self, what: String) {
         self.trace.line(self.now, || format!("ANOMALY {what}"));
         self.evidence.odd_replies.push(what);
     }
