@@ -106,7 +106,7 @@ pub(crate) fn pack(payloads: &mut Vec<Bytes>, pieces: &mut Vec<Bytes>) {
 pub struct FrameDecoder {
     /// The beginning of a frame whose rest has not arrived. It grows with the received bytes, not
     /// with the length that the header states, and never exceeds a header and the longest payload.
-    partial: BytesMut,
+    partial: Vec<u8>,
     payload_bytes_max: usize,
 }
 
@@ -120,7 +120,7 @@ impl FrameDecoder {
     /// A decoder that refuses payloads longer than `payload_bytes_max`.
     #[must_use]
     pub fn new(payload_bytes_max: usize) -> Self {
-        Self { partial: BytesMut::new(), payload_bytes_max }
+        Self { partial: Vec::new(), payload_bytes_max }
     }
 
     /// Takes the next chunk and appends the payloads that it completes. A payload that lies within
@@ -137,10 +137,15 @@ impl FrameDecoder {
                 Some(header) => HEADER_BYTES + header.length,
             };
             let taken = chunk.split_to(chunk.len().min(wanted - self.partial.len()));
+            let received = self.partial.len() + taken.len();
+            if received > self.partial.capacity() {
+                // Never grow beyond the frame: receivers count a payload's memory by its length.
+                self.partial.reserve_exact(wanted.min(4 * received) - self.partial.len());
+            }
             self.partial.extend_from_slice(&taken);
             let Some(header) = self.check_header(&self.partial)? else { return Ok(()) };
             if self.partial.len() == HEADER_BYTES + header.length {
-                let frame = std::mem::take(&mut self.partial).freeze();
+                let frame = Bytes::from(std::mem::take(&mut self.partial));
                 payloads.push(verify(frame.slice(HEADER_BYTES..), &header)?);
             } else if chunk.is_empty() {
                 return Ok(());
@@ -183,5 +188,20 @@ fn verify(payload: Bytes, header: &Header) -> Result<Bytes, FrameError> {
         Ok(payload)
     } else {
         Err(FrameError::Checksum { stated: header.checksum, actual })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_payload_from_many_chunks_takes_no_more_memory_than_its_length() {
+        let payload = vec![7; 70_000];
+        let (mut decoder, mut payloads) = (FrameDecoder::new(payload.len()), Vec::new());
+        for chunk in [&header(&payload)[..], &payload].concat().chunks(1000) {
+            decoder.push(Bytes::copy_from_slice(chunk), &mut payloads).unwrap();
+        }
+        assert_eq!(payloads.remove(0).try_into_mut().unwrap().capacity(), payload.len());
     }
 }
