@@ -181,6 +181,10 @@ impl EffectExecutor {
         self.turn_load_bytes = 0;
     }
 
+    pub(crate) fn is_disk_nearly_full(&self) -> bool {
+        self.engine.is_nearly_full()
+    }
+
     /// Carries out an [`Effect::Load`] within the memory for reads.
     pub(crate) fn load_for_read(
         &mut self,

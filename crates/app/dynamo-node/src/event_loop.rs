@@ -3,6 +3,9 @@
 //! Each turn takes all inputs that have arrived, up to a bound, passes them to the state machine
 //! and carries out its effects. Rows found in memory return to the state machine within the same
 //! turn, so that all stores of a turn form one batch and share one sync.
+//!
+//! A nearly full disk is the exception. It accepts deletes and refuses puts, but a batch is atomic:
+//! its one journal row describes all its records. So each event then gets a batch of its own.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::pin::pin;
@@ -81,7 +84,7 @@ impl EventLoop {
     pub(crate) async fn run(mut self, mut sources: Sources) -> Events {
         let _aborts = AbortOnPanic;
         // The first effects of the state machine name the members to connect to.
-        Turn { event_loop: &mut self, now: None }.finish();
+        Turn::begin(&mut self).finish();
         let mut timer = pin!(tokio::time::sleep_until(self.clock.sleep_target(Instant::ZERO)));
         loop {
             let wake_at = self.wake_at();
@@ -103,7 +106,7 @@ impl EventLoop {
                 Some(input) = sources.inputs.recv() => First::Input(input),
                 () = timer.as_mut(), if wake_at.is_some() => First::Timer,
             };
-            let mut turn = Turn { event_loop: &mut self, now: None };
+            let mut turn = Turn::begin(&mut self);
             turn.tell_lag(wake_at);
             match first {
                 First::Results(events) => turn.results(events),
@@ -114,7 +117,7 @@ impl EventLoop {
             turn.take_the_rest(&mut sources);
             turn.finish();
             turn.survey(Survey::advance);
-            let began = turn.now().monotonic;
+            let began = turn.now.monotonic;
             self.last_turn = self.clock.monotonic().saturating_since(began);
             if let Some(seconds) = self.clock_warning.due(began, self.clock_offset()) {
                 tracing::warn!(
@@ -209,24 +212,29 @@ enum First {
     Timer,
 }
 
-/// One turn of the event loop. It reads the clock once, at its first event.
+/// One turn of the event loop. It reads the clock once, at its beginning.
 struct Turn<'a> {
     event_loop: &'a mut EventLoop,
-    now: Option<Now>,
+    now: Now,
+    batch_per_event: bool,
 }
 
-impl Turn<'_> {
-    fn now(&mut self) -> Now {
-        *self.now.get_or_insert_with(|| self.event_loop.clock.now())
+impl<'a> Turn<'a> {
+    fn begin(event_loop: &'a mut EventLoop) -> Self {
+        event_loop.executor.begin_turn();
+        let batch_per_event = event_loop.executor.is_disk_nearly_full();
+        Self { now: event_loop.clock.now(), batch_per_event, event_loop }
     }
 
     fn handle(&mut self, event: Event) {
-        let now = self.now();
-        self.event_loop.node.handle(now, event);
+        self.event_loop.node.handle(self.now, event);
+        if self.batch_per_event {
+            self.execute_effects();
+        }
     }
 
     fn survey<T>(&mut self, step: impl FnOnce(&mut Survey, &mut Shell<'_>) -> T) -> T {
-        let now = self.now();
+        let now = self.now;
         let EventLoop { node, executor, survey, .. } = &mut *self.event_loop;
         step(survey, &mut Shell { now, node, links: &mut executor.links, native: &executor.native })
     }
@@ -235,7 +243,7 @@ impl Turn<'_> {
     /// did not run when a timer was due. This comes before any event that arrived meanwhile, so
     /// that the state machine does not blame its peers for the delay.
     fn tell_lag(&mut self, wake_at: Option<Instant>) {
-        let now = self.now().monotonic;
+        let now = self.now.monotonic;
         let overdue = wake_at.map_or(Duration::ZERO, |at| now.saturating_since(at));
         let lag = overdue.max(self.event_loop.last_turn);
         if lag >= LAG_TOLD {
@@ -382,7 +390,7 @@ impl Turn<'_> {
     }
 
     fn client_frame(&mut self, link: LinkId, frame: Bytes) {
-        let now = self.now().monotonic;
+        let now = self.now.monotonic;
         let EffectExecutor { native: server, links, .. } = &mut self.event_loop.executor;
         let Some((call, request)) = server.accept(links, link, frame, now) else { return };
         if self.event_loop.stop_at.is_some() {
@@ -396,27 +404,34 @@ impl Turn<'_> {
         self.handle(Event::Requested { client, request });
     }
 
-    /// Fires due timers, then carries out effects until the state machine has no more.
+    /// Fires due timers, then carries out all effects.
     fn finish(&mut self) {
-        let now = self.now();
-        if self.event_loop.node.poll_timeout().is_some_and(|at| now.monotonic >= at) {
-            self.event_loop.node.handle_timeout(now);
+        if self.event_loop.node.poll_timeout().is_some_and(|at| self.now.monotonic >= at) {
+            self.event_loop.node.handle_timeout(self.now);
         }
-        self.event_loop.executor.begin_turn();
-        let mut known: VecDeque<Event> = VecDeque::new();
+        self.execute_effects();
+    }
+
+    /// Carries out effects until the state machine has no more, which closes its batch.
+    fn execute_effects(&mut self) {
+        let EventLoop { node, executor, .. } = &mut *self.event_loop;
+        let mut deferred = VecDeque::new();
         loop {
-            while let Some(event) = known.pop_front() {
-                self.handle(event);
-            }
-            match self.event_loop.node.poll_effect() {
-                Some(Effect::Load { load, column, key })
-                    if self.event_loop.node.loads_for_read(load) =>
-                {
-                    known.extend(self.event_loop.executor.load_for_read(load, column, key));
+            while let Some(effect) = node.poll_effect() {
+                let result = match effect {
+                    Effect::Load { load, column, key } if node.loads_for_read(load) => {
+                        executor.load_for_read(load, column, key)
+                    }
+                    effect => executor.execute(effect),
+                };
+                match result {
+                    Some(event) if self.batch_per_event => deferred.push_back(event),
+                    Some(event) => node.handle(self.now, event),
+                    None => {}
                 }
-                Some(effect) => known.extend(self.event_loop.executor.execute(effect)),
-                None => break,
             }
+            let Some(event) = deferred.pop_front() else { return };
+            node.handle(self.now, event);
         }
     }
 }

@@ -48,6 +48,10 @@ use free_space::Reserve;
 use reclaim::Reclaimer;
 use removal::GradualRemoval;
 
+/// The disk counts as nearly full this far above the reserve. Batches of about this size may be
+/// queued already when the owner learns of it.
+const NEARLY_FULL_BYTES: u64 = 64 << 20;
+
 /// Decides whether a put may use the reserved disk space. It gets the engine, which still holds the
 /// old row, and the put's column, key and value.
 pub type ReserveRule = fn(&dyn StorageEngine, Column, &[u8], &Bytes) -> bool;
@@ -68,6 +72,7 @@ pub struct RocksDbEngine {
     recovery: Recovery,
     reserve: Reserve,
     reserve_rule: ReserveRule,
+    nearly_full: AtomicBool,
     buffered: WriteOptions,
     synced: WriteOptions,
     cached: ReadOptions,
@@ -110,6 +115,7 @@ impl RocksDbEngine {
         synced.set_sync(true);
         let mut cached = ReadOptions::default();
         cached.set_read_tier(ReadTier::BlockCache);
+        let reserve = Reserve::new(options.directory.clone(), options.reserve_bytes);
         Ok(Self {
             _removal: None,
             columns: Columns::new(&db, &options.columns),
@@ -117,7 +123,8 @@ impl RocksDbEngine {
             options: options.clone(),
             cache,
             recovery,
-            reserve: Reserve::new(options.directory.clone(), options.reserve_bytes),
+            nearly_full: reserve.check(reserve.free(), NEARLY_FULL_BYTES).is_err().into(),
+            reserve,
             reserve_rule: |_, _, _, _| false,
             buffered: WriteOptions::default(),
             synced,
@@ -170,8 +177,11 @@ impl RocksDbEngine {
     }
 
     fn check_space(&self, batches: &[Batch]) -> Result<(), WriteError> {
-        let bytes = batches.iter().map(Batch::encoded_bytes).sum();
-        let Err(refusal) = self.reserve.check(bytes) else { return Ok(()) };
+        let bytes = batches.iter().map(|batch| batch.encoded_bytes() as u64).sum();
+        let free = self.reserve.free();
+        let is_nearly_full = self.reserve.check(free, bytes + NEARLY_FULL_BYTES).is_err();
+        self.nearly_full.store(is_nearly_full, Ordering::Relaxed);
+        let Err(refusal) = self.reserve.check(free, bytes) else { return Ok(()) };
         let is_admitted = |write: &Write| match write {
             Write::Put { column, key, value } => (self.reserve_rule)(self, *column, key, value),
             Write::Delete { .. } | Write::DeleteRange { .. } => true,
@@ -179,7 +189,7 @@ impl RocksDbEngine {
         if !batches.iter().flat_map(|batch| &batch.0).all(is_admitted) {
             return Err(refusal);
         }
-        self.reserve.check_within(bytes, self.options.write_buffer_bytes)
+        self.reserve.check_within(free, bytes, self.options.write_buffer_bytes)
     }
 
     fn encode(&self, batches: &[Batch]) -> WriteBatch {
@@ -292,7 +302,7 @@ impl StorageEngine for RocksDbEngine {
                 return Err(WriteError::Stopped);
             }
             // The column itself takes almost no space, but rows will follow.
-            self.reserve.check(0)?;
+            self.reserve.check(self.reserve.free(), 0)?;
             let options = self.options.family(&spec, &self.cache);
             self.db.create_cf(spec.name, &options).map_err(|error| self.failed(&error))
         })
@@ -319,6 +329,10 @@ impl StorageEngine for RocksDbEngine {
 
     fn statistics(&self) -> Result<Statistics, StatisticsError> {
         statistics::read(self)
+    }
+
+    fn is_nearly_full(&self) -> bool {
+        self.nearly_full.load(Ordering::Relaxed)
     }
 }
 

@@ -86,6 +86,12 @@ pub trait StorageEngine: Send + Sync + 'static {
     /// # Errors
     /// The engine or the file system does not answer.
     fn statistics(&self) -> Result<Statistics, StatisticsError>;
+
+    /// Whether puts are refused for lack of space, or soon will be, as of the last write. A batch
+    /// is refused as a whole, so the owner should then keep deletes apart from puts. Never blocks.
+    fn is_nearly_full(&self) -> bool {
+        false
+    }
 }
 
 /// All columns as they were at one moment.

@@ -17,6 +17,7 @@ use dynamo_types::{
 use dynamo_versioning::Content;
 
 use crate::cluster::{Cluster, try_get, until};
+use crate::hints::PATIENT;
 use crate::http_client::request;
 
 fn bind(cluster: &Cluster, identity: Identity, fingerprint: Vec<u8>) -> (Endpoint, Events) {
@@ -92,13 +93,26 @@ fn application(cluster: &Cluster) -> Identity {
     certified(cluster, Role::Client, "shop")
 }
 
-fn name(key: &'static str) -> ObjectName {
-    ObjectName { bucket: Bucket::new("b").unwrap(), key: Key::new(key).unwrap() }
+fn name(key: &str) -> ObjectName {
+    ObjectName { bucket: Bucket::new("b").unwrap(), key: Key::new(key.to_owned()).unwrap() }
 }
 
-fn put(key: &'static str) -> Request {
-    let content = Content::Value { bytes: "v".into(), content_type: Bytes::new() };
-    Request::Mutate(Mutation::new(name(key), content, RequestId(1)))
+fn put(key: &str) -> Request {
+    put_value(key, b"v".to_vec())
+}
+
+fn put_value(key: &str, value: Vec<u8>) -> Request {
+    let content = Content::Value { bytes: value.into(), content_type: Bytes::new() };
+    Request::Mutate(mutation(1, key, content))
+}
+
+/// Options with a timeout that no request reaches on a busy machine.
+fn patient() -> Options {
+    Options { timeout_ms: Some(60_000), ..Options::default() }
+}
+
+fn mutation(id: u64, key: &str, content: Content) -> Mutation {
+    Mutation { options: patient(), ..Mutation::new(name(key), content, RequestId(id.into())) }
 }
 
 fn put_bucket() -> Request {
@@ -185,10 +199,7 @@ async fn changes_of_the_members_need_the_role_admin() {
 async fn requests_of_both_protocols_are_timed_by_outcome() {
     let cluster = Cluster::start(3);
     let mut client = NativeClient::connect(&cluster, 1, application(&cluster)).await;
-    let Request::Mutate(mut oversized) = put("k") else { panic!("a put is a mutation") };
-    oversized.content =
-        Content::Value { bytes: vec![0; (1 << 20) + 1].into(), content_type: Bytes::new() };
-    client.ask(1, Request::Mutate(oversized)).await;
+    client.ask(1, put_value("k", vec![0; (1 << 20) + 1])).await;
     client.ask(2, put("k")).await;
     assert_eq!(try_get(cluster.http(1), "/v1/kv/b/missing").unwrap().status, 404);
     let page = String::from_utf8(try_get(cluster.http(1), "/metrics").unwrap().body).unwrap();
@@ -230,5 +241,36 @@ async fn gets_beyond_the_number_or_the_memory_of_replies_are_answered_overloaded
             }
         }
         assert!((1..8).contains(&served), "{setting}: {served} gets were served");
+    }
+}
+
+#[tokio::test]
+async fn a_full_disk_accepts_deletes_that_arrive_together_with_puts() {
+    let mut cluster = Cluster::start(3);
+    let mut deletes = Vec::new();
+    for id in 0..20 {
+        let target = format!("/v1/kv/b/{id}?w=3&{PATIENT}");
+        let stored = request(cluster.http(1), "PUT", &target, &[], Some(b"v"));
+        let mut delete = mutation(id, &id.to_string(), Content::Tombstone);
+        delete.contexts.push(stored.header("dynamo-context").unwrap().to_owned());
+        deletes.push((id, Request::Mutate(delete)));
+    }
+    for number in 1..=3 {
+        assert!(cluster.terminate(number).success());
+        let mut command = cluster.command(number);
+        command.env("DYNAMO_STORAGE_FREE_BYTES_MIN", "1024TiB");
+        cluster.run_command(number, command);
+    }
+    cluster.wait(1, "connected", |ready| ready.json()["unreachable"] == serde_json::json!([]));
+    let mut client = NativeClient::connect(&cluster, 1, application(&cluster)).await;
+    for (id, delete) in deletes {
+        client.send(100 + id, put(&format!("new {id}")));
+        client.send(id, delete);
+    }
+    for _ in 0..40 {
+        match client.reply().await.unwrap() {
+            (..100, Reply::Stored { .. }) | (100.., Reply::Failed(Failure::StorageFull)) => {}
+            other => panic!("{other:?}"),
+        }
     }
 }

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use rocksdb::{FlushOptions, Options};
 
 use super::columns::{Database, Handle};
-use super::free_space::Reserve;
+use super::free_space::{Free, Reserve};
 
 /// Calls of [`Reclaimer::tick`] per step: a flushed table must outlive [`URGENT_TTL`] by the next
 /// step.
@@ -50,20 +50,20 @@ impl Reclaimer {
     pub(super) fn tick(&mut self) {
         self.ticks += 1;
         if self.ticks.is_multiple_of(TICKS_PER_STEP) {
-            match self.step() {
+            match self.step(self.reserve.free()) {
                 Ok(state) => self.state = state,
                 Err(error) => tracing::warn!(%error, "cannot reclaim the space of deleted rows"),
             }
         }
     }
 
-    fn step(&self) -> Result<State, rocksdb::Error> {
+    fn step(&self, free: Free) -> Result<State, rocksdb::Error> {
         let latest = self.db.latest_sequence_number();
-        let is_full = self.reserve.is_reached(self.buffer_bytes);
+        let is_full = self.reserve.is_reached(free);
         let tables = if is_full { self.table_bytes()? } else { 0 };
         // A compaction that does not fit would take the reserve away from the deletes.
-        let rewritten = usize::try_from(tables.min(COMPACTION_BYTES_MAX)).unwrap_or(usize::MAX);
-        let fits = self.reserve.check_within(rewritten, self.buffer_bytes).is_ok();
+        let rewritten = tables.min(COMPACTION_BYTES_MAX);
+        let fits = self.reserve.check_within(free, rewritten, self.buffer_bytes).is_ok();
         match (self.state, is_full && fits) {
             (State::Idle, false) => Ok(State::Idle),
             (_, false) => self.set_ttl(USUAL_TTL).map(|()| State::Idle),
@@ -102,5 +102,34 @@ impl Reclaimer {
     fn families(&self) -> Result<Vec<Handle<'_>>, rocksdb::Error> {
         let names = Database::list_cf(&Options::default(), self.db.path())?;
         Ok(names.iter().filter_map(|name| self.db.cf_handle(name)).collect())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_full_disk_compacts_only_while_the_tables_fit_beside_a_flush() {
+        const RESERVE: u64 = 1 << 20;
+        const BUFFER: usize = 1000;
+        let place = tempfile::tempdir().unwrap();
+        let mut options = Options::default();
+        options.create_if_missing(true);
+        let db = Database::open_cf(&options, place.path(), ["default"]).unwrap();
+        db.put("key", "value").unwrap();
+        db.flush().unwrap();
+        let reserve = Reserve::new(place.path().into(), RESERVE);
+        let mut reclaimer = Reclaimer::new(Arc::new(db), reserve, BUFFER);
+        let needed = reclaimer.table_bytes().unwrap() + BUFFER as u64;
+        let mut step = |bytes| {
+            reclaimer.state = reclaimer.step(Free { bytes, files: u64::MAX }).unwrap();
+            reclaimer.state
+        };
+        assert!(matches!(step(2 * RESERVE), State::Idle), "the disk is not full");
+        assert!(matches!(step(needed - 1), State::Idle), "the tables do not fit");
+        assert!(matches!(step(needed), State::Flushed { .. }));
+        assert!(matches!(step(needed), State::Compacting { .. }));
+        assert!(matches!(step(BUFFER as u64), State::Idle), "the space has gone meanwhile");
     }
 }

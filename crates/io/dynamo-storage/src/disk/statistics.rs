@@ -21,14 +21,14 @@ pub(super) fn read(engine: &RocksDbEngine) -> Result<Statistics, StatisticsError
         });
         pending_compaction_bytes += figure("rocksdb.estimate-pending-compaction-bytes")?;
     }
-    let free_bytes = engine
+    let free = engine
         .reserve
-        .free_bytes()
+        .try_free()
         .map_err(|error| StatisticsError::Io { detail: error.to_string() })?;
     Ok(Statistics {
         columns,
         pending_compaction_bytes,
-        free_bytes: Some(free_bytes),
+        free_bytes: Some(free.bytes),
         stopped: engine.stopped.load(std::sync::atomic::Ordering::Acquire),
     })
 }

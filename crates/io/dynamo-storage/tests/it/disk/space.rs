@@ -35,10 +35,12 @@ fn writes_stop_at_the_reserve_and_removals_do_not() {
     let place = tempfile::tempdir().unwrap();
     let engine = RocksDbEngine::open(&options(&place)).unwrap();
     engine.write(&put(1), Durability::Synced).unwrap();
+    assert!(!engine.is_nearly_full());
     drop(engine);
     let reserve_bytes = u64::MAX / 2;
     let options = OpenOptions { reserve_bytes, ..options(&place) };
     let engine = RocksDbEngine::open(&options).unwrap();
+    assert!(engine.is_nearly_full(), "before the first refusal");
     let refused = engine.write(&put(2), Durability::Synced).unwrap_err();
     assert!(matches!(refused, WriteError::DiskFull { .. }), "{refused}");
     assert!(engine.get(ROWS, &1_u32.to_be_bytes()).unwrap().is_some(), "reads go on");
@@ -182,13 +184,15 @@ fn tombstones_use_the_reserve_and_free_the_space_of_their_values() {
 
 #[test]
 fn writes_pause_while_inodes_are_short() {
-    let Some(disk) = Small::mount("size=32m,nr_inodes=200") else { return };
+    let Some(disk) = Small::mount("size=128m,nr_inodes=200") else { return };
     let engine = RocksDbEngine::open(&disk.options(1)).unwrap();
     let taken = disk.take_inodes();
     let (_, refusal) = fill(&engine, ROWS);
     assert!(refusal.is_certain() && refusal.to_string().contains("inodes"), "{refusal}");
+    assert!(engine.is_nearly_full());
     drop(taken);
     engine.write(&put(0), Durability::Synced).unwrap();
+    assert!(!engine.is_nearly_full());
 }
 
 #[test]
