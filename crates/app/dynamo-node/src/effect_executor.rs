@@ -5,8 +5,10 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use dynamo_messages::encoding::encode_peer;
+use dynamo_messages::{Failure, Reply};
 use dynamo_protocol::{
-    Column, Effect, Event, LoadId, LoadedRow, ScanId, ScannedRow, StoreId, StoreResult, StoreWrite,
+    ClientId, Column, Effect, Event, LoadId, LoadedRow, ScanId, ScannedRow, StoreId, StoreResult,
+    StoreWrite,
 };
 use dynamo_storage::{
     Batch, CachedRead, ColumnSpec, Done, GroupCommit, GroupCommitLimits, Purpose, ReadError,
@@ -16,8 +18,9 @@ use dynamo_types::{Durability, Format};
 use tokio::sync::mpsc;
 
 use crate::formats::DataFormat;
+use crate::large_puts::LargePuts;
 use crate::links::Links;
-use crate::native::NativeServer;
+use crate::native::{self, NativeServer};
 use crate::peers::Peers;
 use crate::read_memory::ReadMemory;
 use crate::settings::Settings;
@@ -71,6 +74,9 @@ pub(crate) struct EffectExecutor {
     turn_load_bytes: usize,
     results: mpsc::Sender<Vec<Event>>,
     pub(crate) read_memory: ReadMemory,
+    /// For the rows that writes and repairs load, so that slow readers cannot block them.
+    write_load_memory: ReadMemory,
+    pub(crate) large_puts: LargePuts,
     pub(crate) native: NativeServer,
     pub(crate) links: Links,
     pub(crate) peers: Peers,
@@ -104,6 +110,8 @@ impl EffectExecutor {
             turn_load_bytes: 0,
             results,
             read_memory: ReadMemory::new(settings.bytes_in_flight_max),
+            write_load_memory: ReadMemory::new(settings.bytes_in_flight_max / 2),
+            large_puts: LargePuts::new(settings.timing.request_timeout),
             native,
             links: Links::default(),
             peers,
@@ -140,18 +148,12 @@ impl EffectExecutor {
                 None
             }
             Effect::Reply { client, reply } => {
-                match self.waiters.take(client) {
-                    Some(Waiter::Task(answer)) => {
-                        if answer.send(reply).is_err() {
-                            self.links.counters.replies_lost += 1;
-                        }
-                    }
-                    Some(Waiter::Native(call)) => self.native.reply(&mut self.links, call, reply),
-                    None => tracing::error!(?client, "no client waits for this reply"),
-                }
+                self.reply(client, reply);
                 None
             }
-            Effect::Load { load, column, key } => self.load(load, column, key, LoadedRow::Found),
+            Effect::Load { load, column, key } => {
+                self.load(load, column, key, self.write_load_memory.clone())
+            }
             Effect::Store { store, writes, durability } => self.store(store, writes, durability),
             Effect::FormatRaised { format } => {
                 self.links.drop_older(format);
@@ -176,6 +178,25 @@ impl EffectExecutor {
         }
     }
 
+    pub(crate) fn reply(&mut self, client: ClientId, mut reply: Reply) {
+        let Some((waiter, refusals_before)) = self.waiters.take(client) else {
+            return tracing::error!(?client, "no client waits for this reply");
+        };
+        // To the state machine, an overloaded replica is a missing one. If reads were refused while
+        // this get ran, its client should back off, and not suspect an outage.
+        if matches!(reply, Reply::Failed(Failure::NotEnoughReplicas { .. }))
+            && refusals_before.is_some_and(|before| before != self.read_memory.refusals())
+        {
+            reply = native::overloaded();
+        }
+        match waiter {
+            Waiter::Task(answer) => {
+                self.links.counters.replies_lost += u64::from(answer.send(reply).is_err());
+            }
+            Waiter::Native(call) => self.native.reply(&mut self.links, call, reply),
+        }
+    }
+
     /// Renews the allowance of [`TURN_LOAD_BYTES_MAX`].
     pub(crate) fn begin_turn(&mut self) {
         self.turn_load_bytes = 0;
@@ -192,8 +213,7 @@ impl EffectExecutor {
         column: Column,
         key: Bytes,
     ) -> Option<Event> {
-        let memory = self.read_memory.clone();
-        self.load(load, column, key, move |row| memory.admit(row))
+        self.load(load, column, key, self.read_memory.clone())
     }
 
     /// Answers at once if the value is in memory. Otherwise a thread of the pool reads the disk.
@@ -202,7 +222,7 @@ impl EffectExecutor {
         load: LoadId,
         column: Column,
         key: Bytes,
-        found: impl FnOnce(Bytes) -> LoadedRow + Send + 'static,
+        memory: ReadMemory,
     ) -> Option<Event> {
         let column = storage_column(column);
         let cached = if self.turn_load_bytes < TURN_LOAD_BYTES_MAX {
@@ -213,7 +233,7 @@ impl EffectExecutor {
         match cached {
             Ok(CachedRead::Found(value)) => {
                 self.turn_load_bytes += value.len();
-                Some(Event::Loaded { load, row: found(value) })
+                Some(Event::Loaded { load, row: memory.admit(value) })
             }
             Ok(CachedRead::Absent) => Some(Event::Loaded { load, row: LoadedRow::Absent }),
             Err(error) => Some(Event::Loaded { load, row: unreadable(&error) }),
@@ -221,7 +241,7 @@ impl EffectExecutor {
                 let results = self.results.clone();
                 let queued = self.reads.submit(Box::new(move |engine| {
                     let row = match engine.get(column, &key) {
-                        Ok(Some(value)) => found(value),
+                        Ok(Some(value)) => memory.admit(value),
                         Ok(None) => LoadedRow::Absent,
                         Err(error) => unreadable(&error),
                     };

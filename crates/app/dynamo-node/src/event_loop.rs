@@ -23,6 +23,7 @@ use crate::clock::Clock;
 use crate::clock_warning::ClockWarning;
 use crate::effect_executor::EffectExecutor;
 use crate::input::{Input, NodeStatus};
+use crate::large_puts::{LargePuts, Verdict};
 use crate::links::Peer;
 use crate::native;
 use crate::overview::survey::{Shell, Survey, Viewer};
@@ -146,7 +147,8 @@ impl EventLoop {
     fn wake_at(&self) -> Option<Instant> {
         let machine = self.node.poll_timeout();
         let stop = self.stop_at.map(|_| self.clock.monotonic() + STOP_CHECK);
-        [machine, stop, Some(self.survey.wake_at())].into_iter().flatten().min()
+        let large_put = self.executor.large_puts.wake_at();
+        [machine, stop, large_put, Some(self.survey.wake_at())].into_iter().flatten().min()
     }
 
     fn is_done(&self) -> bool {
@@ -281,8 +283,7 @@ impl<'a> Turn<'a> {
                     let _told = answer.send(native::overloaded());
                     return;
                 }
-                let client = self.event_loop.executor.waiters.add(Waiter::Task(answer));
-                self.handle(Event::Requested { client, request });
+                self.request(Waiter::Task(answer), request);
             }
             Input::Status { answer } => {
                 // The task that asked may have ended.
@@ -400,8 +401,37 @@ impl<'a> Turn<'a> {
         if matches!(request, Request::Overview) {
             return self.survey(|survey, shell| survey.request(shell, Viewer::Native(call)));
         }
-        let client = self.event_loop.executor.waiters.add(Waiter::Native(call));
-        self.handle(Event::Requested { client, request });
+        self.request(Waiter::Native(call), request);
+    }
+
+    fn request(&mut self, waiter: Waiter, request: Request) {
+        let EffectExecutor { waiters, read_memory, large_puts, .. } = &mut self.event_loop.executor;
+        let is_get = matches!(request, Request::Get { .. });
+        let client = waiters.add(waiter, is_get.then(|| read_memory.refusals()));
+        match request {
+            Request::Mutate(put) if LargePuts::applies_to(&put) => {
+                large_puts.push(self.now.monotonic, client, put);
+                self.start_large_puts();
+            }
+            request => self.handle(Event::Requested { client, request }),
+        }
+    }
+
+    /// Starts or refuses the large puts whose wait has ended. Returns whether any has started.
+    fn start_large_puts(&mut self) -> bool {
+        let mut has_started = false;
+        loop {
+            let executor = &mut self.event_loop.executor;
+            let is_unanswered = |client| executor.waiters.contains(client);
+            match executor.large_puts.poll(self.now.monotonic, is_unanswered) {
+                Some(Verdict::Start(client, put)) => {
+                    self.handle(Event::Requested { client, request: Request::Mutate(put) });
+                    has_started = true;
+                }
+                Some(Verdict::Refuse(client)) => executor.reply(client, native::overloaded()),
+                None => return has_started,
+            }
+        }
     }
 
     /// Fires due timers, then carries out all effects.
@@ -410,6 +440,9 @@ impl<'a> Turn<'a> {
             self.event_loop.node.handle_timeout(self.now);
         }
         self.execute_effects();
+        while self.start_large_puts() {
+            self.execute_effects();
+        }
     }
 
     /// Carries out effects until the state machine has no more, which closes its batch.

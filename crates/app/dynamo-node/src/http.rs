@@ -26,6 +26,7 @@ mod page;
 pub mod problem;
 mod router;
 mod server;
+mod siblings;
 mod state;
 mod target;
 mod watched;

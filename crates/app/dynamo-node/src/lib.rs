@@ -18,6 +18,7 @@
 //! - how a node starts and stops: [`run`], [`run_marker`], [`formats`]
 //! - how a node works: [`input`], `event_loop`, `effect_executor`
 //! - how clients reach it: `native`, [`http`]
+//! - what bounds its memory: `quota`, `read_memory`, `large_puts`
 //! - how operators watch it: [`metrics`], [`overview`]
 //!
 //! This crate has no rules of replication: it only carries out what the state machine decides.
@@ -36,6 +37,7 @@ pub mod http;
 pub mod identity_files;
 pub mod init;
 pub mod input;
+mod large_puts;
 mod links;
 pub mod logging;
 pub mod metrics;

@@ -15,7 +15,7 @@ use crate::clock::Clock;
 use crate::http::problem::Problem;
 use crate::links::Links;
 use crate::metrics::{Protocol, RequestMetrics, Route};
-use crate::quota::{Quota, Share};
+use crate::quota::Quota;
 use crate::settings::Settings;
 
 /// All replies use one lane, because a link serves only one client.
@@ -49,8 +49,6 @@ pub(crate) struct Call {
     id: u64,
     route: Route,
     begun: Instant,
-    /// `None` if there was no room for the request.
-    memory: Option<Share>,
 }
 
 impl NativeServer {
@@ -74,6 +72,9 @@ impl NativeServer {
         now: Instant,
     ) -> Option<(Call, Request)> {
         let memory = self.request_bytes.take_for_buffer(frame.len());
+        let has_room = memory.is_some();
+        // The share stays with the value, which may wait for a slow replica after the reply.
+        let frame = memory.unwrap_or_default().tie_to(frame);
         let (id, request) = match decode_client(frame) {
             Ok(ClientFrame::Request { id, request }) => (id, request),
             Ok(ClientFrame::Reply { .. }) => {
@@ -85,7 +86,7 @@ impl NativeServer {
                 return None;
             }
         };
-        let call = Call { link, id, route: Route::of_native(&request), begun: now, memory };
+        let call = Call { link, id, route: Route::of_native(&request), begun: now };
         let client = links.client(link)?;
         client.in_flight += 1;
         let refusal = if client.in_flight > self.requests_max {
@@ -93,7 +94,7 @@ impl NativeServer {
             overloaded()
         } else if !Permission::for_native(&request).is_held_by(client.role) {
             forbidden(&request)
-        } else if call.memory.is_none() {
+        } else if !has_room {
             overloaded()
         } else {
             return Some((call, request));
@@ -158,7 +159,7 @@ fn refuse_link(links: &mut Links, link: LinkId, error: &dyn std::fmt::Display) {
     links.drop_client(link);
 }
 
-/// The answer to a client that has too many requests in progress, or asks a stopping node.
+/// The answer to a request that finds no room, or a stopping node.
 pub(crate) fn overloaded() -> Reply {
     Reply::Failed(Failure::Overloaded { retry_after_ms: RETRY_AFTER_MS })
 }

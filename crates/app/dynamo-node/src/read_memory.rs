@@ -1,8 +1,11 @@
-//! Bounds the memory of the records that reads hold.
+//! Bounds the memory of the records that the node reads.
 //!
 //! The size of a record is unknown until it arrives, from the disk or from another replica. If there
 //! is no room for it then, the state machine sees an overloaded replica: the get asks another
-//! replica, or fails. Writes load their records outside this bound.
+//! replica, or fails. A write whose record finds no room is refused in the same way.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
 use dynamo_messages::encoding::{DecodeError, decode_peer};
@@ -17,38 +20,58 @@ const BYTES_MIN: usize = 7 * OBJECT_BYTES_MAX;
 
 /// The memory for reads. Clones share it.
 #[derive(Debug, Clone)]
-pub(crate) struct ReadMemory(Quota);
+pub(crate) struct ReadMemory(Arc<Shared>);
+
+#[derive(Debug)]
+struct Shared {
+    quota: Quota,
+    refusals: AtomicU64,
+}
+
+/// How many reads this node, or a replica that it asked, has refused as overloaded.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Refusals(u64);
 
 impl ReadMemory {
     pub(crate) fn new(bytes_max: usize) -> Self {
-        Self(Quota::new(bytes_max.max(BYTES_MIN)))
+        Self(Arc::new(Shared { quota: Quota::new(bytes_max.max(BYTES_MIN)), refusals: 0.into() }))
     }
 
     /// Counts a row from the disk, or drops it if there is no room.
     pub(crate) fn admit(&self, row: Bytes) -> LoadedRow {
-        self.0.hold(row).map_or(LoadedRow::Failed, LoadedRow::Found)
+        let Some(row) = self.0.quota.hold(row) else {
+            self.0.refusals.fetch_add(1, Ordering::Relaxed);
+            return LoadedRow::Failed;
+        };
+        LoadedRow::Found(row)
     }
 
     /// Decodes a peer's frame. If it answers a read, counts its record, or drops the record if there
     /// is no room.
     pub(crate) fn decode(&self, frame: Bytes) -> Result<Envelope, DecodeError> {
-        if frame.len() <= SMALL_BYTES_MAX {
-            return decode_peer(frame);
-        }
-        let mut envelope = decode_peer(frame.clone())?;
-        if let PeerMessage::ReadReply(reply) = &mut envelope.message {
-            match self.0.hold(frame) {
+        let large = (frame.len() > SMALL_BYTES_MAX).then(|| frame.clone());
+        let mut envelope = decode_peer(frame)?;
+        let PeerMessage::ReadReply(reply) = &mut envelope.message else { return Ok(envelope) };
+        if let Some(frame) = large {
+            match self.0.quota.hold(frame) {
                 // Decoded values are slices of their frame, so these keep its share.
                 Some(counted) => return decode_peer(counted),
                 None => reply.outcome = ReadOutcome::Overloaded,
             }
         }
+        if matches!(reply.outcome, ReadOutcome::Overloaded) {
+            self.0.refusals.fetch_add(1, Ordering::Relaxed);
+        }
         Ok(envelope)
+    }
+
+    pub(crate) fn refusals(&self) -> Refusals {
+        Refusals(self.0.refusals.load(Ordering::Relaxed))
     }
 
     /// Bytes that reads hold now.
     pub(crate) fn bytes(&self) -> usize {
-        self.0.taken()
+        self.0.quota.taken()
     }
 }
 
@@ -63,6 +86,7 @@ mod tests {
         let is_found = |row: &LoadedRow| matches!(row, LoadedRow::Found(_));
         let rows: Vec<_> = (0..24).map(|_| memory.admit(row.clone())).filter(is_found).collect();
         assert_eq!((rows.len(), memory.bytes()), (7, BYTES_MIN));
+        assert_eq!(memory.refusals(), Refusals(17));
         drop(rows);
         assert!(is_found(&memory.admit(row)));
     }

@@ -4,13 +4,9 @@ use std::sync::Arc;
 
 use axum::body::Body;
 use axum::extract::State;
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
-use dynamo_json::{KeyBody, timestamp};
-use dynamo_messages::{
-    ListPage, Mutation, ObjectReply, Receipt, Reply, Request as StoreRequest, SiblingReply,
-};
+use dynamo_json::KeyBody;
+use dynamo_messages::{ListPage, Mutation, ObjectReply, Receipt, Reply, Request as StoreRequest};
 use dynamo_types::limits::{CONTENT_TYPE_BYTES_MAX, CONTEXT_TEXT_BYTES_MAX, CONTEXTS_PER_PUT_MAX};
 use dynamo_types::{Key, ObjectName, RequestId};
 use dynamo_versioning::Content;
@@ -19,11 +15,12 @@ use http::{HeaderMap, HeaderName, HeaderValue, Request, Response, StatusCode, Ur
 use serde::Serialize;
 
 use super::problem::{Problem, ProblemKind};
-use super::router::{answer, json_holding, unexpected};
+use super::router::{answer, json_holding, json_response, unexpected};
+use super::siblings::SiblingsBody;
 use super::state::HttpState;
 use super::target::{self, Query};
 use super::{body, browsers};
-use crate::quota::Share;
+use crate::quota::{SMALL_BYTES_MAX, Share};
 
 const CONTEXT: HeaderName = HeaderName::from_static("dynamo-context");
 const SIBLINGS: HeaderName = HeaderName::from_static("dynamo-siblings");
@@ -52,22 +49,6 @@ async fn get_object(state: &HttpState, uri: &Uri) -> Result<Response<Body>, Prob
     }
 }
 
-#[derive(Serialize)]
-struct SiblingsBody<'a> {
-    context: &'a str,
-    siblings: Vec<SiblingBody>,
-}
-
-#[derive(Serialize)]
-struct SiblingBody {
-    value: String,
-    content_type: String,
-    dot: String,
-    written_at: String,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    expires_at: Option<String>,
-}
-
 fn object_response(state: &HttpState, mut object: ObjectReply) -> Result<Response<Body>, Problem> {
     let count = object.siblings.len();
     let mut response = match count {
@@ -87,12 +68,9 @@ fn object_response(state: &HttpState, mut object: ObjectReply) -> Result<Respons
             response
         }
         _ => {
-            // Base64 turns three bytes into four.
-            let encoded = object.siblings.iter().map(|sibling| sibling.value.len().div_ceil(3) * 4);
-            let memory = state.in_flight.response(encoded.sum())?;
-            let siblings = object.siblings.iter().map(sibling_body).collect();
-            let body = SiblingsBody { context: &object.context, siblings };
-            let mut response = json_holding(memory, &body);
+            let body = SiblingsBody::new(&object);
+            let memory = state.in_flight.response(body.len())?;
+            let mut response = json_response(memory.tie_to(body.encode()));
             *response.status_mut() = StatusCode::MULTIPLE_CHOICES;
             response
         }
@@ -103,16 +81,6 @@ fn object_response(state: &HttpState, mut object: ObjectReply) -> Result<Respons
     // Send the context even without a value: a put after a delete must cover the tombstone.
     headers.insert(CONTEXT, context_value(object.context)?);
     Ok(response)
-}
-
-fn sibling_body(sibling: &SiblingReply) -> SiblingBody {
-    SiblingBody {
-        value: STANDARD.encode(&sibling.value),
-        content_type: String::from_utf8_lossy(&sibling.content_type).into_owned(),
-        dot: format!("{}:{}", sibling.dot.actor, sibling.dot.counter),
-        written_at: timestamp(sibling.written_at),
-        expires_at: sibling.expires_at.map(timestamp),
-    }
 }
 
 fn context_value(context: String) -> Result<HeaderValue, Problem> {
@@ -139,8 +107,10 @@ async fn put_object(state: &HttpState, request: Request<Body>) -> Result<Respons
     }
     let content_type = Bytes::copy_from_slice(content_type);
     let bytes_max = state.facts.limits.value_bytes_max;
-    let _room = state.in_flight.body(body::expected_bytes(request.body(), bytes_max))?;
+    let memory = state.in_flight.body(body::expected_bytes(request.body(), bytes_max))?;
     let bytes = body::receive(state, request, bytes_max).await?;
+    // A large value may outlive its request: it may wait for its turn, or for a slow replica.
+    let bytes = if bytes.len() > SMALL_BYTES_MAX { memory.tie_to(bytes) } else { bytes };
     mutate(state, target, Content::Value { bytes, content_type }).await
 }
 

@@ -7,6 +7,7 @@ use axum::Router;
 use axum::body::Body;
 use axum::extract::Request as AxumRequest;
 use axum::routing::{get, post};
+use bytes::Bytes;
 use dynamo_messages::Reply;
 use http::header::{AUTHORIZATION, CONTENT_TYPE, X_CONTENT_TYPE_OPTIONS};
 use http::{HeaderValue, Request, Response};
@@ -182,7 +183,12 @@ pub(super) fn json(body: &impl Serialize) -> Response<Body> {
 pub(super) fn json_holding(memory: Share, body: &impl Serialize) -> Response<Body> {
     let bytes =
         serde_json::to_vec(body).expect("our own types have string keys and finite numbers");
-    let mut response = Response::new(Body::from(memory.tie_to(bytes.into())));
+    json_response(memory.tie_to(bytes.into()))
+}
+
+/// A 200 with JSON that is already encoded.
+pub(super) fn json_response(body: Bytes) -> Response<Body> {
+    let mut response = Response::new(Body::from(body));
     response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
     response
 }

@@ -14,13 +14,37 @@ fn value(number: u8) -> Vec<u8> {
     vec![number; 1 << 20]
 }
 
+/// Starts a node that does not take a slow peer for a dead one. On a busy machine, large values can
+/// keep a node of a debug build silent for seconds.
+fn run_patiently(cluster: &mut Cluster, number: usize) {
+    let mut command = cluster.command(number);
+    command.env("DYNAMO_QUIC_IDLE_TIMEOUT", "30s").env("DYNAMO_TIMING_REQUEST_TIMEOUT", "20s");
+    cluster.run_command(number, command);
+}
+
+/// Waits until a node has a link to all members but `absent` ones. A node can be ready earlier.
+fn wait_connected(cluster: &mut Cluster, number: usize, absent: usize) {
+    cluster.wait(number, "connected", |ready| {
+        ready.json()["unreachable"].as_array().is_some_and(|names| names.len() == absent)
+    });
+}
+
+/// Four patient nodes, all connected.
+pub(crate) fn patient_cluster() -> Cluster {
+    let mut cluster = Cluster::create(4);
+    (1..=4).for_each(|number| run_patiently(&mut cluster, number));
+    (1..=4).for_each(|number| wait_connected(&mut cluster, number, 0));
+    cluster
+}
+
 #[test]
 fn a_key_that_reaches_its_limit_while_a_replica_is_down_is_handed_over_read_and_deleted() {
-    let mut cluster = Cluster::start(4);
+    let mut cluster = patient_cluster();
     let replicas = Vec::from_iter(replicas_of(cluster.http(1), "k"));
     let fallback = (1..=4).find(|number| !replicas.contains(number)).unwrap();
     let (coordinator, down) = (cluster.http(replicas[0]), replicas[2]);
     assert!(cluster.terminate(down).success());
+    wait_connected(&mut cluster, replicas[0], 1);
 
     let key = format!("/v1/kv/b/k?{PATIENT}");
     let (write, read) = (format!("{key}&w=3"), format!("{key}&r=1"));
@@ -39,7 +63,7 @@ fn a_key_that_reaches_its_limit_while_a_replica_is_down_is_handed_over_read_and_
     assert!(unknown.json()["detail"].to_string().contains("too many siblings or bytes"));
     assert_eq!(cluster.metric(fallback, "dynamo_hints"), 1);
 
-    cluster.run(down);
+    run_patiently(&mut cluster, down);
     cluster.wait_ready(down);
     until("the hint is handed over", || cluster.metric(fallback, "dynamo_hints") == 0);
     // Only the replica that was down can answer.
@@ -53,8 +77,8 @@ fn a_key_that_reaches_its_limit_while_a_replica_is_down_is_handed_over_read_and_
     values.sort();
     assert!(values.into_iter().eq((0..VERSIONS).map(value)), "other values came back");
 
-    others.iter().for_each(|number| cluster.run(*number));
-    others.iter().for_each(|number| cluster.wait_ready(*number));
+    others.iter().for_each(|number| run_patiently(&mut cluster, *number));
+    (1..=4).for_each(|number| wait_connected(&mut cluster, number, 0));
     let deleted = request(coordinator, "DELETE", &format!("{write}&quorum=strict"), &[], None);
     assert_eq!(deleted.status, 204, "{deleted:?}");
     for number in 1..=4 {

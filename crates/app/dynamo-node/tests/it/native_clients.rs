@@ -17,8 +17,9 @@ use dynamo_types::{
 use dynamo_versioning::Content;
 
 use crate::cluster::{Cluster, try_get, until};
-use crate::hints::PATIENT;
+use crate::hints::{PATIENT, replicas_of};
 use crate::http_client::request;
+use crate::large_keys;
 
 fn bind(cluster: &Cluster, identity: Identity, fingerprint: Vec<u8>) -> (Endpoint, Events) {
     let ca = std::fs::read(cluster.path("ca/certificate.pem")).unwrap();
@@ -273,4 +274,30 @@ async fn a_full_disk_accepts_deletes_that_arrive_together_with_puts() {
             other => panic!("{other:?}"),
         }
     }
+}
+
+#[tokio::test]
+async fn a_burst_of_large_gets_is_served_or_refused_as_overloaded_and_frees_its_memory() {
+    const GETS: u64 = 200;
+    let cluster = large_keys::patient_cluster();
+    let replicas = replicas_of(cluster.http(1), "k");
+    let outsider = (1..=4).find(|number| !replicas.contains(number)).unwrap();
+    let target = format!("/v1/kv/b/k?w=3&{PATIENT}");
+    assert_eq!(request(cluster.http(1), "PUT", &target, &[], Some(&vec![0; 1 << 20])).status, 204);
+    let mut client = NativeClient::connect(&cluster, outsider, application(&cluster)).await;
+    // With r=3, a get fails as soon as one replica has no room for its answer.
+    let options = Options { r: Some(3), ..patient() };
+    (0..GETS).for_each(|id| client.send(id, Request::Get { name: name("k"), options }));
+    let mut served = 0;
+    for _ in 0..GETS {
+        match client.reply().await.unwrap().1 {
+            Reply::Object(_) => served += 1,
+            Reply::Failed(Failure::Overloaded { .. }) => {}
+            other => panic!("{other:?}"),
+        }
+    }
+    assert!(served > 0);
+    until("the memory is free", || {
+        (1..=4).all(|number| cluster.metric(number, "dynamo_read_memory_bytes") == 0)
+    });
 }
