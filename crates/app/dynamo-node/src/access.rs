@@ -186,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn without_credentials_everybody_may() {
+    fn without_credentials_every_request_is_granted() {
         assert_eq!(AccessTable::default().decide(None, Permission::Admin), Access::Granted);
     }
 }

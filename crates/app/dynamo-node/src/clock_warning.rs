@@ -35,7 +35,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_clock_that_stays_wrong_is_told_once_a_minute() {
+    fn a_clock_that_stays_wrong_is_reported_once_a_minute() {
         let mut warning = ClockWarning::new();
         let told = |warning: &mut ClockWarning, second, offset| {
             let now = Instant::ZERO + Duration::from_secs(second);

@@ -436,7 +436,7 @@ mod tests {
     }
 
     #[test]
-    fn a_loss_is_told_at_every_start_until_the_machine_has_noted_it() {
+    fn a_loss_is_reported_at_every_start_until_the_state_machine_has_recorded_it() {
         let place = tempfile::tempdir().unwrap();
         let settings = settings(place.path());
         assert!(begins_incomplete(&settings), "this node ran before and there is no database");

@@ -35,12 +35,12 @@ const INPUTS_PER_TURN: usize = 256;
 
 /// The event loop reports delays of at least this length to the state machine. A full turn takes
 /// less, and every time that the state machine waits for an answer is longer.
-const LAG_TOLD: Duration = Duration::from_millis(20);
+const LAG_REPORTED_MIN: Duration = Duration::from_millis(20);
 
 /// Most links from unknown nodes at once. Such a node has a certificate of the cluster's authority
 /// and wants to join. Operators admit few nodes at a time, and unknown nodes must not take
 /// resources that the members need.
-const STRANGERS_MAX: usize = 16;
+const UNKNOWN_NODES_MAX: usize = 16;
 
 /// How often a stopping event loop checks whether it is idle: so often that nobody notices the
 /// delay.
@@ -108,14 +108,14 @@ impl EventLoop {
                 () = timer.as_mut(), if wake_at.is_some() => First::Timer,
             };
             let mut turn = Turn::begin(&mut self);
-            turn.tell_lag(wake_at);
+            turn.report_lag(wake_at);
             match first {
                 First::Results(events) => turn.results(events),
                 First::Transport(event) => turn.transport(event),
                 First::Input(input) => turn.input(input),
                 First::Timer => {}
             }
-            turn.take_the_rest(&mut sources);
+            turn.take_waiting_inputs(&mut sources);
             turn.finish();
             turn.survey(Survey::advance);
             let began = turn.now.monotonic;
@@ -244,16 +244,16 @@ impl<'a> Turn<'a> {
     /// Tells the state machine if the event loop ran late: the last turn took long, or the process
     /// did not run when a timer was due. This comes before any event that arrived meanwhile, so
     /// that the state machine does not blame its peers for the delay.
-    fn tell_lag(&mut self, wake_at: Option<Instant>) {
+    fn report_lag(&mut self, wake_at: Option<Instant>) {
         let now = self.now.monotonic;
         let overdue = wake_at.map_or(Duration::ZERO, |at| now.saturating_since(at));
         let lag = overdue.max(self.event_loop.last_turn);
-        if lag >= LAG_TOLD {
+        if lag >= LAG_REPORTED_MIN {
             self.handle(Event::LoopLag(lag));
         }
     }
 
-    fn take_the_rest(&mut self, sources: &mut Sources) {
+    fn take_waiting_inputs(&mut self, sources: &mut Sources) {
         for _ in 0..INPUTS_PER_TURN {
             let Ok(events) = sources.results.try_recv() else { break };
             self.results(events);
@@ -280,14 +280,14 @@ impl<'a> Turn<'a> {
                 if self.event_loop.stop_at.is_some() {
                     // Refuse, so that the client asks another node. If the client has gone, nobody
                     // needs the answer.
-                    let _told = answer.send(native::overloaded());
+                    let _sent = answer.send(native::overloaded());
                     return;
                 }
                 self.request(Waiter::Task(answer), request);
             }
             Input::Status { answer } => {
                 // The task that asked may have ended.
-                let _told = answer.send(self.event_loop.status());
+                let _sent = answer.send(self.event_loop.status());
             }
             Input::Overview { answer } => {
                 self.survey(|survey, shell| survey.request(shell, Viewer::Task(answer)));
@@ -310,7 +310,7 @@ impl<'a> Turn<'a> {
             }
             dynamo_transport::Event::Connected(link) => {
                 let node = match link.peer.role {
-                    Role::Node => match self.accepted(&link.peer) {
+                    Role::Node => match self.admit_node(&link.peer) {
                         Some(node) => Some(node),
                         None => {
                             link.sender.close();
@@ -354,7 +354,7 @@ impl<'a> Turn<'a> {
     /// The node that the peer's certificate names, or `None` if the link must be closed. A
     /// certified node that is no member yet connects in order to join. The state machine decides
     /// what such a node may do. This function only bounds how many of them are connected at once.
-    fn accepted(&mut self, peer: &PeerIdentity) -> Option<NodeId> {
+    fn admit_node(&mut self, peer: &PeerIdentity) -> Option<NodeId> {
         let Ok(node) = peer.name.as_str().parse() else {
             tracing::warn!(%peer, "refused a peer: its certificate holds no node id");
             return None;
@@ -364,8 +364,8 @@ impl<'a> Turn<'a> {
             return Some(node);
         }
         links.counters.links_of_strangers += 1;
-        let strangers = links.nodes().filter(|other| *other != node && !peers.contains(*other));
-        if strangers.count() >= STRANGERS_MAX {
+        let unknown = links.nodes().filter(|other| *other != node && !peers.contains(*other));
+        if unknown.count() >= UNKNOWN_NODES_MAX {
             links.counters.strangers_refused += 1;
             tracing::warn!(%peer, "refused an unknown node: too many are connected; add fewer at a time");
             return None;

@@ -8,7 +8,7 @@ use dynamo_transport::{Identity, Role, Trust, public_key_digest};
 use dynamo_types::NodeId;
 use thiserror::Error;
 
-use crate::permissions::warn_if_exposed;
+use crate::file_modes::warn_if_exposed;
 
 /// Bytes of a cluster secret.
 pub const SECRET_BYTES: usize = 32;

@@ -87,12 +87,13 @@ impl Peers {
         if node == self.own && self.own_status.replace(member.status) != Some(member.status) {
             log_own_status(&details.name, member.status);
         }
-        let is_gone = node == self.own || member.status == MemberStatus::Removed;
+        let needs_no_link = node == self.own || member.status == MemberStatus::Removed;
         let same = |known: &Known| known.address == details.address;
-        if !is_gone && self.known.get(&node).is_some_and(same) {
+        if !needs_no_link && self.known.get(&node).is_some_and(same) {
             return;
         }
-        let resolving = if is_gone { None } else { self.look_for(node, &details.address) };
+        let resolving =
+            if needs_no_link { None } else { self.register_address(node, &details.address) };
         let known = Known { address: details.address.clone(), resolving };
         if let Some(Known { resolving: Some(task), .. }) = self.known.insert(node, known) {
             task.abort();
@@ -105,7 +106,7 @@ impl Peers {
     }
 
     /// Tells the transport the address of a node, now or as soon as the host name is resolved.
-    fn look_for(&self, node: NodeId, address: &str) -> Option<AbortHandle> {
+    fn register_address(&self, node: NodeId, address: &str) -> Option<AbortHandle> {
         let name = peer_name(node);
         if let Ok(address) = address.parse::<SocketAddr>() {
             self.endpoint.upgrade()?.add_peer(&name, address);

@@ -44,7 +44,7 @@ use crate::reload::{LoadSettings, Reloader};
 use crate::run_marker::{RunMarker, RunMarkerError};
 use crate::settings::{ListenAddress, Settings};
 use crate::shutdown::StopSignals;
-use crate::{logging, open_files, permissions, seeds, service_manager};
+use crate::{file_modes, logging, open_files, seeds, service_manager};
 
 /// Bound of the event loop's input queue: more than a turn takes, and less than a tenth of a
 /// second's work.
@@ -244,13 +244,13 @@ pub fn check(settings: &Settings) -> Result<Checked, RunError> {
 
 fn read_files(settings: &Settings) -> Result<Checked, RunError> {
     for path in settings.private_files.iter().chain([&settings.data]) {
-        permissions::warn_if_exposed(path);
+        file_modes::warn_if_exposed(path);
     }
     let GenesisFile { genesis, format } = genesis_file::read_whole(&settings.genesis)?;
     let NodeIdentity { node, identity, trust, secret } =
         identity_files::read(&settings.identity, &genesis.ca_fingerprint)?;
     let own = genesis.members.iter().find(|member| member.node == node);
-    let joins = if own.is_some() { None } else { Some(joiner(node, settings)?) };
+    let joins = if own.is_some() { None } else { Some(joining_member(node, settings)?) };
     let own = own.map(MemberInfo::from).or_else(|| joins.clone());
     let own = own.expect("a node that is no member of the genesis joins");
     let announcement = settings.advertise.over(&own);
@@ -281,7 +281,7 @@ fn read_files(settings: &Settings) -> Result<Checked, RunError> {
 }
 
 /// What a node announces of itself if the genesis file does not name it.
-fn joiner(node: NodeId, settings: &Settings) -> Result<MemberInfo, RunError> {
+fn joining_member(node: NodeId, settings: &Settings) -> Result<MemberInfo, RunError> {
     let advertise = &settings.advertise;
     let zone = settings.join.zone.as_ref().map(ToString::to_string);
     match (&advertise.name, &advertise.address, &advertise.http_address, zone) {
@@ -338,8 +338,8 @@ pub fn run_with_reload(
     settings: Settings,
     load: impl Fn() -> anyhow::Result<Settings> + Send + Sync + 'static,
 ) -> Result<(), RunError> {
-    permissions::create_private_files();
-    block_on(run_within(settings, Arc::new(load)))?
+    file_modes::create_private_files();
+    block_on(serve_until_stopped(settings, Arc::new(load)))?
 }
 
 fn block_on<T>(work: impl Future<Output = T>) -> Result<T, RunError> {
@@ -354,7 +354,7 @@ fn block_on<T>(work: impl Future<Output = T>) -> Result<T, RunError> {
     Ok(result)
 }
 
-async fn run_within(at_start: Settings, load: LoadSettings) -> Result<(), RunError> {
+async fn serve_until_stopped(at_start: Settings, load: LoadSettings) -> Result<(), RunError> {
     let clock = Clock::start();
     let hangups = signal(SignalKind::hangup()).map_err(system("catch signals"))?;
     let mut settings = at_start.clone();
@@ -542,11 +542,11 @@ fn announce(endpoint: &Endpoint, server: &HttpServer, settings: &Settings) -> io
         return Ok(());
     }
     // Write another file and rename it, so that nobody ever reads a part of the ready file.
-    let aside: &Path = &settings.ready_file.with_extension("new");
-    std::fs::write(aside, format!("quic = \"{quic}\"\nhttp = \"{http}\"\n"))?;
+    let draft: &Path = &settings.ready_file.with_extension("new");
+    std::fs::write(draft, format!("quic = \"{quic}\"\nhttp = \"{http}\"\n"))?;
     // The program that waits for the file may run as another user.
-    std::fs::set_permissions(aside, std::fs::Permissions::from_mode(0o644))?;
-    std::fs::rename(aside, &settings.ready_file)
+    std::fs::set_permissions(draft, std::fs::Permissions::from_mode(0o644))?;
+    std::fs::rename(draft, &settings.ready_file)
 }
 
 #[cfg(test)]

@@ -185,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn it_is_there_once_it_was_left_and_whoever_cut_that_short_left_nothing() {
+    fn a_marker_exists_only_after_a_complete_write() {
         let identity = tempfile::tempdir().unwrap();
         assert!(!marker(identity.path(), 1).is_there().unwrap());
         fs::write(identity.path().join("has-run.new"), "dynamo no").unwrap();
@@ -206,7 +206,7 @@ mod tests {
     }
 
     #[test]
-    fn that_of_another_node_or_cluster_is_refused_by_name() {
+    fn the_marker_of_another_node_or_cluster_is_refused_by_name() {
         let identity = tempfile::tempdir().unwrap();
         marker(identity.path(), 1).leave().unwrap();
         let refused = marker(identity.path(), 2).is_there().unwrap_err().to_string();
@@ -216,7 +216,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_marker_is_not_taken_for_one_nor_for_none() {
+    fn a_damaged_marker_is_an_error() {
         let identity = tempfile::tempdir().unwrap();
         let whole = marker(identity.path(), 1).text();
         for text in ["", "dynamo node has run 2\n", &whole[..40], &format!("{whole}more\n")] {

@@ -94,7 +94,7 @@ impl RocksDbEngine {
         let options = &options.staggered();
         removal::finish(&options.directory);
         rebuild::run_if_requested(options)?;
-        let mut engine = Self::open_as_it_is(options, true)?;
+        let mut engine = Self::open_without_maintenance(options, true)?;
         let (db, reserve) = (Arc::clone(&engine.db), engine.reserve.clone());
         let mut reclaimer = Reclaimer::new(db, reserve.clone(), options.write_buffer_bytes);
         let removal = GradualRemoval::start(&options.directory, reserve, move || reclaimer.tick());
@@ -106,10 +106,10 @@ impl RocksDbEngine {
     }
 
     /// Opens the database without a rebuild and without the thread that frees space. Without
-    /// `merging`, compaction is off: it would read damaged files and stop all writes.
-    fn open_as_it_is(options: &OpenOptions, merging: bool) -> Result<Self, OpenError> {
+    /// `compacts`, compaction is off: it would read damaged files and stop all writes.
+    fn open_without_maintenance(options: &OpenOptions, compacts: bool) -> Result<Self, OpenError> {
         let cache = Cache::new_lru_cache(options.cache_bytes);
-        let (db, recovery) = recovery::open(options, &cache, merging)?;
+        let (db, recovery) = recovery::open(options, &cache, compacts)?;
         let db = Arc::new(db);
         let mut synced = WriteOptions::default();
         synced.set_sync(true);
@@ -239,12 +239,12 @@ impl RocksDbEngine {
         options: &ReadOptions,
     ) -> Result<Option<Bytes>, rocksdb::Error> {
         let row = self.db.get_pinned_cf_opt(self.family(column), key, options)?;
-        // An intact row ends with its checksum, so `opened` reports an empty one as damaged.
+        // An intact row ends with its checksum, so `verified` reports an empty one as damaged.
         Ok(row.map(|row| Bytes::copy_from_slice(&row)))
     }
 
     /// Verifies a stored row and returns its value without the checksum.
-    fn opened(&self, column: Column, key: &[u8], mut row: Bytes) -> Result<Bytes, ReadError> {
+    fn verified(&self, column: Column, key: &[u8], mut row: Bytes) -> Result<Bytes, ReadError> {
         match self.columns.get(column).checksum.open(key, &row).map(<[u8]>::len) {
             Some(value_bytes) => {
                 row.truncate(value_bytes);
@@ -262,7 +262,7 @@ impl RocksDbEngine {
     ) -> Result<Option<Bytes>, ReadError> {
         match self.read(column, key, options) {
             Ok(None) => Ok(None),
-            Ok(Some(row)) => self.opened(column, key, row).map(Some),
+            Ok(Some(row)) => self.verified(column, key, row).map(Some),
             Err(error) => Err(status::read_error(&error, column, key)),
         }
     }
@@ -290,7 +290,7 @@ impl StorageEngine for RocksDbEngine {
     fn get_cached(&self, column: Column, key: &[u8]) -> Result<CachedRead, ReadError> {
         match self.read(column, key, &self.cached) {
             Ok(None) => Ok(CachedRead::Absent),
-            Ok(Some(row)) => self.opened(column, key, row).map(CachedRead::Found),
+            Ok(Some(row)) => self.verified(column, key, row).map(CachedRead::Found),
             Err(error) if error.kind() == ErrorKind::Incomplete => Ok(CachedRead::NotCached),
             Err(error) => Err(status::read_error(&error, column, key)),
         }

@@ -19,7 +19,7 @@ use super::pace::Pace;
 use super::problem::{Problem, ProblemKind};
 use super::router::{Admission, router, serve};
 use super::state::HttpState;
-use super::watched::{Exchange, WatchedIo, closing_response};
+use super::watched::{ConnectionPhase, WatchedIo, closing_response};
 
 /// Bound on the head of a request: room for sixteen contexts of 4 KiB and a key of 1 KiB, encoded.
 const HEAD_BYTES_MAX: usize = 128 << 10;
@@ -81,7 +81,7 @@ impl HttpServer {
         loop {
             tokio::select! {
                 biased;
-                () = told_to_stop(&mut stop) => break,
+                () = stop_requested(&mut stop) => break,
                 Some(ended) = connections.join_next() => report_panic(ended),
                 Some(ended) = reserved.join_next() => report_panic(ended),
                 accepted = self.listener.accept() => match accepted {
@@ -113,8 +113,8 @@ impl HttpServer {
 }
 
 /// Waits for the order to stop. A dropped sender counts as this order.
-async fn told_to_stop(stop: &mut watch::Receiver<bool>) {
-    let _said = stop.wait_for(|stop| *stop).await;
+async fn stop_requested(stop: &mut watch::Receiver<bool>) {
+    let _stopped = stop.wait_for(|stop| *stop).await;
 }
 
 fn report_panic(ended: Result<(), tokio::task::JoinError>) {
@@ -141,21 +141,21 @@ async fn serve_connection(
     if let Err(error) = socket.set_nodelay(true) {
         tracing::debug!(%error, "cannot set TCP_NODELAY");
     }
-    let exchange = Arc::new(Exchange::default());
+    let phase = Arc::new(ConnectionPhase::default());
     let http = &state.settings.http;
     let is_regular = admission == Admission::Regular;
     let pace = Pace::new(http, state.clock);
-    let socket = WatchedIo::new(socket, Arc::clone(&exchange), http.header_timeout, pace);
-    let service_exchange = Arc::clone(&exchange);
+    let socket = WatchedIo::new(socket, Arc::clone(&phase), http.header_timeout, pace);
+    let service_phase = Arc::clone(&phase);
     let service_state = Arc::clone(&state);
     let service = service_fn(move |request| {
-        service_exchange.request();
-        let exchange = Arc::clone(&service_exchange);
+        service_phase.request();
+        let phase = Arc::clone(&service_phase);
         let served = serve(Arc::clone(&service_state), app.clone(), admission, request);
         // Boxed, because `poll_without_shutdown` needs a future that is `Unpin`.
         Box::pin(async move {
             let response = served.await;
-            exchange.response();
+            phase.response();
             response
         })
     });
@@ -172,30 +172,30 @@ async fn serve_connection(
         tokio::select! {
             biased;
             ended = poll_fn(|cx| connection.poll_without_shutdown(cx)) => break ended,
-            () = told_to_stop(&mut stop), if !stopping => {
+            () = stop_requested(&mut stop), if !stopping => {
                 stopping = true;
                 std::pin::Pin::new(&mut connection).graceful_shutdown();
             }
         }
     };
-    let mut last_words = Vec::new();
+    let mut final_response = Vec::new();
     if let Err(error) = ended {
         tracing::debug!(%error, "an HTTP connection ended");
-        state.metrics.connection_error(&error, exchange.timed_out());
-        let too_late = exchange.timed_out() || (error.is_timeout() && exchange.was_cut_short());
+        state.metrics.connection_error(&error, phase.timed_out());
+        let too_late = phase.timed_out() || (error.is_timeout() && phase.has_partial_head());
         if !is_regular && error.is_timeout() {
-            last_words = closing_response(&too_many_connections());
+            final_response = closing_response(&too_many_connections());
         } else if too_late {
             let detail = "the head of the request did not arrive within http.header_timeout";
-            last_words = closing_response(&Problem::new(ProblemKind::RequestTimeout, detail));
+            final_response = closing_response(&Problem::new(ProblemKind::RequestTimeout, detail));
         }
     }
-    if stopping && exchange.is_quiet() {
+    if stopping && phase.is_idle() {
         // No request or response is in progress, so the peer misses nothing.
         return;
     }
     let socket = connection.into_parts().io.into_inner();
-    match tokio::time::timeout(CLOSING_TIME, close(socket, &last_words)).await {
+    match tokio::time::timeout(CLOSING_TIME, close(socket, &final_response)).await {
         Ok(Ok(())) => {}
         Ok(Err(error)) => tracing::debug!(%error, "cannot close a connection cleanly"),
         Err(_) => tracing::debug!("a peer did not close its side"),
@@ -206,10 +206,10 @@ async fn serve_connection(
 /// bytes resets the connection, and the peer might lose the last words.
 async fn close(
     mut socket: impl AsyncRead + AsyncWrite + Unpin,
-    last_words: &[u8],
+    final_response: &[u8],
 ) -> io::Result<()> {
     socket.flush().await?;
-    socket.write_all(last_words).await?;
+    socket.write_all(final_response).await?;
     socket.shutdown().await?;
     let mut discarded = vec![0; 16 << 10];
     while socket.read(&mut discarded).await? > 0 {}

@@ -172,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn names_that_cannot_be_are_refused() {
+    fn invalid_names_are_refused() {
         for (path, kind) in [
             ("/v1/kv/b/", ProblemKind::InvalidKey),
             ("/v1/kv/b/%f", ProblemKind::InvalidKey),

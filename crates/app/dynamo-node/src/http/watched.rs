@@ -2,7 +2,7 @@
 //!
 //! The HTTP library answers requests that it cannot parse by itself, with a status but no body.
 //! [`WatchedIo`] sits between the library and the socket, and replaces such a response by a
-//! problem. It recognises the response because no handler has answered at that moment: [`Exchange`]
+//! problem. It recognises the response because no handler has answered at that moment: [`ConnectionPhase`]
 //! knows.
 
 use std::io;
@@ -20,12 +20,12 @@ use super::problem::{Problem, ProblemKind};
 
 /// What a connection is doing.
 #[derive(Debug, Default)]
-pub(super) struct Exchange(AtomicU8);
+pub(super) struct ConnectionPhase(AtomicU8);
 
 /// Between requests: nothing of the next one has arrived.
-const QUIET: u8 = 0;
+const IDLE: u8 = 0;
 /// A part of a request's head has arrived.
-const HEARING: u8 = 1;
+const READING_HEAD: u8 = 1;
 /// A request is being served.
 const SERVING: u8 = 2;
 /// The library has the response, and may still be writing it.
@@ -33,7 +33,7 @@ const ANSWERED: u8 = 3;
 /// The rest of a request's head did not arrive in time.
 const TIMED_OUT: u8 = 4;
 
-impl Exchange {
+impl ConnectionPhase {
     /// A request arrived.
     pub(super) fn request(&self) {
         self.0.store(SERVING, Ordering::Relaxed);
@@ -45,13 +45,13 @@ impl Exchange {
     }
 
     /// Whether the connection is between requests.
-    pub(super) fn is_quiet(&self) -> bool {
-        self.0.load(Ordering::Relaxed) == QUIET
+    pub(super) fn is_idle(&self) -> bool {
+        self.0.load(Ordering::Relaxed) == IDLE
     }
 
     /// Whether a request's head has begun but is not complete.
-    pub(super) fn was_cut_short(&self) -> bool {
-        matches!(self.0.load(Ordering::Relaxed), HEARING | TIMED_OUT)
+    pub(super) fn has_partial_head(&self) -> bool {
+        matches!(self.0.load(Ordering::Relaxed), READING_HEAD | TIMED_OUT)
     }
 
     /// Whether a request's head took too long.
@@ -59,8 +59,8 @@ impl Exchange {
         self.0.load(Ordering::Relaxed) == TIMED_OUT
     }
 
-    fn is_hearing(&self) -> bool {
-        self.0.load(Ordering::Relaxed) == HEARING
+    fn is_reading_head(&self) -> bool {
+        self.0.load(Ordering::Relaxed) == READING_HEAD
     }
 
     fn change(&self, from: u8, to: u8) {
@@ -72,14 +72,14 @@ impl Exchange {
 /// A socket that replaces bare refusals and gives up on slow peers.
 pub(super) struct WatchedIo<T> {
     socket: T,
-    exchange: Arc<Exchange>,
+    phase: Arc<ConnectionPhase>,
     /// The problem to write in place of a bare refusal; empty without one.
     substitute: Vec<u8>,
     substituted: usize,
     /// How long a head may take from its first byte to its last.
     head_timeout: Duration,
     /// Runs while the head of a request is incomplete.
-    hearing: Option<Pin<Box<Sleep>>>,
+    head_timer: Option<Pin<Box<Sleep>>>,
     /// How fast the peer reads responses.
     pace: Pace,
 }
@@ -87,12 +87,12 @@ pub(super) struct WatchedIo<T> {
 impl<T> WatchedIo<T> {
     pub(super) fn new(
         socket: T,
-        exchange: Arc<Exchange>,
+        phase: Arc<ConnectionPhase>,
         head_timeout: Duration,
         pace: Pace,
     ) -> Self {
         let substitute = Vec::new();
-        Self { socket, exchange, substitute, substituted: 0, head_timeout, hearing: None, pace }
+        Self { socket, phase, substitute, substituted: 0, head_timeout, head_timer: None, pace }
     }
 }
 
@@ -113,7 +113,7 @@ impl<T: AsyncWrite + Unpin> WatchedIo<T> {
 
     /// If these bytes are a bare refusal, prepares the problem that replaces it and returns true.
     fn substitutes(&mut self, bytes: &[u8]) -> bool {
-        let ours = matches!(self.exchange.0.load(Ordering::Relaxed), SERVING | ANSWERED);
+        let ours = matches!(self.phase.0.load(Ordering::Relaxed), SERVING | ANSWERED);
         if ours || !self.substitute.is_empty() {
             return false;
         }
@@ -184,15 +184,16 @@ impl<T: AsyncRead + Unpin> AsyncRead for WatchedIo<T> {
         let before = buffer.filled().len();
         let read = Pin::new(&mut self.socket).poll_read(cx, buffer);
         if buffer.filled().len() > before {
-            self.exchange.change(QUIET, HEARING);
+            self.phase.change(IDLE, READING_HEAD);
         }
-        if !self.exchange.is_hearing() {
-            self.hearing = None;
+        if !self.phase.is_reading_head() {
+            self.head_timer = None;
         } else if read.is_pending() {
-            let patience = self.head_timeout;
-            let sleep = self.hearing.get_or_insert_with(|| Box::pin(tokio::time::sleep(patience)));
+            let timeout = self.head_timeout;
+            let sleep =
+                self.head_timer.get_or_insert_with(|| Box::pin(tokio::time::sleep(timeout)));
             if sleep.as_mut().poll(cx).is_ready() {
-                self.exchange.change(HEARING, TIMED_OUT);
+                self.phase.change(READING_HEAD, TIMED_OUT);
                 return Poll::Ready(Err(io::ErrorKind::TimedOut.into()));
             }
         }
@@ -233,7 +234,7 @@ impl<T: AsyncWrite + Unpin> AsyncWrite for WatchedIo<T> {
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         ready!(self.poll_substitute(cx))?;
         ready!(Pin::new(&mut self.socket).poll_flush(cx))?;
-        self.exchange.change(ANSWERED, QUIET);
+        self.phase.change(ANSWERED, IDLE);
         Poll::Ready(Ok(()))
     }
 

@@ -27,7 +27,7 @@ fn protected() -> FakeNode {
 }
 
 #[test]
-fn every_principal_can_do_its_own_and_nothing_else() {
+fn every_principal_has_only_its_own_permissions() {
     let node = protected();
     let operations = [
         ("GET", "/v1/kv/b", Permission::Read),

@@ -174,7 +174,7 @@ fn a_connection_without_a_request_just_ends() {
 }
 
 #[test]
-fn who_does_not_take_its_responses_is_cut_off() {
+fn a_client_that_does_not_read_its_responses_is_disconnected() {
     let mut settings = settings();
     settings.http.body_timeout = Duration::from_millis(300);
     settings.http.connections_max = 1;
@@ -226,7 +226,7 @@ fn beyond_the_bounds_requests_are_refused_before_their_body_is_read() {
 }
 
 #[test]
-fn beyond_the_connections_newcomers_are_told_so() {
+fn connections_beyond_the_limit_are_refused_with_a_problem() {
     let mut settings = settings();
     settings.http.connections_max = 1;
     let node = FakeNode::start_with(&settings, Vec::new(), |_| None);

@@ -214,7 +214,7 @@ fn a_page_of_keys_says_how_to_get_the_next() {
 }
 
 #[test]
-fn requests_sent_in_one_go_are_answered_in_order() {
+fn pipelined_requests_are_answered_in_order() {
     let node = FakeNode::start(|_| Some(object(vec![sibling(b"v", "", 1)])));
     let mut connection = Connection::open(node.address);
     let one = "GET /v1/kv/b/k HTTP/1.1\r\nhost: x\r\n\r\n";

@@ -64,7 +64,7 @@ fn wiped_node_same_id_starts_incomplete_and_is_filled_again() {
 }
 
 #[test]
-fn a_database_that_was_removed_beside_its_stamp_is_missed_too() {
+fn a_removed_database_is_detected_even_if_its_stamp_remains() {
     let mut cluster = killed();
     std::fs::remove_dir_all(cluster.path("node-1/data/database")).unwrap();
     let log = start_again(&mut cluster);
@@ -109,7 +109,7 @@ fn an_identity_directory_that_another_node_ran_with_is_refused() {
 }
 
 #[test]
-fn a_node_that_cannot_leave_word_of_its_start_does_not_start() {
+fn a_node_that_cannot_write_its_run_marker_does_not_start() {
     let cluster = Cluster::create(3);
     // A directory where the marker is written stops even root, whom permissions would not stop.
     std::fs::create_dir(cluster.path("node-1/identity/has-run.new")).unwrap();

@@ -75,7 +75,7 @@ fn a_node_joins_gets_its_share_and_another_leaves() {
 }
 
 #[test]
-fn a_joined_node_starts_again_as_what_it_is() {
+fn a_joined_node_keeps_its_status_across_a_restart() {
     let mut cluster = Cluster::start(3);
     let added = cluster.add();
     cluster.run(added);

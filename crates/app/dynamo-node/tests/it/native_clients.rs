@@ -135,7 +135,7 @@ async fn a_client_puts_and_gets() {
 }
 
 #[tokio::test]
-async fn only_an_operator_sets_what_buckets_do() {
+async fn only_an_operator_changes_bucket_settings() {
     let cluster = Cluster::start(3);
     let mut client = NativeClient::connect(&cluster, 1, application(&cluster)).await;
     let refused = client.ask(1, put_bucket()).await;
@@ -149,7 +149,7 @@ async fn only_an_operator_sets_what_buckets_do() {
 }
 
 #[tokio::test]
-async fn who_sends_nonsense_loses_its_link_and_nobody_else_does() {
+async fn only_the_client_that_sends_an_undecodable_frame_loses_its_link() {
     let cluster = Cluster::start(3);
     let mut sane = NativeClient::connect(&cluster, 1, application(&cluster)).await;
     for nonsense in [Bytes::new(), Bytes::from_static(b"nonsense"), Bytes::from(vec![0xff; 5000])] {
@@ -164,21 +164,21 @@ async fn who_sends_nonsense_loses_its_link_and_nobody_else_does() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn certified_nodes_that_are_no_members_are_accepted_up_to_a_number() {
+async fn unknown_nodes_are_accepted_up_to_a_limit() {
     let cluster = Cluster::start(3);
     let genesis = dynamo_node::genesis_file::read(&cluster.path("genesis.toml")).unwrap();
-    let mut strangers = Vec::new();
+    let mut unknown_nodes = Vec::new();
     for number in 1..=17 {
-        let stranger = certified(&cluster, Role::Node, &format!("{number:016x}"));
-        let (endpoint, events) = bind(&cluster, stranger, genesis.fingerprint().to_vec());
+        let identity = certified(&cluster, Role::Node, &format!("{number:016x}"));
+        let (endpoint, events) = bind(&cluster, identity, genesis.fingerprint().to_vec());
         // Depending on which side is faster, the last dial itself fails or the link right after it.
         let _dialled = endpoint.dial_node(cluster.quic(1), None).await;
-        strangers.push((endpoint, events));
+        unknown_nodes.push((endpoint, events));
     }
     let counted = |name: &str| cluster.metric(1, name);
-    until("the strangers are counted", || counted("dynamo_links_of_strangers_total") == 17);
+    until("the unknown nodes are counted", || counted("dynamo_links_of_strangers_total") == 17);
     assert_eq!(counted("dynamo_strangers_refused_total"), 1);
-    drop(strangers);
+    drop(unknown_nodes);
 }
 
 #[tokio::test]

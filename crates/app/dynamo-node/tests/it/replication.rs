@@ -4,7 +4,7 @@ use crate::cluster::Cluster;
 use crate::http_client::{get, request};
 
 #[test]
-fn what_one_node_took_every_node_gives() {
+fn a_value_put_at_one_node_is_readable_at_every_node() {
     let cluster = Cluster::start(3);
     for i in 0..30 {
         let target = format!("/v1/kv/b/key-{i}");
@@ -94,7 +94,7 @@ fn bucket_settings_reach_every_node() {
 }
 
 #[test]
-fn two_nodes_of_three_go_on_and_one_alone_says_why_not() {
+fn two_of_three_nodes_keep_serving_and_one_alone_reports_the_missed_quorum() {
     let mut cluster = Cluster::start(3);
     let target = "/v1/kv/b/k";
     cluster.kill(3);

@@ -36,7 +36,7 @@ fn what_was_acknowledged_survives_the_death_of_all_nodes() {
 }
 
 #[test]
-fn a_terminated_node_says_goodbye_and_ends_well() {
+fn a_terminated_node_notifies_its_peers_and_exits_cleanly() {
     let mut cluster = Cluster::start(3);
     assert_eq!(request(cluster.http(1), "PUT", "/v1/kv/b/k", &[], Some(b"v")).status, 204);
     let kept_alive = Connection::open(cluster.http(1));
@@ -82,7 +82,7 @@ fn has(cluster: &Cluster, at: usize, name: &str, field: &str, value: &str) -> bo
 }
 
 #[test]
-fn a_node_that_was_moved_is_found_where_it_says() {
+fn a_moved_node_is_found_at_its_advertised_address() {
     let mut cluster = Cluster::start(3);
     for number in 1..=3 {
         // Move each node in turn: their ids decide which of two nodes usually dials and which one
@@ -115,7 +115,7 @@ fn a_node_that_was_moved_is_found_where_it_says() {
 }
 
 #[test]
-fn what_is_thought_of_members_is_shown_and_a_start_does_not_wait_for_the_dead() {
+fn liveness_is_shown_and_a_start_does_not_wait_for_dead_members() {
     let mut cluster = Cluster::start(3);
     for name in ["node-1", "node-2", "node-3"] {
         until(&format!("{name} is up"), || has(&cluster, 1, name, "liveness", "up"));

@@ -44,27 +44,27 @@ fn last_block(path: &Path) -> io::Result<Vec<u8>> {
 /// one.
 fn ends_cleanly_or_torn(block: &[u8]) -> bool {
     let mut rest = block;
-    while let Some(bytes) = whole_fragment(rest) {
+    while let Some(bytes) = valid_fragment(rest) {
         rest = &rest[bytes..];
     }
     // Only the length is wrong if the checksum matches content that extends to the end of the
     // block.
     let only_length_is_wrong =
-        rest.len() > HEADER_BYTES && checksum_fits(rest, rest.len() - HEADER_BYTES);
-    let follows = (1..rest.len()).any(|at| whole_fragment(&rest[at..]).is_some());
+        rest.len() > HEADER_BYTES && checksum_matches(rest, rest.len() - HEADER_BYTES);
+    let follows = (1..rest.len()).any(|at| valid_fragment(&rest[at..]).is_some());
     !only_length_is_wrong && !follows
 }
 
 /// The size of the valid fragment at the start of `bytes`, if there is one. Zeros are not a valid
 /// fragment.
-fn whole_fragment(bytes: &[u8]) -> Option<usize> {
+fn valid_fragment(bytes: &[u8]) -> Option<usize> {
     let length = usize::from(u16::from_le_bytes([*bytes.get(4)?, *bytes.get(5)?]));
-    let whole = HEADER_BYTES + length <= bytes.len() && checksum_fits(bytes, length);
+    let whole = HEADER_BYTES + length <= bytes.len() && checksum_matches(bytes, length);
     whole.then_some(HEADER_BYTES + length)
 }
 
 /// Whether the checksum at the start matches the type and `length` bytes of content.
-fn checksum_fits(fragment: &[u8], length: usize) -> bool {
+fn checksum_matches(fragment: &[u8], length: usize) -> bool {
     let stored = u32::from_le_bytes([fragment[0], fragment[1], fragment[2], fragment[3]]);
     // RocksDB masks a checksum that is stored next to its data.
     let crc = stored.wrapping_sub(0xa282_ead8).rotate_left(15);
@@ -111,7 +111,7 @@ mod tests {
     }
 
     #[test]
-    fn zeros_behind_the_end_are_nothing() {
+    fn trailing_zeros_are_not_damage() {
         assert!(ends_cleanly_or_torn(&[fragment(b"first"), vec![0; 500]].concat()));
     }
 }

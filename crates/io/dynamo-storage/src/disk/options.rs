@@ -125,7 +125,7 @@ impl OpenOptions {
         options
     }
 
-    pub(super) fn families(&self, cache: &Cache, merging: bool) -> Vec<ColumnFamilyDescriptor> {
+    pub(super) fn families(&self, cache: &Cache, compacts: bool) -> Vec<ColumnFamilyDescriptor> {
         // RocksDB requires a default column. It stays empty, but needs a small write buffer like
         // the others: after the disk was full, RocksDB waits for as much free space as the largest
         // write buffer of any column.
@@ -133,7 +133,7 @@ impl OpenOptions {
         let each = self.columns.iter().chain([&unused]);
         each.map(|spec| {
             let mut options = self.family(spec, cache);
-            options.set_disable_auto_compactions(!merging);
+            options.set_disable_auto_compactions(!compacts);
             ColumnFamilyDescriptor::new(spec.name, options)
         })
         .collect()

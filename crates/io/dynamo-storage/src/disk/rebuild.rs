@@ -32,7 +32,7 @@ pub(super) fn request(directory: &Path) -> io::Result<()> {
 /// Rebuilds the database if the marker asks for it. First finishes a rebuild that a crash
 /// interrupted.
 pub(super) fn run_if_requested(options: &OpenOptions) -> Result<(), OpenError> {
-    let places = Places::beside(&options.directory);
+    let directories = Directories::beside(&options.directory);
     let failed = |error: io::Error| OpenError::Io {
         path: options.directory.clone(),
         detail: error.to_string(),
@@ -40,27 +40,27 @@ pub(super) fn run_if_requested(options: &OpenOptions) -> Result<(), OpenError> {
     // The old directory is moved away only when the new one is complete. So if it was moved and its
     // place is still empty, move the new one there.
     if !options.directory.try_exists().map_err(failed)?
-        && places.old.try_exists().map_err(failed)?
+        && directories.old.try_exists().map_err(failed)?
     {
-        places.put_new_in_place().map_err(failed)?;
+        directories.put_new_in_place().map_err(failed)?;
     }
-    places.remove_old().map_err(failed)?;
+    directories.remove_old().map_err(failed)?;
     if options.directory.join(MARKER).try_exists().map_err(failed)? {
-        remove_if_there(&places.new).map_err(failed)?;
-        copy_readable_rows(options, &places.new)?;
-        fs::rename(&places.current, &places.old).map_err(failed)?;
-        places.put_new_in_place().map_err(failed)?;
-        places.remove_old().map_err(failed)?;
+        remove_if_there(&directories.new).map_err(failed)?;
+        copy_readable_rows(options, &directories.new)?;
+        fs::rename(&directories.current, &directories.old).map_err(failed)?;
+        directories.put_new_in_place().map_err(failed)?;
+        directories.remove_old().map_err(failed)?;
     }
     Ok(())
 }
 
 fn copy_readable_rows(options: &OpenOptions, new: &Path) -> Result<(), OpenError> {
     tracing::warn!(directory = %options.directory.display(), "rebuilding a damaged database");
-    let source = RocksDbEngine::open_as_it_is(options, false)?;
+    let source = RocksDbEngine::open_without_maintenance(options, false)?;
     let new_options =
         OpenOptions { directory: new.to_path_buf(), used_before: false, ..options.clone() };
-    let target = RocksDbEngine::open_as_it_is(&new_options, true)?;
+    let target = RocksDbEngine::open_without_maintenance(&new_options, true)?;
     let failed = |detail: String| OpenError::Io { path: options.directory.clone(), detail };
 
     let mut damaged = 0_u64;
@@ -96,13 +96,13 @@ fn copy_readable_rows(options: &OpenOptions, new: &Path) -> Result<(), OpenError
 
 /// The directories of a rebuild, side by side: the database, its replacement and the damaged
 /// original.
-struct Places {
+struct Directories {
     current: PathBuf,
     new: PathBuf,
     old: PathBuf,
 }
 
-impl Places {
+impl Directories {
     fn beside(directory: &Path) -> Self {
         let named = |suffix: &str| {
             let mut name = directory.as_os_str().to_os_string();

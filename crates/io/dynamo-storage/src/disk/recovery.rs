@@ -89,11 +89,11 @@ pub enum OpenError {
     },
 }
 
-/// Opens the database, with compaction if `merging` is set.
+/// Opens the database, with compaction if `compacts` is set.
 pub(super) fn open(
     options: &OpenOptions,
     cache: &Cache,
-    merging: bool,
+    compacts: bool,
 ) -> Result<(Database, Recovery), OpenError> {
     check_names(options)?;
     let path = || options.directory.clone();
@@ -108,7 +108,7 @@ pub(super) fn open(
         unacknowledged = Some(Recovery::Missing);
     }
 
-    let strict = match open_as(options, cache, merging, DBRecoveryMode::AbsoluteConsistency) {
+    let strict = match open_as(options, cache, compacts, DBRecoveryMode::AbsoluteConsistency) {
         Ok(db) => {
             if !is_there {
                 // The owner may rely on the new database from now on, so its directory must survive
@@ -130,7 +130,7 @@ pub(super) fn open(
     let end_if_torn = if follows { None } else { end_of_torn_log(options, cache) };
     let loss = unacknowledged.unwrap_or(Recovery::Shortened);
     mark(&options.directory, loss).map_err(io_error)?;
-    let db = open_as(options, cache, merging, DBRecoveryMode::PointInTime)
+    let db = open_as(options, cache, compacts, DBRecoveryMode::PointInTime)
         .map_err(|error| open_error(&error, options))?;
     // If both openings reach the same sequence number, only the unfinished record is missing, and
     // no later one from this log file or the next.
@@ -188,10 +188,10 @@ fn check_names(options: &OpenOptions) -> Result<(), OpenError> {
 fn open_as(
     options: &OpenOptions,
     cache: &Cache,
-    merging: bool,
+    compacts: bool,
     mode: DBRecoveryMode,
 ) -> Result<Database, rocksdb::Error> {
-    let families = options.families(cache, merging);
+    let families = options.families(cache, compacts);
     Database::open_cf_descriptors(&options.database(mode), &options.directory, families)
 }
 

@@ -36,7 +36,7 @@ const STEP_PAUSE: Duration = Duration::from_millis(20);
 
 /// Pause between two scans of the directory. A file that is created and deleted between two scans
 /// is freed all at once, but files live longer than that unless the write buffer is tiny.
-const LOOK_PAUSE: Duration = Duration::from_secs(1);
+const SCAN_PAUSE: Duration = Duration::from_secs(1);
 
 /// The background thread that frees space. Dropping this value stops the thread, and the next
 /// opening frees what is left ([`finish`]).
@@ -46,7 +46,7 @@ pub(super) struct GradualRemoval {
 }
 
 impl GradualRemoval {
-    /// The thread also calls `when_idle` before each [`LOOK_PAUSE`].
+    /// The thread also calls `when_idle` before each [`SCAN_PAUSE`].
     pub(super) fn start(
         directory: &Path,
         reserve: Reserve,
@@ -59,17 +59,17 @@ impl GradualRemoval {
             // If the disk is nearly full, free space as fast as possible.
             let pause = || {
                 let pause = if reserve.is_near() { Duration::ZERO } else { STEP_PAUSE };
-                seen_by_thread.within(pause)
+                seen_by_thread.wait(pause)
             };
-            let (mut told, mut freed) = (None, false);
-            while !seen_by_thread.within(if freed { Duration::ZERO } else { LOOK_PAUSE }) {
-                let looked = files.look(&pause);
-                freed = matches!(looked, Ok(true));
-                let failed = looked.err().map(|error| error.to_string());
-                if let Some(error) = failed.as_ref().filter(|_| failed != told) {
+            let (mut logged, mut freed) = (None, false);
+            while !seen_by_thread.wait(if freed { Duration::ZERO } else { SCAN_PAUSE }) {
+                let scanned = files.scan(&pause);
+                freed = matches!(scanned, Ok(true));
+                let failed = scanned.err().map(|error| error.to_string());
+                if let Some(error) = failed.as_ref().filter(|_| failed != logged) {
                     tracing::warn!(error, "cannot free the space of deleted files gradually");
                 }
-                told = failed;
+                logged = failed;
                 if !freed {
                     when_idle();
                 }
@@ -119,18 +119,18 @@ impl fmt::Debug for GradualRemoval {
 
 #[derive(Default)]
 struct Stop {
-    told: Mutex<bool>,
+    requested: Mutex<bool>,
     changed: Condvar,
 }
 
 impl Stop {
     fn lock(&self) -> MutexGuard<'_, bool> {
-        self.told.lock().unwrap_or_else(PoisonError::into_inner)
+        self.requested.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Waits for `time`, or until the thread is told to stop. Returns whether it was told to stop.
-    fn within(&self, time: Duration) -> bool {
-        let waited = self.changed.wait_timeout_while(self.lock(), time, |told| !*told);
+    fn wait(&self, time: Duration) -> bool {
+        let waited = self.changed.wait_timeout_while(self.lock(), time, |requested| !*requested);
         *waited.unwrap_or_else(PoisonError::into_inner).0
     }
 }
@@ -152,7 +152,7 @@ impl HeldFiles {
     /// `pause` is called between steps and returns whether to leave the rest for later. Returns
     /// whether a file was freed. More may follow, so the caller should call again at once. Freeing
     /// only one file per call ensures that new files are linked in time.
-    fn look(&self, pause: &dyn Fn() -> bool) -> io::Result<bool> {
+    fn scan(&self, pause: &dyn Fn() -> bool) -> io::Result<bool> {
         // Do not create parents: a data directory that was removed must not reappear with only this
         // subdirectory in it.
         match fs::create_dir(&self.names) {
@@ -199,7 +199,7 @@ fn free(path: &Path, pause: &dyn Fn() -> bool) -> io::Result<()> {
     if metadata.nlink() == 1 {
         let mut bytes = metadata.len();
         // A file that cannot be truncated is deleted at once.
-        while bytes > STEP_BYTES && shorten(path, bytes - STEP_BYTES).is_ok() {
+        while bytes > STEP_BYTES && truncate(path, bytes - STEP_BYTES).is_ok() {
             bytes -= STEP_BYTES;
             if pause() {
                 return Ok(());
@@ -212,7 +212,7 @@ fn free(path: &Path, pause: &dyn Fn() -> bool) -> io::Result<()> {
     fs::remove_file(path)
 }
 
-fn shorten(path: &Path, bytes: u64) -> io::Result<()> {
+fn truncate(path: &Path, bytes: u64) -> io::Result<()> {
     OpenOptions::new().write(true).open(path)?.set_len(bytes)
 }
 
@@ -227,7 +227,7 @@ mod tests {
         fs::write(place.path().join("000007.log"), vec![7; CONTENT_BYTES]).unwrap();
         fs::write(place.path().join("CURRENT"), "small").unwrap();
         let files = HeldFiles::new(place.path());
-        files.look(&|| false).unwrap();
+        files.scan(&|| false).unwrap();
         (place, files)
     }
 
@@ -238,7 +238,7 @@ mod tests {
     #[test]
     fn a_file_in_use_has_a_second_name_and_keeps_its_content() {
         let (place, files) = database();
-        files.look(&|| panic!("nothing is freed")).unwrap();
+        files.scan(&|| panic!("nothing is freed")).unwrap();
         assert_eq!(held(&files).len(), 1);
         assert_eq!(fs::read(place.path().join("000007.log")).unwrap(), vec![7; CONTENT_BYTES]);
     }
@@ -250,7 +250,7 @@ mod tests {
         let left = std::cell::RefCell::new(Vec::new());
         let name = held(&files).remove(0);
         files
-            .look(&|| {
+            .scan(&|| {
                 left.borrow_mut().push(fs::metadata(&name).map_or(0, |file| file.len()));
                 false
             })
@@ -260,10 +260,10 @@ mod tests {
     }
 
     #[test]
-    fn what_a_stop_left_goes_before_the_next_opening() {
+    fn files_left_by_a_stop_are_deleted_before_the_next_opening() {
         let (place, files) = database();
         fs::remove_file(place.path().join("000007.log")).unwrap();
-        files.look(&|| true).unwrap();
+        files.scan(&|| true).unwrap();
         assert_eq!(held(&files).len(), 1);
         finish(place.path());
         assert_eq!(held(&files), Vec::<PathBuf>::new());
@@ -274,13 +274,13 @@ mod tests {
         let (place, files) = database();
         let checkpoint = place.path().join("checkpoint");
         fs::rename(place.path().join("000007.log"), &checkpoint).unwrap();
-        files.look(&|| panic!("nothing is freed")).unwrap();
+        files.scan(&|| panic!("nothing is freed")).unwrap();
         assert_eq!(held(&files), Vec::<PathBuf>::new());
         assert_eq!(fs::read(checkpoint).unwrap(), vec![7; CONTENT_BYTES]);
     }
 
     #[test]
-    fn what_is_in_use_survives_an_opening() {
+    fn files_in_use_survive_an_opening() {
         let (place, files) = database();
         finish(place.path());
         assert_eq!(held(&files).len(), 1);
@@ -288,13 +288,13 @@ mod tests {
     }
 
     #[test]
-    fn one_that_cannot_be_removed_keeps_no_other_from_its_turn() {
+    fn a_file_that_cannot_be_removed_does_not_block_the_others() {
         let (place, files) = database();
         fs::create_dir(files.names.join("0")).unwrap();
         fs::remove_file(place.path().join("000007.log")).unwrap();
         fs::write(place.path().join("000008.log"), "new").unwrap();
-        assert!(files.look(&|| false).unwrap(), "the old log");
-        files.look(&|| false).unwrap_err();
+        assert!(files.scan(&|| false).unwrap(), "the old log");
+        files.scan(&|| false).unwrap_err();
         assert_eq!(held(&files).len(), 2, "the directory and the new log");
     }
 }

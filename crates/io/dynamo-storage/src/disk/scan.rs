@@ -48,7 +48,7 @@ pub(super) fn scan(
             }
             Err(error) => return Err(ScanError::Io { detail: error.into_string() }),
         }
-        let next = scan.first_key_behind(&from)?;
+        let next = scan.first_key_after_damage(&from)?;
         if visit(ScanItem::DamagedRange { from: &from, until: next.as_deref() }).is_break() {
             return Ok(());
         }
@@ -103,7 +103,7 @@ impl Scan<'_> {
     }
 
     /// The first readable key after the damage at `from`; `None` if there is none.
-    fn first_key_behind(&self, from: &[u8]) -> Result<Option<Vec<u8>>, ScanError> {
+    fn first_key_after_damage(&self, from: &[u8]) -> Result<Option<Vec<u8>>, ScanError> {
         let mut damaged = from.to_vec();
         for boundary in self.file_boundaries(from)? {
             match self.find(&boundary)? {

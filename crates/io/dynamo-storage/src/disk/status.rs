@@ -26,7 +26,7 @@ const FAILED_CREATION: &str = "While open a file for appending";
 /// Whether the data is lost and not merely unreachable: a checksum does not match, a file is
 /// truncated or missing, or the disk cannot read a sector.
 pub(super) fn is_damage(error: &rocksdb::Error) -> bool {
-    tells_of_damage(error.as_ref())
+    reports_damage(error.as_ref())
 }
 
 pub(super) fn read_error(error: &rocksdb::Error, column: Column, key: &[u8]) -> ReadError {
@@ -38,10 +38,10 @@ pub(super) fn read_error(error: &rocksdb::Error, column: Column, key: &[u8]) -> 
 }
 
 pub(super) fn write_error(error: &rocksdb::Error) -> WriteError {
-    judged(error.to_string())
+    classify_write(error.to_string())
 }
 
-fn tells_of_damage(text: &str) -> bool {
+fn reports_damage(text: &str) -> bool {
     let is_unreadable =
         text.contains("Input/output error") && FAILED_READS.iter().any(|read| text.contains(read));
     let is_missing = text.contains("No such file or directory") && !text.contains(FAILED_CREATION);
@@ -49,7 +49,7 @@ fn tells_of_damage(text: &str) -> bool {
         || text.starts_with("IO error: ") && (is_unreadable || is_missing)
 }
 
-fn judged(detail: String) -> WriteError {
+fn classify_write(detail: String) -> WriteError {
     // Check for failed syncs first: a sync that fails for lack of space has still lost data.
     if FAILED_SYNCS.iter().any(|sync| detail.contains(sync)) {
         WriteError::SyncFailed { detail }
@@ -75,7 +75,7 @@ mod tests {
             "IO error: While fsync: a directory: Input/output error",
             "IO error: While sync_file_range returned -1: /d/000012.sst: Input/output error",
         ] {
-            assert!(matches!(judged(text.into()), WriteError::SyncFailed { .. }), "{text}");
+            assert!(matches!(classify_write(text.into()), WriteError::SyncFailed { .. }), "{text}");
         }
     }
 
@@ -83,34 +83,34 @@ mod tests {
     fn only_a_lack_of_space_is_a_full_disk() {
         let full = "IO error: No space left on device: While appending to file: /d/000012.log: \
                     No space left on device";
-        assert!(judged(full.into()).is_certain());
+        assert!(classify_write(full.into()).is_certain());
         for text in [
             "IO error: While appending to file: /d/000012.log: Input/output error",
             "Corruption: block checksum mismatch in No space left on device.sst",
             "Shutdown in progress: ",
         ] {
-            assert!(matches!(judged(text.into()), WriteError::Io { .. }), "{text}");
+            assert!(matches!(classify_write(text.into()), WriteError::Io { .. }), "{text}");
         }
     }
 
     #[test]
-    fn bytes_out_of_reach_are_not_damage() {
-        assert!(tells_of_damage("Corruption: block checksum mismatch"));
-        assert!(tells_of_damage(
+    fn temporarily_unreadable_data_is_not_damage() {
+        assert!(reports_damage("Corruption: block checksum mismatch"));
+        assert!(reports_damage(
             "IO error: While pread offset 0 len 9: /d/9.sst: Input/output error"
         ));
-        assert!(tells_of_damage(
+        assert!(reports_damage(
             "IO error: No such file or directory: While open a file: /d/000012.blob: No such file or directory"
         ));
-        assert!(!tells_of_damage("IO error: While open a file: /d/9.sst: Too many open files"));
-        assert!(!tells_of_damage("Result incomplete: no block cache"));
+        assert!(!reports_damage("IO error: While open a file: /d/9.sst: Too many open files"));
+        assert!(!reports_damage("Result incomplete: no block cache"));
     }
 
     #[test]
     fn a_failed_write_is_not_damage() {
         for step in ["While appending to file", "While fdatasync", "While fsync", FAILED_CREATION] {
             let text = format!("IO error: {step}: /d/000012.log: Input/output error");
-            assert!(!tells_of_damage(&text), "{text}");
+            assert!(!reports_damage(&text), "{text}");
         }
     }
 }

@@ -78,7 +78,7 @@ fn a_read_from_disk_leaves_the_row_in_memory_large_ones_too() {
 }
 
 #[test]
-fn the_figures_count_what_lies_apart_from_the_keys() {
+fn statistics_include_blob_files() {
     let place = tempfile::tempdir().unwrap();
     let engine = RocksDbEngine::open(&options(&place)).unwrap();
     let mut batch = Batch::new();

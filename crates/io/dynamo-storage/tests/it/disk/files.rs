@@ -197,7 +197,7 @@ fn the_rows_of_a_missing_blob_file_are_damaged() {
 }
 
 #[test]
-fn damage_met_while_merging_stops_writes_and_the_next_start_rebuilds() {
+fn damage_found_by_compaction_stops_writes_and_the_next_start_rebuilds() {
     let (place, model) = on_disk();
     let file = files(&place, "sst").into_iter().max_by_key(|file| file.metadata().unwrap().len());
     let file = file.unwrap();

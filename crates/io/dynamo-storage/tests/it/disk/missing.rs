@@ -59,7 +59,7 @@ fn a_database_that_is_gone_is_reported_until_it_is_acknowledged() {
 }
 
 #[test]
-fn a_creation_that_was_cut_short_is_no_database() {
+fn an_interrupted_creation_counts_as_a_missing_database() {
     let image = tempfile::tempdir().unwrap();
     drop(open(&image, true));
     // Remove the file that RocksDB creates last, and the engine's own marker.
