@@ -1,4 +1,4 @@
-//! Says when this machine's wall clock has to be told to the operator.
+//! Decides when to warn that this machine's wall clock is wrong.
 
 use std::time::Duration;
 
@@ -37,15 +37,15 @@ mod tests {
     #[test]
     fn a_clock_that_stays_wrong_is_reported_once_a_minute() {
         let mut warning = ClockWarning::new();
-        let told = |warning: &mut ClockWarning, second, offset| {
+        let warns = |warning: &mut ClockWarning, second, offset| {
             let now = Instant::ZERO + Duration::from_secs(second);
             warning.due(now, offset).is_some()
         };
         let [right, wrong] = [-1_000_000, -1_000_001].map(|off| Some(ClockOffset(off)));
-        assert!(!told(&mut warning, 1, None));
-        assert!(!told(&mut warning, 2, right));
-        assert!(told(&mut warning, 3, wrong));
-        assert!(!told(&mut warning, 62, wrong));
-        assert!(told(&mut warning, 63, wrong));
+        assert!(!warns(&mut warning, 1, None));
+        assert!(!warns(&mut warning, 2, right));
+        assert!(warns(&mut warning, 3, wrong));
+        assert!(!warns(&mut warning, 62, wrong));
+        assert!(warns(&mut warning, 63, wrong));
     }
 }

@@ -34,7 +34,7 @@ use crate::waiters::Waiter;
 const INPUTS_PER_TURN: usize = 256;
 
 /// The event loop reports delays of at least this length to the state machine. A full turn takes
-/// less, and every time that the state machine waits for an answer is longer.
+/// less, and the state machine's timeouts are longer.
 const LAG_REPORTED_MIN: Duration = Duration::from_millis(20);
 
 /// Most links from unknown nodes at once. Such a node has a certificate of the cluster's authority
@@ -301,7 +301,7 @@ impl<'a> Turn<'a> {
 
     fn transport(&mut self, event: dynamo_transport::Event) {
         match event {
-            // The link was made just before the format rose.
+            // The handshake ended just before this node switched to a format that the peer lacks.
             dynamo_transport::Event::Connected(link)
                 if link.peer.role == Role::Node
                     && link.version < self.event_loop.node.format().0 =>

@@ -56,7 +56,7 @@ impl DataFormat {
         Format(self.lock.format().number)
     }
 
-    /// Requires the format of all nodes that connect to this endpoint, now and whenever it rises.
+    /// Makes the endpoint refuse nodes that do not know the format in use, also after it rises.
     pub(crate) fn require_of(&mut self, endpoint: &Arc<Endpoint>) {
         endpoint.require_node_version(self.in_use().0);
         self.endpoint = Arc::downgrade(endpoint);

@@ -136,7 +136,7 @@ impl Links {
         self.counters.datagrams_not_sent += u64::from(!matches!(sent, Some(Ok(()))));
     }
 
-    /// Sends nothing more over links whose other end does not know a format.
+    /// Stops sending to the nodes that agreed on a format older than this one.
     pub(crate) fn drop_older(&mut self, format: Format) {
         self.nodes.retain(|_, (.., agreed)| *agreed >= format);
     }

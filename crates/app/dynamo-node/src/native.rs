@@ -36,7 +36,7 @@ pub(crate) struct NativeServer {
     /// Most requests of one client in progress at once.
     requests_max: usize,
     request_bytes: Quota,
-    /// Apart from `request_bytes`, so that slow readers cannot block writes.
+    /// Separate from `request_bytes`, so that slow readers cannot block writes.
     reply_bytes: Quota,
 }
 

@@ -1,8 +1,8 @@
 //! What the shell knows of the members: which nodes to accept, which addresses to dial, and their
 //! names.
 //!
-//! The state machine reports the members: first those of the genesis, which are the cluster's
-//! seeds, then every change that gossip brings. An address may contain a host name, which this
+//! The state machine reports the members: first those of the genesis, then
+//! every change that gossip brings. An address may contain a host name, which this
 //! module resolves.
 
 use std::collections::BTreeMap;
@@ -80,7 +80,7 @@ impl Peers {
         let details = &member.details;
         tracing::debug!(
             %node, name = details.name, address = details.address, status = member.status.name(),
-            "a member"
+            "a member changed"
         );
         self.names.set(node, details.name.clone());
         self.names.set_addresses(node, [details.address.clone(), details.http_address.clone()]);

@@ -14,7 +14,7 @@ use crate::settings::Settings;
 /// Reads the settings from the same sources as at the start.
 pub(crate) type LoadSettings = Arc<dyn Fn() -> Result<Settings> + Send + Sync>;
 
-/// What a reload reads, what it must leave as it is, and what it changes.
+/// Applies reloaded settings to the running endpoint and HTTP server.
 pub(crate) struct Reloader {
     pub(crate) load: LoadSettings,
     pub(crate) at_start: Settings,

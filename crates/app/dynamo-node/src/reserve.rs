@@ -7,7 +7,7 @@ use dynamo_versioning::{Record, StoredRecord};
 
 use crate::effect_executor::storage_column;
 
-/// Whether a row brings no new value to the disk. That holds for deletes, and for the rows that
+/// Whether a row adds no client's value to the disk. That holds for deletes, and for the rows that
 /// collection and operators need: bucket settings, clocks and members.
 pub(crate) fn adds_no_value(
     engine: &dyn StorageEngine,

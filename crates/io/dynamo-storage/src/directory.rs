@@ -15,7 +15,7 @@ use crate::files;
 const STAMP: &str = "STAMP";
 const STAMP_NEW: &str = "STAMP.new";
 const LOCK: &str = "STAMP.lock";
-/// The first line of a stamp for data of format 1, whose programs know no other first line.
+/// The first line of a stamp for data of format 1, the only one that older programs accept.
 const FIRST_LINE: &str = "storage stamp 1";
 /// The first line of a stamp that names the format of the data.
 const FIRST_LINE_WITH_FORMAT: &str = "storage stamp 2";
@@ -34,8 +34,8 @@ pub struct DirectoryStamp {
 pub struct DirectoryFormat {
     /// The number of the format.
     pub number: u16,
-    /// The program that first wrote this format, for whoever comes with an older one. Empty for
-    /// format 1. It may not contain a line break.
+    /// The program that first wrote this format, which older programs name in their refusal.
+    /// Empty for format 1. It may not contain a line break.
     pub program: String,
 }
 

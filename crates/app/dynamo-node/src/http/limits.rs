@@ -11,7 +11,7 @@ const RETRY_AFTER_MS: u32 = 50;
 pub(super) struct InFlight {
     requests: Quota,
     request_bytes: Quota,
-    /// Apart from `request_bytes`, so that slow readers cannot block writes.
+    /// Separate from `request_bytes`, so that slow readers cannot block writes.
     response_bytes: Quota,
 }
 

@@ -74,7 +74,7 @@ problems! {
     MethodNotAllowed = METHOD_NOT_ALLOWED, "method-not-allowed", "The method is not allowed";
     /// A request that did not arrive in time.
     RequestTimeout = REQUEST_TIMEOUT, "request-timeout", "The request did not arrive in time";
-    /// A key with as many siblings as it may hold.
+    /// A key at its limit of siblings or bytes.
     TooManySiblings = CONFLICT, "too-many-siblings", "The key holds too many siblings";
     /// A membership change that is not possible, or a plan made before the cluster changed.
     ChangeRefused = CONFLICT, "change-refused", "This membership change is not possible";
@@ -151,7 +151,7 @@ impl Problem {
         Self { kind, detail, reached, needed, retry_after_ms, headers: Vec::new() }
     }
 
-    /// A problem that passes by itself, so that the client may try again after this time.
+    /// A temporary problem: the client may try again after this time.
     pub fn retry(kind: ProblemKind, detail: impl Into<String>, retry_after_ms: u32) -> Self {
         Self { retry_after_ms: Some(retry_after_ms), ..Self::new(kind, detail) }
     }

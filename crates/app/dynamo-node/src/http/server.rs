@@ -202,8 +202,8 @@ async fn serve_connection(
     }
 }
 
-/// Sends the last words and waits for the peer to close its side. Closing a socket with unread
-/// bytes resets the connection, and the peer might lose the last words.
+/// Sends the final response and waits for the peer to close its side. Closing a socket with unread
+/// bytes resets the connection, and the peer might lose that response.
 async fn close(
     mut socket: impl AsyncRead + AsyncWrite + Unpin,
     final_response: &[u8],

@@ -82,7 +82,7 @@ pub struct HttpState {
 }
 
 impl HttpState {
-    /// A state without requests. Its credentials and bounds come from the settings.
+    /// Takes the credentials and the limits from the settings.
     #[must_use]
     pub fn new(
         node: NodeHandle,

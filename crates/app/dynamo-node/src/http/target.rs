@@ -1,6 +1,6 @@
 //! Parses the path and query of a request.
 //!
-//! A path is split as it came, then decoded once. The key is everything behind the bucket, and an
+//! A path is split first, then decoded once. The key is everything after the bucket, and an
 //! encoded slash in it equals a plain one.
 
 use std::collections::BTreeMap;
@@ -22,7 +22,7 @@ pub(super) const OBJECTS: &str = "/v1/kv/";
 /// Path prefix of explanations, which show what each replica of an object holds.
 pub(super) const EXPLAIN: &str = "/v1/explain/";
 
-/// The object that a path names behind the prefix.
+/// The object that a path names after the prefix.
 pub(super) fn object(path: &str, prefix: &str) -> Result<ObjectName, Problem> {
     let rest = path.strip_prefix(prefix).unwrap_or("");
     let (bucket, key) = rest.split_once('/').unwrap_or((rest, ""));
@@ -45,7 +45,7 @@ fn parse_bucket(encoded: &str) -> Result<Bucket, Problem> {
     Bucket::new(name).map_err(|error| Problem::new(ProblemKind::InvalidBucket, error.to_string()))
 }
 
-/// Undoes percent-encoding; `None` for a `%` without two hexadecimal digits behind it.
+/// Undoes percent-encoding; `None` for a `%` without two hexadecimal digits after it.
 fn percent_decode(text: &str, plus_is_space: bool) -> Option<Bytes> {
     let mut decoded = Vec::with_capacity(text.len());
     let mut bytes = text.bytes();

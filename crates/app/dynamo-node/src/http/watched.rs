@@ -2,8 +2,8 @@
 //!
 //! The HTTP library answers requests that it cannot parse by itself, with a status but no body.
 //! [`WatchedIo`] sits between the library and the socket, and replaces such a response by a
-//! problem. It recognises the response because no handler has answered at that moment: [`ConnectionPhase`]
-//! knows.
+//! problem. Such a response is the only one written while no handler has a request, and
+//! [`ConnectionPhase`] tracks that.
 
 use std::io;
 use std::pin::Pin;

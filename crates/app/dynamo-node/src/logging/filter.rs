@@ -3,7 +3,7 @@
 use tracing_subscriber::EnvFilter;
 use tracing_subscriber::filter::LevelFilter;
 
-/// How the names of the crates that log begin. `EnvFilter` takes any unknown word for a crate.
+/// Name prefixes of the crates that log. `EnvFilter` takes any unknown word for a crate.
 const TARGETS: [&str; 7] = ["dynamo", "quinn", "rustls", "foca", "hyper", "axum", "tokio"];
 
 /// Targets that the filter does not name log warnings and errors, unless it has a level for all.

@@ -15,14 +15,14 @@ use super::free_space::{Free, Reserve};
 /// Calls of [`Reclaimer::tick`] per step: a flushed table must outlive [`URGENT_TTL`] by the next
 /// step.
 const TICKS_PER_STEP: u64 = 3;
-/// In seconds.
+/// The `ttl` while the disk is full, in seconds.
 const URGENT_TTL: &str = "1";
 /// RocksDB's default of 30 days, in seconds.
 const USUAL_TTL: &str = "2592000";
 /// RocksDB's default limit on the input of one compaction, which it removes only at the end.
 const COMPACTION_BYTES_MAX: u64 = 1600 << 20;
-/// A round may rewrite all tables for a few deletes. So the next one waits a tick for each so many
-/// bytes of tables.
+/// A round may rewrite all tables for a few deletes. So the next one waits, for one tick per this
+/// many bytes of tables.
 const BYTES_PER_TICK: u64 = 8 << 20;
 
 pub(super) struct Reclaimer {
