@@ -1,21 +1,44 @@
-//! Opens the node's database, and reads what the node starts with.
+//! The node's database: its columns, how it opens, and what the node starts with.
 
 use std::ops::{Bound, ControlFlow};
 
 use bytes::Bytes;
 use dynamo_protocol::{Column, Recovered};
 use dynamo_storage::{
-    OpenError, OpenOptions, Recovery, RocksDbEngine, ScanError, ScanItem, StorageEngine,
+    ColumnSpec, OpenError, OpenOptions, Purpose, Recovery, RocksDbEngine, ScanError, ScanItem,
+    StorageEngine,
 };
 use dynamo_types::Format;
 
-use crate::effect_executor::{columns, storage_column};
 use crate::reserve;
 use crate::settings::Settings;
 
 /// The database lies in the data directory, which also holds the stamp, and so needs a directory of
 /// its own.
 const DIRECTORY: &str = "database";
+
+/// The columns of a node's database in the order of [`storage_column`], each with the format that
+/// introduced it. Older programs cannot open a database with a column that they do not know.
+const COLUMNS: [(Format, ColumnSpec); 3] = [
+    (Format::FIRST, ColumnSpec { name: "objects", purpose: Purpose::Objects }),
+    (Format::FIRST, ColumnSpec { name: "meta", purpose: Purpose::Rows }),
+    (Format::FIRST, ColumnSpec { name: "hints", purpose: Purpose::Objects }),
+];
+
+/// The columns of a database of this format.
+pub(crate) fn columns(format: Format) -> Vec<ColumnSpec> {
+    let known = COLUMNS.into_iter().filter(|(since, _)| *since <= format);
+    known.map(|(_, column)| column).collect()
+}
+
+/// The storage engine's number for a column of the state machine.
+pub(crate) fn storage_column(column: Column) -> dynamo_storage::Column {
+    dynamo_storage::Column(match column {
+        Column::Objects => 0,
+        Column::Meta => 1,
+        Column::Hints => 2,
+    })
+}
 
 /// Opens the node's database. `has_run` says that the node has run before, so that a missing
 /// database means a loss of data.

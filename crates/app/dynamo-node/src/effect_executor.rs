@@ -11,12 +11,13 @@ use dynamo_protocol::{
     StoreWrite,
 };
 use dynamo_storage::{
-    Batch, CachedRead, ColumnSpec, Done, GroupCommit, GroupCommitLimits, Purpose, ReadError,
-    ReadPool, ReadPoolLimits, ScanItem, StorageEngine, WriteError,
+    Batch, CachedRead, Done, GroupCommit, GroupCommitLimits, ReadError, ReadPool, ReadPoolLimits,
+    ScanItem, StorageEngine, WriteError,
 };
-use dynamo_types::{Durability, Format};
+use dynamo_types::Durability;
 use tokio::sync::mpsc;
 
+use crate::database::storage_column;
 use crate::formats::DataFormat;
 use crate::large_puts::LargePuts;
 use crate::links::Links;
@@ -34,31 +35,6 @@ const RESULTS_MAX: usize = 8192;
 /// Bytes of cached rows that the event loop copies in one turn; the read pool loads further rows.
 /// Otherwise many reads of a large key stall the loop until its links time out.
 const TURN_LOAD_BYTES_MAX: usize = 8 << 20;
-
-/// The columns of a node's database in the order of [`storage_column`], each with the format that
-/// introduced it. Older programs cannot open a database with a column that they do not know.
-const COLUMNS: [(Format, ColumnSpec); 3] = [
-    (Format::FIRST, ColumnSpec { name: "objects", purpose: Purpose::Objects }),
-    (Format::FIRST, ColumnSpec { name: "meta", purpose: Purpose::Rows }),
-    (Format::FIRST, ColumnSpec { name: "hints", purpose: Purpose::Objects }),
-];
-
-/// The columns of a database of this format.
-#[must_use]
-pub(crate) fn columns(format: Format) -> Vec<ColumnSpec> {
-    let known = COLUMNS.into_iter().filter(|(since, _)| *since <= format);
-    known.map(|(_, column)| column).collect()
-}
-
-/// The storage engine's number for a column of the state machine.
-#[must_use]
-pub(crate) fn storage_column(column: Column) -> dynamo_storage::Column {
-    dynamo_storage::Column(match column {
-        Column::Objects => 0,
-        Column::Meta => 1,
-        Column::Hints => 2,
-    })
-}
 
 /// Tells the database that the state machine has recorded the loss of data.
 pub(crate) type AcknowledgeRecovery = Box<dyn FnOnce() -> std::io::Result<()> + Send>;
@@ -418,7 +394,7 @@ mod tests {
     use std::sync::Weak;
 
     use dynamo_storage::DirectoryStamp;
-    use dynamo_types::NodeId;
+    use dynamo_types::{Format, NodeId};
 
     use super::*;
     use crate::clock::Clock;

@@ -7,7 +7,7 @@ use dynamo_transport::Endpoint;
 use dynamo_types::Format;
 use thiserror::Error;
 
-use crate::effect_executor::columns;
+use crate::database::columns;
 
 /// Why a node cannot use data of this format.
 #[derive(Debug, Error)]

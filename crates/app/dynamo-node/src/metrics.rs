@@ -299,7 +299,7 @@ mod tests {
         let problem = Some("no-such-object");
         http.record(Route::Get, StatusCode::NOT_FOUND, Duration::from_secs(100), problem);
         let engine: Arc<dyn StorageEngine> = Arc::new(dynamo_storage::MemoryEngine::new(
-            &crate::effect_executor::columns(dynamo_types::Format::NEWEST),
+            &crate::database::columns(dynamo_types::Format::NEWEST),
         ));
         let sources = NodeSources {
             engine: Some(engine),

@@ -5,7 +5,7 @@ use dynamo_protocol::{Column, rows};
 use dynamo_storage::StorageEngine;
 use dynamo_versioning::{Record, StoredRecord};
 
-use crate::effect_executor::storage_column;
+use crate::database::storage_column;
 
 /// Whether a row adds no client's value to the disk. That holds for deletes, and for the rows that
 /// collection and operators need: bucket settings, clocks and members.

@@ -362,16 +362,17 @@ async fn serve_until_stopped(at_start: Settings, load: LoadSettings) -> Result<(
     // This may wait for DNS and changes nothing, so SIGTERM still ends the process at once.
     let checked = read_files(&settings)?;
     let mut signals = StopSignals::catch().map_err(system("catch signals"))?;
-    let Checked { node, cluster, has_run, marker, genesis, joins, announcement, .. } = checked;
-    let Checked { identity, trust, secret, quic, http, format, .. } = checked;
+    let Checked { node, cluster, has_run, secret, http, ref marker, ref genesis, .. } = checked;
     tracing::info!(%node, %cluster, has_run, "starting");
     // Start anyway: the clock of a machine that has just booted may soon be set.
-    if let Err(error) = identity_files::verify(&settings.identity, &identity, &trust) {
+    if let Err(error) =
+        identity_files::verify(&settings.identity, &checked.identity, &checked.trust)
+    {
         tracing::warn!("{:#}", anyhow::Error::from(error));
     }
 
     let stamp = DirectoryStamp { cluster: cluster.to_string(), node: node.to_string() };
-    let mut format = DataFormat::begin(stamp.claim(&settings.data)?, format)?;
+    let mut format = DataFormat::begin(stamp.claim(&settings.data)?, checked.format)?;
     let _identity_lock = marker.lock()?;
     let engine = Arc::new(database::open(&settings, has_run, format.in_use())?);
     let recovered = database::recover(&engine)?;
@@ -384,17 +385,18 @@ async fn serve_until_stopped(at_start: Settings, load: LoadSettings) -> Result<(
 
     let mut seed = [0; 8];
     getrandom::fill(&mut seed).map_err(RunError::Randomness)?;
-    let own = OwnPart { node, joins, announcement };
-    let config = node_config(own, secret, &genesis, &settings, format.in_use());
-    let names = MemberNames::default();
-    let facts = http_facts(&config, secret, names.clone());
+    let config = node_config(&checked, &settings, format.in_use());
+    let (names, replication) = (MemberNames::default(), config.layout.replication());
+    let facts =
+        HttpFacts { node, names: names.clone(), replication, limits: config.limits, secret };
     let mut machine = Node::new(config, &recovered, clock.now(), u64::from_le_bytes(seed))?;
     if settings.distinct_zones {
         machine.count_copies_by_zone();
     }
     drop(recovered);
 
-    let (endpoint, events) = bind_quic(quic, identity, trust, &genesis, &settings)?;
+    let (endpoint, events) =
+        bind_quic(checked.quic, checked.identity, checked.trust, genesis, &settings)?;
     let endpoint = Arc::new(endpoint);
     format.require_of(&endpoint);
     let peers = Peers::new(node, Arc::downgrade(&endpoint), names);
@@ -468,28 +470,15 @@ async fn serve_until_stopped(at_start: Settings, load: LoadSettings) -> Result<(
     Ok(())
 }
 
-/// What differs from node to node.
-struct OwnPart {
-    node: NodeId,
-    joins: Option<MemberInfo>,
-    announcement: Announcement,
-}
-
-fn node_config(
-    own: OwnPart,
-    secret: ClusterSecret,
-    genesis: &Genesis,
-    settings: &Settings,
-    in_use: Format,
-) -> NodeConfig {
-    let OwnPart { node, joins, announcement } = own;
+fn node_config(checked: &Checked, settings: &Settings, in_use: Format) -> NodeConfig {
+    let genesis = &checked.genesis;
     NodeConfig {
-        node,
+        node: checked.node,
         cluster: genesis.cluster,
-        cluster_secret: secret.0,
+        cluster_secret: checked.secret.0,
         members: genesis.members.iter().map(MemberInfo::from).collect(),
-        joins,
-        announcement: Some(announcement),
+        joins: checked.joins.clone(),
+        announcement: Some(checked.announcement.clone()),
         layout: genesis.layout(),
         limits: settings.limits,
         timing: settings.timing,
@@ -500,16 +489,6 @@ fn node_config(
         background: BudgetConfig::default(),
         formats: Formats { in_use, newest: Format::NEWEST },
         tree_depth: TREE_DEPTH,
-    }
-}
-
-fn http_facts(config: &NodeConfig, secret: ClusterSecret, names: MemberNames) -> HttpFacts {
-    HttpFacts {
-        node: config.node,
-        names,
-        replication: config.layout.replication(),
-        limits: config.limits,
-        secret,
     }
 }
 

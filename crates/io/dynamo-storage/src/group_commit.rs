@@ -203,30 +203,24 @@ impl Shared {
 fn commit(engine: &dyn StorageEngine, group: Vec<Submitted>) -> Vec<Done> {
     let durability =
         group.iter().map(|submitted| submitted.durability).max().unwrap_or(Durability::Buffered);
-    let mut tickets = Vec::with_capacity(group.len());
-    let mut batches = Vec::with_capacity(group.len());
-    for submitted in group {
-        tickets.push((submitted.ticket, submitted.durability));
-        batches.push(submitted.batch);
-    }
+    let (tickets, batches): (Vec<_>, Vec<_>) =
+        group.into_iter().map(|each| ((each.ticket, each.durability), each.batch)).unzip();
+    let done = |ticket, durability, result: Result<(), WriteError>| {
+        let synced = result.is_ok() && durability == Durability::Synced;
+        Done { ticket, result, synced }
+    };
     match engine.write(&batches, durability) {
         // The group did not fit, and none of it was applied. Try its batches one by one: a small
         // one, or one that only deletes, may still fit. Any other failure may have left data
         // behind, and a retry could then apply a batch twice or out of order.
         Err(WriteError::DiskFull { .. }) if batches.len() > 1 => {
-            let one_by_one = tickets.into_iter().zip(&batches);
-            one_by_one
-                .map(|((ticket, durability), batch)| {
-                    let result = engine.write(std::slice::from_ref(batch), durability);
-                    let synced = result.is_ok() && durability == Durability::Synced;
-                    Done { ticket, result, synced }
-                })
-                .collect()
+            let write = |((ticket, durability), batch)| {
+                done(ticket, durability, engine.write(std::slice::from_ref(batch), durability))
+            };
+            tickets.into_iter().zip(&batches).map(write).collect()
         }
         result => {
-            let synced = result.is_ok() && durability == Durability::Synced;
-            let each = tickets.into_iter();
-            each.map(|(ticket, _)| Done { ticket, result: result.clone(), synced }).collect()
+            tickets.iter().map(|(ticket, _)| done(*ticket, durability, result.clone())).collect()
         }
     }
 }

@@ -186,6 +186,8 @@ fn yield_to_requests(options: &mut Options) {
             env.lower_high_priority_thread_pool_cpu_priority();
             options.set_env(&env);
         }
-        Err(error) => tracing::warn!(%error, "flushes and compactions run at the priority of requests"),
+        Err(error) => {
+            tracing::warn!(%error, "flushes and compactions run at the priority of requests")
+        }
     }
 }
