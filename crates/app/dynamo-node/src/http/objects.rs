@@ -15,12 +15,12 @@ use http::{HeaderMap, HeaderName, HeaderValue, Request, Response, StatusCode, Ur
 use serde::Serialize;
 
 use super::problem::{Problem, ProblemKind};
-use super::router::{answer, json_holding, json_response, unexpected};
+use super::router::{json_response, unexpected};
 use super::siblings::SiblingsBody;
 use super::state::HttpState;
 use super::target::{self, Query};
 use super::{body, browsers};
-use crate::quota::{SMALL_BYTES_MAX, Share};
+use crate::quota::SMALL_BYTES_MAX;
 
 const CONTEXT: HeaderName = HeaderName::from_static("dynamo-context");
 const SIBLINGS: HeaderName = HeaderName::from_static("dynamo-siblings");
@@ -33,18 +33,17 @@ const IDEMPOTENCY_KEY_BYTES_MAX: usize = 255;
 const DEFAULT_CONTENT_TYPE: HeaderValue = HeaderValue::from_static("application/octet-stream");
 
 /// `GET /v1/kv/{bucket}/{key}`.
-pub(super) async fn get(State(state): State<Arc<HttpState>>, uri: Uri) -> Response<Body> {
-    answer(get_object(&state, &uri).await)
-}
-
-async fn get_object(state: &HttpState, uri: &Uri) -> Result<Response<Body>, Problem> {
+pub(super) async fn get(
+    State(state): State<Arc<HttpState>>,
+    uri: Uri,
+) -> Result<Response<Body>, Problem> {
     let name = target::object(uri.path(), target::OBJECTS)?;
     let mut query = Query::parse(uri.query())?;
     let options = query.options(state.facts.replication)?;
     query.finish()?;
     let reply = state.node.ask(StoreRequest::Get { name, options }).await;
     match reply.map_err(|error| Problem::of_ask(error, false))? {
-        Reply::Object(object) => object_response(state, object),
+        Reply::Object(object) => object_response(&state, object),
         other => Err(unexpected(other)),
     }
 }
@@ -92,10 +91,10 @@ fn context_value(context: String) -> Result<HeaderValue, Problem> {
 pub(super) async fn put(
     State(state): State<Arc<HttpState>>,
     request: Request<Body>,
-) -> Response<Body> {
+) -> Result<Response<Body>, Problem> {
     let may_be_retry = request.headers().contains_key(IDEMPOTENCY_KEY);
     let stored = put_object(&state, request).await;
-    answer(if may_be_retry { stored.map_err(Problem::of_retry) } else { stored })
+    if may_be_retry { stored.map_err(Problem::of_retry) } else { stored }
 }
 
 async fn put_object(state: &HttpState, request: Request<Body>) -> Result<Response<Body>, Problem> {
@@ -119,13 +118,13 @@ pub(super) async fn delete(
     State(state): State<Arc<HttpState>>,
     uri: Uri,
     headers: HeaderMap,
-) -> Response<Body> {
+) -> Result<Response<Body>, Problem> {
     let deleted = match MutationTarget::of(&state, &uri, &headers) {
         Ok(target) => mutate(&state, target, Content::Tombstone).await,
         Err(problem) => Err(problem),
     };
     let may_be_retry = headers.contains_key(IDEMPOTENCY_KEY);
-    answer(if may_be_retry { deleted.map_err(Problem::of_retry) } else { deleted })
+    if may_be_retry { deleted.map_err(Problem::of_retry) } else { deleted }
 }
 
 /// What a put and a delete have in common.
@@ -233,11 +232,10 @@ fn request_id(
 }
 
 /// `GET /v1/kv/{bucket}`.
-pub(super) async fn list(State(state): State<Arc<HttpState>>, uri: Uri) -> Response<Body> {
-    answer(list_keys(&state, &uri).await)
-}
-
-async fn list_keys(state: &HttpState, uri: &Uri) -> Result<Response<Body>, Problem> {
+pub(super) async fn list(
+    State(state): State<Arc<HttpState>>,
+    uri: Uri,
+) -> Result<Response<Body>, Problem> {
     let bucket = target::bucket(uri.path(), target::OBJECTS)?;
     let mut query = Query::parse(uri.query())?;
     let limit = query.limit()?;
@@ -251,8 +249,8 @@ async fn list_keys(state: &HttpState, uri: &Uri) -> Result<Response<Body>, Probl
     let asked = StoreRequest::List { bucket, after, prefix, limit, options };
     match state.node.ask(asked).await.map_err(|error| Problem::of_ask(error, false))? {
         Reply::Page(page) => {
-            let bytes = page.keys.iter().map(|key| key.as_bytes().len()).sum();
-            Ok(page_response(state.in_flight.response(bytes)?, &page))
+            let body = page_body(&page);
+            Ok(json_response(state.in_flight.response(body.len())?.tie_to(body)))
         }
         other => Err(unexpected(other)),
     }
@@ -267,14 +265,16 @@ struct PageBody<'a> {
     next: Option<String>,
 }
 
-fn page_response(memory: Share, page: &ListPage) -> Response<Body> {
+fn page_body(page: &ListPage) -> Bytes {
     let keys = page.keys.iter().map(KeyBody::of);
     let last = page.keys.last().filter(|_| page.more);
     let next = last.map(|key| {
         percent_encoding::percent_encode(key.as_bytes(), percent_encoding::NON_ALPHANUMERIC)
             .to_string()
     });
-    json_holding(memory, &PageBody { keys: keys.collect(), more: page.more, next })
+    let body = serde_json::to_vec(&PageBody { keys: keys.collect(), more: page.more, next });
+    // Give spare capacity back, because a response counts by its length.
+    body.expect("strings can be written").into_boxed_slice().into()
 }
 
 #[cfg(test)]
@@ -285,15 +285,8 @@ mod tests {
     fn a_page_shows_text_as_text_and_bytes_as_base64() {
         let key = |bytes: &'static [u8]| Key::new(bytes).unwrap();
         let page = ListPage { keys: vec![key(b"a b"), key(b"\xff/")], more: true };
-        let response = page_response(Share::default(), &page);
-        assert_eq!(response.status(), 200);
-        let body = PageBody {
-            keys: vec![KeyBody::Text("a b"), KeyBody::Bytes { base64: "/y8=".into() }],
-            more: true,
-            next: Some("%FF%2F".into()),
-        };
         let expected = r#"{"keys":["a b",{"base64":"/y8="}],"more":true,"next":"%FF%2F"}"#;
-        assert_eq!(serde_json::to_string(&body).unwrap(), expected);
+        assert_eq!(page_body(&page), expected);
     }
 
     #[test]

@@ -162,11 +162,6 @@ fn bearer_token(header: &[u8]) -> Option<&[u8]> {
     scheme.eq_ignore_ascii_case(b"bearer ").then(|| token.trim_ascii())
 }
 
-/// Turns the result of a handler into a response.
-pub(super) fn answer(result: Result<Response<Body>, Problem>) -> Response<Body> {
-    result.unwrap_or_else(Problem::into_response)
-}
-
 /// Lets a handler return its problems with `?`.
 impl axum::response::IntoResponse for Problem {
     fn into_response(self) -> Response<Body> {
@@ -176,14 +171,9 @@ impl axum::response::IntoResponse for Problem {
 
 /// A 200 with JSON.
 pub(super) fn json(body: &impl Serialize) -> Response<Body> {
-    json_holding(Share::default(), body)
-}
-
-/// A 200 with JSON, which keeps its share of memory until the body is sent.
-pub(super) fn json_holding(memory: Share, body: &impl Serialize) -> Response<Body> {
     let bytes =
         serde_json::to_vec(body).expect("our own types have string keys and finite numbers");
-    json_response(memory.tie_to(bytes.into()))
+    json_response(bytes.into())
 }
 
 /// A 200 with JSON that is already encoded.
