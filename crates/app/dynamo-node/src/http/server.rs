@@ -31,7 +31,7 @@ const RESERVED_CONNECTIONS_MAX: usize = 16;
 /// How long a reserved connection may take to send its request. A health check sends it at once.
 const RESERVED_HEAD_TIME: Duration = Duration::from_secs(1);
 
-/// How long to wait for the peer to close its side of a connection.
+/// How long to wait for a silent peer to close its side of a connection.
 const CLOSING_TIME: Duration = Duration::from_secs(1);
 
 /// The pause after the system could not accept a connection, for example without a free file
@@ -195,7 +195,10 @@ async fn serve_connection(
         return;
     }
     let socket = connection.into_parts().io.into_inner();
-    match tokio::time::timeout(CLOSING_TIME, close(socket, &final_response)).await {
+    // Many clients read a refusal only after they have sent their whole body.
+    let upload_time = if is_regular { http.body_timeout } else { Duration::ZERO };
+    match tokio::time::timeout(CLOSING_TIME.max(upload_time), close(socket, &final_response)).await
+    {
         Ok(Ok(())) => {}
         Ok(Err(error)) => tracing::debug!(%error, "cannot close a connection cleanly"),
         Err(_) => tracing::debug!("a peer did not close its side"),
@@ -212,6 +215,6 @@ async fn close(
     socket.write_all(final_response).await?;
     socket.shutdown().await?;
     let mut discarded = vec![0; 16 << 10];
-    while socket.read(&mut discarded).await? > 0 {}
+    while tokio::time::timeout(CLOSING_TIME, socket.read(&mut discarded)).await?? > 0 {}
     Ok(())
 }
