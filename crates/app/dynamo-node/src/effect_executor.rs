@@ -50,7 +50,7 @@ pub(crate) struct EffectExecutor {
     turn_load_bytes: usize,
     results: mpsc::Sender<Vec<Event>>,
     pub(crate) read_memory: ReadMemory,
-    /// For the rows that writes and repairs load, so that slow readers cannot block them.
+    /// For the rows that writes load, so that slow readers cannot block them.
     write_load_memory: ReadMemory,
     pub(crate) large_puts: LargePuts,
     pub(crate) native: NativeServer,
@@ -86,7 +86,7 @@ impl EffectExecutor {
             turn_load_bytes: 0,
             results,
             read_memory: ReadMemory::new(settings.bytes_in_flight_max),
-            write_load_memory: ReadMemory::new(settings.bytes_in_flight_max / 2),
+            write_load_memory: ReadMemory::for_writes(settings.bytes_in_flight_max),
             large_puts: LargePuts::new(settings.timing.request_timeout),
             native,
             links: Links::default(),
@@ -128,7 +128,7 @@ impl EffectExecutor {
                 None
             }
             Effect::Load { load, column, key } => {
-                self.load(load, column, key, self.write_load_memory.clone())
+                self.load(load, column, key, Some(self.write_load_memory.clone()))
             }
             Effect::Store { store, writes, durability } => self.store(store, writes, durability),
             Effect::FormatRaised { format } => {
@@ -182,25 +182,21 @@ impl EffectExecutor {
         self.engine.is_nearly_full()
     }
 
-    /// Carries out an [`Effect::Load`] within the memory for reads.
-    pub(crate) fn load_for_read(
-        &mut self,
-        load: LoadId,
-        column: Column,
-        key: Bytes,
-    ) -> Option<Event> {
-        self.load(load, column, key, self.read_memory.clone())
-    }
-
+    /// Carries out an [`Effect::Load`], within `memory` if it is given.
+    ///
     /// Answers at once if the value is in memory. Otherwise a thread of the pool reads the disk.
-    fn load(
+    pub(crate) fn load(
         &mut self,
         load: LoadId,
         column: Column,
         key: Bytes,
-        memory: ReadMemory,
+        memory: Option<ReadMemory>,
     ) -> Option<Event> {
         let column = storage_column(column);
+        let found = move |row| match memory {
+            Some(memory) => memory.admit(row),
+            None => LoadedRow::Found(row),
+        };
         let cached = if self.turn_load_bytes < TURN_LOAD_BYTES_MAX {
             self.engine.get_cached(column, &key)
         } else {
@@ -209,7 +205,7 @@ impl EffectExecutor {
         match cached {
             Ok(CachedRead::Found(value)) => {
                 self.turn_load_bytes += value.len();
-                Some(Event::Loaded { load, row: memory.admit(value) })
+                Some(Event::Loaded { load, row: found(value) })
             }
             Ok(CachedRead::Absent) => Some(Event::Loaded { load, row: LoadedRow::Absent }),
             Err(error) => Some(Event::Loaded { load, row: unreadable(&error) }),
@@ -217,7 +213,7 @@ impl EffectExecutor {
                 let results = self.results.clone();
                 let queued = self.reads.submit(Box::new(move |engine| {
                     let row = match engine.get(column, &key) {
-                        Ok(Some(value)) => memory.admit(value),
+                        Ok(Some(value)) => found(value),
                         Ok(None) => LoadedRow::Absent,
                         Err(error) => unreadable(&error),
                     };

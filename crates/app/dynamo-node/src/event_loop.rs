@@ -453,7 +453,11 @@ impl<'a> Turn<'a> {
             while let Some(effect) = node.poll_effect() {
                 let result = match effect {
                     Effect::Load { load, column, key } if node.loads_for_read(load) => {
-                        executor.load_for_read(load, column, key)
+                        executor.load(load, column, key, Some(executor.read_memory.clone()))
+                    }
+                    // A refusal could recur at every attempt, and a transfer would never end.
+                    Effect::Load { load, column, key } if node.loads_for_exchange(load) => {
+                        executor.load(load, column, key, None)
                     }
                     effect => executor.execute(effect),
                 };

@@ -19,9 +19,9 @@ use crate::quota::SMALL_BYTES_MAX;
 /// quarter of the disk's.
 const STARTED_BYTES_MAX: usize = 16 << 20;
 
-/// How long a put counts as in progress. A put that takes longer probably waits for a silent
-/// replica, and must not hold up the puts of other keys.
-const COUNTED_FOR: Duration = Duration::from_secs(1);
+/// How long a put counts as in progress, for each MiB or part of one. A slower put probably waits
+/// for a silent replica, and must not hold up the puts of other keys.
+const COUNTED_SECONDS_PER_MIB: u64 = 1;
 
 /// The large puts of this node's clients.
 #[derive(Debug)]
@@ -90,7 +90,8 @@ impl LargePuts {
             return None;
         }
         let Waiting { client, mut put, deadline, .. } = self.waiting.pop_front()?;
-        self.started.push(Started { client, bytes, until: now + COUNTED_FOR });
+        let seconds = COUNTED_SECONDS_PER_MIB * bytes.div_ceil(1 << 20) as u64;
+        self.started.push(Started { client, bytes, until: now + Duration::from_secs(seconds) });
         let left_ms = u32::try_from(deadline.saturating_since(now).as_millis()).unwrap_or(u32::MAX);
         put.options.timeout_ms = Some(left_ms.clamp(1, TIMEOUT_MS_MAX));
         Some(Verdict::Start(client, put))
@@ -99,7 +100,7 @@ impl LargePuts {
     /// When [`poll`](Self::poll) is due even if no put is answered.
     pub(crate) fn wake_at(&self) -> Option<Instant> {
         let refusal = self.waiting.iter().map(|put| put.refuse_at).min()?;
-        Some(self.started.first().map_or(refusal, |oldest| oldest.until.min(refusal)))
+        Some(self.started.iter().map(|put| put.until).fold(refusal, Instant::min))
     }
 }
 
@@ -118,14 +119,10 @@ mod tests {
     use super::*;
 
     fn put(bytes: usize, timeout_ms: Option<u32>) -> Mutation {
-        Mutation {
-            name: ObjectName { bucket: Bucket::new("b").unwrap(), key: Key::new("k").unwrap() },
-            content: Content::Value { bytes: vec![0; bytes].into(), content_type: "".into() },
-            contexts: Vec::new(),
-            request: RequestId(1),
-            retry: false,
-            options: Options { timeout_ms, ..Options::default() },
-        }
+        let name = ObjectName { bucket: Bucket::new("b").unwrap(), key: Key::new("k").unwrap() };
+        let content = Content::Value { bytes: vec![0; bytes].into(), content_type: "".into() };
+        let options = Options { timeout_ms, ..Options::default() };
+        Mutation { options, ..Mutation::new(name, content, RequestId(1)) }
     }
 
     fn at(ms: u64) -> Instant {
@@ -144,16 +141,16 @@ mod tests {
 
     #[test]
     fn a_put_waits_until_another_is_answered_or_overdue_but_only_for_half_its_timeout() {
-        let mut puts = LargePuts::new(Duration::from_secs(10));
+        let mut puts = LargePuts::new(Duration::from_secs(20));
         for (client, timeout_ms) in (0..).zip([None, None, None, None, Some(600)]) {
             puts.push(at(0), ClientId(client), put(STARTED_BYTES_MAX / 2, timeout_ms));
         }
-        assert_eq!(verdicts(&mut puts, 0, &[]), [(0, Some(10_000)), (1, Some(10_000))]);
-        assert_eq!(verdicts(&mut puts, 100, &[1]), [(2, Some(9_900))]);
+        assert_eq!(verdicts(&mut puts, 0, &[]), [(0, Some(20_000)), (1, Some(20_000))]);
+        assert_eq!(verdicts(&mut puts, 100, &[1]), [(2, Some(19_900))]);
         assert_eq!(puts.wake_at(), Some(at(300)));
         assert_eq!(verdicts(&mut puts, 300, &[1]), [(4, None)]);
-        assert_eq!(puts.wake_at(), Some(at(1_000)));
-        assert_eq!(verdicts(&mut puts, 1_000, &[1]), [(3, Some(9_000))]);
+        assert_eq!(puts.wake_at(), Some(at(8_000)));
+        assert_eq!(verdicts(&mut puts, 8_000, &[1]), [(3, Some(12_000))]);
         assert_eq!(puts.wake_at(), None);
     }
 

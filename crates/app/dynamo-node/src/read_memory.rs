@@ -34,7 +34,17 @@ pub(crate) struct Refusals(u64);
 
 impl ReadMemory {
     pub(crate) fn new(bytes_max: usize) -> Self {
-        Self(Arc::new(Shared { quota: Quota::new(bytes_max.max(BYTES_MIN)), refusals: 0.into() }))
+        Self::of(bytes_max.max(BYTES_MIN))
+    }
+
+    /// Memory for the rows that writes load. Such a row is copied three times on its way back to the
+    /// disk, so a quarter of `bytes_max` is admitted.
+    pub(crate) fn for_writes(bytes_max: usize) -> Self {
+        Self::of((bytes_max / 4).max(OBJECT_BYTES_MAX))
+    }
+
+    fn of(bytes_max: usize) -> Self {
+        Self(Arc::new(Shared { quota: Quota::new(bytes_max), refusals: 0.into() }))
     }
 
     /// Counts a row from the disk, or drops it if there is no room.

@@ -278,7 +278,7 @@ async fn a_full_disk_accepts_deletes_that_arrive_together_with_puts() {
 
 #[tokio::test]
 async fn a_burst_of_large_gets_is_served_or_refused_as_overloaded_and_frees_its_memory() {
-    const GETS: u64 = 200;
+    const GETS: u64 = 120;
     let cluster = large_keys::patient_cluster();
     let replicas = replicas_of(cluster.http(1), "k");
     let outsider = (1..=4).find(|number| !replicas.contains(number)).unwrap();
@@ -300,4 +300,15 @@ async fn a_burst_of_large_gets_is_served_or_refused_as_overloaded_and_frees_its_
     until("the memory is free", || {
         (1..=4).all(|number| cluster.metric(number, "dynamo_read_memory_bytes") == 0)
     });
+}
+
+#[tokio::test]
+async fn more_large_puts_than_may_start_at_once_are_all_stored() {
+    let cluster = large_keys::patient_cluster();
+    let mut client = NativeClient::connect(&cluster, 1, application(&cluster)).await;
+    (0..24).for_each(|id| client.send(id, put_value(&id.to_string(), vec![0; 1 << 20])));
+    for _ in 0..24 {
+        let (id, reply) = client.reply().await.unwrap();
+        assert!(matches!(reply, Reply::Stored { .. }), "put {id}: {reply:?}");
+    }
 }

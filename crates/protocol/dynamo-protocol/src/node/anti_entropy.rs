@@ -38,7 +38,7 @@ struct LeafScan {
 pub(super) struct Repairs {
     pub(super) machine: AntiEntropy,
     scans: BTreeMap<ScanId, LeafScan>,
-    loads: BTreeMap<LoadId, (ReadId, ObjectName, Work)>,
+    pub(super) loads: BTreeMap<LoadId, (ReadId, ObjectName, Work)>,
     waiting: BTreeMap<Work, Waiting>,
 }
 

@@ -55,6 +55,12 @@ impl Node {
         self.reads.contains_key(&load)
     }
 
+    /// Whether a load serves an exchange of anti-entropy, which bounds its loads itself.
+    #[must_use]
+    pub fn loads_for_exchange(&self, load: LoadId) -> bool {
+        self.repairs.loads.contains_key(&load)
+    }
+
     /// Asks a replica, which may be this node, what it has of an object.
     pub(super) fn ask_replica(&mut self, to: NodeId, question: ReplicaRead) {
         if to == self.config.node {
