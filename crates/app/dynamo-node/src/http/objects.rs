@@ -67,9 +67,8 @@ fn object_response(state: &HttpState, mut object: ObjectReply) -> Result<Respons
             response
         }
         _ => {
-            let body = SiblingsBody::new(&object);
-            let memory = state.in_flight.response(body.len())?;
-            let mut response = json_response(memory.tie_to(body.encode()));
+            let body = SiblingsBody::new(&object, &state.in_flight)?;
+            let mut response = json_response(Body::new(body));
             *response.status_mut() = StatusCode::MULTIPLE_CHOICES;
             response
         }
@@ -250,7 +249,7 @@ pub(super) async fn list(
     match state.node.ask(asked).await.map_err(|error| Problem::of_ask(error, false))? {
         Reply::Page(page) => {
             let body = page_body(&page);
-            Ok(json_response(state.in_flight.response(body.len())?.tie_to(body)))
+            Ok(json_response(state.in_flight.response(body.len())?.tie_to(body).into()))
         }
         other => Err(unexpected(other)),
     }

@@ -7,7 +7,6 @@ use axum::Router;
 use axum::body::Body;
 use axum::extract::Request as AxumRequest;
 use axum::routing::{get, post};
-use bytes::Bytes;
 use dynamo_messages::Reply;
 use http::header::{AUTHORIZATION, CONTENT_TYPE, X_CONTENT_TYPE_OPTIONS};
 use http::{HeaderValue, Request, Response};
@@ -177,8 +176,8 @@ pub(super) fn json(body: &impl Serialize) -> Response<Body> {
 }
 
 /// A 200 with JSON that is already encoded.
-pub(super) fn json_response(body: Bytes) -> Response<Body> {
-    let mut response = Response::new(Body::from(body));
+pub(super) fn json_response(body: Body) -> Response<Body> {
+    let mut response = Response::new(body);
     response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
     response
 }

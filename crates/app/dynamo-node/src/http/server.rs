@@ -19,7 +19,7 @@ use super::pace::Pace;
 use super::problem::{Problem, ProblemKind};
 use super::router::{Admission, router, serve};
 use super::state::HttpState;
-use super::watched::{ConnectionPhase, WatchedIo, closing_response};
+use super::watched::{ConnectionPhase, WatchedBody, WatchedIo, closing_response};
 
 /// Bound on the head of a request: room for sixteen contexts of 4 KiB and a key of 1 KiB, encoded.
 const HEAD_BYTES_MAX: usize = 128 << 10;
@@ -154,9 +154,7 @@ async fn serve_connection(
         let served = serve(Arc::clone(&service_state), app.clone(), admission, request);
         // Boxed, because `poll_without_shutdown` needs a future that is `Unpin`.
         Box::pin(async move {
-            let response = served.await;
-            phase.response();
-            response
+            served.await.map(|response| response.map(|body| WatchedBody { body, phase }))
         })
     });
     let mut connection = http1::Builder::new()

@@ -1,33 +1,48 @@
 //! The JSON body for a key with several values.
 //!
-//! The body can take 23 MiB. A serializer would hold it three times, as base64 and in a buffer that
-//! doubles. Here its length is known before any large allocation, and it is written once.
+//! The body can take 23 MiB. It is encoded in chunks as the client reads it, so it needs almost no
+//! memory beside the values, and other requests do not wait for it.
+
+use std::collections::VecDeque;
+use std::convert::Infallible;
+use std::pin::Pin;
+use std::task::{Context, Poll};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use dynamo_json::timestamp;
 use dynamo_messages::ObjectReply;
+use hyper::body::{Body, Frame, SizeHint};
 use serde_json::json;
 
-/// A body whose values are not encoded yet.
-pub(super) struct SiblingsBody<'a> {
-    /// All of the JSON except the values.
-    text: String,
-    /// Each value, with its offset in `text`.
-    values: Vec<(usize, &'a Bytes)>,
+use super::limits::InFlight;
+use super::problem::Problem;
+use crate::quota::Share;
+
+/// A chunk ends once it has this length, and a value is encoded in slices of it. A multiple of
+/// three, so that base64 pads only the end of a value.
+const CHUNK_BYTES: usize = 48 << 10;
+
+/// The rest of a body.
+pub(super) struct SiblingsBody {
+    /// JSON text, each with the value that follows it.
+    parts: VecDeque<(String, Bytes)>,
+    bytes_left: usize,
+    _memory: Share,
 }
 
-impl<'a> SiblingsBody<'a> {
-    pub(super) fn new(object: &'a ObjectReply) -> Self {
+impl SiblingsBody {
+    /// Fails if the responses in progress leave no room for this one.
+    pub(super) fn new(object: &ObjectReply, in_flight: &InFlight) -> Result<Self, Problem> {
         let mut text = format!(r#"{{"context":{},"siblings":["#, json!(object.context));
-        let mut values = Vec::with_capacity(object.siblings.len());
+        let mut parts = VecDeque::with_capacity(object.siblings.len() + 1);
         for sibling in &object.siblings {
-            text += if values.is_empty() { r#"{"value":""# } else { r#",{"value":""# };
-            values.push((text.len(), &sibling.value));
+            text += if parts.is_empty() { r#"{"value":""# } else { r#",{"value":""# };
+            parts.push_back((text, sibling.value.clone()));
             let expiry =
                 sibling.expires_at.map(|at| format!(r#","expires_at":"{}""#, timestamp(at)));
-            text += &format!(
+            text = format!(
                 r#"","content_type":{},"dot":"{}:{}","written_at":"{}"{}}}"#,
                 json!(String::from_utf8_lossy(&sibling.content_type)),
                 sibling.dot.actor,
@@ -36,24 +51,46 @@ impl<'a> SiblingsBody<'a> {
                 expiry.unwrap_or_default(),
             );
         }
-        Self { text: text + "]}", values }
+        parts.push_back((text + "]}", Bytes::new()));
+        // Base64 turns three bytes into four.
+        let bytes =
+            parts.iter().map(|(text, value)| text.len() + value.len().div_ceil(3) * 4).sum();
+        Ok(Self { parts, bytes_left: bytes, _memory: in_flight.response(bytes)? })
     }
 
-    /// The exact length of the encoded body. Base64 turns three bytes into four.
-    pub(super) fn len(&self) -> usize {
-        let values = self.values.iter().map(|(_, value)| value.len().div_ceil(3) * 4);
-        self.text.len() + values.sum::<usize>()
-    }
-
-    pub(super) fn encode(&self) -> Bytes {
-        let mut body = String::with_capacity(self.len());
-        let mut copied = 0;
-        for &(offset, value) in &self.values {
-            body += &self.text[copied..offset];
-            STANDARD.encode_string(value, &mut body);
-            copied = offset;
+    fn next_chunk(&mut self) -> Option<Bytes> {
+        let mut chunk = String::with_capacity(self.bytes_left.min(2 * CHUNK_BYTES));
+        while chunk.len() < CHUNK_BYTES
+            && let Some((text, value)) = self.parts.front_mut()
+        {
+            chunk += &std::mem::take(text);
+            STANDARD.encode_string(value.split_to(value.len().min(CHUNK_BYTES)), &mut chunk);
+            if value.is_empty() {
+                self.parts.pop_front();
+            }
         }
-        (body + &self.text[copied..]).into()
+        self.bytes_left -= chunk.len();
+        (!chunk.is_empty()).then(|| chunk.into())
+    }
+}
+
+impl Body for SiblingsBody {
+    type Data = Bytes;
+    type Error = Infallible;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        _: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, Infallible>>> {
+        Poll::Ready(self.next_chunk().map(|chunk| Ok(Frame::data(chunk))))
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.bytes_left == 0
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        SizeHint::with_exact(self.bytes_left as u64)
     }
 }
 
@@ -67,21 +104,26 @@ mod tests {
     use super::*;
 
     proptest! {
+        #![proptest_config(ProptestConfig::with_cases(32))]
         #[test]
-        fn a_body_is_json_and_takes_exactly_the_memory_that_it_states(
+        fn a_body_is_json_of_the_stated_length_in_short_chunks(
             versions: [(Vec<u8>, Vec<u8>, Option<u64>); 3],
+            is_long: bool,
         ) {
             let siblings = versions.map(|(value, content_type, expiry)| SiblingReply {
-                value: value.into(),
+                value: value.repeat(if is_long { 2000 } else { 1 }).into(),
                 content_type: content_type.into(),
                 dot: Dot { actor: ActorId(1), counter: 1 },
                 written_at: WallTime(0),
                 expires_at: expiry.map(WallTime),
             });
             let object = ObjectReply { siblings: siblings.into(), context: "AA".into() };
-            let body = SiblingsBody::new(&object);
-            let bytes = body.encode().try_into_mut().unwrap();
-            assert_eq!((bytes.len(), bytes.capacity()), (body.len(), body.len()));
+            let mut body = SiblingsBody::new(&object, &InFlight::new(1, 1)).unwrap();
+            let stated = body.size_hint().exact();
+            let chunks: Vec<_> = std::iter::from_fn(|| body.next_chunk()).collect();
+            assert!(chunks.iter().all(|chunk| chunk.len() < 3 * CHUNK_BYTES));
+            let bytes = chunks.concat();
+            assert_eq!(stated, Some(bytes.len() as u64));
             let json: serde_json::Value = serde_json::from_slice(&bytes).unwrap();
             for (index, sibling) in object.siblings.iter().enumerate() {
                 let found = &json["siblings"][index];

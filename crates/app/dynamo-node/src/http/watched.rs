@@ -12,6 +12,7 @@ use std::sync::atomic::{AtomicU8, Ordering};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
+use hyper::body::{Body, Frame, SizeHint};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::Sleep;
 
@@ -28,7 +29,7 @@ const IDLE: u8 = 0;
 const READING_HEAD: u8 = 1;
 /// A request is being served.
 const SERVING: u8 = 2;
-/// The library has the response, and may still be writing it.
+/// The library has the whole response, and may still be writing it.
 const ANSWERED: u8 = 3;
 /// The rest of a request's head did not arrive in time.
 const TIMED_OUT: u8 = 4;
@@ -37,11 +38,6 @@ impl ConnectionPhase {
     /// A request arrived.
     pub(super) fn request(&self) {
         self.0.store(SERVING, Ordering::Relaxed);
-    }
-
-    /// Its response is ready.
-    pub(super) fn response(&self) {
-        self.0.store(ANSWERED, Ordering::Relaxed);
     }
 
     /// Whether the connection is between requests.
@@ -66,6 +62,39 @@ impl ConnectionPhase {
     fn change(&self, from: u8, to: u8) {
         // In any other state than `from` there is nothing to change.
         let _state = self.0.compare_exchange(from, to, Ordering::Relaxed, Ordering::Relaxed);
+    }
+}
+
+/// The body of a response. The request counts as being served until the library drops the body:
+/// the library also flushes between chunks, and such a flush does not end the response.
+pub(super) struct WatchedBody {
+    pub(super) body: axum::body::Body,
+    pub(super) phase: Arc<ConnectionPhase>,
+}
+
+impl Body for WatchedBody {
+    type Data = bytes::Bytes;
+    type Error = axum::Error;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Self::Data>, Self::Error>>> {
+        Pin::new(&mut self.body).poll_frame(cx)
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.body.is_end_stream()
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        self.body.size_hint()
+    }
+}
+
+impl Drop for WatchedBody {
+    fn drop(&mut self) {
+        self.phase.change(SERVING, ANSWERED);
     }
 }
 

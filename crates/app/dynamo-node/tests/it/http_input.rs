@@ -164,6 +164,18 @@ fn unread_responses_take_bounded_memory_and_small_values_stay_readable() {
 }
 
 #[test]
+fn a_connection_goes_on_after_a_streamed_response() {
+    let node = FakeNode::start(|_| Some(object(2, 300_000)));
+    let mut client = Connection::open(node.address);
+    let head = client.request("HEAD", "/v1/kv/b/k", &[], None);
+    let found = client.request("GET", "/v1/kv/b/k", &[], None);
+    assert_eq!(head.header("content-length"), Some(&*found.body.len().to_string()));
+    assert!(found.json()["siblings"][1]["value"] == "A".repeat(400_000));
+    client.send("not HTTP\r\n\r\n");
+    assert_eq!(client.response().problem(), "malformed-request");
+}
+
+#[test]
 fn input_that_is_too_deep_too_long_or_too_numerous_is_refused() {
     let node = untouched();
     let long_prefix = format!("/v1/kv/b?prefix={}", "k".repeat(1025));
