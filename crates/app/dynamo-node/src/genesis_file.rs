@@ -273,4 +273,16 @@ mod tests {
             assert!(refused.starts_with("g.toml: ") && refused.contains(expected), "{refused}");
         }
     }
+
+    #[test]
+    fn the_default_bounds_are_those_of_the_state_machine() {
+        let config =
+            dynamo_protocol::NodeConfig::new(NodeId(1), &sample(), [0; 32], Format::NEWEST)
+                .unwrap();
+        let settings = crate::settings::Settings::defaults(Path::new("/"));
+        assert_eq!(settings.requests_max, config.requests_max);
+        assert_eq!(settings.bytes_in_flight_max, config.bytes_in_flight_max);
+        assert_eq!(settings.retries_remembered_max, config.retries_remembered_max);
+        assert_eq!(settings.hint_bytes_max, config.hint_bytes_max);
+    }
 }

@@ -14,8 +14,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use dynamo_membership::{Formats, Genesis};
-use dynamo_protocol::{Announcement, BudgetConfig, MemberInfo, Node, NodeConfig, StartError};
+use dynamo_membership::Genesis;
+use dynamo_protocol::{Announcement, MemberInfo, Node, NodeConfig, StartError};
 use dynamo_storage::{
     DirectoryStamp, Durability, OpenError, RocksDbEngine, ScanError, StampError, StorageEngine,
     WriteError,
@@ -49,10 +49,6 @@ use crate::{file_modes, logging, open_files, seeds, service_manager};
 /// Bound of the event loop's input queue: more than a turn takes, and less than a tenth of a
 /// second's work.
 const INPUTS_MAX: usize = 2048;
-
-/// Depth 2 gives each partition a hash tree of 256 leaves and 4.4 KB. At a million records in a
-/// partition, a leaf covers about 4,096 of them.
-const TREE_DEPTH: u8 = 2;
 
 /// How long a stopped node waits for threads that resolve names. They cannot be interrupted, and
 /// may take minutes if DNS does not answer.
@@ -471,24 +467,18 @@ async fn serve_until_stopped(at_start: Settings, load: LoadSettings) -> Result<(
 }
 
 fn node_config(checked: &Checked, settings: &Settings, in_use: Format) -> NodeConfig {
-    let genesis = &checked.genesis;
+    let defaults = NodeConfig::new(checked.node, &checked.genesis, checked.secret.0, in_use)
+        .expect("the genesis was validated when its file was read");
     NodeConfig {
-        node: checked.node,
-        cluster: genesis.cluster,
-        cluster_secret: checked.secret.0,
-        members: genesis.members.iter().map(MemberInfo::from).collect(),
         joins: checked.joins.clone(),
         announcement: Some(checked.announcement.clone()),
-        layout: genesis.layout(),
         limits: settings.limits,
         timing: settings.timing,
         requests_max: settings.requests_max,
         bytes_in_flight_max: settings.bytes_in_flight_max,
         retries_remembered_max: settings.retries_remembered_max,
         hint_bytes_max: settings.hint_bytes_max,
-        background: BudgetConfig::default(),
-        formats: Formats { in_use, newest: Format::NEWEST },
-        tree_depth: TREE_DEPTH,
+        ..defaults
     }
 }
 
