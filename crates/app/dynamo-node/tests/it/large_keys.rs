@@ -19,6 +19,7 @@ fn value(number: u8) -> Vec<u8> {
 fn run_patiently(cluster: &mut Cluster, number: usize) {
     let mut command = cluster.command(number);
     command.env("DYNAMO_QUIC_IDLE_TIMEOUT", "30s").env("DYNAMO_TIMING_REQUEST_TIMEOUT", "20s");
+    command.env("DYNAMO_TIMING_HOP_TIMEOUT", "15s").env("DYNAMO_TIMING_STAND_IN_DELAY", "15s");
     cluster.run_command(number, command);
 }
 
