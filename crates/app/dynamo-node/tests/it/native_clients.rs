@@ -254,6 +254,7 @@ async fn a_full_disk_accepts_deletes_that_arrive_together_with_puts() {
         let stored = request(cluster.http(1), "PUT", &target, &[], Some(b"v"));
         let mut delete = mutation(id, &id.to_string(), Content::Tombstone);
         delete.contexts.push(stored.header("dynamo-context").unwrap().to_owned());
+        delete.options.w = Some(3);
         deletes.push((id, Request::Mutate(delete)));
     }
     for number in 1..=3 {
@@ -264,6 +265,12 @@ async fn a_full_disk_accepts_deletes_that_arrive_together_with_puts() {
     }
     cluster.wait(1, "connected", |ready| ready.json()["unreachable"] == serde_json::json!([]));
     let mut client = NativeClient::connect(&cluster, 1, application(&cluster)).await;
+    // Bring the rows into the caches, so that a delete loads its row in the same turn as a put.
+    for id in 0..20 {
+        let options = Options { r: Some(3), ..patient() };
+        let found = client.ask(id, Request::Get { name: name(&id.to_string()), options }).await;
+        assert!(matches!(found, Reply::Object(_)), "{found:?}");
+    }
     for (id, delete) in deletes {
         client.send(100 + id, put(&format!("new {id}")));
         client.send(id, delete);
