@@ -12,7 +12,7 @@ use crate::simulate::{self, SimulateOptions, Simulator};
 use crate::workspace::{Workspace, must_succeed};
 use crate::{
     alerts, browser, chaos, clock, crates, examples, model, package, programs, release, scripts,
-    setup, test, tidy,
+    semver, setup, test, tidy,
 };
 
 /// Seeds of a full run, which take about a quarter of an hour on two idle processors, and of a quick one.
@@ -80,6 +80,8 @@ pub(crate) fn run(workspace: &Workspace, options: &Options) -> Result<()> {
         step("test", |workspace| test::run(workspace, &test::Options::default())),
         step("examples", |workspace| examples::run(workspace, &examples::Options::default())),
         step("crates", crates::run),
+        // After `crates`, whose compiled dependencies it uses.
+        step("semver", semver),
         step("browser", |workspace| browser::run(workspace, &browser::Options::default())),
         step("package", package),
         step("chaos", move |workspace| chaos_until(workspace, end)),
@@ -92,7 +94,7 @@ pub(crate) fn run(workspace: &Workspace, options: &Options) -> Result<()> {
     let mut steps: Vec<Step> = full.into();
     if options.quick {
         steps.retain(|step| {
-            !["crates", "model", "simulate", "planted bugs", "package", "chaos"]
+            !["crates", "semver", "model", "simulate", "planted bugs", "package", "chaos"]
                 .contains(&step.name)
         });
         steps.push(quick);
@@ -124,6 +126,12 @@ fn clippy(workspace: &Workspace) -> Result<()> {
     let mut cargo = workspace.cargo();
     cargo.args(["clippy", "--locked", "--workspace", "--all-targets", "--all-features"]);
     must_succeed(cargo.args(["--", "-D", "warnings"]))
+}
+
+fn semver(workspace: &Workspace) -> Result<()> {
+    let Some(obstacle) = release::missing_commit(workspace)? else { return semver::run(workspace) };
+    progress(&format!("skipping `cargo xtask semver`: {obstacle}"));
+    Ok(())
 }
 
 /// Packs the programs of the tests: the release build would take minutes and show nothing more.

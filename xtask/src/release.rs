@@ -79,7 +79,7 @@ fn git(workspace: &Workspace) -> Command {
 }
 
 /// Says that the release's commit is not in this clone, if so, and how to get it.
-fn missing_commit(workspace: &Workspace) -> Result<Option<String>> {
+pub(crate) fn missing_commit(workspace: &Workspace) -> Result<Option<String>> {
     let found = git(workspace).args(["cat-file", "-e", &format!("{COMMIT}^{{commit}}")]).output();
     let found = found.context("cannot start git")?;
     Ok((!found.status.success()).then(|| {
