@@ -233,7 +233,7 @@ pub struct BucketSetArguments {
     /// Copies that a put stores before it is answered.
     #[arg(long, short = 'w')]
     pub w: Option<u8>,
-    /// Whether all w copies of a put must be synced to disk, or only one of them.
+    /// Whether the w copies of a put must be synced to disk, or may count from memory.
     #[arg(long, value_parser = one_of(["synced", "buffered"], Durability::from_name))]
     pub durability: Option<Durability>,
     /// Seconds after which a version expires; 0 for never.
