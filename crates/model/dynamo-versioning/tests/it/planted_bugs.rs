@@ -43,8 +43,9 @@ fn the_model_catches_every_mistake_and_nothing_else() {
 /// Where a mistake was caught.
 struct Search {
     by_laws: Option<Failure>,
-    /// The first failure that clients would notice.
-    by_promises: Option<Failure>,
+    /// The first failure that clients would notice, if `DYNAMO_MODEL_PROMISES` asks for it. This
+    /// search takes minutes and only informs.
+    by_promises: Option<Option<Failure>>,
 }
 
 impl Search {
@@ -52,13 +53,16 @@ impl Search {
         let by_laws = first_failure(0..CAUGHT_WITHIN, rules);
         // That search checked the promises too, so all earlier histories keep them.
         let from = by_laws.as_ref().map_or(CAUGHT_WITHIN, |failure| failure.seed);
-        Self { by_laws, by_promises: first_failure(from..CAUGHT_WITHIN, rules.by_promises()) }
+        let by_promises = std::env::var_os("DYNAMO_MODEL_PROMISES")
+            .map(|_| first_failure(from..CAUGHT_WITHIN, rules.by_promises()));
+        Self { by_laws, by_promises }
     }
 }
 
 impl fmt::Display for Search {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for (by, failure) in [("laws", &self.by_laws), ("promises alone", &self.by_promises)] {
+        let by_promises = self.by_promises.iter().map(|failure| ("promises alone", failure));
+        for (by, failure) in [("laws", &self.by_laws)].into_iter().chain(by_promises) {
             match failure {
                 Some(Failure { seed, violation }) => {
                     write!(f, "\n  by {by} in history {seed}: {violation}")?;
