@@ -455,8 +455,8 @@ impl<'a> Turn<'a> {
                     Effect::Load { load, column, key } if node.loads_for_read(load) => {
                         executor.load(load, column, key, Some(executor.read_memory.clone()))
                     }
-                    // A refusal could recur at every attempt, and a transfer would never end.
-                    Effect::Load { load, column, key } if node.loads_for_exchange(load) => {
+                    // A refusal could recur at every attempt, and the work would never end.
+                    Effect::Load { load, column, key } if node.loads_for_background(load) => {
                         executor.load(load, column, key, None)
                     }
                     effect => executor.execute(effect),

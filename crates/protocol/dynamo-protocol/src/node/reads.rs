@@ -55,10 +55,10 @@ impl Node {
         self.reads.contains_key(&load)
     }
 
-    /// Whether a load serves an exchange of anti-entropy, which bounds its loads itself.
+    /// Whether a load serves anti-entropy or collection, which bound the number of their loads.
     #[must_use]
-    pub fn loads_for_exchange(&self, load: LoadId) -> bool {
-        self.repairs.loads.contains_key(&load)
+    pub fn loads_for_background(&self, load: LoadId) -> bool {
+        self.repairs.loads.contains_key(&load) || self.replica.loads_for_background(load)
     }
 
     /// Asks a replica, which may be this node, what it has of an object.

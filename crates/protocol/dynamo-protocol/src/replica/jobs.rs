@@ -267,6 +267,15 @@ impl Replica {
         }
     }
 
+    /// Whether collection or an exchange has opened the slot that waits for this load.
+    pub(crate) fn loads_for_background(&self, load: LoadId) -> bool {
+        let job = self.loads.get(&load).and_then(|key| self.slots.get(key)?.queue.front());
+        match job {
+            Some(Job::Write(write)) => write.state_of.is_some(),
+            job => matches!(job, Some(Job::Collect | Job::DropVersions { .. })),
+        }
+    }
+
     /// A new id for a load. The node's own reads take theirs here too.
     pub(crate) fn next_load(&mut self) -> LoadId {
         self.next_load += 1;

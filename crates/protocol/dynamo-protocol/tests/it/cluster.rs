@@ -75,6 +75,8 @@ pub(crate) struct Cluster {
     /// Nodes whose reads are held.
     pub(crate) held_loads: BTreeSet<NodeId>,
     loads: Vec<(NodeId, LoadId, LoadedRow)>,
+    /// For each load so far, whether it served background work.
+    pub(crate) loads_in_background: Vec<bool>,
     /// Nodes whose reads of single rows fail.
     pub(crate) failing_loads: BTreeSet<NodeId>,
     /// Nodes whose disks refuse every store.
@@ -176,6 +178,7 @@ impl Cluster {
             held_disks: BTreeSet::new(),
             held_loads: BTreeSet::new(),
             loads: Vec::new(),
+            loads_in_background: Vec::new(),
             failing_loads: BTreeSet::new(),
             full_disks: BTreeSet::new(),
             failing_disks: BTreeSet::new(),
@@ -570,6 +573,7 @@ impl Cluster {
             Effect::Load { load, column, key } => {
                 let damaged = self.damaged.contains(&(id, column, key.clone()));
                 let member = self.members.get_mut(&id).unwrap();
+                self.loads_in_background.push(member.node.loads_for_background(load));
                 let row = member.disk.get(&(column, key)).cloned();
                 let row = match row {
                     _ if self.failing_loads.contains(&id) => LoadedRow::Failed,

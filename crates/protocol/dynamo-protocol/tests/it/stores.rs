@@ -88,3 +88,29 @@ fn deletes_that_wait_for_the_disk_are_bounded_too() {
     let taken = cluster.counters(node(1)).replica_writes;
     assert!((100..300).contains(&taken), "{taken} waited in 64 KiB");
 }
+
+#[test]
+fn the_loads_of_exchanges_and_collection_are_told_apart_from_those_of_requests() {
+    let all_loads_are = |cluster: &mut Cluster, in_background: bool| {
+        let loads = std::mem::take(&mut cluster.loads_in_background);
+        assert!(!loads.is_empty() && !loads.contains(&!in_background), "{loads:?}");
+    };
+    let minute = std::time::Duration::from_secs(60);
+    let mut cluster = Cluster::new(3, 3);
+    let empty = cluster.image(node(3));
+    cluster.put(node(1), "k", "v", "");
+    let (_, context) = cluster.get(node(1), "k");
+    all_loads_are(&mut cluster, false);
+
+    cluster.pass(minute);
+    cluster.set_back(node(3), empty);
+    cluster.pass(minute);
+    assert!(cluster.holds(node(3), "k"));
+    all_loads_are(&mut cluster, true);
+
+    cluster.delete(node(1), "k", &context);
+    all_loads_are(&mut cluster, false);
+    cluster.pass(minute);
+    assert!(!cluster.holds(node(1), "k"));
+    all_loads_are(&mut cluster, true);
+}
