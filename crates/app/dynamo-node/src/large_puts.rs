@@ -20,7 +20,7 @@ use crate::quota::SMALL_BYTES_MAX;
 const STARTED_BYTES_MAX: usize = 16 << 20;
 
 /// How long a put counts as in progress, for each MiB or part of one. A slower put probably waits
-/// for a silent replica, and must not hold up the puts of other keys.
+/// for a silent replica, and holds up the large puts of other keys only for that long.
 const COUNTED_SECONDS_PER_MIB: u64 = 1;
 
 /// The large puts of this node's clients.

@@ -247,16 +247,17 @@ impl Evidence {
     pub fn must_reflect(&self, read: &Read, write: &Write, receipt: Receipt) -> bool {
         let facts = self.history.key(write.key);
         let copies = usize::from(receipt.copies.saturating_sub(receipt.hints));
+        // After a rollback, a node learns what it lacks only from the other replicas.
+        let is_rolled_back = since(write, &self.rollbacks) > 0;
         read.strict
-&& !facts.last_write_wins
-&& write.ended.is_some_and(|ended| ended < read.invoked)
-&& copies + usize::from(read.r) > facts.replicas.len()
-&& facts.damaged_rows == 0
-&& (facts.durability == Durability::Synced || self.power_losses.is_empty())
-&& !self.replicas_may_have_lost(write, receipt)
-&& !self.may_have_moved_past(write, read.r)
-            // After a rollback, a node learns what it lacks only from the other replicas.
-&& since(write, &self.rollbacks) == 0
+            && !facts.last_write_wins
+            && write.ended.is_some_and(|ended| ended < read.invoked)
+            && copies + usize::from(read.r) > facts.replicas.len()
+            && facts.damaged_rows == 0
+            && (facts.durability == Durability::Synced || self.power_losses.is_empty())
+            && !self.replicas_may_have_lost(write, receipt)
+            && !self.may_have_moved_past(write, read.r)
+            && !is_rolled_back
     }
 
     /// The greatest timestamp under which a write was minted.
