@@ -168,6 +168,9 @@ pub struct Evidence {
     /// Keys whose values expire during the run, with how long they live. At the end of the run all
     /// of them have expired. Values of other keys must not expire.
     pub times_to_live: BTreeMap<KeyIndex, Duration>,
+    /// Deletes that their key's only replica had collected when one of its checkpoints was
+    /// destroyed. After the collection, only a checkpoint remembers a delete.
+    pub forgotten_deletes: BTreeSet<WriteId>,
     /// Whether the cluster fell silent after healing.
     pub quiet: Quiet,
     /// What each running node knows of the cluster, a bounded time after healing.

@@ -11,6 +11,7 @@
 //!
 //! - values that were minted more than once ([`one_version_per_put`](super::one_version_per_put));
 //! - deletes whose every copy a power loss or lost disks may have destroyed;
+//! - with N=1, deletes whose [last trace](Evidence::forgotten_deletes) was destroyed;
 //! - on disks, values in buckets where the last write wins: a value with a greater timestamp than
 //!   the tombstone stays.
 
@@ -29,7 +30,9 @@ pub fn check(evidence: &Evidence) -> Result<u64, Violation> {
     let mut checked = 0;
     for (id, write, receipt) in evidence.history.acknowledged() {
         let facts = evidence.history.key(write.key);
-        if write.kind == WriteKind::Value || evidence.may_be_lost(write, receipt) {
+        let is_lost =
+            evidence.may_be_lost(write, receipt) || evidence.forgotten_deletes.contains(&id);
+        if write.kind == WriteKind::Value || is_lost {
             continue;
         }
         checked += 1;

@@ -202,6 +202,11 @@ impl Cluster {
         if self.host(host).disk.damage(Column::Meta, row) {
             self.markers.hit(Marker::MetaDamaged);
             self.meta_damaged_at = Some(host);
+            if self.options.replication.get() == 1 && kind == rows::CHECKPOINT {
+                let collected = self.observer.collected.iter();
+                let here = collected.filter(|id| self.observer.stored.contains_key(&(**id, host)));
+                self.evidence.forgotten_deletes.extend(here);
+            }
         }
     }
 }

@@ -116,3 +116,11 @@ fn seed_49810_a_node_that_joined_on_a_full_disk_remembers_its_puts() {
 fn seed_20845_a_former_member_holds_versions_that_a_vanished_row_replaced() {
     holds(20845);
 }
+
+/// With N=1, the only replica collects a delete, and then its checkpoint is destroyed. It cannot tell
+/// a late hint of the deleted value from an acknowledged put that it has missed, so it keeps the value.
+/// Every other promise must hold.
+#[test]
+fn seed_9977_the_only_replica_forgets_a_collected_delete_with_its_checkpoint() {
+    holds(9977);
+}
