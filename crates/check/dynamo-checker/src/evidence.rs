@@ -97,6 +97,15 @@ pub struct RemovedHint {
     pub there: bool,
 }
 
+/// A removed hint of a cluster whose members change, where other nodes may take it for its target.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ReroutableHint {
+    /// The removal.
+    pub removed: RemovedHint,
+    /// The nodes that covered the version right after it, as replicas or in hints.
+    pub holders: BTreeSet<HostIndex>,
+}
+
 /// A retry that a node refused as not applied, after an earlier attempt with an unknown outcome.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct RefusedRetry {
@@ -143,6 +152,8 @@ pub struct Evidence {
     pub collected: BTreeSet<WriteId>,
     /// Versions of acknowledging hints that fallbacks removed.
     pub hints_removed: Vec<RemovedHint>,
+    /// The same where members change, if the target's disk lacked the version.
+    pub reroutable_hints: Vec<ReroutableHint>,
     /// What the disks hold at the end: every row of every node, by key.
     pub disks: BTreeMap<(KeyIndex, HostIndex), HeldRecord>,
     /// Anything left where it should not be: rows on nodes that are not replicas of the key, rows

@@ -95,6 +95,18 @@ mod tests {
     }
 
     #[test]
+    fn a_forgotten_delete_excuses_no_other_delete() {
+        let mut example = Example::new();
+        let (a, b) = (example.acknowledged(&[]), example.acknowledged(&[]));
+        let (of_a, of_b) = (example.deleted(&[a]), example.deleted(&[b]));
+        let mut evidence = example.evidence(&[a]);
+        evidence.forgotten_deletes = [of_a].into();
+        assert_eq!(check(&evidence), Ok(1));
+        evidence.forgotten_deletes = [of_b].into();
+        assert!(check(&evidence).is_err());
+    }
+
+    #[test]
     fn a_read_during_the_faults_may_show_it_only_if_it_missed_the_delete() {
         for (r, strict, fine) in [(2, true, false), (1, true, true), (2, false, true)] {
             let mut example = Example::new();

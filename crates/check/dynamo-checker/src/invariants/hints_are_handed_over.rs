@@ -7,14 +7,20 @@
 //! - the target had stored the version, or something that replaced it, earlier;
 //! - what replaced the version was garbage-collected.
 //!
+//! Where members change, it is also enough that N nodes have had the version in one of these
+//! ways, or that the fallback keeps it in another row (histories 35 to 38).
+//!
 //! Versions that may have expired are exempt: their target refuses what it would remove at once.
 //! So are two kinds of buckets: those where the last write wins, because a greater timestamp
 //! replaces a version without having seen it, and `buffered` ones after a power loss.
 
+use std::collections::BTreeSet;
+
 use dynamo_types::Durability;
 
 use super::Violation;
-use crate::evidence::Evidence;
+use crate::evidence::{Evidence, RemovedHint};
+use crate::history::{HostIndex, WriteId};
 
 /// The check's name.
 pub const NAME: &str = "hints_are_handed_over";
@@ -25,7 +31,10 @@ pub const NAME: &str = "hints_are_handed_over";
 /// The first version that its target did not have.
 pub fn check(evidence: &Evidence) -> Result<u64, Violation> {
     let mut checked = 0;
-    for hint in &evidence.hints_removed {
+    let fixed = evidence.hints_removed.iter().map(|hint| (hint, None));
+    let reroutable =
+        evidence.reroutable_hints.iter().map(|hint| (&hint.removed, Some(&hint.holders)));
+    for (hint, holders) in fixed.chain(reroutable) {
         let key = evidence.history.write(hint.write).key;
         let facts = evidence.history.key(key);
         let buffered = facts.durability == Durability::Buffered;
@@ -37,12 +46,15 @@ pub fn check(evidence: &Evidence) -> Result<u64, Violation> {
             continue;
         }
         checked += 1;
-        let writes = evidence.history.writes_to(key).map(|(id, _)| id);
-        let known = writes.filter(|write| {
-            let stored = evidence.stored.get(&(*write, hint.target));
-            stored.is_some_and(|at| *at <= hint.at) || evidence.collected.contains(write)
+        if hint.there || covering_writes(evidence, hint).any(|id| evidence.collected.contains(&id))
+        {
+            continue;
+        }
+        let earlier = earlier_holders(evidence, hint);
+        let is_rerouted = holders.is_some_and(|holders| {
+            holders.contains(&hint.by) || holders.union(&earlier).count() >= facts.replicas.len()
         });
-        if !hint.there && !evidence.ancestry.any_covers(known, hint.write) {
+        if !earlier.contains(&hint.target) && !is_rerouted {
             let detail = format!(
                 "{} removed its hint of {} for {}, which had not stored it",
                 hint.by, hint.write, hint.target
@@ -53,12 +65,27 @@ pub fn check(evidence: &Evidence) -> Result<u64, Violation> {
     Ok(checked)
 }
 
+/// The nodes that had stored the version, or what replaced it, before the hint was removed. The
+/// hint itself does not count.
+fn earlier_holders(evidence: &Evidence, hint: &RemovedHint) -> BTreeSet<HostIndex> {
+    let stores = covering_writes(evidence, hint).flat_map(|write| {
+        evidence.stored.range((write, HostIndex(0))..).take_while(move |((of, _), _)| *of == write)
+    });
+    let earlier = stores.filter(|(copy, at)| **at <= hint.at && **copy != (hint.write, hint.by));
+    earlier.map(|((_, host), _)| *host).collect()
+}
+
+/// The write of the hint's version, and all writes that replace it.
+fn covering_writes(evidence: &Evidence, hint: &RemovedHint) -> impl Iterator<Item = WriteId> {
+    let writes = evidence.history.writes_to(evidence.history.write(hint.write).key);
+    writes.map(|(id, _)| id).filter(|id| evidence.ancestry.any_covers([*id], hint.write))
+}
+
 #[cfg(test)]
 mod tests {
     use super::super::examples::{Example, REPLICAS};
     use super::*;
-    use crate::evidence::RemovedHint;
-    use crate::history::{HostIndex, WriteId};
+    use crate::evidence::ReroutableHint;
     use dynamo_types::Instant;
 
     fn removed(evidence: &mut Evidence, write: WriteId, at: u64) {
@@ -88,6 +115,24 @@ mod tests {
         evidence.stored.clear();
         evidence.stored.insert((b, REPLICAS[1]), Instant(9));
         assert!(check(&evidence).is_err(), "another one has it");
+    }
+
+    #[test]
+    fn a_rerouted_hint_needs_n_other_nodes_or_another_row_of_its_fallback() {
+        let holds = |earlier: &[u8], now: &[u8]| {
+            let mut example = Example::new();
+            let a = example.acknowledged(&[]);
+            let mut evidence = example.evidence(&[a]);
+            evidence.stored = earlier.iter().map(|at| ((a, HostIndex(*at)), Instant(9))).collect();
+            removed(&mut evidence, a, 10);
+            let removed = evidence.hints_removed.remove(0);
+            let holders = now.iter().copied().map(HostIndex).collect();
+            evidence.reroutable_hints.push(ReroutableHint { removed, holders });
+            check(&evidence).is_ok()
+        };
+        assert!(!holds(&[1, 2, 3], &[1, 2]), "the removed hint is no copy");
+        assert!(holds(&[1, 2, 3], &[4]));
+        assert!(holds(&[3], &[3]));
     }
 
     #[test]

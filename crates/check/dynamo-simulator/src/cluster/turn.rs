@@ -3,13 +3,13 @@
 use core::time::Duration;
 
 use bytes::Bytes;
-use dynamo_checker::evidence::RemovedHint;
+use dynamo_checker::evidence::{RemovedHint, ReroutableHint};
 use dynamo_checker::history::{HostIndex, WriteId};
 use dynamo_messages::{Envelope, PeerMessage, Reply};
 use dynamo_protocol::{
     ClientId, Column, Effect, Event, Lane, LoadedRow, StoreResult, StoreWrite, rows,
 };
-use dynamo_types::NodeId;
+use dynamo_types::{NodeId, ObjectName, Position};
 use dynamo_versioning::{Record, StoredRecord};
 
 use super::{Answer, Cluster, Happening, PendingScan};
@@ -292,35 +292,41 @@ impl Cluster {
     }
 
     fn hint_removed(&mut self, host: HostIndex, row: &Bytes) {
-        let Some((target, _, name)) = rows::parse_hint_key(row) else { return };
+        let Some((target, position, name)) = rows::parse_hint_key(row) else { return };
         let Some(target) = self.index_of(target) else { return };
-        // If members change, a fallback hands the hint of a former member to another replica, which
-        // may have left by now as well. So accept the data at any node.
-        let has_spares = self.options.founders < self.options.nodes;
-        let receivers = if has_spares {
-            self.host_indices().collect::<Vec<HostIndex>>()
-        } else {
-            Vec::from([target])
-        };
-        let row_of_object = rows::object_key(&name);
-        let held: Vec<StoredRecord> = receivers
-            .iter()
-            .filter_map(|receiver| {
-                let row =
-                    self.hosts[receiver.index()].disk.peek(Column::Objects, &row_of_object)?;
-                StoredRecord::decode(row).ok()
-            })
-            .collect();
-        let at = self.now;
-        let kept = self.observer.hint_removed(host, row);
-        let removed = kept.into_iter().map(|(write, dot)| {
-            let taken =
-                |receiver: &HostIndex| self.observer.stored.contains_key(&(write, *receiver));
-            let there = held.iter().any(|held| held.record.covers(dot))
-                || has_spares && receivers.iter().any(taken);
-            RemovedHint { at, by: host, target, write, there }
+        let at_target = self.own_record(target, &name);
+        for (write, dot) in self.observer.hint_removed(host, row) {
+            let there = at_target.as_ref().is_some_and(|record| record.covers(dot));
+            let removed = RemovedHint { at: self.now, by: host, target, write, there };
+            if there || self.options.founders == self.options.nodes {
+                self.evidence.hints_removed.push(removed);
+                continue;
+            }
+            let covers =
+                |at: &HostIndex| self.records(*at, position, &name).any(|held| held.covers(dot));
+            let holders = self.host_indices().filter(covers).collect();
+            self.evidence.reroutable_hints.push(ReroutableHint { removed, holders });
+        }
+    }
+
+    fn own_record(&self, host: HostIndex, name: &ObjectName) -> Option<Record> {
+        let row = self.hosts[host.index()].disk.peek(Column::Objects, &rows::object_key(name))?;
+        Some(StoredRecord::decode(row).ok()?.record)
+    }
+
+    /// All records of an object on a node's disk: its own copy and its hints.
+    fn records(
+        &self,
+        host: HostIndex,
+        position: Position,
+        name: &ObjectName,
+    ) -> impl Iterator<Item = Record> {
+        let disk = &self.hosts[host.index()].disk;
+        let hints = self.hosts.iter().filter_map(move |target| {
+            let row = disk.peek(Column::Hints, &rows::hint_key(target.id, position, name))?;
+            Some(rows::decode_hint(row)?.1.record)
         });
-        self.evidence.hints_removed.extend(removed);
+        self.own_record(host, name).into_iter().chain(hints)
     }
 
     /// Observes writes that are on a disk although their node never learned that they succeeded.
