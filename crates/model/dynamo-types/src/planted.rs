@@ -196,6 +196,8 @@ planted_bugs! {
     ReplacedNotNamed = "replaced_not_named" by Scripts,
     /// A version that arrives after its replacement does not enter the dot clock.
     LateVersionsStayOpen = "late_versions_stay_open" by Scripts,
+    /// A node whose clock is behind does not store the cluster's time.
+    TimeNotStored = "time_not_stored" by MachineTests,
     /// A plan that loses against a later one takes the admission of its joining nodes with it.
     AdmissionLostWithPlan = "admission_lost_with_plan" by Scripts,
     /// A process whose memory was reverted goes on under its old actor.

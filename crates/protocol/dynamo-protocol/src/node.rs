@@ -62,7 +62,7 @@ use dynamo_repair::hinted_handoff::{HandoffConfig, HandoffEvent, HintedHandoff};
 use dynamo_types::limits::TIMEOUT_MS_MAX;
 use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_types::{
-    ActorId, Bucket, Instant, NodeId, Now, ObjectName, PartitionId, Position, Quorum,
+    ActorId, Bucket, Instant, NodeId, Now, ObjectName, PartitionId, Position, Quorum, WallTime,
 };
 use dynamo_versioning::ContextKey;
 use rand_core::{Rng, SeedableRng};
@@ -118,6 +118,8 @@ pub struct Node {
     time: ClusterTime,
     clocks: ClusterClock,
     ask_clocks_at: Instant,
+    /// The time in the last [`TimeRow`](crate::rows::TimeRow), if the disk may have that row.
+    stored_time: Option<WallTime>,
     context_key: ContextKey,
     formats: FormatUpgrade,
     replica: Replica,
@@ -199,6 +201,7 @@ impl Node {
         let removed = plans::removed(membership.members());
         let involved = registers.involving(config.node);
         let standings = involved.map(|id| (id, registers.standing(id, &removed))).collect();
+        let stored_time = cluster_time::stored_time(recovered, &mut counters);
         let last_write = cluster_time::last_write(recovered);
         // Journal rows carry the cluster's time. This node's own clock may be ahead of it, and
         // would make all of them look old.
@@ -210,7 +213,8 @@ impl Node {
         let mut node = Self {
             now,
             time: ClusterTime::UNKNOWN,
-            clocks: ClusterClock::new(config.node, now, last_write),
+            clocks: ClusterClock::new(config.node, now, last_write.max(stored_time)),
+            stored_time,
             ask_clocks_at: now.monotonic,
             context_key: ContextKey::derive(&config.cluster_secret),
             formats: FormatUpgrade::new(now.monotonic, config.formats, config.timing.return_window),

@@ -76,6 +76,8 @@ pub(crate) enum MetaTag {
     /// The deletion of a partition that this node no longer holds, with the partition's `revision`
     /// at that time.
     CopyDeleted(PartitionId, u64),
+    /// The row with the cluster's time, or its deletion.
+    Time,
     /// Nothing.
     Nobody,
 }

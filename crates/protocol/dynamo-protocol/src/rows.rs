@@ -12,6 +12,7 @@
 //! | meta | `m` | all members, as `dynamo-membership` writes them |
 //! | meta | `g`, partition (2) | configuration and promises, as `dynamo-register` writes them |
 //! | meta | `l`, partition (2) | empty: the node may hold orphaned data of this partition |
+//! | meta | `t` | [`TimeRow`] |
 //! | meta | `w` | the target layout, as `dynamo-membership` writes it |
 //!
 //! The key of an object begins with its position, so a partition is one range to scan, transfer or
@@ -39,6 +40,8 @@ pub const REGISTER: u8 = b'g';
 pub const LEFTOVER: u8 = b'l';
 /// The only byte in the key of the row with the target layout.
 pub const WANTED_LAYOUT: u8 = b'w';
+/// The only byte in the key of the row with the cluster's time.
+pub const TIME: u8 = b't';
 
 mod checkpoint;
 mod checkpoint_names;
@@ -46,6 +49,7 @@ mod formats;
 mod hint;
 mod journal;
 mod report;
+mod time;
 
 pub use checkpoint::Checkpoint;
 pub use checkpoint_names::CheckpointNames;
@@ -54,6 +58,7 @@ pub(crate) use hint::encode_hint_parts;
 pub use hint::{Hint, decode_hint, encode_hint};
 pub use journal::{JournalEntry, JournalRow, RecordChange};
 pub use report::Report;
+pub use time::TimeRow;
 
 /// The key of an object's row.
 #[must_use]
@@ -185,6 +190,12 @@ pub fn report_range(partition: PartitionId) -> (Bytes, Bytes) {
 #[must_use]
 pub fn names_key() -> Bytes {
     Bytes::from_static(&[NAMES])
+}
+
+/// The key of the row with the cluster's time.
+#[must_use]
+pub fn time_key() -> Bytes {
+    Bytes::from_static(&[TIME])
 }
 
 /// The key of a partition's clock checkpoint.

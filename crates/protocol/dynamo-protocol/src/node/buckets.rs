@@ -260,6 +260,7 @@ impl Node {
     /// the answers that waited.
     fn settings_changed(&mut self, bucket: &Bucket) {
         self.reconciliation_known(bucket);
+        self.store_time();
         let of_bucket: Vec<OperationId> = self.operations.keys().copied().collect();
         for id in of_bucket {
             if self.bucket_of(id).as_ref() == Some(bucket) {

@@ -6,20 +6,29 @@
 //!
 //! [`ClusterClock`]: dynamo_membership::ClusterClock
 
+use alloc::vec::Vec;
 use core::time::Duration;
 
 use dynamo_membership::{ClockOffset, ClusterTime};
 use dynamo_messages::PeerMessage;
+use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_types::{Format, Instant, NodeId, Now, WallTime};
 
 use super::Node;
 use crate::config::Recovered;
-use crate::effect::Lane;
-use crate::rows::{self, JournalRow};
+use crate::counters::Counters;
+use crate::effect::{Column, Lane, StoreWrite};
+use crate::replica::MetaTag;
+use crate::rows::{self, JournalRow, TimeRow};
 
 /// How often a node asks each member for its clock. If a clock is adjusted, all nodes know within
 /// this time.
 const ASK_EVERY: Duration = Duration::from_secs(5);
+/// How often a node with a slow clock stores the cluster's time. Each store costs a sync; versions
+/// that the node makes alone after a restart lose up to this much of their lives.
+const STORE_EVERY: Duration = Duration::from_secs(10);
+/// Stands for a row whose content is unknown. Any time replaces it.
+const OUTDATED: WallTime = WallTime(0);
 /// The format that introduced questions for clocks.
 const KNOWN_FROM: Format = Format(2);
 /// The lane for clocks. Behind hints or exchanges, an answer would take too long to count.
@@ -107,7 +116,47 @@ impl Node {
             return;
         }
         self.clocks.heard(now, from, wall, Some(now.saturating_since(asked_at)));
+        self.store_time();
     }
+
+    /// Keeps the cluster's time on disk while this node's clock is behind and versions may expire.
+    /// An idle node has no journal row that would tell it the time after a restart (history 46).
+    pub(super) fn store_time(&mut self) {
+        let Some(offset) = self.clocks.offset(self.config.node) else { return };
+        let is_needed = offset.0 < 0
+            && offset.size() > ClockOffset::TOLERATED
+            && self.format() >= TimeRow::KNOWN_FROM
+            && self.buckets.entries().any(|(_, entry)| entry.settings.expiry.is_some())
+            && !planted(PlantedBug::TimeNotStored);
+        let own = self.clocks.own(self.now.monotonic);
+        let time = is_needed.then(|| WallTime(own.0.saturating_add(offset.0.unsigned_abs())));
+        let is_near =
+            |a: WallTime, b: WallTime| Duration::from_micros(a.0.abs_diff(b.0)) < STORE_EVERY;
+        let write = match (self.stored_time, time) {
+            (None, None) => return,
+            (Some(stored), Some(time)) if is_near(stored, time) => return,
+            (_, Some(time)) => StoreWrite::meta(rows::time_key(), TimeRow(time).encode()),
+            // If it was the other clocks that were wrong, the row would mislead every later start.
+            (Some(_), None) => StoreWrite::Delete { column: Column::Meta, key: rows::time_key() },
+        };
+        self.stored_time = time;
+        self.replica.store_meta(Vec::from([write]), MetaTag::Time);
+    }
+
+    /// After a failed store, the next reading of a clock tries again.
+    pub(super) fn time_stored(&mut self, stored: bool) {
+        if !stored {
+            self.stored_time = Some(OUTDATED);
+        }
+    }
+}
+
+/// The cluster's time that an earlier process stored because its clock was behind.
+pub(super) fn stored_time(recovered: &Recovered, counters: &mut Counters) -> Option<WallTime> {
+    let (_, row) = recovered.meta.iter().find(|(key, _)| *key == rows::time_key())?;
+    let row = row.as_deref().and_then(TimeRow::decode);
+    counters.meta_rows_damaged += u64::from(row.is_none());
+    Some(row.map_or(OUTDATED, |TimeRow(time)| time))
 }
 
 /// When the previous process wrote its last journal row, if the database still has the row.

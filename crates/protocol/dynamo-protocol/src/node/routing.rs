@@ -210,6 +210,7 @@ impl Node {
                 self.send(node, Lane::Background, PeerMessage::BucketsStored { operation });
             }
             MetaTag::ReportsFrom(node, number) => self.reports_stored(node, number, stored),
+            MetaTag::Time => self.time_stored(stored),
             MetaTag::Members => self.members_saved(stored),
             MetaTag::Register(id, number) => self.register_stored(id, number, stored),
             MetaTag::TargetLayout(number) => self.target_layout_stored(number, stored),

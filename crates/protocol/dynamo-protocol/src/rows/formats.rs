@@ -5,7 +5,8 @@ use dynamo_types::Format;
 use dynamo_versioning::StoredRecord;
 
 use super::{
-    BUCKET, CHECKPOINT, Hint, JOURNAL, LEFTOVER, MEMBERS, NAMES, REGISTER, REPORT, WANTED_LAYOUT,
+    BUCKET, CHECKPOINT, Hint, JOURNAL, LEFTOVER, MEMBERS, NAMES, REGISTER, REPORT, TIME, TimeRow,
+    WANTED_LAYOUT,
 };
 use crate::effect::Column;
 
@@ -17,6 +18,7 @@ pub fn format_of(column: Column, key: &[u8], value: &Bytes) -> Option<Format> {
         Column::Objects => StoredRecord::decode(value).is_ok(),
         Column::Hints if Hint::decode(value)?.minted.is_empty() => true,
         Column::Hints => return Some(Hint::MINTED_FROM),
+        Column::Meta if key == [TIME] => return Some(TimeRow::KNOWN_FROM),
         Column::Meta => key.first().is_some_and(|kind| META_1.contains(kind)),
     };
     is_known.then_some(Format::FIRST)

@@ -4,7 +4,8 @@
 use std::time::Duration;
 
 use dynamo_messages::{Mutation, Options, Reply, Request};
-use dynamo_types::{Bucket, BucketSettings, Profile, Replication};
+use dynamo_protocol::{Column, rows};
+use dynamo_types::{Bucket, BucketSettings, NodeId, Profile, Replication};
 
 use crate::cluster::{Cluster, name, node};
 
@@ -76,13 +77,44 @@ fn history_45_a_value_outlives_two_disks_beside_a_clock_that_is_a_day_ahead() {
 /// time is later.
 #[test]
 fn history_46_a_session_made_by_a_slow_clock_alone_after_a_restart_is_there() {
+    let (mut cluster, slow) = cluster_with_a_slow_clock();
+    cluster.put(slow, "k", "logged out", "");
+    a_session_made_alone_is_there(cluster, slow);
+}
+
+/// Seeds 13784 and 17436: the node has no journal row that would tell it the time.
+#[test]
+pub(crate) fn history_46_an_idle_node_with_a_slow_clock_recalls_the_time() {
+    let (cluster, slow) = cluster_with_a_slow_clock();
+    a_session_made_alone_is_there(cluster, slow);
+}
+
+#[test]
+fn only_a_node_whose_clock_is_behind_keeps_the_time_on_disk() {
+    let keepers = |cluster: &Cluster| -> Vec<NodeId> {
+        let keeps = |at: &NodeId| cluster.row_keys(*at, Column::Meta).contains(&rows::time_key());
+        (1..=5).map(node).filter(keeps).collect()
+    };
+    let (mut cluster, slow) = cluster_with_a_slow_clock();
+    assert_eq!(keepers(&cluster), [slow]);
+    cluster.wall_ahead.insert(slow, HOUR);
+    cluster.restart(slow);
+    cluster.pass(MINUTE);
+    assert_eq!(keepers(&cluster), []);
+}
+
+/// Sessions last half an hour, and the returned replica of `k` is an hour behind.
+fn cluster_with_a_slow_clock() -> (Cluster, NodeId) {
     let mut cluster = cluster(30 * MINUTE);
     let slow = cluster.replicas_of("k").0[0];
     for at in (1..=5).map(node).filter(|at| *at != slow) {
         cluster.wall_ahead.insert(at, HOUR);
     }
     cluster.pass(MINUTE);
-    cluster.put(slow, "k", "logged out", "");
+    (cluster, slow)
+}
+
+fn a_session_made_alone_is_there(mut cluster: Cluster, slow: NodeId) {
     cluster.isolate(slow);
     cluster.restart(slow);
     let options = Options { w: Some(1), ..Options::default() };

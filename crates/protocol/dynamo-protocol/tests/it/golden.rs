@@ -115,6 +115,8 @@ fn rows() -> Samples {
         ("register_key", rows::register_key(PARTITION)),
         ("leftover_key", rows::leftover_key(PARTITION)),
         ("wanted_layout_key", rows::wanted_layout_key()),
+        ("time_key", rows::time_key()),
+        ("time", rows::TimeRow(WallTime(0x0506)).encode()),
         ("journal_key", rows::journal_key(0x0102)),
         ("journal", journal().encode(WallTime(0x0506))),
         ("checkpoint_names_key", rows::names_key()),

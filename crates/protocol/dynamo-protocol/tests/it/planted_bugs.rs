@@ -5,12 +5,14 @@ use std::panic::catch_unwind;
 
 use dynamo_types::planted::{Finder, PlantedBug, plant};
 
+use crate::clock_histories::history_46_an_idle_node_with_a_slow_clock_recalls_the_time;
 use crate::reports::{
     a_report_that_was_overtaken_does_not_count,
     history_11_a_disk_that_was_set_back_is_noticed_and_filled_again,
 };
 
-const CAUGHT_BY: [(PlantedBug, fn()); 2] = [
+const CAUGHT_BY: [(PlantedBug, fn()); 3] = [
+    (PlantedBug::TimeNotStored, history_46_an_idle_node_with_a_slow_clock_recalls_the_time),
     (PlantedBug::OvertakenReportCounts, a_report_that_was_overtaken_does_not_count),
     (
         PlantedBug::RollbackUnnoticed,
