@@ -182,6 +182,8 @@ pub struct Evidence {
     /// Deletes that their key's only replica had collected when one of its checkpoints was
     /// destroyed. After the collection, only a checkpoint remembers a delete.
     pub forgotten_deletes: BTreeSet<WriteId>,
+    /// Writes whose journal row a fault destroyed at a node. That node cannot recognise a retry.
+    pub forgotten_writes: BTreeSet<(WriteId, HostIndex)>,
     /// Whether the cluster fell silent after healing.
     pub quiet: Quiet,
     /// What each running node knows of the cluster, a bounded time after healing.

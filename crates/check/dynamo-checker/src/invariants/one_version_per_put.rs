@@ -17,7 +17,7 @@
 //! - A power loss may make replicas of a `buffered` key forget the first version.
 //! - A wall clock that jumps ahead by minutes ends the time for which puts are remembered.
 //! - A retry that comes after the retry window is a new put.
-//! - A node that lost its disk no longer remembers the put.
+//! - A node that lost its disk, or the journal row of the put, no longer remembers the put.
 //! - Where the last write wins, a replica mints a delete again with the same timestamp, to replace
 //!   values that lost against it.
 
@@ -81,7 +81,8 @@ fn unexcused(evidence: &Evidence, id: WriteId, write: &Write, again: &Minted) ->
     let expired = struck(&evidence.forgetting_jumps, replicas);
     let outlived = evidence.outlived_window(write, again.at);
     // A node remembers puts on its disk.
-    let lost = struck(&evidence.lost_disks, &[again.by]);
+    let lost = struck(&evidence.lost_disks, &[again.by])
+        || evidence.forgotten_writes.contains(&(id, again.by));
     (known_everywhere && !forgotten && !expired && !lost && !outlived).then(|| {
         format!("{id} was minted again as {again:?} although all of {replicas:?} had stored it")
     })
@@ -124,6 +125,16 @@ mod tests {
     #[test]
     fn minting_again_what_every_replica_knew_is_found() {
         assert!(check(&retried(3)).is_err());
+    }
+
+    #[test]
+    fn a_destroyed_journal_row_excuses_only_its_own_node() {
+        for (host, fine) in [(HostIndex(1), true), (HostIndex(0), false)] {
+            let mut evidence = retried(3);
+            let id = *evidence.minted.keys().next().unwrap();
+            evidence.forgotten_writes.insert((id, host));
+            assert_eq!(check(&evidence).is_ok(), fine, "{host}");
+        }
     }
 
     #[test]

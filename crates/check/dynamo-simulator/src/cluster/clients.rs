@@ -9,7 +9,7 @@ use dynamo_checker::history::{
 use dynamo_checker::value::{self, Provenance};
 use dynamo_messages::{Failure, Invalid, Mutation, ObjectReply, Options, Reply, Request};
 use dynamo_protocol::{ClientId, Event};
-use dynamo_types::{Instant, NodeId, ObjectName};
+use dynamo_types::{Bucket, Instant, NodeId, ObjectName};
 use dynamo_versioning::{ClientContext, Content};
 
 use super::{Answer, Attempt, Cluster, Happening};
@@ -284,7 +284,24 @@ impl Cluster {
         if let Some(waiting) = self.attempts.get_mut(&attempt) {
             waiting.process = Some(process);
         }
+        if let Request::Get { name, .. } = &request
+            && self.has_lost_settings(host, &name.bucket)
+        {
+            let until = self.now + Duration::from_nanos(1);
+            let state = self.host(host);
+            state.settings_unknown_until = state.settings_unknown_until.max(until);
+        }
         self.deliver(host, Event::Requested { client: ClientId(attempt), request });
+    }
+
+    /// Whether a node has lost a bucket's settings with its disk, and can answer a get without
+    /// hearing from a node that has them. That takes N = 1: else its empty copy would not count.
+    fn has_lost_settings(&self, host: HostIndex, bucket: &Bucket) -> bool {
+        let machine = self.hosts[host.index()].machine.as_ref();
+        self.options.replication.get() == 1
+            && self.evidence.lost_disks.iter().any(|(_, of)| *of == host)
+            && self.buckets.iter().any(|of| of.declared && of.bucket == *bucket)
+            && machine.is_some_and(|machine| machine.buckets().get(bucket).version == 0)
     }
 
     /// Breaks all requests that a process was handling.

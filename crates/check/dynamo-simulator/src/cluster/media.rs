@@ -4,7 +4,7 @@
 //! No fault goes beyond what promise 1 covers. Each function says which damage it avoids.
 
 use bytes::Bytes;
-use dynamo_checker::history::{HostIndex, KeyIndex};
+use dynamo_checker::history::{HostIndex, KeyIndex, WriteId};
 use dynamo_protocol::{Column, rows};
 use dynamo_types::{Durability, PartitionId};
 
@@ -199,7 +199,12 @@ impl Cluster {
         }
         let row = self.fault_random.pick(&candidates).clone();
         self.trace.line(self.now, || format!("{host} has a damaged row of meta: {row:?}"));
+        let value = self.host(host).disk.peek(Column::Meta, &row).filter(|_| kind == rows::JOURNAL);
+        let journal = value.and_then(|value| rows::JournalRow::decode(value));
         if self.host(host).disk.damage(Column::Meta, row) {
+            let entries = journal.iter().flat_map(|(_, journal)| &journal.entries);
+            let writes = entries.filter_map(|entry| WriteId::of_request(entry.request));
+            self.evidence.forgotten_writes.extend(writes.map(|write| (write, host)));
             self.markers.hit(Marker::MetaDamaged);
             self.meta_damaged_at = Some(host);
             if self.options.replication.get() == 1 && kind == rows::CHECKPOINT {

@@ -124,3 +124,23 @@ fn seed_20845_a_former_member_holds_versions_that_a_vanished_row_replaced() {
 fn seed_9977_the_only_replica_forgets_a_collected_delete_with_its_checkpoint() {
     holds(9977);
 }
+
+/// The only replica cannot recognise a retry after the journal row of the put was destroyed. Every
+/// other promise must hold.
+#[test]
+fn seed_15552_the_only_replica_forgets_a_put_with_its_journal_row() {
+    holds(15552);
+}
+
+/// The fallback has become a replica, and its own copy is one of the N that replace its hint.
+#[test]
+fn seed_17225_a_fallback_takes_its_own_hint_as_a_new_replica() {
+    holds(17225);
+}
+
+/// The only replica loses its disk and reaches no other node for seconds. It cannot know that the last
+/// write wins in a bucket, and shows siblings.
+#[test]
+fn seed_21408_a_lone_node_with_an_empty_disk_uses_the_default_settings() {
+    holds(21408);
+}
