@@ -24,8 +24,8 @@ use crate::rows::{self, JournalRow, TimeRow};
 /// How often a node asks each member for its clock. If a clock is adjusted, all nodes know within
 /// this time.
 const ASK_EVERY: Duration = Duration::from_secs(5);
-/// How often a node with a slow clock stores the cluster's time. Each store costs a sync; versions
-/// that the node makes alone after a restart lose up to this much of their lives.
+/// The age at which a stored time is renewed. Each store costs a sync. But versions that the node
+/// makes alone after a restart expire early by the age of the stored time.
 const STORE_EVERY: Duration = Duration::from_secs(10);
 /// Stands for a row whose content is unknown. Any time replaces it.
 const OUTDATED: WallTime = WallTime(0);
@@ -119,17 +119,21 @@ impl Node {
         self.store_time();
     }
 
-    /// Keeps the cluster's time on disk while this node's clock is behind and versions may expire.
+    /// Keeps the cluster's time on disk while this node's clock may be behind and versions expire.
     /// An idle node has no journal row that would tell it the time after a restart (history 46).
     pub(super) fn store_time(&mut self) {
-        let Some(offset) = self.clocks.offset(self.config.node) else { return };
-        let is_needed = offset.0 < 0
-            && offset.size() > ClockOffset::TOLERATED
+        if !self.clocks.is_sure() {
+            return;
+        }
+        // New versions live from the latest time. Of two clocks that differ, either may be right.
+        let own = self.clocks.own(self.now.monotonic);
+        let latest = self.clocks.time(Now { wall: own, ..self.now }).latest;
+        let is_needed = Duration::from_micros(latest.0.saturating_sub(own.0))
+            > ClockOffset::TOLERATED
             && self.format() >= TimeRow::KNOWN_FROM
             && self.buckets.entries().any(|(_, entry)| entry.settings.expiry.is_some())
             && !planted(PlantedBug::TimeNotStored);
-        let own = self.clocks.own(self.now.monotonic);
-        let time = is_needed.then(|| WallTime(own.0.saturating_add(offset.0.unsigned_abs())));
+        let time = is_needed.then_some(latest);
         let is_near =
             |a: WallTime, b: WallTime| Duration::from_micros(a.0.abs_diff(b.0)) < STORE_EVERY;
         let write = match (self.stored_time, time) {

@@ -15,8 +15,12 @@ const DAY: Duration = Duration::from_secs(24 * 3600);
 
 /// Five nodes with a bucket of sessions, which last this long.
 fn cluster(expiry: Duration) -> Cluster {
-    let mut cluster = Cluster::new(5, 3);
-    let mut settings = BucketSettings::of_profile(Profile::Timestamp, Replication::new(3).unwrap());
+    cluster_of(5, 3, expiry)
+}
+
+fn cluster_of(nodes: u64, n: u8, expiry: Duration) -> Cluster {
+    let mut cluster = Cluster::new(nodes, n);
+    let mut settings = BucketSettings::of_profile(Profile::Timestamp, Replication::new(n).unwrap());
     settings.expiry = Some(expiry);
     let bucket = Bucket::new("carts").unwrap();
     let reply = cluster.request(node(1), Request::PutBucket { bucket, settings });
@@ -87,6 +91,26 @@ fn history_46_a_session_made_by_a_slow_clock_alone_after_a_restart_is_there() {
 pub(crate) fn history_46_an_idle_node_with_a_slow_clock_recalls_the_time() {
     let (cluster, slow) = cluster_with_a_slow_clock();
     a_session_made_alone_is_there(cluster, slow);
+}
+
+/// Seed 34136: the node has read only one other clock, and cannot tell which of the two is right.
+#[test]
+fn a_slow_clock_beside_one_other_clock_recalls_the_later_time() {
+    for nodes in [2, 3] {
+        let mut cluster = cluster_of(nodes, 2, 30 * MINUTE);
+        let slow = node(1);
+        cluster.wall_ahead.extend([(node(2), HOUR), (node(3), HOUR)]);
+        cluster.pass(MINUTE);
+        cluster.isolate(slow);
+        cluster.restart(slow);
+        cluster.rejoin_pair(slow, node(2));
+        cluster.pass(MINUTE);
+        let right = cluster.node(node(2)).cluster_time().latest;
+        cluster.isolate(slow);
+        cluster.restart(slow);
+        cluster.pass(MINUTE / 2);
+        assert!(cluster.node(slow).cluster_time().latest >= right, "of {nodes} nodes");
+    }
 }
 
 #[test]
