@@ -152,7 +152,7 @@ pub struct Evidence {
     pub collected: BTreeSet<WriteId>,
     /// Versions of acknowledging hints that fallbacks removed.
     pub hints_removed: Vec<RemovedHint>,
-    /// The same where members change, if the target's disk lacked the version.
+    /// Removed versions that their target's disk lacked, in clusters whose members change.
     pub reroutable_hints: Vec<ReroutableHint>,
     /// What the disks hold at the end: every row of every node, by key.
     pub disks: BTreeMap<(KeyIndex, HostIndex), HeldRecord>,
@@ -182,8 +182,9 @@ pub struct Evidence {
     /// Deletes that their key's only replica had collected when one of its checkpoints was
     /// destroyed. After the collection, only a checkpoint remembers a delete.
     pub forgotten_deletes: BTreeSet<WriteId>,
-    /// Writes whose journal row a fault destroyed at a node. That node cannot recognise a retry.
-    pub forgotten_writes: BTreeSet<(WriteId, HostIndex)>,
+    /// When damage or a power cut first destroyed a write's journal row at a node. That node may no
+    /// longer recognise a retry.
+    pub forgotten_writes: BTreeMap<(WriteId, HostIndex), Instant>,
     /// Whether the cluster fell silent after healing.
     pub quiet: Quiet,
     /// What each running node knows of the cluster, a bounded time after healing.

@@ -82,7 +82,7 @@ fn unexcused(evidence: &Evidence, id: WriteId, write: &Write, again: &Minted) ->
     let outlived = evidence.outlived_window(write, again.at);
     // A node remembers puts on its disk.
     let lost = struck(&evidence.lost_disks, &[again.by])
-        || evidence.forgotten_writes.contains(&(id, again.by));
+        || evidence.forgotten_writes.get(&(id, again.by)).is_some_and(|at| *at <= again.at);
     (known_everywhere && !forgotten && !expired && !lost && !outlived).then(|| {
         format!("{id} was minted again as {again:?} although all of {replicas:?} had stored it")
     })
@@ -128,12 +128,12 @@ mod tests {
     }
 
     #[test]
-    fn a_destroyed_journal_row_excuses_only_its_own_node() {
-        for (host, fine) in [(HostIndex(1), true), (HostIndex(0), false)] {
+    fn a_destroyed_journal_row_excuses_only_later_versions_of_its_own_node() {
+        for (host, at, fine) in [(1, 0, true), (0, 0, false), (1, u64::MAX, false)] {
             let mut evidence = retried(3);
             let id = *evidence.minted.keys().next().unwrap();
-            evidence.forgotten_writes.insert((id, host));
-            assert_eq!(check(&evidence).is_ok(), fine, "{host}");
+            evidence.forgotten_writes.insert((id, HostIndex(host)), Instant(at));
+            assert_eq!(check(&evidence).is_ok(), fine, "n{host} at {at}");
         }
     }
 

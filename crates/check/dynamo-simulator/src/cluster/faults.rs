@@ -274,7 +274,11 @@ impl Cluster {
         state.paused = false;
         state.armed = None;
         state.dies_mid_turn = false;
-        let unreported = state.disk.crash(crash);
+        let journal = (crash != Crash::Process).then(|| self.journal_rows(host));
+        let unreported = self.host(host).disk.crash(crash);
+        if let Some(journal) = journal {
+            self.note_forgotten_writes(host, journal);
+        }
         self.observe_unreported(host, unreported);
         self.observer.disk_may_differ(host, &self.hosts[host.index()].disk);
         self.trace.note(now, 6, [u64::from(host.0), crash as u64]);

@@ -3,6 +3,8 @@
 //!
 //! No fault goes beyond what promise 1 covers. Each function says which damage it avoids.
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
 use dynamo_checker::history::{HostIndex, KeyIndex, WriteId};
 use dynamo_protocol::{Column, rows};
@@ -179,6 +181,29 @@ impl Cluster {
         }
     }
 
+    /// The readable journal rows of a node, by key.
+    pub(super) fn journal_rows(&self, host: HostIndex) -> BTreeMap<Bytes, Bytes> {
+        let meta = self.hosts[host.index()].disk.rows(Column::Meta);
+        let journal = meta.filter(|(key, _)| key.first() == Some(&rows::JOURNAL));
+        journal.filter_map(|(key, value)| Some((key.clone(), value?.clone()))).collect()
+    }
+
+    /// Records the writes in those journal rows that a fault has just destroyed.
+    pub(super) fn note_forgotten_writes(
+        &mut self,
+        host: HostIndex,
+        before: BTreeMap<Bytes, Bytes>,
+    ) {
+        let left = self.journal_rows(host);
+        for (_, value) in before.into_iter().filter(|(key, _)| !left.contains_key(key)) {
+            let entries =
+                rows::JournalRow::decode(&value).into_iter().flat_map(|(_, row)| row.entries);
+            for write in entries.filter_map(|entry| WriteId::of_request(entry.request)) {
+                self.evidence.forgotten_writes.entry((write, host)).or_insert(self.now);
+            }
+        }
+    }
+
     /// Makes a `meta` row with a node's clocks unreadable. The node notices at its next start, and
     /// has to ask the others for what it no longer knows. So only one node per run gets this fault,
     /// and only if no disk was lost.
@@ -199,12 +224,9 @@ impl Cluster {
         }
         let row = self.fault_random.pick(&candidates).clone();
         self.trace.line(self.now, || format!("{host} has a damaged row of meta: {row:?}"));
-        let value = self.host(host).disk.peek(Column::Meta, &row).filter(|_| kind == rows::JOURNAL);
-        let journal = value.and_then(|value| rows::JournalRow::decode(value));
+        let journal = self.journal_rows(host);
         if self.host(host).disk.damage(Column::Meta, row) {
-            let entries = journal.iter().flat_map(|(_, journal)| &journal.entries);
-            let writes = entries.filter_map(|entry| WriteId::of_request(entry.request));
-            self.evidence.forgotten_writes.extend(writes.map(|write| (write, host)));
+            self.note_forgotten_writes(host, journal);
             self.markers.hit(Marker::MetaDamaged);
             self.meta_damaged_at = Some(host);
             if self.options.replication.get() == 1 && kind == rows::CHECKPOINT {

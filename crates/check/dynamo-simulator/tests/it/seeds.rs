@@ -144,3 +144,10 @@ fn seed_17225_a_fallback_takes_its_own_hint_as_a_new_replica() {
 fn seed_21408_a_lone_node_with_an_empty_disk_uses_the_default_settings() {
     holds(21408);
 }
+
+/// A replica gets a version by read repair, which is not synced, and loses power. A retry that reaches
+/// no other replica is then a second put.
+#[test]
+fn seed_37245_a_power_cut_takes_a_repaired_version_before_a_retry() {
+    holds(37245);
+}
