@@ -125,6 +125,8 @@ pub struct Node {
     replica: Replica,
     health: PeerHealth,
     buckets: BucketTable,
+    /// Whether the disk may lack some of these settings.
+    buckets_are_unstored: bool,
     read_latency: LatencyTracker,
     hedges: HedgeBudget,
     read_repair: ReadRepair,
@@ -252,6 +254,7 @@ impl Node {
             next_operation,
             reads: BTreeMap::new(),
             scans: BTreeMap::new(),
+            buckets_are_unstored: false,
             gated: VecDeque::new(),
             requests: 0,
             checkpoint_at: now.monotonic + config.timing.checkpoint_interval,
@@ -331,6 +334,7 @@ impl Node {
         let now = self.set_time(now);
         if now.monotonic >= self.checkpoint_at {
             self.checkpoint_at = now.monotonic + self.config.timing.checkpoint_interval;
+            self.store_refused_buckets();
             self.replica.checkpoint(now, &mut self.counters);
             self.resend_reports();
         }

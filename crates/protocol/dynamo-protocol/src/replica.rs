@@ -65,6 +65,8 @@ pub(crate) enum MetaTag {
     BucketSet(OperationId),
     /// Settings that another node sent and wants confirmed.
     BucketsFrom(NodeId, OperationId),
+    /// Settings that nobody waits for.
+    Buckets,
     /// Clock reports that another node sent under this number.
     ReportsFrom(NodeId, u64),
     /// The row with all members.

@@ -17,6 +17,7 @@ use dynamo_coordination::get::GetEvent;
 use dynamo_coordination::put::PutEvent;
 use dynamo_membership::BucketEntry;
 use dynamo_messages::{Failure, Invalid, OperationId, PeerMessage, Reply};
+use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_types::{Bucket, BucketSettings, Instant, NodeId};
 
 use super::operations::{Operation, Origin};
@@ -185,11 +186,22 @@ impl Node {
             }
         }
         if acknowledge.is_some() || !writes.is_empty() {
-            let tag = acknowledge.map_or(MetaTag::Nobody, |id| MetaTag::BucketsFrom(from, id));
+            let tag = acknowledge.map_or(MetaTag::Buckets, |id| MetaTag::BucketsFrom(from, id));
             self.replica.store_meta(writes, tag);
         }
         for bucket in changed {
             self.settings_changed(&bucket);
+        }
+    }
+
+    /// Stores all settings if the disk has refused some. Gossip would not bring them again, because
+    /// it compares the tables in memory.
+    pub(super) fn store_refused_buckets(&mut self) {
+        if core::mem::take(&mut self.buckets_are_unstored)
+            && !planted(PlantedBug::RefusedSettingsForgotten)
+        {
+            let writes = self.buckets.entries().map(|(bucket, entry)| row(bucket, entry)).collect();
+            self.replica.store_meta(writes, MetaTag::Buckets);
         }
     }
 

@@ -217,7 +217,10 @@ impl Node {
             MetaTag::CopyDeleted(id, revision) => self.orphans_deleted(id, revision, stored),
             // This node does not confirm settings that its disk refused. If too few members
             // confirm, the request reports an unknown outcome at its deadline.
-            MetaTag::BucketSet(_) | MetaTag::BucketsFrom(..) | MetaTag::Nobody => {}
+            MetaTag::BucketSet(_) | MetaTag::BucketsFrom(..) | MetaTag::Buckets => {
+                self.buckets_are_unstored |= !stored;
+            }
+            MetaTag::Nobody => {}
         }
     }
 

@@ -10,8 +10,13 @@ use crate::reports::{
     a_report_that_was_overtaken_does_not_count,
     history_11_a_disk_that_was_set_back_is_noticed_and_filled_again,
 };
+use crate::stores::settings_that_a_full_disk_refused_are_stored_once_it_has_room;
 
-const CAUGHT_BY: [(PlantedBug, fn()); 3] = [
+const CAUGHT_BY: [(PlantedBug, fn()); 4] = [
+    (
+        PlantedBug::RefusedSettingsForgotten,
+        settings_that_a_full_disk_refused_are_stored_once_it_has_room,
+    ),
     (PlantedBug::TimeNotStored, history_46_an_idle_node_with_a_slow_clock_recalls_the_time),
     (PlantedBug::OvertakenReportCounts, a_report_that_was_overtaken_does_not_count),
     (

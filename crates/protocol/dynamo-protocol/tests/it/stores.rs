@@ -2,7 +2,9 @@
 
 use dynamo_messages::{Envelope, Failure, PeerMessage, ReplicaWrite, Reply, Request};
 use dynamo_protocol::Event;
-use dynamo_types::{ActorId, Durability, Key, ObjectName, RequestId};
+use dynamo_types::{
+    ActorId, Bucket, BucketSettings, Durability, Key, ObjectName, Profile, Replication, RequestId,
+};
 use dynamo_versioning::{BodyDigest, Content, Dot, DotSet, Hlc, Record, Sibling};
 
 use crate::cluster::{Cluster, name, node};
@@ -113,4 +115,25 @@ fn the_loads_of_exchanges_and_collection_are_told_apart_from_those_of_requests()
     cluster.pass(minute);
     assert!(!cluster.holds(node(1), "k"));
     all_loads_are(&mut cluster, true);
+}
+
+/// Seed 51077: after a restart, the node used the default settings until it met another node.
+#[test]
+pub(crate) fn settings_that_a_full_disk_refused_are_stored_once_it_has_room() {
+    let minute = std::time::Duration::from_secs(60);
+    let bucket = Bucket::new("sessions").unwrap();
+    let settings = BucketSettings::of_profile(Profile::Timestamp, Replication::new(3).unwrap());
+    for coordinator in [node(1), node(3)] {
+        let mut cluster = Cluster::new(3, 3);
+        cluster.full_disks.insert(node(3));
+        cluster.request(coordinator, Request::PutBucket { bucket: bucket.clone(), settings });
+        cluster.pass(minute);
+        assert!(!cluster.stored_settings(node(3), &bucket));
+
+        cluster.full_disks.clear();
+        cluster.pass(minute);
+        cluster.isolate(node(3));
+        cluster.restart(node(3));
+        assert_eq!(cluster.node(node(3)).buckets().get(&bucket).settings, settings);
+    }
 }
