@@ -17,13 +17,15 @@ use crate::markers::Marker;
 use crate::theme::Theme;
 use crate::wall_clock::WallClock;
 
-/// How many windows the replicas get to agree and fall silent; after that, they have failed to
-/// converge. In one window, anti-entropy and a checkpoint run at least once.
+/// How many windows the replicas get to agree and fall silent, besides one pass of the scrub.
+/// In one window, anti-entropy and a checkpoint run at least once.
 const WINDOWS_MAX: u32 = 24;
 /// How many gets the audit sends to one node at a time: fewer than any seed's limit.
 const GETS_AT_ONCE: usize = 2;
 /// How long the audit waits for an answer. Nodes give up long before.
 const ANSWER_WITHIN: Duration = Duration::from_secs(20);
+/// How long a node may take for a get of the largest key.
+const GET_TIMEOUT_MS: u32 = 5_000;
 /// The client number of the audit's reads.
 const AUDITOR: usize = 999;
 
@@ -94,7 +96,12 @@ impl Cluster {
             // Only the scrub finds values that have expired, and reads one partition at a time.
             window += timing.scrub_interval * (self.options.partitions.get() / 8);
         }
-        for round in 1..=WINDOWS_MAX {
+        // The scrub may shorten one record after another for a whole pass over the partitions.
+        let pass =
+            (timing.scrub_interval + timing.background_interval) * self.options.partitions.get();
+        let windows_of_pass =
+            u32::try_from(pass.as_millis() / window.as_millis()).expect("few windows");
+        for round in 1..=WINDOWS_MAX + windows_of_pass {
             let before = self.object_rows_written;
             self.advance_to(self.now + window);
             let written = self.object_rows_written - before;
@@ -214,7 +221,7 @@ impl Cluster {
                     let options = Options {
                         r: all_replicas.then_some(n),
                         strict: all_replicas,
-                        timeout_ms: Some(5_000),
+                        timeout_ms: Some(GET_TIMEOUT_MS),
                         ..Options::default()
                     };
                     questions.push((host, Request::Get { name, options }));
@@ -244,7 +251,10 @@ impl Cluster {
             let (name, ..) = self.keys[usize::from(key.0)].clone();
             let serving = self.serving_hosts();
             let host = *self.random.pick(&serving);
-            let get = Request::Get { name: name.clone(), options: Options::default() };
+            // A slow lane cannot carry several large versions within every seed's default timeout.
+            let timeout_ms = (self.options.workload.large_per_mille > 0).then_some(GET_TIMEOUT_MS);
+            let options = Options { timeout_ms, ..Options::default() };
+            let get = Request::Get { name: name.clone(), options };
             let before = self.ask_one(host, get.clone());
             let Some(Reply::Object(before)) = before else {
                 self.evidence.failures_after_healing.push(format!("{host}: {before:?}"));

@@ -121,7 +121,11 @@ impl Cluster {
         let in_use = self.hosts[host.index()].disk.format;
         let is_allowed = match envelope.message.needs() {
             Needs::Cluster(format) => format <= in_use,
-            Needs::Link(format) => format <= self.network.agreed(host, to),
+            Needs::Link(format) => {
+                // A node has closed its links of older formats, so they deliver nothing.
+                let agreed = self.network.agreed(host, to);
+                format <= agreed || agreed < in_use
+            }
         };
         if !is_allowed {
             let message = &envelope.message;

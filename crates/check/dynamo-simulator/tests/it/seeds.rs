@@ -151,3 +151,15 @@ fn seed_21408_a_lone_node_with_an_empty_disk_uses_the_default_settings() {
 fn seed_37245_a_power_cut_takes_a_repaired_version_before_a_retry() {
     holds(37245);
 }
+
+/// In one turn, a node raises its format and learns that a peer has returned to the old program.
+#[test]
+fn seed_49161_a_message_for_a_closed_link_reaches_no_old_program() {
+    holds(49161);
+}
+
+/// The healed node writes each record once more, over 70 seconds, and then falls silent.
+#[test]
+fn seed_57712_a_slow_scrub_shortens_one_record_after_another() {
+    holds(57712);
+}
