@@ -198,6 +198,8 @@ planted_bugs! {
     LateVersionsStayOpen = "late_versions_stay_open" by Scripts,
     /// A node whose clock is behind does not store the cluster's time.
     TimeNotStored = "time_not_stored" by MachineTests,
+    /// After a restart, a jump of the clock between two journal rows counts towards their age.
+    JumpsAgeJournal = "jumps_age_journal" by MachineTests,
     /// Settings of buckets that a full disk refused are not stored later.
     RefusedSettingsForgotten = "refused_settings_forgotten" by MachineTests,
     /// A plan that loses against a later one takes the admission of its joining nodes with it.

@@ -5,6 +5,7 @@ use alloc::vec::Vec;
 use core::time::Duration;
 
 use bytes::Bytes;
+use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_types::{Instant, Now, PartitionId, WallTime};
 
 use super::partition::CopySize;
@@ -23,7 +24,8 @@ impl Replica {
     pub(super) fn recover(&mut self, now: Now, recovered: &Recovered, counters: &mut Counters) {
         let mut covered = Covered::new();
         let mut incomplete = BTreeSet::new();
-        for (key, value) in &recovered.meta {
+        let ages = journal_ages(now.wall, recovered, self.retry_window);
+        for ((key, value), age) in recovered.meta.iter().zip(ages) {
             let value = value.as_ref();
             let read = match key.first() {
                 Some(&rows::CHECKPOINT) => {
@@ -34,7 +36,7 @@ impl Replica {
                     read
                 }
                 Some(&rows::JOURNAL) => {
-                    let read = self.recover_journal(now, key, value, &covered);
+                    let read = self.recover_journal(now, key, value, age, &covered);
                     if read.is_none() {
                         let number = rows::parse_journal_key(key).unwrap_or(u64::MAX);
                         let own = self.own_partitions.iter().copied();
@@ -140,12 +142,13 @@ impl Replica {
         now: Now,
         key: &Bytes,
         value: Option<&Bytes>,
+        age: Duration,
         covered: &Covered,
     ) -> Option<()> {
         let number = rows::parse_journal_key(key)?;
         self.next_journal = self.next_journal.max(number + 1);
         let row = value.and_then(|value| JournalRow::decode(value));
-        let until = self.needed_until(now, row.as_ref().map_or(now.wall, |(wall, _)| *wall));
+        let until = self.needed_until(now, age);
         self.journal.push_back((number, until));
         let (_, journal) = row?;
         for entry in &journal.entries {
@@ -169,14 +172,32 @@ impl Replica {
         Some(())
     }
 
-    /// Until when retries need a journal row that was written at this wall time. The wall clock may
-    /// have jumped since, or have been wrong then (history 33). So a row from the future counts as
-    /// written now, and no row counts as older than the one before it.
-    fn needed_until(&self, now: Now, written: WallTime) -> Instant {
-        let age = Duration::from_micros(now.wall.0.saturating_sub(written.0));
+    /// Until when retries need a journal row of this age. No row counts as older than the one before it.
+    fn needed_until(&self, now: Now, age: Duration) -> Instant {
         let until = now.monotonic + self.retry_window.saturating_sub(age);
         self.journal.back().map_or(until, |(_, before)| until.max(*before))
     }
+}
+
+/// The age of each `meta` row that is a journal row, and zero for the others. A row from the future
+/// counts as written now.
+///
+/// A running node deletes rows after the retry window. So a longer step between two rows means that
+/// a clock was wrong or the node was down, and such a step does not count (history 33).
+fn journal_ages(now: WallTime, recovered: &Recovered, window: Duration) -> Vec<Duration> {
+    let mut ages = alloc::vec![Duration::ZERO; recovered.meta.len()];
+    let (mut later, mut microseconds) = (now, 0);
+    for ((key, value), age) in recovered.meta.iter().zip(&mut ages).rev() {
+        let row = value.as_deref().filter(|_| key.first() == Some(&rows::JOURNAL));
+        let Some((written, _)) = row.and_then(JournalRow::split_time) else { continue };
+        let step = i128::from(later.0) - i128::from(written.0);
+        if step.unsigned_abs() <= window.as_micros() || planted(PlantedBug::JumpsAgeJournal) {
+            microseconds += step;
+        }
+        later = written;
+        *age = Duration::from_micros(u64::try_from(microseconds).unwrap_or(0));
+    }
+    ages
 }
 
 /// Whether a journal row has changes that a partition's checkpoint does not cover.

@@ -58,6 +58,14 @@ pub struct JournalRow {
 }
 
 impl JournalRow {
+    /// When an encoded row was written, and the rest of its bytes.
+    pub(crate) fn split_time(mut row: &[u8]) -> Option<(WallTime, &[u8])> {
+        if row.try_get_u8().ok()? != VERSION {
+            return None;
+        }
+        Some((WallTime(row.try_get_u64().ok()?), row))
+    }
+
     /// Whether the row has no content and need not be written.
     #[must_use]
     pub fn is_empty(&self) -> bool {
@@ -101,11 +109,7 @@ impl JournalRow {
     /// What [`JournalRow::encode`] wrote, and when; `None` if the row is not one of this version.
     #[must_use]
     pub fn decode(row: &[u8]) -> Option<(WallTime, Self)> {
-        let mut rest = row;
-        if rest.try_get_u8().ok()? != VERSION {
-            return None;
-        }
-        let wall = WallTime(rest.try_get_u64().ok()?);
+        let (wall, mut rest) = Self::split_time(row)?;
         let mut journal = Self::default();
         for _ in 0..count(&mut rest, ENTRY_BYTES)? {
             journal.entries.push(JournalEntry {

@@ -82,10 +82,10 @@ fn history_32_a_retry_of_a_put_that_was_deleted_and_collected_is_stored() {
     }
 }
 
-/// The clocks of all nodes are a day ahead for the time of one put.
+/// The clocks of all nodes are a day ahead for the time of one put, or from then on (seed 62380).
 #[test]
-fn history_33_a_clock_that_jumps_ahead_makes_no_replica_forget_a_put() {
-    for restarts in [false, true] {
+pub(crate) fn history_33_a_clock_that_jumps_ahead_makes_no_replica_forget_a_put() {
+    for (restarts, stays_ahead) in [(false, false), (true, false), (true, true)] {
         let mut cluster = Cluster::new(3, 3);
         let first = cluster.mutation("k", Some("old"), "");
         cluster.request(node(1), Request::Mutate(first.clone()));
@@ -93,7 +93,9 @@ fn history_33_a_clock_that_jumps_ahead_makes_no_replica_forget_a_put() {
         cluster.put(node(2), "k", "new", &context);
         cluster.wall_ahead.extend((1..=3).map(|at| (node(at), DAY)));
         cluster.put(node(1), "l", "v", "");
-        cluster.wall_ahead.clear();
+        if !stays_ahead {
+            cluster.wall_ahead.clear();
+        }
         if restarts {
             (1..=3).for_each(|at| cluster.restart(node(at)));
         }

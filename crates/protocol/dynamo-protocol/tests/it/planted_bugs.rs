@@ -6,13 +6,18 @@ use std::panic::catch_unwind;
 use dynamo_types::planted::{Finder, PlantedBug, plant};
 
 use crate::clock_histories::history_46_an_idle_node_with_a_slow_clock_recalls_the_time;
+use crate::journal_histories::history_33_a_clock_that_jumps_ahead_makes_no_replica_forget_a_put;
 use crate::reports::{
     a_report_that_was_overtaken_does_not_count,
     history_11_a_disk_that_was_set_back_is_noticed_and_filled_again,
 };
 use crate::stores::settings_that_a_full_disk_refused_are_stored_once_it_has_room;
 
-const CAUGHT_BY: [(PlantedBug, fn()); 4] = [
+const CAUGHT_BY: [(PlantedBug, fn()); 5] = [
+    (
+        PlantedBug::JumpsAgeJournal,
+        history_33_a_clock_that_jumps_ahead_makes_no_replica_forget_a_put,
+    ),
     (
         PlantedBug::RefusedSettingsForgotten,
         settings_that_a_full_disk_refused_are_stored_once_it_has_room,
