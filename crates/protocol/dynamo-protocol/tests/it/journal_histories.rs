@@ -99,6 +99,9 @@ pub(crate) fn history_33_a_clock_that_jumps_ahead_makes_no_replica_forget_a_put(
         if restarts {
             (1..=3).for_each(|at| cluster.restart(node(at)));
         }
+        // A replica forgets old puts when it stores the next one.
+        cluster.pass(Duration::from_secs(1));
+        cluster.put(node(1), "m", "v", "");
         assert!(matches!(retry(&mut cluster, node(3), &first), Reply::Stored { .. }));
         assert_eq!(cluster.get(node(1), "k").0, ["new"], "restarts: {restarts}");
         cluster.pass(LONG);
