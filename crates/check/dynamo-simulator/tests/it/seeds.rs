@@ -163,3 +163,10 @@ fn seed_49161_a_message_for_a_closed_link_reaches_no_old_program() {
 fn seed_57712_a_slow_scrub_shortens_one_record_after_another() {
     holds(57712);
 }
+
+/// The only node with the first attempt connects while a retry waits for the others' answers. All
+/// nodes are healthy by then, but the refusal of the retry must not say "failed" (history 41).
+#[test]
+fn seed_7007_a_replica_that_returns_during_a_retry_was_not_asked() {
+    holds(7007);
+}

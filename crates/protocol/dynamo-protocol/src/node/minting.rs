@@ -28,7 +28,8 @@ const KNOWN_REQUEST_PATIENCE: Duration = Duration::from_millis(100);
 impl Node {
     /// Asks all replicas, and the fallbacks that may have stood in, whether an earlier attempt
     /// reached them (protocol rule 7). They send large values only if the attempt is `known`.
-    pub(super) fn check_known(&mut self, intent: PutIntent, known: Option<KnownRequest>) {
+    pub(super) fn check_known(&mut self, mut intent: PutIntent, known: Option<KnownRequest>) {
+        intent.all_were_healthy = self.all_are_healthy();
         let (partition, members) = self.reachable_replicas(Position::of_object(&intent.name));
         let n = self.registers.replication();
         // A sloppy quorum has at most N fallbacks. Ask them even if all members are reachable: a
@@ -61,6 +62,10 @@ impl Node {
         self.drive_retry_check(id, KnownRequestCheck::knowing(plan, known), intent);
     }
 
+    fn all_are_healthy(&self) -> bool {
+        self.current_members().all(|(node, _)| self.is_healthy(node))
+    }
+
     pub(super) fn drive_retry_check(
         &mut self,
         id: OperationId,
@@ -72,9 +77,10 @@ impl Node {
             Some(KnownRequestEffect::Unknown) => {
                 self.timers.set(id, None);
                 // Any node may have coordinated an earlier attempt, as a fallback that was cut off.
-                // Fallbacks that are not healthy were not even asked.
-                intent.may_exist = !machine.all_answered()
-                    || self.current_members().any(|(node, _)| !self.is_healthy(node));
+                // Fallbacks that are not healthy were not even asked, nor were nodes that have
+                // returned since.
+                intent.may_exist =
+                    !(machine.all_answered() && intent.all_were_healthy && self.all_are_healthy());
                 self.cover_and_mint(intent);
             }
             Some(KnownRequestEffect::Known { known, record }) => {

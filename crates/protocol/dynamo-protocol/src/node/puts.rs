@@ -30,6 +30,8 @@ pub(super) struct PutIntent {
     pub(super) digest: BodyDigest,
     /// Whether an earlier attempt may have made the version at a node that could not be asked.
     pub(super) may_exist: bool,
+    /// Whether every node was healthy when the questions about an earlier attempt were sent.
+    pub(super) all_were_healthy: bool,
     /// What the put replaces.
     pub(super) context: ClientContext,
     /// Whether a delete came without any context. It then covers what it reads. A delete with the
@@ -155,6 +157,7 @@ impl Node {
             request: mutation.request,
             digest,
             may_exist: mutation.retry,
+            all_were_healthy: false,
             context,
             covers_what_is_read,
             options: mutation.options,
