@@ -1,5 +1,8 @@
 //! **Liveness.** After healing, every request succeeds. At any time, each request gets at most one
 //! answer, and no valid request is refused as invalid.
+//!
+//! The simulator also reports here every row, and every message on an open link, whose format is too
+//! new. In seeds with large values, its gets after healing may take five seconds.
 
 use super::Violation;
 use crate::evidence::Evidence;
