@@ -97,7 +97,8 @@ pub struct RemovedHint {
     pub there: bool,
 }
 
-/// A removed hint of a cluster whose members change, where other nodes may take it for its target.
+/// A removed hint in a cluster whose members change. Other nodes may have received it instead of
+/// its target.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ReroutableHint {
     /// The removal.

@@ -287,6 +287,7 @@ impl Cluster {
         if let Request::Get { name, .. } = &request
             && self.has_lost_settings(host, &name.bucket)
         {
+            // Every get at this node that has begun by now loses its `strict` mark.
             let until = self.now + Duration::from_nanos(1);
             let state = self.host(host);
             state.settings_unknown_until = state.settings_unknown_until.max(until);

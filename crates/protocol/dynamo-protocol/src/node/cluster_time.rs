@@ -155,7 +155,7 @@ impl Node {
     }
 }
 
-/// The cluster's time that an earlier process stored because its clock was behind.
+/// The cluster's time that an earlier process stored because its clock may have been behind.
 pub(super) fn stored_time(recovered: &Recovered, counters: &mut Counters) -> Option<WallTime> {
     let (_, row) = recovered.meta.iter().find(|(key, _)| *key == rows::time_key())?;
     let row = row.as_deref().and_then(TimeRow::decode);

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use dynamo_types::{Format, WallTime};
 
-/// The cluster's time when the row was written. Only a node whose clock is behind keeps this row.
+/// The cluster's time when the row was written. Only a node whose clock may be behind keeps this row.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct TimeRow(pub WallTime);
 
