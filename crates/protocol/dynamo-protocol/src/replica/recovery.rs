@@ -180,22 +180,24 @@ impl Replica {
 }
 
 /// The age of each `meta` row that is a journal row, and zero for the others. The age is the sum
-/// of the steps from row to row until now, and at least zero.
+/// of the steps ahead from row to row until now.
 ///
 /// A running node deletes rows after the retry window. So a longer step between two rows means that
-/// a clock was wrong or the node was down, and such a step does not count (history 33).
+/// a clock was wrong or the node was down, and such a step does not count (history 33). Smaller jumps
+/// may have been corrected since, so no row counts as older than the clock says now.
 fn journal_ages(now: WallTime, recovered: &Recovered, window: Duration) -> Vec<Duration> {
     let mut ages = alloc::vec![Duration::ZERO; recovered.meta.len()];
-    let (mut later, mut microseconds) = (now, 0);
+    let (mut later, mut sum) = (now, Duration::ZERO);
     for ((key, value), age) in recovered.meta.iter().zip(&mut ages).rev() {
         let row = value.as_deref().filter(|_| key.first() == Some(&rows::JOURNAL));
         let Some((written, _)) = row.and_then(JournalRow::split_time) else { continue };
-        let step = i128::from(later.0) - i128::from(written.0);
-        if step.unsigned_abs() <= window.as_micros() || planted(PlantedBug::JumpsAgeJournal) {
-            microseconds += step;
+        let since = |until: WallTime| until.0.checked_sub(written.0).map(Duration::from_micros);
+        let step = since(later).unwrap_or_default();
+        if step <= window || planted(PlantedBug::JumpsAgeJournal) {
+            sum += step;
         }
         later = written;
-        *age = Duration::from_micros(u64::try_from(microseconds).unwrap_or(0));
+        *age = since(now).map_or(sum, |by_clock| by_clock.min(sum));
     }
     ages
 }

@@ -111,6 +111,27 @@ pub(crate) fn history_33_a_clock_that_jumps_ahead_makes_no_replica_forget_a_put(
     }
 }
 
+/// The clock runs ahead in two jumps, or falls behind. Each jump is shorter than the retry window.
+#[test]
+fn history_33_small_jumps_that_were_corrected_do_not_age_a_put() {
+    for offsets in [[15, 21, 9], [0, 0, 9]] {
+        let mut cluster = Cluster::new(1, 1);
+        cluster.wall_ahead.insert(node(1), 9 * MINUTE);
+        let first = cluster.mutation("k", Some("v"), "");
+        cluster.request(node(1), Request::Mutate(first.clone()));
+        for minutes in offsets {
+            cluster.wall_ahead.insert(node(1), minutes * MINUTE);
+            cluster.put(node(1), "l", "v", "");
+        }
+        cluster.pass(2 * MINUTE);
+        cluster.restart(node(1));
+        cluster.pass(Duration::from_secs(1));
+        cluster.put(node(1), "m", "v", "");
+        assert!(matches!(retry(&mut cluster, node(1), &first), Reply::Stored { .. }));
+        assert_eq!(cluster.counters(node(1)).retries_recognised, 1, "{offsets:?}");
+    }
+}
+
 /// All journal rows are deleted when the process starts. It is killed before its next checkpoint.
 #[test]
 fn history_34_journal_rows_after_a_quiet_time_are_not_taken_for_covered() {
