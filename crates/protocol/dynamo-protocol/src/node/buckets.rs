@@ -112,6 +112,7 @@ impl Node {
             let message = PeerMessage::Buckets { acknowledge: Some(id), entries };
             self.send(node, Lane::Background, message);
         }
+        self.store_time();
         self.settings_changed(&bucket);
     }
 
@@ -188,6 +189,9 @@ impl Node {
         if acknowledge.is_some() || !writes.is_empty() {
             let tag = acknowledge.map_or(MetaTag::Buckets, |id| MetaTag::BucketsFrom(from, id));
             self.replica.store_meta(writes, tag);
+        }
+        if !changed.is_empty() {
+            self.store_time();
         }
         for bucket in changed {
             self.settings_changed(&bucket);
@@ -272,7 +276,6 @@ impl Node {
     /// the answers that waited.
     fn settings_changed(&mut self, bucket: &Bucket) {
         self.reconciliation_known(bucket);
-        self.store_time();
         let of_bucket: Vec<OperationId> = self.operations.keys().copied().collect();
         for id in of_bucket {
             if self.bucket_of(id).as_ref() == Some(bucket) {

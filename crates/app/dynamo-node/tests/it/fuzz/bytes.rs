@@ -10,7 +10,7 @@ use dynamo_membership::{
     SwimEffect, SwimEvent, SwimIdentity, WantedLayout,
 };
 use dynamo_messages::{decode_client, decode_peer, encode_client, encode_peer};
-use dynamo_protocol::rows::{self, Checkpoint, CheckpointNames, JournalRow, Report};
+use dynamo_protocol::rows::{self, Checkpoint, CheckpointNames, JournalRow, Report, TimeRow};
 use dynamo_register::{AcceptorState, Answer, Register, Request};
 use dynamo_ring::ReplicaSet;
 use dynamo_transport::PeerName;
@@ -96,6 +96,7 @@ fn records_and_other_rows_are_decoded_or_refused() {
         |row| CheckpointNames::decode(&row),
         CheckpointNames::encode,
     );
+    codec("time", stored("time"), |row| TimeRow::decode(&row), |row| row.encode());
     codec("report", stored("report"), |row| Report::decode(&row), Report::encode);
     codec("bucket", stored("bucket"), |row| BucketEntry::decode(&row).ok(), BucketEntry::encode);
     fuzz("row key", &[stored("object_key"), stored("hint_key")].concat(), |key| {
