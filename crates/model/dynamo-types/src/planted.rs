@@ -210,6 +210,12 @@ planted_bugs! {
     RefilledFromOne = "refilled_from_one" by Scripts,
     /// A refused retry fails for certain, whatever became of the earlier attempts.
     RetryFailsForCertain = "retry_fails_for_certain" by Simulator,
+    /// A retry fails for certain although some nodes were not asked about earlier attempts.
+    UnaskedNodesIgnored = "unasked_nodes_ignored" by MachineTests,
+    /// A node whose disk has failed rules out that it stored an earlier attempt of a put.
+    FailedDiskDeniesAttempt = "failed_disk_denies_attempt" by MachineTests,
+    /// A fallback passes a hint on although no member can hear of the versions replaced in it.
+    ReplacedLostOnTheWay = "replaced_lost_on_the_way" by Scripts,
     /// Journal rows stay after the retry window.
     JournalKept = "journal_kept" by Simulator,
     /// A value that lost against a delete stays on the disks.

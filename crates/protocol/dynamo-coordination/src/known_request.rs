@@ -68,7 +68,7 @@ pub struct KnownRequestCheck {
     /// How many nodes were asked.
     asked: usize,
     waiting: Vec<NodeId>,
-    answered: u8,
+    answered: usize,
     members_answered: u8,
     known: Option<KnownRequest>,
     record: Record,
@@ -176,7 +176,7 @@ impl KnownRequestCheck {
     /// earlier attempt may have made its version there.
     #[must_use]
     pub fn all_answered(&self) -> bool {
-        usize::from(self.answered) == self.asked
+        self.answered == self.asked
     }
 
     /// Whether a node left its values out, so that the merged record may lack the version.
@@ -216,7 +216,7 @@ impl KnownRequestCheck {
 
     /// The answers received and needed, if too few have arrived.
     fn missing(&self) -> Option<(u8, u8)> {
-        let of_all = (self.answered, self.plan.needed);
+        let of_all = (u8::try_from(self.answered).unwrap_or(u8::MAX), self.plan.needed);
         let members = u8::try_from(self.plan.members.len()).unwrap_or(u8::MAX);
         let of_members = (self.members_answered, self.plan.members_needed.min(members));
         [of_all, of_members].into_iter().find(|(reached, needed)| reached < needed)
@@ -274,6 +274,15 @@ mod tests {
     fn only_the_answers_of_all_rule_an_earlier_attempt_out() {
         let mut check = check();
         (1..=3).for_each(|node| missing(&mut check, node, None));
+        assert_eq!(check.poll_effect(), Some(KnownRequestEffect::Unknown));
+        assert!(check.all_answered());
+    }
+
+    #[test]
+    fn all_nodes_of_a_large_cluster_can_answer() {
+        let stand_ins = (4..=300).map(NodeId).collect();
+        let mut check = KnownRequestCheck::new(KnownRequestPlan { stand_ins, ..plan() });
+        (1..=300).for_each(|node| missing(&mut check, node, None));
         assert_eq!(check.poll_effect(), Some(KnownRequestEffect::Unknown));
         assert!(check.all_answered());
     }

@@ -301,6 +301,11 @@ impl Replica {
         self.retries.find(position, request)
     }
 
+    /// Whether the store of a put has failed. The next start may find it on the disk all the same.
+    pub(crate) fn is_in_doubt(&self, position: Position, request: RequestId) -> bool {
+        self.retries.in_doubt.contains(&(request, position))
+    }
+
     /// Whether every member has durably incorporated this version, or what replaced it: it is in
     /// the horizon of this node's copy (protocol rule 5).
     pub(crate) fn was_stable(&self, id: PartitionId, dot: Dot) -> bool {

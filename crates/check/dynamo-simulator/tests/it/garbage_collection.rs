@@ -2,10 +2,10 @@
 
 use dynamo_checker::history::HostIndex;
 use dynamo_simulator::disk::Crash;
-use dynamo_simulator::script::Script;
+use dynamo_simulator::script::{Script, leave};
 use dynamo_types::Profile;
 
-use crate::steps::{COLLECTED, SETTLED, one_copy, stored};
+use crate::steps::{AT_REST, COLLECTED, SETTLED, committed, one_copy, stored};
 
 const KEY: &str = "cart";
 
@@ -46,6 +46,32 @@ pub(crate) fn history_47_a_tombstone_over_a_hint_that_came_late_is_collected() {
     stored(&script.put(member, KEY, "second", &[&first]));
     script.isolate(fallback, false);
     the_second_value_is_deleted_for_good(script, member);
+}
+
+/// The fallback leaves while all members are away, and three other fallbacks could take its hint.
+#[cfg_attr(not(planted_bugs), test)]
+pub(crate) fn history_47_a_leaving_fallback_waits_to_name_what_it_replaced() {
+    let mut script = Script::new(7);
+    let hosts = script.replicas_first(KEY);
+    let (members, fallback) = (&hosts[..3], hosts[3]);
+    script.isolate(fallback, true);
+    script.wait(SETTLED);
+    let first = stored(&script.mutate(fallback, KEY, Some("first"), &[], one_copy()));
+    stored(&script.mutate(fallback, KEY, Some("second"), &[&first], one_copy()));
+    for member in members {
+        script.pause(*member);
+    }
+    script.wait(SETTLED);
+    script.isolate(fallback, false);
+    script.wait(SETTLED);
+    committed(&script.change(hosts[4], &[leave(fallback)]));
+    script.wait(COLLECTED);
+    for member in members {
+        script.resume(*member);
+    }
+    script.await_rest(AT_REST * 2);
+    script.wait(COLLECTED);
+    the_second_value_is_deleted_for_good(script, members[0]);
 }
 
 #[cfg_attr(not(planted_bugs), test)]

@@ -61,6 +61,11 @@ const CAUGHT_BY: &[(PlantedBug, History)] = &[
             garbage_collection::history_47_a_tombstone_over_what_a_fallback_replaced_is_collected,
         )
     }),
+    (PlantedBug::ReplacedLostOnTheWay, || {
+        catching_panics(
+            garbage_collection::history_47_a_leaving_fallback_waits_to_name_what_it_replaced,
+        )
+    }),
     (PlantedBug::LateVersionsStayOpen, || {
         catching_panics(
             garbage_collection::history_47_a_tombstone_over_a_hint_that_came_late_is_collected,

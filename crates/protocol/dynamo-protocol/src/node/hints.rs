@@ -187,6 +187,10 @@ impl Node {
                 Some(hint) => {
                     let replaced = hint.replaced();
                     if !replaced.is_empty() && !planted(PlantedBug::ReplacedNotNamed) {
+                        // Rerouting comes back to a skipped hint only if its target is away.
+                        if !self.is_reachable(target) && !self.can_name_replaced(partition) {
+                            continue;
+                        }
                         self.handoff.replaced.insert((target, row.key.clone()), replaced);
                     }
                     hints.push(HintRow { row: row.key.clone(), name, record: hint.stored.record });
@@ -210,7 +214,8 @@ impl Node {
         let HintRow { row, name, record } = hint;
         let replaced = self.handoff.replaced.remove(&(intended, row));
         let partition = self.partition_of(&name);
-        let Some(copies) = self.copies_for_hint(intended, partition) else {
+        let may_go = replaced.is_none() || self.can_name_replaced(partition);
+        let Some(copies) = self.copies_for_hint(intended, partition).filter(|_| may_go) else {
             return self.handoff_event(HandoffEvent::Refused(delivery));
         };
         let own = copies.iter().filter(|copy| !copy.is_hint());
@@ -285,6 +290,13 @@ impl Node {
         job.acknowledging = copy.is_hint();
         self.replica.submit(name, place, Job::Write(job));
         operation
+    }
+
+    /// Whether a member can be reached. Until then a hint with replaced versions waits: only its
+    /// row knows them, and no other fallback can take them in.
+    fn can_name_replaced(&self, partition: PartitionId) -> bool {
+        self.registers.holders(partition).into_iter().any(|member| self.is_reachable(member))
+            || planted(PlantedBug::ReplacedLostOnTheWay)
     }
 
     /// Names the replaced versions of a hint to the next member that has taken it. Returns whether

@@ -12,7 +12,8 @@ use dynamo_coordination::get::INLINE_VALUE_BYTES;
 use dynamo_coordination::known_request::{KnownRequestCheck, KnownRequestEffect, KnownRequestPlan};
 use dynamo_coordination::put::{Copy, Placement};
 use dynamo_messages::{Failure, Invalid, KnownRequest, OperationId, ReplicaRead, Reply};
-use dynamo_types::{Durability, Position, Reconciliation, WallTime};
+use dynamo_types::planted::{PlantedBug, planted};
+use dynamo_types::{Durability, NodeId, Position, Reconciliation, WallTime};
 use dynamo_versioning::{ClientContext, Hlc, Put, Record};
 
 use super::gets::GetPurpose;
@@ -27,14 +28,22 @@ const KNOWN_REQUEST_PATIENCE: Duration = Duration::from_millis(100);
 
 impl Node {
     /// Asks all replicas, and the fallbacks that may have stood in, whether an earlier attempt
-    /// reached them (protocol rule 7). They send large values only if the attempt is `known`.
+    /// reached them (protocol rule 7); with `asks_all`, every other healthy node too. They send
+    /// large values only if the attempt is `known`.
     pub(super) fn check_known(&mut self, mut intent: PutIntent, known: Option<KnownRequest>) {
-        intent.all_were_healthy = self.all_are_healthy();
         let (partition, members) = self.reachable_replicas(Position::of_object(&intent.name));
         let n = self.registers.replication();
         // A sloppy quorum has at most N fallbacks. Ask them even if all members are reachable: a
         // member may have been down at the first attempt, or may have just died.
-        let stand_ins = self.stand_ins(partition);
+        let mut stand_ins = self.stand_ins(partition);
+        if intent.earlier.asks_all {
+            let others = self.members_beyond(&members, &stand_ins);
+            let others: Vec<NodeId> = others.filter(|node| self.is_healthy(*node)).collect();
+            stand_ins.extend(others);
+        }
+        intent.earlier.lacks_answers = true;
+        intent.earlier.has_unasked = self.members_beyond(&members, &stand_ins).next().is_some()
+            && !planted(PlantedBug::UnaskedNodesIgnored);
         // If a member is known to be down, its fallback may answer for it. Otherwise two dead
         // members would make every retry fail.
         let is_whole = members.len() == usize::from(n.get());
@@ -62,6 +71,16 @@ impl Node {
         self.drive_retry_check(id, KnownRequestCheck::knowing(plan, known), intent);
     }
 
+    /// The cluster's members that are in neither list.
+    fn members_beyond(
+        &self,
+        replicas: &[NodeId],
+        stand_ins: &[NodeId],
+    ) -> impl Iterator<Item = NodeId> {
+        let all = self.current_members().map(|(node, _)| node);
+        all.filter(|node| !replicas.contains(node) && !stand_ins.contains(node))
+    }
+
     fn all_are_healthy(&self) -> bool {
         self.current_members().all(|(node, _)| self.is_healthy(node))
     }
@@ -77,10 +96,7 @@ impl Node {
             Some(KnownRequestEffect::Unknown) => {
                 self.timers.set(id, None);
                 // Any node may have coordinated an earlier attempt, as a fallback that was cut off.
-                // Fallbacks that are not healthy were not even asked, nor were nodes that have
-                // returned since.
-                intent.may_exist =
-                    !(machine.all_answered() && intent.all_were_healthy && self.all_are_healthy());
+                intent.earlier.lacks_answers = !(machine.all_answered() && self.all_are_healthy());
                 self.cover_and_mint(intent);
             }
             Some(KnownRequestEffect::Known { known, record }) => {
@@ -228,7 +244,7 @@ impl Node {
 
     /// The slot refused the put: nothing was applied or sent.
     pub(super) fn mint_refused(&mut self, id: OperationId, refusal: PutRefusal) {
-        let intent = match self.take(id) {
+        let mut intent = match self.take(id) {
             Some(Operation::Minting { intent, .. }) => intent,
             Some(other) => return self.keep(id, other),
             None => return,
@@ -238,6 +254,14 @@ impl Node {
             // Nothing was stored or sent, so begin again under the current partition configuration.
             self.counters.requests_stale += 1;
             return self.mint(intent);
+        }
+        // A client must learn that its key is full, because only a merge makes room. So this
+        // refusal alone is worth a question to every node (history 41).
+        let is_full =
+            matches!(refusal, PutRefusal::TooManySiblings(_) | PutRefusal::ObjectTooLarge(_));
+        if is_full && intent.earlier.needs_wider_search() {
+            intent.earlier.asks_all = true;
+            return self.check_known(intent, None);
         }
         let failure = match refusal {
             PutRefusal::TooManySiblings(too_many) => {

@@ -28,10 +28,7 @@ pub(super) struct PutIntent {
     pub(super) request: RequestId,
     /// Digest of what the client sent. It is equal in all attempts.
     pub(super) digest: BodyDigest,
-    /// Whether an earlier attempt may have made the version at a node that could not be asked.
-    pub(super) may_exist: bool,
-    /// Whether every node was healthy when the questions about an earlier attempt were sent.
-    pub(super) all_were_healthy: bool,
+    pub(super) earlier: EarlierAttempts,
     /// What the put replaces.
     pub(super) context: ClientContext,
     /// Whether a delete came without any context. It then covers what it reads. A delete with the
@@ -41,6 +38,28 @@ pub(super) struct PutIntent {
     pub(super) deadline: Instant,
     /// Copies needed (w).
     pub(super) needed: u8,
+}
+
+/// How far a coordinator has searched for earlier attempts of a put, without finding one.
+#[derive(Debug, Default)]
+pub(super) struct EarlierAttempts {
+    /// Whether a node is not healthy, or was asked and has not ruled an attempt out.
+    pub(super) lacks_answers: bool,
+    /// Whether the last questions left a node of the cluster out.
+    pub(super) has_unasked: bool,
+    /// Whether questions go to all nodes, not only to the replicas and their first fallbacks.
+    pub(super) asks_all: bool,
+}
+
+impl EarlierAttempts {
+    pub(super) fn may_exist(&self) -> bool {
+        self.lacks_answers || self.has_unasked
+    }
+
+    /// Whether a question to all nodes would settle if there was an attempt.
+    pub(super) fn needs_wider_search(&self) -> bool {
+        self.has_unasked && !self.lacks_answers && !self.asks_all
+    }
 }
 
 impl Node {
@@ -156,8 +175,10 @@ impl Node {
             content: mutation.content,
             request: mutation.request,
             digest,
-            may_exist: mutation.retry,
-            all_were_healthy: false,
+            earlier: EarlierAttempts {
+                lacks_answers: mutation.retry,
+                ..EarlierAttempts::default()
+            },
             context,
             covers_what_is_read,
             options: mutation.options,
@@ -173,7 +194,13 @@ impl Node {
 
     /// Refuses a put that its coordinator has not applied.
     pub(super) fn refuse(&mut self, intent: &PutIntent, failure: Failure) {
-        self.refuse_put(intent.origin, intent.may_exist, intent.needed, failure);
+        // `Overloaded` speaks for this attempt alone, so it needs no word from distant nodes.
+        let may_exist = if matches!(failure, Failure::Overloaded { .. }) {
+            intent.earlier.lacks_answers
+        } else {
+            intent.earlier.may_exist()
+        };
+        self.refuse_put(intent.origin, may_exist, intent.needed, failure);
     }
 
     /// Refuses a put that this attempt has not applied. If an earlier attempt may have made the

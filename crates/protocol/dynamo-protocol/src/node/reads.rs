@@ -212,10 +212,16 @@ impl Node {
             || is_outside && planted(PlantedBug::FormerMemberAnswers)
     }
 
-    fn answer_read(&mut self, read: PendingRead, outcomes: Vec<ReadOutcome>) {
+    fn answer_read(&mut self, read: PendingRead, mut outcomes: Vec<ReadOutcome>) {
         let position = Position::of_object(&read.question.name);
         let known: Option<KnownRequest> =
             read.question.known.and_then(|request| self.replica.known_request(position, request));
+        let is_in_doubt = |request| self.replica.is_in_doubt(position, request);
+        if read.question.known.is_some_and(is_in_doubt)
+            && !planted(PlantedBug::FailedDiskDeniesAttempt)
+        {
+            outcomes = vec![ReadOutcome::Unsure];
+        }
         let settings_version = self.buckets.get(&read.question.name.bucket).version;
         let queue = u32::try_from(self.reads.len()).unwrap_or(u32::MAX);
         if let (Asker::Peer(node), [ReadOutcome::Stale]) = (read.asker, outcomes.as_slice()) {

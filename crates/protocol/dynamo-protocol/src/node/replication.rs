@@ -74,7 +74,7 @@ impl Node {
             strict: intent.options.strict,
             stand_in_at,
             deadline: intent.deadline,
-            made_before: made_before || intent.may_exist,
+            made_before: made_before || intent.earlier.may_exist(),
         })
         .counting_by(self.zones.clone());
         let mut put = PutOperation {

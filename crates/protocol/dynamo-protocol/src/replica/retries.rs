@@ -8,7 +8,7 @@
 //! The monotonic clock measures the window. The wall clock may jump ahead for a moment, and every
 //! put would be forgotten at once (history 33).
 
-use alloc::collections::{BTreeMap, VecDeque};
+use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use dynamo_messages::KnownRequest;
 use dynamo_types::{Instant, Position, RequestId};
@@ -21,11 +21,18 @@ pub(crate) struct Retries {
     known: BTreeMap<(RequestId, Position), (Instant, KnownRequest)>,
     order: VecDeque<(Instant, (RequestId, Position))>,
     count_max: usize,
+    /// Puts whose store failed. The replica then stops, so the stores in flight bound their number.
+    pub(super) in_doubt: BTreeSet<(RequestId, Position)>,
 }
 
 impl Retries {
     pub(crate) fn new(count_max: usize) -> Self {
-        Self { known: BTreeMap::new(), order: VecDeque::new(), count_max }
+        Self {
+            known: BTreeMap::new(),
+            order: VecDeque::new(),
+            count_max,
+            in_doubt: BTreeSet::new(),
+        }
     }
 
     /// Remembers a put until the given time. If the object already has a version with this request

@@ -38,6 +38,8 @@ impl Replica {
             StoreResult::Failed => {
                 counters.stores_failed += 1;
                 self.stopped = true;
+                let puts = ended.journal.entries.iter().map(|put| (put.request, put.position));
+                self.retries.in_doubt.extend(puts);
                 self.not_applied(now, ended, WriteOutcome::Failed, counters);
             }
         }

@@ -11,9 +11,26 @@ use crate::reports::{
     a_report_that_was_overtaken_does_not_count,
     history_11_a_disk_that_was_set_back_is_noticed_and_filled_again,
 };
+use crate::retry_histories;
 use crate::stores::settings_that_a_full_disk_refused_are_stored_once_it_has_room;
 
-const CAUGHT_BY: [(PlantedBug, fn()); 5] = [
+const CAUGHT_BY: [(PlantedBug, fn()); 9] = [
+    (
+        PlantedBug::UnaskedNodesIgnored,
+        retry_histories::history_41_a_node_that_returns_during_the_questions_is_asked_too,
+    ),
+    (
+        PlantedBug::UnaskedNodesIgnored,
+        retry_histories::history_41_a_retry_at_a_full_key_finds_the_attempt_at_a_distant_fallback,
+    ),
+    (
+        PlantedBug::UnaskedNodesIgnored,
+        retry_histories::history_41_full_disks_do_not_rule_out_an_attempt_at_a_distant_fallback,
+    ),
+    (
+        PlantedBug::FailedDiskDeniesAttempt,
+        retry_histories::history_41_a_failed_disk_may_hold_the_first_attempt,
+    ),
     (
         PlantedBug::JumpsAgeJournal,
         history_33_a_clock_that_jumps_ahead_makes_no_replica_forget_a_put,

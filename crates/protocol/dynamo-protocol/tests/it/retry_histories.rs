@@ -91,6 +91,75 @@ fn history_41_a_retry_that_finds_no_room_has_an_unknown_outcome_while_a_node_is_
     takes_effect(cluster, &[first]);
 }
 
+/// The only node with the first attempt connects while the others' answers are under way (seed 7007).
+#[test]
+pub(crate) fn history_41_a_node_that_returns_during_the_questions_is_asked_too() {
+    let (mut cluster, retry, first, others) = stored_by_one();
+    cluster.isolate(first);
+    for _ in 0..4 {
+        cluster.put(others[0], "k", "w", "");
+    }
+    cluster.held_loads.insert(others[1]);
+    let client = cluster.ask(others[0], Request::Mutate(retry));
+    cluster.cut_links.clear();
+    cluster.rejoin(first);
+    cluster.release_loads();
+    let reply = cluster.answer(client);
+    assert!(matches!(reply, Some(Reply::Stored { .. })), "{reply:?}");
+}
+
+/// Eight nodes, all healthy. The last fallback of "k" took a put while it was cut off, and still
+/// has the hint. The key has this many other versions. Also returns the retry and a replica.
+fn stored_by_a_distant_fallback(siblings: usize) -> (Cluster, Mutation, NodeId) {
+    let mut cluster = Cluster::new(8, 3);
+    let (replicas, fallbacks) = cluster.replicas_of("k");
+    let distant = fallbacks[4];
+    cluster.isolate(distant);
+    let mut put = cluster.mutation("k", Some("v"), "");
+    put.options.w = Some(1);
+    assert!(matches!(cluster.request(distant, Request::Mutate(put.clone())), Reply::Stored { .. }));
+    for _ in 0..siblings {
+        cluster.put(replicas[0], "k", "w", "");
+    }
+    // The hint is for the first replica, so it stays while only the second one is connected.
+    cluster.rejoin_pair(distant, replicas[1]);
+    assert_eq!(cluster.stored(replicas[1], "k").siblings().len(), siblings);
+    (cluster, Mutation { retry: true, ..put }, replicas[1])
+}
+
+#[test]
+pub(crate) fn history_41_a_retry_at_a_full_key_finds_the_attempt_at_a_distant_fallback() {
+    let (mut cluster, retry, at) = stored_by_a_distant_fallback(4);
+    let reply = cluster.request(at, Request::Mutate(retry));
+    assert!(matches!(reply, Reply::Stored { .. }), "{reply:?}");
+    assert!(cluster.get(at, "k").0.contains(&"v".into()));
+    let new = Mutation { retry: true, ..cluster.mutation("k", Some("x"), "") };
+    let reply = cluster.request(at, Request::Mutate(new));
+    assert!(too_many_siblings(&reply), "a put that no node knows: {reply:?}");
+}
+
+#[test]
+pub(crate) fn history_41_full_disks_do_not_rule_out_an_attempt_at_a_distant_fallback() {
+    let (mut cluster, retry, at) = stored_by_a_distant_fallback(1);
+    cluster.full_disks.extend((1..=8).map(node));
+    let reply = cluster.request(at, Request::Mutate(retry));
+    assert!(is_unknown(&reply), "{reply:?}");
+}
+
+#[test]
+pub(crate) fn history_41_a_failed_disk_may_hold_the_first_attempt() {
+    let mut cluster = Cluster::new(1, 1);
+    cluster.failing_disks.insert(node(1));
+    let put = cluster.mutation("k", Some("v"), "");
+    for retry in [false, true] {
+        let reply = cluster.request(node(1), Request::Mutate(Mutation { retry, ..put.clone() }));
+        assert!(is_unknown(&reply), "retry: {retry}, {reply:?}");
+    }
+    let new = Mutation { retry: true, ..cluster.mutation("k", Some("x"), "") };
+    let reply = cluster.request(node(1), Request::Mutate(new));
+    assert_eq!(reply, Reply::Failed(Failure::StorageFailed), "the disk never saw this put");
+}
+
 /// Over HTTP, a put with an `Idempotency-Key` is always marked as a retry. If all nodes say that
 /// they have seen no earlier attempt, its client learns the reason of a refusal.
 #[test]
