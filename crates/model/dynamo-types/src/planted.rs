@@ -216,6 +216,8 @@ planted_bugs! {
     FailedDiskDeniesAttempt = "failed_disk_denies_attempt" by MachineTests,
     /// A fallback passes a hint on although no member can hear of the versions replaced in it.
     ReplacedLostOnTheWay = "replaced_lost_on_the_way" by Scripts,
+    /// A removed node confirms changes of the members, which the others ignore.
+    RemovedNodeDecides = "removed_node_decides" by MachineTests,
     /// Journal rows stay after the retry window.
     JournalKept = "journal_kept" by Simulator,
     /// A value that lost against a delete stays on the disks.

@@ -1,13 +1,14 @@
 //! Routes clients' requests, other nodes' messages and the replica's effects to their handlers.
 
 use dynamo_membership::GossipEvent;
-use dynamo_messages::{Failure, Needs, PeerMessage, Reply, Request};
+use dynamo_messages::{Failure, Invalid, Needs, PeerMessage, Reply, Request};
 use dynamo_repair::anti_entropy::AntiEntropyEvent;
 use dynamo_repair::hinted_handoff::HandoffEvent;
 use dynamo_types::NodeId;
+use dynamo_types::planted::{PlantedBug, planted};
 
 use super::operations::Origin;
-use super::{Node, views};
+use super::{Node, invalid, views};
 use crate::effect::{Effect, Lane};
 use crate::event::ClientId;
 use crate::replica::{MetaTag, ReplicaEffect, ReplyTo};
@@ -44,6 +45,17 @@ impl Node {
             Request::Overview => self.answer(origin, views::no_overview()),
             Request::Explain { name, timeout_ms } => {
                 self.explain_requested(origin, name, timeout_ms);
+            }
+            Request::PlanChange { .. }
+            | Request::CommitChange { .. }
+            | Request::CancelMoves
+            | Request::ForceMoves { .. }
+                if self.is_removed(self.config.node)
+                    && !planted(PlantedBug::RemovedNodeDecides) =>
+            {
+                let detail =
+                    "this node was removed, and the members ignore its plans: ask a member";
+                self.fail(origin, invalid(Invalid::Change, detail.into()));
             }
             Request::PlanChange { changes } => self.plan_requested(origin, &changes),
             Request::CommitChange { changes, plan } => {

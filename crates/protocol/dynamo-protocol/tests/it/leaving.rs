@@ -1,9 +1,10 @@
-//! A leaving node hands its hints to other fallbacks, and stays until they have room.
+//! A leaving node hands its hints to other fallbacks, and stays until they have room. Afterwards
+//! it decides nothing.
 
 use std::time::Duration;
 
 use dynamo_membership::MemberStatus;
-use dynamo_messages::{ClusterChange, Mutation, Options, Reply, Request};
+use dynamo_messages::{ClusterChange, Failure, Invalid, Mutation, Options, Reply, Request};
 use dynamo_protocol::Column;
 use dynamo_types::NodeId;
 
@@ -93,4 +94,26 @@ fn where_copies_count_by_zone_a_leaving_node_keeps_its_hint_in_the_zone() {
     cluster.rejoin(away);
     cluster.pass(Duration::from_secs(60));
     assert_eq!(status(&cluster, leaver), MemberStatus::Removed);
+}
+
+/// Seed 75511.
+#[test]
+pub(crate) fn a_removed_node_refuses_changes_of_the_members() {
+    let mut cluster = Cluster::new(4, 3);
+    leave(&mut cluster, node(4));
+    cluster.pass(Duration::from_secs(60));
+    assert_eq!(status(&cluster, node(4)), MemberStatus::Removed);
+    let changes = vec![ClusterChange::Reweight { node: "node-1".into(), weight: 2 }];
+    for request in [
+        Request::PlanChange { changes: changes.clone() },
+        Request::CommitChange { changes, plan: 0 },
+        Request::CancelMoves,
+        Request::ForceMoves { given_up: Vec::new(), commit: true },
+    ] {
+        let reply = cluster.request(node(4), request);
+        let Reply::Failed(Failure::Invalid { reason: Invalid::Change, detail }) = reply else {
+            panic!("{reply:?}")
+        };
+        assert!(detail.contains("this node was removed"), "{detail}");
+    }
 }

@@ -7,6 +7,7 @@ use dynamo_types::planted::{Finder, PlantedBug, plant};
 
 use crate::clock_histories::history_46_an_idle_node_with_a_slow_clock_recalls_the_time;
 use crate::journal_histories::history_33_a_clock_that_jumps_ahead_makes_no_replica_forget_a_put;
+use crate::leaving::a_removed_node_refuses_changes_of_the_members;
 use crate::reports::{
     a_report_that_was_overtaken_does_not_count,
     history_11_a_disk_that_was_set_back_is_noticed_and_filled_again,
@@ -14,7 +15,8 @@ use crate::reports::{
 use crate::retry_histories;
 use crate::stores::settings_that_a_full_disk_refused_are_stored_once_it_has_room;
 
-const CAUGHT_BY: [(PlantedBug, fn()); 9] = [
+const CAUGHT_BY: [(PlantedBug, fn()); 10] = [
+    (PlantedBug::RemovedNodeDecides, a_removed_node_refuses_changes_of_the_members),
     (
         PlantedBug::UnaskedNodesIgnored,
         retry_histories::history_41_a_node_that_returns_during_the_questions_is_asked_too,
