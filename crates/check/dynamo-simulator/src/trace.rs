@@ -61,6 +61,7 @@ impl Trace {
         if let Some(lines) = &mut self.lines {
             let mut line = format!("{} {}", seconds(now), text());
             line.truncate(line.floor_char_boundary(LINE_BYTES_MAX));
+            line.shrink_to_fit();
             lines.push(line);
         }
     }
