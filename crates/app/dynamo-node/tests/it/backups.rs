@@ -16,7 +16,7 @@ const BUCKETS: [(&str, &str); 3] = [
 ];
 const KEYS: u8 = 18;
 
-fn dynamo<'a>(cluster: &Cluster, words: impl IntoIterator<Item = &'a str>) {
+pub(crate) fn dynamo<'a>(cluster: &Cluster, words: impl IntoIterator<Item = &'a str>) {
     let mut arguments = Arguments::parse_from(["dynamo"].into_iter().chain(words));
     arguments.config = Some(cluster.path("client/client.toml"));
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();

@@ -1,8 +1,9 @@
-//! A key at its size limit, over HTTP and real links.
+//! A key at its size limit, over HTTP, the `dynamo` command and real links.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 
+use crate::backups::dynamo;
 use crate::cluster::{Cluster, until};
 use crate::hints::{PATIENT, replicas_of};
 use crate::http_client::{get, request};
@@ -12,6 +13,14 @@ const VERSIONS: u8 = 16;
 
 fn value(number: u8) -> Vec<u8> {
     vec![number; 1 << 20]
+}
+
+fn sorted_values(found: &serde_json::Value) -> Vec<Vec<u8>> {
+    let decode = |sibling: &serde_json::Value| STANDARD.decode(sibling["value"].as_str().unwrap());
+    let mut values: Vec<Vec<u8>> =
+        found["siblings"].as_array().unwrap().iter().map(|s| decode(s).unwrap()).collect();
+    values.sort();
+    values
 }
 
 /// Starts a node that does not take a slow peer for a dead one. On a busy machine, large values can
@@ -72,10 +81,7 @@ fn a_key_that_reaches_its_limit_while_a_replica_is_down_is_handed_over_read_and_
     others.iter().for_each(|number| assert!(cluster.terminate(*number).success()));
     let found = get(cluster.http(fallback), &read);
     assert_eq!(found.status, 300);
-    let decode = |sibling: &serde_json::Value| STANDARD.decode(sibling["value"].as_str().unwrap());
-    let mut values: Vec<Vec<u8>> =
-        found.json()["siblings"].as_array().unwrap().iter().map(|s| decode(s).unwrap()).collect();
-    values.sort();
+    let values = sorted_values(&found.json());
     assert!(values.into_iter().eq((0..VERSIONS).map(value)), "other values came back");
 
     others.iter().for_each(|number| run_patiently(&mut cluster, *number));
@@ -85,4 +91,24 @@ fn a_key_that_reaches_its_limit_while_a_replica_is_down_is_handed_over_read_and_
     for number in 1..=4 {
         assert_eq!(get(cluster.http(number), &key).status, 404, "at node {number}");
     }
+}
+
+#[test]
+fn a_key_at_its_limit_is_exported_deleted_and_imported_by_the_command() {
+    let cluster = patient_cluster();
+    let key = format!("/v1/kv/b/k?{PATIENT}");
+    for number in 0..VERSIONS {
+        assert_eq!(
+            request(cluster.http(1), "PUT", &key, &[], Some(&value(b'a' + number))).status,
+            204
+        );
+    }
+    let path = cluster.path("backup");
+    let backup = path.to_str().unwrap();
+    dynamo(&cluster, ["export", "b", backup]);
+    dynamo(&cluster, ["delete", "b", "k", "--timeout", "20s"]);
+    assert_eq!(get(cluster.http(2), &key).status, 404);
+    dynamo(&cluster, ["import", "b", backup]);
+    let values = sorted_values(&get(cluster.http(3), &key).json());
+    assert!(values.into_iter().eq((b'a'..b'a' + VERSIONS).map(value)), "other values came back");
 }
