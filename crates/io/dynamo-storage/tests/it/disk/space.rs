@@ -1,6 +1,7 @@
 //! A disk that fills up.
 
 use std::fs::File;
+use std::io::ErrorKind;
 use std::path::Path;
 use std::process::{Command, Stdio};
 use std::thread;
@@ -77,11 +78,20 @@ impl Small {
         OpenOptions { write_buffer_bytes: 2 << 20, reserve_bytes, ..options(&self.place) }
     }
 
-    /// Uses up all inodes, until the returned directory is dropped.
-    fn take_inodes(&self) -> TempDir {
+    /// Uses up all inodes, until the result is dropped.
+    ///
+    /// RocksDB deletes the obsolete files of its opening in the background, perhaps much later. So
+    /// the result holds the database's files open: an open file keeps its inode.
+    fn take_inodes(&self) -> (Vec<File>, TempDir) {
+        let files = std::fs::read_dir(options(&self.place).directory).unwrap();
+        let open = files.filter_map(|file| match File::open(file.unwrap().path()) {
+            Err(error) if error.kind() == ErrorKind::NotFound => None,
+            opened => Some(opened.unwrap()),
+        });
+        let open = open.collect();
         let taken = tempfile::tempdir_in(self.path()).unwrap();
         (0..1_000).find(|name| File::create(taken.path().join(name.to_string())).is_err()).unwrap();
-        taken
+        (open, taken)
     }
 
     fn path(&self) -> &Path {
