@@ -214,6 +214,8 @@ planted_bugs! {
     UnaskedNodesIgnored = "unasked_nodes_ignored" by MachineTests,
     /// A node whose disk has failed rules out that it stored an earlier attempt of a put.
     FailedDiskDeniesAttempt = "failed_disk_denies_attempt" by MachineTests,
+    /// A node forgets a put that it holds when its disk refuses a second copy.
+    RefusedCopyForgetsPut = "refused_copy_forgets_put" by MachineTests,
     /// A fallback passes a hint on although no member can hear of the versions replaced in it.
     ReplacedLostOnTheWay = "replaced_lost_on_the_way" by Scripts,
     /// A removed node confirms changes of the members, which the others ignore.

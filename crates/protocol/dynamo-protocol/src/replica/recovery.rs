@@ -158,7 +158,8 @@ impl Replica {
                 partition.clock.dots.insert(entry.dot);
                 partition.changed = true;
             }
-            self.retries.remember(now.monotonic, until, entry.position, known_request(entry));
+            let put = known_request(entry);
+            self.retries.remember_stored(now.monotonic, until, entry.position, put);
         }
         for change in &journal.changes {
             let id = self.partitions.count.partition_of(change.position);
@@ -191,13 +192,13 @@ fn journal_ages(now: WallTime, recovered: &Recovered, window: Duration) -> Vec<D
     for ((key, value), age) in recovered.meta.iter().zip(&mut ages).rev() {
         let row = value.as_deref().filter(|_| key.first() == Some(&rows::JOURNAL));
         let Some((written, _)) = row.and_then(JournalRow::split_time) else { continue };
-        let since = |until: WallTime| until.0.checked_sub(written.0).map(Duration::from_micros);
-        let step = since(later).unwrap_or_default();
+        let since = |until: WallTime| Duration::from_micros(until.0.saturating_sub(written.0));
+        let step = since(later);
         if step <= window || planted(PlantedBug::JumpsAgeJournal) {
             sum += step;
         }
         later = written;
-        *age = since(now).map_or(sum, |by_clock| by_clock.min(sum));
+        *age = sum.min(since(now));
     }
     ages
 }

@@ -11,18 +11,27 @@
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use dynamo_messages::KnownRequest;
+use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_types::{Instant, Position, RequestId};
 
 /// The memory of recent puts.
 #[derive(Debug)]
 pub(crate) struct Retries {
     /// The key includes the object, because clients choose request ids and may use one for several
-    /// objects. Each put is remembered until the time beside it.
-    known: BTreeMap<(RequestId, Position), (Instant, KnownRequest)>,
+    /// objects.
+    known: BTreeMap<(RequestId, Position), Remembered>,
     order: VecDeque<(Instant, (RequestId, Position))>,
     count_max: usize,
     /// Puts whose store failed. The replica then stops, so the stores in flight bound their number.
     pub(super) in_doubt: BTreeSet<(RequestId, Position)>,
+}
+
+#[derive(Debug)]
+struct Remembered {
+    put: KnownRequest,
+    until: Instant,
+    /// Whether a copy has reached the disk. A fallback can store one copy for each member.
+    is_stored: bool,
 }
 
 impl Retries {
@@ -45,30 +54,52 @@ impl Retries {
         put: KnownRequest,
     ) {
         let key = (put.request, position);
-        if self.known.contains_key(&key) {
-            return;
+        if !self.known.contains_key(&key) {
+            self.insert(now, key, Remembered { put, until, is_stored: false });
         }
-        self.known.insert(key, (until, put));
-        self.order.push_back((until, key));
-        self.forget_old(now);
     }
 
-    /// Forgets a version whose store failed: it cannot be sent again.
+    /// Remembers a put that has reached the disk, whatever becomes of its other copies (history 41).
+    pub(crate) fn remember_stored(
+        &mut self,
+        now: Instant,
+        until: Instant,
+        position: Position,
+        put: KnownRequest,
+    ) {
+        let key = (put.request, position);
+        if let Some(known) = self.known.get_mut(&key) {
+            known.is_stored = true;
+        } else {
+            self.insert(now, key, Remembered { put, until, is_stored: true });
+        }
+    }
+
+    /// Forgets a version whose store failed, unless another copy was stored: it cannot be sent again.
     pub(crate) fn forget(&mut self, position: Position, put: &KnownRequest) {
         let key = (put.request, position);
-        if self.known.get(&key).is_some_and(|(_, known)| known.dot == put.dot) {
+        if let Some(known) = self.known.get(&key)
+            && known.put.dot == put.dot
+            && (!known.is_stored || planted(PlantedBug::RefusedCopyForgetsPut))
+        {
             self.known.remove(&key);
         }
     }
 
     /// The put with this request id on the object at this position.
     pub(crate) fn find(&self, position: Position, request: RequestId) -> Option<KnownRequest> {
-        self.known.get(&(request, position)).map(|(_, known)| *known)
+        self.known.get(&(request, position)).map(|known| known.put)
     }
 
     /// The number of puts that are remembered.
     pub(crate) fn len(&self) -> usize {
         self.known.len()
+    }
+
+    fn insert(&mut self, now: Instant, key: (RequestId, Position), known: Remembered) {
+        self.order.push_back((known.until, key));
+        self.known.insert(key, known);
+        self.forget_old(now);
     }
 
     fn forget_old(&mut self, now: Instant) {
@@ -79,7 +110,7 @@ impl Retries {
             self.order.pop_front();
             // A put that was forgotten and remembered again has a later entry, and stays until that
             // one is old.
-            if self.known.get(&key).is_some_and(|(last, _)| *last == until) {
+            if self.known.get(&key).is_some_and(|known| known.until == until) {
                 self.known.remove(&key);
             }
         }
@@ -126,6 +157,19 @@ mod tests {
         remember(&mut retries, 1, 9, 1);
         retries.forget(Position(9), &put(1));
         assert_eq!(retries.find(Position(9), RequestId(1)), None);
+    }
+
+    #[test]
+    fn a_stored_copy_is_known_whatever_is_refused_before_or_after_it() {
+        let second = KnownRequest { dot: put(2).dot, ..put(1) };
+        for stored in [put(1), second] {
+            let mut retries = Retries::new(3);
+            remember(&mut retries, 1, 9, 1);
+            retries.forget(Position(9), &put(1));
+            retries.remember_stored(Instant(2), Instant(2 + WINDOW), Position(9), stored);
+            retries.forget(Position(9), &stored);
+            assert_eq!(retries.find(Position(9), RequestId(1)), Some(stored));
+        }
     }
 
     #[test]

@@ -47,6 +47,11 @@ impl Replica {
 
     fn applied(&mut self, now: Now, ended: StoreBatch, synced: bool, counters: &mut Counters) {
         self.unsynced = !synced;
+        let until = now.monotonic + self.retry_window;
+        for entry in &ended.journal.entries {
+            let put = known_request(entry);
+            self.retries.remember_stored(now.monotonic, until, entry.position, put);
+        }
         for entry in ended.journal.entries.iter().filter(|entry| !entry.hint) {
             let partition = self.partitions.get_mut(entry.partition);
             partition.clock.dots.insert(entry.dot);

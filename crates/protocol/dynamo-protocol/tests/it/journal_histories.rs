@@ -112,9 +112,10 @@ pub(crate) fn history_33_a_clock_that_jumps_ahead_makes_no_replica_forget_a_put(
 }
 
 /// The clock runs ahead in two jumps, or falls behind. Each jump is shorter than the retry window.
+/// In the last case, the first put lies in the future at the restart.
 #[test]
 fn history_33_small_jumps_that_were_corrected_do_not_age_a_put() {
-    for offsets in [[15, 21, 9], [0, 0, 9]] {
+    for offsets in [[15, 21, 9], [0, 0, 9], [15, 21, 6]] {
         let mut cluster = Cluster::new(1, 1);
         cluster.wall_ahead.insert(node(1), 9 * MINUTE);
         let first = cluster.mutation("k", Some("v"), "");

@@ -15,7 +15,7 @@ use crate::reports::{
 use crate::retry_histories;
 use crate::stores::settings_that_a_full_disk_refused_are_stored_once_it_has_room;
 
-const CAUGHT_BY: [(PlantedBug, fn()); 10] = [
+const CAUGHT_BY: [(PlantedBug, fn()); 11] = [
     (PlantedBug::RemovedNodeDecides, a_removed_node_refuses_changes_of_the_members),
     (
         PlantedBug::UnaskedNodesIgnored,
@@ -32,6 +32,10 @@ const CAUGHT_BY: [(PlantedBug, fn()); 10] = [
     (
         PlantedBug::FailedDiskDeniesAttempt,
         retry_histories::history_41_a_failed_disk_may_hold_the_first_attempt,
+    ),
+    (
+        PlantedBug::RefusedCopyForgetsPut,
+        retry_histories::history_41_a_fallback_remembers_its_hint_when_a_second_copy_is_refused,
     ),
     (
         PlantedBug::JumpsAgeJournal,

@@ -146,6 +146,27 @@ pub(crate) fn history_41_full_disks_do_not_rule_out_an_attempt_at_a_distant_fall
     assert!(is_unknown(&reply), "{reply:?}");
 }
 
+/// Each retry asks the fallback to stand in for further replicas, and its full disk refuses that.
+#[test]
+pub(crate) fn history_41_a_fallback_remembers_its_hint_when_a_second_copy_is_refused() {
+    let mut cluster = Cluster::new(4, 3);
+    let (replicas, fallbacks) = cluster.replicas_of("k");
+    cluster.isolate(fallbacks[0]);
+    let mut put = cluster.mutation("k", Some("v"), "");
+    put.options.w = Some(1);
+    let first = cluster.request(fallbacks[0], Request::Mutate(put.clone()));
+    assert!(matches!(first, Reply::Stored { .. }), "{first:?}");
+    cluster.full_disks.extend((1..=4).map(node));
+    cluster.rejoin(fallbacks[0]);
+    for at in [replicas[1], replicas[2], replicas[1]] {
+        let reply = cluster.request(at, Request::Mutate(Mutation { retry: true, ..put.clone() }));
+        assert!(matches!(reply, Reply::Stored { .. }) || is_unknown(&reply), "{at}: {reply:?}");
+    }
+    cluster.full_disks.clear();
+    cluster.pass(MINUTE);
+    assert_eq!(cluster.get(replicas[0], "k").0, ["v"], "the first attempt was applied");
+}
+
 #[test]
 pub(crate) fn history_41_a_failed_disk_may_hold_the_first_attempt() {
     let mut cluster = Cluster::new(1, 1);
