@@ -61,6 +61,8 @@ pub async fn run(mut arguments: Arguments) -> anyhow::Result<ExitCode> {
     let (timeout, began) = (arguments.command.timeout_mut(), clock::now());
     if let Some(timeout) = timeout.as_deref() {
         config.connect_timeout = config.connect_timeout.min(*timeout);
+        // Otherwise no timeout would help a large object that needs more than one attempt's time.
+        config.attempt_timeout = config.attempt_timeout.max(*timeout / config.attempts_max);
     }
     let limit = humantime::format_duration(config.connect_timeout);
     let client = Client::connect(config).await;

@@ -45,6 +45,8 @@ struct Store {
     lost: Vec<(NodeId, Key)>,
     /// Objects that fit into no reply.
     too_large: Vec<Key>,
+    /// A get that gives its node fewer milliseconds than this fails.
+    read_ms: u32,
     /// Objects of which this node keeps a hint.
     hinted: Vec<(NodeId, Key)>,
     /// The overviews to give, one for each request. The last one repeats.
@@ -209,6 +211,11 @@ impl FakeStore {
         self.store.lock().unwrap().too_large.push(Key::new(key.to_owned()).unwrap());
     }
 
+    /// Fails each get that gives its node less time than this.
+    pub(crate) fn need_for_reads(&self, milliseconds: u32) {
+        self.store.lock().unwrap().read_ms = milliseconds;
+    }
+
     /// Lets a node keep a hint of an object.
     pub(crate) fn keep_hint(&self, node: u64, key: &str) {
         let key = Key::new(key.to_owned()).unwrap();
@@ -300,6 +307,11 @@ impl Store {
         match request {
             Request::Get { name, .. } if self.lost.contains(&(node, name.key.clone())) => {
                 Reply::Object(ObjectReply { siblings: Vec::new(), context: String::new() })
+            }
+            Request::Get { options, .. }
+                if options.timeout_ms.is_some_and(|ms| ms < self.read_ms) =>
+            {
+                Reply::Failed(Failure::NotEnoughReplicas { reached: 0, needed: 1 })
             }
             Request::Get { name, .. } if self.too_large.contains(&name.key) => {
                 let (reason, detail) = (Invalid::ValueTooLarge, "it takes 40 MiB".into());
