@@ -7,6 +7,7 @@ use dynamo_cli::arguments::Arguments;
 use serde_json::Value;
 
 use crate::cluster::Cluster;
+use crate::hints::PATIENT;
 use crate::http_client::{get, request};
 
 const BUCKETS: [(&str, &str); 3] = [
@@ -17,15 +18,22 @@ const BUCKETS: [(&str, &str); 3] = [
 const KEYS: u8 = 18;
 
 pub(crate) fn dynamo<'a>(cluster: &Cluster, words: impl IntoIterator<Item = &'a str>) {
+    assert_eq!(try_dynamo(cluster, words).unwrap(), ExitCode::SUCCESS);
+}
+
+pub(crate) fn try_dynamo<'a>(
+    cluster: &Cluster,
+    words: impl IntoIterator<Item = &'a str>,
+) -> anyhow::Result<ExitCode> {
     let mut arguments = Arguments::parse_from(["dynamo"].into_iter().chain(words));
     arguments.config = Some(cluster.path("client/client.toml"));
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-    assert_eq!(runtime.block_on(dynamo_cli::commands::run(arguments)).unwrap(), ExitCode::SUCCESS);
+    runtime.block_on(dynamo_cli::commands::run(arguments))
 }
 
 /// Half of the keys are not UTF-8.
 fn target(bucket: &str, key: u8) -> String {
-    format!("/v1/kv/{bucket}/k%{:02x}", key * 15)
+    format!("/v1/kv/{bucket}/k%{:02x}?{PATIENT}", key * 15)
 }
 
 /// A bucket's settings and the sorted versions of its keys, as HTTP shows them.
@@ -67,7 +75,7 @@ fn buckets_exported_under_load_and_imported_into_an_empty_cluster_are_equal() {
         std::thread::scope(|scope| {
             let export = scope.spawn(|| dynamo(&busy, ["export", bucket, backup, "--settings"]));
             for number in (0..10_000).take_while(|_| !export.is_finished()) {
-                put(1, &format!("/v1/kv/{bucket}/load-{}", number / 2), b"twice");
+                put(1, &format!("/v1/kv/{bucket}/load-{}?{PATIENT}", number / 2), b"twice");
             }
         });
         dynamo(&empty, ["import", bucket, backup]);

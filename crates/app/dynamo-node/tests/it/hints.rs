@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 
 use crate::cluster::{Cluster, until};
 use crate::http_client::{Connection, Response, get, request};
+use crate::large_keys::wait_connected;
 
 /// A timeout that no request reaches on a busy machine: these tests check outcomes, not times.
 pub(crate) const PATIENT: &str = "timeout_ms=20000";
@@ -136,9 +137,12 @@ fn fallback_data_after_restart_is_handed_over() {
     (1..=4).for_each(|number| cluster.wait_ready(number));
     let found: Vec<u64> = (1..=4).map(|n| cluster.metric(n, "dynamo_hints")).collect();
     assert_eq!(found, kept, "a restart neither loses a hint nor makes one");
-    let json = get(cluster.http(1), "/v1/explain/b/key-0").json();
     let is_hinted = replicas_of(cluster.http(1), "key-0").contains(&5);
-    assert_eq!(json["hints"].as_array().unwrap().is_empty(), !is_hinted, "{json}");
+    // A node can be ready before it has its links.
+    until("explain shows a hint if and only if node 5 lacks the key", || {
+        let json = get(cluster.http(1), "/v1/explain/b/key-0").json();
+        json["hints"].as_array().unwrap().is_empty() != is_hinted
+    });
 
     // Node 5 is up before its fallbacks start, so they never see it return.
     (1..=4).for_each(|number| cluster.kill(number));
@@ -163,7 +167,9 @@ fn a_strict_quorum_refuses_what_hints_would_allow() {
         assert!(cluster.terminate(*number).success());
     }
     let up = (1..=5).find(|number| !first.contains(number)).unwrap();
-    for address in [cluster.http(alone), cluster.http(up)] {
+    for number in [alone, up] {
+        wait_connected(&mut cluster, number, stopped.len());
+        let address = cluster.http(number);
         let refused = put(address, &keys[0], "&w=2&quorum=strict");
         assert_eq!((refused.status, refused.problem().as_str()), (503, "not-enough-replicas"));
         let body = refused.json();

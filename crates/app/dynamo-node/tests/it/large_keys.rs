@@ -1,9 +1,11 @@
-//! A key at its size limit, over HTTP, the `dynamo` command and real links.
+//! Keys at their size limit and beyond it, over HTTP, the `dynamo` command and real links.
+
+use std::process::ExitCode;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 
-use crate::backups::dynamo;
+use crate::backups::{dynamo, try_dynamo};
 use crate::cluster::{Cluster, until};
 use crate::hints::{PATIENT, replicas_of};
 use crate::http_client::{get, request};
@@ -33,7 +35,7 @@ fn run_patiently(cluster: &mut Cluster, number: usize) {
 }
 
 /// Waits until a node has a link to all members but `absent` ones. A node can be ready earlier.
-fn wait_connected(cluster: &mut Cluster, number: usize, absent: usize) {
+pub(crate) fn wait_connected(cluster: &mut Cluster, number: usize, absent: usize) {
     cluster.wait(number, "connected", |ready| {
         ready.json()["unreachable"].as_array().is_some_and(|names| names.len() == absent)
     });
@@ -106,9 +108,55 @@ fn a_key_at_its_limit_is_exported_deleted_and_imported_by_the_command() {
     let path = cluster.path("backup");
     let backup = path.to_str().unwrap();
     dynamo(&cluster, ["export", "b", backup]);
-    dynamo(&cluster, ["delete", "b", "k", "--timeout", "20s"]);
+    dynamo(&cluster, ["delete", "b", "k", "--timeout", "1m"]);
     assert_eq!(get(cluster.http(2), &key).status, 404);
     dynamo(&cluster, ["import", "b", backup]);
     let values = sorted_values(&get(cluster.http(3), &key).json());
     assert!(values.into_iter().eq((b'a'..b'a' + VERSIONS).map(value)), "other values came back");
+}
+
+/// Two replicas fill the key in turn, each while it is alone. Together they exceed its limit.
+#[test]
+fn a_key_beyond_its_limit_is_read_over_http_left_out_of_an_export_and_deleted_by_the_command() {
+    const EACH: u8 = VERSIONS / 2 + 1;
+    let mut cluster = patient_cluster();
+    let key = format!("/v1/kv/b/k?{PATIENT}");
+    let small = format!("/v1/kv/b/small?w=3&{PATIENT}");
+    assert_eq!(request(cluster.http(1), "PUT", &small, &[], Some(b"v")).status, 204);
+    let replicas = replicas_of(cluster.http(1), "k");
+    until("all copies are complete", || {
+        (1..=4).all(|number| cluster.metric(number, "dynamo_incomplete_partitions") == 0)
+    });
+    (1..=4).for_each(|number| assert!(cluster.terminate(number).success()));
+    for (alone, numbers) in replicas.into_iter().zip([0..EACH, EACH..2 * EACH]) {
+        run_patiently(&mut cluster, alone);
+        cluster.wait_ready(alone);
+        for number in numbers {
+            let stored = request(
+                cluster.http(alone),
+                "PUT",
+                &format!("{key}&w=1"),
+                &[],
+                Some(&value(number)),
+            );
+            assert_eq!(stored.status, 204, "{stored:?}");
+        }
+        assert!(cluster.terminate(alone).success());
+    }
+    (1..=4).for_each(|number| run_patiently(&mut cluster, number));
+    (1..=4).for_each(|number| wait_connected(&mut cluster, number, 0));
+    // Every read then finds all versions, whether or not the replicas agree yet.
+    dynamo(&cluster, ["bucket", "set", "b", "-r", "3"]);
+    let values = sorted_values(&get(cluster.http(1), &key).json());
+    assert!(values.into_iter().eq((0..2 * EACH).map(value)), "other values came back");
+
+    let refusal = try_dynamo(&cluster, ["get", "b", "k", "--timeout", "1m"]).unwrap_err();
+    assert!(format!("{refusal:#}").contains("get them over HTTP"), "{refusal:#}");
+    let path = cluster.path("backup");
+    let export = try_dynamo(&cluster, ["export", "b", path.to_str().unwrap()]);
+    assert_eq!(export.unwrap(), ExitCode::FAILURE);
+    let exported = std::fs::read_to_string(path).unwrap();
+    assert!(exported.lines().count() == 1 && exported.contains("small"), "{exported}");
+    dynamo(&cluster, ["delete", "b", "k", "--timeout", "1m"]);
+    assert_eq!(get(cluster.http(2), &key).status, 404);
 }
