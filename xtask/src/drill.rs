@@ -5,7 +5,15 @@ use std::process::Command;
 use anyhow::Result;
 
 use crate::programs::{self, CHAOS, COMMAND, NODE, RELEASE};
+use crate::setup::toolchain::{Need, find_program, provide};
 use crate::workspace::{Workspace, must_succeed};
+
+const FAKETIME: Need = Need {
+    name: "faketime",
+    why: "to give nodes wrong clocks",
+    debian_package: "faketime",
+    is_there: || find_program("faketime").is_some(),
+};
 
 #[derive(Debug, clap::Args)]
 #[command(disable_help_flag = true)]
@@ -19,6 +27,9 @@ pub(crate) struct Options {
 }
 
 pub(crate) fn run(workspace: &Workspace, options: &Options) -> Result<()> {
+    if options.arguments.iter().any(|argument| argument == "clocks") {
+        provide(&[FAKETIME])?;
+    }
     let build = |programs| programs::build(workspace, programs, &options.profile);
     let mut drill = Command::new(build(&[CHAOS])?.join("chaos"));
     drill.args(["drill", "--dir"]).arg(workspace.own_target().join("chaos"));

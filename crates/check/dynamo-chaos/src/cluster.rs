@@ -399,6 +399,13 @@ impl Cluster {
         Ok(())
     }
 
+    pub(crate) fn log(&self, node: HostIndex) -> Result<String> {
+        let path = self.files.log(node);
+        let text =
+            std::fs::read(&path).with_context(|| format!("cannot read {}", path.display()))?;
+        Ok(String::from_utf8_lossy(&text).into_owned())
+    }
+
     /// The last lines of a node's log.
     #[must_use]
     pub fn log_end(&self, node: HostIndex) -> String {
@@ -412,10 +419,7 @@ impl Cluster {
     pub fn panics(&self) -> Result<Vec<String>> {
         let mut found = Vec::new();
         for node in self.all().filter(|node| self.http.get(*node).is_some()) {
-            let path = self.files.log(node);
-            let text =
-                std::fs::read(&path).with_context(|| format!("cannot read {}", path.display()))?;
-            let text = String::from_utf8_lossy(&text);
+            let text = self.log(node)?;
             let lines = text.lines().filter(|line| line.contains("panicked at"));
             found.extend(lines.map(|line| format!("{node}: {line}")));
         }

@@ -104,7 +104,7 @@ impl Clocks<'_, '_> {
     }
 
     /// Starts nodes with their clocks. Returns the seconds until all nodes are complete, keep no
-    /// hints and know how wrong their clocks are.
+    /// hints and report how wrong their clocks are, in their metrics and their logs.
     async fn start(&mut self, nodes: &[HostIndex]) -> Result<f64> {
         let (drill, began) = (&mut *self.drill, clock::now());
         for node in nodes {
@@ -127,6 +127,9 @@ impl Clocks<'_, '_> {
                 let offset = metrics.sum("dynamo_clock_offset_seconds")?.unwrap_or(f64::NAN);
                 let is_right = (offset - ahead).abs() < TOLERANCE.as_secs_f64();
                 ensure!(is_right, "{} is {ahead} s ahead, but reports {offset}", name(node));
+                let warns = drill.cluster.log(node)?.contains("this machine's clock is ahead");
+                let is_wrong = ahead.abs() > TOLERANCE.as_secs_f64();
+                ensure!(warns == is_wrong, "{} is {ahead} s ahead; warning: {warns}", name(node));
             }
             drill.check_zero(&[INCOMPLETE, HINTS]).await
         };
