@@ -180,9 +180,9 @@ pub struct Evidence {
     /// Keys whose values expire during the run, with how long they live. At the end of the run all
     /// of them have expired. Values of other keys must not expire.
     pub times_to_live: BTreeMap<KeyIndex, Duration>,
-    /// Deletes that their key's only replica had collected when one of its checkpoints was
-    /// destroyed. After the collection, only a checkpoint remembers a delete.
-    pub forgotten_deletes: BTreeSet<WriteId>,
+    /// When a key's only replica last lost its dot clock to damage, while its record did not cover a
+    /// write.
+    pub uncovered_at_damage: BTreeMap<(WriteId, HostIndex), Instant>,
     /// When damage or a power cut first destroyed a write's journal row at a node. That node may no
     /// longer recognise a retry.
     pub forgotten_writes: BTreeMap<(WriteId, HostIndex), Instant>,
@@ -213,6 +213,18 @@ impl Evidence {
     #[must_use]
     pub fn surely_descends(&self, later: WriteId, earlier: WriteId) -> bool {
         self.sure_ancestry.as_ref().unwrap_or(&self.ancestry).descends(later, earlier)
+    }
+
+    /// Whether damage destroyed the last trace of a value's replacement or delete. The key's only
+    /// replica then cannot tell a late hint of the value from an acknowledged put that it has missed.
+    #[must_use]
+    pub fn is_replacement_forgotten(&self, value: WriteId) -> bool {
+        let mut damages = self.uncovered_at_damage.iter().filter(|((of, _), _)| *of == value);
+        damages.any(|((_, replica), damaged)| {
+            self.stored.iter().any(|((later, host), stored)| {
+                host == replica && stored <= damaged && self.ancestry.descends(*later, value)
+            })
+        })
     }
 
     /// Whether faults may have destroyed every copy that a receipt counted. A power loss destroys

@@ -11,7 +11,7 @@
 //!
 //! - values that were minted more than once ([`one_version_per_put`](super::one_version_per_put));
 //! - deletes whose every copy a power loss or lost disks may have destroyed;
-//! - with N=1, deletes whose [last trace](Evidence::forgotten_deletes) was destroyed;
+//! - with N=1, values whose delete [damage made the replica forget](Evidence::is_replacement_forgotten);
 //! - on disks, values in buckets where the last write wins: a value with a greater timestamp than
 //!   the tombstone stays.
 
@@ -30,14 +30,15 @@ pub fn check(evidence: &Evidence) -> Result<u64, Violation> {
     let mut checked = 0;
     for (id, write, receipt) in evidence.history.acknowledged() {
         let facts = evidence.history.key(write.key);
-        let is_lost =
-            evidence.may_be_lost(write, receipt) || evidence.forgotten_deletes.contains(&id);
-        if write.kind == WriteKind::Value || is_lost {
+        if write.kind == WriteKind::Value || evidence.may_be_lost(write, receipt) {
             continue;
         }
         checked += 1;
-        let came_back =
-            |value: WriteId| evidence.ancestry.descends(id, value) && !evidence.minted_twice(value);
+        let came_back = |value: WriteId| {
+            evidence.ancestry.descends(id, value)
+                && !evidence.minted_twice(value)
+                && !evidence.is_replacement_forgotten(value)
+        };
         if !facts.last_write_wins {
             for host in &facts.replicas {
                 let held = evidence.held(write.key, *host);
@@ -66,7 +67,9 @@ pub fn check(evidence: &Evidence) -> Result<u64, Violation> {
 mod tests {
     use std::collections::BTreeMap;
 
-    use super::super::examples::Example;
+    use dynamo_types::Instant;
+
+    use super::super::examples::{Example, REPLICAS};
     use super::*;
     use crate::causality::Ancestry;
 
@@ -100,9 +103,10 @@ mod tests {
         let (a, b) = (example.acknowledged(&[]), example.acknowledged(&[]));
         let (of_a, of_b) = (example.deleted(&[a]), example.deleted(&[b]));
         let mut evidence = example.evidence(&[a]);
-        evidence.forgotten_deletes = [of_a].into();
-        assert_eq!(check(&evidence), Ok(1));
-        evidence.forgotten_deletes = [of_b].into();
+        evidence.stored = [of_a, of_b].map(|delete| ((delete, REPLICAS[0]), Instant(1))).into();
+        evidence.uncovered_at_damage = [((a, REPLICAS[0]), Instant(2))].into();
+        assert_eq!(check(&evidence), Ok(2));
+        evidence.uncovered_at_damage = [((b, REPLICAS[0]), Instant(2))].into();
         assert!(check(&evidence).is_err());
     }
 

@@ -8,6 +8,8 @@
 //!   [`one_version_per_put`](super::one_version_per_put) judges whether minting it again was right.
 //! - A key whose replicas have all lost their disks or returned to an earlier state: possibly no
 //!   replica remembers that a version was replaced.
+//! - With N=1, a value whose replacement
+//!   [damage made the replica forget](Evidence::is_replacement_forgotten).
 //! - A key with a row that vanished without a trace. Its node answers for versions that it no
 //!   longer has, and the other replicas then forget what a version had replaced. If the node gets
 //!   that version again, the replaced one may return
@@ -82,7 +84,9 @@ fn check_antichain(
             evidence.ancestry.descends(**later, *earlier)
                 && (converged || evidence.surely_descends(**later, *earlier))
         };
-        if let Some(later) = writes.iter().find(replaced) {
+        if let Some(later) = writes.iter().find(replaced)
+            && !evidence.is_replacement_forgotten(*earlier)
+        {
             let detail = format!("{place} has {earlier} beside {later}, which replaced it");
             return Err(Violation::at_key(NAME, key, detail));
         }
@@ -106,6 +110,19 @@ mod tests {
             let ended = evidence.history.reads[0].ended;
             evidence.rollbacks = REPLICAS[..losses].iter().map(|host| (ended, *host)).collect();
             assert_eq!(check(&evidence).is_err(), broken, "{losses} were set back");
+        }
+    }
+
+    #[test]
+    fn damage_excuses_only_what_the_damaged_replica_had_replaced_before() {
+        for (host, stored, broken) in [(0, 1, false), (0, 3, true), (1, 1, true)] {
+            let mut example = Example::new();
+            let a = example.acknowledged(&[]);
+            let b = example.acknowledged(&[a]);
+            let mut evidence = example.evidence(&[a, b]);
+            evidence.stored = [((b, REPLICAS[host]), Instant(stored))].into();
+            evidence.uncovered_at_damage = [((a, REPLICAS[0]), Instant(2))].into();
+            assert_eq!(check(&evidence).is_err(), broken, "stored by {host} at {stored}");
         }
     }
 

@@ -357,6 +357,7 @@ impl Cluster {
         if recovered.incomplete && recovered.meta.is_empty() {
             self.check_empty_disk_is_incomplete(host);
         }
+        self.note_lost_clocks(host);
         self.trace.note(now, 7, [u64::from(host.0), process]);
         self.trace.line(now, || format!("{host} STARTS as process {process}"));
         self.network.set_up(now, host, true, &mut self.queue);

@@ -9,6 +9,7 @@ use bytes::Bytes;
 use dynamo_checker::history::{HostIndex, KeyIndex, WriteId};
 use dynamo_protocol::{Column, rows};
 use dynamo_types::{Durability, PartitionId};
+use dynamo_versioning::StoredRecord;
 
 use super::Cluster;
 use crate::disk::Crash;
@@ -229,10 +230,29 @@ impl Cluster {
             self.note_forgotten_writes(host, journal);
             self.markers.hit(Marker::MetaDamaged);
             self.meta_damaged_at = Some(host);
-            if self.options.replication.get() == 1 && kind == rows::CHECKPOINT {
-                let collected = self.observer.collected.iter();
-                let here = collected.filter(|id| self.observer.stored.contains_key(&(**id, host)));
-                self.evidence.forgotten_deletes.extend(here);
+        }
+    }
+
+    /// A node that starts with a damaged `meta` row forgets its dot clocks (decision 10). With N=1,
+    /// no other replica restores them. Records the writes of which its records say nothing either.
+    pub(super) fn note_lost_clocks(&mut self, host: HostIndex) {
+        let state = &self.hosts[host.index()];
+        let Some(node) = &state.machine else { return };
+        let counters = node.counters();
+        let has_forgotten = counters.meta_rows_damaged > 0 && counters.partitions_incomplete > 0;
+        if self.options.replication.get() > 1 || !has_forgotten {
+            return;
+        }
+        for key in self.history.key_indices() {
+            let (name, _, partition) = &self.keys[usize::from(key.0)];
+            if !node.register_version(*partition).settled_set().contains(state.id) {
+                continue;
+            }
+            let row = state.disk.peek(Column::Objects, &rows::object_key(name));
+            let stored = row.and_then(|row| StoredRecord::decode(row).ok()).unwrap_or_default();
+            let dots = self.observer.dots_of(*partition, key);
+            for (_, write) in dots.filter(|(dot, _)| !stored.record.covers(*dot)) {
+                self.evidence.uncovered_at_damage.insert((write, host), self.now);
             }
         }
     }

@@ -170,3 +170,10 @@ fn seed_57712_a_slow_scrub_shortens_one_record_after_another() {
 fn seed_7007_a_replica_that_returns_during_a_retry_was_not_asked() {
     holds(7007);
 }
+
+/// As seed 9977, but a journal row is destroyed, and a put had replaced the value. The late hint
+/// becomes a sibling. Every other promise must hold.
+#[test]
+fn seed_85840_the_only_replica_forgets_a_replaced_value_with_a_journal_row() {
+    holds(85840);
+}
