@@ -8,7 +8,7 @@ use dynamo_types::{Durability, Instant};
 use dynamo_versioning::{Dot, Hlc};
 
 use crate::causality::Ancestry;
-use crate::history::{History, HostIndex, KeyIndex, Read, Write, WriteId};
+use crate::history::{History, HostIndex, KeyIndex, Outcome, Read, Write, WriteId};
 
 /// A version as it is stored on a disk.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -252,12 +252,17 @@ impl Evidence {
     }
 
     /// Whether a transfer may have moved the key from the replicas that had the write to those that
-    /// were read. Majorities for both r and w exclude that.
+    /// were read. Majorities for both r and w exclude that, unless hints completed the majority
+    /// of the write: a transfer copies only from replicas.
     #[must_use]
     pub fn may_have_moved_past(&self, write: &Write, r: u8) -> bool {
         let n = self.history.key(write.key).replicas.len();
         let majority = n / 2 + 1;
-        let (r, w) = (usize::from(r), usize::from(write.w));
+        let own = match write.outcome {
+            Outcome::Acknowledged(receipt) => receipt.copies.saturating_sub(receipt.hints),
+            Outcome::Pending | Outcome::Failed | Outcome::Unknown => write.w,
+        };
+        let (r, w) = (usize::from(r), usize::from(write.w.min(own)));
         self.moved_keys.contains(&write.key) && (r < majority || w < majority)
     }
 

@@ -143,6 +143,22 @@ mod tests {
     }
 
     #[test]
+    fn a_transfer_may_leave_a_write_behind_only_if_a_minority_of_the_replicas_had_it() {
+        for (hints, moved, found) in [(0, true, true), (1, false, true), (1, true, false)] {
+            let mut example = Example::new();
+            let a = example.acknowledged(&[]);
+            example.read(&[]);
+            example.history.reads[0].r = 3;
+            if let Outcome::Acknowledged(receipt) = &mut example.history.writes[a.index()].outcome {
+                (receipt.copies, receipt.hints) = (2, hints);
+            }
+            let mut evidence = example.evidence(&[a]);
+            evidence.moved_keys.extend(moved.then_some(KEY));
+            assert_eq!(check(&evidence).is_err(), found, "{hints} hints, moved: {moved}");
+        }
+    }
+
+    #[test]
     fn a_delete_hides_what_it_covers_and_nothing_else() {
         for (covers, fine) in [(true, true), (false, false)] {
             let mut example = Example::new();

@@ -177,3 +177,10 @@ fn seed_7007_a_replica_that_returns_during_a_retry_was_not_asked() {
 fn seed_85840_the_only_replica_forgets_a_replaced_value_with_a_journal_row() {
     holds(85840);
 }
+
+/// One replica and a hint acknowledge a put. The replica is down while the other two replace it, so
+/// even a read of all replicas misses the put until the hint arrives. Every other promise must hold.
+#[test]
+fn seed_98527_a_transfer_leaves_a_put_behind_that_one_replica_and_a_hint_hold() {
+    holds(98527);
+}
