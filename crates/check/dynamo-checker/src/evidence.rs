@@ -161,7 +161,7 @@ pub struct Evidence {
     /// of keys that no client wrote to, remaining hints.
     pub strays: Vec<String>,
     /// Keys whose partition was transferred. Their reads are as fresh as promised only if r and w
-    /// are majorities (protocol rule 8, history 17).
+    /// are majorities without hints (protocol rule 8, history 17).
     pub moved_keys: BTreeSet<KeyIndex>,
     /// When each node lost whatever it had not synced.
     pub power_losses: Vec<(Instant, HostIndex)>,
@@ -180,9 +180,9 @@ pub struct Evidence {
     /// Keys whose values expire during the run, with how long they live. At the end of the run all
     /// of them have expired. Values of other keys must not expire.
     pub times_to_live: BTreeMap<KeyIndex, Duration>,
-    /// When a key's only replica last lost its dot clock to damage, while its record did not cover a
-    /// write.
-    pub uncovered_at_damage: BTreeMap<(WriteId, HostIndex), Instant>,
+    /// Each time that a key's only replica lost its dot clock to damage, while its record did not
+    /// cover a write.
+    pub uncovered_at_damage: BTreeSet<(WriteId, HostIndex, Instant)>,
     /// When damage or a power cut first destroyed a write's journal row at a node. That node may no
     /// longer recognise a retry.
     pub forgotten_writes: BTreeMap<(WriteId, HostIndex), Instant>,
@@ -215,12 +215,13 @@ impl Evidence {
         self.sure_ancestry.as_ref().unwrap_or(&self.ancestry).descends(later, earlier)
     }
 
-    /// Whether damage destroyed the last trace of a value's replacement or delete. The key's only
-    /// replica then cannot tell a late hint of the value from an acknowledged put that it has missed.
+    /// Whether, by this time, damage has cost a key's only replica the clock that showed a value as
+    /// replaced or deleted. The replica then accepts a late hint of the value (protocol rule 4).
     #[must_use]
-    pub fn is_replacement_forgotten(&self, value: WriteId) -> bool {
-        let mut damages = self.uncovered_at_damage.iter().filter(|((of, _), _)| *of == value);
-        damages.any(|((_, replica), damaged)| {
+    pub fn is_replacement_forgotten(&self, value: WriteId, by: Instant) -> bool {
+        let mut damages =
+            self.uncovered_at_damage.iter().filter(|(of, _, at)| *of == value && *at <= by);
+        damages.any(|(_, replica, damaged)| {
             self.stored.iter().any(|((later, host), stored)| {
                 host == replica && stored <= damaged && self.ancestry.descends(*later, value)
             })

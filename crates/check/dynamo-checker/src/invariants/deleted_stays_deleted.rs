@@ -15,6 +15,8 @@
 //! - on disks, values in buckets where the last write wins: a value with a greater timestamp than
 //!   the tombstone stays.
 
+use dynamo_types::Instant;
+
 use super::Violation;
 use crate::evidence::Evidence;
 use crate::history::{Read, WriteId, WriteKind};
@@ -34,15 +36,19 @@ pub fn check(evidence: &Evidence) -> Result<u64, Violation> {
             continue;
         }
         checked += 1;
-        let came_back = |value: WriteId| {
+        let came_back = |value: WriteId, by: Instant| {
             evidence.ancestry.descends(id, value)
                 && !evidence.minted_twice(value)
-                && !evidence.is_replacement_forgotten(value)
+                && !evidence.is_replacement_forgotten(value, by)
         };
         if !facts.last_write_wins {
             for host in &facts.replicas {
                 let held = evidence.held(write.key, *host);
-                let back = held.versions.iter().filter_map(|v| v.write).find(|v| came_back(*v));
+                let back = held
+                    .versions
+                    .iter()
+                    .filter_map(|v| v.write)
+                    .find(|v| came_back(*v, Instant(u64::MAX)));
                 if let Some(value) = back {
                     let detail = format!("{host} holds {value}, which {id} deleted");
                     return Err(Violation::at_key(NAME, write.key, detail));
@@ -54,7 +60,9 @@ pub fn check(evidence: &Evidence) -> Result<u64, Violation> {
             |read: &&Read| read.after_convergence || evidence.must_reflect(read, write, receipt);
         for read in reads.filter(must) {
             let was_deleted = |value| read.after_convergence || evidence.surely_descends(id, value);
-            if let Some(value) = read.writes().find(|v| came_back(*v) && was_deleted(*v)) {
+            if let Some(value) =
+                read.writes().find(|v| came_back(*v, read.ended) && was_deleted(*v))
+            {
                 let detail = format!("{} answered {value}, which {id} deleted", read.host);
                 return Err(Violation::at_key(NAME, write.key, detail));
             }
@@ -66,8 +74,6 @@ pub fn check(evidence: &Evidence) -> Result<u64, Violation> {
 #[cfg(test)]
 mod tests {
     use std::collections::BTreeMap;
-
-    use dynamo_types::Instant;
 
     use super::super::examples::{Example, REPLICAS};
     use super::*;
@@ -104,9 +110,9 @@ mod tests {
         let (of_a, of_b) = (example.deleted(&[a]), example.deleted(&[b]));
         let mut evidence = example.evidence(&[a]);
         evidence.stored = [of_a, of_b].map(|delete| ((delete, REPLICAS[0]), Instant(1))).into();
-        evidence.uncovered_at_damage = [((a, REPLICAS[0]), Instant(2))].into();
+        evidence.uncovered_at_damage = [(a, REPLICAS[0], Instant(2))].into();
         assert_eq!(check(&evidence), Ok(2));
-        evidence.uncovered_at_damage = [((b, REPLICAS[0]), Instant(2))].into();
+        evidence.uncovered_at_damage = [(b, REPLICAS[0], Instant(2))].into();
         assert!(check(&evidence).is_err());
     }
 

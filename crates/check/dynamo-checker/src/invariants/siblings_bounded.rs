@@ -38,7 +38,14 @@ pub fn check(evidence: &Evidence) -> Result<u64, Violation> {
         let writes: Vec<WriteId> = read.writes().collect();
         let place = format!("a read via {}", read.host);
         if !may_be_forgotten(evidence, read.key, read.ended) {
-            check_antichain(evidence, read.key, &writes, read.after_convergence, &place)?;
+            check_antichain(
+                evidence,
+                read.key,
+                &writes,
+                read.ended,
+                read.after_convergence,
+                &place,
+            )?;
         }
         let one_only = evidence.history.key(read.key).last_write_wins;
         let mut distinct = writes.clone();
@@ -50,14 +57,13 @@ pub fn check(evidence: &Evidence) -> Result<u64, Violation> {
         }
     }
     for ((key, host), record) in &evidence.disks {
-        if evidence.history.key(*key).last_write_wins
-            || may_be_forgotten(evidence, *key, Instant(u64::MAX))
-        {
+        let end = Instant(u64::MAX);
+        if evidence.history.key(*key).last_write_wins || may_be_forgotten(evidence, *key, end) {
             continue;
         }
         checked += 1;
         let writes: Vec<WriteId> = record.writes().collect();
-        check_antichain(evidence, *key, &writes, true, &format!("the record on {host}"))?;
+        check_antichain(evidence, *key, &writes, end, true, &format!("the record on {host}"))?;
     }
     Ok(checked)
 }
@@ -76,6 +82,7 @@ fn check_antichain(
     evidence: &Evidence,
     key: KeyIndex,
     writes: &[WriteId],
+    by: Instant,
     converged: bool,
     place: &str,
 ) -> Result<(), Violation> {
@@ -85,7 +92,7 @@ fn check_antichain(
                 && (converged || evidence.surely_descends(**later, *earlier))
         };
         if let Some(later) = writes.iter().find(replaced)
-            && !evidence.is_replacement_forgotten(*earlier)
+            && !evidence.is_replacement_forgotten(*earlier, by)
         {
             let detail = format!("{place} has {earlier} beside {later}, which replaced it");
             return Err(Violation::at_key(NAME, key, detail));
@@ -121,8 +128,23 @@ mod tests {
             let b = example.acknowledged(&[a]);
             let mut evidence = example.evidence(&[a, b]);
             evidence.stored = [((b, REPLICAS[host]), Instant(stored))].into();
-            evidence.uncovered_at_damage = [((a, REPLICAS[0]), Instant(2))].into();
+            evidence.uncovered_at_damage = [(a, REPLICAS[0], Instant(2))].into();
             assert_eq!(check(&evidence).is_err(), broken, "stored by {host} at {stored}");
+        }
+    }
+
+    #[test]
+    fn damage_excuses_no_earlier_read() {
+        for (later_by, broken) in [(0, false), (1, true)] {
+            let mut example = Example::new();
+            let a = example.acknowledged(&[]);
+            let b = example.acknowledged(&[a]);
+            example.read(&[a, b]);
+            let mut evidence = example.evidence(&[b]);
+            let damaged = Instant(evidence.history.reads[0].ended.0 + later_by);
+            evidence.stored = [((b, REPLICAS[0]), Instant(0))].into();
+            evidence.uncovered_at_damage = [(a, REPLICAS[0], damaged)].into();
+            assert_eq!(check(&evidence).is_err(), broken);
         }
     }
 

@@ -238,21 +238,27 @@ impl Cluster {
     pub(super) fn note_lost_clocks(&mut self, host: HostIndex) {
         let state = &self.hosts[host.index()];
         let Some(node) = &state.machine else { return };
-        let counters = node.counters();
-        let has_forgotten = counters.meta_rows_damaged > 0 && counters.partitions_incomplete > 0;
-        if self.options.replication.get() > 1 || !has_forgotten {
+        if self.options.replication.get() > 1 || node.incomplete_partitions() == 0 {
             return;
         }
+        let is_damaged = |partition: PartitionId| {
+            state.disk.rows(Column::Meta).filter(|(_, value)| value.is_none()).any(|(row, _)| {
+                let of_report = || Some(rows::parse_report_key(row)?.0);
+                // A journal row may be about any partition.
+                rows::parse_checkpoint_key(row).or_else(of_report).is_none_or(|of| of == partition)
+            })
+        };
         for key in self.history.key_indices() {
             let (name, _, partition) = &self.keys[usize::from(key.0)];
-            if !node.register_version(*partition).settled_set().contains(state.id) {
+            let is_replica = node.register_version(*partition).settled_set().contains(state.id);
+            if !is_replica || !is_damaged(*partition) {
                 continue;
             }
             let row = state.disk.peek(Column::Objects, &rows::object_key(name));
             let stored = row.and_then(|row| StoredRecord::decode(row).ok()).unwrap_or_default();
             let dots = self.observer.dots_of(*partition, key);
             for (_, write) in dots.filter(|(dot, _)| !stored.record.covers(*dot)) {
-                self.evidence.uncovered_at_damage.insert((write, host), self.now);
+                self.evidence.uncovered_at_damage.insert((write, host, self.now));
             }
         }
     }
