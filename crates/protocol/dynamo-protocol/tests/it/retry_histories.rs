@@ -108,12 +108,15 @@ pub(crate) fn history_41_a_node_that_returns_during_the_questions_is_asked_too()
     assert!(matches!(reply, Some(Reply::Stored { .. })), "{reply:?}");
 }
 
-/// Eight nodes, all healthy. The last fallback of "k" took a put while it was cut off, and still
-/// has the hint. The key has this many other versions. Also returns the retry and a replica.
-fn stored_by_a_distant_fallback(siblings: usize) -> (Cluster, Mutation, NodeId) {
+/// Two more fallbacks than a coordinator asks at first. The tests try each, so they meet those two.
+const FALLBACKS: usize = 5;
+
+/// Eight nodes, all healthy. A fallback of "k" took a put while it was cut off, and still has the
+/// hint. The key has this many other versions. Also returns the retry and a replica.
+fn stored_by_a_fallback(fallback: usize, siblings: usize) -> (Cluster, Mutation, NodeId) {
     let mut cluster = Cluster::new(8, 3);
     let (replicas, fallbacks) = cluster.replicas_of("k");
-    let distant = fallbacks[4];
+    let distant = fallbacks[fallback];
     cluster.isolate(distant);
     let mut put = cluster.mutation("k", Some("v"), "");
     put.options.w = Some(1);
@@ -129,21 +132,26 @@ fn stored_by_a_distant_fallback(siblings: usize) -> (Cluster, Mutation, NodeId) 
 
 #[test]
 pub(crate) fn history_41_a_retry_at_a_full_key_finds_the_attempt_at_a_distant_fallback() {
-    let (mut cluster, retry, at) = stored_by_a_distant_fallback(4);
-    let reply = cluster.request(at, Request::Mutate(retry));
-    assert!(matches!(reply, Reply::Stored { .. }), "{reply:?}");
-    assert!(cluster.get(at, "k").0.contains(&"v".into()));
-    let new = Mutation { retry: true, ..cluster.mutation("k", Some("x"), "") };
-    let reply = cluster.request(at, Request::Mutate(new));
-    assert!(too_many_siblings(&reply), "a put that no node knows: {reply:?}");
+    for fallback in 0..FALLBACKS {
+        let (mut cluster, retry, at) = stored_by_a_fallback(fallback, 4);
+        let reply = cluster.request(at, Request::Mutate(retry));
+        assert!(matches!(reply, Reply::Stored { .. }), "{reply:?}");
+        assert!(cluster.get(at, "k").0.contains(&"v".into()));
+        let new = Mutation { retry: true, ..cluster.mutation("k", Some("x"), "") };
+        let reply = cluster.request(at, Request::Mutate(new));
+        assert!(too_many_siblings(&reply), "a put that no node knows: {reply:?}");
+    }
 }
 
 #[test]
 pub(crate) fn history_41_full_disks_do_not_rule_out_an_attempt_at_a_distant_fallback() {
-    let (mut cluster, retry, at) = stored_by_a_distant_fallback(1);
-    cluster.full_disks.extend((1..=8).map(node));
-    let reply = cluster.request(at, Request::Mutate(retry));
-    assert!(is_unknown(&reply), "{reply:?}");
+    for fallback in 0..FALLBACKS {
+        let (mut cluster, retry, at) = stored_by_a_fallback(fallback, 1);
+        cluster.full_disks.extend((1..=8).map(node));
+        let reply = cluster.request(at, Request::Mutate(retry));
+        // A fallback that is asked can confirm the put with the hint that it has.
+        assert!(is_unknown(&reply) || matches!(reply, Reply::Stored { .. }), "{reply:?}");
+    }
 }
 
 /// Each retry asks the fallback to stand in for further replicas, and its full disk refuses that.
