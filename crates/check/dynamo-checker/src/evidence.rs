@@ -180,8 +180,8 @@ pub struct Evidence {
     /// Keys whose values expire during the run, with how long they live. At the end of the run all
     /// of them have expired. Values of other keys must not expire.
     pub times_to_live: BTreeMap<KeyIndex, Duration>,
-    /// Each time that a key's only replica lost its dot clock to damage, while its record did not
-    /// cover a write.
+    /// When damage cost a key's only replica its dot clock. There is one entry for each write that
+    /// the replica's record did not cover at that time.
     pub uncovered_at_damage: BTreeSet<(WriteId, HostIndex, Instant)>,
     /// When damage or a power cut first destroyed a write's journal row at a node. That node may no
     /// longer recognise a retry.

@@ -11,7 +11,8 @@
 //!
 //! - values that were minted more than once ([`one_version_per_put`](super::one_version_per_put));
 //! - deletes whose every copy a power loss or lost disks may have destroyed;
-//! - with N=1, values whose delete [damage made the replica forget](Evidence::is_replacement_forgotten);
+//! - with N=1, deleted values, once damage has made the replica
+//!   [forget the delete](Evidence::is_replacement_forgotten);
 //! - on disks, values in buckets where the last write wins: a value with a greater timestamp than
 //!   the tombstone stays.
 

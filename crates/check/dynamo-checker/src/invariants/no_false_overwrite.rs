@@ -125,17 +125,22 @@ mod tests {
         assert_eq!(check(&example.evidence(&[a])), Ok(0));
     }
 
+    /// A read of all replicas misses a write with two copies, of which this many are hints.
+    fn missed_by_all_replicas(hints: u8) -> (Evidence, WriteId) {
+        let mut example = Example::new();
+        let a = example.acknowledged(&[]);
+        example.read(&[]);
+        example.history.reads[0].r = 3;
+        if let Outcome::Acknowledged(receipt) = &mut example.history.writes[a.index()].outcome {
+            (receipt.copies, receipt.hints) = (2, hints);
+        }
+        (example.evidence(&[a]), a)
+    }
+
     #[test]
     fn a_read_may_miss_a_write_that_survives_only_in_hints() {
         for (hints, found) in [(0, true), (1, false)] {
-            let mut example = Example::new();
-            let a = example.acknowledged(&[]);
-            example.read(&[]);
-            example.history.reads[0].r = 3;
-            if let Outcome::Acknowledged(receipt) = &mut example.history.writes[a.index()].outcome {
-                (receipt.copies, receipt.hints) = (2, hints);
-            }
-            let mut evidence = example.evidence(&[a]);
+            let (mut evidence, a) = missed_by_all_replicas(hints);
             let ended = evidence.history.writes[a.index()].ended.unwrap();
             evidence.lost_disks.push((ended, REPLICAS[0]));
             assert_eq!(check(&evidence).is_err(), found, "{hints} hints");
@@ -145,14 +150,7 @@ mod tests {
     #[test]
     fn a_transfer_may_leave_a_write_behind_only_if_a_minority_of_the_replicas_had_it() {
         for (hints, moved, found) in [(0, true, true), (1, false, true), (1, true, false)] {
-            let mut example = Example::new();
-            let a = example.acknowledged(&[]);
-            example.read(&[]);
-            example.history.reads[0].r = 3;
-            if let Outcome::Acknowledged(receipt) = &mut example.history.writes[a.index()].outcome {
-                (receipt.copies, receipt.hints) = (2, hints);
-            }
-            let mut evidence = example.evidence(&[a]);
+            let (mut evidence, _) = missed_by_all_replicas(hints);
             evidence.moved_keys.extend(moved.then_some(KEY));
             assert_eq!(check(&evidence).is_err(), found, "{hints} hints, moved: {moved}");
         }

@@ -8,8 +8,8 @@
 //!   [`one_version_per_put`](super::one_version_per_put) judges whether minting it again was right.
 //! - A key whose replicas have all lost their disks or returned to an earlier state: possibly no
 //!   replica remembers that a version was replaced.
-//! - With N=1, a value whose replacement
-//!   [damage made the replica forget](Evidence::is_replacement_forgotten).
+//! - With N=1, a replaced value, once damage has made the replica
+//!   [forget the replacement](Evidence::is_replacement_forgotten).
 //! - A key with a row that vanished without a trace. Its node answers for versions that it no
 //!   longer has, and the other replicas then forget what a version had replaced. If the node gets
 //!   that version again, the replaced one may return

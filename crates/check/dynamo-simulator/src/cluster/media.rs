@@ -234,7 +234,7 @@ impl Cluster {
     }
 
     /// A node that starts with a damaged `meta` row forgets its dot clocks (decision 10). With N=1,
-    /// no other replica restores them. Records the writes of which its records say nothing either.
+    /// no other replica restores them. Notes the writes that the node's records do not cover.
     pub(super) fn note_lost_clocks(&mut self, host: HostIndex) {
         let state = &self.hosts[host.index()];
         let Some(node) = &state.machine else { return };

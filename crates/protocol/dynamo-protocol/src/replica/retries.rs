@@ -75,7 +75,8 @@ impl Retries {
         }
     }
 
-    /// Forgets a version whose store failed, unless another copy was stored: it cannot be sent again.
+    /// Forgets a version whose store failed, because it cannot be sent again. A put stays known if
+    /// another copy of it was stored.
     pub(crate) fn forget(&mut self, position: Position, put: &KnownRequest) {
         let key = (put.request, position);
         if let Some(known) = self.known.get(&key)

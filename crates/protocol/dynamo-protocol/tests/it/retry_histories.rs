@@ -108,7 +108,8 @@ pub(crate) fn history_41_a_node_that_returns_during_the_questions_is_asked_too()
     assert!(matches!(reply, Some(Reply::Stored { .. })), "{reply:?}");
 }
 
-/// Two more fallbacks than a coordinator asks at first. The tests try each, so they meet those two.
+/// A coordinator first asks three of the five fallbacks. The tests try all five, so they also meet
+/// the two distant ones.
 const FALLBACKS: usize = 5;
 
 /// Eight nodes, all healthy. A fallback of "k" took a put while it was cut off, and still has the
