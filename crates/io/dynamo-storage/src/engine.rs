@@ -2,6 +2,7 @@
 
 use std::ops::ControlFlow;
 use std::path::Path;
+use std::time::Duration;
 
 use bytes::Bytes;
 
@@ -92,6 +93,12 @@ pub trait StorageEngine: Send + Sync + 'static {
     fn is_nearly_full(&self) -> bool {
         false
     }
+
+    /// How far the engine's background work lags behind its writes, as of a moment ago. Never
+    /// blocks. The default implementation reports no lag.
+    fn backlog(&self) -> Backlog {
+        Backlog::default()
+    }
 }
 
 /// All columns as they were at one moment.
@@ -174,4 +181,25 @@ pub struct Statistics {
     pub free_bytes: Option<u64>,
     /// Whether a failure stopped writes until a restart.
     pub stopped: bool,
+}
+
+/// Work that an engine has put off, and what that costs its writers. Totals count from the opening.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Backlog {
+    /// Estimated bytes that compaction still has to rewrite.
+    pub compaction_debt_bytes: u64,
+    /// Whether the engine delays writes, so that flushes and compactions catch up.
+    pub is_slowed: bool,
+    /// Whether writes wait until flushes and compactions have caught up.
+    pub is_stalled: bool,
+    /// The total time for which writes were slowed.
+    pub slowed: Duration,
+    /// The total time for which writes were stalled.
+    pub stalled: Duration,
+    /// How many ranges were deleted.
+    pub range_deletes: u64,
+    /// How many of these ranges overlapped the previous one of their column. The cost of
+    /// overlapping ranges grows with the square of their number, so this count should stay small.
+    pub range_deletes_overlapping: u64,
 }

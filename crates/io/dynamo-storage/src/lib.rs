@@ -39,7 +39,7 @@ pub use directory::{Claimed, DirectoryFormat, DirectoryLock, DirectoryStamp, Sta
 #[cfg(feature = "rocksdb")]
 pub use disk::{OpenError, OpenOptions, Recovery, RocksDbEngine};
 pub use engine::{
-    CachedRead, ColumnStatistics, ScanItem, Snapshot, Statistics, StorageEngine, Visit,
+    Backlog, CachedRead, ColumnStatistics, ScanItem, Snapshot, Statistics, StorageEngine, Visit,
 };
 pub use error::{
     CheckpointError, CreateColumnError, ReadError, ScanError, StatisticsError, WriteError,
