@@ -248,7 +248,7 @@ mod tests {
         let read = parse(&text, Path::new("genesis.toml")).unwrap();
         assert_eq!(read.genesis.fingerprint(), sample().fingerprint());
         assert_eq!(read.format, Format::NEWEST);
-        let of_first_release = text.replace("format = 2\n", "");
+        let of_first_release = text.replace("format = 3\n", "");
         assert_ne!(of_first_release, text);
         let read = parse(&of_first_release, Path::new("genesis.toml")).unwrap();
         assert_eq!(read.format, Format::FIRST);
@@ -262,7 +262,7 @@ mod tests {
             ("replication = 3", "replication = 4", "the genesis is invalid"),
             ("partitions = 16", "partitions = 17", "`partitions` is invalid"),
             ("partitions = 16", "partition = 16", "unknown field"),
-            ("format = 2", "format = 9", "start a later one"),
+            ("format = 3", "format = 4", "start a later one"),
             ("id = \"0000000000000001\"", "id = \"1\"", "`1` is not a valid node id"),
             ("id = \"0000000000000001\"", "id = \"0000000000000002\"", "the genesis is invalid"),
             ("ca_fingerprint = \"09", "ca_fingerprint = \"0", "64 hexadecimal digits"),

@@ -9,7 +9,7 @@ use core::time::Duration;
 
 use dynamo_protocol::{BudgetConfig, Timing};
 use dynamo_types::limits::VALUE_BYTES_CEILING;
-use dynamo_types::{Limits, PartitionCount, Replication};
+use dynamo_types::{Format, Limits, PartitionCount, Replication};
 
 use crate::disk::DiskKnobs;
 use crate::network::NetworkKnobs;
@@ -100,13 +100,14 @@ impl FaultClass {
 /// Which programs the nodes run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Programs {
-    /// All know only the first format.
-    Old,
+    /// All run the release that introduced this format.
+    Old(Format),
     /// All know the newest format, with which the cluster began.
     New,
-    /// In the storm, each start of a node takes either program, as when nodes are upgraded one by
-    /// one and rolled back. After healing, all run the new one.
-    Mixed,
+    /// The cluster began with the release that introduced this format. In the storm, each start of
+    /// a node takes that program or the new one, as when nodes are upgraded one by one and rolled
+    /// back. After healing, all run the new one.
+    Mixed(Format),
 }
 
 /// What clients do.
@@ -288,7 +289,7 @@ impl SeedOptions {
             theme.arrange(&mut options);
         }
         if options.expiry.is_some() {
-            // Old programs do not tell each other their clocks.
+            // Programs of format 1 do not tell each other their clocks.
             options.programs = Programs::New;
             options.faults.retain(|class| *class != FaultClass::ClockJump);
             options.clock_offset_max = options.clock_offset_max.min(milliseconds(500));
@@ -330,10 +331,12 @@ fn odds(random: &mut Stream, harsh: bool, most: u64) -> u32 {
 
 fn draw_programs(seed: u64) -> (Programs, Duration) {
     let mut random = Stream::new(seed, "programs");
+    let released: Vec<Format> = (Format::FIRST.0..Format::NEWEST.0).map(Format).collect();
+    let old = *Stream::new(seed, "old release").pick(&released);
     let programs = match random.below(10) {
-        0..2 => Programs::Old,
+        0..2 => Programs::Old(old),
         2..7 => Programs::New,
-        _ => Programs::Mixed,
+        _ => Programs::Mixed(old),
     };
     (programs, random.duration_by_magnitude(Duration::from_millis(500), Duration::from_secs(20)))
 }

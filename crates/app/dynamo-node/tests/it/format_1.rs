@@ -47,7 +47,7 @@ fn restore() -> Cluster {
         fs::write(certificate, issued.certificate_pem).unwrap();
     }
     // The release that made this cluster wrote no format.
-    let genesis = genesis_file::render(&genesis).replace("format = 2\n", "");
+    let genesis = genesis_file::render(&genesis).replace("format = 3\n", "");
     fs::write(cluster.path("genesis.toml"), genesis).unwrap();
     cluster
 }

@@ -26,18 +26,19 @@ impl Cluster {
     /// The program that a node starts, and the format of its disk.
     pub(super) fn choose_program(&mut self, host: HostIndex) -> Formats {
         let on_disk = self.hosts[host.index()].disk.format;
-        let newest = match self.options.programs {
-            Programs::Old => Format::FIRST,
-            Programs::New => Format::NEWEST,
+        let (genesis, newest) = match self.options.programs {
+            Programs::Old(old) => (old, old),
+            Programs::New => (Format::NEWEST, Format::NEWEST),
             // An old program refuses a disk of a newer format.
-            Programs::Mixed if on_disk > Format::FIRST || self.is_healing() => Format::NEWEST,
-            Programs::Mixed if self.format_random.chance(OLD_PER_MILLE) => {
+            Programs::Mixed(old) if on_disk > old || self.is_healing() => (old, Format::NEWEST),
+            Programs::Mixed(old) if self.format_random.chance(OLD_PER_MILLE) => {
                 self.markers.hit(Marker::OldProgram);
-                Format::FIRST
+                (old, old)
             }
-            Programs::Mixed => Format::NEWEST,
+            Programs::Mixed(old) => (old, Format::NEWEST),
         };
-        let in_use = if self.options.programs == Programs::New { newest } else { on_disk };
+        // An empty disk gets the format with which the cluster began.
+        let in_use = on_disk.max(genesis);
         let formats = Formats { in_use, newest };
         let now = self.now;
         let state = self.host(host);
@@ -54,7 +55,7 @@ impl Cluster {
 
     /// Ends a process of the old program, so that the node can start with the new one.
     pub(super) fn end_old_program(&mut self, host: HostIndex) {
-        let is_mixed = self.options.programs == Programs::Mixed;
+        let is_mixed = matches!(self.options.programs, Programs::Mixed(_));
         if is_mixed && self.hosts[host.index()].newest < Format::NEWEST {
             self.crash(host, Crash::Process);
         }

@@ -4,12 +4,12 @@ use dynamo_types::golden;
 
 use crate::samples;
 
-/// The seal of the released files of format 1.
-const FORMAT_1: &str = "d5d47cd42ffb524f4dae090582a03a47";
+/// The seals of the released files, from format 1 on.
+const SEALS: [&str; 2] = ["d5d47cd42ffb524f4dae090582a03a47", "737a58c2df28b323be3690234652024a"];
 
 #[test]
 fn every_message_has_the_bytes_that_were_released() {
-    let formats = golden::check(env!("CARGO_MANIFEST_DIR"), &[FORMAT_1], &samples::frames());
+    let formats = golden::check(env!("CARGO_MANIFEST_DIR"), &SEALS, &samples::frames());
     for (name, message) in samples::peer() {
         let needs = message.needs().format();
         assert_eq!(needs, formats[name], "the format of {name} in `PeerMessage::needs`");

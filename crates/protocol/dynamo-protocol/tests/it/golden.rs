@@ -26,13 +26,13 @@ use dynamo_versioning::{
     Sibling, StoredRecord,
 };
 
-/// The seal of the golden files of format 1, which is released: they are final.
-const FORMAT_1: &str = "f68195b7d71a66cd1047ac8894daecc3";
+/// The seals of the released files, from format 1 on.
+const SEALS: [&str; 2] = ["f68195b7d71a66cd1047ac8894daecc3", "0451b000122b557b3eae4157ac28b005"];
 
 #[test]
 fn rows_values_and_digests_keep_their_released_bytes() {
     let samples = [rows(), registers(), memberships(), digests()].concat();
-    let formats = golden::check(env!("CARGO_MANIFEST_DIR"), &[FORMAT_1], &samples);
+    let formats = golden::check(env!("CARGO_MANIFEST_DIR"), &SEALS, &samples);
     for (name, bytes) in rows() {
         let found = match name {
             "object_key" | "hint_key" => continue,
