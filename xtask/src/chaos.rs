@@ -95,7 +95,7 @@ pub(crate) fn run(workspace: &Workspace, options: &Options) -> Result<()> {
     chaos.arg("--node").arg(programs.join("dynamo-node"));
     chaos.arg("--dir").arg(workspace.own_target().join("chaos"));
     if options.upgrades() {
-        chaos.arg("--old").arg(release::build(workspace)?);
+        chaos.arg("--old").arg(release::build(workspace, programs::DEV)?);
     }
     must_succeed(chaos.args(options.arguments()))
 }

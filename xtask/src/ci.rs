@@ -142,7 +142,7 @@ fn package(workspace: &Workspace) -> Result<()> {
 /// Runs all chaos scenarios. The one that needs the last release is skipped if this clone cannot build
 /// it, or if no time is left.
 fn chaos_until(workspace: &Workspace, end: Option<Instant>) -> Result<()> {
-    let mut obstacle = release::obstacle(workspace)?;
+    let mut obstacle = release::obstacle(workspace, programs::DEV)?;
     if end.is_some_and(|end| clock::now() >= end) {
         obstacle = Some("this machine is slow, and no time is left".to_owned());
     }

@@ -35,7 +35,10 @@ pub(crate) fn build(workspace: &Workspace, programs: &[Program], profile: &str) 
         cargo.args(programs.iter().flat_map(|(package, _)| ["--package", package]));
     }
     must_succeed(&mut cargo)?;
-    // Cargo writes the profile `dev` to the directory `debug`.
-    let folder = if profile == DEV { "debug" } else { profile };
-    Ok(workspace.target().join(folder))
+    Ok(workspace.target().join(folder(profile)))
+}
+
+/// The folder of a target directory into which Cargo writes the programs of a profile.
+pub(crate) fn folder(profile: &str) -> &str {
+    if profile == DEV { "debug" } else { profile }
 }

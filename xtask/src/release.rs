@@ -1,10 +1,10 @@
-//! Programs of the last release, which `cargo xtask chaos` runs beside those of this tree.
+//! Programs of the last release, which `cargo xtask chaos` and `bench` run beside those of this tree.
 //!
-//! Their sources come from the history of this clone. Cargo builds them once per machine, and keeps
-//! them in the cache of [`shared_cache`](crate::shared_cache):
+//! Their sources come from the history of this clone. Cargo builds them once per machine and
+//! profile, and keeps them in the cache of [`shared_cache`](crate::shared_cache):
 //!
 //! ```text
-//! ~/.cache/dynamo/release-0.1.0-6ef0157/
+//! ~/.cache/dynamo/release-0.1.1-f16f60e-dev/
 //!     dynamo
 //!     dynamo-node
 //! ```
@@ -16,24 +16,25 @@ use std::process::Command;
 use anyhow::{Context, Result, bail};
 
 use crate::console::progress;
-use crate::programs::{COMMAND, EXAMPLES, NODE, Program};
+use crate::programs::{self, COMMAND, DEV, EXAMPLES, NODE, Program};
 use crate::setup;
 use crate::shared_cache::{self, make_once};
 use crate::workspace::{Workspace, must_succeed};
 
-/// The release, and its commit.
-const VERSION: &str = "0.1.0";
-const COMMIT: &str = "6ef015792c033f24caadaba3789358c615638839";
+/// The release, and its commit. The manifests of that commit say 0.1.0, and so do its programs.
+pub(crate) const VERSION: &str = "0.1.1";
+const COMMIT: &str = "f16f60eaa3ec2ad279b9323b91aee2ab4ada6d5f";
 const PROGRAMS: [Program; 2] = [NODE, COMMAND];
 
-/// Builds the release's programs, unless they are there, and answers with their directory.
-pub(crate) fn build(workspace: &Workspace) -> Result<PathBuf> {
-    let directory = directory()?;
+/// Builds the release's programs in a Cargo profile, unless they are there, and returns their
+/// directory.
+pub(crate) fn build(workspace: &Workspace, profile: &str) -> Result<PathBuf> {
+    let directory = directory(profile)?;
     make_once(&directory, is_whole, |directory| {
         unpack(workspace, &directory.join("sources"))?;
         setup::run(workspace)?;
         progress(&format!("building release {VERSION} once for this machine: a few minutes"));
-        compile(workspace, directory)
+        compile(workspace, directory, profile)
     })?;
     Ok(directory)
 }
@@ -56,12 +57,12 @@ pub(crate) fn unpack(workspace: &Workspace, sources: &Path) -> Result<()> {
 }
 
 /// What keeps [`build`] from working in this clone; `None` if nothing does.
-pub(crate) fn obstacle(workspace: &Workspace) -> Result<Option<String>> {
-    if is_whole(&directory()?) { Ok(None) } else { missing_commit(workspace) }
+pub(crate) fn obstacle(workspace: &Workspace, profile: &str) -> Result<Option<String>> {
+    if is_whole(&directory(profile)?) { Ok(None) } else { missing_commit(workspace) }
 }
 
-fn directory() -> Result<PathBuf> {
-    shared_cache::path(&format!("release-{VERSION}-{}", short_commit()))
+fn directory(profile: &str) -> Result<PathBuf> {
+    shared_cache::path(&format!("release-{VERSION}-{}-{profile}", short_commit()))
 }
 
 fn short_commit() -> &'static str {
@@ -92,7 +93,7 @@ pub(crate) fn missing_commit(workspace: &Workspace) -> Result<Option<String>> {
 }
 
 /// Compiles the programs from `sources` in a directory, and leaves nothing else there.
-fn compile(workspace: &Workspace, directory: &Path) -> Result<()> {
+fn compile(workspace: &Workspace, directory: &Path, profile: &str) -> Result<()> {
     let (sources, target) = (directory.join("sources"), directory.join("target"));
     let cargo = || {
         let mut cargo = workspace.cargo();
@@ -109,16 +110,22 @@ fn compile(workspace: &Workspace, directory: &Path) -> Result<()> {
         must_succeed(cargo().env_remove("ROCKSDB_LIB_DIR").args(["xtask", "setup"]))?;
         build.env_remove("ROCKSDB_LIB_DIR");
     }
-    // Without debug information, the release's crates get other file names than those of this tree,
-    // so that neither replace the other.
-    build.args(["build", "--locked", "--config", "profile.dev.debug=false"]);
+    // The release's crates have another version than those of this tree, and so other file names:
+    // neither replace the other.
+    build.args(["build", "--locked", "--profile", profile]);
     // These arguments select the same features of the libraries as for this tree.
-    build.args(["--workspace", "--all-features", "--example", EXAMPLES[0]]);
-    build.args(PROGRAMS.iter().flat_map(|(_, program)| ["--bin", program]));
+    if profile == DEV {
+        build.args(["--workspace", "--all-features", "--example", EXAMPLES[0]]);
+        build.args(PROGRAMS.iter().flat_map(|(_, program)| ["--bin", program]));
+        // Debug information would only lengthen the build.
+        build.args(["--config", "profile.dev.debug=false"]);
+    } else {
+        build.args(PROGRAMS.iter().flat_map(|(package, _)| ["--package", package]));
+    }
     must_succeed(&mut build)?;
 
     for (_, program) in PROGRAMS {
-        let built = target.join("debug").join(program);
+        let built = target.join(programs::folder(profile)).join(program);
         fs::copy(&built, directory.join(program))
             .with_context(|| format!("cannot copy {}", built.display()))?;
     }

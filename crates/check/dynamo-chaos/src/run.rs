@@ -55,7 +55,7 @@ pub struct RunOptions {
     pub time: Duration,
     /// The `dynamo-node` program.
     pub program: PathBuf,
-    /// The directory with the programs of release 0.1.0. Only scenarios that upgrade need it.
+    /// The directory with the programs of release 0.1.1. Only scenarios that upgrade need it.
     pub old_programs: Option<PathBuf>,
     /// The directory for the cluster's files. It must not exist yet.
     pub directory: PathBuf,
@@ -193,7 +193,7 @@ fn releases(options: &RunOptions) -> Result<Option<Releases>> {
         return Ok(None);
     }
     let old = options.old_programs.as_ref();
-    let old = old.context("an upgrade needs the programs of release 0.1.0: set --old")?;
+    let old = old.context("an upgrade needs the programs of release 0.1.1: set --old")?;
     Ok(Some(Releases {
         old: NodeProgram::new(old.join("dynamo-node")),
         old_command: old.join("dynamo"),

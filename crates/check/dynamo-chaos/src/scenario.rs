@@ -59,7 +59,7 @@ pub struct Scenario {
 /// Work of an operator, in a fixed order.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Procedure {
-    /// The nodes change between release 0.1.0 and this tree's program.
+    /// The nodes change between release 0.1.1 and this tree's program.
     Upgrade,
     /// One node joins and another leaves. Nodes are killed during the transfers.
     Resize,
@@ -144,7 +144,7 @@ pub const ALL: [Scenario; 9] = [
     },
     Scenario {
         name: "upgrade",
-        about: "nodes change one by one from release 0.1.0 to this program, back, and again",
+        about: "nodes change one by one from release 0.1.1 to this program, back, and again",
         process: &[],
         network: &[],
         procedure: Some(Procedure::Upgrade),
@@ -152,7 +152,7 @@ pub const ALL: [Scenario; 9] = [
 ];
 
 impl Scenario {
-    /// Whether the scenario needs the programs of release 0.1.0.
+    /// Whether the scenario needs the programs of release 0.1.1.
     #[must_use]
     pub fn upgrades(&self) -> bool {
         self.procedure == Some(Procedure::Upgrade)

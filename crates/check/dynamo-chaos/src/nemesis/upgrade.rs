@@ -1,4 +1,4 @@
-//! Upgrades a cluster under load: from release 0.1.0 to this tree's program, back, and again.
+//! Upgrades a cluster under load: from release 0.1.1 to this tree's program, back, and again.
 //!
 //! 1. Every node restarts once with the old program. This shows what restarts alone cost clients.
 //! 2. All nodes change to the new program, then back to the old one, then to the new one for good.
@@ -8,7 +8,7 @@
 //!
 //! Nodes change one at a time, as `docs/DEPLOY.md` asks of operators. Whenever all of them are up,
 //! each must answer requests that need every replica of a key, and so must commands of release
-//! 0.1.0.
+//! 0.1.1.
 
 mod data_files;
 mod requests;
@@ -20,7 +20,7 @@ use anyhow::{Context as _, Result, ensure};
 use bytes::Bytes;
 use dynamo_checker::history::HostIndex;
 use dynamo_simulator::random::Stream;
-use dynamo_types::{Bucket, Key, ObjectName};
+use dynamo_types::{Bucket, Format, Key, ObjectName};
 
 use super::{Journal, draw_nodes};
 use crate::clock;
@@ -34,10 +34,9 @@ use requests::Requests;
 /// How often every node restarts: once without a change, then forward, back and forward.
 const ROUNDS: u32 = 4;
 /// The setting by which the cluster begins a new format soon after the last old program has stopped.
-/// Release 0.1.0 does not know it.
 const SHORT_WINDOW: &str = "timing.return_window=2s";
 /// The format that only the new program knows.
-const NEW_FORMAT: u64 = 2;
+const NEW_FORMAT: u16 = Format::NEWEST.0;
 /// How long the cluster may take to begin the new format. It needs the window above and some
 /// messages.
 const FORMAT_WITHIN: Duration = Duration::from_secs(60);
@@ -49,16 +48,16 @@ const COMMAND_WITHIN: Duration = Duration::from_secs(30);
 const PATIENCE: Duration = Duration::from_secs(10);
 /// The bucket of the requests that must not fail. The other clients do not use it.
 const BUCKET: &str = "upgrade";
-/// What release 0.1.0 reports about data of a format that it does not know.
+/// What release 0.1.1 reports about data of a format that it does not know.
 const REFUSAL: [&str; 2] =
-    ["the data directory cannot be used: the stamp of ", " is damaged or of an unknown format"];
+    ["the data has format 3 and needs dynamo-node ", "this one knows formats up to 2"];
 
 /// The programs that an upgrade changes between.
 #[derive(Debug, Clone)]
 pub struct Releases {
-    /// The node of release 0.1.0.
+    /// The node of release 0.1.1.
     pub old: NodeProgram,
-    /// The `dynamo` command of release 0.1.0.
+    /// The `dynamo` command of release 0.1.1.
     pub old_command: PathBuf,
     /// The node of this tree.
     pub new: NodeProgram,
@@ -199,7 +198,7 @@ impl<'a> UpgradeNemesis<'a> {
         Ok(())
     }
 
-    /// Puts and gets an object with the command of release 0.1.0.
+    /// Puts and gets an object with the command of release 0.1.1.
     async fn ask_with_old_command(&self, node: HostIndex) -> Result<()> {
         let (command, key) = (&self.releases.old_command, format!("{}-command", self.restarts));
         let all = REPLICATION.to_string();
@@ -216,7 +215,7 @@ impl<'a> UpgradeNemesis<'a> {
             let format = &view["format"];
             ensure!(
                 *format == NEW_FORMAT,
-                "no node runs release 0.1.0, but its format is {format}"
+                "no node runs release 0.1.1, but its format is {format}"
             );
             Ok(())
         };
@@ -229,24 +228,24 @@ impl<'a> UpgradeNemesis<'a> {
     /// continues with the same data.
     async fn old_program_refuses_data(&mut self) -> Result<()> {
         let node = draw_nodes(&mut self.random, 1)[0];
-        self.journal.fault("refusal", &format!("{node} stops, and release 0.1.0 gets its data"));
+        self.journal.fault("refusal", &format!("{node} stops, and release 0.1.1 gets its data"));
         self.cluster.stop(node).await?;
         let data = self.cluster.data(node);
         let before = DataFiles::read(&data)?;
         let refusal = self.cluster.refusal(node, &self.releases.old).await;
         let refusal =
-            refusal.with_context(|| format!("release 0.1.0 does not refuse the data of {node}"))?;
+            refusal.with_context(|| format!("release 0.1.1 does not refuse the data of {node}"))?;
         ensure!(
             REFUSAL.iter().all(|part| refusal.contains(part)),
-            "release 0.1.0 refuses the data of {node} for another reason than its format:\n{refusal}"
+            "release 0.1.1 refuses the data of {node} for another reason than its format:\n{refusal}"
         );
         let changed = before.differences(&DataFiles::read(&data)?);
         ensure!(
             changed.is_empty(),
-            "release 0.1.0 refuses the data of {node}, but changes {}",
+            "release 0.1.1 refuses the data of {node}, but changes {}",
             changed.join(", ")
         );
-        self.journal.note("release 0.1.0 refuses the data and leaves it unchanged");
+        self.journal.note("release 0.1.1 refuses the data and leaves it unchanged");
         self.restarts += 1;
         self.cluster.start(&[node]).await?;
         self.wait_until_calm().await?;
