@@ -4,7 +4,7 @@
 //! not compile. This file is the table of contents; each subcommand is the file of its name:
 //! [`setup`], [`test`], [`ci`], [`fix`], [`tidy`], [`scripts`], [`model`], [`simulate`] (with
 //! `replay`), [`chaos`], [`cluster`], [`bench`], [`examples`], [`package`], [`paper`], [`alerts`],
-//! [`fuzz`], [`crates`], [`semver`], [`browser`].
+//! [`fuzz`], [`soak`], [`crates`], [`semver`], [`browser`].
 //! Beneath them: [`workspace`] finds the tree and runs Cargo, [`programs`] builds others,
 //! [`release`] builds those of the last release, [`shared_cache`] keeps what all clones share,
 //! [`tools`] installs third-party programs, [`clock`] waits on conditions, [`console`] prints.
@@ -32,6 +32,7 @@ mod semver;
 mod setup;
 mod shared_cache;
 mod simulate;
+mod soak;
 mod test;
 mod tidy;
 mod tools;
@@ -78,6 +79,8 @@ enum Task {
     Chaos(chaos::Options),
     /// Measure an operator's event on real nodes, such as a lost disk or a growing cluster.
     Drill(drill::Options),
+    /// Run real nodes with shortened periods, and fail if their use of a resource keeps growing.
+    Soak(soak::Options),
     /// Start and stop a local cluster of real processes, and inject faults.
     Cluster(cluster::Options),
     /// Measure a local cluster of three nodes: the rows of docs/PERFORMANCE.md.
@@ -119,6 +122,7 @@ fn main() -> ExitCode {
         Task::Fuzz(options) => fuzz::run(&workspace, &options),
         Task::Chaos(options) => chaos::run(&workspace, &options),
         Task::Drill(options) => drill::run(&workspace, &options),
+        Task::Soak(options) => soak::run(&workspace, &options),
         Task::Cluster(options) => cluster::run(&workspace, options),
         Task::Bench(options) => bench::run(&workspace, &options),
         Task::Browser(options) => browser::run(&workspace, &options),
