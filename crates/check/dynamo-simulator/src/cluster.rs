@@ -199,6 +199,8 @@ pub(crate) struct Host {
     newest: Format,
     /// When the process started.
     started_at: Instant,
+    /// The process that last deleted journal rows, and the first row that it kept.
+    journal_trimmed: Option<(u64, u64)>,
 }
 
 impl Host {

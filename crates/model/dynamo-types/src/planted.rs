@@ -222,6 +222,10 @@ planted_bugs! {
     RemovedNodeDecides = "removed_node_decides" by MachineTests,
     /// Journal rows stay after the retry window.
     JournalKept = "journal_kept" by Simulator,
+    /// Each deletion of journal rows begins at row 0, so the deleted ranges overlap.
+    JournalTrimmedFromZero = "journal_trimmed_from_zero" by Simulator,
+    /// Journal rows stay for the whole retry window, however many later puts there are.
+    JournalGrowsWithRate = "journal_grows_with_rate" by MachineTests,
     /// A value that lost against a delete stays on the disks.
     LostValuesStay = "lost_values_stay" by Scripts,
     /// Each request postpones all exchanges, so nothing heals while clients work.

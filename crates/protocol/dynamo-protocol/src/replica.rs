@@ -11,6 +11,7 @@ mod completeness;
 mod digests;
 mod hint_space;
 mod jobs;
+mod journal;
 mod partition;
 mod recovery;
 mod reports;
@@ -21,6 +22,7 @@ mod scrub;
 mod slot;
 mod store_batch;
 mod store_results;
+mod sweep;
 mod turns;
 mod writes;
 
@@ -32,8 +34,8 @@ use bytes::Bytes;
 use dynamo_merkle::TreeKey;
 use dynamo_messages::{KnownRequest, OperationId, WriteOutcome};
 use dynamo_types::{
-    ActorId, Bucket, Durability, Instant, NodeId, Now, PartitionId, Position, RegisterTag,
-    RequestId, WallTime,
+    ActorId, Bucket, Durability, NodeId, Now, PartitionId, Position, RegisterTag, RequestId,
+    WallTime,
 };
 use dynamo_versioning::{Applied, Dot, HybridClock, Record};
 
@@ -43,6 +45,7 @@ use crate::effect::{Column, LoadId, StoreId, StoreWrite};
 use crate::rows::{self, CheckpointNames, JournalEntry};
 use hint_space::HintSpace;
 use jobs::JOBS_PER_SLOT_MAX;
+use journal::{Journal, RowSummary};
 use partition::Partitions;
 use retries::Retries;
 use scrub::Scrub;
@@ -57,6 +60,7 @@ pub(crate) use reports::ReportVerdict;
 pub(crate) use roles::{Role, Standing};
 pub(crate) use scrub::{PAGE_BYTES, PAGE_ROWS};
 pub(crate) use slot::Place;
+pub(crate) use sweep::Garbage;
 
 /// What waits until rows of the `meta` column are synced.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -176,6 +180,7 @@ pub(crate) struct Replica {
     checkpoint_now: BTreeSet<PartitionId>,
     /// The number of names in all partitions' `dead`.
     dead_count: usize,
+    collection: collection::Round,
     /// Buckets where the last write wins, as far as this node knows.
     last_write_wins: BTreeSet<Bucket>,
     /// Partitions that were incomplete at the start, until that is durably recorded.
@@ -189,8 +194,7 @@ pub(crate) struct Replica {
     next_store: u64,
     /// The number of the next journal row: above those of all rows and checkpoints on disk.
     next_journal: u64,
-    /// Journal rows on disk, with the time until which retries need them, oldest first.
-    journal: VecDeque<(u64, Instant)>,
+    journal: Journal,
     retries: Retries,
     scrub: Scrub,
     hints: HintSpace,
@@ -230,6 +234,7 @@ impl Replica {
             orphaned: BTreeSet::new(),
             checkpoint_now: BTreeSet::new(),
             dead_count: 0,
+            collection: collection::Round::default(),
             last_write_wins: BTreeSet::new(),
             unrecorded: BTreeSet::new(),
             slots: BTreeMap::new(),
@@ -240,7 +245,7 @@ impl Replica {
             in_flight: VecDeque::new(),
             next_store: 0,
             next_journal: 0,
-            journal: VecDeque::new(),
+            journal: Journal::new(config.retries_remembered_max),
             retries: Retries::new(config.retries_remembered_max),
             scrub: Scrub::default(),
             hints: HintSpace::new(recovered.hints.clone(), config.hint_bytes_max),
@@ -281,9 +286,14 @@ impl Replica {
         if !batch.journal.is_empty() {
             let number = self.next_journal;
             self.next_journal += 1;
-            writes
-                .push(StoreWrite::meta(rows::journal_key(number), batch.journal.encode(now.wall)));
-            batch.journal_row = Some((number, now.monotonic + self.retry_window));
+            let row = batch.journal.encode(now.wall);
+            batch.journal_row = Some(RowSummary {
+                number,
+                until: now.monotonic + self.retry_window,
+                versions: batch.journal.entries.len(),
+                bytes: row.len(),
+            });
+            writes.push(StoreWrite::meta(rows::journal_key(number), row));
         }
         let store = StoreId(self.next_store);
         self.next_store += 1;

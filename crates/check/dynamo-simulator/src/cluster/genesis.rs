@@ -256,6 +256,7 @@ fn host(options: &SeedOptions, index: usize, id: NodeId) -> Host {
         disk_lost: false,
         settings_unknown_until: dynamo_types::Instant::ZERO,
         address_changes: 0,
+        journal_trimmed: None,
         addresses: BTreeMap::new(),
         newest: Format::FIRST,
         started_at: dynamo_types::Instant::ZERO,

@@ -277,6 +277,9 @@ impl Cluster {
                     self.markers.hit(Marker::CopyWiped);
                     self.observer.wiped(host, &from, &to);
                 }
+                StoreWrite::DeleteRange { column: Column::Meta, from, to } => {
+                    self.check_journal_trim(host, &from, &to);
+                }
                 StoreWrite::Delete { column: Column::Meta, .. }
                 | StoreWrite::DeleteRange { .. } => {}
             }
@@ -288,6 +291,20 @@ impl Cluster {
             }
             self.trace.note(self.now, 4, [u64::from(host.0), store.0]);
             self.deliver(host, Event::Stored { store, result });
+        }
+    }
+
+    /// Reports a deleted range of journal rows that overlaps an earlier one of the same process. On a
+    /// real disk, such ranges cost time and memory by the square of their number.
+    fn check_journal_trim(&mut self, host: HostIndex, from: &Bytes, to: &Bytes) {
+        let Some((from, to)) = rows::parse_journal_key(from).zip(rows::parse_journal_key(to))
+        else {
+            return;
+        };
+        let process = self.host(host).process;
+        let last = self.host(host).journal_trimmed.replace((process, to));
+        if last.is_some_and(|(by, until)| by == process && from < until) {
+            self.report_anomaly(format!("{host} deleted the journal from row {from} again"));
         }
     }
 

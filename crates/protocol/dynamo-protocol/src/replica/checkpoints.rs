@@ -2,7 +2,6 @@
 
 use alloc::vec::Vec;
 
-use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_types::{Durability, Now, PartitionId};
 
 use super::partition::Durable;
@@ -23,9 +22,9 @@ impl Replica {
         self.batch.meta.push(tag);
     }
 
-    /// Checkpoints the clocks and hash trees that have changed, and deletes journal rows that are
-    /// older than the retry window and covered by the checkpoints. The checkpoints are a synced
-    /// store after that of the data, so they are never ahead of the data on disk.
+    /// Checkpoints the clocks and hash trees that have changed, and deletes the journal rows that
+    /// retries do not need any more. The checkpoints cover those rows. They are a synced store after
+    /// that of the data, so they are never ahead of the data on disk.
     pub(crate) fn checkpoint(&mut self, now: Now, counters: &mut Counters) {
         if self.stopped {
             return;
@@ -38,20 +37,27 @@ impl Replica {
         }
         // If the disk refuses the batch, the rows are still known, and the next checkpoint deletes
         // them.
-        let old = self.journal.iter().take_while(|(_, until)| *until < now.monotonic);
-        let old = old.filter(|_| !planted(PlantedBug::JournalKept));
-        self.batch.journal_from = old.last().map(|(number, _)| number + 1);
-        if let Some(number) = self.batch.journal_from {
+        if self.may_trim_journal()
+            && let Some(numbers) = self.journal.obsolete(now.monotonic)
+        {
+            self.batch.journal_from = Some(numbers.end);
             self.batch.writes.push(StoreWrite::DeleteRange {
                 column: Column::Meta,
-                from: rows::journal_key(0),
-                to: rows::journal_key(number),
+                from: rows::journal_key(numbers.start),
+                to: rows::journal_key(numbers.end),
             });
         }
-        if !self.batch.checkpoint.is_empty() || self.batch.journal_from.is_some() {
+        if self.batch.is_checkpoint() {
             self.batch.durability = Durability::Synced;
             counters.checkpoints += 1;
         }
+    }
+
+    /// Whether the current batch may delete journal rows. It may not while an earlier checkpoint is
+    /// being stored: the disk could refuse that one, and only the rows would hold its changes.
+    pub(super) fn may_trim_journal(&self) -> bool {
+        self.batch.journal_from.is_none()
+            && !self.in_flight.iter().any(|store| store.batch.is_checkpoint())
     }
 
     /// Checkpoints partitions that became incomplete or complete, or whose clock took in replaced
@@ -80,7 +86,7 @@ impl Replica {
         // Batches in progress have not changed the state in memory yet, so their journal rows are
         // still needed.
         let under_way = self.in_flight.iter().find_map(|store| store.batch.journal_row);
-        let journal = under_way.map_or(self.next_journal, |(number, _)| number);
+        let journal = under_way.map_or(self.next_journal, |row| row.number);
         let name = *self.batch.checkpoint_name.get_or_insert_with(|| {
             let name = self.names.take();
             self.batch.writes.push(StoreWrite::meta(rows::names_key(), self.names.encode()));

@@ -6,8 +6,9 @@ use core::time::Duration;
 
 use bytes::Bytes;
 use dynamo_types::planted::{PlantedBug, planted};
-use dynamo_types::{Instant, Now, PartitionId, WallTime};
+use dynamo_types::{Now, PartitionId, WallTime};
 
+use super::journal::RowSummary;
 use super::partition::CopySize;
 use super::{Replica, known_request};
 use crate::config::Recovered;
@@ -148,8 +149,12 @@ impl Replica {
         let number = rows::parse_journal_key(key)?;
         self.next_journal = self.next_journal.max(number + 1);
         let row = value.and_then(|value| JournalRow::decode(value));
-        let until = self.needed_until(now, age);
-        self.journal.push_back((number, until));
+        let until = self.journal.push(RowSummary {
+            number,
+            until: now.monotonic + self.retry_window.saturating_sub(age),
+            versions: row.as_ref().map_or(0, |(_, journal)| journal.entries.len()),
+            bytes: value.map_or(0, Bytes::len),
+        });
         let (_, journal) = row?;
         for entry in &journal.entries {
             // The row may be older than the checkpoint, which may have dropped dots on purpose.
@@ -171,12 +176,6 @@ impl Replica {
             self.partitions.get_mut(*id).collected(dots);
         }
         Some(())
-    }
-
-    /// Until when retries need a journal row of this age. No row counts as older than the one before it.
-    fn needed_until(&self, now: Now, age: Duration) -> Instant {
-        let until = now.monotonic + self.retry_window.saturating_sub(age);
-        self.journal.back().map_or(until, |(_, before)| until.max(*before))
     }
 }
 

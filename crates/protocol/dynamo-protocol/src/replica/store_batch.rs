@@ -2,9 +2,10 @@
 
 use alloc::vec::Vec;
 
-use dynamo_types::{CheckpointName, Durability, Instant, PartitionId};
+use dynamo_types::{CheckpointName, Durability, PartitionId};
 
 use super::hint_space::HintChange;
+use super::journal::RowSummary;
 use super::partition::Durable;
 use super::slot::SlotKey;
 use super::{MetaTag, ReplyTo};
@@ -19,9 +20,8 @@ pub(super) struct StoreBatch {
     pub(super) durability: Durability,
     pub(super) slots: Vec<SlotKey>,
     pub(super) journal: JournalRow,
-    /// Once the batch is flushed: the number of its journal row, if it has one, and the time until
-    /// which retries need that row.
-    pub(super) journal_row: Option<(u64, Instant)>,
+    /// Set when the batch is flushed, if it has a journal row.
+    pub(super) journal_row: Option<RowSummary>,
     /// The first journal row that the batch keeps, if it deletes those before.
     pub(super) journal_from: Option<u64>,
     /// Hint rows that the batch adds, changes or removes.
@@ -66,6 +66,11 @@ impl Default for StoreBatch {
 }
 
 impl StoreBatch {
+    /// Whether the batch stores a checkpoint or deletes journal rows.
+    pub(super) fn is_checkpoint(&self) -> bool {
+        !self.checkpoint.is_empty() || self.journal_from.is_some()
+    }
+
     pub(super) fn is_empty(&self) -> bool {
         self.writes.is_empty() && self.barriers.is_empty() && self.meta.is_empty()
     }

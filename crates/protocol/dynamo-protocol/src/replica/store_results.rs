@@ -65,10 +65,11 @@ impl Replica {
             self.partitions.get_mut(*id).collected(dots);
         }
         if let Some(first) = ended.journal_from {
-            let deleted = self.journal.partition_point(|(number, _)| *number < first);
-            self.journal.drain(..deleted);
+            self.journal.deleted(first);
         }
-        self.journal.extend(ended.journal_row);
+        if let Some(row) = ended.journal_row {
+            self.journal.push(row);
+        }
         self.checkpoints_stored(ended.checkpoint, synced);
         self.records_at_rest(&ended.slots, true);
         for change in ended.hints.iter().filter(|change| change.after.is_some()) {
@@ -81,6 +82,9 @@ impl Replica {
         }
         for key in ended.slots {
             self.close_turn(now, &key, outcome, true, counters);
+        }
+        if self.journal.is_overgrown() && self.may_trim_journal() {
+            self.checkpoint(now, counters);
         }
     }
 
@@ -154,7 +158,15 @@ impl Replica {
         else {
             return;
         };
+        let restored = (!applied && key.place == Place::Own).then(|| before.stored.record.clone());
         slot.state = State::Ready(if applied { after } else { before });
+        if let Some(record) = restored {
+            // A refused delete leaves no dead record, and a refused collection leaves one.
+            let id = self.partitions.count.partition_of(Position::of_object(&key.name));
+            if self.own_partitions.contains(&id) {
+                self.note_dead(id, &key.name, &record);
+            }
+        }
         self.bytes -= bytes;
         self.answer(awaiting, outcome);
         let idle = self.slots.get(key).is_some_and(|slot| slot.queue.is_empty());

@@ -151,6 +151,26 @@ fn history_34_journal_rows_after_a_quiet_time_are_not_taken_for_covered() {
     assert_eq!(cluster.comparisons, before, "its hash tree has the new version");
 }
 
+/// The nodes of these tests remember 1,000 puts. Each put here has a journal row of its own.
+#[test]
+pub(crate) fn the_journal_holds_the_remembered_puts_and_no_more() {
+    let mut cluster = Cluster::new(1, 1);
+    let mut context = String::new();
+    for _ in 0..500 {
+        context = cluster.put(node(1), "l", "v", &context);
+    }
+    let oldest = cluster.mutation("k", Some("v"), "");
+    cluster.request(node(1), Request::Mutate(oldest.clone()));
+    for _ in 0..999 {
+        context = cluster.put(node(1), "l", "v", &context);
+    }
+    cluster.pass(MINUTE);
+    assert_eq!(journal_rows(&cluster, node(1)), 1000);
+    cluster.restart(node(1));
+    assert!(matches!(retry(&mut cluster, node(1), &oldest), Reply::Stored { .. }));
+    assert_eq!(cluster.counters(node(1)).retries_recognised, 1);
+}
+
 #[test]
 fn journal_rows_that_a_full_disk_kept_are_deleted_later() {
     let mut cluster = Cluster::new(3, 3);

@@ -6,7 +6,10 @@ use std::panic::catch_unwind;
 use dynamo_types::planted::{Finder, PlantedBug, plant};
 
 use crate::clock_histories::history_46_an_idle_node_with_a_slow_clock_recalls_the_time;
-use crate::journal_histories::history_33_a_clock_that_jumps_ahead_makes_no_replica_forget_a_put;
+use crate::journal_histories::{
+    history_33_a_clock_that_jumps_ahead_makes_no_replica_forget_a_put,
+    the_journal_holds_the_remembered_puts_and_no_more,
+};
 use crate::leaving::a_removed_node_refuses_changes_of_the_members;
 use crate::reports::{
     a_report_that_was_overtaken_does_not_count,
@@ -15,7 +18,8 @@ use crate::reports::{
 use crate::retry_histories;
 use crate::stores::settings_that_a_full_disk_refused_are_stored_once_it_has_room;
 
-const CAUGHT_BY: [(PlantedBug, fn()); 11] = [
+const CAUGHT_BY: [(PlantedBug, fn()); 12] = [
+    (PlantedBug::JournalGrowsWithRate, the_journal_holds_the_remembered_puts_and_no_more),
     (PlantedBug::RemovedNodeDecides, a_removed_node_refuses_changes_of_the_members),
     (
         PlantedBug::UnaskedNodesIgnored,
