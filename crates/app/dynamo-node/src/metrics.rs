@@ -3,7 +3,8 @@
 //! To add a metric, declare it with a doc comment, which becomes its help text:
 //!
 //! - A counter goes into a `counters!` list, such as that of [`Counters`]. Increment it where the
-//!   event happens.
+//!   event happens. Counters may grow in any release; the other types of the offered crates may not,
+//!   so a new figure of a library needs a method of its own (`docs/UPGRADING.md`).
 //! - A gauge goes into `metrics/status.rs`. The compiler then asks for its value in the event loop.
 //!
 //! Metrics with labels are written by `render` below. Describe a metric that operators need in
@@ -22,7 +23,7 @@ use std::time::Duration;
 
 use dynamo_messages::{Mutation, Request};
 use dynamo_protocol::{AntiEntropyCounters, Counters, HintCount};
-use dynamo_storage::StorageEngine;
+use dynamo_storage::{Backlog, StorageEngine};
 use dynamo_versioning::Content;
 use http::{Method, StatusCode};
 
@@ -215,6 +216,7 @@ pub(crate) fn render(http: &HttpMetrics, sources: &NodeSources, figures: &Figure
     }
     if let Some(engine) = &sources.engine {
         render_storage(&mut page, engine.as_ref());
+        render_backlog(&mut page, &engine.backlog());
     }
     let help = "Free bytes on the disk below which the node refuses writes.";
     page.gauge("dynamo_storage_free_bytes_min", help, figures.free_bytes_min);
@@ -264,6 +266,24 @@ fn render_storage(page: &mut TextFormat, engine: &dyn StorageEngine) {
         "1 if a write or sync failed, so that the node writes nothing more until a restart.",
         stopped,
     );
+}
+
+fn render_backlog(page: &mut TextFormat, backlog: &Backlog) {
+    let help = "Bytes that compaction still has to rewrite, estimated.";
+    page.gauge("dynamo_storage_compaction_debt_bytes", help, backlog.compaction_debt_bytes);
+    let help = "1 while the database delays writes, so that compaction catches up.";
+    page.gauge("dynamo_storage_slowed", help, u8::from(backlog.is_slowed));
+    let help = "1 while writes wait until compaction has caught up.";
+    page.gauge("dynamo_storage_stalled", help, u8::from(backlog.is_stalled));
+    for (state, time) in [("slowed", backlog.slowed), ("stalled", backlog.stalled)] {
+        let help = format!("Seconds for which the database {state} writes.");
+        page.counter(&format!("dynamo_storage_{state}_seconds"), &help, time.as_secs_f64());
+    }
+    let help = "Ranges of rows that were deleted.";
+    page.counter("dynamo_storage_range_deletes", help, backlog.range_deletes);
+    let help = "Deleted ranges that overlapped the previous one of their column.";
+    let overlapping = backlog.range_deletes_overlapping;
+    page.counter("dynamo_storage_range_deletes_overlapping", help, overlapping);
 }
 
 fn render_http(page: &mut TextFormat, http: &HttpMetrics) {
@@ -346,6 +366,10 @@ mod tests {
             "dynamo_http_request_seconds_bucket{route=\"get\",le=\"0.0005\"} 1",
             "dynamo_http_request_seconds_bucket{route=\"get\",le=\"+Inf\"} 2",
             "dynamo_storage_rows{column=\"objects\"} 0",
+            "dynamo_storage_stalled 0",
+            "dynamo_storage_stalled_seconds_total 0",
+            "dynamo_storage_range_deletes_total 0",
+            "dynamo_storage_range_deletes_overlapping_total 0",
             "dynamo_hints{node=\"node-2\"} 4",
             "dynamo_hint_bytes{node=\"the \\\"old\\\" one\"} 60",
             "dynamo_hint_space_bytes 700",
