@@ -6,8 +6,10 @@
 //! - `rebuild` copies the readable rows of a damaged database into a new one.
 //! - `status` classifies RocksDB's errors.
 //! - `scan` continues past damage. `statistics` reads estimates.
-//! - `free_space` keeps a reserve of disk space. `removal` frees the space of deleted files in
-//!   small steps. `reclaim` compacts a full disk.
+//! - `free_space` keeps a reserve of disk space. `backlog` tells how far compaction lags.
+//! - `maintenance` runs the engine's own threads (`worker`). From each column's `usage` and the bytes
+//!   that writes have `replaced`, `shape` sizes its tables, and `reclaim` decides when to compact it.
+//! - `removal` frees the space of deleted files in small steps. `orphans` removes half-written files.
 
 use std::fmt;
 use std::path::Path;
@@ -17,36 +19,44 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use bytes::Bytes;
 use rocksdb::checkpoint::Checkpoint;
 use rocksdb::{
-    Cache, ErrorKind, ReadOptions, ReadTier, SnapshotWithThreadMode, WriteBatch, WriteOptions,
+    Cache, DBRecoveryMode, ErrorKind, Range, ReadOptions, ReadTier, SnapshotWithThreadMode,
+    WriteBatch, WriteOptions,
 };
 
 use crate::batch::{Batch, Column, ColumnSpec, Durability, Write, adds_rows};
 use crate::checksum::CHECKSUM_BYTES;
-use crate::engine::{CachedRead, Snapshot, Statistics, StorageEngine, Visit};
+use crate::engine::{Backlog, CachedRead, Snapshot, Statistics, StorageEngine, Visit};
 use crate::error::{
     CheckpointError, CreateColumnError, ReadError, ScanError, StatisticsError, WriteError,
 };
 use crate::range::KeyRange;
 
+mod backlog;
 mod columns;
 mod free_space;
 mod log_tail;
+mod maintenance;
 mod options;
+mod orphans;
 mod rebuild;
 mod reclaim;
 mod recovery;
 mod removal;
+mod replaced;
 mod scan;
+mod shape;
 mod statistics;
 mod status;
+mod usage;
+mod worker;
 
 pub use options::OpenOptions;
 pub use recovery::{OpenError, Recovery};
 
+use backlog::BacklogMeter;
 use columns::{Columns, Database, Handle};
 use free_space::Reserve;
-use reclaim::Reclaimer;
-use removal::GradualRemoval;
+use maintenance::Maintenance;
 
 /// The disk counts as nearly full this far above the reserve. Batches of about this size may be
 /// queued already when the owner learns of it.
@@ -61,11 +71,12 @@ pub type ReserveRule = fn(&dyn StorageEngine, Column, &[u8], &Bytes) -> bool;
 /// While the engine lives, nothing else can open the database. Dropping the engine closes the
 /// database, but buffered writes may not be synced yet.
 pub struct RocksDbEngine {
-    /// Declared before `db`, so that its thread ends before the database closes. `None` during a
+    /// Declared before `db`, so that its threads end before the database closes. `None` during a
     /// rebuild.
-    _removal: Option<GradualRemoval>,
+    _maintenance: Option<Maintenance>,
     db: Arc<Database>,
-    columns: Columns,
+    columns: Arc<Columns>,
+    backlog: Arc<BacklogMeter>,
     /// For columns created later. They share the cache with the others.
     options: OpenOptions,
     cache: Cache,
@@ -95,30 +106,34 @@ impl RocksDbEngine {
         removal::finish(&options.directory);
         rebuild::run_if_requested(options)?;
         let mut engine = Self::open_without_maintenance(options, true)?;
-        let (db, reserve) = (Arc::clone(&engine.db), engine.reserve.clone());
-        let mut reclaimer = Reclaimer::new(db, reserve.clone(), options.write_buffer_bytes);
-        let removal = GradualRemoval::start(&options.directory, reserve, move || reclaimer.tick());
-        engine._removal = Some(removal.map_err(|error| OpenError::Io {
+        engine._maintenance = Some(Maintenance::start(&engine).map_err(|error| OpenError::Io {
             path: options.directory.clone(),
             detail: error.to_string(),
         })?);
         Ok(engine)
     }
 
-    /// Opens the database without a rebuild and without the thread that frees space. Without
+    /// Opens the database without a rebuild and without the engine's own threads. Without
     /// `compacts`, compaction is off: it would read damaged files and stop all writes.
     fn open_without_maintenance(options: &OpenOptions, compacts: bool) -> Result<Self, OpenError> {
         let cache = Cache::new_lru_cache(options.cache_bytes);
+        let reserve = Reserve::new(options.directory.clone(), options.reserve_bytes);
+        if options.directory.is_dir() && reserve.is_near() {
+            let open = || recovery::open_for_reading(options, &cache, DBRecoveryMode::PointInTime);
+            if let Err(error) = orphans::remove_while_closed(&options.directory, open) {
+                tracing::warn!(%error, "cannot remove half-written files");
+            }
+        }
         let (db, recovery) = recovery::open(options, &cache, compacts)?;
         let db = Arc::new(db);
         let mut synced = WriteOptions::default();
         synced.set_sync(true);
         let mut cached = ReadOptions::default();
         cached.set_read_tier(ReadTier::BlockCache);
-        let reserve = Reserve::new(options.directory.clone(), options.reserve_bytes);
         Ok(Self {
-            _removal: None,
-            columns: Columns::new(&db, &options.columns),
+            _maintenance: None,
+            columns: Arc::new(Columns::new(&db, &options.columns)),
+            backlog: Arc::default(),
             db,
             options: options.clone(),
             cache,
@@ -215,6 +230,27 @@ impl RocksDbEngine {
         encoded
     }
 
+    /// Tells the maintenance about applied writes.
+    fn note_applied(&self, batches: &[Batch]) {
+        for write in batches.iter().flat_map(|batch| &batch.0) {
+            self.backlog.written(write.encoded_bytes());
+            match write {
+                Write::Put { column, key, .. } | Write::Delete { column, key } => {
+                    self.columns.get(*column).replaced.row_written(key);
+                }
+                Write::DeleteRange { from, to, .. } if from >= to => {}
+                Write::DeleteRange { column, from, to } => {
+                    self.backlog.range_deleted(*column, from, to);
+                    let column = self.columns.get(*column);
+                    let range = [Range::new(from, to)];
+                    let sizes = self.db.get_approximate_sizes_cf(column.family(), &range);
+                    // Even a range that is too small to measure must be known to exist.
+                    column.replaced.range_deleted(sizes.iter().sum::<u64>().max(1));
+                }
+            }
+        }
+    }
+
     /// Classifies the error of a failed write. If the outcome is unknown, stops all writes: RocksDB
     /// may retry the failed write by itself, and no later write may depend on the result.
     fn failed(&self, cause: &rocksdb::Error) -> WriteError {
@@ -224,7 +260,7 @@ impl RocksDbEngine {
         }
         self.stopped.store(true, Ordering::Release);
         tracing::error!(%error, "the database has stopped all writes; check the disk, then restart");
-        if status::is_damage(cause)
+        if status::needs_rebuild(cause)
             && let Err(error) = rebuild::request(self.db.path())
         {
             tracing::error!(%error, "cannot ask for a rebuild at the next start");
@@ -238,7 +274,11 @@ impl RocksDbEngine {
         key: &[u8],
         options: &ReadOptions,
     ) -> Result<Option<Bytes>, rocksdb::Error> {
-        let row = self.db.get_pinned_cf_opt(self.family(column), key, options)?;
+        let column = self.columns.get(column);
+        let row = self.db.get_pinned_cf_opt(column.family(), key, options)?;
+        if let Some(row) = &row {
+            column.replaced.row_read(key, row.len());
+        }
         // An intact row ends with its checksum, so `verified` reports an empty one as damaged.
         Ok(row.map(|row| Bytes::copy_from_slice(&row)))
     }
@@ -280,7 +320,9 @@ impl StorageEngine for RocksDbEngine {
             Durability::Buffered => &self.buffered,
             Durability::Synced => &self.synced,
         };
-        self.db.write_opt(self.encode(batches), options).map_err(|error| self.failed(&error))
+        self.db.write_opt(self.encode(batches), options).map_err(|error| self.failed(&error))?;
+        self.note_applied(batches);
+        Ok(())
     }
 
     fn get(&self, column: Column, key: &[u8]) -> Result<Option<Bytes>, ReadError> {
@@ -333,6 +375,10 @@ impl StorageEngine for RocksDbEngine {
 
     fn is_nearly_full(&self) -> bool {
         self.nearly_full.load(Ordering::Relaxed)
+    }
+
+    fn backlog(&self) -> Backlog {
+        self.backlog.get()
     }
 }
 

@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use rocksdb::{BoundColumnFamily, DBWithThreadMode, MultiThreaded};
 use self_cell::self_cell;
 
+use super::replaced::ReplacedCounter;
 use crate::batch::{Column, ColumnSpec};
 use crate::checksum::RowChecksum;
 use crate::error::{CreateColumnError, WriteError};
@@ -35,6 +36,7 @@ self_cell! {
 pub(super) struct OpenColumn {
     pub(super) spec: ColumnSpec,
     pub(super) checksum: RowChecksum,
+    pub(super) replaced: ReplacedCounter,
     family: Family,
 }
 
@@ -43,11 +45,21 @@ impl OpenColumn {
         let family = Family::new(Arc::clone(db), |db| {
             db.cf_handle(spec.name).expect("the column exists, and none is ever dropped")
         });
-        Self { spec, checksum: RowChecksum::new(spec.name), family }
+        Self {
+            spec,
+            checksum: RowChecksum::new(spec.name),
+            replaced: ReplacedCounter::new(),
+            family,
+        }
     }
 
     pub(super) fn family(&self) -> &Handle<'_> {
         self.family.borrow_dependent()
+    }
+
+    /// One of the numbers that RocksDB keeps for each column, by the name of its property.
+    pub(super) fn figure(&self, db: &Database, name: &str) -> Result<u64, rocksdb::Error> {
+        Ok(db.property_int_value_cf(self.family(), name)?.unwrap_or(0))
     }
 }
 
@@ -73,6 +85,13 @@ impl Columns {
 
     pub(super) fn iter(&self) -> impl Iterator<Item = &OpenColumn> {
         self.slots.iter().map_while(OnceLock::get)
+    }
+
+    /// Estimated bytes that compaction still has to rewrite.
+    pub(super) fn compaction_debt(&self, db: &Database) -> Result<u64, rocksdb::Error> {
+        self.iter()
+            .map(|column| column.figure(db, "rocksdb.estimate-pending-compaction-bytes"))
+            .sum()
     }
 
     /// The number of the column. If it does not exist, `create` makes it in the database first.

@@ -2,6 +2,8 @@
 //! and compaction, which free space, can still run.
 
 use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use nix::sys::statvfs::statvfs;
 
@@ -13,11 +15,13 @@ const FILES_MIN: u64 = 64;
 /// A minimum of free bytes on the file system of a directory.
 ///
 /// Compaction and deletes need some space before they free any. On a completely full disk, neither
-/// can run.
+/// can run. Clones share their state.
 #[derive(Debug, Clone)]
 pub(super) struct Reserve {
     directory: PathBuf,
-    bytes: u64,
+    /// What the owner asked for. With 0, there is no reserve at all.
+    bytes_min: u64,
+    bytes: Arc<AtomicU64>,
 }
 
 /// What a file system has left.
@@ -29,7 +33,18 @@ pub(super) struct Free {
 
 impl Reserve {
     pub(super) fn new(directory: PathBuf, bytes: u64) -> Self {
-        Self { directory, bytes }
+        Self { directory, bytes_min: bytes, bytes: Arc::new(bytes.into()) }
+    }
+
+    /// Keeps this many bytes from now on, if that is more than the owner asked for.
+    pub(super) fn raise_to(&self, bytes: u64) {
+        if self.bytes_min > 0 {
+            self.bytes.store(bytes.max(self.bytes_min), Ordering::Relaxed);
+        }
+    }
+
+    fn bytes(&self) -> u64 {
+        self.bytes.load(Ordering::Relaxed)
     }
 
     /// Asks the file system, which costs about a microsecond.
@@ -50,7 +65,7 @@ impl Reserve {
 
     /// Refuses a write of `bytes` that would use part of the reserve.
     pub(super) fn check(&self, free: Free, bytes: u64) -> Result<(), WriteError> {
-        self.check_leaving(free, Free { bytes: self.bytes, files: FILES_MIN }, bytes)
+        self.check_leaving(free, Free { bytes: self.bytes(), files: FILES_MIN }, bytes)
     }
 
     /// Refuses a write of `bytes` that may use the reserve, but would leave no room to flush the
@@ -61,14 +76,15 @@ impl Reserve {
         bytes: u64,
         buffer_bytes: usize,
     ) -> Result<(), WriteError> {
-        let kept = Free { bytes: (self.bytes / 4).min(buffer_bytes as u64), files: FILES_MIN / 4 };
+        let kept =
+            Free { bytes: (self.bytes() / 4).min(buffer_bytes as u64), files: FILES_MIN / 4 };
         self.check_leaving(free, kept, bytes)
     }
 
     fn check_leaving(&self, free: Free, kept: Free, bytes: u64) -> Result<(), WriteError> {
         let detail = if free.bytes < kept.bytes.saturating_add(bytes) {
             format!("{} bytes are free, {} are kept in reserve", free.bytes, kept.bytes)
-        } else if self.bytes > 0 && free.files < kept.files {
+        } else if self.bytes_min > 0 && free.files < kept.files {
             format!("{} inodes are free, {} are kept in reserve", free.files, kept.files)
         } else {
             return Ok(());
@@ -79,11 +95,11 @@ impl Reserve {
     /// Whether the free space has come down to the reserve. Puts stop a little above the reserve,
     /// so an eighth more counts too.
     pub(super) fn is_reached(&self, free: Free) -> bool {
-        free.bytes < self.bytes.saturating_add(self.bytes / 8)
+        free.bytes < self.bytes().saturating_add(self.bytes() / 8)
     }
 
     /// Whether less than twice the reserve is free: writes may soon be refused.
     pub(super) fn is_near(&self) -> bool {
-        self.try_free().is_ok_and(|free| free.bytes / 2 < self.bytes)
+        self.try_free().is_ok_and(|free| free.bytes / 2 < self.bytes())
     }
 }

@@ -1,26 +1,43 @@
 //! The configuration of RocksDB, with the reason for each value.
 
 use std::hash::{BuildHasher as _, RandomState};
+use std::io;
 use std::path::PathBuf;
+use std::sync::Once;
+use std::thread;
 
 use rocksdb::{
-    BlockBasedOptions, Cache, ColumnFamilyDescriptor, DBCompressionType, DBRecoveryMode,
-    DEFAULT_COLUMN_FAMILY_NAME, Env, LogLevel, Options,
+    BlockBasedIndexType, BlockBasedOptions, Cache, ColumnFamilyDescriptor, DBCompressionType,
+    DBRecoveryMode, DEFAULT_COLUMN_FAMILY_NAME, Env, LogLevel, Options,
 };
 
+use super::shape::Shape;
+use super::usage::Usage;
 use crate::batch::{ColumnSpec, Purpose};
 
 /// Values of at least this size are stored in blob files. For smaller values, the extra read costs
 /// more than copying them in each compaction.
-const BLOB_BYTES_MIN: u64 = 4 << 10;
+pub(super) const BLOB_BYTES_MIN: u64 = 4 << 10;
 
-/// Size of a blob file. Space is freed one file at a time, so files should not be large. Each takes
-/// a file descriptor, so they should not be small.
-const BLOB_FILE_BYTES: u64 = 64 << 20;
+/// One flush and two compactions at once. Typical machines have few cores, and requests need them
+/// more. But a long compaction that frees space must not keep level 0 waiting.
+const BACKGROUND_JOBS: i32 = 3;
+const COMPACTION_THREADS: i32 = 2;
 
-/// Concurrent flushes and compactions. Typical machines have few cores, and requests need them
-/// more.
-const BACKGROUND_JOBS: i32 = 2;
+/// How much nicer than the process compactions run. That gives them a seventh of a busy core. The
+/// lowest priority would give them a seventieth, and writes would stall.
+const COMPACTION_NICENESS: i32 = 8;
+
+/// A flush follows this many deleted ranges, also while an opening replays the log. Overlapping
+/// ranges cost time and memory by the square of their number: 500 take about 20 MiB.
+const RANGE_DELETES_MAX: &str = "memtable_max_range_deletions=500";
+
+/// RocksDB starts a new manifest at this size, or at six times the size of a new one if that is more.
+/// An opening reads the whole manifest, and by default it grows to 1 GiB.
+const MANIFEST_BYTES: usize = 4 << 20;
+
+/// The share of a write buffer that its Bloom filter takes, so that most reads need not search it.
+const BUFFER_FILTER_SHARE: f64 = 0.01;
 
 /// Bits per key in the Bloom filters, for a false-positive rate of about 1 %.
 const FILTER_BITS_PER_KEY: f64 = 10.0;
@@ -59,8 +76,9 @@ pub struct OpenOptions {
     /// size from the log. Each opening uses up to a quarter less, at random, so that replicas do
     /// not flush at the same moment.
     pub write_buffer_bytes: usize,
-    /// Free space that puts must leave on the file system, in bytes. 256 MiB by default: room to
-    /// flush the write buffer and to compact the files that it goes into.
+    /// Free space that puts must leave on the file system, in bytes. 256 MiB by default. Unless it
+    /// is 0, the engine keeps more if its flushes and compactions need more: at most 27 write buffers
+    /// while compaction keeps up.
     pub reserve_bytes: u64,
     /// Maximum number of open files. 512 by default: half of the usual limit of a process, so that
     /// the other half is left for connections. Beyond it, RocksDB opens and closes files as it
@@ -107,9 +125,10 @@ impl OpenOptions {
         // Bound the log, and so the length of a restart, even if some column is rarely written.
         options.set_max_total_wal_size(4 * self.write_buffer_bytes as u64);
         options.set_db_write_buffer_size(self.write_buffer_bytes);
+        options.set_max_manifest_file_size(MANIFEST_BYTES);
         options.set_max_open_files(i32::try_from(self.open_files_max).unwrap_or(i32::MAX));
         options.set_max_background_jobs(BACKGROUND_JOBS);
-        yield_to_requests(&mut options);
+        COMPACTION_POOL.call_once(start_compaction_threads);
         options.set_writable_file_max_buffer_size(TABLE_PIECE_BYTES);
         options.set_bytes_per_sync(TABLE_PIECE_BYTES);
         // Delete files in the background: it can take long, and readers would wait for it.
@@ -149,9 +168,21 @@ impl OpenOptions {
         table.set_cache_index_and_filter_blocks(true);
         table.set_cache_index_and_filter_blocks_with_high_priority(true);
         table.set_pin_l0_filter_and_index_blocks_in_cache(true);
+        // Split both into blocks. Once they outgrow the cache, a read loads 4 KiB of each, and not
+        // those of a whole table.
+        table.set_index_type(BlockBasedIndexType::TwoLevelIndexSearch);
+        table.set_partition_filters(true);
+        table.set_pin_top_level_index_and_filter(true);
 
-        let mut options = Options::default();
+        // The binding has no method for this option.
+        let mut options = Options::default()
+            .get_options_from_string(RANGE_DELETES_MAX)
+            .expect("RocksDB has had this option since version 8.5");
         options.set_block_based_table_factory(&table);
+        let shape = Shape::of(&Usage::default(), self.write_buffer_bytes as u64);
+        options.set_target_file_size_base(shape.table);
+        options.set_max_bytes_for_level_base(shape.base_level);
+        options.set_max_compaction_bytes(shape.compaction());
         options.set_compression_type(DBCompressionType::Lz4);
         // One column may use up to half of the total buffer. A flush starts when a column reaches
         // its half, or when all columns together reach the total.
@@ -160,34 +191,40 @@ impl OpenOptions {
         if spec.purpose == Purpose::Objects {
             options.set_enable_blob_files(true);
             options.set_min_blob_size(BLOB_BYTES_MIN);
-            options.set_blob_file_size(BLOB_FILE_BYTES);
+            // Space is freed one file at a time, so compaction writes no larger files than a flush.
+            options.set_blob_file_size(self.write_buffer_bytes as u64 / 2);
             options.set_blob_compression_type(DBCompressionType::Lz4);
             options.set_blob_cache(cache);
-            // Compaction moves live values out of the oldest quarter of the blob files. RocksDB
-            // forces such a compaction once half of their content is garbage. So blob files take at
-            // most about twice the space of the live values.
-            options.set_enable_blob_gc(true);
-            options.set_blob_gc_age_cutoff(0.25);
-            options.set_blob_gc_force_threshold(0.5);
+            // Only the rounds of `reclaim` relocate values.
+            options.set_enable_blob_gc(false);
+            options.set_memtable_prefix_bloom_ratio(BUFFER_FILTER_SHARE);
+            options.set_memtable_whole_key_filtering(true);
         }
         options
     }
 }
 
-/// Lowers the CPU priority of flushes and compactions, so that they run only when no request needs
-/// the core. On a busy machine, the slowest 1 % of writes would otherwise wait for them. If
-/// compaction falls behind for long, RocksDB slows writes down, which frees CPU time for it.
+/// All databases of a process share their threads for compaction.
+static COMPACTION_POOL: Once = Once::new();
+
+/// Starts the threads for compaction at a lower priority: on a busy machine, the slowest 1 % of writes
+/// would otherwise wait for them. Flushes keep the priority of requests, which soon wait for them.
 ///
-/// All databases of a process share these threads.
-fn yield_to_requests(options: &mut Options) {
-    match Env::new() {
-        Ok(mut env) => {
-            env.lower_thread_pool_cpu_priority();
-            env.lower_high_priority_thread_pool_cpu_priority();
-            options.set_env(&env);
+/// RocksDB offers only the lowest priority. But on Linux each thread has its own, and inherits it from
+/// the thread that starts it.
+fn start_compaction_threads() {
+    let start = || -> io::Result<()> {
+        if cfg!(target_os = "linux") {
+            rustix::process::nice(COMPACTION_NICENESS)?;
         }
-        Err(error) => {
-            tracing::warn!(%error, "flushes and compactions run at the priority of requests")
-        }
+        let mut env = Env::new().map_err(io::Error::other)?;
+        env.set_low_priority_background_threads(COMPACTION_THREADS);
+        Ok(())
+    };
+    let started = thread::Builder::new()
+        .spawn(start)
+        .and_then(|thread| thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)));
+    if let Err(error) = started {
+        tracing::warn!(%error, "compactions run at the priority of requests");
     }
 }

@@ -1,107 +1,104 @@
-//! Turns deletes into free space while the disk is full.
+//! Decides when a compaction is worth the space that it gives back.
 //!
-//! A delete frees space only when compaction brings it together with the old value. Usually new
-//! writes drive compaction, but a full disk accepts none. So this module flushes the deletes and
-//! lowers RocksDB's `ttl`, the age at which a table moves down a level. Unlike a manual compaction,
-//! that rewrites a few tables at a time, and closing the database interrupts it.
+//! Left alone, RocksDB compacts only while writes arrive, so a quiet or full disk keeps its garbage.
+//! Its collection of blobs is either off, or copies the live values of the oldest blob files in every
+//! compaction, garbage or not. So the collection is off, and the engine runs a **round** when a fixed
+//! share of a column is garbage. A round merges all levels, which removes obsolete rows and the blob
+//! files without a live value. It may also relocate the live values of the oldest blob files.
+//!
+//! The share bounds both the wasted space and the bytes that are rewritten for each byte freed.
 
-use std::sync::Arc;
+use super::replaced::Replaced;
+use super::usage::{Usage, share};
 
-use rocksdb::{FlushOptions, Options};
-
-use super::columns::{Database, Handle};
-use super::free_space::{Free, Reserve};
-
-/// Calls of [`Reclaimer::tick`] per step: a flushed table must outlive [`URGENT_TTL`] by the next
-/// step.
-const TICKS_PER_STEP: u64 = 3;
-/// The `ttl` while the disk is full, in seconds.
-const URGENT_TTL: &str = "1";
-/// RocksDB's default of 30 days, in seconds.
-const USUAL_TTL: &str = "2592000";
-/// RocksDB's default limit on the input of one compaction, which it removes only at the end.
-const COMPACTION_BYTES_MAX: u64 = 1600 << 20;
-/// A round may rewrite all tables for a few deletes. So the next one waits, for one tick per this
-/// many bytes of tables.
-const BYTES_PER_TICK: u64 = 8 << 20;
-
-pub(super) struct Reclaimer {
-    db: Arc<Database>,
-    reserve: Reserve,
-    buffer_bytes: usize,
-    ticks: u64,
-    state: State,
+/// What else the disk has to do.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Load {
+    /// Writes arrive, and rounds compete with them.
+    Busy,
+    /// Few writes have arrived lately.
+    Quiet,
+    /// Puts are refused for lack of space, or soon will be.
+    Full,
 }
 
-/// `up_to` is the sequence number of the last write that was flushed.
-#[derive(Clone, Copy)]
-enum State {
-    Idle,
-    Flushed { up_to: u64 },
-    Compacting { up_to: u64, until_tick: u64 },
+/// A compaction of a whole column.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Round {
+    /// How many of the oldest blob files give up their live values.
+    pub(super) blob_files: u64,
 }
 
-impl Reclaimer {
-    pub(super) fn new(db: Arc<Database>, reserve: Reserve, buffer_bytes: usize) -> Self {
-        Self { db, reserve, buffer_bytes, ticks: 0, state: State::Idle }
+/// What the decision for one column depends on.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Situation {
+    pub(super) usage: Usage,
+    /// Since the last round, or since the opening.
+    pub(super) replaced: Replaced,
+    /// Whether the column has had no round since the opening, so that `replaced` may be too low.
+    pub(super) is_first: bool,
+    pub(super) load: Load,
+    /// The size of the write buffer, the unit of all thresholds.
+    pub(super) buffer: u64,
+    /// Free bytes on the disk, and those of them that flushes and other compactions need.
+    pub(super) free: u64,
+    pub(super) working_space: u64,
+}
+
+impl Situation {
+    /// The round that is due.
+    pub(super) fn round(&self) -> Option<Round> {
+        let (hidden, known) = (self.hidden_garbage(), self.usage.blob_garbage);
+        let tolerated = self.tolerated_garbage();
+        if hidden + known < tolerated {
+            // Where tables are a small part, it is cheap to find out what an earlier process replaced.
+            let is_cheap = self.usage.tables < self.usage.blobs / 8;
+            let looks = self.is_first && is_cheap && self.load != Load::Busy;
+            return looks.then_some(Round { blob_files: 0 });
+        }
+        // Merging alone comes first if most garbage is hidden: whole files may turn out to be
+        // obsolete. A deleted range must not meet a relocation at all (rocksdb#14897).
+        if hidden >= known || self.replaced.range_bytes > 0 {
+            return Some(Round { blob_files: 0 });
+        }
+        let blob_files = self.blob_files_to_relocate();
+        (blob_files > 0 || hidden >= tolerated).then_some(Round { blob_files })
     }
 
-    /// To be called about once a second.
-    pub(super) fn tick(&mut self) {
-        self.ticks += 1;
-        if self.ticks.is_multiple_of(TICKS_PER_STEP) {
-            match self.step(self.reserve.free()) {
-                Ok(state) => self.state = state,
-                Err(error) => tracing::warn!(%error, "cannot reclaim the space of deleted rows"),
-            }
+    /// Under load, a third keeps the disk use below twice the live data, with the copies of a round.
+    fn tolerated_garbage(&self) -> u64 {
+        let total = self.usage.total();
+        match self.load {
+            Load::Busy => (total / 3).max(2 * self.buffer),
+            Load::Quiet => (total / 10).max(self.buffer / 16),
+            Load::Full => self.buffer / 16,
         }
     }
 
-    fn step(&self, free: Free) -> Result<State, rocksdb::Error> {
-        let latest = self.db.latest_sequence_number();
-        let is_full = self.reserve.is_reached(free);
-        let tables = if is_full { self.table_bytes()? } else { 0 };
-        // A compaction that does not fit would take the reserve away from the deletes.
-        let rewritten = tables.min(COMPACTION_BYTES_MAX);
-        let fits = self.reserve.check_within(free, rewritten, self.buffer_bytes).is_ok();
-        match (self.state, is_full && fits) {
-            (State::Idle, false) => Ok(State::Idle),
-            (_, false) => self.set_ttl(USUAL_TTL).map(|()| State::Idle),
-            // Setting an option also makes RocksDB look for tables that are due.
-            (State::Flushed { up_to }, true) => {
-                let until_tick = self.ticks + tables / BYTES_PER_TICK;
-                self.set_ttl(URGENT_TTL).map(|()| State::Compacting { up_to, until_tick })
-            }
-            (State::Compacting { up_to, until_tick }, true)
-                if up_to == latest || self.ticks < until_tick =>
-            {
-                Ok(self.state)
-            }
-            (State::Idle | State::Compacting { .. }, true) => {
-                self.flush().map(|()| State::Flushed { up_to: latest })
-            }
+    /// An estimate of the obsolete bytes that no compaction has met yet.
+    fn hidden_garbage(&self) -> u64 {
+        let Self { usage, replaced, .. } = self;
+        // Under load, RocksDB's own compactions remove overwritten values from the tables.
+        let inline = if self.load == Load::Busy { 0 } else { replaced.inline_bytes };
+        // This figure survives a restart, and needs no read before the delete.
+        let deleted = share(usage.total(), usage.deletion_count, usage.put_count);
+        let ranges = share(usage.tables + usage.blobs, replaced.range_bytes, usage.tables);
+        ((replaced.blob_bytes + inline).max(deleted) + ranges).min(usage.total())
+    }
+
+    /// A relocated file stays on disk until the round ends, so the copies must fit beside it.
+    fn blob_files_to_relocate(&self) -> u64 {
+        let Usage { tables, blobs, blob_garbage, blob_file_count: count, .. } = self.usage;
+        // Each round rewrites all tables, so it should relocate at least as much.
+        let wanted = (blobs / 4).max(tables).max(self.buffer);
+        let room = self.free.saturating_sub(self.working_space);
+        if blobs.saturating_sub(blob_garbage) <= wanted.min(room / 2) {
+            return count;
         }
-    }
-
-    fn table_bytes(&self) -> Result<u64, rocksdb::Error> {
-        Ok(self.db.live_files()?.iter().map(|table| table.size as u64).sum())
-    }
-
-    /// Flushes all columns together, as recovery requires.
-    fn flush(&self) -> Result<(), rocksdb::Error> {
-        let mut options = FlushOptions::default();
-        options.set_wait(false);
-        self.db.flush_cfs_opt(&self.families()?.iter().collect::<Vec<_>>(), &options)
-    }
-
-    fn set_ttl(&self, seconds: &str) -> Result<(), rocksdb::Error> {
-        let families = self.families()?;
-        families.iter().try_for_each(|family| self.db.set_options_cf(family, &[("ttl", seconds)]))
-    }
-
-    fn families(&self) -> Result<Vec<Handle<'_>>, rocksdb::Error> {
-        let names = Database::list_cf(&Options::default(), self.db.path())?;
-        Ok(names.iter().filter_map(|name| self.db.cf_handle(name)).collect())
+        let file_bytes = (self.buffer / 2).max(blobs / count.max(1)).max(1);
+        // One file may use the working space: otherwise a disk that is too full would stay so.
+        let fitting = (room / file_bytes).max(u64::from(self.free > 2 * file_bytes));
+        share(count, wanted, blobs).max(1).min(fitting)
     }
 }
 
@@ -109,27 +106,86 @@ impl Reclaimer {
 mod tests {
     use super::*;
 
-    #[test]
-    fn a_full_disk_compacts_only_while_the_tables_fit_beside_a_flush() {
-        const RESERVE: u64 = 1 << 20;
-        const BUFFER: usize = 1000;
-        let place = tempfile::tempdir().unwrap();
-        let mut options = Options::default();
-        options.create_if_missing(true);
-        let db = Database::open_cf(&options, place.path(), ["default"]).unwrap();
-        db.put("key", "value").unwrap();
-        db.flush().unwrap();
-        let reserve = Reserve::new(place.path().into(), RESERVE);
-        let mut reclaimer = Reclaimer::new(Arc::new(db), reserve, BUFFER);
-        let needed = reclaimer.table_bytes().unwrap() + BUFFER as u64;
-        let mut step = |bytes| {
-            reclaimer.state = reclaimer.step(Free { bytes, files: u64::MAX }).unwrap();
-            reclaimer.state
+    const MIB: u64 = 1 << 20;
+    const MERGE: Option<Round> = Some(Round { blob_files: 0 });
+
+    /// 3,200 MiB of large values in 100 files, of which this much is known to be garbage.
+    fn large_values(load: Load, garbage_mib: u64) -> Situation {
+        let usage = Usage {
+            tables: 12 * MIB,
+            blobs: 3200 * MIB,
+            blob_file_count: 100,
+            blob_garbage: garbage_mib * MIB,
+            put_count: 200_000,
+            ..Usage::default()
         };
-        assert!(matches!(step(2 * RESERVE), State::Idle), "the disk is not full");
-        assert!(matches!(step(needed - 1), State::Idle), "the tables do not fit");
-        assert!(matches!(step(needed), State::Flushed { .. }));
-        assert!(matches!(step(needed), State::Compacting { .. }));
-        assert!(matches!(step(BUFFER as u64), State::Idle), "the space has gone meanwhile");
+        Situation {
+            usage,
+            replaced: Replaced::default(),
+            is_first: false,
+            load,
+            buffer: 64 * MIB,
+            free: 1 << 40,
+            working_space: 140 * MIB,
+        }
+    }
+
+    #[test]
+    fn the_busier_the_disk_the_more_garbage_stays() {
+        let relocates = |load, garbage| large_values(load, garbage).round().is_some();
+        for (load, tolerated, due) in
+            [(Load::Busy, 1000, 1100), (Load::Quiet, 300, 330), (Load::Full, 3, 4)]
+        {
+            assert!(!relocates(load, 0) && !relocates(load, tolerated), "{load:?}");
+            assert!(relocates(load, due), "{load:?}");
+        }
+    }
+
+    #[test]
+    fn a_round_relocates_a_quarter_or_all_that_is_left_or_what_fits() {
+        let files = |garbage, free_mib| {
+            let situation = Situation { free: free_mib * MIB, ..large_values(Load::Full, garbage) };
+            situation.round().map(|round| round.blob_files)
+        };
+        assert_eq!(files(1000, 10_000), Some(25));
+        assert_eq!(files(3000, 10_000), Some(100));
+        assert_eq!(files(3000, 256), Some(3));
+        assert_eq!(files(3000, 70), Some(1));
+        assert_eq!(files(3000, 60), None);
+    }
+
+    #[test]
+    fn a_few_large_deletes_among_many_small_rows_cause_a_round() {
+        let mut situation = large_values(Load::Quiet, 0);
+        situation.usage.put_count = 10_000_000;
+        situation.usage.deletion_count = 1000;
+        assert_eq!(situation.round(), None);
+        situation.replaced.blob_bytes = 1000 * MIB;
+        assert_eq!(situation.round(), MERGE);
+    }
+
+    #[test]
+    fn deletes_from_before_the_opening_cause_a_round() {
+        let mut situation = large_values(Load::Quiet, 0);
+        assert_eq!(Situation { is_first: true, ..situation }.round(), MERGE);
+        situation.usage.deletion_count = 30_000;
+        assert_eq!(situation.round(), MERGE);
+    }
+
+    #[test]
+    fn a_deleted_range_is_merged_before_anything_is_relocated() {
+        let mut situation = large_values(Load::Quiet, 1000);
+        situation.replaced.range_bytes = 4096;
+        assert_eq!(situation.round(), MERGE);
+    }
+
+    #[test]
+    fn overwritten_small_values_cause_a_round_only_once_the_load_has_ended() {
+        let round = |load| {
+            let usage = Usage { tables: 500 * MIB, ..Usage::default() };
+            let replaced = Replaced { inline_bytes: 400 * MIB, ..Replaced::default() };
+            Situation { usage, replaced, ..large_values(load, 0) }.round()
+        };
+        assert_eq!((round(Load::Busy), round(Load::Quiet)), (None, MERGE));
     }
 }

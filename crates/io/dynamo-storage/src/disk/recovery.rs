@@ -198,17 +198,25 @@ fn open_as(
 /// The last sequence number in the log. `None` if the log has other faults than unfinished records
 /// at the ends of its files.
 fn end_of_torn_log(options: &OpenOptions, cache: &Cache) -> Option<u64> {
-    let database = options.database(DBRecoveryMode::TolerateCorruptedTailRecords);
-    // A read-only opening cannot create the listed columns that are still missing.
-    Database::list_cf(&database, &options.directory)
-        .and_then(|existing| {
-            let mut families = options.families(cache, false);
-            families.retain(|family| existing.iter().any(|name| name == family.name()));
-            Database::open_cf_descriptors_read_only(&database, &options.directory, families, false)
-        })
+    open_for_reading(options, cache, DBRecoveryMode::TolerateCorruptedTailRecords)
         .inspect_err(|error| tracing::warn!(%error, "the log is damaged before its end"))
         .ok()
-        .map(|db| db.latest_sequence_number())
+        .map(|(db, _)| db.latest_sequence_number())
+}
+
+/// Opens the database without changing it. Also returns the names of its columns.
+pub(super) fn open_for_reading(
+    options: &OpenOptions,
+    cache: &Cache,
+    mode: DBRecoveryMode,
+) -> Result<(Database, Vec<String>), rocksdb::Error> {
+    let database = options.database(mode);
+    // A read-only opening cannot create the listed columns that are still missing.
+    let existing = Database::list_cf(&database, &options.directory)?;
+    let mut families = options.families(cache, false);
+    families.retain(|family| existing.iter().any(|name| name == family.name()));
+    Database::open_cf_descriptors_read_only(&database, &options.directory, families, false)
+        .map(|db| (db, existing))
 }
 
 fn open_error(error: &rocksdb::Error, options: &OpenOptions) -> OpenError {

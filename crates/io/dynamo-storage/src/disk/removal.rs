@@ -15,11 +15,10 @@ use std::fs::{self, OpenOptions};
 use std::io;
 use std::os::unix::fs::{DirEntryExt as _, MetadataExt as _};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
-use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
 use super::free_space::Reserve;
+use super::worker::Worker;
 
 /// The subdirectory of the database that holds the second links.
 const HELD: &str = "removed";
@@ -31,52 +30,35 @@ const LARGE: [&str; 3] = ["log", "sst", "blob"];
 const STEP_BYTES: u64 = 4 << 20;
 
 /// Pause between two steps, so that freeing space takes about a tenth of the disk's time. That
-/// frees 200 MB/s, which is more than compaction deletes.
+/// frees 200 MB/s.
 const STEP_PAUSE: Duration = Duration::from_millis(20);
+
+/// If more files than this wait, RocksDB deletes faster than the steps free. The pauses are left out
+/// then, or the waiting files would fill the disk.
+const WAITING_MAX: usize = 16;
 
 /// Pause between two scans of the directory. A file that is created and deleted between two scans
 /// is freed all at once, but files live longer than that unless the write buffer is tiny.
 const SCAN_PAUSE: Duration = Duration::from_secs(1);
 
-/// The background thread that frees space. Dropping this value stops the thread, and the next
-/// opening frees what is left ([`finish`]).
-pub(super) struct GradualRemoval {
-    stop: Arc<Stop>,
-    thread: Option<JoinHandle<()>>,
-}
-
-impl GradualRemoval {
-    /// The thread also calls `when_idle` before each [`SCAN_PAUSE`].
-    pub(super) fn start(
-        directory: &Path,
-        reserve: Reserve,
-        mut when_idle: impl FnMut() + Send + 'static,
-    ) -> io::Result<Self> {
-        let stop = Arc::new(Stop::default());
-        let seen_by_thread = Arc::clone(&stop);
-        let files = HeldFiles::new(directory);
-        let thread = thread::Builder::new().name("storage-remove".to_owned()).spawn(move || {
-            // If the disk is nearly full, free space as fast as possible.
-            let pause = || {
-                let pause = if reserve.is_near() { Duration::ZERO } else { STEP_PAUSE };
-                seen_by_thread.wait(pause)
-            };
-            let (mut logged, mut freed) = (None, false);
-            while !seen_by_thread.wait(if freed { Duration::ZERO } else { SCAN_PAUSE }) {
-                let scanned = files.scan(&pause);
-                freed = matches!(scanned, Ok(true));
-                let failed = scanned.err().map(|error| error.to_string());
-                if let Some(error) = failed.as_ref().filter(|_| failed != logged) {
-                    tracing::warn!(error, "cannot free the space of deleted files gradually");
-                }
-                logged = failed;
-                if !freed {
-                    when_idle();
-                }
+/// Starts the thread that frees space. When it stops, the next opening frees what is left
+/// ([`finish`]).
+pub(super) fn start(directory: &Path, reserve: Reserve) -> io::Result<Worker> {
+    let files = HeldFiles::new(directory);
+    Worker::start("storage-remove", move |stop| {
+        // If the disk is nearly full, free space as fast as possible.
+        let pause = || stop.wait(if reserve.is_near() { Duration::ZERO } else { STEP_PAUSE });
+        let (mut logged, mut freed) = (None, false);
+        while !stop.wait(if freed { Duration::ZERO } else { SCAN_PAUSE }) {
+            let scanned = files.scan(&pause);
+            freed = matches!(scanned, Ok(true));
+            let failed = scanned.err().map(|error| error.to_string());
+            if let Some(error) = failed.as_ref().filter(|_| failed != logged) {
+                tracing::warn!(error, "cannot free the space of deleted files gradually");
             }
-        })?;
-        Ok(Self { stop, thread: Some(thread) })
-    }
+            logged = failed;
+        }
+    })
 }
 
 /// Deletes at once the files that a stop or a crash left over. Runs before the database is opened
@@ -98,34 +80,6 @@ pub(super) fn finish(directory: &Path) {
     });
     if let Err(error) = outcome {
         tracing::warn!(path = %names.display(), %error, "cannot list obsolete files");
-    }
-}
-
-impl Drop for GradualRemoval {
-    fn drop(&mut self) {
-        *self.stop.lock() = true;
-        self.stop.changed.notify_all();
-        if self.thread.take().is_some_and(|thread| thread.join().is_err()) {
-            tracing::error!("the thread that frees the space of removed files panicked");
-        }
-    }
-}
-
-#[derive(Default)]
-struct Stop {
-    requested: Mutex<bool>,
-    changed: Condvar,
-}
-
-impl Stop {
-    fn lock(&self) -> MutexGuard<'_, bool> {
-        self.requested.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    /// Waits for `time`, or until the thread is told to stop. Returns whether it was told to stop.
-    fn wait(&self, time: Duration) -> bool {
-        let waited = self.changed.wait_timeout_while(self.lock(), time, |requested| !*requested);
-        *waited.unwrap_or_else(PoisonError::into_inner).0
     }
 }
 
@@ -166,7 +120,9 @@ impl HeldFiles {
                 linked => outcome = outcome.and_then(|freed| linked.map(|()| freed)),
             }
         }
-        for (_, path) in held.iter().filter(|(inode, _)| !in_use.contains_key(inode)) {
+        let waiting = || held.iter().filter(|(inode, _)| !in_use.contains_key(inode));
+        let pause = if waiting().count() > WAITING_MAX { &|| false } else { pause };
+        for (_, path) in waiting() {
             match free(path, pause) {
                 Ok(()) => return Ok(true),
                 Err(error) => outcome = outcome.and(Err(error)),

@@ -6,12 +6,9 @@ use crate::error::StatisticsError;
 
 pub(super) fn read(engine: &RocksDbEngine) -> Result<Statistics, StatisticsError> {
     let mut columns = Vec::new();
-    let mut pending_compaction_bytes = 0;
+    let failed = |error: rocksdb::Error| StatisticsError::Io { detail: error.into_string() };
     for column in engine.columns.iter() {
-        let figure = |name: &str| match engine.db.property_int_value_cf(column.family(), name) {
-            Ok(value) => Ok(value.unwrap_or(0)),
-            Err(error) => Err(StatisticsError::Io { detail: error.into_string() }),
-        };
+        let figure = |name| column.figure(&engine.db, name).map_err(failed);
         columns.push(ColumnStatistics {
             name: column.spec.name,
             rows: figure("rocksdb.estimate-num-keys")?,
@@ -19,7 +16,6 @@ pub(super) fn read(engine: &RocksDbEngine) -> Result<Statistics, StatisticsError
                 + figure("rocksdb.live-blob-file-size")?
                 + figure("rocksdb.cur-size-all-mem-tables")?,
         });
-        pending_compaction_bytes += figure("rocksdb.estimate-pending-compaction-bytes")?;
     }
     let free = engine
         .reserve
@@ -27,7 +23,7 @@ pub(super) fn read(engine: &RocksDbEngine) -> Result<Statistics, StatisticsError
         .map_err(|error| StatisticsError::Io { detail: error.to_string() })?;
     Ok(Statistics {
         columns,
-        pending_compaction_bytes,
+        pending_compaction_bytes: engine.columns.compaction_debt(&engine.db).map_err(failed)?,
         free_bytes: Some(free.bytes),
         stopped: engine.stopped.load(std::sync::atomic::Ordering::Acquire),
     })

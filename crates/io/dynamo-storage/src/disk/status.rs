@@ -29,6 +29,11 @@ pub(super) fn is_damage(error: &rocksdb::Error) -> bool {
     reports_damage(error.as_ref())
 }
 
+/// Whether a write failed because a flush or a compaction met damage.
+pub(super) fn needs_rebuild(error: &rocksdb::Error) -> bool {
+    asks_for_rebuild(error.as_ref())
+}
+
 pub(super) fn read_error(error: &rocksdb::Error, column: Column, key: &[u8]) -> ReadError {
     if is_damage(error) {
         tracing::error!(%error, column = column.0, "a read found damage");
@@ -47,6 +52,13 @@ fn reports_damage(text: &str) -> bool {
     let is_missing = text.contains("No such file or directory") && !text.contains(FAILED_CREATION);
     text.starts_with("Corruption: ")
         || text.starts_with("IO error: ") && (is_unreadable || is_missing)
+}
+
+fn asks_for_rebuild(text: &str) -> bool {
+    // A healthy compaction that writes blobs can ask for the size of its own empty table, which it
+    // has just removed (rocksdb#14897). The sizes of all live tables come from the manifest.
+    let misses_own_output = text.contains("stat a file for size") && text.contains(".sst: No such");
+    reports_damage(text) && !misses_own_output
 }
 
 fn classify_write(detail: String) -> WriteError {
@@ -104,6 +116,17 @@ mod tests {
         ));
         assert!(!reports_damage("IO error: While open a file: /d/9.sst: Too many open files"));
         assert!(!reports_damage("Result incomplete: no block cache"));
+    }
+
+    #[test]
+    fn a_compaction_that_misses_its_own_empty_table_asks_for_no_rebuild() {
+        let missing = |step: &str, file: &str| {
+            let cause = "No such file or directory";
+            asks_for_rebuild(&format!("IO error: {cause}: {step}: /d/{file}: {cause}"))
+        };
+        assert!(!missing("while stat a file for size", "000889.sst"));
+        assert!(missing("while stat a file for size", "000889.blob"));
+        assert!(missing("While open a file for random read", "000889.sst"));
     }
 
     #[test]

@@ -1,0 +1,199 @@
+//! The engine's own threads, and the compactions that it asks of RocksDB.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use rocksdb::{BottommostLevelCompaction, CompactOptions, FlushOptions};
+
+use super::backlog::{BacklogMeter, SAMPLE_PAUSE};
+use super::columns::{Columns, Database, OpenColumn};
+use super::free_space::Reserve;
+use super::reclaim::{Load, Round, Situation};
+use super::shape::{Shape, WorkingSpace};
+use super::usage::Usage;
+use super::worker::Worker;
+use super::{RocksDbEngine, orphans, removal};
+
+/// Pause between two looks at the columns.
+const LOOK_PAUSE: Duration = Duration::from_secs(1);
+
+/// The disk is quiet if less than a sixteenth of the write buffer was written in this many looks.
+const QUIET_LOOKS: usize = 15;
+
+/// The option that makes compactions relocate the values of old blob files.
+const RELOCATES: &str = "enable_blob_garbage_collection";
+
+/// The threads. Dropping this value ends them, and with them all of RocksDB's background work.
+pub(super) struct Maintenance {
+    db: Arc<Database>,
+    _workers: [Worker; 4],
+}
+
+impl Maintenance {
+    pub(super) fn start(engine: &RocksDbEngine) -> io::Result<Self> {
+        let mut compactor = Compactor {
+            parts: Parts::of(engine),
+            shapes: BTreeMap::new(),
+            compacted: BTreeSet::new(),
+            written: VecDeque::new(),
+        };
+        let (sampled, watched) = (Parts::of(engine), Parts::of(engine));
+        let workers = [
+            // A round can take minutes, so the compactor shares its thread with nothing.
+            Worker::repeat("storage-compact", LOOK_PAUSE, move || compactor.look())?,
+            Worker::repeat("storage-backlog", SAMPLE_PAUSE, move || {
+                sampled.backlog.sample(&sampled.db, &sampled.columns)
+            })?,
+            Worker::repeat("storage-space", LOOK_PAUSE, move || watched.watch_space())?,
+            removal::start(&engine.options.directory, engine.reserve.clone())?,
+        ];
+        Ok(Self { db: Arc::clone(&engine.db), _workers: workers })
+    }
+}
+
+impl Drop for Maintenance {
+    fn drop(&mut self) {
+        // Only this interrupts a round.
+        self.db.cancel_all_background_work(false);
+    }
+}
+
+/// What the threads share with the engine.
+struct Parts {
+    db: Arc<Database>,
+    columns: Arc<Columns>,
+    backlog: Arc<BacklogMeter>,
+    reserve: Reserve,
+    buffer: u64,
+}
+
+impl Parts {
+    fn of(engine: &RocksDbEngine) -> Self {
+        Self {
+            db: Arc::clone(&engine.db),
+            columns: Arc::clone(&engine.columns),
+            backlog: Arc::clone(&engine.backlog),
+            reserve: engine.reserve.clone(),
+            buffer: engine.options.write_buffer_bytes as u64,
+        }
+    }
+
+    fn working_space(&self, columns: &[(&OpenColumn, Usage)]) -> WorkingSpace {
+        WorkingSpace::of(columns.iter().map(|(_, usage)| *usage), self.buffer)
+    }
+
+    fn watch_space(&self) -> io::Result<()> {
+        let columns = Usage::of_all(&self.db, &self.columns)?;
+        self.reserve.raise_to(self.working_space(&columns).with_deletes());
+        orphans::remove_while_open(&self.db, &self.columns)
+    }
+
+    fn set(&self, column: &OpenColumn, options: &[(&str, &str)]) {
+        // RocksDB applies the options first. On a full disk it then fails to save them in a file,
+        // which no opening reads.
+        if let Err(error) = self.db.set_options_cf(column.family(), options) {
+            tracing::warn!(%error, ?options, "cannot save the options of a column");
+        }
+    }
+
+    /// Returns when the round has ended. If it fails, RocksDB reports that to the next write.
+    fn run(&self, column: &OpenColumn, usage: &Usage, round: Round) {
+        tracing::debug!(column = column.spec.name, ?usage, ?round, "compacting a column");
+        column.replaced.reset();
+        let mut options = CompactOptions::default();
+        options.set_exclusive_manual_compaction(false);
+        if round.blob_files > 0 {
+            // RocksDB multiplies the cutoff by the number of files, and rounds down.
+            let cutoff = (round.blob_files as f64 + 0.5) / usage.blob_file_count as f64;
+            let cutoff = cutoff.min(1.0).to_string();
+            self.set(
+                column,
+                &[(RELOCATES, "true"), ("blob_garbage_collection_age_cutoff", &cutoff)],
+            );
+        }
+        // Also rewrite those tables of the last level that no newer table overlaps. They may refer to
+        // old blob files, or hold deletions that were moved there without a merge.
+        options.set_bottommost_level_compaction(BottommostLevelCompaction::ForceOptimized);
+        self.db.compact_range_cf_opt(column.family(), None::<&[u8]>, None::<&[u8]>, &options);
+        if round.blob_files > 0 {
+            self.set(column, &[(RELOCATES, "false")]);
+        }
+    }
+
+    /// Flushes all columns together, as recovery requires.
+    fn flush(&self) -> io::Result<()> {
+        let mut options = FlushOptions::default();
+        options.set_wait(false);
+        let families: Vec<_> = self.columns.iter().map(OpenColumn::family).collect();
+        self.db.flush_cfs_opt(&families, &options).map_err(io::Error::other)
+    }
+}
+
+/// Keeps each column in its [`Shape`], and runs the rounds that are due.
+struct Compactor {
+    parts: Parts,
+    shapes: BTreeMap<&'static str, Shape>,
+    /// The columns that have had a round.
+    compacted: BTreeSet<&'static str>,
+    /// The total of written bytes at each of the last [`QUIET_LOOKS`] looks.
+    written: VecDeque<u64>,
+}
+
+impl Compactor {
+    fn look(&mut self) -> io::Result<()> {
+        let load = self.load();
+        let parts = &self.parts;
+        let columns = Usage::of_all(&parts.db, &parts.columns)?;
+        let working_space = parts.working_space(&columns).bytes();
+        for (column, usage) in &columns {
+            let (name, shape) = (column.spec.name, Shape::of(usage, parts.buffer));
+            let initial = Shape::of(&Usage::default(), parts.buffer);
+            if self.shapes.insert(name, shape).unwrap_or(initial) != shape {
+                parts.set(
+                    column,
+                    &[
+                        ("target_file_size_base", &shape.table.to_string()),
+                        ("max_bytes_for_level_base", &shape.base_level.to_string()),
+                        ("max_compaction_bytes", &shape.compaction().to_string()),
+                    ],
+                );
+            }
+            let situation = Situation {
+                usage: *usage,
+                replaced: column.replaced.get(),
+                is_first: !self.compacted.contains(name),
+                load,
+                buffer: parts.buffer,
+                free: parts.reserve.free().bytes,
+                working_space,
+            };
+            if let Some(round) = situation.round() {
+                parts.run(column, usage, round);
+                self.compacted.insert(name);
+            }
+        }
+        // The log may be full of rows that were deleted since, and only a flush removes it.
+        let unflushed: u64 = columns.iter().map(|(_, usage)| usage.unflushed).sum();
+        if load == Load::Quiet && unflushed > parts.buffer / 4 {
+            parts.flush()?;
+        }
+        Ok(())
+    }
+
+    fn load(&mut self) -> Load {
+        let Parts { backlog, reserve, buffer, .. } = &self.parts;
+        let written = backlog.written_bytes();
+        self.written.push_back(written);
+        let earlier =
+            (self.written.len() > QUIET_LOOKS).then(|| self.written.pop_front()).flatten();
+        if reserve.is_reached(reserve.free()) {
+            Load::Full
+        } else if earlier.is_some_and(|earlier| written - earlier < buffer / 16) {
+            Load::Quiet
+        } else {
+            Load::Busy
+        }
+    }
+}
