@@ -2,6 +2,9 @@
 //!
 //! Load generator and nodes share the processors, so throughput says what this machine can do; CPU
 //! per operation is the figure to compare, since it hardly moves when the machine is busy.
+//! [`trials`] compares with another store, and fills a store with much data.
+
+mod trials;
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -13,9 +16,9 @@ use crate::workspace::{Workspace, must_succeed};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Options {
-    /// How long each row is measured, such as 10s.
-    #[arg(long, default_value = "10s")]
-    duration: String,
+    /// How long each row is measured, such as 10s [default: 10s, in rounds 4s].
+    #[arg(long)]
+    duration: Option<String>,
     /// Number of concurrent callers.
     #[arg(long, default_value_t = 64)]
     clients: u32,
@@ -29,6 +32,15 @@ pub(crate) struct Options {
     /// Node I serves HTTP on this port plus I.
     #[arg(long, default_value_t = 8300)]
     http_base: u16,
+    #[command(flatten)]
+    trial: trials::Options,
+}
+
+impl Options {
+    /// The arguments that `dynamo bench` and the runner of the trials share.
+    fn load(&self) -> [String; 2] {
+        [format!("--clients={}", self.clients), format!("--value-bytes={}", self.value_bytes)]
+    }
 }
 
 /// The name of each row, and its extra arguments for `dynamo bench`.
@@ -46,6 +58,14 @@ const ROWS: [(&str, &[&str]); 9] = [
 
 /// Starts a cluster of its own, measures every row, and removes the cluster, also after a failure.
 pub(crate) fn run(workspace: &Workspace, options: &Options) -> Result<()> {
+    if options.trial.are_given() {
+        return trials::run(
+            workspace,
+            &options.trial,
+            options.duration.as_deref(),
+            &options.load(),
+        );
+    }
     let directory = workspace.own_target().join("bench-cluster");
     let cluster = |arguments: &[String]| -> Result<()> {
         let program = std::env::current_exe().context("cannot find this program")?;
@@ -71,9 +91,8 @@ fn measure(workspace: &Workspace, options: &Options, directory: &Path) -> Result
         say(&format!("# {name}"));
         let mut command = Command::new(&dynamo);
         command.arg("--config").arg(directory.join("client/client.toml")).arg("bench");
-        command.args(["--duration", &options.duration]);
-        command.args(["--clients", &options.clients.to_string()]);
-        command.args(["--value-bytes", &options.value_bytes.to_string()]);
+        command.args(["--duration", options.duration.as_deref().unwrap_or("10s")]);
+        command.args(options.load());
         must_succeed(command.args(further))?;
     }
     Ok(())

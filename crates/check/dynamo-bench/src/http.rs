@@ -41,6 +41,11 @@ impl HttpTarget {
         Ok(Answer { status: head.status, context: head.headers.get(CONTEXT).cloned(), body })
     }
 
+    async fn fetch(&self, turn: u64, path: &str) -> Result<Answer, String> {
+        let request = Request::get(self.uri(turn, path)?).body(Full::default());
+        self.ask(request.expect("a sound request")).await
+    }
+
     /// Reads an object through the `turn`th node, and returns its context.
     pub(crate) async fn get(
         &self,
@@ -48,9 +53,7 @@ impl HttpTarget {
         bucket: &Bucket,
         key: &Key,
     ) -> Result<Option<HeaderValue>, String> {
-        let uri = self.uri(turn, &path(bucket, key))?;
-        let request = Request::get(uri).body(Full::default()).expect("a sound request");
-        let answer = self.ask(request).await?;
+        let answer = self.fetch(turn, &path(bucket, key)).await?;
         match answer.status {
             StatusCode::OK | StatusCode::MULTIPLE_CHOICES | StatusCode::NOT_FOUND => {
                 Ok(answer.context)
@@ -82,13 +85,33 @@ impl HttpTarget {
         }
     }
 
+    /// Reads an object through the `turn`th node, and returns the length of its value, if any.
+    #[cfg(feature = "trials")]
+    pub(crate) async fn value_length(
+        &self,
+        turn: u64,
+        bucket: &Bucket,
+        key: &Key,
+    ) -> Result<Option<usize>, String> {
+        let answer = self.fetch(turn, &path(bucket, key)).await?;
+        match answer.status {
+            StatusCode::OK => Ok(Some(answer.body.len())),
+            StatusCode::NOT_FOUND => Ok(None),
+            other => Err(format!("HTTP {}", other.as_u16())),
+        }
+    }
+
+    /// Whether the `turn`th server answers a path with 200.
+    #[cfg(feature = "trials")]
+    pub(crate) async fn is_ok(&self, turn: u64, path: &str) -> bool {
+        self.fetch(turn, path).await.is_ok_and(|answer| answer.status == StatusCode::OK)
+    }
+
     /// The metrics of every node; none if a node does not answer.
     pub(crate) async fn metrics(&self) -> Option<Vec<String>> {
         let mut texts = Vec::new();
         for turn in 0..u64::try_from(self.bases.len()).expect("few nodes") {
-            let uri = self.uri(turn, "/metrics").ok()?;
-            let request = Request::get(uri).body(Full::default()).expect("a sound request");
-            let answer = self.ask(request).await.ok()?;
+            let answer = self.fetch(turn, "/metrics").await.ok()?;
             if answer.status != StatusCode::OK {
                 return None;
             }

@@ -17,9 +17,10 @@
 //! - `target`: performs an operation, natively or over HTTP. `load`: the two loops.
 //! - `recorder`: histograms and errors. `process_cpu`: CPU time of the nodes. [`report`]: the
 //!   result.
+//! - `trials`, behind the feature of that name: starts Dynamo and etcd, and compares or fills them.
 //!
 //! # What it does not do
-//! It does not start a cluster, and it does not print. It does not check values either; the
+//! [`run`] does not start a cluster, and it does not print. It does not check values either; the
 //! simulator and `dynamo verify` do.
 
 pub mod arguments;
@@ -31,6 +32,8 @@ mod recorder;
 pub mod report;
 mod run;
 mod target;
+#[cfg(feature = "trials")]
+pub mod trials;
 mod workload;
 
 pub use arguments::BenchArguments;

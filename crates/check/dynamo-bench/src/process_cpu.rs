@@ -49,7 +49,8 @@ pub(crate) fn own() -> Option<Duration> {
     of_process("self")
 }
 
-fn of_process(pid: &str) -> Option<Duration> {
+/// The CPU time of the process with this id.
+pub(crate) fn of_process(pid: &str) -> Option<Duration> {
     in_stat(&std::fs::read_to_string(format!("/proc/{pid}/stat")).ok()?)
 }
 

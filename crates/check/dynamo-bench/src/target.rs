@@ -111,7 +111,7 @@ fn recall<T: Clone>(contexts: &Contexts<T>, record: u64) -> Option<T> {
     contexts.lock().unwrap_or_else(PoisonError::into_inner).get(&record).cloned()
 }
 
-fn get_kind(error: &GetError) -> &'static str {
+pub(crate) fn get_kind(error: &GetError) -> &'static str {
     match error {
         GetError::Invalid { .. } => "invalid",
         GetError::NotEnoughReplicas { .. } => "not enough replicas",
@@ -123,7 +123,7 @@ fn get_kind(error: &GetError) -> &'static str {
     }
 }
 
-fn put_kind(error: &PutError) -> &'static str {
+pub(crate) fn put_kind(error: &PutError) -> &'static str {
     match error {
         PutError::Invalid { .. } => "invalid",
         PutError::NotEnoughReplicas { .. } => "not enough replicas",

@@ -1,0 +1,64 @@
+//! Trials that start their own servers: `cargo xtask bench --fill` and `--beside`.
+//!
+//! # Map, in reading order
+//! - `options`: the command line. `scratch`: the directory, and the guards of disk and memory.
+//! - `process`: one server and what it uses. `nodes`, `etcd`: how each kind of cluster starts.
+//!   `store`: a running cluster of either kind.
+//! - `driver`: one operation, over any interface. `grpc`: etcd's interface. `callers`: the load.
+//! - `fill`: takes one store through phases. `compare`: measures stores by turns. `summary`: the
+//!   medians and ratios of a comparison.
+
+mod callers;
+mod compare;
+mod driver;
+mod etcd;
+mod fill;
+mod grpc;
+mod nodes;
+mod options;
+mod process;
+mod scratch;
+mod store;
+mod summary;
+
+use anyhow::{Result, bail};
+use tokio::signal::unix::{SignalKind, signal};
+
+pub use options::Options;
+
+use scratch::Scratch;
+
+/// Runs the trial that the options describe, and passes each line of its output to `say`. No server
+/// and no data remain, however the trial ends.
+///
+/// # Errors
+/// If the trial cannot run or is interrupted. Also if operations failed; the figures come first.
+pub async fn run(options: &Options, say: fn(&str)) -> Result<()> {
+    options.check()?;
+    let mut interrupt = signal(SignalKind::interrupt())?;
+    let mut terminate = signal(SignalKind::terminate())?;
+    let mut hangup = signal(SignalKind::hangup())?;
+    let scratch = Scratch::create(&options.dir, options.disk_bytes_needed())?;
+    let trial = Box::pin(async {
+        if options.phases.is_empty() {
+            compare::run(options, scratch.path(), say).await
+        } else {
+            fill::run(options, scratch.path(), say).await
+        }
+    });
+    // Dropping the trial kills its servers, so the directory can be removed afterwards.
+    let outcome = async {
+        tokio::select! {
+            outcome = trial => outcome,
+            error = scratch.guard() => Err(error),
+            _ = interrupt.recv() => bail!("interrupted"),
+            _ = terminate.recv() => bail!("terminated"),
+            _ = hangup.recv() => bail!("the terminal was closed"),
+        }
+    };
+    let outcome = outcome.await;
+    match (outcome, scratch.remove()) {
+        (Err(failure), Err(removal)) => bail!("{failure:#}; also: {removal:#}"),
+        (outcome, removal) => outcome.and(removal),
+    }
+}

@@ -1,0 +1,229 @@
+//! Callers in a closed loop. The same seed gives every store the same keys and values.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+use anyhow::{Context as _, Result, ensure};
+use bytes::Bytes;
+use tokio::task::JoinSet;
+
+use super::driver::{Action, Driver};
+use super::options::Options;
+use crate::arguments::Mix;
+use crate::clock;
+use crate::recorder::Recorder;
+use crate::workload::{Class, Workload};
+
+/// A prime above the largest number of records. Multiples of it visit every record once, out of
+/// order, so that no storage engine profits from sorted input.
+const STRIDE: u64 = 2_654_435_761;
+/// The pause of a caller after a failure. It keeps refusals from taking the processors.
+const BACK_OFF: Duration = Duration::from_millis(20);
+/// A pass over all records gives up when one record has failed for this long.
+const RETRY_FOR: Duration = Duration::from_secs(120);
+/// Failures that a retry cannot cure.
+const PERMANENT: [&str; 2] = ["invalid", "storage full"];
+
+/// Which records a load touches.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Extent {
+    /// Each record once. A failed operation is counted and retried, so that no record is left out.
+    EveryRecord,
+    /// Random records for this long. A failed operation is counted and not retried.
+    For(Duration),
+}
+
+/// A load under way. Dropping it ends the load.
+#[derive(Debug)]
+pub(super) struct Callers {
+    shared: Arc<Shared>,
+    tasks: JoinSet<Result<()>>,
+}
+
+/// What a load has achieved so far.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Tally {
+    pub(super) succeeded: u64,
+    /// From the start of the load to its latest answer.
+    pub(super) elapsed: Duration,
+    /// Latencies of successful operations in milliseconds, retries included.
+    pub(super) p50_ms: f64,
+    pub(super) p999_ms: f64,
+    pub(super) max_ms: f64,
+    pub(super) failures: Failures,
+}
+
+/// Counts of failed operations by kind.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Failures(pub(super) BTreeMap<String, u64>);
+
+#[derive(Debug)]
+struct Shared {
+    driver: Driver,
+    action: Action,
+    extent: Extent,
+    records: u64,
+    began: Instant,
+    state: Mutex<State>,
+}
+
+#[derive(Debug)]
+struct State {
+    workload: Workload,
+    recorder: Recorder,
+    begun: u64,
+    elapsed: Duration,
+}
+
+impl Callers {
+    pub(super) fn start(
+        driver: &Driver,
+        (action, extent): (Action, Extent),
+        options: &Options,
+        seed: u64,
+    ) -> Self {
+        let Options { distribution, records, value_bytes, .. } = *options;
+        // Only the records and values of the workload are used, so its mix does not matter.
+        let workload = Workload::new(Mix::Get, distribution, records, value_bytes as usize, seed);
+        let state =
+            State { workload, recorder: Recorder::default(), begun: 0, elapsed: Duration::ZERO };
+        let (driver, began, state) = (driver.clone(), clock::now(), Mutex::new(state));
+        let shared = Arc::new(Shared { driver, action, extent, records, began, state });
+        let tasks = (0..options.clients).map(|_| shared.clone().call()).collect();
+        Self { shared, tasks }
+    }
+
+    /// Waits for the end of the load. The wait may be cancelled and repeated.
+    pub(super) async fn finish(&mut self) -> Result<()> {
+        while let Some(ended) = self.tasks.join_next().await {
+            ended.context("a caller panicked")??;
+        }
+        Ok(())
+    }
+
+    pub(super) fn succeeded(&self) -> u64 {
+        self.shared.lock().recorder.succeeded()
+    }
+
+    pub(super) fn tally(&self) -> Tally {
+        let state = self.shared.lock();
+        let latencies = state.recorder.latencies.values().next();
+        let ms = |quantile| latencies.map_or(0, |it| it.value_at_quantile(quantile)) as f64 / 1e3;
+        Tally {
+            succeeded: state.recorder.succeeded(),
+            elapsed: state.elapsed,
+            p50_ms: ms(0.5),
+            p999_ms: ms(0.999),
+            max_ms: ms(1.0),
+            failures: Failures(state.recorder.errors.clone()),
+        }
+    }
+}
+
+impl Tally {
+    /// Successful operations per second.
+    pub(super) fn throughput(&self) -> f64 {
+        self.succeeded as f64 / self.elapsed.as_secs_f64()
+    }
+}
+
+impl Failures {
+    pub(super) fn add(&mut self, other: &Self) {
+        for (kind, count) in &other.0 {
+            *self.0.entry(kind.clone()).or_default() += count;
+        }
+    }
+
+    /// Whether anything failed apart from refusals under overload, which a full-speed load provokes.
+    pub(super) fn are_serious(&self) -> bool {
+        self.0.keys().any(|kind| kind != "overloaded")
+    }
+}
+
+impl std::fmt::Display for Failures {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let kinds: Vec<_> =
+            self.0.iter().map(|(kind, count)| format!("{count} x {kind}")).collect();
+        formatter.write_str(&if kinds.is_empty() { "none".to_owned() } else { kinds.join(", ") })
+    }
+}
+
+impl Shared {
+    fn lock(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The work of one caller.
+    async fn call(self: Arc<Self>) -> Result<()> {
+        while let Some((turn, record, value)) = self.next() {
+            let began = clock::now();
+            while let Err(kind) = self.attempt(turn, record, value.clone(), began).await {
+                tokio::time::sleep(BACK_OFF).await;
+                if matches!(self.extent, Extent::For(_)) {
+                    break;
+                }
+                let may_pass = !PERMANENT.contains(&&*kind) && clock::now() - began < RETRY_FOR;
+                ensure!(may_pass, "gave up on record {record}: {kind}");
+            }
+        }
+        Ok(())
+    }
+
+    /// The turn, record and value of the next operation; none at the end of the load.
+    fn next(&self) -> Option<(u64, u64, Bytes)> {
+        let mut state = self.lock();
+        let turn = state.begun;
+        let record = match self.extent {
+            Extent::EveryRecord if turn < self.records => scattered(turn, self.records),
+            Extent::For(time) if clock::now() - self.began < time => state.workload.next().record,
+            Extent::EveryRecord | Extent::For(_) => return None,
+        };
+        state.begun += 1;
+        Some((turn, record, state.workload.value()))
+    }
+
+    async fn attempt(
+        &self,
+        turn: u64,
+        record: u64,
+        value: Bytes,
+        began: Instant,
+    ) -> Result<(), String> {
+        let result = self.driver.perform(turn, self.action, record, value).await;
+        let (now, mut state) = (clock::now(), self.lock());
+        state.elapsed = now - self.began;
+        // A load has one kind of operation, so one class holds all latencies.
+        state.recorder.record(Class::Update, now - began, result.clone());
+        result
+    }
+}
+
+fn scattered(turn: u64, records: u64) -> u64 {
+    turn * STRIDE % records
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_pass_visits_every_record_once() {
+        for records in [1, 2, 1000, 1024, 4097] {
+            let mut visited: Vec<u64> = (0..records).map(|turn| scattered(turn, records)).collect();
+            visited.sort_unstable();
+            assert!(visited.into_iter().eq(0..records), "{records} records");
+        }
+    }
+
+    #[test]
+    fn all_failures_are_shown_and_only_overload_is_excused() {
+        let one = |kind: &str| Failures(BTreeMap::from([(kind.to_owned(), 1)]));
+        let mut failures = one("overloaded");
+        failures.add(&one("overloaded"));
+        assert!(!failures.are_serious());
+        failures.add(&one("outcome unknown"));
+        assert!(failures.are_serious());
+        assert_eq!(failures.to_string(), "1 x outcome unknown, 2 x overloaded");
+    }
+}

@@ -1,0 +1,194 @@
+//! Measures one or two stores by turns.
+//!
+//! Both stores run throughout and hold the same records. In each round every row is measured on one
+//! store and then on the other, and the order alternates, so that a drift of the machine hits both.
+//! A turn ends only when its store has finished its background work. That work counts towards the
+//! store's CPU time, and does not disturb the next turn.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, ensure};
+
+use super::callers::{Callers, Extent, Failures, Tally};
+use super::driver::{Action, Driver};
+use super::options::{Options, Row};
+use super::store::{QUIET_CPU_SHARE, Store};
+use super::summary::{self, Sample};
+use crate::{clock, process_cpu};
+
+/// A turn warms up for a fifth of its duration, and at most this long.
+const WARM_UP_MAX: Duration = Duration::from_secs(2);
+/// A disturbed turn is repeated. After this many attempts it counts, with a warning.
+const ATTEMPTS_MAX: u32 = 3;
+
+pub(super) async fn run(options: &Options, directory: &Path, say: fn(&str)) -> Result<()> {
+    let Options { rounds, duration, .. } = *options;
+    say(&format!("{}; {rounds} round(s) of {duration:?}", options.describe()));
+    let mut sides = Vec::new();
+    for side in options.sides() {
+        let store = Store::create(side, directory, options).await?;
+        say(&format!("{} ({}): writing the records", store.name, store.version));
+        sides.push(Side::load(store, options).await?);
+    }
+    for round in 1..=rounds {
+        for row in &options.rows {
+            let mut order: Vec<usize> = (0..sides.len()).collect();
+            if round % 2 == 0 {
+                order.reverse();
+            }
+            for measured in order {
+                take_turn(&mut sides, measured, (round, *row), options, say).await?;
+            }
+        }
+    }
+    for row in &options.rows {
+        let columns: Vec<_> =
+            sides.iter().map(|side| (side.store.name, &*side.samples[&side.row(*row)])).collect();
+        say("");
+        summary::lines(row.name(), &columns).iter().for_each(|line| say(line));
+    }
+    say("\nEach figure is the median of the rounds, with the lowest and the highest in brackets.");
+    for side in &sides {
+        let name = side.store.name;
+        if side.store.is_etcd() {
+            say("etcd is measured over gRPC in all rows.");
+        }
+        say(&format!("failures of {name}: {}", side.failures));
+        if side.doubtful_turns > 0 {
+            let turns = side.doubtful_turns;
+            say(&format!("warning: background work distorted {turns} turn(s) of {name}"));
+        }
+    }
+    let failed = sides.iter().any(|side| side.failures.are_serious());
+    ensure!(!failed, "operations failed, so the figures are not comparable");
+    Ok(())
+}
+
+/// A store and its results.
+struct Side {
+    store: Store,
+    native: Driver,
+    /// One sample per round.
+    samples: BTreeMap<Row, Vec<Sample>>,
+    /// Also those of loading, warming up and repeated turns.
+    failures: Failures,
+    doubtful_turns: u32,
+}
+
+async fn take_turn(
+    sides: &mut [Side],
+    measured: usize,
+    (round, row): (u32, Row),
+    options: &Options,
+    say: fn(&str),
+) -> Result<()> {
+    let row = sides[measured].row(row);
+    // Two rows share one turn of etcd.
+    if sides[measured].samples.get(&row).is_some_and(|samples| samples.len() == round as usize) {
+        return Ok(());
+    }
+    for attempt in 1..=ATTEMPTS_MAX {
+        let (began, before) = (clock::now(), resting_cpu(sides, measured)?);
+        let (sample, is_settled) = sides[measured].measure(row, round, options).await?;
+        let resting = resting_cpu(sides, measured)? - before;
+        let resting = resting.div_duration_f64(clock::now() - began);
+        let side = &mut sides[measured];
+        say(&format!(
+            "round {round}: {:<11} {:<9} {sample}, resting store {:.0} % CPU",
+            row.name(),
+            side.store.name,
+            resting * 100.0
+        ));
+        if !is_settled {
+            say("  warning: the store is still busy; raise --settle");
+        }
+        let is_disturbed = resting >= QUIET_CPU_SHARE;
+        if !is_disturbed || attempt == ATTEMPTS_MAX {
+            side.doubtful_turns += u32::from(is_disturbed || !is_settled);
+            side.samples.entry(row).or_default().push(sample);
+            break;
+        }
+        say("  the resting store was busy; repeating the turn");
+        for side in sides.iter_mut() {
+            // If the store stays busy, the next attempt notices that.
+            side.store.settle(options.settle).await?;
+        }
+    }
+    Ok(())
+}
+
+/// The CPU time of the store that is not measured.
+fn resting_cpu(sides: &mut [Side], measured: usize) -> Result<Duration> {
+    let resting = sides.iter_mut().enumerate().filter(|(index, _)| *index != measured);
+    resting.map(|(_, side)| Ok(side.store.usage()?.cpu)).sum()
+}
+
+impl Side {
+    /// Writes all records, and lets the store settle.
+    async fn load(store: Store, options: &Options) -> Result<Self> {
+        let native = store.connect().await?;
+        let (samples, failures) = Default::default();
+        let mut side = Self { store, native: native.clone(), samples, failures, doubtful_turns: 0 };
+        let written = side.call(&native, (Action::Put, Extent::EveryRecord), options, 0).await;
+        written.with_context(|| format!("cannot write the records to {}", side.store.name))?;
+        side.doubtful_turns += u32::from(!side.store.settle(options.settle).await?);
+        Ok(side)
+    }
+
+    /// The row that this store runs in place of the given one.
+    fn row(&self, row: Row) -> Row {
+        if self.store.is_etcd() { row.native() } else { row }
+    }
+
+    /// Runs one turn. Also returns whether the store settled afterwards.
+    async fn measure(&mut self, row: Row, round: u32, options: &Options) -> Result<(Sample, bool)> {
+        let driver =
+            if row == row.native() { self.native.clone() } else { self.store.connect_http() };
+        let action = if row.native() == Row::Put { Action::Put } else { Action::Get };
+        let warm_up = (action, Extent::For((options.duration / 5).min(WARM_UP_MAX)));
+        // Each row has its own keys, or a get would find those of the last row in the cache.
+        let seed = u64::from(round) << 8 | (row as u64) << 1;
+        let own_cpu = || process_cpu::own().context("cannot read the generator's CPU time");
+
+        // The CPU time spans from one quiet moment to the next, so it includes the warm-up.
+        let (before, own_before) = (self.store.usage()?, own_cpu()?);
+        let warm = self.call(&driver, warm_up, options, seed).await?;
+        let load = (action, Extent::For(options.duration));
+        let tally = self.call(&driver, load, options, seed + 1).await?;
+        let own = own_cpu()? - own_before;
+        let is_settled = self.store.settle(options.settle).await?;
+        let cpu = self.store.usage()?.cpu - before.cpu;
+
+        let name = self.store.name;
+        ensure!(tally.succeeded > 0, "every operation failed on {name}: {}", tally.failures);
+        let us =
+            |cpu: Duration| cpu.as_secs_f64() * 1e6 / (warm.succeeded + tally.succeeded) as f64;
+        let sample = Sample {
+            throughput: tally.throughput(),
+            cpu_us: us(cpu),
+            p50_ms: tally.p50_ms,
+            p999_ms: tally.p999_ms,
+            generator_cpu_us: us(own),
+            failed: tally.failures.0.values().sum(),
+        };
+        Ok((sample, is_settled))
+    }
+
+    async fn call(
+        &mut self,
+        driver: &Driver,
+        load: (Action, Extent),
+        options: &Options,
+        seed: u64,
+    ) -> Result<Tally> {
+        let mut callers = Callers::start(driver, load, options, seed);
+        let outcome = callers.finish().await;
+        // A server that has ended explains the failure better than a caller can.
+        self.store.usage().and(outcome)?;
+        let tally = callers.tally();
+        self.failures.add(&tally.failures);
+        Ok(tally)
+    }
+}

@@ -1,0 +1,122 @@
+//! Performs one operation over any interface, and checks what a get returns.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use dynamo_client::{Bucket, Client, DeleteError};
+
+use super::grpc::Grpc;
+use crate::http::HttpTarget;
+use crate::target::{get_kind, put_kind};
+use crate::workload::key_of;
+
+/// A server that hangs must not hang the trial. The native client gives up earlier by itself.
+const TIMEOUT: Duration = Duration::from_secs(15);
+
+/// What to do with a record.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Action {
+    Put,
+    Delete,
+    /// Fails unless the record has a value of the right length.
+    Get,
+    /// Fails if the record has a value.
+    GetDeleted,
+}
+
+/// A connection to a store.
+#[derive(Debug, Clone)]
+pub(super) enum Driver {
+    Native(Client, Bucket),
+    Http(HttpTarget, Bucket),
+    Etcd(Grpc),
+}
+
+impl Driver {
+    /// Performs an action. `turn` chooses the server if the protocol does not. A get takes only the
+    /// expected length from `value`. An error is returned as its kind.
+    pub(super) async fn perform(
+        &self,
+        turn: u64,
+        action: Action,
+        record: u64,
+        value: Bytes,
+    ) -> Result<(), String> {
+        let operation = async {
+            match action {
+                Action::Put => self.put(turn, record, value).await,
+                Action::Delete => self.delete(turn, record).await,
+                Action::Get => check(self.get(turn, record).await?, Some(value.len())),
+                Action::GetDeleted => check(self.get(turn, record).await?, None),
+            }
+        };
+        tokio::time::timeout(TIMEOUT, operation).await.map_err(|_| "timed out".to_owned())?
+    }
+
+    async fn put(&self, turn: u64, record: u64, value: Bytes) -> Result<(), String> {
+        let key = key_of(record);
+        match self {
+            Self::Native(client, bucket) => {
+                let stored = client.put(bucket, &key, value).send().await;
+                stored.map(drop).map_err(|error| put_kind(&error).to_owned())
+            }
+            Self::Http(http, bucket) => http.put(turn, bucket, &key, value, None).await.map(drop),
+            Self::Etcd(grpc) => grpc.put(turn, key.as_bytes(), &value).await,
+        }
+    }
+
+    async fn delete(&self, turn: u64, record: u64) -> Result<(), String> {
+        let key = key_of(record);
+        match self {
+            Self::Native(client, bucket) => {
+                let deleted = client.delete(bucket, &key).send().await;
+                deleted.map(drop).map_err(|error| delete_kind(&error).to_owned())
+            }
+            Self::Http(..) => unreachable!("only a fill deletes, and it does not use HTTP"),
+            Self::Etcd(grpc) => grpc.delete(turn, key.as_bytes()).await,
+        }
+    }
+
+    /// The length of the record's value, if it has one.
+    async fn get(&self, turn: u64, record: u64) -> Result<Option<usize>, String> {
+        let key = key_of(record);
+        match self {
+            Self::Native(client, bucket) => {
+                let object = client.get(bucket, &key).send().await;
+                let object = object.map_err(|error| get_kind(&error).to_owned())?;
+                Ok(object.siblings.first().map(|sibling| sibling.value.len()))
+            }
+            Self::Http(http, bucket) => http.value_length(turn, bucket, &key).await,
+            Self::Etcd(grpc) => grpc.get(turn, key.as_bytes()).await,
+        }
+    }
+}
+
+fn check(found: Option<usize>, expected: Option<usize>) -> Result<(), String> {
+    match (found, expected) {
+        _ if found == expected => Ok(()),
+        (None, _) => Err("value missing".to_owned()),
+        (Some(_), None) => Err("deleted value returned".to_owned()),
+        (Some(_), Some(_)) => Err("wrong length".to_owned()),
+    }
+}
+
+fn delete_kind(error: &DeleteError) -> &'static str {
+    match error {
+        DeleteError::Read(error) => get_kind(error),
+        DeleteError::Write(error) => put_kind(error),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::check;
+
+    #[test]
+    fn a_get_succeeds_only_with_the_expected_value() {
+        assert_eq!((check(Some(3), Some(3)), check(None, None)), (Ok(()), Ok(())));
+        for (found, expected) in [(None, Some(3)), (Some(2), Some(3)), (Some(3), None)] {
+            assert!(check(found, expected).is_err(), "{found:?} for {expected:?}");
+        }
+    }
+}

@@ -1,0 +1,166 @@
+//! The command line of the trials. `cargo xtask bench` holds the defaults and the help for users.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use anyhow::{Result, ensure};
+use clap::{Parser, ValueEnum};
+
+use crate::arguments::Distribution;
+
+/// What a store keeps per record besides the value, roughly.
+const RECORD_OVERHEAD_BYTES: u64 = 200;
+/// A store may hold a record this often: the current version, a replaced one, and a compaction's copy.
+const COPIES_ON_DISK: u64 = 3;
+/// Logs and reserves of one server.
+const SERVER_BYTES: u64 = 1 << 30;
+
+/// Starts stores on this machine and measures them. Use it through `cargo xtask bench`.
+#[derive(Debug, Parser)]
+pub struct Options {
+    /// The data goes into a subdirectory of this directory.
+    #[arg(long)]
+    pub(super) dir: PathBuf,
+    /// The directory of the `dynamo-node` to measure.
+    #[arg(long)]
+    binaries: PathBuf,
+    /// The directory of a `dynamo-node` to compare with.
+    #[arg(long, conflicts_with = "etcd")]
+    release: Option<PathBuf>,
+    /// The etcd program to compare with.
+    #[arg(long)]
+    etcd: Option<PathBuf>,
+    /// Servers of each store.
+    #[arg(long, value_parser = clap::value_parser!(u16).range(1..=9))]
+    pub(super) nodes: u16,
+    /// A setting of all Dynamo nodes.
+    #[arg(long = "set", value_name = "NAME=VALUE")]
+    pub(super) settings: Vec<String>,
+    /// Number of keys.
+    #[arg(long, value_parser = clap::value_parser!(u64).range(1..=1_000_000_000))]
+    pub(super) records: u64,
+    /// Bytes of a value.
+    #[arg(long, value_parser = clap::value_parser!(u32).range(1..=16_777_216))]
+    pub(super) value_bytes: u32,
+    /// Concurrent callers.
+    #[arg(long, value_parser = clap::value_parser!(u32).range(1..=65_536))]
+    pub(super) clients: u32,
+    /// How timed loads choose their keys.
+    #[arg(long, value_enum)]
+    pub(super) distribution: Distribution,
+    /// The length of a timed load.
+    #[arg(long, value_parser = humantime::parse_duration)]
+    pub(super) duration: Duration,
+    /// The longest wait for a store to finish its background work.
+    #[arg(long, value_parser = humantime::parse_duration)]
+    pub(super) settle: Duration,
+    /// The length of the phase `rest`.
+    #[arg(long, value_parser = humantime::parse_duration)]
+    pub(super) rest: Duration,
+    /// Rounds of a comparison.
+    #[arg(long, value_parser = clap::value_parser!(u32).range(1..=1000))]
+    pub(super) rounds: u32,
+    /// Rows of a comparison.
+    #[arg(long, value_enum, value_delimiter = ',', required_unless_present = "phases")]
+    pub(super) rows: Vec<Row>,
+    /// Fills each store in these phases, instead of comparing by turns.
+    #[arg(long, value_enum, value_delimiter = ',', conflicts_with = "rows")]
+    pub(super) phases: Vec<Phase>,
+}
+
+/// A load of a comparison.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
+pub(super) enum Row {
+    Put,
+    Get,
+    HttpPut,
+    HttpGet,
+}
+
+impl Row {
+    pub(super) fn name(self) -> &'static str {
+        match self {
+            Self::Put => "put, native",
+            Self::Get => "get, native",
+            Self::HttpPut => "put, HTTP",
+            Self::HttpGet => "get, HTTP",
+        }
+    }
+
+    /// The same operation over the store's own protocol.
+    pub(super) fn native(self) -> Self {
+        match self {
+            Self::Put | Self::HttpPut => Self::Put,
+            Self::Get | Self::HttpGet => Self::Get,
+        }
+    }
+}
+
+/// A step of a fill.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub(super) enum Phase {
+    Put,
+    Overwrite,
+    Delete,
+    Get,
+    Restart,
+    Rest,
+}
+
+/// The program of a store.
+#[derive(Debug, Clone)]
+pub(super) enum Program {
+    Dynamo(PathBuf),
+    Etcd(PathBuf),
+}
+
+impl Options {
+    /// Refuses combinations that cannot be measured, before anything starts.
+    pub(super) fn check(&self) -> Result<()> {
+        ensure!(!self.duration.is_zero(), "--duration must be longer than zero");
+        let first = self.phases.first();
+        ensure!(first.is_none_or(|phase| *phase == Phase::Put), "--phases must begin with put");
+        ensure!(
+            self.etcd.is_none() || self.nodes <= 3,
+            "etcd copies a key to all members, Dynamo to three; give at most --nodes 3"
+        );
+        for (_, Program::Dynamo(path) | Program::Etcd(path)) in self.sides() {
+            ensure!(path.is_file(), "there is no program {}", path.display());
+        }
+        Ok(())
+    }
+
+    /// The names and programs of the stores, this tree's first.
+    pub(super) fn sides(&self) -> Vec<(&'static str, Program)> {
+        let node = |directory: &PathBuf| Program::Dynamo(directory.join("dynamo-node"));
+        let mut sides = vec![("this tree", node(&self.binaries))];
+        sides.extend(self.release.iter().map(|directory| ("release", node(directory))));
+        sides.extend(self.etcd.iter().map(|program| ("etcd", Program::Etcd(program.clone()))));
+        sides
+    }
+
+    /// N, the number of copies of a key.
+    pub(super) fn replication(&self) -> u16 {
+        self.nodes.min(3)
+    }
+
+    /// An estimate. A fill holds one store at a time, a comparison all of them.
+    pub(super) fn disk_bytes_needed(&self) -> u64 {
+        let stores = if self.phases.is_empty() { self.sides().len() as u64 } else { 1 };
+        let data = self.records * (u64::from(self.value_bytes) + RECORD_OVERHEAD_BYTES);
+        let copies = u64::from(self.replication()) * COPIES_ON_DISK;
+        stores * (data * copies + u64::from(self.nodes) * SERVER_BYTES)
+    }
+
+    /// The load in words, for the head of the output.
+    pub(super) fn describe(&self) -> String {
+        let Self { nodes, records, value_bytes, clients, .. } = self;
+        let keys = format!("{:?}", self.distribution).to_lowercase();
+        let settings: String = self.settings.iter().map(|set| format!(", {set}")).collect();
+        format!(
+            "{nodes} node(s), N={}, {records} records of {value_bytes} bytes, {keys} keys, \
+             {clients} callers, synced writes{settings}",
+            self.replication()
+        )
+    }
+}

@@ -1,0 +1,94 @@
+//! The medians, spreads and ratios of a comparison.
+
+use std::fmt;
+
+/// The figures of one turn.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct Sample {
+    pub(super) throughput: f64,
+    /// The CPU time of all servers per successful operation.
+    pub(super) cpu_us: f64,
+    pub(super) p50_ms: f64,
+    pub(super) p999_ms: f64,
+    pub(super) generator_cpu_us: f64,
+    pub(super) failed: u64,
+}
+
+/// A figure's name, its decimal places, and where a sample holds it.
+type Figure = (&'static str, usize, fn(&Sample) -> f64);
+
+const FIGURES: [Figure; 5] = [
+    ("operations/s", 0, |sample| sample.throughput),
+    ("CPU per operation, us", 1, |sample| sample.cpu_us),
+    ("p99.9, ms", 2, |sample| sample.p999_ms),
+    ("p50, ms", 2, |sample| sample.p50_ms),
+    ("generator's CPU, us", 1, |sample| sample.generator_cpu_us),
+];
+
+impl fmt::Display for Sample {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { throughput, cpu_us, p999_ms, failed, .. } = self;
+        write!(
+            formatter,
+            "{throughput:>6.0}/s, CPU {cpu_us:>6.1} us, p99.9 {p999_ms:>6.1} ms, {failed} failed"
+        )
+    }
+}
+
+/// The table of one row. Each store has one sample per round, and at least one.
+pub(super) fn lines(row: &str, stores: &[(&str, &[Sample])]) -> Vec<String> {
+    let line = |name: &str, cells: Vec<String>| {
+        let cells: String = cells.iter().map(|cell| format!(" {cell:<26}")).collect();
+        format!("{name:<24}{cells}").trim_end().to_owned()
+    };
+    let mut head: Vec<String> = stores.iter().map(|(name, _)| (*name).to_owned()).collect();
+    if let [(ours, _), (theirs, _)] = stores {
+        head.push(format!("{ours} / {theirs}"));
+    }
+    let mut lines = vec![line(row, head)];
+    for (name, places, of) in FIGURES {
+        let cell = |samples: &[Sample]| spread(samples.iter().map(of).collect(), places);
+        let mut cells: Vec<String> = stores.iter().map(|(_, samples)| cell(samples)).collect();
+        if let [(_, ours), (_, theirs)] = stores {
+            // A ratio within one round cancels what slowed the machine in that round.
+            let ratios = ours.iter().zip(*theirs).map(|(our, their)| of(our) / of(their));
+            cells.push(spread(ratios.collect(), 2));
+        }
+        lines.push(line(&format!("  {name}"), cells));
+    }
+    let failed = |samples: &[Sample]| samples.iter().map(|sample| sample.failed).sum::<u64>();
+    let cells = stores.iter().map(|(_, samples)| failed(samples).to_string());
+    lines.push(line("  failed, in all rounds", cells.collect()));
+    lines
+}
+
+/// `median (lowest-highest)`.
+fn spread(mut values: Vec<f64>, places: usize) -> String {
+    values.sort_by(f64::total_cmp);
+    let last = values.len() - 1;
+    let median = f64::midpoint(values[last / 2], values[values.len() / 2]);
+    format!("{median:.places$} ({:.places$}-{:.places$})", values[0], values[last])
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_median_is_the_middle_value_or_the_mean_of_two() {
+        assert_eq!(spread(vec![9.0, 1.0, 2.0], 0), "2 (1-9)");
+        assert_eq!(spread(vec![9.0, 1.0, 2.0, 3.0], 1), "2.5 (1.0-9.0)");
+        assert_eq!(spread(vec![4.0], 0), "4 (4-4)");
+    }
+
+    #[test]
+    fn ratios_are_taken_within_each_round_and_failures_are_summed() {
+        let sample = |throughput| Sample { throughput, failed: 2, ..Sample::default() };
+        let (ours, theirs) = ([10.0, 40.0, 90.0].map(sample), [5.0, 40.0, 30.0].map(sample));
+        let lines = lines("put", &[("a", &ours), ("b", &theirs)]);
+        let words = |line: &String| line.split_whitespace().collect::<Vec<_>>().join(" ");
+        assert_eq!(words(&lines[0]), "put a b a / b");
+        assert_eq!(words(&lines[1]), "operations/s 40 (10-90) 30 (5-40) 2.00 (1.00-3.00)");
+        assert_eq!(words(&lines[6]), "failed, in all rounds 6 6");
+    }
+}
