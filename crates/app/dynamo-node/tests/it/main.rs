@@ -10,7 +10,6 @@ mod http_client;
 
 mod commands;
 mod environment;
-mod format_1;
 mod fuzz;
 mod hints;
 mod http_access;
@@ -27,6 +26,7 @@ mod machines;
 mod metrics;
 mod native_clients;
 mod overview;
+mod released_data;
 mod reloading;
 mod replication;
 mod restarts;
