@@ -20,21 +20,26 @@ use crate::{crates, release, setup, tools};
 /// The tool must understand the toolchain's JSON. This version reads that of Rust 1.95.
 const TOOL_VERSION: &str = "0.48.0";
 
-/// Exhaustive types that grow with the node. They are exempt from [`GROWTH_LINTS`] and no others.
-const GROWING_TYPES: [(&str, &[&str]); 5] = [
-    ("dynamo-protocol", &["Effect", "Event", "NodeConfig", "Timing"]),
-    // Internal crates. No offered crate re-exported these types in the last release.
-    ("dynamo-coordination", &["GetPlan"]),
-    ("dynamo-messages", &["PeerMessage", "Reply", "Request"]),
-    ("dynamo-repair", &["AntiEntropyEvent", "HandoffEvent", "PartitionState", "Work"]),
-    ("dynamo-types", &["PlantedBug"]),
+/// The exhaustive types that may grow: their library, their names, and the lints that they are exempt
+/// from. `docs/UPGRADING.md` says how to extend any other type.
+const GROWING_TYPES: [(&str, &[&str], &[&str]); 7] = [
+    // The released docs tell programs to expect new messages and counters.
+    ("dynamo-messages", &["PeerMessage", "Reply", "Request"], NEW_VARIANT),
+    ("dynamo-protocol", &["Counters"], NEW_FIELD),
+    ("dynamo-repair", &["AntiEntropyCounters"], NEW_FIELD),
+    // No offered crate exports or re-exports these types.
+    ("dynamo-repair", &["PartitionState"], NEW_FIELD),
+    ("dynamo-repair", &["AntiEntropyEvent", "HandoffEvent", "Work"], NEW_VARIANT),
+    ("dynamo-coordination", &["GetPlan"], NEW_FIELD),
+    ("dynamo-types", &["PlantedBug"], NEW_VARIANT),
 ];
 
-/// The lints that a new field or variant triggers.
-const GROWTH_LINTS: [&str; 5] = [
-    "constructible_struct_adds_field",
+/// The lint that a new field of a struct triggers.
+const NEW_FIELD: &[&str] = &["constructible_struct_adds_field"];
+
+/// The lints that a new variant triggers. A new field of a released variant is not among them.
+const NEW_VARIANT: &[&str] = &[
     "enum_no_repr_variant_discriminant_changed",
-    "enum_struct_variant_field_added",
     "enum_variant_added",
     "partial_ord_enum_variants_reordered",
 ];
@@ -63,7 +68,8 @@ pub(crate) fn run(workspace: &Workspace) -> Result<()> {
             breaks.push(format!("{name}: the crate's root does not export {lost}"));
         }
     }
-    let advice = "keep each released item, and add the new one beside it";
+    let advice =
+        "keep each released item, and add the new one beside it: docs/UPGRADING.md says how";
     ensure!(breaks.is_empty(), "the released API has changed:\n{}\n{advice}", breaks.join("\n"));
     say(&format!("{} libraries keep the API of the last release", libraries.len()));
     Ok(())
@@ -113,9 +119,11 @@ impl Finding {
         // In the lints of growth, the first capitalised word is the type.
         let name =
             self.item.split([' ', '.', ':']).find(|word| word.starts_with(char::is_uppercase));
-        let grows =
-            |name| GROWING_TYPES.iter().any(|(of, types)| *of == library && types.contains(&name));
-        GROWTH_LINTS.contains(&self.lint.as_str()) && name.is_some_and(grows)
+        GROWING_TYPES.iter().any(|(of, types, lints)| {
+            *of == library
+                && name.is_some_and(|name| types.contains(&name))
+                && lints.contains(&self.lint.as_str())
+        })
     }
 }
 
@@ -159,13 +167,18 @@ Description:
 An enum has a new variant.
 
 Failed in:
-  variant Effect:New in a.rs:1
-  variant Lane:Effect in a.rs:2
+  variant Request:New in a.rs:1
+  variant Failure:Request in a.rs:2
+
+--- failure enum_struct_variant_field_added: pub enum struct variant field added ---
+
+Failed in:
+  field new of variant Request::Get in a.rs:4
 
 --- failure enum_variant_missing: pub enum variant removed or renamed ---
 
 Failed in:
-  variant Effect::Old in a.rs:3
+  variant Request::Old in a.rs:3
 ";
 
     fn breaks(library: &str, report: &str) -> Vec<String> {
@@ -175,9 +188,25 @@ Failed in:
 
     #[test]
     fn only_the_growth_of_a_named_type_in_its_own_crate_is_exempt() {
-        let expected = ["variant Lane:Effect in a.rs:2", "variant Effect::Old in a.rs:3"];
-        assert_eq!(breaks("dynamo-protocol", REPORT), expected);
-        assert_eq!(breaks("dynamo-ring", REPORT).len(), 3);
+        let expected = [
+            "field new of variant Request::Get in a.rs:4",
+            "variant Failure:Request in a.rs:2",
+            "variant Request::Old in a.rs:3",
+        ];
+        assert_eq!(breaks("dynamo-messages", REPORT), expected);
+        assert_eq!(breaks("dynamo-register", REPORT).len(), 4);
+    }
+
+    #[test]
+    fn counters_may_gain_a_field_and_the_configuration_may_not() {
+        let report = "
+--- failure constructible_struct_adds_field: externally-constructible struct adds field ---
+
+Failed in:
+  field Counters.new in a.rs:1
+  field NodeConfig.new in a.rs:2
+";
+        assert_eq!(breaks("dynamo-protocol", report), ["field NodeConfig.new in a.rs:2"]);
     }
 
     #[test]

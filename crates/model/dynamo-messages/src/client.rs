@@ -112,8 +112,7 @@ pub enum Request {
     },
 }
 
-/// A put or a delete. Build it from [`Mutation::new`], so that the code still compiles when puts
-/// gain a field.
+/// A put or a delete. [`Mutation::new`] makes one without a context and with the default options.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Mutation {
     /// The object to change.

@@ -109,7 +109,8 @@ macro_rules! read_fields {
 
 pub(super) use {codec, messages, read_fields, structures, tuples};
 
-/// A worked example: a put was released with a `value`, and gains a `priority`.
+/// A worked example: a put was released with a `value`, and gains a `priority`. Only a
+/// `#[non_exhaustive]` type may grow in this way.
 #[cfg(test)]
 mod tests {
     use bytes::Bytes;
