@@ -12,11 +12,12 @@ use crate::simulate::{self, SimulateOptions, Simulator};
 use crate::workspace::{Workspace, must_succeed};
 use crate::{
     alerts, browser, chaos, clock, crates, examples, model, package, programs, release, scripts,
-    semver, setup, test, tidy,
+    semver, setup, soak, test, tidy,
 };
 
-/// Seeds of a full run, which take about a quarter of an hour on two idle processors, and of a quick one.
-const RUNS: u64 = 10_000;
+/// Seeds of a full run, which take about six minutes on two idle processors, and of a quick one. The
+/// seeds that once found a bug are named tests, and run in the step `test`.
+const RUNS: u64 = 3_000;
 const RUNS_QUICK: u64 = 200;
 /// A machine that is too slow for a full run plays at least this many.
 const RUNS_AT_LEAST: u64 = 500;
@@ -27,7 +28,8 @@ const PLANTED_WITHIN: u64 = 200;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Options {
-    /// Fewer seeds, no planted bugs, no model, no packages and no chaos: for the minutes before a commit.
+    /// Fewer seeds, no planted bugs, no model, no packages, no soak and no chaos: for the minutes
+    /// before a commit.
     #[arg(long)]
     quick: bool,
     /// Run only one of two parts, which can run side by side.
@@ -84,6 +86,7 @@ pub(crate) fn run(workspace: &Workspace, options: &Options) -> Result<()> {
         step("semver", semver),
         step("browser", |workspace| browser::run(workspace, &browser::Options::default())),
         step("package", package),
+        step("soak", |workspace| soak::run(workspace, &soak::Options::for_ci())),
         step("chaos", move |workspace| chaos_until(workspace, end)),
         step("planted bugs", planted_bugs),
         step("model", |workspace| model::run(workspace, &model::Options::default())),
@@ -94,7 +97,7 @@ pub(crate) fn run(workspace: &Workspace, options: &Options) -> Result<()> {
     let mut steps: Vec<Step> = full.into();
     if options.quick {
         steps.retain(|step| {
-            !["crates", "semver", "model", "simulate", "planted bugs", "package", "chaos"]
+            !["crates", "semver", "model", "simulate", "planted bugs", "package", "soak", "chaos"]
                 .contains(&step.name)
         });
         steps.push(quick);

@@ -4,8 +4,9 @@
 use core::time::Duration;
 
 use dynamo_simulator::batch::{BatchPlan, run_batch};
-use dynamo_simulator::options::SeedOptions;
+use dynamo_simulator::options::{Programs, SeedOptions};
 use dynamo_simulator::run::run_seed;
+use dynamo_types::Format;
 
 /// Long enough for faults to start and end, and short enough for a debug build.
 const STORM: Duration = Duration::from_secs(8);
@@ -37,9 +38,14 @@ fn reading_the_trace_changes_nothing() {
     assert!(!logged.lines.is_empty());
 }
 
-/// Runs a seed for a simulated minute, as a batch does.
+/// Runs a seed for a simulated minute, as a batch does. Its old programs are those of format 1,
+/// with which these seeds found their bugs.
 fn holds(seed: u64) {
-    let report = run_seed(SeedOptions::of_seed(seed, Duration::from_secs(60)), false);
+    let mut options = SeedOptions::of_seed(seed, Duration::from_secs(60));
+    if let Programs::Old(old) | Programs::Mixed(old) = &mut options.programs {
+        *old = Format::FIRST;
+    }
+    let report = run_seed(options, false);
     assert!(report.failure.is_none(), "seed {seed}: {:?}", report.failure);
 }
 
