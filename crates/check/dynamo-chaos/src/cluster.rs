@@ -39,6 +39,8 @@ const PARTITIONS: u32 = 16;
 /// Without a proxy, node `i` listens for QUIC and HTTP on these ports plus `i`. They are below the
 /// range that the system hands out, so they stay free while a node is down.
 const PORT_BASES: (u16, u16) = (17_100, 18_100);
+/// The distance between the ports of clusters that one process runs side by side.
+const PORTS_PER_SLOT: u16 = 100;
 /// How long a node may take from its start until it listens. It reads its database log first, and
 /// even a slow machine needs far less than this.
 const START_WITHIN: Duration = Duration::from_secs(60);
@@ -136,9 +138,21 @@ impl Cluster {
         (members, total): (u8, u8),
         partitions: u32,
     ) -> Result<Self> {
+        Self::create_in_slot(program, directory, (members, total), partitions, 0)
+    }
+
+    /// Like [`Self::create_direct`], for a process with several clusters: each needs its own slot.
+    pub(crate) fn create_in_slot(
+        program: &NodeProgram,
+        directory: &Path,
+        (members, total): (u8, u8),
+        partitions: u32,
+        slot: u8,
+    ) -> Result<Self> {
         // A loopback address from the process id keeps this cluster apart from all others.
         let host = Ipv4Addr::from(u32::from(Ipv4Addr::new(127, 64, 0, 0)) | std::process::id());
-        let (quic, http) = PORT_BASES;
+        let offset = u16::from(slot) * PORTS_PER_SLOT;
+        let (quic, http) = (PORT_BASES.0 + offset, PORT_BASES.1 + offset);
         let options = format!(
             "--nodes {total} --partitions {partitions} --host {host} --quic-base {quic} \
              --http-base {http}"
@@ -259,15 +273,11 @@ impl Cluster {
     /// If a node does not start, or does not listen in time.
     pub async fn start(&mut self, which: &[HostIndex]) -> Result<()> {
         for node in which {
-            self.files.forget_addresses(*node)?;
-            let program = &self.programs[node.index()];
-            let process = program.start(&self.files.config(*node), &self.files.log(*node))?;
-            self.processes[node.index()] = Some(process);
-            self.paused[node.index()] = false;
+            self.launch(*node)?;
         }
         let deadline = clock::now() + START_WITHIN;
         for node in which {
-            while self.learn_addresses(*node)?.is_none() {
+            while !self.listens(*node)? {
                 self.check_running()?;
                 if clock::now() >= deadline {
                     bail!("{node} does not listen in time\n{}", self.log_end(*node));
@@ -278,13 +288,24 @@ impl Cluster {
         Ok(())
     }
 
-    fn learn_addresses(&self, node: HostIndex) -> Result<Option<()>> {
-        let Some((quic, http)) = self.files.addresses(node)? else { return Ok(None) };
+    /// Starts a node's process without waiting for it.
+    pub(crate) fn launch(&mut self, node: HostIndex) -> Result<()> {
+        self.files.forget_addresses(node)?;
+        let program = &self.programs[node.index()];
+        let process = program.start(&self.files.config(node), &self.files.log(node))?;
+        self.processes[node.index()] = Some(process);
+        self.paused[node.index()] = false;
+        Ok(())
+    }
+
+    /// Whether a started node listens. If it does, this notes its addresses.
+    pub(crate) fn listens(&self, node: HostIndex) -> Result<bool> {
+        let Some((quic, http)) = self.files.addresses(node)? else { return Ok(false) };
         if let Some(proxy) = &self.proxy {
             proxy.set_address(node, quic);
         }
         self.http.set(node, http);
-        Ok(Some(()))
+        Ok(true)
     }
 
     /// Sends SIGKILL to all of these nodes at once, and returns when they have ended.

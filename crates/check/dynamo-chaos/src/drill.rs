@@ -5,7 +5,7 @@
 //! file has the steps that several of them share.
 
 mod clocks;
-mod console;
+pub(crate) mod console;
 mod elastic;
 mod latency;
 mod options;

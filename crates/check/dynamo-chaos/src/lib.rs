@@ -15,6 +15,7 @@
 //! - [`audit`]: what the healed cluster shows. [`bridge`]: turns this into the checker's evidence.
 //! - [`verdict`]: the outcome of a run. [`clock`]: the only clock.
 //! - [`drill`]: measures an operator's events on larger clusters, without the proxy.
+//! - [`soak`]: finds resources that keep growing on nodes whose periods are shortened.
 //!
 //! # What it does not do
 //! A run does not repeat packet by packet. The seed decides the faults, the clients and their
@@ -34,5 +35,6 @@ pub mod proxy;
 pub mod run;
 pub mod scenario;
 pub mod session;
+pub mod soak;
 pub mod verdict;
 pub mod workload;

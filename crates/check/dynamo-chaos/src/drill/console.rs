@@ -1,18 +1,18 @@
-//! What drills print.
+//! What drills and the soak print.
 #![expect(clippy::print_stdout, reason = "a drill takes minutes, so it reports as it goes")]
 
 /// Prints a formatted line after the time of day.
 macro_rules! say {
     ($($text:tt)+) => { $crate::drill::console::line(format_args!($($text)+)) };
 }
-pub(super) use say;
+pub(crate) use say;
 
-pub(super) fn line(text: std::fmt::Arguments<'_>) {
+pub(crate) fn line(text: std::fmt::Arguments<'_>) {
     println!("{} {text}", crate::clock::time_of_day());
 }
 
 /// Prints a table whose cells are separated by `|`. All columns but the first are aligned right.
-pub(super) fn table(heading: &str, rows: &[String]) {
+pub(crate) fn table(heading: &str, rows: &[String]) {
     let rows = || [heading].into_iter().chain(rows.iter().map(String::as_str));
     let width = |column| rows().filter_map(|row| row.split('|').nth(column)).map(str::len).max();
     for row in rows() {

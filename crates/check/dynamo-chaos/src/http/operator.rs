@@ -59,9 +59,13 @@ pub(crate) struct PlannedLink {
 pub(crate) struct Metrics(String);
 
 impl Metrics {
+    pub(crate) fn has(&self, name: &str) -> bool {
+        self.0.contains(&format!("# TYPE {name} "))
+    }
+
     /// The sum of a metric's samples; none if it has no sample. An unknown name is an error.
     pub(crate) fn sum(&self, name: &str) -> Result<Option<f64>> {
-        ensure!(self.0.contains(&format!("# TYPE {name} ")), "there is no metric {name}");
+        ensure!(self.has(name), "there is no metric {name}");
         let mut sum = None;
         for (series, value) in self.0.lines().filter_map(|line| line.rsplit_once(' ')) {
             if series.split('{').next() == Some(name) {

@@ -7,6 +7,7 @@ use clap::Parser;
 use dynamo_chaos::audit::Convergence;
 use dynamo_chaos::drill::DrillOptions;
 use dynamo_chaos::scenario::{self, Scenario};
+use dynamo_chaos::soak::SoakOptions;
 
 /// The longest run of a scenario. The checks' memory grows with the square of the writes to one
 /// key, and in twenty minutes the busiest key gets some thirty thousand. To test for longer, run
@@ -28,6 +29,9 @@ pub(crate) enum Command {
     /// Measure an operator's event on real nodes, and fail if a demand is not met.
     #[command(override_usage = "cargo xtask drill [--profile PROFILE] <DRILL> [OPTIONS]")]
     Drill(DrillOptions),
+    /// Run real nodes with shortened periods, and fail if their use of a resource keeps growing.
+    #[command(override_usage = "cargo xtask soak [--profile PROFILE] [OPTIONS]")]
+    Soak(SoakOptions),
 }
 
 #[derive(Debug, clap::Args)]

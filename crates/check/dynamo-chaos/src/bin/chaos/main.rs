@@ -19,6 +19,7 @@ use anyhow::{Context as _, Result};
 use clap::Parser as _;
 use dynamo_chaos::drill::{self, DrillOptions};
 use dynamo_chaos::run::{self, RunOptions};
+use dynamo_chaos::soak::{self, SoakOptions};
 use dynamo_chaos::verdict::Verdict;
 use tokio::runtime::Builder;
 use tokio::signal::unix::{SignalKind, signal};
@@ -32,6 +33,9 @@ fn main() -> ExitCode {
     // The kernel kills each node when the thread that started it ends. Nodes are therefore started
     // only on this thread, never in spawned tasks.
     let CommandLine { command, scenarios } = CommandLine::parse();
+    if let Some(Command::Soak(options)) = &command {
+        return run_on(Builder::new_current_thread(), run_soak(options));
+    }
     if let Some(Command::Drill(options)) = command {
         // With more threads, starting or killing a node does not delay the measured requests.
         return run_on(Builder::new_multi_thread(), run_drill(&options));
@@ -109,6 +113,16 @@ async fn run_drill(options: &DrillOptions) -> Result<ExitCode> {
     if outcome.is_err() && directory.path.exists() {
         directory.keep = true;
         console::complain(&format!("logs: {}/node-*/log", directory.path.display()));
+    }
+    outcome.map(|()| ExitCode::SUCCESS)
+}
+
+async fn run_soak(options: &SoakOptions) -> Result<ExitCode> {
+    let mut directory = RunDirectory::new(&options.dir, "soak", 0, options.keep)?;
+    let outcome = Box::pin(soak::run(options, &directory.path)).await;
+    if (outcome.is_err() || options.keep) && directory.path.exists() {
+        directory.keep = true;
+        console::complain(&format!("samples and logs: {}", directory.path.display()));
     }
     outcome.map(|()| ExitCode::SUCCESS)
 }

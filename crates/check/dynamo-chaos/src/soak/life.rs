@@ -1,0 +1,71 @@
+//! The lives of a cluster, and the settings of its nodes.
+
+use std::ffi::OsString;
+
+pub(super) const MEBIBYTE: u64 = 1 << 20;
+
+/// A steady load, under which the live data does not grow.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
+pub(super) enum Life {
+    /// A few keys, and then no requests.
+    Idle,
+    /// One small put for each checkpoint.
+    Trickle,
+    /// New keys that expire.
+    Sessions,
+    /// Gets and puts of a few keys.
+    Overwrites,
+    /// New large values, and deletes of the oldest.
+    Large,
+    /// Overwrites, while one node is stopped or killed again and again.
+    Restarts,
+}
+
+impl Life {
+    pub(super) fn name(self) -> &'static str {
+        match self {
+            Self::Idle => "idle",
+            Self::Trickle => "trickle",
+            Self::Sessions => "sessions",
+            Self::Overwrites => "overwrites",
+            Self::Large => "large",
+            Self::Restarts => "restarts",
+        }
+    }
+
+    /// Steps of the load in a second. At pace 1, two cores carry all lives with unoptimised programs.
+    pub(super) fn steps_per_second(self, pace: u32) -> u32 {
+        pace * match self {
+            Self::Idle => 0,
+            Self::Trickle => 30,
+            Self::Sessions | Self::Overwrites => 15,
+            Self::Large | Self::Restarts => 5,
+        }
+    }
+
+    /// The smallest write buffer brings plateaus early. The trickle has a larger one, because
+    /// frequent flushes would hide whatever piles up between two of them.
+    pub(super) fn write_buffer_bytes(self) -> u64 {
+        if self == Self::Trickle { 16 * MEBIBYTE } else { MEBIBYTE }
+    }
+
+    /// The nodes' settings as variables: a release that lacks a setting then only warns.
+    pub(super) fn environment(self, pace: u32) -> Vec<(OsString, OsString)> {
+        let period = |milliseconds: u32| format!("{}ms", milliseconds / pace);
+        let settings = [
+            ("TIMING_CHECKPOINT_INTERVAL", period(if self == Self::Trickle { 10 } else { 100 })),
+            ("TIMING_ANTI_ENTROPY_INTERVAL", period(if self == Self::Idle { 100 } else { 500 })),
+            ("TIMING_SCRUB_INTERVAL", period(if self == Self::Idle { 100 } else { 500 })),
+            ("TIMING_GOSSIP_PERIOD", period(100)),
+            ("TIMING_RETRY_WINDOW", "1s".to_owned()),
+            // A stall of a busy machine must not fail a request.
+            ("TIMING_REQUEST_TIMEOUT", "20s".to_owned()),
+            ("TIMING_SUSPICION_MIN", "20s".to_owned()),
+            ("QUIC_IDLE_TIMEOUT", "20s".to_owned()),
+            ("STORAGE_WRITE_BUFFER_BYTES", self.write_buffer_bytes().to_string()),
+            ("STORAGE_CACHE_BYTES", (2 * MEBIBYTE).to_string()),
+            ("LIMITS_RETRIES_REMEMBERED_MAX", "200".to_owned()),
+        ];
+        settings.map(|(key, value)| (format!("DYNAMO_{key}").into(), value.into())).into()
+    }
+}

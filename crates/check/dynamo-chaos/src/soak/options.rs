@@ -1,0 +1,54 @@
+//! The command line of the soak.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use clap::{ValueEnum as _, value_parser};
+
+use super::life::Life;
+
+/// In a shorter run, the nodes are still warming up when they are judged.
+const TIME_MIN: Duration = Duration::from_secs(60);
+/// A longer run is more likely a typing error than a plan.
+const TIME_MAX: Duration = Duration::from_secs(30 * 24 * 3600);
+
+/// Which lives to run, and for how long.
+#[derive(Debug, Clone, clap::Args)]
+#[command(args_override_self = true)]
+pub struct SoakOptions {
+    /// The time of the whole run, such as `2min` or `1h`.
+    #[arg(long, default_value = "10min", value_parser = time)]
+    pub(super) time: Duration,
+    /// The lives to run, separated by commas; all by default.
+    #[arg(long, value_delimiter = ',')]
+    lives: Vec<Life>,
+    /// Send requests this many times as often, and shorten the periods as much again.
+    #[arg(long, default_value_t = 1, value_parser = value_parser!(u32).range(1..=10))]
+    pub(super) pace: u32,
+    /// Run `dynamo-node` of any release from this directory instead of building it.
+    #[arg(long, value_name = "DIRECTORY", default_value = "target/release")]
+    pub(super) binaries: PathBuf,
+    /// Where the files of the clusters go.
+    #[arg(long, value_name = "DIRECTORY", default_value = "target/chaos")]
+    pub dir: PathBuf,
+    /// Keep the clusters' files and the samples even if the soak passes.
+    #[arg(long)]
+    pub keep: bool,
+}
+
+impl SoakOptions {
+    /// The chosen lives, each once.
+    pub(super) fn lives(&self) -> Vec<Life> {
+        let all = Life::value_variants().iter().copied();
+        all.filter(|life| self.lives.is_empty() || self.lives.contains(life)).collect()
+    }
+}
+
+fn time(text: &str) -> Result<Duration, String> {
+    let time = humantime::parse_duration(text).map_err(|error| error.to_string())?;
+    if (TIME_MIN..=TIME_MAX).contains(&time) {
+        Ok(time)
+    } else {
+        Err("choose a time between 1min and 30days".to_owned())
+    }
+}

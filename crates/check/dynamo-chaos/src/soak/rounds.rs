@@ -1,0 +1,233 @@
+//! Runs one life in rounds, and samples its nodes after each.
+//!
+//! Every round has the same requests and then a quiet moment. A slow machine therefore takes fewer
+//! samples, and each still stands for the same work.
+
+use std::net::SocketAddr;
+use std::path::Path;
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, ensure};
+use dynamo_checker::history::HostIndex;
+
+use super::growth::SAMPLES_MIN;
+use super::life::{Life, MEBIBYTE};
+use super::load::Load;
+use super::options::SoakOptions;
+use super::quantity::Quantity;
+use super::report::Samples;
+use super::usage::{Usage, directory_bytes};
+use crate::clock;
+use crate::cluster::{Cluster, NodeProgram, name};
+use crate::http::HttpClient;
+
+/// The nodes that run through a whole life. A sample is the greater of their two values.
+const STEADY: [HostIndex; 2] = [HostIndex(0), HostIndex(1)];
+/// The node that is restarted during a life.
+const RESTARTED: HostIndex = HostIndex(2);
+const NODES: [HostIndex; 3] = [STEADY[0], STEADY[1], RESTARTED];
+/// There are few partitions, so that each has a long history.
+const PARTITIONS: u32 = 16;
+/// The rounds of a life on a machine that keeps up.
+const ROUNDS: u32 = 48;
+/// The share of the time that the rounds take. The rest is for the first and the last start.
+const ROUNDS_SHARE: f64 = 0.9;
+/// The share of a round without requests.
+const QUIET_SHARE: f64 = 0.2;
+/// A life ends once a node has used this much memory, ten times what a healthy one needs.
+const MEMORY_BYTES_MAX: u64 = 512 * MEBIBYTE;
+/// How long a node may take until it is ready, even on a busy machine.
+const READY_WITHIN: Duration = Duration::from_secs(90);
+/// Deleted space returns within a minute of its collection, which takes some seconds.
+const SPACE_RETURNS_WITHIN: Duration = Duration::from_secs(75);
+const OVERLAPPING: &str = "dynamo_storage_range_deletes_overlapping_total";
+
+/// Runs a life on a new cluster. After an error, `samples` has what was measured until then.
+pub(super) async fn run(
+    life: Life,
+    options: &SoakOptions,
+    is_this_release: bool,
+    directory: &Path,
+    samples: &mut Samples,
+) -> Result<()> {
+    let mut program = NodeProgram::new(options.binaries.join("dynamo-node"));
+    program.environment = life.environment(options.pace);
+    let count = NODES.len() as u8;
+    let cluster =
+        Cluster::create_in_slot(&program, directory, (count, count), PARTITIONS, life as u8)?;
+    let (http, load) = (HttpClient::default(), Load::new(life));
+    let mut run = Run { life, options, is_this_release, cluster, http, load, samples };
+    let outcome = Box::pin(run.live()).await;
+    run.samples.requests = run.load.requests;
+    // A node that has ended explains any other failure.
+    run.cluster.check_running().and(outcome)?;
+    let panics = run.cluster.panics()?;
+    ensure!(panics.is_empty(), "{}", panics.join("\n"));
+    Ok(())
+}
+
+struct Run<'a> {
+    life: Life,
+    options: &'a SoakOptions,
+    is_this_release: bool,
+    cluster: Cluster,
+    http: HttpClient,
+    load: Load,
+    samples: &'a mut Samples,
+}
+
+impl Run<'_> {
+    async fn live(&mut self) -> Result<()> {
+        let time = self.options.time.mul_f64(ROUNDS_SHARE);
+        let end = clock::now() + time;
+        self.cluster.start(&NODES).await?;
+        self.wait_ready().await?;
+        self.load.prepare(&self.addresses()?).await?;
+        let empty_bytes = self.disk_use()?;
+        let mut early_start = None;
+        while clock::now() < end || self.samples.rounds < SAMPLES_MIN {
+            self.round(time / ROUNDS).await?;
+            self.samples.rounds += 1;
+            if self.life == Life::Restarts {
+                if self.samples.rounds.is_multiple_of(2) {
+                    self.cluster.stop(RESTARTED).await?;
+                }
+                let start = self.restart(RESTARTED).await?;
+                self.samples.push(Quantity::StartCpu, start.cpu);
+                self.samples.push(Quantity::StartMemory, start.memory_peak);
+            } else if self.samples.rounds == ROUNDS as usize / 4 {
+                early_start = Some(self.restart(RESTARTED).await?);
+            }
+        }
+        if self.life == Life::Large {
+            self.check_space_returns(empty_bytes).await?;
+        }
+        // A start clears what piled up in the log. So the late start is that of a node that has run
+        // all the time.
+        if let Some(early) = early_start {
+            let late = self.restart(STEADY[0]).await?;
+            self.samples.set_pair(Quantity::StartCpu, early.cpu, late.cpu);
+            self.samples.set_pair(Quantity::StartMemory, early.memory_peak, late.memory_peak);
+        }
+        self.load.verify(self.cluster.address(STEADY[0])?).await
+    }
+
+    async fn round(&mut self, length: Duration) -> Result<()> {
+        let (quiet, busy) = (length.mul_f64(QUIET_SHARE), length.mul_f64(1.0 - QUIET_SHARE));
+        let rate = self.life.steps_per_second(self.options.pace);
+        let steps = (busy.as_secs_f64() * f64::from(rate)).round() as u32;
+        let addresses = self.addresses()?;
+        let (began, before) = (clock::now(), self.steady_usage()?);
+        for step in 1..=steps {
+            self.load.step(&addresses).await?;
+            clock::pass((began + busy * step / steps).saturating_duration_since(clock::now()))
+                .await;
+        }
+        clock::pass((began + busy).saturating_duration_since(clock::now())).await;
+        let (quiet_began, loaded) = (clock::now(), self.steady_usage()?);
+        clock::pass(quiet).await;
+        let (after, quiet_seconds) = (self.steady_usage()?, clock::seconds_since(quiet_began));
+
+        let mut push = |quantity, of_node: &dyn Fn(usize) -> f64| {
+            self.samples.push(quantity, of_node(0).max(of_node(1)));
+        };
+        push(Quantity::Memory, &|node| after[node].memory);
+        push(Quantity::OpenFiles, &|node| after[node].open_files);
+        push(Quantity::DiskWrites, &|node| after[node].written - before[node].written);
+        push(Quantity::IdleCpu, &|node| (after[node].cpu - loaded[node].cpu) / quiet_seconds);
+        if steps > 0 {
+            push(Quantity::BusyCpu, &|node| loaded[node].cpu - before[node].cpu);
+        }
+        self.samples.push(Quantity::DiskUse, self.disk_use()?);
+        if let Some(bytes) = self.load.take_longest_context() {
+            self.samples.push(Quantity::Context, bytes as f64);
+        }
+        self.sample_metrics().await
+    }
+
+    /// Samples the counters of the first node.
+    async fn sample_metrics(&mut self) -> Result<()> {
+        let metrics = self.http.metrics(self.cluster.address(STEADY[0])?).await?;
+        let total = |name| metrics.sum(name)?.with_context(|| format!("{name} has no value"));
+        self.samples.checkpoints = total("dynamo_checkpoints_total")?;
+        if let Some(created) = self.load.keys_created() {
+            let collected = total("dynamo_records_collected_total")?;
+            self.samples.push(Quantity::Records, created as f64 - collected);
+        }
+        if self.is_this_release || metrics.has(OVERLAPPING) {
+            self.samples.push(Quantity::OverlappingDeletes, total(OVERLAPPING)?);
+        }
+        Ok(())
+    }
+
+    /// Deletes all large values, and waits without requests until their space has returned.
+    async fn check_space_returns(&mut self, empty_bytes: f64) -> Result<()> {
+        self.load.delete_large(self.cluster.address(STEADY[0])?, 0).await?;
+        let allowed = Quantity::DiskUse.tolerance(self.life, self.options.pace).above(empty_bytes);
+        let has_returned = async || {
+            let left = self.disk_use()? - empty_bytes;
+            ensure!(
+                left <= allowed,
+                "disk use stays {} above that of an empty node, {SPACE_RETURNS_WITHIN:?} after the \
+                 last key was deleted; allowed: {}",
+                Quantity::DiskUse.show(left),
+                Quantity::DiskUse.show(allowed)
+            );
+            Ok(())
+        };
+        let deadline = clock::now() + SPACE_RETURNS_WITHIN;
+        self.cluster.retry(deadline, Duration::from_millis(200), has_returned).await
+    }
+
+    /// Kills a node if it runs, and starts it. Returns what it used until it listened.
+    async fn restart(&mut self, node: HostIndex) -> Result<Usage> {
+        self.cluster.check_running()?;
+        self.cluster.kill(&[node])?;
+        self.cluster.launch(node)?;
+        let deadline = clock::now() + READY_WITHIN;
+        while !self.cluster.listens(node)? {
+            self.usage(node).context("during a start")?;
+            ensure!(clock::now() < deadline, "{} does not start in {READY_WITHIN:?}", name(node));
+            clock::pause().await;
+        }
+        let usage = self.usage(node).context("during a start")?;
+        self.http = HttpClient::default();
+        self.load.reconnect();
+        self.wait_ready().await?;
+        Ok(usage)
+    }
+
+    async fn wait_ready(&self) -> Result<()> {
+        let is_ready = async |address| self.http.members_if_ready(address).await.map(drop);
+        self.cluster.wait_for_each(&NODES, READY_WITHIN, is_ready).await
+    }
+
+    fn addresses(&self) -> Result<Vec<SocketAddr>> {
+        NODES.iter().map(|node| self.cluster.address(*node)).collect()
+    }
+
+    /// The size of the largest data directory.
+    fn disk_use(&self) -> Result<f64> {
+        let mut sizes = NODES.iter().map(|node| directory_bytes(&self.cluster.data(*node)));
+        sizes.try_fold(0.0, |largest: f64, bytes| Ok(largest.max(bytes?)))
+    }
+
+    /// The usage of the steady nodes. Fails if any node has ended or passed the bound on memory.
+    fn steady_usage(&self) -> Result<[Usage; 2]> {
+        self.cluster.check_running()?;
+        self.usage(RESTARTED)?;
+        Ok([self.usage(STEADY[0])?, self.usage(STEADY[1])?])
+    }
+
+    fn usage(&self, node: HostIndex) -> Result<Usage> {
+        let usage = Usage::of(self.cluster.process_id(node).context("the node does not run")?)?;
+        ensure!(
+            usage.memory_peak <= MEMORY_BYTES_MAX as f64,
+            "the memory of {} reached {}; allowed: {} MiB",
+            name(node),
+            Quantity::Memory.show(usage.memory_peak),
+            MEMORY_BYTES_MAX / MEBIBYTE
+        );
+        Ok(usage)
+    }
+}

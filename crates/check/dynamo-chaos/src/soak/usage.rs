@@ -1,0 +1,83 @@
+//! What Linux counts for a process and a directory.
+
+use std::io::ErrorKind;
+use std::path::Path;
+use std::time::Duration;
+
+use anyhow::{Context as _, Result};
+use nix::time::clock_getcpuclockid;
+use nix::unistd::Pid;
+
+/// The resources of a process. Sizes are in bytes.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Usage {
+    /// Resident memory without mapped files, such as the program itself.
+    pub(super) memory: f64,
+    /// The most resident memory so far, less the files that are mapped now.
+    pub(super) memory_peak: f64,
+    pub(super) open_files: f64,
+    /// Bytes passed to `write` so far. Unlike written blocks, they do not depend on the file system.
+    pub(super) written: f64,
+    /// Processor time of all threads so far, in seconds.
+    pub(super) cpu: f64,
+}
+
+impl Usage {
+    pub(super) fn of(process: u32) -> Result<Self> {
+        let read = |name: &str| {
+            let path = format!("/proc/{process}/{name}");
+            std::fs::read_to_string(&path).with_context(|| format!("cannot read {path}"))
+        };
+        let status = read("status")?;
+        let files = std::fs::read_dir(format!("/proc/{process}/fd"));
+        let clock = clock_getcpuclockid(Pid::from_raw(process.try_into()?));
+        let cpu = clock.and_then(|clock| clock.now()).context("cannot read a processor time")?;
+        Ok(Self {
+            memory: field(&status, "RssAnon:")? * 1024.0,
+            memory_peak: (field(&status, "VmHWM:")? - field(&status, "RssFile:")?) * 1024.0,
+            open_files: files.context("cannot list the open files")?.count() as f64,
+            written: field(&read("io")?, "wchar:")?,
+            cpu: Duration::from(cpu).as_secs_f64(),
+        })
+    }
+}
+
+fn field(text: &str, name: &str) -> Result<f64> {
+    let rest = text.lines().find_map(|line| line.strip_prefix(name));
+    let number = rest.and_then(|rest| rest.split_whitespace().next()?.parse().ok());
+    number.with_context(|| format!("the system reports no {name} for the process"))
+}
+
+/// The lengths of all files below a directory. A file that vanishes meanwhile counts as empty.
+pub(super) fn directory_bytes(directory: &Path) -> Result<f64> {
+    let failed = || format!("cannot measure {}", directory.display());
+    let mut bytes = 0.0;
+    for entry in std::fs::read_dir(directory).with_context(failed)? {
+        let entry = entry.with_context(failed)?;
+        match entry.metadata() {
+            Ok(metadata) if metadata.is_dir() => bytes += directory_bytes(&entry.path())?,
+            Ok(metadata) => bytes += metadata.len() as f64,
+            Err(error) if error.kind() == ErrorKind::NotFound => {}
+            Err(error) => return Err(error).with_context(failed),
+        }
+    }
+    Ok(bytes)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn written_bytes_count_for_the_process_and_for_the_directory() {
+        let directory = tempfile::tempdir().unwrap();
+        let before = Usage::of(std::process::id()).unwrap();
+        std::fs::create_dir(directory.path().join("inner")).unwrap();
+        std::fs::write(directory.path().join("inner/a"), [0; 5000]).unwrap();
+        std::fs::write(directory.path().join("b"), [0; 70]).unwrap();
+        let after = Usage::of(std::process::id()).unwrap();
+        assert_eq!(directory_bytes(directory.path()).unwrap(), 5070.0);
+        assert!(after.written >= before.written + 5070.0);
+        assert!(after.memory > 0.0 && after.open_files > 0.0);
+    }
+}
