@@ -4,6 +4,7 @@ mod checkpoint;
 mod columns;
 mod created_columns;
 mod files;
+mod garbage;
 mod kill;
 mod log;
 mod missing;

@@ -4,8 +4,6 @@ use std::fs::File;
 use std::io::ErrorKind;
 use std::path::Path;
 use std::process::{Command, Stdio};
-use std::thread;
-use std::time::Duration;
 
 use dynamo_storage::conformance::{OBJECTS, ROWS};
 use dynamo_storage::{
@@ -13,6 +11,7 @@ use dynamo_storage::{
 };
 use tempfile::TempDir;
 
+use super::garbage::{replace, value, wait_until};
 use super::options;
 
 fn put(key: u32) -> [Batch; 1] {
@@ -21,13 +20,7 @@ fn put(key: u32) -> [Batch; 1] {
 
 fn put_into(column: Column, key: u32) -> [Batch; 1] {
     let mut batch = Batch::new();
-    // The value does not compress, so files take as much space as the writes ask for.
-    let mut state = key | 1;
-    let value = (0..20_000).map(|_| {
-        state = state.wrapping_mul(1_664_525).wrapping_add(1_013_904_223);
-        (state >> 24) as u8
-    });
-    batch.put(column, key.to_be_bytes().to_vec(), value.collect::<Vec<u8>>());
+    batch.put(column, key.to_be_bytes().to_vec(), value(key, 20_000));
     [batch]
 }
 
@@ -159,13 +152,13 @@ fn a_disk_that_is_really_full_refuses_whole_writes_and_recovers_by_itself() {
 }
 
 fn wait_for_writes(engine: &RocksDbEngine) {
-    let mut waits = 0;
-    while let Err(error) = engine.write(&put(1 << 20), Durability::Synced) {
-        assert!(matches!(error, WriteError::DiskFull { .. }), "{error}");
-        waits += 1;
-        assert!(waits < 600, "writes do not come back");
-        thread::park_timeout(Duration::from_millis(50));
-    }
+    wait_until("writes come back", || is_applied(engine.write(&put(1 << 20), Durability::Synced)));
+}
+
+/// `false` if the disk is full. No other failure may occur.
+fn is_applied(result: Result<(), WriteError>) -> bool {
+    assert!(matches!(result, Ok(()) | Err(WriteError::DiskFull { .. })), "{result:?}");
+    result.is_ok()
 }
 
 /// Writes until the engine refuses. Returns the refused key and the reason.
@@ -190,6 +183,26 @@ fn tombstones_use_the_reserve_and_free_the_space_of_their_values() {
         engine.write(&[tombstone], Durability::Synced).unwrap();
     }
     wait_for_writes(&engine);
+}
+
+/// The deleted rows are spread over all files, so space returns only if the others are copied.
+#[test]
+fn deleting_a_third_of_a_full_disk_makes_room_for_values_of_every_size() {
+    for bytes in [1 << 10, 16 << 10, 1 << 20] {
+        let Some(disk) = Small::mount("size=56m") else { return };
+        let engine = RocksDbEngine::open(&disk.options(12 << 20)).unwrap();
+        let engine = engine.with_reserve_rule(|_, _, _, value| value.is_empty());
+        let put = |number| is_applied(replace(&engine, number, Some(value(number, bytes))));
+        let count = (0..).find(|number| !put(*number)).unwrap();
+        for number in (0..count).step_by(3) {
+            wait_until("a delete is accepted", || {
+                is_applied(replace(&engine, number, Some(vec![])))
+            });
+        }
+        for number in count..count + count / 8 {
+            wait_until(&format!("there is room for {bytes} bytes"), || put(number));
+        }
+    }
 }
 
 #[test]
