@@ -24,6 +24,8 @@ const BACK_OFF: Duration = Duration::from_millis(20);
 const RETRY_FOR: Duration = Duration::from_secs(120);
 /// Failures that a retry cannot cure.
 const PERMANENT: [&str; 2] = ["invalid", "storage full"];
+/// The keys are valid, so a node refuses a put as invalid only for the size of its value.
+const SIZE_HINT: &str = "; larger values need --set limits.value_bytes_max=SIZE";
 
 /// Which records a load touches.
 #[derive(Debug, Clone, Copy)]
@@ -164,7 +166,8 @@ impl Shared {
                     break;
                 }
                 let may_pass = !PERMANENT.contains(&&*kind) && clock::now() - began < RETRY_FOR;
-                ensure!(may_pass, "gave up on record {record}: {kind}");
+                let hint = if kind == "invalid" { SIZE_HINT } else { "" };
+                ensure!(may_pass, "gave up on record {record}: {kind}{hint}");
             }
         }
         Ok(())

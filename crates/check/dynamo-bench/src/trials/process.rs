@@ -95,6 +95,10 @@ impl Process {
             fs::read_to_string(&path).with_context(|| format!("cannot read {path}"))
         };
         let status = read("status")?;
+        // A dying process gives up its memory before its exit status is available.
+        if !status.contains("VmRSS:") {
+            bail!("a server has died; {}", self.log_end());
+        }
         total.cpu += process_cpu::of_process(&pid).context("cannot read a server's CPU time")?;
         total.written_bytes += field(&read("io")?, "write_bytes")?;
         total.memory_bytes += field(&status, "VmRSS")? * 1024;
