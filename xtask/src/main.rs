@@ -83,7 +83,7 @@ enum Task {
     Soak(soak::Options),
     /// Start and stop a local cluster of real processes, and inject faults.
     Cluster(cluster::Options),
-    /// Measure a local cluster of three nodes: the rows of docs/PERFORMANCE.md.
+    /// Measure local nodes, alone or beside etcd or the last release: see docs/PERFORMANCE.md.
     Bench(bench::Options),
     /// Check the script of the nodes' page, and test the page in Chromium.
     Browser(browser::Options),
