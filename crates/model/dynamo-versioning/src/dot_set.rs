@@ -182,13 +182,19 @@ impl DotSet {
         self.intervals = rest;
     }
 
-    /// Whether every dot of this set is in the other.
+    /// Whether every dot of this set is in the other. The time follows the set with fewer intervals:
+    /// a horizon may have very many, and a clock has few.
     #[must_use]
     pub fn is_subset_of(&self, other: &Self) -> bool {
-        self.intervals.iter().all(|i| {
+        let mut rest = &self.intervals[..];
+        while let Some(i) = rest.first() {
             let at = other.first_ending_at_or_above(i.actor, i.hi);
-            other.intervals.get(at).is_some_and(|o| o.actor == i.actor && o.lo <= i.lo)
-        })
+            let covering = other.intervals.get(at).filter(|o| o.actor == i.actor && o.lo <= i.lo);
+            let Some(o) = covering else { return false };
+            // Skip all intervals that the same one covers.
+            rest = &rest[rest.partition_point(|next| (next.actor, next.hi) <= (o.actor, o.hi))..];
+        }
+        true
     }
 
     /// All intervals `(actor, lo, hi)`, by actor, then counter.

@@ -6,7 +6,7 @@
 //! | puts | `puts`, `forwarding`, `minting`, `preference`, `replication` |
 //! | reads | `gets`, `reads`, `lists`, `explains` |
 //! | repair | `hints`, `anti_entropy`, `send_windows`, `budget` |
-//! | garbage collection | `reports`, `cluster_time`, `background` |
+//! | garbage collection | `reports`, `cluster_time`, `background`, `sweep` |
 //! | the cluster | `membership`, `liveness`, `buckets`, `formats` |
 //! | reconfiguration | `plans`, `registers`, `transfers`, `orphans` |
 //! | observation | `status`, `views` |
@@ -38,6 +38,7 @@ mod reports;
 mod routing;
 mod send_windows;
 mod status;
+mod sweep;
 mod timers;
 mod transfers;
 mod views;
@@ -136,6 +137,7 @@ pub struct Node {
     reports: reports::Reports,
     background: background::Background,
     background_at: Instant,
+    sweep: sweep::Sweep,
     budget: budget::BackgroundBudget,
     membership: membership::Membership,
     registers: Registers,
@@ -239,6 +241,7 @@ impl Node {
             reports: reports::Reports::default(),
             background: background::Background::new(now.monotonic),
             background_at: now.monotonic + config.timing.background_interval,
+            sweep: sweep::Sweep::new(now.monotonic),
             budget: budget::BackgroundBudget::new(config.background, now.monotonic),
             membership,
             registers,
@@ -320,12 +323,14 @@ impl Node {
                 } else {
                     let known = self.leaf_scanned(page)
                         || self.page_scanned(page)
+                        || self.page_swept(page)
                         || self.orphans_scanned(page)
                         || self.hints_scanned(page);
                     self.counters.messages_refused += u64::from(!known);
                 }
             }
         }
+        self.replica.continue_collecting();
         self.settle();
     }
 

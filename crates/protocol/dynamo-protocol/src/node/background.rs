@@ -32,6 +32,7 @@ impl Node {
         self.review_format();
         self.prune_send_windows();
         self.replica.collect_some();
+        self.sweep_if_due();
         let now = self.now.monotonic;
         let is_due = now >= self.background.scrub_at || self.replica.scrub_is_urgent();
         if is_due && self.has_background_room(Work::Upkeep) {

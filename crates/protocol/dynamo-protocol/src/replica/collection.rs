@@ -2,24 +2,40 @@
 
 use alloc::vec::Vec;
 
+use bytes::Bytes;
 use dynamo_messages::WriteOutcome;
 use dynamo_types::planted::{PlantedBug, planted};
-use dynamo_types::{Bucket, ObjectName, PartitionId, Position, Reconciliation, WallTime};
+use dynamo_types::{Bucket, Key, ObjectName, PartitionId, Position, Reconciliation, WallTime};
 use dynamo_versioning::{
     Dot, DotClock, DotSet, Record, Sibling, collectable, drop_refused, replace_lost, shrink,
 };
 
-use super::slot::RowContent;
+use super::partition::Dead;
+use super::slot::{RowContent, Slot, SlotKey, State};
 use super::turns::{At, SlotTurn};
 use super::{CheckOrigin, CheckVerdict, Job, Place, Replica, ReplicaEffect, ReplyTo};
 use crate::counters::Counters;
 use crate::rows::JournalEntry;
 
-/// Dead records that are remembered by name, over all partitions, at about 100 bytes each. The
-/// scrub finds further ones later.
+/// Dead records that are remembered by name, over all partitions, at about 200 bytes each plus the
+/// name. The sweep finds further ones later.
 const DEAD_MAX: usize = 1 << 18;
 /// Dead records that are tried at once. Each takes a read and a small write.
 const COLLECT_AT_ONCE: usize = 256;
+/// Bytes after which no further record is tried at once. Expired records are read with their values.
+const COLLECT_BYTES_AT_ONCE: usize = 8 << 20;
+/// One in this many dead records may be tried between two background ticks. So the pace follows the
+/// rate of deletes, and a backlog shrinks by a quarter every second.
+const COLLECT_ONE_IN: usize = 32;
+
+/// The dead records that are tried between two background ticks.
+#[derive(Debug, Default)]
+pub(super) struct Round {
+    /// How many more records may be tried.
+    allowance: usize,
+    /// The slots that were last passed a record, at most `COLLECT_AT_ONCE`.
+    trying: Vec<SlotKey>,
+}
 
 impl Replica {
     /// Takes in how a bucket reconciles concurrent versions.
@@ -38,43 +54,64 @@ impl Replica {
                 && self.last_write_wins.contains(&name.bucket)
     }
 
+    /// Whether the record may be collected or shortened once it is causally stable.
+    fn is_dead_or_wasteful(&self, name: &ObjectName, record: &Record, wall: WallTime) -> bool {
+        record.siblings().iter().all(|s| s.is_tombstone() || s.is_expired(wall))
+            || self.is_deleted(name, record)
+            || is_wasteful(record)
+    }
+
     /// Remembers a changed record if it is deleted, and forgets it if not.
-    pub(super) fn note_dead(&mut self, at: At, name: &ObjectName, record: &Record) {
-        let dead = !record.is_empty() && self.is_deleted(name, record);
-        let partition = self.partitions.get_mut(at.partition);
-        if dead && self.dead_count < DEAD_MAX {
-            let is_new = partition.dead.insert(name.clone());
-            self.dead_count += usize::from(is_new);
-            if is_new && !partition.stable.is_empty() {
-                // If the record came late, the causally stable set may cover it already.
-                partition.try_dead(name);
-            }
-        } else if !dead && partition.dead.remove(name) {
-            self.dead_count -= 1;
+    pub(super) fn note_dead(&mut self, id: PartitionId, name: &ObjectName, record: &Record) {
+        if record.is_empty() || !self.is_deleted(name, record) {
+            return self.forget_dead(id, name);
+        }
+        self.remember_dead(id, name, record);
+        let partition = self.partitions.get_mut(id);
+        // If the record came late, the causally stable set may cover it already.
+        if record.context().is_subset_of(&partition.stable) {
+            partition.try_dead(name);
         }
     }
 
-    /// Remembers a record that the scrub or an exchange has read, if it may be possible to collect
-    /// or shorten it.
+    /// Remembers a record that the scrub, the sweep or an exchange has read, if it may be possible
+    /// to collect or shorten it. Returns whether the record is new among the dead ones.
     pub(crate) fn note_if_collectable(
         &mut self,
         name: &ObjectName,
         record: &Record,
         wall: WallTime,
-    ) {
-        let over = record.siblings().iter().all(|s| s.is_tombstone() || s.is_expired(wall))
-            || self.is_deleted(name, record);
-        if !over && !is_wasteful(record) {
-            return;
+    ) -> bool {
+        if !self.is_dead_or_wasteful(name, record, wall) {
+            return false;
         }
         let id = self.partitions.count.partition_of(Position::of_object(name));
-        let partition = self.partitions.get_mut(id);
-        if self.dead_count < DEAD_MAX {
-            self.dead_count += usize::from(partition.dead.insert(name.clone()));
-            // Try the record even if it was tried before: its slot may have been full, or its row
-            // unreadable.
-            partition.try_dead(name);
+        let is_new = self.remember_dead(id, name, record);
+        // Try the record even if it was tried before: its slot may have been full, or its row
+        // unreadable.
+        self.partitions.get_mut(id).try_dead(name);
+        is_new
+    }
+
+    /// Returns whether the record is new among the dead ones, and there was room for it.
+    fn remember_dead(&mut self, id: PartitionId, name: &ObjectName, record: &Record) -> bool {
+        let newest = record.newest().map(|sibling| sibling.dot);
+        let entry = Dead { newest, bytes: record.value_bytes() };
+        let dead = &mut self.partitions.get_mut(id).dead;
+        if let Some(known) = dead.get_mut(name) {
+            *known = entry;
+            return false;
         }
+        if self.dead_count >= DEAD_MAX {
+            return false;
+        }
+        dead.insert(detached(name), entry);
+        self.dead_count += 1;
+        true
+    }
+
+    fn forget_dead(&mut self, id: PartitionId, name: &ObjectName) {
+        self.dead_count -= usize::from(self.partitions.get_mut(id).dead.remove(name).is_some());
     }
 
     /// The number of records that are known to be dead and not collected yet.
@@ -82,23 +119,44 @@ impl Replica {
         self.dead_count
     }
 
-    /// Passes some dead records to their slots, if they were not tried with the present causally
-    /// stable set.
+    /// Whether this many more dead records can be remembered.
+    pub(crate) fn has_room_for_dead(&self, records: usize) -> bool {
+        self.dead_count + records <= DEAD_MAX
+    }
+
+    /// Begins to pass dead records to their slots, if they were not tried with the present causally
+    /// stable set. Call it at every background tick.
     pub(crate) fn collect_some(&mut self) {
-        // The other half of the space is for requests. A record that its slot refused would wait
-        // until the causally stable set changes.
-        if self.stopped || self.bytes > self.bytes_max / 2 {
+        self.collection.allowance = (self.dead_count / COLLECT_ONE_IN).max(COLLECT_AT_ONCE);
+        self.continue_collecting();
+    }
+
+    /// Passes the next dead records of the round to their slots, once the last ones are done.
+    pub(crate) fn continue_collecting(&mut self) {
+        let Round { allowance, trying } = &mut self.collection;
+        if *allowance == 0 {
             return;
         }
-        let mut names = Vec::new();
+        while trying.pop_if(|key| !self.slots.get(key).is_some_and(is_collecting)).is_some() {}
+        // The other half of the space is for requests. A record that its slot refused would wait
+        // until the causally stable set changes.
+        let Some(free) = (self.bytes_max / 2).checked_sub(self.bytes) else { return };
+        if self.stopped || !trying.is_empty() {
+            return;
+        }
+        let room = (free / Job::Collect.held_bytes()).clamp(1, COLLECT_AT_ONCE).min(*allowance);
+        let (mut names, mut bytes_left) = (Vec::new(), COLLECT_BYTES_AT_ONCE);
         for (_, partition) in self.partitions.iter_mut() {
-            if names.len() >= COLLECT_AT_ONCE {
+            if names.len() >= room || bytes_left == 0 {
                 break;
             }
-            names.extend(partition.next_dead(COLLECT_AT_ONCE - names.len()));
+            names.extend(partition.next_dead(room - names.len(), &mut bytes_left));
         }
+        let are_more = names.len() == room || bytes_left == 0;
+        *allowance = if are_more { *allowance - names.len() } else { 0 };
         for name in names {
             self.submit(&name, Place::Own, Job::Collect);
+            self.collection.trying.push(SlotKey { name, place: Place::Own, variant: 0 });
         }
     }
 
@@ -111,12 +169,14 @@ impl Replica {
         turn: &mut SlotTurn,
         counters: &mut Counters,
     ) {
+        let record = &held.stored.record;
+        // The record may have been written again since a scan has read it.
+        let wall = at.now.wall.max(self.expired_by);
+        if record.is_empty() || !self.is_dead_or_wasteful(name, record, wall) {
+            return self.forget_dead(at.partition, name);
+        }
         let last_write_wins = self.last_write_wins.contains(&name.bucket);
         let partition = self.partitions.get_mut(at.partition);
-        if held.stored.record.is_empty() {
-            self.dead_count -= usize::from(partition.dead.remove(name));
-            return;
-        }
         if !partition.is_complete() {
             return;
         }
@@ -140,7 +200,7 @@ impl Replica {
             && shrink(&mut held.stored.record, &partition.stable)
         {
             counters.contexts_cut += 1;
-            self.dead_count -= usize::from(partition.dead.remove(name));
+            self.forget_dead(at.partition, name);
         } else {
             return;
         }
@@ -224,6 +284,22 @@ impl Replica {
             // A version outside the horizon was lost here, not collected.
             && piece.dots().all(|dot| partition.clock.horizon.contains(dot))
             && collectable(piece, self.expired_by, &partition.stable)
+    }
+}
+
+/// Whether a slot may be open only for collection. One that serves writes may never close.
+fn is_collecting(slot: &Slot) -> bool {
+    match &slot.state {
+        State::Loading(_) | State::Ready(_) => true,
+        State::Storing { awaiting, .. } => awaiting.is_empty(),
+    }
+}
+
+/// A copy of a name. The original may be a slice of a message, and keep all of that in memory.
+fn detached(name: &ObjectName) -> ObjectName {
+    ObjectName {
+        bucket: Bucket::new(Bytes::copy_from_slice(name.bucket.as_bytes())).expect("a valid name"),
+        key: Key::new(Bytes::copy_from_slice(name.key.as_bytes())).expect("a valid key"),
     }
 }
 

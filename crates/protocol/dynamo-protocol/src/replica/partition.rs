@@ -7,7 +7,7 @@ use core::ops::Bound;
 use dynamo_merkle::{SumTree, TreeKey};
 use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_types::{ActorId, CheckpointName, NodeId, ObjectName, PartitionCount, PartitionId};
-use dynamo_versioning::{DotClock, DotMint, DotSet};
+use dynamo_versioning::{Dot, DotClock, DotMint, DotSet};
 
 use super::roles::{Role, Standing};
 use crate::rows::{Checkpoint, RecordChange, Report};
@@ -40,8 +40,8 @@ pub(super) struct Partition {
     /// The causally stable set: the dots that all members have durably incorporated.
     pub(super) stable: DotSet,
     /// Deleted records, as far as this process has seen them. `DEAD_MAX` bounds them over all
-    /// partitions, and the scrub finds the others later.
-    pub(super) dead: BTreeSet<ObjectName>,
+    /// partitions, and the sweep finds the others later.
+    pub(super) dead: BTreeMap<ObjectName, Dead>,
     /// The last dead record that was tried with the present causally stable set, or `Some(None)`
     /// before the first. `None` when all have been tried.
     pub(super) collecting: Option<Option<ObjectName>>,
@@ -61,6 +61,15 @@ pub(super) struct Partition {
     pub(super) revision: u64,
     /// Stores of records that have started and not ended.
     pub(super) in_flight: u32,
+}
+
+/// What collection knows of a dead record without reading it.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct Dead {
+    /// The record's newest version.
+    pub(super) newest: Option<Dot>,
+    /// Bytes of the record's values.
+    pub(super) bytes: usize,
 }
 
 /// The size of a copy.
@@ -215,16 +224,26 @@ impl Partition {
         }
     }
 
-    /// The next dead records to try, at most `room`.
-    pub(super) fn next_dead(&mut self, room: usize) -> Vec<ObjectName> {
+    /// The next dead records to try, at most `room`, until their values have used up `bytes_left`.
+    /// It leaves out those whose newest version some member has yet to report: they would cost a
+    /// read, and stay.
+    pub(super) fn next_dead(&mut self, room: usize, bytes_left: &mut usize) -> Vec<ObjectName> {
         let Some(last_tried) = self.collecting.take() else { return Vec::new() };
         if self.stable.is_empty() || !self.is_complete() {
             return Vec::new();
         }
         let after = last_tried.as_ref().map_or(Bound::Unbounded, Bound::Excluded);
-        let some = self.dead.range((after, Bound::Unbounded)).take(room);
-        let names: Vec<ObjectName> = some.cloned().collect();
-        if names.len() == room {
+        let waits = |dot: Dot| !self.stable.contains(dot) && self.clock.includes(dot);
+        let rest = self.dead.range((after, Bound::Unbounded));
+        let mut names = Vec::new();
+        for (name, dead) in rest.filter(|(_, dead)| !dead.newest.is_some_and(waits)).take(room) {
+            names.push(name.clone());
+            *bytes_left = bytes_left.saturating_sub(dead.bytes);
+            if *bytes_left == 0 {
+                break;
+            }
+        }
+        if names.len() == room || *bytes_left == 0 {
             self.collecting = Some(names.last().cloned());
         } else if core::mem::take(&mut self.collects_again) {
             self.collecting = Some(None);
@@ -406,7 +425,7 @@ impl Partitions {
             adopted: Vec::new(),
             known_by: BTreeMap::new(),
             stable: DotSet::new(),
-            dead: BTreeSet::new(),
+            dead: BTreeMap::new(),
             collecting: None,
             collects_again: false,
             incomplete: None,
@@ -449,7 +468,6 @@ impl Partitions {
 mod tests {
     use super::*;
     use dynamo_types::{Bucket, Key, Position};
-    use dynamo_versioning::Dot;
 
     fn name(key: &'static str) -> ObjectName {
         let bucket = Bucket::new("b").unwrap();
@@ -464,19 +482,37 @@ mod tests {
         let mut partitions = Partitions::new(ActorId(1), count, TreeKey::derive(&[1; 32]), 2);
         let partition = partitions.get_mut(PartitionId(0));
         partition.stable = DotSet::from_iter([Dot::new(ActorId(1), 1)]);
-        partition.dead.extend(["b", "d", "f"].map(name));
+        partition.dead.extend(["b", "d", "f"].map(|key| (name(key), Dead::default())));
         partition.collecting = Some(None);
-        assert_eq!(partition.next_dead(2), ["b", "d"].map(name));
+        assert_eq!(partition.next_dead(2, &mut 1), ["b", "d"].map(name));
         // Before, at and after the position of the pass.
         for key in ["a", "d", "e"] {
-            partition.dead.insert(name(key));
+            partition.dead.insert(name(key), Dead::default());
             partition.try_dead(&name(key));
         }
-        assert_eq!(partition.next_dead(3), ["e", "f"].map(name));
-        assert_eq!(partition.next_dead(9), ["a", "b", "d", "e", "f"].map(name));
-        assert_eq!(partition.next_dead(9), [], "once, until the causally stable set changes");
+        assert_eq!(partition.next_dead(3, &mut 1), ["e", "f"].map(name));
+        assert_eq!(partition.next_dead(9, &mut 1), ["a", "b", "d", "e", "f"].map(name));
+        assert_eq!(
+            partition.next_dead(9, &mut 1),
+            [],
+            "once, until the causally stable set changes"
+        );
         partition.try_dead(&name("c"));
-        assert_eq!(partition.next_dead(1), [name("a")]);
+        assert_eq!(partition.next_dead(1, &mut 1), [name("a")]);
+    }
+
+    #[test]
+    fn large_dead_records_are_tried_a_few_at_a_time() {
+        let count = PartitionCount::new(4).unwrap();
+        let mut partitions = Partitions::new(ActorId(1), count, TreeKey::derive(&[1; 32]), 2);
+        let partition = partitions.get_mut(PartitionId(0));
+        partition.stable = DotSet::from_iter([Dot::new(ActorId(1), 1)]);
+        let large = Dead { newest: None, bytes: 100 };
+        partition.dead.extend(["a", "b", "c", "d"].map(|key| (name(key), large)));
+        partition.collecting = Some(None);
+        assert_eq!(partition.next_dead(9, &mut 150), ["a", "b"].map(name));
+        assert_eq!(partition.next_dead(9, &mut 1), [name("c")]);
+        assert_eq!(partition.next_dead(9, &mut 150), [name("d")]);
     }
 
     #[test]

@@ -174,7 +174,7 @@ impl Replica {
             self.batch.journal.collected.push((at.partition, collected));
         }
         if at.place == Place::Own {
-            self.note_dead(at, &key.name, &after.stored.record);
+            self.note_dead(at.partition, &key.name, &after.stored.record);
             let partition = self.partitions.get_mut(at.partition);
             partition.revision += 1;
             partition.in_flight += 1;

@@ -772,6 +772,12 @@ impl Cluster {
         rows.filter(|(of, _)| *of == column).map(|(_, key)| key.clone()).collect()
     }
 
+    /// Bytes of the checkpoints on a node's disk.
+    pub(crate) fn checkpoint_bytes(&self, at: NodeId) -> usize {
+        let row = |id| (Column::Meta, rows::checkpoint_key(dynamo_types::PartitionId(id)));
+        (0..8).filter_map(|id| self.members[&at].disk.get(&row(id))).map(Bytes::len).sum()
+    }
+
     /// The record that a node's disk holds of a key.
     pub(crate) fn stored(&self, at: NodeId, key: &'static str) -> Record {
         let row = self.members[&at].disk.get(&(Column::Objects, rows::object_key(&name(key))));

@@ -6,6 +6,7 @@ mod buckets;
 mod cart;
 mod clock_histories;
 mod cluster;
+mod collection;
 mod expiry;
 mod explains;
 mod gets;

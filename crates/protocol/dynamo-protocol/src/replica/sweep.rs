@@ -1,0 +1,58 @@
+//! Finds dead records in the pages of the sweep, which `node::sweep` reads.
+
+use bytes::Bytes;
+
+use super::{PAGE_BYTES, PAGE_ROWS, Replica};
+use crate::event::ScannedRow;
+use crate::rows;
+
+/// How much of a page, by rows or by bytes, was garbage that the replica did not know of.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Garbage {
+    /// Less than an eighth.
+    Little,
+    /// An eighth or more.
+    Much,
+    /// Half or more.
+    Most,
+}
+
+impl Replica {
+    /// Whether the sweep should read a page. The scrub alone serves a node whose records fit into
+    /// one page.
+    pub(crate) fn needs_sweep(&self) -> bool {
+        let own = self.own_partitions.iter().filter_map(|id| self.partitions.get(*id));
+        let (records, bytes) = own.fold((0, 0), |(records, bytes): (u64, u64), partition| {
+            let size = partition.counted;
+            (records.saturating_add(size.records), bytes.saturating_add(size.bytes))
+        });
+        !self.stopped && (records > PAGE_ROWS.into() || bytes > PAGE_BYTES.into())
+    }
+
+    /// Notes the records of a page that may be collected. The page may be out of date, because each
+    /// record is read again in its slot. Corrupt rows are left to the scrub.
+    pub(crate) fn swept(&mut self, page: &[ScannedRow]) -> Garbage {
+        let (mut dead_rows, mut dead_bytes, mut bytes) = (0, 0, 0);
+        for row in page {
+            let size = row.key.len() + row.value.as_ref().map_or(0, Bytes::len);
+            bytes += size;
+            if let Some((position, name)) = rows::parse_object_key(&row.key)
+                && self.is_complete(self.partitions.count.partition_of(position))
+                && let Some(stored) = row.stored()
+                && self.note_if_collectable(&name, &stored.record, self.expired_by)
+            {
+                dead_rows += 1;
+                dead_bytes += size;
+            }
+        }
+        let is_one_in =
+            |n| dead_rows > 0 && (dead_rows * n >= page.len() || dead_bytes * n >= bytes);
+        if is_one_in(2) {
+            Garbage::Most
+        } else if is_one_in(8) {
+            Garbage::Much
+        } else {
+            Garbage::Little
+        }
+    }
+}
