@@ -37,9 +37,9 @@ impl Life {
     pub(super) fn steps_per_second(self, pace: u32) -> u32 {
         pace * match self {
             Self::Idle => 0,
-            Self::Trickle => 30,
-            Self::Sessions | Self::Overwrites => 15,
-            Self::Large | Self::Restarts => 5,
+            Self::Trickle => 20,
+            Self::Sessions | Self::Overwrites => 8,
+            Self::Large | Self::Restarts => 4,
         }
     }
 
@@ -52,11 +52,12 @@ impl Life {
     /// The nodes' settings as variables: a release that lacks a setting then only warns.
     pub(super) fn environment(self, pace: u32) -> Vec<(OsString, OsString)> {
         let period = |milliseconds: u32| format!("{}ms", milliseconds / pace);
+        let background = period(if self == Self::Idle { 100 } else { 500 });
         let settings = [
             ("TIMING_CHECKPOINT_INTERVAL", period(if self == Self::Trickle { 10 } else { 100 })),
-            ("TIMING_ANTI_ENTROPY_INTERVAL", period(if self == Self::Idle { 100 } else { 500 })),
-            ("TIMING_SCRUB_INTERVAL", period(if self == Self::Idle { 100 } else { 500 })),
-            ("TIMING_GOSSIP_PERIOD", period(100)),
+            ("TIMING_ANTI_ENTROPY_INTERVAL", background.clone()),
+            ("TIMING_SCRUB_INTERVAL", background.clone()),
+            ("TIMING_GOSSIP_PERIOD", background),
             ("TIMING_RETRY_WINDOW", "1s".to_owned()),
             // A stall of a busy machine must not fail a request.
             ("TIMING_REQUEST_TIMEOUT", "20s".to_owned()),

@@ -30,6 +30,8 @@ const NODES: [HostIndex; 3] = [STEADY[0], STEADY[1], RESTARTED];
 const PARTITIONS: u32 = 16;
 /// The rounds of a life on a machine that keeps up.
 const ROUNDS: u32 = 48;
+/// The round after which the early start is measured.
+const EARLY_START_ROUND: usize = 8;
 /// The share of the time that the rounds take. The rest is for the first and the last start.
 const ROUNDS_SHARE: f64 = 0.9;
 /// The share of a round without requests.
@@ -95,7 +97,7 @@ impl Run<'_> {
                 let start = self.restart(RESTARTED).await?;
                 self.samples.push(Quantity::StartCpu, start.cpu);
                 self.samples.push(Quantity::StartMemory, start.memory_peak);
-            } else if self.samples.rounds == ROUNDS as usize / 4 {
+            } else if self.samples.rounds == EARLY_START_ROUND {
                 early_start = Some(self.restart(RESTARTED).await?);
             }
         }
