@@ -37,6 +37,7 @@ mod replication;
 mod reports;
 mod routing;
 mod send_windows;
+mod slow_disks;
 mod status;
 mod sweep;
 mod timers;
@@ -133,6 +134,7 @@ pub struct Node {
     read_repair: ReadRepair,
     handoff: hints::Handoff,
     send_windows: send_windows::SendWindows,
+    slow_disks: slow_disks::SlowDisks,
     repairs: anti_entropy::Repairs,
     reports: reports::Reports,
     background: background::Background,
@@ -260,6 +262,7 @@ impl Node {
             buckets_are_unstored: false,
             gated: VecDeque::new(),
             requests: 0,
+            slow_disks: slow_disks::SlowDisks::default(),
             checkpoint_at: now.monotonic + config.timing.checkpoint_interval,
             loss_is_unconfirmed: recovered.incomplete,
             effects: VecDeque::new(),

@@ -45,6 +45,15 @@ impl Replica {
         }
     }
 
+    /// The write queue had no room for a store. The disk is slow, and need not be full.
+    pub(crate) fn found_queue_full(&mut self, now: Now, store: StoreId, counters: &mut Counters) {
+        let place = self.in_flight.iter().position(|ended| ended.store == store);
+        if let Some(ended) = place.and_then(|place| self.in_flight.remove(place)) {
+            counters.stores_refused += 1;
+            self.not_applied(now, ended.batch, WriteOutcome::Overloaded, counters);
+        }
+    }
+
     fn applied(&mut self, now: Now, ended: StoreBatch, synced: bool, counters: &mut Counters) {
         self.unsynced = !synced;
         let until = now.monotonic + self.retry_window;
@@ -161,7 +170,7 @@ impl Replica {
         let restored = (!applied && key.place == Place::Own).then(|| before.stored.record.clone());
         slot.state = State::Ready(if applied { after } else { before });
         if let Some(record) = restored {
-            // A refused delete leaves no dead record, and a refused collection leaves one.
+            // The turn has noted whether the new record is deleted, but the old one stays.
             let id = self.partitions.count.partition_of(Position::of_object(&key.name));
             if self.own_partitions.contains(&id) {
                 self.note_dead(id, &key.name, &record);

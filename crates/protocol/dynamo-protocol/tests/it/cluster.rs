@@ -81,6 +81,8 @@ pub(crate) struct Cluster {
     pub(crate) failing_loads: BTreeSet<NodeId>,
     /// Nodes whose disks refuse every store.
     pub(crate) full_disks: BTreeSet<NodeId>,
+    /// Nodes whose write queue has no room.
+    pub(crate) full_queues: BTreeSet<NodeId>,
     /// Nodes whose disks fail, so that a store may be on disk or not.
     pub(crate) failing_disks: BTreeSet<NodeId>,
     /// Nodes that are told at every start that their disk has lost writes, until they record it.
@@ -181,6 +183,7 @@ impl Cluster {
             loads_in_background: Vec::new(),
             failing_loads: BTreeSet::new(),
             full_disks: BTreeSet::new(),
+            full_queues: BTreeSet::new(),
             failing_disks: BTreeSet::new(),
             unrecorded_losses: BTreeSet::new(),
             damaged: BTreeSet::new(),
@@ -406,6 +409,12 @@ impl Cluster {
         self.run();
     }
 
+    /// Calls a method of a node that has no effects.
+    pub(crate) fn call<T>(&mut self, id: NodeId, method: impl FnOnce(&mut Node, Now) -> T) -> T {
+        let now = self.now_at(id);
+        method(&mut self.members.get_mut(&id).unwrap().node, now)
+    }
+
     /// Lets time pass, and fires every timer that becomes due.
     pub(crate) fn pass(&mut self, time: std::time::Duration) {
         let until = self.now.monotonic + time;
@@ -584,6 +593,9 @@ impl Cluster {
                     return self.loads.push((id, load, row));
                 }
                 member.node.handle(now, Event::Loaded { load, row });
+            }
+            Effect::Store { store, .. } if self.full_queues.contains(&id) => {
+                self.members.get_mut(&id).unwrap().node.handle_full_queue(now, store);
             }
             Effect::Store { store, writes, .. } => {
                 let bad = if self.full_disks.contains(&id) {

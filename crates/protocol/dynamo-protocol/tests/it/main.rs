@@ -24,6 +24,7 @@ mod puts;
 mod reports;
 mod restarts;
 mod retry_histories;
+mod slow_disks;
 mod stores;
 mod version_skew;
 mod zones;
