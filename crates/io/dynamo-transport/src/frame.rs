@@ -162,6 +162,11 @@ impl FrameDecoder {
         Ok(())
     }
 
+    /// The length of the payload that has begun to arrive, once its header is complete.
+    pub(crate) fn arriving_bytes(&self) -> Option<usize> {
+        self.check_header(&self.partial).ok().flatten().map(|header| header.length)
+    }
+
     /// Whether the stream is between two frames.
     #[must_use]
     pub fn is_at_boundary(&self) -> bool {

@@ -18,7 +18,7 @@ pub struct Limits {
     pub lane_queue_bytes_max: usize,
     /// Maximum size of all events, over all links, that the consumer has not yet taken. Beyond it,
     /// the readers stop, and flow control slows the peers down. 64 MiB: a few frames of the largest
-    /// size.
+    /// size. The long frames that clients are still sending may take as much again.
     pub event_bytes_max: usize,
     /// How much a peer may send on one lane before this side reads it. 2 MiB: 10 Gb/s over a round
     /// trip of 1.5 ms. Every lane of a connection may use this much at once, so that a stalled lane

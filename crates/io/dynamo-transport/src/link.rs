@@ -1,5 +1,6 @@
 //! A link: one authenticated connection, its lanes, and the task that runs it.
 
+mod arrivals;
 mod reader;
 mod task;
 mod writer;
@@ -18,6 +19,7 @@ use crate::identity::PeerIdentity;
 use crate::lane::Lane;
 use crate::outbox::Outbox;
 
+pub(crate) use arrivals::Arrivals;
 pub(crate) use task::{Ended, LinkTask};
 
 /// A link's number, never used twice by an endpoint.

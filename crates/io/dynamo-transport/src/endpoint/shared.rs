@@ -21,7 +21,7 @@ use crate::event::{self, EventSink, Events};
 use crate::hello::{FINGERPRINT_BYTES_MAX, Hello, HelloConfig};
 use crate::identity::{Identity, PeerIdentity, Role, Trust};
 use crate::limits::Limits;
-use crate::link::{Ended, Link, LinkId, LinkSender, LinkTask};
+use crate::link::{Arrivals, Ended, Link, LinkId, LinkSender, LinkTask};
 use crate::outbox::Outbox;
 use crate::tls::Protocol;
 use crate::tuning;
@@ -33,6 +33,7 @@ pub(super) struct Shared {
     hello: HelloConfig,
     pub(super) limits: Limits,
     pub(super) events: EventSink,
+    arrivals: Arrivals,
     pub(super) tally: Arc<Tally>,
     pub(super) refusals: Refusals,
     /// Incoming handshakes in progress.
@@ -84,6 +85,7 @@ impl Shared {
             quinn,
             own,
             hello,
+            arrivals: Arrivals::new(limits.event_bytes_max),
             limits,
             events: sink,
             tally: Arc::default(),
@@ -188,6 +190,7 @@ impl Shared {
             registry.add_link(&link, ended, greeted.protocol, clients_max)?
         };
         let task = LinkTask {
+            arrivals: (link.peer.role != Role::Node).then(|| self.arrivals.clone()),
             link: link.clone(),
             events: self.events.clone(),
             tally: self.tally.clone(),

@@ -5,6 +5,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use bytes::Bytes;
 use quinn::{ReadExactError, RecvStream};
+use tokio::time::sleep;
 
 use crate::close::CloseCode;
 use crate::counters::{self, Tally};
@@ -12,6 +13,7 @@ use crate::event::{Event, EventSink};
 use crate::frame::{FrameDecoder, HEADER_BYTES};
 use crate::lane::Lane;
 use crate::link::LinkId;
+use crate::link::arrivals::{ARRIVAL_TIMEOUT, Arrivals, SHORT_BYTES_MAX};
 
 /// Maximum number of pieces to read from a stream at a time. With jumbo packets, they hold less
 /// than a quarter of a MiB, so that one batch uses only a small part of the event budget.
@@ -47,6 +49,8 @@ pub(super) struct ReaderContext {
     pub(super) events: EventSink,
     pub(super) tally: Arc<Tally>,
     pub(super) frame_bytes_max: usize,
+    /// Set if the peer is a client.
+    pub(super) arrivals: Option<Arrivals>,
 }
 
 /// Reads a stream from its first byte to its end.
@@ -66,8 +70,26 @@ pub(super) async fn run(mut stream: RecvStream, context: ReaderContext) -> Stopp
 
     let mut decoder = FrameDecoder::new(context.frame_bytes_max);
     let mut pieces: [Bytes; PIECES_MAX] = Default::default();
+    // The room of the long frame that is arriving, and the time by which it must be complete.
+    let mut arrival = None;
     loop {
-        let count = match stream.read_chunks(&mut pieces).await {
+        if let Some(arrivals) = context.arrivals.as_ref().filter(|_| arrival.is_none())
+            && let Some(bytes) = decoder.arriving_bytes().filter(|bytes| *bytes > SHORT_BYTES_MAX)
+        {
+            arrival = Some((arrivals.reserve(bytes).await, Box::pin(sleep(ARRIVAL_TIMEOUT))));
+        }
+        let read = match &mut arrival {
+            None => stream.read_chunks(&mut pieces).await,
+            Some((_, timeout)) => tokio::select! {
+                biased;
+                read = stream.read_chunks(&mut pieces) => read,
+                () = timeout => {
+                    tracing::warn!(link = %context.link, ?lane, "a client's frame arrives too slowly");
+                    return Stopped::Violation(CloseCode::LaneBroken);
+                }
+            },
+        };
+        let count = match read {
             Ok(Some(count)) => count,
             Ok(None) if decoder.is_at_boundary() => return Stopped::Ended,
             Ok(None) => return Stopped::Violation(CloseCode::LaneBroken),
@@ -87,6 +109,8 @@ pub(super) async fn run(mut stream: RecvStream, context: ReaderContext) -> Stopp
             if context.events.send(event).await.is_err() {
                 return Stopped::ConsumerGone;
             }
+            // From here on, the bound on events covers the frame.
+            arrival = None;
         }
         if let Err(error) = decoded {
             tracing::warn!(link = %context.link, ?lane, %error, "peer sent a bad frame");

@@ -13,7 +13,7 @@ use crate::counters::{self, Tally};
 use crate::event::{Event, EventSink};
 use crate::lane::Lane;
 use crate::link::reader::{self, OpenLanes, ReaderContext, Stopped};
-use crate::link::{Link, writer};
+use crate::link::{Arrivals, Link, writer};
 
 /// A handle for waiting until a link has ended and its last event is queued.
 #[derive(Debug, Clone)]
@@ -39,6 +39,8 @@ pub(crate) struct LinkTask {
     pub(crate) events: EventSink,
     pub(crate) tally: Arc<Tally>,
     pub(crate) frame_bytes_max: usize,
+    /// Set if the peer is a client.
+    pub(crate) arrivals: Option<Arrivals>,
     pub(crate) flush_timeout: Duration,
     /// Turns true when the endpoint shuts down.
     pub(crate) closing: watch::Receiver<bool>,
@@ -94,6 +96,7 @@ impl LinkTask {
             events: self.events.clone(),
             tally: self.tally.clone(),
             frame_bytes_max: self.frame_bytes_max,
+            arrivals: self.arrivals.clone(),
         };
         let mut readers = JoinSet::new();
         readers.spawn(read_datagrams(connection.clone(), context.clone()));
