@@ -27,6 +27,23 @@ tests:
         eval_time: 80m
         exp_samples: [{labels: '{alertname="DynamoStorageStopped", instance="bad"}', value: 1}]
 
+  - name: DynamoDiskFallsBehind
+    interval: 1m
+    input_series:
+      - {series: 'dynamo_storage_stalled_seconds_total{job="dynamo", instance="bad"}', values: '0+6x90'}
+      - {series: 'dynamo_commit_delay_seconds{job="dynamo", instance="bad-delay"}', values: '1x90'}
+      - {series: 'dynamo_puts_refused_slow_disk_total{job="dynamo", instance="bad-refusals"}', values: '0+1x90'}
+      - {series: 'dynamo_storage_stalled_seconds_total{job="dynamo", instance="good"}', values: '0+1x90'}
+      - {series: 'dynamo_commit_delay_seconds{job="dynamo", instance="good"}', values: '0x77 60 0x12'}
+      - {series: 'dynamo_puts_refused_slow_disk_total{job="dynamo", instance="good"}', values: '0x77 500x12'}
+    promql_expr_test:
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 80m
+        exp_samples:
+          - {labels: '{alertname="DynamoDiskFallsBehind", instance="bad"}', value: 1}
+          - {labels: '{alertname="DynamoDiskFallsBehind", instance="bad-delay"}', value: 1}
+          - {labels: '{alertname="DynamoDiskFallsBehind", instance="bad-refusals"}', value: 1}
+
   - name: DynamoNodeDown
     interval: 1m
     input_series:

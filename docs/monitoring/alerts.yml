@@ -63,6 +63,18 @@ groups:
           reason: Below storage.free_bytes_min the node refuses writes.
           first_step: Free space, or add a node.
 
+      - alert: DynamoDiskFallsBehind
+        expr: |
+          rate(dynamo_storage_stalled_seconds_total[5m]) > 0.05
+          or avg_over_time(dynamo_commit_delay_seconds[5m]) > 0.5
+          or rate(dynamo_puts_refused_slow_disk_total[5m]) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "Writes at {{ $labels.instance }} wait for a slow disk, or are refused because of one."
+          reason: Puts are refused as overloaded once too few replicas can store them in time.
+          first_step: Run `dynamo cluster health`, which names the disks. Write less, or add nodes or faster disks.
+
       - alert: DynamoHintSpaceHalfFull
         expr: dynamo_hint_space_bytes > dynamo_hint_space_bytes_max / 2
         for: 5m

@@ -2,6 +2,7 @@
 
 use std::ops::{Bound, ControlFlow};
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use dynamo_messages::encoding::encode_peer;
@@ -14,14 +15,17 @@ use dynamo_storage::{
     Batch, CachedRead, Done, GroupCommit, GroupCommitLimits, ReadError, ReadPool, ReadPoolLimits,
     ScanItem, StorageEngine, WriteError,
 };
-use dynamo_types::Durability;
+use dynamo_types::{Durability, Instant};
 use tokio::sync::mpsc;
 
 use crate::database::storage_column;
+use crate::disk_watch::DiskWatch;
 use crate::formats::DataFormat;
+use crate::large_gets::LargeGets;
 use crate::large_puts::LargePuts;
 use crate::links::Links;
 use crate::native::{self, NativeServer};
+use crate::peer_writes::PeerWrites;
 use crate::peers::Peers;
 use crate::read_memory::ReadMemory;
 use crate::settings::Settings;
@@ -45,14 +49,19 @@ pub(crate) struct EffectExecutor {
     /// `None` after the first [`Effect::IncompletenessRecorded`].
     acknowledge_recovery: Option<AcknowledgeRecovery>,
     commit: GroupCommit,
+    pub(crate) disk: DiskWatch,
     reads: ReadPool,
+    /// When the current turn began.
+    now: Instant,
     /// Bytes of the cached rows that the current turn has loaded.
     turn_load_bytes: usize,
     results: mpsc::Sender<Vec<Event>>,
     pub(crate) read_memory: ReadMemory,
     /// For the rows that writes load, so that slow readers cannot block them.
     write_load_memory: ReadMemory,
+    pub(crate) large_gets: LargeGets,
     pub(crate) large_puts: LargePuts,
+    pub(crate) peer_writes: PeerWrites,
     pub(crate) native: NativeServer,
     pub(crate) links: Links,
     pub(crate) peers: Peers,
@@ -72,24 +81,28 @@ impl EffectExecutor {
     ) -> std::io::Result<(Self, mpsc::Receiver<Vec<Event>>)> {
         let (results, receiver) = mpsc::channel(RESULTS_MAX);
         let commit_results = results.clone();
-        let commit =
-            GroupCommit::start(Arc::clone(&engine), GroupCommitLimits::default(), move |done| {
-                report(&commit_results, done.into_iter().map(stored).collect())
-            })?;
+        let commit_limits = GroupCommitLimits::default();
+        let commit = GroupCommit::start(Arc::clone(&engine), commit_limits, move |done| {
+            report(&commit_results, done.into_iter().map(stored).collect())
+        })?;
         let limits = ReadPoolLimits { threads: settings.read_threads, ..ReadPoolLimits::default() };
         let reads = ReadPool::start(&engine, limits)?;
         let executor = Self {
             engine,
             acknowledge_recovery: Some(acknowledge_recovery),
             commit,
+            disk: DiskWatch::new(commit_limits.queue_bytes, settings.timing.request_timeout),
             reads,
+            now: Instant::ZERO,
             turn_load_bytes: 0,
             results,
             read_memory: ReadMemory::new(settings.bytes_in_flight_max),
             write_load_memory: ReadMemory::for_writes(settings.bytes_in_flight_max),
             large_puts: LargePuts::new(settings.timing.request_timeout),
+            large_gets: LargeGets::new(settings.timing.request_timeout),
+            peer_writes: PeerWrites::new(settings.bytes_in_flight_max),
             native,
-            links: Links::default(),
+            links: Links::new(settings.bytes_in_flight_max),
             peers,
             waiters: Waiters::default(),
             format,
@@ -98,7 +111,7 @@ impl EffectExecutor {
     }
 
     /// Carries out one effect. If the result is known at once, returns it as an event for the same
-    /// turn.
+    /// turn. A store ends at once only if the commit queue is full.
     pub(crate) fn execute(&mut self, effect: Effect) -> Option<Event> {
         match effect {
             Effect::Send { to, lane, envelope } => {
@@ -155,15 +168,24 @@ impl EffectExecutor {
     }
 
     pub(crate) fn reply(&mut self, client: ClientId, mut reply: Reply) {
-        let Some((waiter, refusals_before)) = self.waiters.take(client) else {
+        // To the state machine, an overloaded replica is a missing one. If reads were refused while
+        // this get ran, it gets a second attempt. After that its client should back off, and not
+        // suspect an outage.
+        if matches!(reply, Reply::Failed(Failure::NotEnoughReplicas { .. }))
+            && let Some(reading) = self.waiters.reading(client)
+            && reading.refusals != self.read_memory.refusals()
+        {
+            if self.large_gets.retry(self.now, client, &mut reading.get) {
+                return;
+            }
+            reply = native::overloaded();
+        }
+        let Some((waiter, reading)) = self.waiters.take(client) else {
             return tracing::error!(?client, "no client waits for this reply");
         };
-        // To the state machine, an overloaded replica is a missing one. If reads were refused while
-        // this get ran, its client should back off, and not suspect an outage.
-        if matches!(reply, Reply::Failed(Failure::NotEnoughReplicas { .. }))
-            && refusals_before.is_some_and(|before| before != self.read_memory.refusals())
-        {
-            reply = native::overloaded();
+        if let (Some(reading), Reply::Object(object)) = (reading, &reply) {
+            let bytes = object.siblings.iter().map(|sibling| sibling.value.len()).sum();
+            self.large_gets.note_size(&reading.get.name, bytes);
         }
         match waiter {
             Waiter::Task(answer) => {
@@ -174,8 +196,25 @@ impl EffectExecutor {
     }
 
     /// Renews the allowance of [`TURN_LOAD_BYTES_MAX`].
-    pub(crate) fn begin_turn(&mut self) {
+    pub(crate) fn begin_turn(&mut self, now: Instant) {
+        self.now = now;
         self.turn_load_bytes = 0;
+    }
+
+    /// Notes the results of a storage thread. The commit thread reports one group at a time.
+    pub(crate) fn note_results(&mut self, events: &[Event]) {
+        if !matches!(events.first(), Some(Event::Stored { .. })) {
+            return;
+        }
+        self.disk.group_ended(self.now, events.len());
+        if events.iter().any(|e| matches!(e, Event::Stored { result: StoreResult::Refused, .. })) {
+            self.disk.found_disk_full(self.now);
+        }
+    }
+
+    /// The delay of the disk, if it is time to tell it.
+    pub(crate) fn review_disk(&mut self) -> Option<Duration> {
+        self.disk.review(self.now, || self.engine.backlog().is_stalled)
     }
 
     pub(crate) fn is_disk_nearly_full(&self) -> bool {
@@ -235,8 +274,13 @@ impl EffectExecutor {
             Durability::Buffered => dynamo_storage::Durability::Buffered,
             Durability::Synced => dynamo_storage::Durability::Synced,
         };
-        let queued = self.commit.submit(store.0, batch, durability);
-        queued.err().map(|_| Event::Stored { store, result: StoreResult::Refused })
+        let bytes = batch.encoded_bytes();
+        if self.commit.submit(store.0, batch, durability).is_err() {
+            self.disk.found_queue_full();
+            return Some(Event::Stored { store, result: StoreResult::Refused });
+        }
+        self.disk.submitted(self.now, bytes);
+        None
     }
 
     fn scan(&mut self, request: ScanRequest) -> Option<Event> {

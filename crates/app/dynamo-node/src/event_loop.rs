@@ -13,8 +13,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use dynamo_membership::{ClockOffset, Liveness, Member, MemberStatus};
-use dynamo_messages::Request;
-use dynamo_protocol::{Effect, Event, Node};
+use dynamo_messages::{Failure, Mutation, PeerMessage, ReplicaWrite, Reply, Request};
+use dynamo_protocol::{ClientId, Effect, Event, Node};
 use dynamo_transport::{Events, LinkId, PeerIdentity, Role};
 use dynamo_types::{Format, Instant, NodeId, Now};
 use tokio::sync::mpsc;
@@ -23,11 +23,14 @@ use crate::clock::Clock;
 use crate::clock_warning::ClockWarning;
 use crate::effect_executor::EffectExecutor;
 use crate::input::{Input, NodeStatus};
-use crate::large_puts::{LargePuts, Verdict};
+use crate::large_gets::{self, Get};
+use crate::large_puts::{self, LargePuts};
 use crate::links::Peer;
 use crate::native;
-use crate::overview::survey::{Shell, Survey, Viewer};
-use crate::waiters::Waiter;
+use crate::overview::survey::{self, Shell, Survey, Viewer};
+use crate::peer_writes::Admission;
+use crate::quota::SMALL_BYTES_MAX;
+use crate::waiters::{Reading, Waiter};
 
 /// Most inputs that a turn takes from each source. A large batch makes good use of its sync, but a
 /// turn must end within a few milliseconds, because the socket tasks run on the same thread.
@@ -45,6 +48,10 @@ const UNKNOWN_NODES_MAX: usize = 16;
 /// How often a stopping event loop checks whether it is idle: so often that nobody notices the
 /// delay.
 const STOP_CHECK: Duration = Duration::from_millis(5);
+
+/// When to try a put again that slow disks made the node refuse, in milliseconds: by then the delays
+/// have been reviewed twice.
+const SLOW_DISK_RETRY_MS: u32 = 200;
 
 /// Where the loop's inputs come from.
 pub(crate) struct Sources {
@@ -147,8 +154,11 @@ impl EventLoop {
     fn wake_at(&self) -> Option<Instant> {
         let machine = self.node.poll_timeout();
         let stop = self.stop_at.map(|_| self.clock.monotonic() + STOP_CHECK);
-        let large_put = self.executor.large_puts.wake_at();
-        [machine, stop, large_put, Some(self.survey.wake_at())].into_iter().flatten().min()
+        let EffectExecutor { large_gets, large_puts, disk, .. } = &self.executor;
+        let survey = Some(self.survey.wake_at());
+        let all =
+            [machine, stop, large_gets.wake_at(), large_puts.wake_at(), disk.wake_at(), survey];
+        all.into_iter().flatten().min()
     }
 
     fn is_done(&self) -> bool {
@@ -191,6 +201,8 @@ impl EventLoop {
             clock_offset: self.clock_offset(),
             requests_waiting: self.executor.waiters.len(),
             read_memory_bytes: self.executor.read_memory.bytes(),
+            peer_write_bytes: self.executor.peer_writes.bytes(),
+            disk: self.executor.disk.report(self.clock.monotonic()),
             client_links: self.executor.links.client_count(),
             hints: self.node.hints().collect(),
             hint_bytes: self.node.hint_bytes(),
@@ -223,9 +235,10 @@ struct Turn<'a> {
 
 impl<'a> Turn<'a> {
     fn begin(event_loop: &'a mut EventLoop) -> Self {
-        event_loop.executor.begin_turn();
+        let now = event_loop.clock.now();
+        event_loop.executor.begin_turn(now.monotonic);
         let batch_per_event = event_loop.executor.is_disk_nearly_full();
-        Self { now: event_loop.clock.now(), batch_per_event, event_loop }
+        Self { now, batch_per_event, event_loop }
     }
 
     fn handle(&mut self, event: Event) {
@@ -238,7 +251,8 @@ impl<'a> Turn<'a> {
     fn survey<T>(&mut self, step: impl FnOnce(&mut Survey, &mut Shell<'_>) -> T) -> T {
         let now = self.now;
         let EventLoop { node, executor, survey, .. } = &mut *self.event_loop;
-        step(survey, &mut Shell { now, node, links: &mut executor.links, native: &executor.native })
+        let EffectExecutor { links, native, disk, .. } = executor;
+        step(survey, &mut Shell { now, node, links, native, disk })
     }
 
     /// Tells the state machine if the event loop ran late: the last turn took long, or the process
@@ -258,6 +272,7 @@ impl<'a> Turn<'a> {
             let Ok(events) = sources.results.try_recv() else { break };
             self.results(events);
         }
+        self.review_disk();
         for _ in 0..INPUTS_PER_TURN {
             let Some(event) = sources.events.try_next() else { break };
             self.transport(event);
@@ -269,6 +284,7 @@ impl<'a> Turn<'a> {
     }
 
     fn results(&mut self, events: Vec<Event>) {
+        self.event_loop.executor.note_results(&events);
         for event in events {
             self.handle(event);
         }
@@ -375,9 +391,34 @@ impl<'a> Turn<'a> {
     }
 
     fn peer_frame(&mut self, from: NodeId, frame: Bytes) {
-        match self.event_loop.executor.read_memory.decode(frame) {
-            Ok(envelope) => {
-                if !self.survey(|survey, shell| survey.receive(shell, from, &envelope.message)) {
+        let EffectExecutor { read_memory, peer_writes, large_gets, links, .. } =
+            &mut self.event_loop.executor;
+        let large = (frame.len() > SMALL_BYTES_MAX).then(|| frame.clone());
+        let admission = read_memory.decode(frame).and_then(|envelope| match large {
+            Some(frame) => {
+                if let PeerMessage::Write(ReplicaWrite { name, .. })
+                | PeerMessage::Forward { mutation: Mutation { name, .. }, .. } =
+                    &envelope.message
+                {
+                    large_gets.note_write(name, frame.len());
+                }
+                peer_writes.admit(envelope, frame)
+            }
+            None => Ok(Admission::Admitted(envelope)),
+        });
+        match admission {
+            Ok(Admission::Refused(reply)) => {
+                links.counters.peer_writes_refused += 1;
+                if let Some(reply) = reply {
+                    links.tell(from, reply);
+                }
+            }
+            Ok(Admission::Admitted(envelope)) => {
+                if let Some(delay) = survey::told_disk_delay(from, &envelope.message) {
+                    self.event_loop.node.note_disk_delay(self.now, from, delay);
+                } else if !self
+                    .survey(|survey, shell| survey.receive(shell, from, &envelope.message))
+                {
                     self.handle(Event::Received { from, envelope });
                 }
             }
@@ -405,16 +446,48 @@ impl<'a> Turn<'a> {
     }
 
     fn request(&mut self, waiter: Waiter, request: Request) {
-        let EffectExecutor { waiters, read_memory, large_puts, .. } = &mut self.event_loop.executor;
-        let is_get = matches!(request, Request::Get { .. });
-        let client = waiters.add(waiter, is_get.then(|| read_memory.refusals()));
+        let now = self.now.monotonic;
+        let executor = &mut self.event_loop.executor;
+        if let Request::Get { name, options } = &request {
+            let get =
+                Get { name: name.clone(), options: *options, arrived: now, was_refused: false };
+            return self.get(waiter, get, request);
+        }
+        let client = executor.waiters.add(waiter, None);
         match request {
             Request::Mutate(put) if LargePuts::applies_to(&put) => {
-                large_puts.push(self.now.monotonic, client, put);
+                executor.large_gets.note_write(&put.name, large_puts::value_bytes(&put));
+                executor.large_puts.push(now, client, put);
                 self.start_large_puts();
             }
+            Request::Mutate(put) => self.start_put(client, put),
             request => self.handle(Event::Requested { client, request }),
         }
+    }
+
+    fn get(&mut self, waiter: Waiter, get: Get, request: Request) {
+        let executor = &mut self.event_loop.executor;
+        let is_large = executor.large_gets.applies_to(&get);
+        let reading = Reading { get, refusals: executor.read_memory.refusals() };
+        let client = executor.waiters.add(waiter, Some(reading));
+        if !is_large {
+            return self.handle(Event::Requested { client, request });
+        }
+        let reading = executor.waiters.reading(client).expect("the get was just added");
+        if !executor.large_gets.push(client, &reading.get) {
+            executor.reply(client, native::overloaded());
+        }
+    }
+
+    /// Starts a put, or refuses it before any work if the disks could not store it in time.
+    fn start_put(&mut self, client: ClientId, put: Mutation) {
+        let EventLoop { node, executor, .. } = &mut *self.event_loop;
+        if node.are_disks_too_slow_for(self.now, &put) {
+            executor.disk.refused_put(self.now.monotonic);
+            let retry_after_ms = SLOW_DISK_RETRY_MS;
+            return executor.reply(client, Reply::Failed(Failure::Overloaded { retry_after_ms }));
+        }
+        self.handle(Event::Requested { client, request: Request::Mutate(put) });
     }
 
     /// Starts or refuses the large puts whose wait has ended. Returns whether any has started.
@@ -424,14 +497,43 @@ impl<'a> Turn<'a> {
             let executor = &mut self.event_loop.executor;
             let is_unanswered = |client| executor.waiters.contains(client);
             match executor.large_puts.poll(self.now.monotonic, is_unanswered) {
-                Some(Verdict::Start(client, put)) => {
-                    self.handle(Event::Requested { client, request: Request::Mutate(put) });
+                Some(large_puts::Verdict::Start(client, put)) => {
+                    self.start_put(client, put);
                     has_started = true;
                 }
-                Some(Verdict::Refuse(client)) => executor.reply(client, native::overloaded()),
+                Some(large_puts::Verdict::Refuse(client)) => {
+                    executor.reply(client, native::overloaded());
+                }
                 None => return has_started,
             }
         }
+    }
+
+    /// Starts or refuses the large gets whose wait has ended. Returns whether any has started.
+    fn start_large_gets(&mut self) -> bool {
+        let mut has_started = false;
+        loop {
+            let executor = &mut self.event_loop.executor;
+            let is_unanswered = |client| executor.waiters.contains(client);
+            match executor.large_gets.poll(self.now.monotonic, is_unanswered) {
+                Some(large_gets::Verdict::Start(client, request)) => {
+                    self.handle(Event::Requested { client, request });
+                    has_started = true;
+                }
+                Some(large_gets::Verdict::Refuse(client)) => {
+                    executor.reply(client, native::overloaded());
+                }
+                None => return has_started,
+            }
+        }
+    }
+
+    /// Tells the state machine and the members how far this node's disk has fallen behind.
+    fn review_disk(&mut self) {
+        let Some(delay) = self.event_loop.executor.review_disk() else { return };
+        let own = self.event_loop.executor.peers.own();
+        self.event_loop.node.note_disk_delay(self.now, own, delay);
+        self.survey(|_, shell| shell.tell_disk_delay(delay));
     }
 
     /// Fires due timers, then carries out all effects.
@@ -440,7 +542,7 @@ impl<'a> Turn<'a> {
             self.event_loop.node.handle_timeout(self.now);
         }
         self.execute_effects();
-        while self.start_large_puts() {
+        while self.start_large_puts() || self.start_large_gets() {
             self.execute_effects();
         }
     }
@@ -462,6 +564,7 @@ impl<'a> Turn<'a> {
                     effect => executor.execute(effect),
                 };
                 match result {
+                    Some(Event::Stored { store, .. }) => node.handle_full_queue(self.now, store),
                     Some(event) if self.batch_per_event => deferred.push_back(event),
                     Some(event) => node.handle(self.now, event),
                     None => {}

@@ -104,7 +104,7 @@ impl LargePuts {
     }
 }
 
-fn value_bytes(put: &Mutation) -> usize {
+pub(crate) fn value_bytes(put: &Mutation) -> usize {
     match &put.content {
         Content::Value { bytes, .. } => bytes.len(),
         Content::Tombstone => 0,

@@ -18,7 +18,8 @@
 //! - how a node starts and stops: [`run`], [`run_marker`], [`formats`]
 //! - how a node works: [`input`], `event_loop`, `effect_executor`
 //! - how clients reach it: `native`, [`http`]
-//! - what bounds its memory: `quota`, `read_memory`, `large_puts`
+//! - what bounds its memory: `quota`, `read_memory`, `large_gets`, `large_puts`, `peer_writes`
+//! - when it refuses puts because disks are slow: `disk_watch`
 //! - how operators watch it: [`metrics`], [`overview`]
 //!
 //! This crate has no rules of replication: it only carries out what the state machine decides.
@@ -29,6 +30,7 @@ pub mod clock;
 mod clock_warning;
 pub mod config_file;
 mod database;
+mod disk_watch;
 mod effect_executor;
 mod event_loop;
 mod file_modes;
@@ -38,6 +40,7 @@ pub mod http;
 pub mod identity_files;
 pub mod init;
 pub mod input;
+mod large_gets;
 mod large_puts;
 mod links;
 pub mod logging;
@@ -45,6 +48,7 @@ pub mod metrics;
 mod native;
 mod open_files;
 pub mod overview;
+mod peer_writes;
 mod peers;
 mod quota;
 mod read_memory;

@@ -3,8 +3,15 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use dynamo_messages::{Envelope, PeerMessage, encode_peer};
 use dynamo_transport::{Lane, Link, LinkId, LinkSender, Role};
 use dynamo_types::{Format, NodeId};
+use dynamo_versioning::Hlc;
+
+use crate::quota::Quota;
+
+/// A single put must always fit: it sends the largest object to at most seven nodes.
+const SENDING_BYTES_MIN: usize = 8 * dynamo_types::limits::OBJECT_BYTES_MAX;
 
 /// A link to a native client.
 #[derive(Debug)]
@@ -30,7 +37,7 @@ dynamo_types::counters! {
 
     /// Messages to members without a link.
     sends_without_link,
-    /// Messages to members whose lane was full.
+    /// Messages to members whose lane was full, or that found no memory.
     sends_queue_full,
     /// Datagrams to members without a link, or whose path does not carry them.
     datagrams_not_sent,
@@ -44,6 +51,8 @@ dynamo_types::counters! {
     undecodable_client_frames,
     /// Requests beyond the bound for one client.
     client_requests_over_cap,
+    /// Large puts and copies from other nodes that found no memory.
+    peer_writes_refused,
     /// Replies to clients that had gone or did not read them.
     replies_lost,
     /// Times that this node asked the members for their figures, because an operator looked.
@@ -51,16 +60,29 @@ dynamo_types::counters! {
 }
 
 /// All links, by number and by member.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct Links {
     peers: BTreeMap<LinkId, Peer>,
     /// The newest link to each node, and the format that its ends agreed on.
     nodes: BTreeMap<NodeId, (LinkId, LinkSender, Format)>,
     clients: BTreeMap<LinkId, ClientLink>,
+    /// The large frames on their way to nodes. The bounds of the lanes alone would grow with the
+    /// cluster.
+    sending: Quota,
     pub(crate) counters: LinkCounters,
 }
 
 impl Links {
+    pub(crate) fn new(sending_bytes_max: usize) -> Self {
+        Self {
+            peers: BTreeMap::new(),
+            nodes: BTreeMap::new(),
+            clients: BTreeMap::new(),
+            sending: Quota::new(sending_bytes_max.max(SENDING_BYTES_MIN)),
+            counters: LinkCounters::default(),
+        }
+    }
+
     /// Adds a link. It replaces an older link of the same node.
     pub(crate) fn add(&mut self, link: Link, node: Option<NodeId>) -> Peer {
         let peer = match node {
@@ -119,12 +141,24 @@ impl Links {
         match self.nodes.get(&to) {
             None => self.counters.sends_without_link += 1,
             Some((_, sender, _)) => {
+                let Some(frame) = self.sending.hold(frame) else {
+                    self.counters.sends_queue_full += 1;
+                    return;
+                };
                 if let Err(error) = sender.send(lane, frame) {
                     tracing::debug!(%to, %error, "a message was not sent");
                     self.counters.sends_queue_full += 1;
                 }
             }
         }
+    }
+
+    /// Sends a short message that does not come from the state machine.
+    pub(crate) fn tell(&mut self, to: NodeId, message: PeerMessage) {
+        // These messages order no versions, so they need no hybrid clock. Behind background work
+        // they would make a busy member look silent.
+        let frame = encode_peer(&Envelope { hlc: Hlc(0), message });
+        self.send_to_node(to, Lane::Foreground(0), frame);
     }
 
     /// Sends a datagram to a node. A failure is only counted.

@@ -27,6 +27,7 @@ use dynamo_storage::{Backlog, StorageEngine};
 use dynamo_versioning::Content;
 use http::{Method, StatusCode};
 
+use crate::disk_watch::DiskReport;
 use crate::links::LinkCounters;
 pub use histogram::Histogram;
 pub(crate) use requests::Protocol;
@@ -208,6 +209,7 @@ pub(crate) fn render(http: &HttpMetrics, sources: &NodeSources, figures: &Figure
                 run an older release.";
     page.gauge("dynamo_format_awaited_members", help, awaited);
     render_hints(&mut page, figures);
+    render_disk(&mut page, &status.disk);
     if let Some(transport) = &sources.transport {
         for (name, value) in transport() {
             let help = dynamo_transport::Counters::help(name).unwrap_or(name);
@@ -236,6 +238,17 @@ fn render_hints(page: &mut TextFormat, figures: &Figures<'_>) {
     page.gauge("dynamo_hint_space_bytes", help, figures.status.hint_bytes);
     let help = "Hint space: beyond these bytes the node refuses hints.";
     page.gauge("dynamo_hint_space_bytes_max", help, figures.hint_bytes_max);
+}
+
+fn render_disk(page: &mut TextFormat, disk: &DiskReport) {
+    let help = "Bytes of the writes that wait for the disk or are being written.";
+    page.gauge("dynamo_commit_queue_bytes", help, disk.queued_bytes);
+    let help = "Seconds that a new write waits for the disk: 0 below 0.1, and 60 during a stall.";
+    page.gauge("dynamo_commit_delay_seconds", help, disk.delay.as_secs_f64());
+    let help = "Stores for which the commit queue had no room.";
+    page.counter("dynamo_commit_queue_refusals", help, disk.queue_refusals);
+    let help = "Puts and deletes refused before any work because disks were too slow.";
+    page.counter("dynamo_puts_refused_slow_disk", help, disk.puts_refused);
 }
 
 fn render_storage(page: &mut TextFormat, engine: &dyn StorageEngine) {

@@ -519,6 +519,9 @@ fn announce(endpoint: &Endpoint, server: &HttpServer, settings: &Settings) -> io
 }
 
 #[cfg(test)]
+mod stall_tests;
+
+#[cfg(test)]
 mod tests {
     use super::*;
 

@@ -6,6 +6,7 @@ use dynamo_messages::Reply;
 use dynamo_protocol::ClientId;
 use tokio::sync::oneshot;
 
+use crate::large_gets::Get;
 use crate::native::Call;
 use crate::read_memory::Refusals;
 
@@ -18,27 +19,40 @@ pub(crate) enum Waiter {
     Native(Call),
 }
 
+/// What the node keeps of a get, in case the get finds no memory.
+#[derive(Debug)]
+pub(crate) struct Reading {
+    pub(crate) get: Get,
+    /// The refusals before the get arrived.
+    pub(crate) refusals: Refusals,
+}
+
 /// All waiting clients. The state machine bounds their number: it refuses requests beyond a
 /// maximum, and answers each within its timeout. Large puts that have not started are bounded by
 /// their memory.
 #[derive(Debug, Default)]
 pub(crate) struct Waiters {
     next: u64,
-    waiting: BTreeMap<ClientId, (Waiter, Option<Refusals>)>,
+    waiting: BTreeMap<ClientId, (Waiter, Option<Reading>)>,
 }
 
 impl Waiters {
-    /// Adds a client, and returns a new id for its request. A get brings the refusals before it.
-    pub(crate) fn add(&mut self, waiter: Waiter, before: Option<Refusals>) -> ClientId {
+    /// Adds a client, and returns a new id for its request.
+    pub(crate) fn add(&mut self, waiter: Waiter, reading: Option<Reading>) -> ClientId {
         let client = ClientId(self.next);
         self.next += 1;
-        self.waiting.insert(client, (waiter, before));
+        self.waiting.insert(client, (waiter, reading));
         client
     }
 
     /// Removes the client that waits under this id.
-    pub(crate) fn take(&mut self, client: ClientId) -> Option<(Waiter, Option<Refusals>)> {
+    pub(crate) fn take(&mut self, client: ClientId) -> Option<(Waiter, Option<Reading>)> {
         self.waiting.remove(&client)
+    }
+
+    /// The get that this client waits for, if it waits for one.
+    pub(crate) fn reading(&mut self, client: ClientId) -> Option<&mut Reading> {
+        self.waiting.get_mut(&client)?.1.as_mut()
     }
 
     pub(crate) fn contains(&self, client: ClientId) -> bool {

@@ -14,6 +14,7 @@ use serde::Serialize;
 use super::problem::{Problem, ProblemKind};
 use super::router::json;
 use super::state::HttpState;
+use crate::disk_watch::DiskReport;
 use crate::metrics;
 
 /// When to ask again whether the node is ready, in milliseconds: members take seconds to connect,
@@ -32,6 +33,9 @@ struct ReadyBody {
     state: Option<&'static str>,
     /// Members without a connection. A node that has been ready stays ready without them.
     unreachable: Vec<String>,
+    /// `ok`, `behind`, `full` or `failed`. The node stays ready in each case: it serves gets, and
+    /// other replicas store its clients' puts.
+    disk: &'static str,
 }
 
 /// `GET /healthz`: the process serves HTTP.
@@ -74,11 +78,29 @@ pub(super) async fn readiness(state: &HttpState) -> Result<Response<Body>, Probl
     }
     if state.was_ready.load(Ordering::Relaxed) {
         let unreachable = names(&status.unreachable);
+        let disk = disk_state(state, &status.disk);
         let state = status.own_status.map(MemberStatus::name);
-        return Ok(json(&ReadyBody { status: "ready", state, unreachable }));
+        return Ok(json(&ReadyBody { status: "ready", state, unreachable, disk }));
     }
     let detail = format!("no connection yet to {}", names(&status.awaited).join(", "));
     Err(Problem::retry(ProblemKind::NotReady, detail, READY_RETRY_MS))
+}
+
+fn disk_state(state: &HttpState, report: &DiskReport) -> &'static str {
+    let statistics = state.sources.engine.as_ref().and_then(|engine| {
+        let warn = |error: &_| tracing::warn!(%error, "cannot read the statistics of the database");
+        engine.statistics().inspect_err(warn).ok()
+    });
+    let (free_bytes, stopped) = statistics.map_or((None, false), |s| (s.free_bytes, s.stopped));
+    if stopped {
+        "failed"
+    } else if report.is_full(free_bytes, state.settings.free_bytes_min) {
+        "full"
+    } else if report.is_behind {
+        "behind"
+    } else {
+        "ok"
+    }
 }
 
 /// `GET /metrics`.

@@ -7,6 +7,7 @@ use dynamo_protocol::{FormatWait, HintCount};
 use dynamo_types::NodeId;
 
 use super::text::TextFormat;
+use crate::disk_watch::DiskReport;
 
 /// Exports each gauge as `dynamo_` and its name, with its doc comment as the help text.
 macro_rules! node_status {
@@ -37,6 +38,8 @@ node_status! {
         requests_waiting: usize,
         /// Bytes of the large records that reads in progress hold.
         read_memory_bytes: usize,
+        /// Bytes of the large puts and copies from other nodes that are in progress.
+        peer_write_bytes: usize,
         /// Connections of native clients.
         client_links: usize,
         /// Copies of partitions on this node that may lack acknowledged writes.
@@ -53,6 +56,8 @@ node_status! {
     other {
         /// The state machine's counters and those of the links, by name.
         pub counters: Vec<(&'static str, u64)>,
+        /// How far the disk has fallen behind, and what was refused because of it.
+        pub disk: DiskReport,
         /// The counters of anti-entropy, by name.
         pub anti_entropy: Vec<(&'static str, u64)>,
         /// Other members to which this node has no connection.

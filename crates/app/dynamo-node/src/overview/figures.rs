@@ -34,6 +34,11 @@ pub(crate) struct Figures {
     pub(crate) free_bytes: Option<u64>,
     pub(crate) free_bytes_min: u64,
     pub(crate) storage_stopped: bool,
+    pub(crate) disk_full: bool,
+    /// Whether the member's disk has lately been too slow for a put with the default timeout.
+    pub(crate) disk_behind: bool,
+    /// Whether the member has lately refused a put because disks were too slow, its own or others.
+    pub(crate) refuses_puts: bool,
 }
 
 impl Figures {

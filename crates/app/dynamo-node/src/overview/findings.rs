@@ -49,9 +49,12 @@ impl Judge<'_> {
             self.keys_unreadable(),
             self.requests_fail(),
             self.disk_failed(),
+            self.disk_full(),
+            self.puts_refused(),
             self.absent(Presence::Down, "node_down", "is down", "are down"),
             self.absent(Presence::Silent, "node_silent", "does not answer", "do not answer"),
             self.link_cut(),
+            self.disk_behind(),
             self.hint_space_low(),
             self.handoff_stalled(),
             self.transfer_stalled(),
@@ -134,6 +137,47 @@ impl Judge<'_> {
             detail: "Stop the node, repair or replace its disk, and start it again.".into(),
             since: None,
             commands: self.facts.tools.bring_back(names.first()?),
+        })
+    }
+
+    fn disk_full(&self) -> Option<Finding> {
+        let names = self.facts.reporting(|figures| figures.disk_full);
+        let join = ["cluster", "plan", "--join", "NEW"];
+        (!names.is_empty()).then(|| Finding {
+            level: Level::Act,
+            kind: "disk_full",
+            title: clause(
+                &names,
+                "stores no puts: its disk is full",
+                "store no puts: their disks are full",
+            ),
+            detail: "Gets and deletes still work. Delete data, make room, or add a node.".into(),
+            since: None,
+            commands: vec![self.facts.tools.dynamo("Add a node", &join)],
+        })
+    }
+
+    fn puts_refused(&self) -> Option<Finding> {
+        let names = self.facts.reporting(|figures| figures.refuses_puts);
+        (!names.is_empty()).then(|| Finding {
+            level: Level::Act,
+            kind: "puts_refused",
+            title: format!("{}: disks are too slow", clause(&names, "refuses puts", "refuse puts")),
+            detail: "Write less, allow puts a longer timeout, or add nodes or faster disks.".into(),
+            since: None,
+            commands: Vec::new(),
+        })
+    }
+
+    fn disk_behind(&self) -> Option<Finding> {
+        let names = self.facts.reporting(|figures| figures.disk_behind);
+        (!names.is_empty()).then(|| Finding {
+            level: Level::Look,
+            kind: "disk_behind",
+            title: clause(&names, "writes too slowly", "write too slowly"),
+            detail: "Writes queue for the disk. Check it, and what else uses it.".into(),
+            since: None,
+            commands: Vec::new(),
         })
     }
 

@@ -2,18 +2,19 @@
 //!
 //! A round of questions begins only when a client wants an overview and the last one is too old. So
 //! the members are asked once an interval however many pages are open, and never when none is.
+//!
+//! One figure cannot wait for a question: a member whose disk falls behind tells its delay unasked.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use dynamo_membership::{Liveness, MemberStatus};
-use dynamo_messages::{Envelope, PeerMessage, Reply, encode_peer};
+use dynamo_messages::{PeerMessage, Reply};
 use dynamo_protocol::Node;
 use dynamo_storage::StorageEngine;
-use dynamo_transport::Lane;
 use dynamo_types::{Format, Instant, NodeId, Now};
-use dynamo_versioning::Hlc;
+use serde::{Deserialize, Serialize};
 use tokio::sync::oneshot;
 
 use super::advice::Tools;
@@ -22,12 +23,16 @@ use super::facts::{Facts, Member, Time};
 use super::figures::{Figures, Traffic};
 use super::history::History;
 use super::words::natural_order;
+use crate::disk_watch::DiskWatch;
 use crate::links::Links;
 use crate::native::{self, Call, NativeServer};
 use crate::settings::Settings;
 
 /// The format that introduced [`PeerMessage::AskFigures`].
 const FIGURES_FORMAT: Format = Format(2);
+/// The format that introduced figures which nobody asked for, and the round that marks them.
+const UNASKED_FORMAT: Format = Format(3);
+const UNASKED_ROUND: u64 = u64::MAX;
 /// How long a round waits for answers: less than a native client waits for one attempt.
 const ROUND_TIMEOUT: Duration = Duration::from_millis(800);
 /// Bound on the clients that wait for one round: far more than the people who watch a cluster.
@@ -45,6 +50,22 @@ pub(crate) struct Shell<'a> {
     pub(crate) node: &'a Node,
     pub(crate) links: &'a mut Links,
     pub(crate) native: &'a NativeServer,
+    pub(crate) disk: &'a DiskWatch,
+}
+
+/// The figures that a member sends unasked.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+struct Unasked {
+    disk_delay_ms: u32,
+}
+
+/// The delay of the sender's disk, if this message tells it.
+pub(crate) fn told_disk_delay(from: NodeId, message: &PeerMessage) -> Option<Duration> {
+    let PeerMessage::Figures { round: UNASKED_ROUND, json } = message else { return None };
+    let unasked = serde_json::from_str::<Unasked>(json)
+        .inspect_err(|error| tracing::warn!(%from, %error, "a member's figures cannot be read"));
+    Some(Duration::from_millis(unasked.ok()?.disk_delay_ms.into()))
 }
 
 pub(crate) struct Survey {
@@ -110,7 +131,7 @@ impl Survey {
             && shell.is_member(from)
         {
             let json = serde_json::to_string(&self.figures(shell)).expect("figures are plain data");
-            shell.send(from, PeerMessage::Figures { round, json });
+            shell.links.tell(from, PeerMessage::Figures { round, json });
             return true;
         }
         let PeerMessage::Figures { round: number, json } = message else { return false };
@@ -149,7 +170,11 @@ impl Survey {
             |error| tracing::warn!(%error, "cannot read the statistics of the database"),
         );
         let (free_bytes, stopped) = disk.map_or((None, false), |d| (d.free_bytes, d.stopped));
+        let report = shell.disk.report(shell.now.monotonic);
         Figures {
+            disk_full: report.is_full(free_bytes, self.free_bytes_min),
+            disk_behind: report.is_behind,
+            refuses_puts: report.refuses_puts,
             version: env!("CARGO_PKG_VERSION").to_owned(),
             puts_stored: shell.node.counters().puts_stored,
             hint_bytes: shell.node.hint_bytes(),
@@ -203,7 +228,7 @@ impl Shell<'_> {
         let is_asked = |id: &NodeId| self.is_member(*id) && self.node.may_ask(*id, FIGURES_FORMAT);
         let awaited: BTreeSet<NodeId> = self.links.nodes().filter(is_asked).collect();
         for member in &awaited {
-            self.send(*member, PeerMessage::AskFigures { round: began.0 });
+            self.links.tell(*member, PeerMessage::AskFigures { round: began.0 });
         }
         Round { began, awaited, answers: BTreeMap::new(), viewers: Vec::new() }
     }
@@ -216,11 +241,17 @@ impl Shell<'_> {
         self.node.members().get(id).is_some_and(|member| member.status != MemberStatus::Removed)
     }
 
-    fn send(&mut self, to: NodeId, message: PeerMessage) {
-        // These messages order no versions, so they need no hybrid clock. They are short, and behind
-        // background work they would make a busy member look silent.
-        let frame = encode_peer(&Envelope { hlc: Hlc(0), message });
-        self.links.send_to_node(to, Lane::Foreground(0), frame);
+    /// Tells the members how long a write waits for this node's disk.
+    pub(crate) fn tell_disk_delay(&mut self, delay: Duration) {
+        let disk_delay_ms = u32::try_from(delay.as_millis()).unwrap_or(u32::MAX);
+        let json =
+            serde_json::to_string(&Unasked { disk_delay_ms }).expect("figures are plain data");
+        let is_told = |id: &NodeId| self.is_member(*id) && self.node.may_ask(*id, UNASKED_FORMAT);
+        let members: Vec<NodeId> = self.links.nodes().filter(is_told).collect();
+        for member in members {
+            self.links
+                .tell(member, PeerMessage::Figures { round: UNASKED_ROUND, json: json.clone() });
+        }
     }
 
     /// `None` refuses the client because too many are waiting.

@@ -99,6 +99,9 @@ fn each_rule_applies_from_its_threshold_on() {
         f.failing_seconds = seconds;
     });
     check("node-4 takes no writes: its disk failed", 1, |f, n| f.storage_stopped = n == 1);
+    check("node-4 stores no puts: its disk is full", 1, |f, n| f.disk_full = n == 1);
+    check("node-4 refuses puts: disks are too slow", 1, |f, n| f.refuses_puts = n == 1);
+    check("node-4 writes too slowly", 1, |f, n| f.disk_behind = n == 1);
     check("node-4 cannot reach node-5; others can", 10, |f, s| f.unlinked = [(5, s)].into());
     check("Room for kept writes is over half full on node-4", 51, |f, bytes| {
         (f.hint_bytes, f.hint_bytes_max) = (bytes, 100);

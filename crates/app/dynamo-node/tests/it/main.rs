@@ -10,6 +10,7 @@ mod http_client;
 
 mod commands;
 mod environment;
+mod full_disks;
 mod fuzz;
 mod hints;
 mod http_access;

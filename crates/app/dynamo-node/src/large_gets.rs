@@ -1,0 +1,212 @@
+//! Starts the gets of large objects in turn.
+//!
+//! If a burst of them ran at once, each would hold a part of the memory and of the links, and all
+//! would fail or come too late. Only a read shows the size of an object. So the node remembers the
+//! keys that it has seen to be large, and a get that finds no memory waits here for a second attempt.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::time::Duration;
+
+use dynamo_messages::{Options, Request};
+use dynamo_protocol::ClientId;
+use dynamo_types::limits::{OBJECT_BYTES_MAX, TIMEOUT_MS_MAX};
+use dynamo_types::{Bucket, Instant, Key, ObjectName};
+
+/// Objects above this size are read in turn. Hundreds of smaller ones fit into the memory for reads.
+const LARGE_BYTES_MIN: usize = 1 << 20;
+
+/// Bytes of the objects that are being read, unless one object is longer. More at once would only
+/// share the same links and processor.
+const STARTED_BYTES_MAX: usize = 16 << 20;
+
+/// How long a get counts as in progress, for each MiB or part of one. A slower get probably waits
+/// for a silent replica, and holds up the large gets of other keys only for that long.
+const COUNTED_SECONDS_PER_MIB: u64 = 1;
+
+/// The pause after a get has found no memory, in which other reads end.
+const PAUSE: Duration = Duration::from_millis(50);
+
+/// Large keys that are remembered. A forgotten key only costs one get out of turn.
+const KEYS_MAX: usize = 1024;
+
+/// Gets that may wait: more than can be served within any usual timeout.
+const WAITING_MAX: usize = 256;
+
+/// A client's get, kept until it is answered.
+#[derive(Debug)]
+pub(crate) struct Get {
+    pub(crate) name: ObjectName,
+    pub(crate) options: Options,
+    pub(crate) arrived: Instant,
+    /// Whether an attempt has found no memory.
+    pub(crate) was_refused: bool,
+}
+
+/// How the wait of a get ends.
+#[derive(Debug)]
+pub(crate) enum Verdict {
+    /// The get begins, with what is left of its timeout.
+    Start(ClientId, Request),
+    /// The get has used half of its timeout.
+    Refuse(ClientId),
+}
+
+/// The gets of large objects by this node's clients.
+#[derive(Debug, Default)]
+pub(crate) struct LargeGets {
+    default_timeout: Duration,
+    sizes: BTreeMap<ObjectName, usize>,
+    waiting: VecDeque<Waiting>,
+    /// Each get in progress, with its bytes and the time until which it counts.
+    started: Vec<(ClientId, usize, Instant)>,
+    paused_until: Option<Instant>,
+}
+
+#[derive(Debug)]
+struct Waiting {
+    client: ClientId,
+    name: ObjectName,
+    options: Options,
+    refuse_at: Instant,
+    deadline: Instant,
+}
+
+impl LargeGets {
+    pub(crate) fn new(default_timeout: Duration) -> Self {
+        Self { default_timeout, ..Self::default() }
+    }
+
+    /// Notes the size of a written version. The object may be larger, because of its siblings.
+    pub(crate) fn note_write(&mut self, name: &ObjectName, bytes: usize) {
+        if self.sizes.get(name).is_none_or(|known| *known < bytes) {
+            self.note_size(name, bytes);
+        }
+    }
+
+    /// Notes the size of an object that a client has read.
+    pub(crate) fn note_size(&mut self, name: &ObjectName, bytes: usize) {
+        if bytes <= LARGE_BYTES_MIN {
+            self.sizes.remove(name);
+            return;
+        }
+        // The name may be a slice of a large frame, which must not stay in memory.
+        let bucket = Bucket::new(name.bucket.as_bytes().to_vec()).expect("a valid name");
+        let key = Key::new(name.key.as_bytes().to_vec()).expect("a valid key");
+        if self.sizes.len() >= KEYS_MAX {
+            self.sizes.pop_first();
+        }
+        self.sizes.insert(ObjectName { bucket, key }, bytes);
+    }
+
+    /// Whether a get has to wait. The state machine refuses an invalid timeout at once.
+    pub(crate) fn applies_to(&self, get: &Get) -> bool {
+        self.sizes.contains_key(&get.name)
+            && get.options.timeout_ms.is_none_or(|ms| (1..=TIMEOUT_MS_MAX).contains(&ms))
+    }
+
+    /// Lets a get wait. Returns false if too many are waiting.
+    pub(crate) fn push(&mut self, client: ClientId, get: &Get) -> bool {
+        if self.waiting.len() >= WAITING_MAX {
+            return false;
+        }
+        let timeout = get.options.timeout_ms.map(|ms| Duration::from_millis(ms.into()));
+        let timeout = timeout.unwrap_or(self.default_timeout);
+        self.waiting.push_back(Waiting {
+            client,
+            name: get.name.clone(),
+            options: get.options,
+            refuse_at: get.arrived + timeout / 2,
+            deadline: get.arrived + timeout,
+        });
+        true
+    }
+
+    /// A get has found no memory. Returns whether it waits for a second attempt.
+    pub(crate) fn retry(&mut self, now: Instant, client: ClientId, get: &mut Get) -> bool {
+        self.started.retain(|(started, ..)| *started != client);
+        self.paused_until = Some(now + PAUSE);
+        if !self.sizes.contains_key(&get.name) {
+            self.note_size(&get.name, OBJECT_BYTES_MAX);
+        }
+        !std::mem::replace(&mut get.was_refused, true) && self.push(client, get)
+    }
+
+    /// The next get whose wait ends.
+    pub(crate) fn poll(
+        &mut self,
+        now: Instant,
+        is_unanswered: impl Fn(ClientId) -> bool,
+    ) -> Option<Verdict> {
+        if let Some(late) = self.waiting.iter().position(|get| now >= get.refuse_at) {
+            return self.waiting.remove(late).map(|get| Verdict::Refuse(get.client));
+        }
+        let bytes = self.sizes.get(&self.waiting.front()?.name).copied().unwrap_or(0);
+        self.started.retain(|(client, _, until)| now < *until && is_unanswered(*client));
+        self.paused_until.take_if(|until| now >= *until);
+        let started: usize = self.started.iter().map(|(_, bytes, _)| bytes).sum();
+        if self.paused_until.is_some() || (started > 0 && started + bytes > STARTED_BYTES_MAX) {
+            return None;
+        }
+        let Waiting { client, name, mut options, deadline, .. } = self.waiting.pop_front()?;
+        let seconds = COUNTED_SECONDS_PER_MIB * bytes.div_ceil(1 << 20) as u64;
+        self.started.push((client, bytes, now + Duration::from_secs(seconds)));
+        let left_ms = u32::try_from(deadline.saturating_since(now).as_millis()).unwrap_or(u32::MAX);
+        options.timeout_ms = Some(left_ms.clamp(1, TIMEOUT_MS_MAX));
+        Some(Verdict::Start(client, Request::Get { name, options }))
+    }
+
+    /// When [`poll`](Self::poll) is due even if no get is answered.
+    pub(crate) fn wake_at(&self) -> Option<Instant> {
+        let refusal = self.waiting.iter().map(|get| get.refuse_at).min()?;
+        let ends = self.started.iter().map(|(.., until)| *until).chain(self.paused_until);
+        Some(ends.fold(refusal, Instant::min))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn at(ms: u64) -> Instant {
+        Instant::ZERO + Duration::from_millis(ms)
+    }
+
+    fn get() -> Get {
+        let name = ObjectName { bucket: Bucket::new("b").unwrap(), key: Key::new("k").unwrap() };
+        Get { name, options: Options::default(), arrived: at(0), was_refused: false }
+    }
+
+    /// The clients whose wait ends, and whether their gets start.
+    fn verdicts(gets: &mut LargeGets, ms: u64, answered: &[u64]) -> Vec<(u64, bool)> {
+        std::iter::from_fn(|| gets.poll(at(ms), |client| !answered.contains(&client.0)))
+            .map(|verdict| match verdict {
+                Verdict::Start(client, _) => (client.0, true),
+                Verdict::Refuse(client) => (client.0, false),
+            })
+            .collect()
+    }
+
+    #[test]
+    fn gets_take_turns_while_their_key_is_known_to_be_large() {
+        let mut gets = LargeGets::new(Duration::from_secs(1));
+        assert!(!gets.applies_to(&get()));
+        gets.note_size(&get().name, STARTED_BYTES_MAX / 2);
+        assert!(gets.applies_to(&get()));
+        assert!((0..4).all(|client| gets.push(ClientId(client), &get())));
+        assert_eq!(verdicts(&mut gets, 0, &[]), [(0, true), (1, true)]);
+        assert_eq!(verdicts(&mut gets, 100, &[1]), [(2, true)]);
+        assert_eq!(gets.wake_at(), Some(at(500)));
+        assert_eq!(verdicts(&mut gets, 500, &[1]), [(3, false)]);
+        gets.note_size(&get().name, LARGE_BYTES_MIN);
+        assert!(!gets.applies_to(&get()));
+    }
+
+    #[test]
+    fn a_get_that_finds_no_memory_has_one_more_attempt_after_a_pause() {
+        let (mut gets, mut get) = (LargeGets::new(Duration::from_secs(1)), get());
+        assert!(gets.retry(at(10), ClientId(0), &mut get));
+        assert_eq!((verdicts(&mut gets, 10, &[]), gets.wake_at()), (vec![], Some(at(60))));
+        assert_eq!(verdicts(&mut gets, 60, &[]), [(0, true)]);
+        assert!(!gets.retry(at(70), ClientId(0), &mut get));
+    }
+}
