@@ -182,7 +182,7 @@ impl DotSet {
         self.intervals = rest;
     }
 
-    /// Whether every dot of this set is in the other. The time follows the set with fewer intervals:
+    /// Whether every dot of this set is in the other. The time follows the shorter set:
     /// a horizon may have very many, and a clock has few.
     #[must_use]
     pub fn is_subset_of(&self, other: &Self) -> bool {

@@ -22,7 +22,7 @@ use crate::rows::JournalEntry;
 const DEAD_MAX: usize = 1 << 18;
 /// Dead records that are tried at once. Each takes a read and a small write.
 const COLLECT_AT_ONCE: usize = 256;
-/// Bytes after which no further record is tried at once. Expired records are read with their values.
+/// Bytes of values that are tried at once. An expired record is read with its values.
 const COLLECT_BYTES_AT_ONCE: usize = 8 << 20;
 /// One in this many dead records may be tried between two background ticks. So the pace follows the
 /// rate of deletes, and a backlog shrinks by a quarter every second.
