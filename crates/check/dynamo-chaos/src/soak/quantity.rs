@@ -59,8 +59,8 @@ impl Quantity {
         let buffer = life.write_buffer_bytes() as f64;
         let (amount, share) = match self {
             // The write buffer and the cache of 2 MiB may fill during the whole run, and the
-            // allocator keeps some freed memory for each thread.
-            Self::Memory => (buffer + 6.0 * MIB, 0.0),
+            // allocator grows in steps of 2 to 5 MiB, of which two may fall into a run.
+            Self::Memory => (buffer + 12.0 * MIB, 0.0),
             // Each of the columns gathers four tables before it compacts them.
             Self::OpenFiles => (16.0, 0.0),
             // The log holds up to four write buffers, and uncompacted tables as much again.
