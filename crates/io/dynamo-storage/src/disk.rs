@@ -9,9 +9,11 @@
 //! - `free_space` keeps a reserve of disk space. `backlog` tells how far compaction lags.
 //! - `maintenance` runs the engine's own threads (`worker`). From each column's `usage` and the bytes
 //!   that writes have `replaced`, `shape` sizes its tables, and `reclaim` decides when to compact it.
-//! - `removal` frees the space of deleted files in small steps. `orphans` removes half-written files.
+//! - `removal` frees the space of deleted files in small steps. `orphans` removes the half-written
+//!   ones among the `blob_files`.
 
 use std::fmt;
+use std::fs::File;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -32,6 +34,7 @@ use crate::error::{
 use crate::range::KeyRange;
 
 mod backlog;
+mod blob_files;
 mod columns;
 mod free_space;
 mod log_tail;
@@ -89,6 +92,8 @@ pub struct RocksDbEngine {
     cached: ReadOptions,
     /// Set by the first failed write whose outcome is unknown. Never cleared.
     stopped: AtomicBool,
+    /// A lock on the directory. It keeps another opening from taking unfinished files for orphans.
+    _lock: Option<File>,
 }
 
 impl RocksDbEngine {
@@ -118,7 +123,10 @@ impl RocksDbEngine {
     fn open_without_maintenance(options: &OpenOptions, compacts: bool) -> Result<Self, OpenError> {
         let cache = Cache::new_lru_cache(options.cache_bytes);
         let reserve = Reserve::new(options.directory.clone(), options.reserve_bytes);
-        if options.directory.is_dir() && reserve.is_near() {
+        // Without the lock, the directory is missing or in use. RocksDB reports the latter below.
+        let lock = || File::open(&options.directory).ok().filter(|file| file.try_lock().is_ok());
+        let early_lock = lock();
+        if early_lock.is_some() && reserve.is_near() {
             let open = || recovery::open_for_reading(options, &cache, DBRecoveryMode::PointInTime);
             if let Err(error) = orphans::remove_while_closed(&options.directory, open) {
                 tracing::warn!(%error, "cannot remove half-written files");
@@ -145,6 +153,7 @@ impl RocksDbEngine {
             synced,
             cached,
             stopped: AtomicBool::new(false),
+            _lock: early_lock.or_else(lock),
         })
     }
 

@@ -14,7 +14,7 @@ use super::reclaim::{Load, Round, Situation};
 use super::shape::{Shape, WorkingSpace};
 use super::usage::Usage;
 use super::worker::Worker;
-use super::{RocksDbEngine, orphans, removal};
+use super::{RocksDbEngine, blob_files, orphans, removal};
 
 /// Pause between two looks at the columns.
 const LOOK_PAUSE: Duration = Duration::from_secs(1);
@@ -98,28 +98,47 @@ impl Parts {
         }
     }
 
-    /// Returns when the round has ended. If it fails, RocksDB reports that to the next write.
-    fn run(&self, column: &OpenColumn, usage: &Usage, round: Round) {
-        tracing::debug!(column = column.spec.name, ?usage, ?round, "compacting a column");
-        column.replaced.reset();
-        let mut options = CompactOptions::default();
-        options.set_exclusive_manual_compaction(false);
-        if round.blob_files > 0 {
-            // RocksDB multiplies the cutoff by the number of files, and rounds down.
-            let cutoff = (round.blob_files as f64 + 0.5) / usage.blob_file_count as f64;
-            let cutoff = cutoff.min(1.0).to_string();
+    /// Runs a round to its end. Returns whether it ran and succeeded.
+    fn run(&self, column: &OpenColumn, situation: &Situation, round: Round) -> io::Result<bool> {
+        let cutoff = match round {
+            Round::Merge => None,
+            Round::Relocate => {
+                let files = blob_files::list(&self.db, column.family())?;
+                let count = situation.files_to_relocate(files.iter().map(|file| file.live_bytes));
+                if count == 0 {
+                    return Ok(false);
+                }
+                // RocksDB multiplies the cutoff by the number of files, and rounds down.
+                Some(((count as f64 + 0.5) / files.len() as f64).min(1.0).to_string())
+            }
+        };
+        tracing::debug!(column = column.spec.name, ?situation, cutoff, "compacting a column");
+        let (errors, version) = self.progress(column)?;
+        if let Some(cutoff) = &cutoff {
             self.set(
                 column,
-                &[(RELOCATES, "true"), ("blob_garbage_collection_age_cutoff", &cutoff)],
+                &[(RELOCATES, "true"), ("blob_garbage_collection_age_cutoff", cutoff)],
             );
         }
+        let mut options = CompactOptions::default();
+        options.set_exclusive_manual_compaction(false);
         // Also rewrite those tables of the last level that no newer table overlaps. They may refer to
         // old blob files, or hold deletions that were moved there without a merge.
         options.set_bottommost_level_compaction(BottommostLevelCompaction::ForceOptimized);
         self.db.compact_range_cf_opt(column.family(), None::<&[u8]>, None::<&[u8]>, &options);
-        if round.blob_files > 0 {
+        if cutoff.is_some() {
             self.set(column, &[(RELOCATES, "false")]);
         }
+        // The binding drops the result. A failure either counts as an error, or comes before any work.
+        let (errors_after, version_after) = self.progress(column)?;
+        Ok(errors_after == errors && version_after != version)
+    }
+
+    /// The number of failed flushes and compactions, and a number that changes with the column's files.
+    fn progress(&self, column: &OpenColumn) -> io::Result<(Option<u64>, u64)> {
+        let errors = self.db.property_int_value("rocksdb.background-errors");
+        let version = column.figure(&self.db, "rocksdb.current-super-version-number");
+        Ok((errors.map_err(io::Error::other)?, version.map_err(io::Error::other)?))
     }
 
     /// Flushes all columns together, as recovery requires.
@@ -145,10 +164,10 @@ impl Compactor {
     fn look(&mut self) -> io::Result<()> {
         let load = self.load();
         let parts = &self.parts;
-        let columns = Usage::of_all(&parts.db, &parts.columns)?;
-        let working_space = parts.working_space(&columns).bytes();
-        for (column, usage) in &columns {
-            let (name, shape) = (column.spec.name, Shape::of(usage, parts.buffer));
+        let mut columns = Usage::of_all(&parts.db, &parts.columns)?;
+        for index in 0..columns.len() {
+            let (column, usage) = columns[index];
+            let (name, shape) = (column.spec.name, Shape::of(&usage, parts.buffer));
             let initial = Shape::of(&Usage::default(), parts.buffer);
             if self.shapes.insert(name, shape).unwrap_or(initial) != shape {
                 parts.set(
@@ -161,17 +180,23 @@ impl Compactor {
                 );
             }
             let situation = Situation {
-                usage: *usage,
+                usage,
                 replaced: column.replaced.get(),
                 is_first: !self.compacted.contains(name),
                 load,
                 buffer: parts.buffer,
                 free: parts.reserve.free().bytes,
-                working_space,
+                kept: match load {
+                    Load::Full => parts.working_space(&columns).bytes(),
+                    Load::Busy | Load::Quiet => parts.reserve.bytes(),
+                },
             };
             if let Some(round) = situation.round() {
-                parts.run(column, usage, round);
-                self.compacted.insert(name);
+                if parts.run(column, &situation, round)? {
+                    column.replaced.freed(situation.replaced);
+                    self.compacted.insert(name);
+                }
+                columns = Usage::of_all(&parts.db, &parts.columns)?;
             }
         }
         // The log may be full of rows that were deleted since, and only a flush removes it.

@@ -9,14 +9,12 @@ use std::io;
 use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 
+use super::blob_files;
 use super::columns::{Columns, Database, Handle};
 
 /// A blob file ends with a footer of this size, which begins with [`MAGIC`].
 const FOOTER_BYTES: u64 = 32;
 const MAGIC: [u8; 4] = 0x0024_8f37_u32.to_le_bytes();
-
-/// In the property `rocksdb.sstables`, the line of each live blob file begins with this text.
-const LISTED: &str = "blob_file_number: ";
 
 /// Blob files by their number.
 type Files = BTreeMap<u64, PathBuf>;
@@ -25,7 +23,7 @@ type Files = BTreeMap<u64, PathBuf>;
 pub(super) fn remove_while_open(db: &Database, columns: &Columns) -> io::Result<()> {
     // The order matters. A file that is listed before a moment without jobs belongs to a job that
     // has ended, so it will never get a footer or enter the manifest.
-    let files = blob_files(db.path())?;
+    let files = files_in(db.path())?;
     for jobs in ["rocksdb.num-running-flushes", "rocksdb.num-running-compactions"] {
         if db.property_int_value(jobs).map_err(io::Error::other)? != Some(0) {
             return Ok(());
@@ -45,7 +43,7 @@ pub(super) fn remove_while_closed(
     open: impl FnOnce() -> Result<(Database, Vec<String>), rocksdb::Error>,
 ) -> io::Result<()> {
     let mut files = Files::new();
-    for (number, path) in blob_files(directory)? {
+    for (number, path) in files_in(directory)? {
         if lacks_footer(&path)? {
             files.insert(number, path);
         }
@@ -65,12 +63,8 @@ fn remove<'a>(
     mut files: Files,
 ) -> io::Result<()> {
     for family in families {
-        let listing =
-            db.property_value_cf(&family, "rocksdb.sstables").map_err(io::Error::other)?;
-        let listing = listing.ok_or_else(|| io::Error::other("RocksDB does not list its files"))?;
-        for line in listing.lines().filter_map(|line| line.strip_prefix(LISTED)) {
-            let number = line.split(' ').next().unwrap_or(line);
-            files.remove(&number.parse().map_err(io::Error::other)?);
+        for live in blob_files::list(db, &family)? {
+            files.remove(&live.number);
         }
     }
     for path in files.values() {
@@ -82,7 +76,7 @@ fn remove<'a>(
     Ok(())
 }
 
-fn blob_files(directory: &Path) -> io::Result<Files> {
+fn files_in(directory: &Path) -> io::Result<Files> {
     let mut files = Files::new();
     for entry in fs::read_dir(directory)? {
         let entry = entry?;

@@ -9,6 +9,7 @@
 //! The share bounds both the wasted space and the bytes that are rewritten for each byte freed.
 
 use super::replaced::Replaced;
+use super::shape::largest_compaction;
 use super::usage::{Usage, share};
 
 /// What else the disk has to do.
@@ -24,9 +25,11 @@ pub(super) enum Load {
 
 /// A compaction of a whole column.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Round {
-    /// How many of the oldest blob files give up their live values.
-    pub(super) blob_files: u64,
+pub(super) enum Round {
+    /// Merges the levels only.
+    Merge,
+    /// Also relocates the live values of the oldest blob files.
+    Relocate,
 }
 
 /// What the decision for one column depends on.
@@ -40,32 +43,63 @@ pub(super) struct Situation {
     pub(super) load: Load,
     /// The size of the write buffer, the unit of all thresholds.
     pub(super) buffer: u64,
-    /// Free bytes on the disk, and those of them that flushes and other compactions need.
+    /// Free bytes on the disk, and those of them that relocated values must leave.
     pub(super) free: u64,
-    pub(super) working_space: u64,
+    pub(super) kept: u64,
 }
 
 impl Situation {
     /// The round that is due.
     pub(super) fn round(&self) -> Option<Round> {
-        let (hidden, known) = (self.hidden_garbage(), self.usage.blob_garbage);
+        let Self { usage, buffer, .. } = self;
+        let (hidden, known) = (self.hidden_garbage(), usage.blob_garbage);
+        // A compaction that does not fit would take the last space away from the deletes.
+        let input = largest_compaction(usage, *buffer) + usage.unflushed;
+        if self.free < input - share(input, hidden, usage.total()) {
+            return None;
+        }
         let tolerated = self.tolerated_garbage();
         if hidden + known < tolerated {
-            // Where tables are a small part, it is cheap to find out what an earlier process replaced.
-            let is_cheap = self.usage.tables < self.usage.blobs / 8;
-            let looks = self.is_first && is_cheap && self.load != Load::Busy;
-            return looks.then_some(Round { blob_files: 0 });
+            // The estimate misses what an earlier process replaced, and writes without a read. If the
+            // tables are small, a merge finds that garbage cheaply.
+            let is_cheap = usage.tables < (usage.blobs / 8).min(16 * buffer);
+            let is_wanted = match self.load {
+                Load::Busy => false,
+                Load::Quiet => self.is_first,
+                Load::Full => self.is_first || usage.has_unmerged,
+            };
+            return (is_cheap && is_wanted).then_some(Round::Merge);
         }
-        // Merging alone comes first if most garbage is hidden: whole files may turn out to be
-        // obsolete. A deleted range must not meet a relocation at all (rocksdb#14897).
-        if hidden >= known || self.replaced.range_bytes > 0 {
-            return Some(Round { blob_files: 0 });
+        // If most garbage is hidden, whole files may turn out to be obsolete. A deleted range must not
+        // meet a relocation at all (rocksdb#14897), and an earlier process may have deleted one.
+        if hidden >= known || self.replaced.range_bytes > 0 || self.is_first {
+            return Some(Round::Merge);
         }
-        let blob_files = self.blob_files_to_relocate();
-        (blob_files > 0 || hidden >= tolerated).then_some(Round { blob_files })
+        // Relocation may have to copy all blob files to reach the garbage.
+        if known >= usage.blobs / 100 {
+            return Some(Round::Relocate);
+        }
+        usage.has_unmerged.then_some(Round::Merge)
     }
 
-    /// Under load, a third keeps the disk use below twice the live data, with the copies of a round.
+    /// How many of the oldest blob files a round relocates, given the live bytes of each. These files
+    /// stay on disk until the round ends, so the copies must fit beside them.
+    pub(super) fn files_to_relocate(&self, live_bytes: impl Iterator<Item = u64>) -> usize {
+        // Each round rewrites all tables, so it should relocate at least as much.
+        let wanted = (self.usage.blobs / 4).max(self.usage.tables).max(self.buffer);
+        // RocksDB takes a share of the files, so it relocates more as the round adds files.
+        let allowed = wanted.min(self.free.saturating_sub(self.kept) / 2);
+        let mut copied = 0;
+        let fitting = live_bytes.enumerate().take_while(|(index, bytes)| {
+            copied += bytes;
+            // One file may use the kept space. Otherwise a disk that is too full would stay so.
+            copied <= allowed || *index == 0 && copied <= self.free / 2
+        });
+        fitting.count()
+    }
+
+    /// The garbage that causes no round. With a third, the column stays below twice its live data, even
+    /// beside the copies of a round.
     fn tolerated_garbage(&self) -> u64 {
         let total = self.usage.total();
         match self.load {
@@ -85,21 +119,6 @@ impl Situation {
         let ranges = share(usage.tables + usage.blobs, replaced.range_bytes, usage.tables);
         ((replaced.blob_bytes + inline).max(deleted) + ranges).min(usage.total())
     }
-
-    /// A relocated file stays on disk until the round ends, so the copies must fit beside it.
-    fn blob_files_to_relocate(&self) -> u64 {
-        let Usage { tables, blobs, blob_garbage, blob_file_count: count, .. } = self.usage;
-        // Each round rewrites all tables, so it should relocate at least as much.
-        let wanted = (blobs / 4).max(tables).max(self.buffer);
-        let room = self.free.saturating_sub(self.working_space);
-        if blobs.saturating_sub(blob_garbage) <= wanted.min(room / 2) {
-            return count;
-        }
-        let file_bytes = (self.buffer / 2).max(blobs / count.max(1)).max(1);
-        // One file may use the working space: otherwise a disk that is too full would stay so.
-        let fitting = (room / file_bytes).max(u64::from(self.free > 2 * file_bytes));
-        share(count, wanted, blobs).max(1).min(fitting)
-    }
 }
 
 #[cfg(test)]
@@ -107,14 +126,13 @@ mod tests {
     use super::*;
 
     const MIB: u64 = 1 << 20;
-    const MERGE: Option<Round> = Some(Round { blob_files: 0 });
+    const MERGE: Option<Round> = Some(Round::Merge);
 
     /// 3,200 MiB of large values in 100 files, of which this much is known to be garbage.
     fn large_values(load: Load, garbage_mib: u64) -> Situation {
         let usage = Usage {
             tables: 12 * MIB,
             blobs: 3200 * MIB,
-            blob_file_count: 100,
             blob_garbage: garbage_mib * MIB,
             put_count: 200_000,
             ..Usage::default()
@@ -126,15 +144,16 @@ mod tests {
             load,
             buffer: 64 * MIB,
             free: 1 << 40,
-            working_space: 140 * MIB,
+            kept: 140 * MIB,
         }
     }
 
     #[test]
     fn the_busier_the_disk_the_more_garbage_stays() {
-        let relocates = |load, garbage| large_values(load, garbage).round().is_some();
+        let relocates =
+            |load, garbage| large_values(load, garbage).round() == Some(Round::Relocate);
         for (load, tolerated, due) in
-            [(Load::Busy, 1000, 1100), (Load::Quiet, 300, 330), (Load::Full, 3, 4)]
+            [(Load::Busy, 1000, 1100), (Load::Quiet, 300, 330), (Load::Full, 31, 32)]
         {
             assert!(!relocates(load, 0) && !relocates(load, tolerated), "{load:?}");
             assert!(relocates(load, due), "{load:?}");
@@ -142,16 +161,26 @@ mod tests {
     }
 
     #[test]
-    fn a_round_relocates_a_quarter_or_all_that_is_left_or_what_fits() {
-        let files = |garbage, free_mib| {
-            let situation = Situation { free: free_mib * MIB, ..large_values(Load::Full, garbage) };
-            situation.round().map(|round| round.blob_files)
+    fn a_round_relocates_a_quarter_of_the_bytes_or_what_fits() {
+        let files = |live_mib, free_mib| {
+            let situation = Situation { free: free_mib * MIB, ..large_values(Load::Full, 0) };
+            situation.files_to_relocate([live_mib * MIB; 100].into_iter())
         };
-        assert_eq!(files(1000, 10_000), Some(25));
-        assert_eq!(files(3000, 10_000), Some(100));
-        assert_eq!(files(3000, 256), Some(3));
-        assert_eq!(files(3000, 70), Some(1));
-        assert_eq!(files(3000, 60), None);
+        assert_eq!(files(32, 10_000), 25);
+        assert_eq!(files(2, 10_000), 100);
+        assert_eq!(files(16, 256), 3);
+        assert_eq!(files(32, 70), 1);
+        assert_eq!(files(32, 60), 0);
+    }
+
+    #[test]
+    fn a_full_disk_merges_only_if_the_remaining_rows_fit() {
+        let round = |deletion_count, free_mib| {
+            let usage =
+                Usage { tables: 100 * MIB, put_count: 100, deletion_count, ..Usage::default() };
+            Situation { usage, free: free_mib * MIB, ..large_values(Load::Full, 0) }.round()
+        };
+        assert_eq!([round(10, 90), round(10, 89), round(50, 50)], [MERGE, None, MERGE]);
     }
 
     #[test]
@@ -175,6 +204,7 @@ mod tests {
     #[test]
     fn a_deleted_range_is_merged_before_anything_is_relocated() {
         let mut situation = large_values(Load::Quiet, 1000);
+        assert_eq!(Situation { is_first: true, ..situation }.round(), MERGE);
         situation.replaced.range_bytes = 4096;
         assert_eq!(situation.round(), MERGE);
     }

@@ -33,8 +33,8 @@ const STEP_BYTES: u64 = 4 << 20;
 /// frees 200 MB/s.
 const STEP_PAUSE: Duration = Duration::from_millis(20);
 
-/// If more files than this wait, RocksDB deletes faster than the steps free. The pauses are left out
-/// then, or the waiting files would fill the disk.
+/// If more files than this wait, RocksDB deletes faster than the steps free. All are then freed without
+/// a pause, or they would fill the disk.
 const WAITING_MAX: usize = 16;
 
 /// Pause between two scans of the directory. A file that is created and deleted between two scans
@@ -121,9 +121,10 @@ impl HeldFiles {
             }
         }
         let waiting = || held.iter().filter(|(inode, _)| !in_use.contains_key(inode));
-        let pause = if waiting().count() > WAITING_MAX { &|| false } else { pause };
+        let is_behind = waiting().count() > WAITING_MAX;
         for (_, path) in waiting() {
-            match free(path, pause) {
+            match free(path, if is_behind { &|| false } else { pause }) {
+                Ok(()) if is_behind => {}
                 Ok(()) => return Ok(true),
                 Err(error) => outcome = outcome.and(Err(error)),
             }

@@ -64,7 +64,7 @@ impl ReplacedCounter {
         self.range_bytes.fetch_add(table_bytes, Relaxed);
     }
 
-    /// The bytes since the last [`reset`](Self::reset).
+    /// The bytes that were not [`freed`](Self::freed) yet.
     pub(super) fn get(&self) -> Replaced {
         Replaced {
             blob_bytes: self.blob_bytes.load(Relaxed),
@@ -73,10 +73,11 @@ impl ReplacedCounter {
         }
     }
 
-    pub(super) fn reset(&self) {
-        for total in [&self.blob_bytes, &self.inline_bytes, &self.range_bytes] {
-            total.store(0, Relaxed);
-        }
+    /// Subtracts an earlier result of [`get`](Self::get), whose garbage a compaction has met.
+    pub(super) fn freed(&self, earlier: Replaced) {
+        self.blob_bytes.fetch_sub(earlier.blob_bytes, Relaxed);
+        self.inline_bytes.fetch_sub(earlier.inline_bytes, Relaxed);
+        self.range_bytes.fetch_sub(earlier.range_bytes, Relaxed);
     }
 
     fn slot(&self, key: &[u8]) -> (u64, &AtomicU64) {
@@ -100,7 +101,7 @@ mod tests {
         }
         let expected = Replaced { blob_bytes: 1 << 20, inline_bytes: 200, range_bytes: 0 };
         assert_eq!(counter.get(), expected);
-        counter.reset();
+        counter.freed(expected);
         assert_eq!(counter.get(), Replaced::default());
     }
 }

@@ -6,7 +6,7 @@
 
 use super::usage::{Usage, share};
 
-/// A column has one to two times this many tables, which all stay open, until they reach their largest size.
+/// Tables grow with their column, so that it has 128 to 256 of them, within the limits on their size.
 const TABLES: u64 = 128;
 
 /// A compaction below level 0 merges one table with about ten of the next level.
@@ -39,6 +39,12 @@ impl Shape {
     }
 }
 
+/// The input of the column's largest compaction: of level 0 with the level below, or of later levels.
+pub(super) fn largest_compaction(usage: &Usage, buffer: u64) -> u64 {
+    let shape = Shape::of(usage, buffer);
+    (usage.level_0 + shape.base_level).max(shape.compaction()).min(usage.tables)
+}
+
 fn round_down(bytes: u64) -> u64 {
     1 << bytes.max(1).ilog2()
 }
@@ -56,8 +62,7 @@ impl WorkingSpace {
     pub(super) fn of(columns: impl Iterator<Item = Usage>, buffer: u64) -> Self {
         let (mut compaction, mut total) = (0, 0);
         for usage in columns {
-            let below = Shape::of(&usage, buffer).compaction().min(usage.tables);
-            compaction = usage.top_tables.max(below).max(compaction);
+            compaction = largest_compaction(&usage, buffer).max(compaction);
             total += usage.total();
         }
         Self { compaction, buffer: buffer.min(total / 2) }
@@ -94,7 +99,7 @@ mod tests {
     #[test]
     fn the_working_space_is_bounded_however_large_the_database_is() {
         let needed = |tables| {
-            let usage = Usage { tables, top_tables: tables.min(256 * MIB), ..Usage::default() };
+            let usage = Usage { tables, level_0: tables.min(128 * MIB), ..Usage::default() };
             WorkingSpace::of([usage].into_iter(), 64 * MIB).with_deletes() / MIB
         };
         assert_eq!([0, 4000 * MIB, 1 << 40].map(needed), [0, 448, 1728]);

@@ -1,20 +1,22 @@
 //! Reads what a column takes on disk, from RocksDB's metadata.
 
-use std::collections::BTreeMap;
 use std::io;
 
 use rocksdb::LiveFile;
 
 use super::columns::{Columns, Database, OpenColumn};
 
+/// After an opening, RocksDB loads the counts of 20 tables at a time. Until then, a table counts as
+/// having entries of this small size, so that deletions seem to free little.
+const UNCOUNTED_ENTRY_BYTES: u64 = 64;
+
 /// The sizes of one column, in bytes unless the name says otherwise.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Usage {
     pub(super) tables: u64,
-    /// The two topmost levels that have tables. One compaction may rewrite both.
-    pub(super) top_tables: u64,
+    /// The part of `tables` that flushes wrote, and no compaction has merged yet.
+    pub(super) level_0: u64,
     pub(super) blobs: u64,
-    pub(super) blob_file_count: u64,
     /// The part of `blobs` that compaction has found to be obsolete.
     pub(super) blob_garbage: u64,
     /// Writes that are only in memory and in the log.
@@ -22,6 +24,8 @@ pub(super) struct Usage {
     /// Approximate numbers of entries in tables and in memory.
     pub(super) put_count: u64,
     pub(super) deletion_count: u64,
+    /// Whether any entry is in memory or in level 0.
+    pub(super) has_unmerged: bool,
 }
 
 impl Usage {
@@ -36,23 +40,29 @@ impl Usage {
 
     fn of(db: &Database, column: &OpenColumn, tables: &[LiveFile]) -> io::Result<Self> {
         let figure = |name| column.figure(db, name).map_err(io::Error::other);
-        let mut deletion_count = figure("rocksdb.num-deletes-active-mem-table")?;
-        let mut levels = BTreeMap::<i32, u64>::new();
-        for table in tables.iter().filter(|table| table.column_family_name == column.spec.name) {
-            *levels.entry(table.level).or_default() += table.size as u64;
-            deletion_count += table.num_deletions;
-        }
-        Ok(Self {
-            tables: levels.values().sum(),
-            top_tables: levels.remove(&0).unwrap_or(0) + levels.values().next().unwrap_or(&0),
+        let deletion_count = figure("rocksdb.num-deletes-active-mem-table")?;
+        let entry_count = figure("rocksdb.num-entries-active-mem-table")?;
+        let mut usage = Self {
             blobs: figure("rocksdb.live-blob-file-size")?,
-            blob_file_count: figure("rocksdb.num-blob-files")?,
             blob_garbage: figure("rocksdb.live-blob-file-garbage-size")?,
             unflushed: figure("rocksdb.cur-size-all-mem-tables")?,
-            // RocksDB's estimate assumes that each deletion removes one of the puts.
-            put_count: figure("rocksdb.estimate-num-keys")? + deletion_count,
+            put_count: entry_count.saturating_sub(deletion_count),
             deletion_count,
-        })
+            has_unmerged: entry_count > 0,
+            ..Self::default()
+        };
+        for table in tables.iter().filter(|table| table.column_family_name == column.spec.name) {
+            let bytes = table.size as u64;
+            usage.tables += bytes;
+            usage.level_0 += if table.level == 0 { bytes } else { 0 };
+            usage.deletion_count += table.num_deletions;
+            usage.put_count += match table.num_entries {
+                0 => bytes / UNCOUNTED_ENTRY_BYTES,
+                entries => entries.saturating_sub(table.num_deletions),
+            };
+        }
+        usage.has_unmerged |= usage.level_0 > 0;
+        Ok(usage)
     }
 
     pub(super) fn total(&self) -> u64 {

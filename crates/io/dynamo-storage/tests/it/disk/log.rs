@@ -8,6 +8,7 @@ use dynamo_storage::conformance::ROWS;
 use dynamo_storage::{Batch, Durability, Recovery, RocksDbEngine, ScanItem, StorageEngine, range};
 use tempfile::TempDir;
 
+use super::garbage::wait_until;
 use super::{copied, options};
 
 const ROW_COUNT: u32 = 8;
@@ -24,15 +25,19 @@ pub(super) fn killed() -> TempDir {
     copied(&live)
 }
 
+/// The log files that have content.
+fn log_files(place: &TempDir) -> Vec<PathBuf> {
+    let logs = fs::read_dir(place.path().join("rows")).unwrap().map(|entry| entry.unwrap().path());
+    let full = logs.filter(|path| {
+        path.extension().is_some_and(|extension| extension == "log")
+            && path.metadata().is_ok_and(|file| file.len() > 0)
+    });
+    full.collect()
+}
+
 /// The one log file that has content.
 pub(super) fn log_file(place: &TempDir) -> PathBuf {
-    let logs = fs::read_dir(place.path().join("rows")).unwrap().map(|entry| entry.unwrap().path());
-    let mut full = logs.filter(|path| {
-        path.extension().is_some_and(|extension| extension == "log")
-            && path.metadata().unwrap().len() > 0
-    });
-    let log = full.next().expect("a log with content");
-    assert_eq!(full.next(), None, "one log with content");
+    let [log] = log_files(place).try_into().expect("one log with content");
     log
 }
 
@@ -134,6 +139,7 @@ fn an_unfinished_write_does_not_hide_an_unacknowledged_shortening() {
     let mut batch = Batch::new();
     batch.put(ROWS, "later", "value");
     engine.write(&[batch], Durability::Synced).unwrap();
+    wait_until("RocksDB has removed the damaged log", || log_files(&place).len() == 1);
     let place = copied(&place);
     change(&log_file(&place), |log| log.truncate(log.len() - 1));
     assert_eq!(open(&place).recovery(), Recovery::Shortened);

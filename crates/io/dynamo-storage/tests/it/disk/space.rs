@@ -205,6 +205,21 @@ fn deleting_a_third_of_a_full_disk_makes_room_for_values_of_every_size() {
     }
 }
 
+/// A round leaves all tables in one level, but no later compaction rewrites them all at once.
+#[test]
+fn a_compacted_database_may_take_most_of_the_disk() {
+    let Some(disk) = Small::mount("size=56m") else { return };
+    let engine = RocksDbEngine::open(&disk.options(1 << 20)).unwrap();
+    let write = |number, value: Option<Vec<u8>>| {
+        wait_until("there is room", || is_applied(replace(&engine, number, value.clone())));
+    };
+    (0..10_000).for_each(|number| write(number, Some(value(number, 3000))));
+    (0..10_000).step_by(2).for_each(|number| write(number, None));
+    let bytes = || engine.statistics().unwrap().columns[OBJECTS.0].bytes;
+    wait_until("a round has ended", || bytes() < 17 << 20);
+    (10_000..16_000).for_each(|number| write(number, Some(value(number, 3000))));
+}
+
 #[test]
 fn writes_pause_while_inodes_are_short() {
     let Some(disk) = Small::mount("size=128m,nr_inodes=200") else { return };
