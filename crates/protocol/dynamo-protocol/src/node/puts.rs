@@ -91,15 +91,7 @@ impl Node {
         if let Some(place) = fastest {
             candidates[..=place].rotate_right(1);
         }
-        // A key's next put waits for the coordinator's store of the previous one, so a replica with
-        // a slow disk coordinates only after the quicker ones. Fallbacks stay last.
-        if !self.slow_disks.is_empty() {
-            let partition = self.registers.partition_of(position);
-            candidates.sort_by_key(|node| {
-                let is_fallback = !self.registers.is_holder(partition, *node);
-                (is_fallback, self.slow_disks.delay(*node, self.now.monotonic))
-            });
-        }
+        self.avoid_slow_coordinator(position, &mut candidates);
         if candidates.first() == Some(&self.config.node) {
             return self.coordinate_checked(origin, mutation, context, needed, deadline);
         }

@@ -9,7 +9,7 @@ use alloc::vec::Vec;
 use core::time::Duration;
 
 use dynamo_messages::Mutation;
-use dynamo_types::{Instant, NodeId, Now, Position};
+use dynamo_types::{Format, Instant, NodeId, Now, Position};
 
 use super::Node;
 use crate::effect::StoreId;
@@ -23,11 +23,11 @@ pub(super) struct SlowDisks(BTreeMap<NodeId, (Duration, Instant)>);
 
 impl SlowDisks {
     /// Whether all disks keep up, which is the usual case.
-    pub(super) fn is_empty(&self) -> bool {
+    fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    pub(super) fn delay(&self, node: NodeId, now: Instant) -> Duration {
+    fn delay(&self, node: NodeId, now: Instant) -> Duration {
         let current = self.0.get(&node).filter(|(_, until)| now < *until);
         current.map_or(Duration::ZERO, |(delay, _)| *delay)
     }
@@ -77,6 +77,28 @@ impl Node {
         fallbacks.truncate(all - holders.len());
         fallbacks.retain(is_quick);
         holders.len() + fallbacks.len() < needed
+    }
+
+    /// Moves a replica to the front of a put's coordinators if its disk is much quicker than that of
+    /// the first. A key's next put waits until the coordinator has stored the previous one.
+    pub(super) fn avoid_slow_coordinator(&self, position: Position, candidates: &mut [NodeId]) {
+        let delay = |node: NodeId| self.slow_disks.delay(node, self.now.monotonic);
+        let Some(slow) = candidates.first().map(|first| delay(*first)).filter(|d| !d.is_zero())
+        else {
+            return;
+        };
+        // A put that its coordinator answers too late is sent again, which adds to the load.
+        let delay_max = (slow / 2).min(self.config.timing.hop_timeout / 2);
+        let partition = self.registers.partition_of(position);
+        let is_better = |node: &NodeId| {
+            // A silent peer tells no delay, and neither does one of an older release.
+            let tells_delay = *node == self.config.node
+                || self.is_healthy(*node) && self.may_ask(*node, Format(3));
+            tells_delay && self.registers.is_holder(partition, *node) && delay(*node) <= delay_max
+        };
+        if let Some(place) = candidates.iter().position(is_better) {
+            candidates[..=place].rotate_right(1);
+        }
     }
 
     /// Ends a store for which the shell's write queue had no room. Nothing was applied, as with

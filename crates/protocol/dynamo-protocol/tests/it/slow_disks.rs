@@ -59,6 +59,16 @@ fn a_node_with_a_slow_disk_lets_another_replica_coordinate() {
 }
 
 #[test]
+fn a_put_stays_where_it_is_while_all_disks_are_about_as_slow() {
+    let mut cluster = Cluster::new(3, 3);
+    for (slow, ms) in [(1, 620), (2, 600), (3, 300)] {
+        slow_down(&mut cluster, slow, Duration::from_millis(ms));
+    }
+    cluster.put(node(1), "k", "v", "");
+    assert_eq!(cluster.counters(node(1)).puts_forwarded, 0);
+}
+
+#[test]
 fn a_full_queue_is_no_full_disk() {
     let mut cluster = Cluster::new(3, 3);
     cluster.full_queues.extend((1..=3).map(node));
