@@ -10,7 +10,7 @@
 use core::time::Duration;
 
 use bytes::Bytes;
-use dynamo_types::Instant;
+use dynamo_types::{Instant, Position};
 
 use super::{Node, Page};
 use crate::effect::{Column, ScanId};
@@ -67,7 +67,8 @@ impl Node {
         match rows.last() {
             _ if end && !failed => self.sweep.from = Bytes::new(),
             Some(last) => self.sweep.from = rows::behind(&last.key),
-            None => {}
+            // The place may stay unreadable, so go on with the next partition.
+            None => self.sweep.from = self.start_of_next_partition(&self.sweep.from),
         }
         let timing = &self.config.timing;
         self.sweep.pause = match garbage {
@@ -82,5 +83,12 @@ impl Node {
             self.sweep_if_due();
         }
         true
+    }
+
+    /// The first key of the partition after that of `key`. After the last partition comes the first.
+    fn start_of_next_partition(&self, key: &[u8]) -> Bytes {
+        let position = key.first_chunk().map_or(0, |bytes| u128::from_be_bytes(*bytes));
+        let count = self.config.layout.partition_count();
+        rows::partition_range(count, count.partition_of(Position(position))).1.unwrap_or_default()
     }
 }

@@ -10,7 +10,7 @@ use dynamo_versioning::{
     Dot, DotClock, DotSet, Record, Sibling, collectable, drop_refused, replace_lost, shrink,
 };
 
-use super::partition::Dead;
+use super::partition::{Dead, Partition};
 use super::slot::{RowContent, Slot, SlotKey, State};
 use super::turns::{At, SlotTurn};
 use super::{CheckOrigin, CheckVerdict, Job, Place, Replica, ReplicaEffect, ReplyTo};
@@ -20,6 +20,12 @@ use crate::rows::JournalEntry;
 /// Dead records that are remembered by name, over all partitions, at about 200 bytes each plus the
 /// name. The sweep finds further ones later.
 const DEAD_MAX: usize = 1 << 18;
+/// Above this number, only causally stable records are remembered. Otherwise the records that wait for
+/// an absent member would leave no room for those of other partitions.
+const WAITING_MAX: usize = DEAD_MAX / 8 * 7;
+/// A write announces a context of more intervals than this, beside two for each sibling. A replica
+/// that shortens a context alone gets it back with the next put, so all must notice it together.
+const ANNOUNCED_INTERVALS_MIN: usize = 6;
 /// Dead records that are tried at once. Each takes a read and a small write.
 const COLLECT_AT_ONCE: usize = 256;
 /// Bytes of values that are tried at once. An expired record is read with its values.
@@ -61,9 +67,10 @@ impl Replica {
             || is_wasteful(record)
     }
 
-    /// Remembers a changed record if it is deleted, and forgets it if not.
+    /// Remembers a changed record if it is deleted or has a very long context, and forgets it if not.
     pub(super) fn note_dead(&mut self, id: PartitionId, name: &ObjectName, record: &Record) {
-        if record.is_empty() || !self.is_deleted(name, record) {
+        let is_long = spare_intervals(record) > ANNOUNCED_INTERVALS_MIN;
+        if record.is_empty() || !(is_long || self.is_deleted(name, record)) {
             return self.forget_dead(id, name);
         }
         self.remember_dead(id, name, record);
@@ -97,12 +104,14 @@ impl Replica {
     fn remember_dead(&mut self, id: PartitionId, name: &ObjectName, record: &Record) -> bool {
         let newest = record.newest().map(|sibling| sibling.dot);
         let entry = Dead { newest, bytes: record.value_bytes() };
-        let dead = &mut self.partitions.get_mut(id).dead;
+        let Partition { dead, stable, .. } = self.partitions.get_mut(id);
         if let Some(known) = dead.get_mut(name) {
             *known = entry;
             return false;
         }
-        if self.dead_count >= DEAD_MAX {
+        if self.dead_count >= DEAD_MAX
+            || self.dead_count >= WAITING_MAX && !record.context().is_subset_of(stable)
+        {
             return false;
         }
         dead.insert(detached(name), entry);
@@ -305,7 +314,12 @@ fn detached(name: &ObjectName) -> ObjectName {
 
 /// Whether a context has so many intervals that it is worth a write to shorten it.
 fn is_wasteful(record: &Record) -> bool {
-    record.context().interval_count() > 2 * record.siblings().len() + 2
+    spare_intervals(record) > 2
+}
+
+/// The intervals of a context beyond two for each sibling.
+fn spare_intervals(record: &Record) -> usize {
+    record.context().interval_count().saturating_sub(2 * record.siblings().len())
 }
 
 /// The versions that are refused because they were collected. Versions that the record covers are

@@ -149,3 +149,17 @@ fn a_restart_adds_a_few_bytes_to_clocks_and_contexts_and_the_key_stays_writable(
     assert_eq!(cluster.stored(node(1), "k").context().interval_count(), 1);
     assert!(cluster.checkpoint_bytes(node(1)) <= 400 * 24);
 }
+
+/// The key is written about twice a minute, each time by a new process.
+#[test]
+fn the_context_of_a_key_in_use_does_not_grow_with_restarts() {
+    let mut cluster = Cluster::new(3, 3);
+    for round in 0..40 {
+        let (_, context) = cluster.get(node(1), "k");
+        cluster.put(node(1), "k", "v", &context);
+        cluster.pass(25 * SECOND);
+        cluster.restart(node(1));
+        let intervals = (1..=3).map(|at| cluster.stored(node(at), "k").context().interval_count());
+        assert!(intervals.max() <= Some(8), "after {round} restarts");
+    }
+}
