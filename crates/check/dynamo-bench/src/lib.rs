@@ -17,6 +17,7 @@
 //! - `target`: performs an operation, natively or over HTTP. `load`: the two loops.
 //! - `recorder`: histograms and errors. `process_cpu`: CPU time of the nodes. [`report`]: the
 //!   result.
+//! - `disk_use`: the size of a data directory.
 //! - `trials`, behind the feature of that name: starts Dynamo and etcd, and compares or fills them.
 //!
 //! # What it does not do
@@ -25,6 +26,7 @@
 
 pub mod arguments;
 mod clock;
+mod disk_use;
 mod http;
 mod load;
 mod process_cpu;
@@ -37,5 +39,6 @@ pub mod trials;
 mod workload;
 
 pub use arguments::BenchArguments;
+pub use disk_use::sum_over_files;
 pub use report::Report;
 pub use run::{BenchError, run};

@@ -1,7 +1,7 @@
 //! The directory of a trial, and the guards that keep a trial from exhausting the machine.
 
 use std::fs::{self, File, TryLockError};
-use std::io::{self, ErrorKind};
+use std::io;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -96,19 +96,9 @@ fn free_bytes(path: &Path) -> Result<u64> {
     free.with_context(|| format!("df reports no free space for {}", path.display()))
 }
 
-/// The space that the files below a directory occupy. Files that vanish meanwhile count as empty.
+/// The space that the files below a directory occupy.
 pub(super) fn disk_use(path: &Path) -> io::Result<u64> {
-    let measure = || {
-        let metadata = fs::symlink_metadata(path)?;
-        if !metadata.is_dir() {
-            return Ok(metadata.blocks() * 512);
-        }
-        fs::read_dir(path)?.map(|entry| disk_use(&entry?.path())).sum()
-    };
-    match measure() {
-        Err(error) if error.kind() == ErrorKind::NotFound => Ok(0),
-        measured => measured,
-    }
+    crate::sum_over_files(path, |file| file.blocks() * 512)
 }
 
 /// An amount of data in decimal units.

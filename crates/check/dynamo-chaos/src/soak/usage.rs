@@ -1,6 +1,5 @@
 //! What Linux counts for a process and a directory.
 
-use std::io::ErrorKind;
 use std::path::Path;
 use std::time::Duration;
 
@@ -48,20 +47,10 @@ fn field(text: &str, name: &str) -> Result<f64> {
     number.with_context(|| format!("the system reports no {name} for the process"))
 }
 
-/// The lengths of all files below a directory. A file that vanishes meanwhile counts as empty.
+/// The lengths of all files below a directory.
 pub(super) fn directory_bytes(directory: &Path) -> Result<f64> {
-    let failed = || format!("cannot measure {}", directory.display());
-    let mut bytes = 0.0;
-    for entry in std::fs::read_dir(directory).with_context(failed)? {
-        let entry = entry.with_context(failed)?;
-        match entry.metadata() {
-            Ok(metadata) if metadata.is_dir() => bytes += directory_bytes(&entry.path())?,
-            Ok(metadata) => bytes += metadata.len() as f64,
-            Err(error) if error.kind() == ErrorKind::NotFound => {}
-            Err(error) => return Err(error).with_context(failed),
-        }
-    }
-    Ok(bytes)
+    let bytes = dynamo_bench::sum_over_files(directory, std::fs::Metadata::len);
+    Ok(bytes.with_context(|| format!("cannot measure {}", directory.display()))? as f64)
 }
 
 #[cfg(test)]
@@ -75,6 +64,7 @@ mod tests {
         std::fs::create_dir(directory.path().join("inner")).unwrap();
         std::fs::write(directory.path().join("inner/a"), [0; 5000]).unwrap();
         std::fs::write(directory.path().join("b"), [0; 70]).unwrap();
+        std::fs::hard_link(directory.path().join("b"), directory.path().join("inner/b")).unwrap();
         let after = Usage::of(std::process::id()).unwrap();
         assert_eq!(directory_bytes(directory.path()).unwrap(), 5070.0);
         assert!(after.written >= before.written + 5070.0);
