@@ -282,8 +282,6 @@ fn render_storage(page: &mut TextFormat, engine: &dyn StorageEngine) {
 }
 
 fn render_backlog(page: &mut TextFormat, backlog: &Backlog) {
-    let help = "Bytes that compaction still has to rewrite, estimated.";
-    page.gauge("dynamo_storage_compaction_debt_bytes", help, backlog.compaction_debt_bytes);
     let help = "1 while the database delays writes, so that compaction catches up.";
     page.gauge("dynamo_storage_slowed", help, u8::from(backlog.is_slowed));
     let help = "1 while writes wait until compaction has caught up.";

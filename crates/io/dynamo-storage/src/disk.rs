@@ -386,6 +386,10 @@ impl StorageEngine for RocksDbEngine {
         self.nearly_full.load(Ordering::Relaxed)
     }
 
+    fn reserved_bytes(&self) -> u64 {
+        self.reserve.bytes()
+    }
+
     fn backlog(&self) -> Backlog {
         self.backlog.get()
     }

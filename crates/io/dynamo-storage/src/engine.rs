@@ -94,6 +94,11 @@ pub trait StorageEngine: Send + Sync + 'static {
         false
     }
 
+    /// The free space below which puts are refused, in bytes. It may grow with the data. Never blocks.
+    fn reserved_bytes(&self) -> u64 {
+        0
+    }
+
     /// How far the engine's background work lags behind its writes, as of a moment ago. Never
     /// blocks. The default implementation reports no lag.
     fn backlog(&self) -> Backlog {

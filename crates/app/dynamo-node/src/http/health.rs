@@ -94,7 +94,7 @@ fn disk_state(state: &HttpState, report: &DiskReport) -> &'static str {
     let (free_bytes, stopped) = statistics.map_or((None, false), |s| (s.free_bytes, s.stopped));
     if stopped {
         "failed"
-    } else if report.is_full(free_bytes, state.settings.free_bytes_min) {
+    } else if report.is_full(free_bytes, free_bytes_min(state)) {
         "full"
     } else if report.is_behind {
         "behind"
@@ -113,7 +113,7 @@ pub(super) async fn metrics(
         hints: hints.collect(),
         status: &status,
         hint_bytes_max: state.settings.hint_bytes_max,
-        free_bytes_min: state.settings.free_bytes_min,
+        free_bytes_min: free_bytes_min(&state),
         requests: &state.node.metrics,
         http_in_flight: state.in_flight.requests(),
     };
@@ -123,4 +123,10 @@ pub(super) async fn metrics(
         .headers_mut()
         .insert(CONTENT_TYPE, HeaderValue::from_static("text/plain; version=0.0.4; charset=utf-8"));
     Ok(response)
+}
+
+/// The free space below which the node refuses puts. The database may keep more than the setting.
+fn free_bytes_min(state: &HttpState) -> u64 {
+    let engine = state.sources.engine.as_ref();
+    engine.map_or(state.settings.free_bytes_min, |engine| engine.reserved_bytes())
 }

@@ -73,7 +73,6 @@ pub(crate) struct Survey {
     engine: Arc<dyn StorageEngine>,
     tools: Tools,
     hint_bytes_max: u64,
-    free_bytes_min: u64,
     history: History,
     round: Option<Round>,
     latest: Option<Arc<Overview>>,
@@ -94,7 +93,6 @@ impl Survey {
             engine,
             tools: Tools::of(&settings.genesis),
             hint_bytes_max: settings.hint_bytes_max,
-            free_bytes_min: settings.free_bytes_min,
             history: History::default(),
             round: None,
             latest: None,
@@ -171,8 +169,9 @@ impl Survey {
         );
         let (free_bytes, stopped) = disk.map_or((None, false), |d| (d.free_bytes, d.stopped));
         let report = shell.disk.report(shell.now.monotonic);
+        let free_bytes_min = self.engine.reserved_bytes();
         Figures {
-            disk_full: report.is_full(free_bytes, self.free_bytes_min),
+            disk_full: report.is_full(free_bytes, free_bytes_min),
             disk_behind: report.is_behind,
             refuses_puts: report.refuses_puts,
             version: env!("CARGO_PKG_VERSION").to_owned(),
@@ -180,7 +179,7 @@ impl Survey {
             hint_bytes: shell.node.hint_bytes(),
             hint_bytes_max: self.hint_bytes_max,
             free_bytes,
-            free_bytes_min: self.free_bytes_min,
+            free_bytes_min,
             storage_stopped: stopped || shell.node.is_stopped(),
             ..self.history.figures(shell.now.monotonic)
         }

@@ -299,7 +299,8 @@ pub static SETTINGS: &[Setting] = &[
         kind: Kind::Bytes,
         default: "256MiB",
         reason: "Puts are refused as `storage full` while the disk has less free space than this. \
-                 The rest is for deletes, bucket settings and compaction.",
+                 The rest is for deletes, bucket settings and compaction. Unless this is 0, the node \
+                 keeps more if its compactions need more.",
         apply: |s, g| g.bytes(0..=1 << 50).map(|v| s.free_bytes_min = v),
     },
     Setting {
@@ -444,7 +445,8 @@ pub static SETTINGS: &[Setting] = &[
         kind: Kind::Duration,
         default: "1s",
         reason: "How often the node reads a page of 1,024 rows and compares it with its hash tree. \
-                 A million rows take a quarter of an hour.",
+                 A million rows take a quarter of an hour. The sweep for expired records pauses for \
+                 at most ten times as long.",
         apply: |s, g| g.duration(MILLISECOND..=HOUR).map(|v| s.timing.scrub_interval = v),
     },
     Setting {
@@ -461,7 +463,8 @@ pub static SETTINGS: &[Setting] = &[
         key: "timing.retry_window",
         kind: Kind::Duration,
         default: "10min",
-        reason: "How long a put is remembered for retries.",
+        reason: "How long a put is remembered for retries, unless `limits.retries_remembered_max` later \
+                 puts arrive first.",
         apply: |s, g| g.duration(seconds(1)..=HOUR).map(|v| s.timing.retry_window = v),
     },
     Setting {

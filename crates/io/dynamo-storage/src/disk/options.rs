@@ -78,7 +78,7 @@ pub struct OpenOptions {
     pub write_buffer_bytes: usize,
     /// Free space that puts must leave on the file system, in bytes. 256 MiB by default. Unless it
     /// is 0, the engine keeps more if its flushes and compactions need more: at most 27 write buffers
-    /// while compaction keeps up.
+    /// while compaction keeps up. [`reserved_bytes`](crate::StorageEngine::reserved_bytes) tells how much.
     pub reserve_bytes: u64,
     /// Maximum number of open files. 512 by default: half of the usual limit of a process, so that
     /// the other half is left for connections. Beyond it, RocksDB opens and closes files as it
