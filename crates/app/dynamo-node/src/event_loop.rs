@@ -23,8 +23,9 @@ use crate::clock::Clock;
 use crate::clock_warning::ClockWarning;
 use crate::effect_executor::EffectExecutor;
 use crate::input::{Input, NodeStatus};
-use crate::large_gets::{self, Get};
+use crate::large_gets::Get;
 use crate::large_puts::{self, LargePuts};
+use crate::large_requests::Verdict;
 use crate::links::Peer;
 use crate::native;
 use crate::overview::survey::{self, Shell, Survey, Viewer};
@@ -497,11 +498,11 @@ impl<'a> Turn<'a> {
             let executor = &mut self.event_loop.executor;
             let is_unanswered = |client| executor.waiters.contains(client);
             match executor.large_puts.poll(self.now.monotonic, is_unanswered) {
-                Some(large_puts::Verdict::Start(client, put)) => {
+                Some(Verdict::Start(client, put)) => {
                     self.start_put(client, put);
                     has_started = true;
                 }
-                Some(large_puts::Verdict::Refuse(client)) => {
+                Some(Verdict::Refuse(client)) => {
                     executor.reply(client, native::overloaded());
                 }
                 None => return has_started,
@@ -516,11 +517,12 @@ impl<'a> Turn<'a> {
             let executor = &mut self.event_loop.executor;
             let is_unanswered = |client| executor.waiters.contains(client);
             match executor.large_gets.poll(self.now.monotonic, is_unanswered) {
-                Some(large_gets::Verdict::Start(client, request)) => {
+                Some(Verdict::Start(client, Get { name, options, .. })) => {
+                    let request = Request::Get { name, options };
                     self.handle(Event::Requested { client, request });
                     has_started = true;
                 }
-                Some(large_gets::Verdict::Refuse(client)) => {
+                Some(Verdict::Refuse(client)) => {
                     executor.reply(client, native::overloaded());
                 }
                 None => return has_started,

@@ -4,24 +4,18 @@
 //! would fail or come too late. Only a read shows the size of an object. So the node remembers the
 //! keys that it has seen to be large, and a get that finds no memory waits here for a second attempt.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
-use dynamo_messages::{Options, Request};
+use dynamo_messages::Options;
 use dynamo_protocol::ClientId;
-use dynamo_types::limits::{OBJECT_BYTES_MAX, TIMEOUT_MS_MAX};
+use dynamo_types::limits::OBJECT_BYTES_MAX;
 use dynamo_types::{Bucket, Instant, Key, ObjectName};
+
+use crate::large_requests::{LargeRequests, Timed, Verdict, has_valid_timeout};
 
 /// Objects above this size are read in turn. Hundreds of smaller ones fit into the memory for reads.
 const LARGE_BYTES_MIN: usize = 1 << 20;
-
-/// Bytes of the objects that are being read, unless one object is longer. More at once would only
-/// share the same links and processor.
-const STARTED_BYTES_MAX: usize = 16 << 20;
-
-/// How long a get counts as in progress, for each MiB or part of one. A slower get probably waits
-/// for a silent replica, and holds up the large gets of other keys only for that long.
-const COUNTED_SECONDS_PER_MIB: u64 = 1;
 
 /// The pause after a get has found no memory, in which other reads end.
 const PAUSE: Duration = Duration::from_millis(50);
@@ -33,7 +27,7 @@ const KEYS_MAX: usize = 1024;
 const WAITING_MAX: usize = 256;
 
 /// A client's get, kept until it is answered.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) struct Get {
     pub(crate) name: ObjectName,
     pub(crate) options: Options,
@@ -42,38 +36,22 @@ pub(crate) struct Get {
     pub(crate) was_refused: bool,
 }
 
-/// How the wait of a get ends.
-#[derive(Debug)]
-pub(crate) enum Verdict {
-    /// The get begins, with what is left of its timeout.
-    Start(ClientId, Request),
-    /// The get has used half of its timeout.
-    Refuse(ClientId),
+impl Timed for Get {
+    fn options(&mut self) -> &mut Options {
+        &mut self.options
+    }
 }
 
 /// The gets of large objects by this node's clients.
-#[derive(Debug, Default)]
-pub(crate) struct LargeGets {
-    default_timeout: Duration,
-    sizes: BTreeMap<ObjectName, usize>,
-    waiting: VecDeque<Waiting>,
-    /// Each get in progress, with its bytes and the time until which it counts.
-    started: Vec<(ClientId, usize, Instant)>,
-    paused_until: Option<Instant>,
-}
-
 #[derive(Debug)]
-struct Waiting {
-    client: ClientId,
-    name: ObjectName,
-    options: Options,
-    refuse_at: Instant,
-    deadline: Instant,
+pub(crate) struct LargeGets {
+    sizes: BTreeMap<ObjectName, usize>,
+    queue: LargeRequests<Get>,
 }
 
 impl LargeGets {
     pub(crate) fn new(default_timeout: Duration) -> Self {
-        Self { default_timeout, ..Self::default() }
+        Self { sizes: BTreeMap::new(), queue: LargeRequests::new(default_timeout) }
     }
 
     /// Notes the size of a written version. The object may be larger, because of its siblings.
@@ -98,33 +76,23 @@ impl LargeGets {
         self.sizes.insert(ObjectName { bucket, key }, bytes);
     }
 
-    /// Whether a get has to wait. The state machine refuses an invalid timeout at once.
+    /// Whether a get has to wait.
     pub(crate) fn applies_to(&self, get: &Get) -> bool {
-        self.sizes.contains_key(&get.name)
-            && get.options.timeout_ms.is_none_or(|ms| (1..=TIMEOUT_MS_MAX).contains(&ms))
+        self.sizes.contains_key(&get.name) && has_valid_timeout(&get.options)
     }
 
     /// Lets a get wait. Returns false if too many are waiting.
     pub(crate) fn push(&mut self, client: ClientId, get: &Get) -> bool {
-        if self.waiting.len() >= WAITING_MAX {
-            return false;
+        let has_room = self.queue.waiting() < WAITING_MAX;
+        if has_room {
+            self.queue.push(get.arrived, client, get.clone());
         }
-        let timeout = get.options.timeout_ms.map(|ms| Duration::from_millis(ms.into()));
-        let timeout = timeout.unwrap_or(self.default_timeout);
-        self.waiting.push_back(Waiting {
-            client,
-            name: get.name.clone(),
-            options: get.options,
-            refuse_at: get.arrived + timeout / 2,
-            deadline: get.arrived + timeout,
-        });
-        true
+        has_room
     }
 
     /// A get has found no memory. Returns whether it waits for a second attempt.
     pub(crate) fn retry(&mut self, now: Instant, client: ClientId, get: &mut Get) -> bool {
-        self.started.retain(|(started, ..)| *started != client);
-        self.paused_until = Some(now + PAUSE);
+        self.queue.pause_after(client, now + PAUSE);
         if !self.sizes.contains_key(&get.name) {
             self.note_size(&get.name, OBJECT_BYTES_MAX);
         }
@@ -136,36 +104,20 @@ impl LargeGets {
         &mut self,
         now: Instant,
         is_unanswered: impl Fn(ClientId) -> bool,
-    ) -> Option<Verdict> {
-        if let Some(late) = self.waiting.iter().position(|get| now >= get.refuse_at) {
-            return self.waiting.remove(late).map(|get| Verdict::Refuse(get.client));
-        }
-        let bytes = self.sizes.get(&self.waiting.front()?.name).copied().unwrap_or(0);
-        self.started.retain(|(client, _, until)| now < *until && is_unanswered(*client));
-        self.paused_until.take_if(|until| now >= *until);
-        let started: usize = self.started.iter().map(|(_, bytes, _)| bytes).sum();
-        if self.paused_until.is_some() || (started > 0 && started + bytes > STARTED_BYTES_MAX) {
-            return None;
-        }
-        let Waiting { client, name, mut options, deadline, .. } = self.waiting.pop_front()?;
-        let seconds = COUNTED_SECONDS_PER_MIB * bytes.div_ceil(1 << 20) as u64;
-        self.started.push((client, bytes, now + Duration::from_secs(seconds)));
-        let left_ms = u32::try_from(deadline.saturating_since(now).as_millis()).unwrap_or(u32::MAX);
-        options.timeout_ms = Some(left_ms.clamp(1, TIMEOUT_MS_MAX));
-        Some(Verdict::Start(client, Request::Get { name, options }))
+    ) -> Option<Verdict<Get>> {
+        self.queue.poll(now, |get| self.sizes.get(&get.name).copied().unwrap_or(0), is_unanswered)
     }
 
     /// When [`poll`](Self::poll) is due even if no get is answered.
     pub(crate) fn wake_at(&self) -> Option<Instant> {
-        let refusal = self.waiting.iter().map(|get| get.refuse_at).min()?;
-        let ends = self.started.iter().map(|(.., until)| *until).chain(self.paused_until);
-        Some(ends.fold(refusal, Instant::min))
+        self.queue.wake_at()
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::large_requests::STARTED_BYTES_MAX;
 
     fn at(ms: u64) -> Instant {
         Instant::ZERO + Duration::from_millis(ms)

@@ -4,74 +4,38 @@
 //! at once, the copies would overflow the queues of the lanes and of the disk, and most puts would
 //! end with an unknown outcome. A put that waits here has one copy, and can still be refused.
 
-use std::collections::VecDeque;
 use std::time::Duration;
 
-use dynamo_messages::Mutation;
+use dynamo_messages::{Mutation, Options};
 use dynamo_protocol::ClientId;
 use dynamo_types::Instant;
-use dynamo_types::limits::TIMEOUT_MS_MAX;
 use dynamo_versioning::Content;
 
+use crate::large_requests::{LargeRequests, Timed, Verdict, has_valid_timeout};
 use crate::quota::SMALL_BYTES_MAX;
 
-/// Bytes of the values in progress, unless one value is longer: under half of a lane's queue, and a
-/// quarter of the disk's.
-const STARTED_BYTES_MAX: usize = 16 << 20;
-
-/// How long a put counts as in progress, for each MiB or part of one. A slower put probably waits
-/// for a silent replica, and holds up the large puts of other keys only for that long.
-const COUNTED_SECONDS_PER_MIB: u64 = 1;
-
-/// The large puts of this node's clients.
+/// The large puts of this node's clients. The memory for uploads and for native requests bounds them.
 #[derive(Debug)]
-pub(crate) struct LargePuts {
-    default_timeout: Duration,
-    /// Oldest first. The memory for uploads and for native requests bounds this queue.
-    waiting: VecDeque<Waiting>,
-    started: Vec<Started>,
-}
+pub(crate) struct LargePuts(LargeRequests<Mutation>);
 
-/// How the wait of a put ends.
-#[derive(Debug)]
-pub(crate) enum Verdict {
-    /// The put begins, with what is left of its timeout.
-    Start(ClientId, Mutation),
-    /// The put has waited for half of its timeout.
-    Refuse(ClientId),
-}
-
-#[derive(Debug)]
-struct Waiting {
-    client: ClientId,
-    put: Mutation,
-    refuse_at: Instant,
-    deadline: Instant,
-}
-
-#[derive(Debug)]
-struct Started {
-    client: ClientId,
-    bytes: usize,
-    until: Instant,
+impl Timed for Mutation {
+    fn options(&mut self) -> &mut Options {
+        &mut self.options
+    }
 }
 
 impl LargePuts {
     pub(crate) fn new(default_timeout: Duration) -> Self {
-        Self { default_timeout, waiting: VecDeque::new(), started: Vec::new() }
+        Self(LargeRequests::new(default_timeout))
     }
 
-    /// Whether a put has to wait. The state machine refuses an invalid timeout at once.
+    /// Whether a put has to wait.
     pub(crate) fn applies_to(put: &Mutation) -> bool {
-        value_bytes(put) > SMALL_BYTES_MAX
-            && put.options.timeout_ms.is_none_or(|ms| (1..=TIMEOUT_MS_MAX).contains(&ms))
+        value_bytes(put) > SMALL_BYTES_MAX && has_valid_timeout(&put.options)
     }
 
     pub(crate) fn push(&mut self, now: Instant, client: ClientId, put: Mutation) {
-        let timeout = put.options.timeout_ms.map(|ms| Duration::from_millis(ms.into()));
-        let timeout = timeout.unwrap_or(self.default_timeout);
-        let (refuse_at, deadline) = (now + timeout / 2, now + timeout);
-        self.waiting.push_back(Waiting { client, put, refuse_at, deadline });
+        self.0.push(now, client, put);
     }
 
     /// The next put whose wait ends.
@@ -79,28 +43,13 @@ impl LargePuts {
         &mut self,
         now: Instant,
         is_unanswered: impl Fn(ClientId) -> bool,
-    ) -> Option<Verdict> {
-        if let Some(late) = self.waiting.iter().position(|put| now >= put.refuse_at) {
-            return self.waiting.remove(late).map(|put| Verdict::Refuse(put.client));
-        }
-        let bytes = value_bytes(&self.waiting.front()?.put);
-        self.started.retain(|put| now < put.until && is_unanswered(put.client));
-        let started: usize = self.started.iter().map(|put| put.bytes).sum();
-        if started > 0 && started + bytes > STARTED_BYTES_MAX {
-            return None;
-        }
-        let Waiting { client, mut put, deadline, .. } = self.waiting.pop_front()?;
-        let seconds = COUNTED_SECONDS_PER_MIB * bytes.div_ceil(1 << 20) as u64;
-        self.started.push(Started { client, bytes, until: now + Duration::from_secs(seconds) });
-        let left_ms = u32::try_from(deadline.saturating_since(now).as_millis()).unwrap_or(u32::MAX);
-        put.options.timeout_ms = Some(left_ms.clamp(1, TIMEOUT_MS_MAX));
-        Some(Verdict::Start(client, put))
+    ) -> Option<Verdict<Mutation>> {
+        self.0.poll(now, value_bytes, is_unanswered)
     }
 
     /// When [`poll`](Self::poll) is due even if no put is answered.
     pub(crate) fn wake_at(&self) -> Option<Instant> {
-        let refusal = self.waiting.iter().map(|put| put.refuse_at).min()?;
-        Some(self.started.iter().map(|put| put.until).fold(refusal, Instant::min))
+        self.0.wake_at()
     }
 }
 
@@ -113,10 +62,10 @@ pub(crate) fn value_bytes(put: &Mutation) -> usize {
 
 #[cfg(test)]
 mod tests {
-    use dynamo_messages::Options;
     use dynamo_types::{Bucket, Key, ObjectName, RequestId};
 
     use super::*;
+    use crate::large_requests::STARTED_BYTES_MAX;
 
     fn put(bytes: usize, timeout_ms: Option<u32>) -> Mutation {
         let name = ObjectName { bucket: Bucket::new("b").unwrap(), key: Key::new("k").unwrap() };

@@ -42,6 +42,7 @@ pub mod init;
 pub mod input;
 mod large_gets;
 mod large_puts;
+mod large_requests;
 mod links;
 pub mod logging;
 pub mod metrics;
