@@ -46,11 +46,16 @@ const SCAN_PAUSE: Duration = Duration::from_secs(1);
 pub(super) fn start(directory: &Path, reserve: Reserve) -> io::Result<Worker> {
     let files = HeldFiles::new(directory);
     Worker::start("storage-remove", move |stop| {
-        // If the disk is nearly full, free space as fast as possible.
-        let pause = || stop.wait(if reserve.is_near() { Duration::ZERO } else { STEP_PAUSE });
+        let pause = || stop.wait(STEP_PAUSE);
         let (mut logged, mut freed) = (None, false);
         while !stop.wait(if freed { Duration::ZERO } else { SCAN_PAUSE }) {
-            let scanned = files.scan(&pause);
+            // A nearly full disk needs each file's space at once: between two scans, a compaction
+            // could write more than the reserve.
+            let scanned = if reserve.is_near() {
+                files.release().map(|()| false)
+            } else {
+                files.scan(&pause)
+            };
             freed = matches!(scanned, Ok(true));
             let failed = scanned.err().map(|error| error.to_string());
             if let Some(error) = failed.as_ref().filter(|_| failed != logged) {
@@ -92,6 +97,11 @@ struct HeldFiles {
 impl HeldFiles {
     fn new(database: &Path) -> Self {
         Self { database: database.to_path_buf(), names: database.join(HELD) }
+    }
+
+    /// Removes all second links, so that RocksDB frees the space of its files by itself.
+    fn release(&self) -> io::Result<()> {
+        files_in(&self.names)?.values().try_for_each(fs::remove_file)
     }
 
     /// Links new files, then frees one file that RocksDB has deleted. A file that fails does not
@@ -228,6 +238,14 @@ mod tests {
         files.scan(&|| panic!("nothing is freed")).unwrap();
         assert_eq!(held(&files), Vec::<PathBuf>::new());
         assert_eq!(fs::read(checkpoint).unwrap(), vec![7; CONTENT_BYTES]);
+    }
+
+    #[test]
+    fn a_released_file_has_no_second_name_and_keeps_its_content() {
+        let (place, files) = database();
+        files.release().unwrap();
+        assert_eq!(held(&files), Vec::<PathBuf>::new());
+        assert_eq!(fs::read(place.path().join("000007.log")).unwrap(), vec![7; CONTENT_BYTES]);
     }
 
     #[test]
