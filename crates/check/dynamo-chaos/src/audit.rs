@@ -2,7 +2,7 @@
 //!
 //! If something cannot be found out, the audit reports that: a verdict without it would be a guess.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -12,7 +12,6 @@ use dynamo_checker::evidence::KnownOfCluster;
 use dynamo_checker::history::{HostIndex, KeyIndex, Outcome, WriteId, WriteKind};
 use dynamo_simulator::random::Stream;
 use dynamo_types::Instant;
-use dynamo_versioning::Dot;
 
 use crate::bridge;
 use crate::clock;
@@ -389,17 +388,12 @@ impl<'a> Auditor<'a> {
         Ok(())
     }
 
-    /// Checks that sending writes again changed nothing: no version is new, and only tombstones are
-    /// gone, which may have been garbage-collected. Keeps the earlier state as evidence.
+    /// Checks that sending writes again changed nothing. Keeps the earlier state as evidence.
     fn compare(&mut self, before: BTreeMap<KeyIndex, Explained>) {
         for (key, then) in &before {
             let Some(now) = self.audit.explained.get(key) else { continue };
-            let all: BTreeSet<Dot> = then.siblings().map(|sibling| sibling.dot).collect();
-            let living = |explained: &Explained| -> BTreeSet<Dot> {
-                explained.siblings().filter(|s| !s.tombstone).map(|s| s.dot).collect()
-            };
-            let is_new = now.siblings().any(|sibling| !all.contains(&sibling.dot));
-            if is_new || living(now) != living(then) {
+            let last_write_wins = self.recorder.lock().history.key(*key).last_write_wins;
+            if !now.differs_only_by_collection(then, last_write_wins) {
                 let name = self.workload.name(*key);
                 let failure =
                     format!("{name} changed when writes were sent again: {then:?}, then {now:?}");

@@ -1,5 +1,7 @@
 //! What each replica of an object holds, as `/v1/explain` reports it.
 
+use std::collections::BTreeSet;
+
 use dynamo_types::{NodeId, PartitionId, RequestId, WallTime};
 use dynamo_versioning::Dot;
 use serde::Deserialize;
@@ -66,6 +68,27 @@ impl Explained {
         self.replicas.iter().flat_map(|replica| &replica.siblings)
     }
 
+    /// Whether garbage collection alone can have led from `earlier` to this state. It removes
+    /// tombstones. Where the last write wins, it also mints a winning delete again, with the same
+    /// request and time, to replace the values that lost against it (history 42).
+    #[must_use]
+    pub fn differs_only_by_collection(&self, earlier: &Self, last_write_wins: bool) -> bool {
+        let values = |state: &Self| -> BTreeSet<Dot> {
+            state.siblings().filter(|s| !s.tombstone).map(|s| s.dot).collect()
+        };
+        let newest = earlier.siblings().max_by_key(|sibling| sibling.written_at);
+        let winning_delete = newest
+            .filter(|newest| newest.tombstone && last_write_wins && !values(earlier).is_empty());
+        let is_known = |sibling: &ExplainedSibling| {
+            earlier.siblings().any(|old| old.dot == sibling.dot)
+                || winning_delete.is_some_and(|delete| {
+                    ExplainedSibling { dot: sibling.dot, ..*delete } == *sibling
+                })
+        };
+        self.siblings().all(is_known)
+            && (winning_delete.is_some() || values(self) == values(earlier))
+    }
+
     /// Parses the body of an answer.
     pub(super) fn parse(body: &[u8]) -> Result<Self, String> {
         #[derive(Deserialize)]
@@ -121,6 +144,35 @@ impl Explained {
 mod tests {
     use super::*;
     use dynamo_types::ActorId;
+
+    /// A single replica with versions of this counter, kind and time.
+    fn holding(versions: &[(u64, bool, u64)]) -> Explained {
+        let sibling = |&(counter, tombstone, time)| ExplainedSibling {
+            dot: Dot { actor: ActorId(1), counter },
+            tombstone,
+            bytes: 0,
+            written_at: WallTime(time),
+            request: RequestId(u128::from(tombstone)),
+        };
+        let siblings = versions.iter().map(sibling).collect();
+        let replicas =
+            vec![ExplainedReplica { node: NodeId(1), state: "present".into(), siblings }];
+        Explained { partition: PartitionId(0), replicas, hints: 0, agree: true }
+    }
+
+    #[test]
+    fn only_a_winning_delete_may_be_minted_again_and_only_with_its_own_time() {
+        let (lost, delete) = ((1, false, 10), (2, true, 20));
+        let earlier = holding(&[lost, delete]);
+        let follows = |now: &[_], wins| holding(now).differs_only_by_collection(&earlier, wins);
+        assert!(follows(&[lost, delete], false) && follows(&[lost], false));
+        assert!(follows(&[(3, true, 20)], true) && follows(&[], true));
+        assert!(!follows(&[(3, true, 20)], false) && !follows(&[delete], false));
+        assert!(!follows(&[(3, true, 21)], true), "a retry that became a second delete");
+        assert!(!follows(&[lost, delete, (3, false, 10)], true), "a second value");
+        let value_wins = holding(&[delete, (3, false, 30)]);
+        assert!(!holding(&[delete]).differs_only_by_collection(&value_wins, true));
+    }
 
     #[test]
     fn the_example_of_the_documentation_is_understood() {
