@@ -552,15 +552,16 @@ impl Network {
                 }
                 let [one, other] = [host, peer].map(|node| self.formats[node.index()]);
                 let format = one.newest.min(other.newest);
-                if one.in_use.max(other.in_use) > format {
-                    markers.hit(Marker::ProgramRefused);
-                    return Vec::new();
-                }
+                // An earlier connection ends even if the new one is refused: its process is gone.
                 let mut events = Vec::new();
                 for (one, other) in [(host, peer), (peer, host)] {
                     if self.link(one, other).open {
                         events.extend(self.close(one, other));
                     }
+                }
+                if one.in_use.max(other.in_use) > format {
+                    markers.hit(Marker::ProgramRefused);
+                    return events;
                 }
                 let pair = self.pair(host, peer);
                 pair.connection += 1;

@@ -190,3 +190,10 @@ fn seed_85840_the_only_replica_forgets_a_replaced_value_with_a_journal_row() {
 fn seed_98527_a_transfer_leaves_a_put_behind_that_one_replica_and_a_hint_hold() {
     holds(98527);
 }
+
+/// A node goes back to the old program as format 2 begins, and is refused. The connection to its last
+/// process must end all the same, or its peers would go on to format 3.
+#[test]
+fn seed_1557_the_link_to_a_dead_process_ends_although_its_successor_is_refused() {
+    holds(1557);
+}
