@@ -98,8 +98,8 @@ impl Situation {
         fitting.count()
     }
 
-    /// The garbage that causes no round. With a third, the column stays below twice its live data, even
-    /// beside the copies of a round.
+    /// The garbage that causes no round. A third leaves room for the copies of a round within twice
+    /// the live data, as long as rounds keep up with the writes.
     fn tolerated_garbage(&self) -> u64 {
         let total = self.usage.total();
         match self.load {
