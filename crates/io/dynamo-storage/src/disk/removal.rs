@@ -109,7 +109,8 @@ impl HeldFiles {
     ///
     /// `pause` is called between steps and returns whether to leave the rest for later. Returns
     /// whether a file was freed. More may follow, so the caller should call again at once. Freeing
-    /// only one file per call ensures that new files are linked in time.
+    /// only one file per call ensures that new files are linked in time. If more than [`WAITING_MAX`]
+    /// files wait, one call frees them all and returns `false`.
     fn scan(&self, pause: &dyn Fn() -> bool) -> io::Result<bool> {
         // Do not create parents: a data directory that was removed must not reappear with only this
         // subdirectory in it.
