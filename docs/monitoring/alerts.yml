@@ -11,7 +11,7 @@ groups:
         annotations:
           summary: "More than 1 % of reads and writes fail at {{ $labels.instance }}."
           reason: Quorums hide the loss of one node, so failures mean several faults or overload.
-          first_step: Find the most frequent kind in dynamo_request_problems_total, and look it up in ERRORS.md.
+          first_step: Find the most frequent kind in dynamo_request_problems_total, and look it up in docs/use/errors.md.
 
       - alert: DynamoStorageStopped
         expr: dynamo_storage_stopped == 1

@@ -1,4 +1,4 @@
-//! `cargo xtask bench`: measures the rows of docs/PERFORMANCE.md on three local nodes.
+//! `cargo xtask bench`: measures the rows of docs/operate/performance.md on three local nodes.
 //!
 //! Load generator and nodes share the processors, so throughput says what this machine can do; CPU
 //! per operation is the figure to compare, since it hardly moves when the machine is busy.

@@ -1,4 +1,4 @@
-//! `cargo xtask examples`: runs the programs of docs/CLIENTS.md against a cluster of their own.
+//! `cargo xtask examples`: runs the programs of docs/use/clients.md against a cluster of their own.
 //!
 //! One of the three nodes is dead, and every program asks that one first: so each of them shows that
 //! it goes on with another node.
@@ -260,7 +260,7 @@ mod tests {
     fn the_page_quotes_the_python_program_as_it_is() {
         let workspace = Workspace::find().unwrap();
         let read = |path: &str| fs::read_to_string(workspace.root().join(path)).unwrap();
-        let (page, program) = (read("docs/CLIENTS.md"), read("docs/clients/cart.py"));
+        let (page, program) = (read("docs/use/clients.md"), read("docs/clients/cart.py"));
         let quotes: Vec<&str> =
             page.split("```").filter_map(|block| block.strip_prefix("python\n")).collect();
         assert!(!quotes.is_empty());

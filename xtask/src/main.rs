@@ -83,11 +83,11 @@ enum Task {
     Soak(soak::Options),
     /// Start and stop a local cluster of real processes, and inject faults.
     Cluster(cluster::Options),
-    /// Measure local nodes, alone or beside etcd or the last release: see docs/PERFORMANCE.md.
+    /// Measure local nodes, alone or beside etcd or the last release: see docs/operate/performance.md.
     Bench(bench::Options),
     /// Check the script of the nodes' page, and test the page in Chromium.
     Browser(browser::Options),
-    /// Run the programs of docs/CLIENTS.md, in every language that is installed.
+    /// Run the programs of docs/use/clients.md, in every language that is installed.
     Examples(examples::Options),
     /// Repeat the paper's experiments, and write the results to docs/paper.
     Paper(paper::Options),

@@ -21,7 +21,7 @@ use crate::{crates, release, setup, tools};
 const TOOL_VERSION: &str = "0.48.0";
 
 /// The exhaustive types that may grow: their library, their names, and the lints that they are exempt
-/// from. `docs/UPGRADING.md` says how to extend any other type.
+/// from. `docs/operate/upgrade.md` says how to extend any other type.
 const GROWING_TYPES: [(&str, &[&str], &[&str]); 7] = [
     // The released docs tell programs to expect new messages and counters.
     ("dynamo-messages", &["PeerMessage", "Reply", "Request"], NEW_VARIANT),
@@ -69,7 +69,7 @@ pub(crate) fn run(workspace: &Workspace) -> Result<()> {
         }
     }
     let advice =
-        "keep each released item, and add the new one beside it: docs/UPGRADING.md says how";
+        "keep each released item, and add the new one beside it: docs/operate/upgrade.md says how";
     ensure!(breaks.is_empty(), "the released API has changed:\n{}\n{advice}", breaks.join("\n"));
     say(&format!("{} libraries keep the API of the last release", libraries.len()));
     Ok(())

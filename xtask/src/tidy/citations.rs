@@ -27,11 +27,14 @@ struct Numbered {
 
 const RULES: Numbered = Numbered {
     words: ["protocol rule", "protocol rules"],
-    page: "docs/PROTOCOL.md",
+    page: "docs/internals/protocol.md",
     heading: "## Rule",
 };
-const HISTORIES: Numbered =
-    Numbered { words: ["history", "histories"], page: "docs/HISTORIES.md", heading: "## History" };
+const HISTORIES: Numbered = Numbered {
+    words: ["history", "histories"],
+    page: "docs/internals/histories.md",
+    heading: "## History",
+};
 
 pub(super) fn check(tree: &Tree, _: &[Package]) -> Vec<Finding> {
     let mut findings = unexplained(tree, &RULES);
@@ -148,8 +151,11 @@ mod tests {
     fn found(text: &str) -> Vec<String> {
         let tree = Tree::of([
             ("a.rs", text),
-            ("docs/HISTORIES.md", "# Histories\n\n## History 9: A late retry"),
-            ("docs/PROTOCOL.md", "# Protocol\n\n## Rule 4: Messages\n\n## Rule 5: Deletes"),
+            ("docs/internals/histories.md", "# Histories\n\n## History 9: A late retry"),
+            (
+                "docs/internals/protocol.md",
+                "# Protocol\n\n## Rule 4: Messages\n\n## Rule 5: Deletes",
+            ),
         ]);
         let findings = check(&tree, &[]);
         findings.into_iter().map(|f| format!("{}: {}", f.place, f.message)).collect()
@@ -169,8 +175,9 @@ mod tests {
 
     #[test]
     fn a_rule_or_a_history_without_a_heading_is_found() {
-        let rule = "a.rs:2: docs/PROTOCOL.md has no protocol rule 6: cite one that it has";
-        let history = "a.rs:3: docs/HISTORIES.md has no history 1: cite one that it has";
+        let rule =
+            "a.rs:2: docs/internals/protocol.md has no protocol rule 6: cite one that it has";
+        let history = "a.rs:3: docs/internals/histories.md has no history 1: cite one that it has";
         assert_eq!(found("//\n// protocol rules 4 and 6,\n// history 1"), [rule, history]);
         assert_eq!(found("\n\nHistories 9, 1"), [history]);
     }

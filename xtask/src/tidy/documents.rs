@@ -7,7 +7,7 @@ use super::packages::Package;
 use super::source::line_of;
 use super::tree::Tree;
 
-const MAP: &str = "docs/ARCHITECTURE.md";
+const MAP: &str = "docs/internals/architecture.md";
 
 /// A path in a document refers to this tree if it begins with one of these.
 const TOP_FOLDERS: [&str; 4] = ["crates/", "docs/", "scripts/", "xtask/"];
@@ -101,7 +101,7 @@ mod tests {
 
     #[test]
     fn a_crate_that_is_not_on_the_map_is_found() {
-        let tree = Tree::of([("docs/ARCHITECTURE.md", "`dynamo-node-x` only")]);
+        let tree = Tree::of([("docs/internals/architecture.md", "`dynamo-node-x` only")]);
         let found = check(&tree, &[Package::of("crates/app/dynamo-node", &[])]);
         assert_eq!(found.len(), 1);
         assert_eq!(
@@ -127,7 +127,7 @@ mod tests {
             found,
             [
                 ("README.md:1".to_owned(), gone("docs/D.md")),
-                ("docs/A.md:2".to_owned(), gone("docs/decisions/0001.md")),
+                ("docs/A.md:2".to_owned(), gone("docs/internals/decisions/0001.md")),
             ]
         );
     }

@@ -1,6 +1,6 @@
 //! The table of layers: each crate uses only the crates that its row allows.
 //!
-//! docs/ARCHITECTURE.md draws the same table and says why; this is the copy that is checked.
+//! docs/internals/architecture.md draws the same table and says why; this is the copy that is checked.
 
 use super::Finding;
 use super::packages::Package;
@@ -101,7 +101,7 @@ const PURE: [&str; 9] = [
 ];
 
 const REMEDY: &str = "move what both need into a crate below them, or change the table in \
-                      xtask/src/tidy/layers.rs together with docs/ARCHITECTURE.md";
+                      xtask/src/tidy/layers.rs together with docs/internals/architecture.md";
 
 /// Whether crates of this layer are pure: no IO, no async, no clock, no randomness of the system.
 pub(super) fn is_pure(layer: &str) -> bool {

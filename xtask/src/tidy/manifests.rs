@@ -1,10 +1,10 @@
-//! Every package inherits the lints; every dependency is used, and docs/DEPENDENCIES.md says why.
+//! Every package inherits the lints; every dependency is used, and docs/internals/dependencies.md says why.
 
 use super::Finding;
 use super::packages::Package;
 use super::tree::Tree;
 
-const REASONS: &str = "docs/DEPENDENCIES.md";
+const REASONS: &str = "docs/internals/dependencies.md";
 
 pub(super) fn check(tree: &Tree, packages: &[Package]) -> Vec<Finding> {
     let mut findings: Vec<Finding> =
@@ -80,7 +80,7 @@ mod tests {
             ),
             ("a/Cargo.toml", "[package]\nname = \"a\"\n[lints]\nworkspace = true\n"),
             ("b/Cargo.toml", "[package]\nworkspace = true\n"),
-            ("docs/DEPENDENCIES.md", "- `rkyv`: the wire"),
+            ("docs/internals/dependencies.md", "- `rkyv`: the wire"),
         ]);
         let packages = [Package::of("a", &["rkyv"]), Package::of("b", &["~quinn"])];
         let found: Vec<String> = check(&tree, &packages)
@@ -92,7 +92,7 @@ mod tests {
             [
                 "b/Cargo.toml: the lints of the workspace are not inherited: add `[lints]` with \
                  `workspace = true`",
-                "docs/DEPENDENCIES.md: `quinn` has no line: say what it is for and why it was \
+                "docs/internals/dependencies.md: `quinn` has no line: say what it is for and why it was \
                  chosen",
                 "Cargo.toml: no crate uses `x`: remove its line",
             ]

@@ -89,7 +89,7 @@ pub struct ConfigArguments {
     /// Print all settings with unit, default and reason.
     #[arg(long, group = "what")]
     pub explain: bool,
-    /// Explain the settings as the page docs/CONFIGURATION.md.
+    /// Explain the settings as the page docs/operate/configuration.md.
     #[arg(long, requires = "explain")]
     pub markdown: bool,
 }

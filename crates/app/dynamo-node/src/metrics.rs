@@ -4,11 +4,11 @@
 //!
 //! - A counter goes into a `counters!` list, such as that of [`Counters`]. Increment it where the
 //!   event happens. Counters may grow in any release; the other types of the offered crates may not,
-//!   so a new figure of a library needs a method of its own (`docs/UPGRADING.md`).
+//!   so a new figure of a library needs a method of its own (`docs/operate/upgrade.md`).
 //! - A gauge goes into `metrics/status.rs`. The compiler then asks for its value in the event loop.
 //!
 //! Metrics with labels are written by `render` below. Describe a metric that operators need in
-//! `docs/HTTP.md`.
+//! `docs/use/http.md`.
 
 mod histogram;
 mod process;

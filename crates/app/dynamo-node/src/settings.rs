@@ -2,7 +2,7 @@
 //!
 //! [`SETTINGS`] is the only list of all settings. It defines how the configuration file, the
 //! environment and the command line are read. `config --explain` prints it, and
-//! `docs/CONFIGURATION.md` is generated from it. Code that uses [`Settings`] never parses text.
+//! `docs/operate/configuration.md` is generated from it. Code that uses [`Settings`] never parses text.
 
 mod explain;
 mod given;

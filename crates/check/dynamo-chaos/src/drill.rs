@@ -1,7 +1,7 @@
 //! Drills: an operator's events on real nodes, at a size that tests do not reach.
 //!
 //! A drill prints what it measures, and fails if one of its demands is not met. Its nodes have the
-//! default settings and reach each other without the proxy. `docs/TESTING.md` lists the drills. This
+//! default settings and reach each other without the proxy. `docs/internals/testing.md` lists the drills. This
 //! file has the steps that several of them share.
 
 mod clocks;

@@ -3,7 +3,7 @@
 //! Five processes of `dynamo-node`, with RocksDB and QUIC, know each other only by the addresses of
 //! a proxy. Clients use HTTP and the native library while nodes are killed, paused and cut off.
 //! Then all faults heal, every replica of every key is asked what it holds, and `dynamo-checker`
-//! compares the answers with what clients saw, as it does for the simulator. `docs/TESTING.md` says
+//! compares the answers with what clients saw, as it does for the simulator. `docs/internals/testing.md` says
 //! how to run it and how to read a failure.
 //!
 //! # Map, in reading order

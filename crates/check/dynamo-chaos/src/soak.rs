@@ -1,7 +1,7 @@
 //! The soak: finds resources that keep growing while the live data does not.
 //!
 //! Each life is a steady load on three real nodes whose periods are shortened. All lives run side by
-//! side. `docs/SOAK.md` describes them.
+//! side. `docs/internals/soak.md` describes them.
 //!
 //! # Map, in reading order
 //! - `options`: the command line. `life`: the loads and the nodes' settings.

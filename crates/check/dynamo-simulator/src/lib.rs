@@ -6,7 +6,7 @@
 //! by step.
 //!
 //! `dynamo-checker` judges what clients saw and what the disks hold at the end, and trusts none of
-//! the system's own clocks. `docs/SIMULATOR.md` says how to run the simulator and how to read a
+//! the system's own clocks. `docs/internals/simulator.md` says how to run the simulator and how to read a
 //! failure.
 //!
 //! # Map, in reading order

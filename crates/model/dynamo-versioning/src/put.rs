@@ -7,7 +7,7 @@
 //!   the new dot extends the interval of the process's last dot for this key. The interval then
 //!   also covers the counters between these two dots. So this is allowed only if no unseen version
 //!   can lie between them, which the row's [own write](crate::OwnWrite) and the mint's floor decide
-//!   (docs/decisions/0001-own-interval.md).
+//!   (docs/internals/decisions/0001-own-interval.md).
 //! - *The client* gets its own context, the new dot, and what the new version replaced. It never
 //!   gets the dots of versions that others wrote meanwhile, because its next put would replace them
 //!   unseen. The interval is extended for the client too if the client's context ends where the

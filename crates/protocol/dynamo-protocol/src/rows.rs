@@ -17,7 +17,7 @@
 //!
 //! The key of an object begins with its position, so a partition is one range to scan, transfer or
 //! delete. The partition is the top bits of the position, so it could even be split without moving
-//! a row. Integers are big endian. `docs/STORAGE_FORMAT.md` describes every row in full.
+//! a row. Integers are big endian. `docs/internals/storage-format.md` describes every row in full.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use dynamo_types::{Bucket, Key, NodeId, ObjectName, PartitionCount, PartitionId, Position};

@@ -14,7 +14,7 @@
 //! - [`requests`]: what each stage asks of puts and gets.
 //!
 //! The decision is Paxos with one more rule. Without it, a put could be acknowledged and then be
-//! missing from a read: see [`acceptor`]. docs/decisions/0011-register.md explains the other
+//! missing from a read: see [`acceptor`]. docs/internals/decisions/0011-register.md explains the other
 //! choices.
 //!
 //! **Not here:** sending, storing and transferring data; when a driver starts and how long it

@@ -1,6 +1,6 @@
 //! Every error of the HTTP interface, with its stable name.
 //!
-//! `docs/ERRORS.md` documents them, and a test compares it with [`ProblemKind::ALL`].
+//! `docs/use/errors.md` documents them, and a test compares it with [`ProblemKind::ALL`].
 
 use axum::body::Body;
 use dynamo_messages::{Failure, Invalid};
@@ -17,7 +17,7 @@ macro_rules! problems {
         pub enum ProblemKind { $($(#[$doc])* $kind,)* }
 
         impl ProblemKind {
-            /// All kinds, in the order of `docs/ERRORS.md`.
+            /// All kinds, in the order of `docs/use/errors.md`.
             pub const ALL: &'static [Self] = &[$(Self::$kind,)*];
 
             /// The last part of the problem's `type`; it never changes.
@@ -308,7 +308,7 @@ mod tests {
 
     #[test]
     fn the_documentation_lists_exactly_the_problems_there_are() {
-        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../docs/ERRORS.md");
+        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../docs/use/errors.md");
         let page = std::fs::read_to_string(path).unwrap();
         let listed: Vec<_> = page
             .lines()
@@ -322,7 +322,7 @@ mod tests {
             .collect();
         let written: Vec<_> =
             written.iter().map(|(slug, status)| (*slug, status.as_str())).collect();
-        assert_eq!(listed, written, "docs/ERRORS.md and ProblemKind differ");
+        assert_eq!(listed, written, "docs/use/errors.md and ProblemKind differ");
     }
 
     #[test]

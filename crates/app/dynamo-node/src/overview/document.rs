@@ -1,4 +1,4 @@
-//! The overview as clients get it. `docs/HEALTH.md` describes its fields.
+//! The overview as clients get it. `docs/operate/health.md` describes its fields.
 
 use std::time::Duration;
 

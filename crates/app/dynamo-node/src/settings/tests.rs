@@ -40,12 +40,12 @@ fn keys_and_variables_are_unique() {
 
 #[test]
 fn the_documentation_page_is_the_table() {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../docs/CONFIGURATION.md");
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../docs/operate/configuration.md");
     let found = std::fs::read_to_string(&path).unwrap_or_default();
     assert!(
         found == explain_markdown(),
-        "docs/CONFIGURATION.md is behind the table: renew it with \
-         `cargo run -p dynamo-node -- config --explain --markdown > docs/CONFIGURATION.md`"
+        "docs/operate/configuration.md is behind the table: renew it with \
+         `cargo run -p dynamo-node -- config --explain --markdown > docs/operate/configuration.md`"
     );
 }
 

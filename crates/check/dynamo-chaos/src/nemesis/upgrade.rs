@@ -6,7 +6,7 @@
 //! 3. The cluster begins the next format.
 //! 4. The old program refuses the data of a node and leaves it unchanged. The new one serves it.
 //!
-//! Nodes change one at a time, as `docs/DEPLOY.md` asks of operators. Whenever all of them are up,
+//! Nodes change one at a time, as `docs/operate/deploy.md` asks of operators. Whenever all of them are up,
 //! each must answer requests that need every replica of a key, and so must commands of release
 //! 0.1.1.
 

@@ -140,7 +140,7 @@ impl Cluster {
 
     /// Removes a row without a trace. Within a partition, only one node may lose rows by damage or
     /// without a trace: an incomplete copy trusts a complete one, and a copy with a vanished row
-    /// seems complete (docs/SIMULATOR.md).
+    /// seems complete (docs/internals/simulator.md).
     pub(super) fn vanish_row(&mut self, host: HostIndex) {
         let Some((key, row)) = self.draw_repairable_row(host) else { return };
         let partition = self.partition_of(key);

@@ -2,7 +2,7 @@
 //!
 //! No recovery mode of RocksDB is sufficient by itself: one refuses to open after an ordinary power
 //! loss, one silently drops writes, and one leaves holes. So opening starts with the strictest
-//! mode, and the mode that succeeds shows what is missing. `docs/decisions/0002-wal-recovery.md`
+//! mode, and the mode that succeeds shows what is missing. `docs/internals/decisions/0002-wal-recovery.md`
 //! explains the steps.
 
 use std::fs::{self, File};

@@ -117,7 +117,7 @@ fn a_refused_collection_is_repeated() {
     assert_eq!(rows(&cluster), 0);
 }
 
-/// The rate that the limits in docs/ANTI_ENTROPY.md state.
+/// The rate that the limits in docs/internals/anti-entropy.md state.
 #[test]
 fn a_horizon_takes_about_two_bytes_for_each_living_record_between_collected_ones() {
     let mut cluster = Cluster::new(1, 1);
@@ -133,7 +133,7 @@ fn a_horizon_takes_about_two_bytes_for_each_living_record_between_collected_ones
     assert!(after - before < 2200, "{} bytes for 1,000 living records", after - before);
 }
 
-/// The rates that the limits in docs/ANTI_ENTROPY.md state.
+/// The rates that the limits in docs/internals/anti-entropy.md state.
 #[test]
 fn a_restart_adds_a_few_bytes_to_clocks_and_contexts_and_the_key_stays_writable() {
     let mut cluster = Cluster::new(1, 1);
