@@ -61,22 +61,21 @@ const TABLE: [Row; 22] = [
     row("io", "dynamo-storage", &[]),
     row("io", "dynamo-text", &[]),
     row("io", "dynamo-transport", &[]),
+    row("server", "dynamo-json", &[MODEL]),
     row("app", "dynamo-client", &[MODEL, TEXT, TRANSPORT]),
-    row("app", "dynamo-json", &[MODEL]),
+    row("app", "dynamo-bench", &[MODEL, TEXT, TRANSPORT, CLIENT]),
     row("app", "dynamo-node", &[MODEL, MACHINES, PROTOCOL, STORAGE, TEXT, TRANSPORT, JSON]),
-    // The only use of a higher layer: `dynamo bench` is how people start the load generator.
     row("app", "dynamo-cli", &[MODEL, TEXT, TRANSPORT, CLIENT, JSON, BENCH]),
     // The checker is independent of the crates that run a cluster.
     row("check", "dynamo-checker", &[MODEL]),
     row("check", "dynamo-simulator", ALL),
     row("check", "dynamo-chaos", ALL),
-    row("check", "dynamo-bench", ALL),
     // Experiments on placement and gossip run no cluster.
     row("check", "dynamo-experiments", &[MODEL, MACHINES]),
 ];
 
 /// Layers from the bottom up: the tests of a crate may use its own layer and what is below it.
-const ORDER: [&str; 5] = ["model", "protocol", "io", "app", "check"];
+const ORDER: [&str; 6] = ["model", "protocol", "io", "server", "app", "check"];
 
 /// External crates, each with the only crate of ours that may use it.
 const CONFINED: [(&str, &str); 5] = [
@@ -207,7 +206,7 @@ mod tests {
         assert_eq!(messages("crates/io/dynamo-transport", &["quinn", "rustls"]), [""; 0]);
         let found = messages("crates/app/dynamo-node", &["quinn"]);
         assert!(found[0].starts_with("only dynamo-transport knows quinn"), "{found:?}");
-        assert_eq!(messages("crates/check/dynamo-bench", &["quinn"]), [""; 0]);
+        assert_eq!(messages("crates/check/dynamo-chaos", &["quinn"]), [""; 0]);
     }
 
     #[test]
@@ -230,13 +229,12 @@ mod tests {
     }
 
     #[test]
-    fn only_the_command_uses_a_higher_layer() {
+    fn no_crate_uses_a_higher_layer() {
         for row in &TABLE {
             for used in row.uses.iter().copied().flatten() {
                 let used = TABLE.iter().find(|other| other.name == *used).unwrap();
                 let downwards = super::height(used) <= super::height(row);
-                let is_the_exception = (row.name, used.name) == ("dynamo-cli", "dynamo-bench");
-                assert!(downwards || is_the_exception, "{} uses {}", row.name, used.name);
+                assert!(downwards, "{} uses {}", row.name, used.name);
             }
             assert!(ORDER.contains(&row.layer));
         }
