@@ -1,4 +1,4 @@
-//! `cargo xtask setup`: what the build needs, installed or named; instant when all is there.
+//! `cargo xtask setup`: installs what the build needs, or says what is missing.
 //!
 //! [`toolchain`] looks at the programs and libraries of the machine, [`archive`] keeps one RocksDB
 //! for every clone on it, which [`compile`] makes from [`large_units`]. Every task that builds calls

@@ -4,9 +4,8 @@
 //! file that nothing compiles. None is a matter of taste. Each rule is a module with a `check`
 //! function, and each finding says how to fix it.
 //!
-//! [`tree`] and [`packages`] read; [`source`] and [`module_graph`] understand just enough Rust;
-//! the rules are [`layers`], [`purity`], [`modules`], [`manifests`], [`documents`],
-//! [`commands`], [`citations`], [`banned`], [`clock_access`] and [`lock_file`].
+//! [`tree`] and [`packages`] read the repository. [`source`] and [`module_graph`] understand just
+//! enough Rust. Every other module is a rule.
 
 mod banned;
 mod citations;
@@ -15,12 +14,15 @@ mod commands;
 mod documents;
 mod layers;
 mod lock_file;
+mod machines;
 mod manifests;
 mod module_graph;
 mod modules;
 mod packages;
+mod planted_bugs;
 mod purity;
 mod source;
+mod thin_node;
 mod tree;
 
 use anyhow::{Result, bail};
@@ -28,6 +30,7 @@ use anyhow::{Result, bail};
 use crate::console::{progress, say};
 use crate::workspace::Workspace;
 use packages::Package;
+use source::Token;
 use tree::Tree;
 
 type Rule = fn(&Tree, &[Package]) -> Vec<Finding>;
@@ -44,6 +47,10 @@ struct Finding {
 impl Finding {
     fn new(place: impl Into<String>, message: impl Into<String>) -> Self {
         Self { place: place.into(), message: message.into() }
+    }
+
+    fn at(path: &str, token: &Token, message: impl Into<String>) -> Self {
+        Self::new(format!("{path}:{}", token.line), message)
     }
 }
 
@@ -71,9 +78,12 @@ fn check(workspace: &Workspace) -> Result<Vec<Finding>> {
 }
 
 fn check_all(tree: &Tree, packages: &[Package]) -> Vec<Finding> {
-    let rules: [Rule; 10] = [
+    let rules: [Rule; 13] = [
         layers::check,
         purity::check,
+        thin_node::check,
+        machines::check,
+        planted_bugs::check,
         modules::check,
         manifests::check,
         documents::check,

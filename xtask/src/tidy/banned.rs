@@ -1,34 +1,33 @@
-//! What must not land: notes of unfinished work, tests that do not run, unchecked decoding.
+//! What must not land: notes of unfinished work, and tests that prove nothing.
 
 use super::Finding;
 use super::packages::Package;
-use super::source::{code, line_of, word_offsets};
+use super::source::{Token, find, line_of};
 use super::tree::Tree;
 
 /// Markers of unfinished work, split so that this file passes its own check.
 const NOTES: [&str; 2] = [concat!("TO", "DO"), concat!("FIX", "ME")];
 
-/// Code, and what to do instead.
-const CODE: [(&str, &str); 6] = [
-    ("#[ignore", "a test that does not run proves nothing: make it pass or remove it"),
-    ("#[should_panic", "it passes on any panic: call the code and compare the error"),
-    ("access_unchecked", UNCHECKED),
-    ("access_pos_unchecked", UNCHECKED),
-    ("from_bytes_unchecked", UNCHECKED),
-    ("archived_root", UNCHECKED),
+/// Attributes, and what to do instead.
+const ATTRIBUTES: [(&str, &str); 2] = [
+    ("ignore", "a test that does not run proves nothing: make it pass or remove it"),
+    ("should_panic", "it passes on any panic: call the code and compare the error"),
 ];
-const UNCHECKED: &str = "bytes from a peer are validated: call rkyv's `access`";
 
 pub(super) fn check(tree: &Tree, _: &[Package]) -> Vec<Finding> {
     let notes = tree.files().flat_map(|(path, text)| check_notes(path, text));
-    let code = tree.rust_files().flat_map(|(path, text)| check_code(path, text));
+    let code = tree.rust_files().flat_map(|(path, _)| check_attributes(path, tree.tokens(path)));
     notes.chain(code).collect()
 }
 
 fn check_notes(path: &str, text: &str) -> Vec<Finding> {
+    let in_word = |c: char| c.is_ascii_alphanumeric() || c == '_';
     let mut findings = Vec::new();
     for note in NOTES {
-        for at in word_offsets(text, note) {
+        for (at, _) in text.match_indices(note) {
+            if text[..at].ends_with(in_word) || text[at + note.len()..].starts_with(in_word) {
+                continue;
+            }
             let place = format!("{path}:{}", line_of(text, at));
             let message = format!("{note}: do it now, or describe it in an issue");
             findings.push(Finding::new(place, message));
@@ -37,13 +36,12 @@ fn check_notes(path: &str, text: &str) -> Vec<Finding> {
     findings
 }
 
-fn check_code(path: &str, text: &str) -> Vec<Finding> {
-    let code = code(text);
+fn check_attributes(path: &str, tokens: &[Token]) -> Vec<Finding> {
     let mut findings = Vec::new();
-    for (banned, remedy) in CODE {
-        for (at, _) in code.match_indices(banned) {
-            let place = format!("{path}:{}", line_of(text, at));
-            findings.push(Finding::new(place, format!("`{banned}` is banned: {remedy}")));
+    for (banned, remedy) in ATTRIBUTES {
+        for at in find(tokens, &format!("# [ {banned}")) {
+            let message = format!("`#[{banned}]` is banned: {remedy}");
+            findings.push(Finding::at(path, &tokens[at], message));
         }
     }
     findings
@@ -71,16 +69,9 @@ mod tests {
         let found = messages("#[ignore = \"slow\"]\nfn f() {}\n// #[ignore]\n\"#[ignore]\"");
         assert_eq!(
             found,
-            ["`#[ignore` is banned: a test that does not run proves nothing: make it pass or \
+            ["`#[ignore]` is banned: a test that does not run proves nothing: make it pass or \
               remove it"]
         );
         assert!(messages("#[should_panic]")[0].contains("compare the error"));
-    }
-
-    #[test]
-    fn unchecked_decoding_is_found() {
-        let found = messages("let x = rkyv::access_unchecked::<A>(bytes);");
-        assert_eq!(found.len(), 1);
-        assert!(found[0].ends_with("call rkyv's `access`"), "{found:?}");
     }
 }

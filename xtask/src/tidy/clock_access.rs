@@ -2,18 +2,20 @@
 
 use super::Finding;
 use super::packages::Package;
-use super::source::{code, line_of};
+use super::source::find;
 use super::tree::Tree;
 
 /// The lint that code must suppress to call the clock functions that clippy.toml bans.
-const EXCEPTION: &str = "clippy::disallowed_methods";
+const EXCEPTION: &str = "clippy :: disallowed_methods";
 
 pub(super) fn check(tree: &Tree, _: &[Package]) -> Vec<Finding> {
     let mut findings = Vec::new();
-    for (path, text) in tree.rust_files().filter(|(path, _)| is_checked(path)) {
-        for (at, _) in code(text).match_indices(EXCEPTION) {
-            findings.push(Finding::new(
-                format!("{path}:{}", line_of(text, at)),
+    for (path, _) in tree.rust_files().filter(|(path, _)| is_checked(path)) {
+        let tokens = tree.tokens(path);
+        for at in find(tokens, EXCEPTION) {
+            findings.push(Finding::at(
+                path,
+                &tokens[at],
                 "only a module named `clock` reads the clock or sleeps: call that, or take the \
                  time as an argument",
             ));

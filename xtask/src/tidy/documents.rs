@@ -1,11 +1,11 @@
 //! Documents and tree agree: every crate is on the map, every path and every link leads somewhere.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::Finding;
 use super::packages::Package;
 use super::source::line_of;
-use super::tree::Tree;
+use super::tree::{Tree, join, parent};
 
 const MAP: &str = "docs/internals/architecture.md";
 
@@ -24,10 +24,16 @@ pub(super) fn check(tree: &Tree, packages: &[Package]) -> Vec<Finding> {
         let paths = TOP_FOLDERS.iter().flat_map(|top| written_paths(text, top));
         let mut missing: BTreeMap<usize, String> =
             paths.filter(|(_, to)| !tree.holds(to)).map(|(at, to)| (at, to.to_owned())).collect();
-        for (at, to) in links(text) {
-            let to = resolved(path, to);
+        for (at, target) in links(text) {
+            let (file, anchor) = target.split_once('#').unwrap_or((target, ""));
+            let to = if file.is_empty() { path.to_owned() } else { join(parent(path), file) };
             if !tree.holds(&to) {
                 missing.insert(at, to);
+            } else if let Some(page) = tree.text(&to).filter(|_| to.ends_with(".md"))
+                && !anchor.is_empty()
+                && !anchors(page).contains(anchor)
+            {
+                missing.insert(at, format!("{to}#{anchor}"));
             }
         }
         findings.extend(missing.into_iter().map(|(at, to)| {
@@ -67,30 +73,33 @@ fn written_paths<'text>(
     })
 }
 
-/// The target of each Markdown link into this tree, without the heading that it names.
+/// The target of each Markdown link into this tree.
 fn links(text: &str) -> impl Iterator<Item = (usize, &str)> {
     text.match_indices("](").filter_map(|(at, opening)| {
         let at = at + opening.len();
         let target = &text[at..at + text[at..].find(')')?];
-        let target = target.split(['#', ' ']).next().unwrap_or_default();
+        let target = target.split(' ').next().unwrap_or_default();
         (!target.is_empty() && !target.contains(':')).then_some((at, target))
     })
 }
 
-/// A link's target from the top of the tree.
-fn resolved(document: &str, target: &str) -> String {
-    let mut parts: Vec<&str> = document.split('/').collect();
-    parts.pop();
-    for part in target.split('/') {
-        match part {
-            "" | "." => {}
-            ".." => {
-                parts.pop();
-            }
-            part => parts.push(part),
+/// The anchors that GitHub gives to the headings of a page.
+fn anchors(page: &str) -> BTreeSet<String> {
+    let (mut anchors, mut in_code) = (BTreeSet::new(), false);
+    for line in page.lines() {
+        in_code ^= line.trim_start().starts_with("```");
+        if in_code || !line.starts_with('#') {
+            continue;
+        }
+        let mut words = line.trim_start_matches('#').trim().to_lowercase().replace(' ', "-");
+        words.retain(|c| c.is_alphanumeric() || "-_".contains(c));
+        // A repeated heading gets a number.
+        let mut numbered = (1..).map(|number| format!("{words}-{number}"));
+        if !anchors.insert(words.clone()) {
+            anchors.extend(numbered.find(|anchor| !anchors.contains(anchor)));
         }
     }
-    parts.join("/")
+    anchors
 }
 
 #[cfg(test)]
@@ -113,10 +122,7 @@ mod tests {
     #[test]
     fn a_link_is_followed_from_where_its_page_is() {
         let tree = Tree::of([
-            (
-                "README.md",
-                "[a](docs/A.md#top) [b](https://example.org/x) [c](#here) [d](docs/D.md)",
-            ),
+            ("README.md", "[a](docs/A.md) [b](https://example.org/x#y) [d](docs/D.md)"),
             ("docs/A.md", "[up](../README.md)\n[beside](B.md) [gone](decisions/0001.md \"One\")"),
             ("docs/B.md", ""),
         ]);
@@ -127,9 +133,19 @@ mod tests {
             found,
             [
                 ("README.md:1".to_owned(), gone("docs/D.md")),
-                ("docs/A.md:2".to_owned(), gone("docs/internals/decisions/0001.md")),
+                ("docs/A.md:2".to_owned(), gone("docs/decisions/0001.md")),
             ]
         );
+    }
+
+    #[test]
+    fn an_anchor_needs_its_heading() {
+        let page = "# The `max_age`, again!\n## Keys\n## Keys\n```sh\n# comment\n```\n";
+        let links = "# Top\n[a](#top) [b](A.md#the-max_age-again) [c](A.md#keys-1)\n\
+                     [d](A.md#comment)\n[e](#keys)";
+        let found = check(&Tree::of([("docs/A.md", page), ("docs/B.md", links)]), &[]);
+        let found: Vec<&str> = found.iter().filter_map(|f| f.message.split(' ').next()).collect();
+        assert_eq!(found, ["docs/A.md#comment", "docs/B.md#keys"]);
     }
 
     #[test]

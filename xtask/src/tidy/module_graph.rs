@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use super::packages::{Package, RootKind};
-use super::source::{closing_brace, code, code_outside_tests, is_word, word_offsets};
-use super::tree::Tree;
+use super::source::{Token, find, inside, text_at};
+use super::tree::{Tree, join, parent};
 
 /// The compiled files of a package. The value says whether only tests compile the file.
 pub(super) fn reached(tree: &Tree, package: &Package) -> BTreeMap<String, bool> {
@@ -16,6 +16,15 @@ pub(super) fn reached(tree: &Tree, package: &Package) -> BTreeMap<String, bool> 
     reached
 }
 
+/// The files of a package that are compiled outside tests, with their tokens.
+pub(super) fn sources<'tree>(
+    tree: &'tree Tree,
+    package: &Package,
+) -> Vec<(String, &'tree [Token])> {
+    let paths = reached(tree, package).into_iter().filter(|(_, only_for_tests)| !only_for_tests);
+    paths.map(|(path, _)| (path.clone(), tree.tokens(&path))).collect()
+}
+
 fn visit(
     tree: &Tree,
     path: &str,
@@ -23,79 +32,36 @@ fn visit(
     only_for_tests: bool,
     reached: &mut BTreeMap<String, bool>,
 ) {
-    let Some(text) = tree.text(path) else { return };
-    match reached.get(path) {
-        // Seen already, and nothing new is known about it.
-        Some(before) if !*before || only_for_tests => return,
-        _ => reached.insert(path.to_owned(), only_for_tests),
-    };
-    for module in declarations(text) {
-        let only_for_tests = only_for_tests || module.only_for_tests;
-        let beneath = module.inside.iter().fold(modules_folder.to_owned(), join);
-        if let Some(chosen) = module.path {
-            let file = join(parent(path).to_owned(), &chosen);
-            let folder = parent(&file).to_owned();
-            visit(tree, &file, &folder, only_for_tests, reached);
-            continue;
+    // Visit a file again only to record that not only tests compile it.
+    let is_known = reached.get(path).is_some_and(|before| !before || only_for_tests);
+    if is_known || tree.text(path).is_none() {
+        return;
+    }
+    reached.insert(path.to_owned(), only_for_tests);
+    let tokens = tree.tokens(path);
+    // The folders of the inline modules so far, each with the index at which the module ends.
+    let mut enclosing = vec![(modules_folder.to_owned(), tokens.len())];
+    for at in find(tokens, "mod") {
+        enclosing.retain(|(_, end)| at < *end);
+        let folder = format!("{}/{}", enclosing[enclosing.len() - 1].0, text_at(tokens, at + 1));
+        let only_for_tests = only_for_tests || tokens[at].only_for_tests;
+        if text_at(tokens, at + 2) == "{" {
+            enclosing.push((folder, at + 3 + inside(tokens, at + 2).len()));
+        } else if let Some(chosen) = path_attribute(&tokens[..at]) {
+            let file = join(parent(path), chosen);
+            visit(tree, &file, parent(&file), only_for_tests, reached);
+        } else {
+            visit(tree, &format!("{folder}.rs"), &folder, only_for_tests, reached);
+            visit(tree, &format!("{folder}/mod.rs"), &folder, only_for_tests, reached);
         }
-        let folder = join(beneath, &module.name);
-        visit(tree, &format!("{folder}.rs"), &folder, only_for_tests, reached);
-        visit(tree, &format!("{folder}/mod.rs"), &folder, only_for_tests, reached);
     }
 }
 
-/// One `mod name;`.
-struct Declaration {
-    name: String,
-    /// The inline modules around it.
-    inside: Vec<String>,
-    /// What `#[path = "…"]` says.
-    path: Option<String>,
-    only_for_tests: bool,
-}
-
-fn declarations(text: &str) -> Vec<Declaration> {
-    let code = code(text);
-    let outside_tests = code_outside_tests(text, &code);
-    let bytes = code.as_bytes();
-    let mut found = Vec::new();
-    let mut inline: Vec<(String, usize, usize)> = Vec::new();
-    for at in word_offsets(&code, "mod") {
-        let rest = code[at + 3..].trim_start();
-        let length = rest.bytes().take_while(|b| is_word(*b)).count();
-        let (name, after) = (&rest[..length], rest[length..].trim_start());
-        if name.is_empty() {
-            continue;
-        }
-        inline.retain(|(_, start, end)| (*start..*end).contains(&at));
-        if after.starts_with('{') {
-            let start = code.len() - after.len();
-            inline.push((name.to_owned(), start, closing_brace(bytes, start)));
-        } else if after.starts_with(';') {
-            found.push(Declaration {
-                name: name.to_owned(),
-                inside: inline.iter().map(|(name, ..)| name.clone()).collect(),
-                path: path_attribute(text, &code, at),
-                only_for_tests: outside_tests.as_bytes()[at] == b' ',
-            });
-        }
-    }
-    found
-}
-
-/// The value of the `#[path]` attribute on the item at `at`.
-fn path_attribute(text: &str, code: &str, at: usize) -> Option<String> {
-    let start = code[..at].rfind([';', '{', '}']).map_or(0, |before| before + 1);
-    let attribute = code[start..at].find("#[path")?;
-    text[start + attribute..at].split('"').nth(1).map(ToOwned::to_owned)
-}
-
-fn parent(path: &str) -> &str {
-    path.rsplit_once('/').map_or("", |(parent, _)| parent)
-}
-
-fn join(folder: String, name: &String) -> String {
-    if folder.is_empty() { name.clone() } else { format!("{folder}/{name}") }
+/// The value of `#[path = "…"]` on the item that follows these tokens.
+fn path_attribute(before: &[Token]) -> Option<&str> {
+    let attributes = before.rsplit(|token| matches!(&*token.text, ";" | "{" | "}")).next()?;
+    let at = *find(attributes, "# [ path =").first()?;
+    Some(text_at(attributes, at + 4).trim_matches('"'))
 }
 
 #[cfg(test)]

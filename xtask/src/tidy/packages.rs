@@ -39,7 +39,7 @@ impl Package {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Dependency {
     pub(super) name: String,
-    /// What the manifest calls it: its name, unless it is renamed there.
+    /// The dependency's key in the manifest. It differs from `name` if the manifest renames it.
     pub(super) key: String,
     /// Whether it is a dev-dependency, or enabled only by the feature `testing`.
     pub(super) only_for_tests: bool,
@@ -53,7 +53,7 @@ pub(super) struct Root {
     pub(super) kind: RootKind,
 }
 
-/// What a root becomes.
+/// What Cargo builds from a root.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum RootKind {
     Library,

@@ -2,13 +2,21 @@
 
 use super::Finding;
 use super::layers::is_pure;
-use super::module_graph::reached;
+use super::module_graph::sources;
 use super::packages::{Package, RootKind};
-use super::source::{code, code_outside_tests, line_of, word_offsets};
+use super::source::{find, find_outside_tests};
 use super::tree::Tree;
 
-/// What a pure crate cannot name outside its tests.
-const IMPURE: [&str; 3] = ["std", "tokio", "async"];
+/// The code that a pure crate cannot have outside its tests, the name in it, and the remedy.
+const IMPURE: [(&str, &str, &str); 5] = [
+    ("std ::", "std", USE_CORE),
+    ("crate std", "std", USE_CORE),
+    ("tokio ::", "tokio", RETURN_EFFECT),
+    ("crate tokio", "tokio", RETURN_EFFECT),
+    ("async", "async", RETURN_EFFECT),
+];
+const USE_CORE: &str = "use `core` or `alloc`; time and randomness come as arguments";
+const RETURN_EFFECT: &str = "return an effect and let the node wait for it";
 
 pub(super) fn check(tree: &Tree, packages: &[Package]) -> Vec<Finding> {
     let pure = packages.iter().filter(|package| is_pure(package.layer()));
@@ -18,8 +26,7 @@ pub(super) fn check(tree: &Tree, packages: &[Package]) -> Vec<Finding> {
 fn check_package(tree: &Tree, package: &Package) -> Vec<Finding> {
     let mut findings = Vec::new();
     for root in package.roots.iter().filter(|root| root.kind == RootKind::Library) {
-        let text = tree.text(&root.path).unwrap_or_default();
-        if !code(text).contains("#![no_std]") {
+        if find(tree.tokens(&root.path), "# ! [ no_std ]").is_empty() {
             findings.push(Finding::new(
                 &root.path,
                 format!(
@@ -30,37 +37,15 @@ fn check_package(tree: &Tree, package: &Package) -> Vec<Finding> {
             ));
         }
     }
-    for (path, only_for_tests) in reached(tree, package) {
-        if !only_for_tests {
-            findings.extend(check_file(&path, tree.text(&path).unwrap_or_default()));
+    for (path, tokens) in sources(tree, package) {
+        for (pattern, name, remedy) in IMPURE {
+            for at in find_outside_tests(tokens, pattern) {
+                let message = format!("a pure crate cannot name `{name}`: {remedy}");
+                findings.push(Finding::at(&path, &tokens[at], message));
+            }
         }
     }
     findings
-}
-
-fn check_file(path: &str, text: &str) -> Vec<Finding> {
-    let code = code_outside_tests(text, &code(text));
-    let mut findings = Vec::new();
-    for name in IMPURE {
-        let remedy = match name {
-            "std" => "use `core` or `alloc`; time and randomness come as arguments",
-            _ => "return an effect and let the node wait for it",
-        };
-        for at in word_offsets(&code, name).filter(|at| is_a_use(&code, *at, name)) {
-            let place = format!("{path}:{}", line_of(text, at));
-            let message = format!("a pure crate cannot name `{name}`: {remedy}");
-            findings.push(Finding::new(place, message));
-        }
-    }
-    findings
-}
-
-/// `std::x`, `extern crate std` and `async` count; a field called `tokio` would not be pretty, but
-/// is no use of the crate.
-fn is_a_use(code: &str, at: usize, name: &str) -> bool {
-    name == "async"
-        || code[at + name.len()..].trim_start().starts_with("::")
-        || code[..at].trim_end().ends_with("crate")
 }
 
 #[cfg(test)]

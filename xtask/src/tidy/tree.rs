@@ -4,15 +4,19 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, anyhow};
+
+use super::source::{Token, tokens};
 
 /// What is read below the top; the rest (`target/`, `.git/`) is not the project's text.
 const FOLDERS: [&str; 7] = [".cargo", ".ci", ".github", "crates", "docs", "scripts", "xtask"];
 
-/// Paths from the top of the tree, with `/` between their parts, and what the files say.
+/// Paths from the top of the tree, with `/` between their parts, and the files' texts.
 #[derive(Debug, Default)]
 pub(super) struct Tree {
     files: BTreeMap<String, String>,
+    /// The Rust files once more, as tokens.
+    code: BTreeMap<String, Vec<Token>>,
 }
 
 impl Tree {
@@ -49,11 +53,22 @@ impl Tree {
     fn read_file(&mut self, root: &Path, path: &str) -> Result<()> {
         let bytes = fs::read(root.join(path)).with_context(|| format!("cannot read {path}"))?;
         if let Ok(text) = String::from_utf8(bytes) {
-            self.files.insert(path.to_owned(), text);
+            self.insert(path, text)?;
         } else if path.ends_with(".png") {
             // A picture has no text to check, but documents may link to it.
-            self.files.insert(path.to_owned(), String::new());
+            self.insert(path, String::new())?;
         }
+        Ok(())
+    }
+
+    fn insert(&mut self, path: &str, text: String) -> Result<()> {
+        if path.ends_with(".rs") {
+            let tokens = tokens(&text).map_err(|error| {
+                anyhow!("{path}:{}: a bracket or a quote is unmatched", error.span().start().line)
+            })?;
+            self.code.insert(path.to_owned(), tokens);
+        }
+        self.files.insert(path.to_owned(), text);
         Ok(())
     }
 
@@ -67,9 +82,14 @@ impl Tree {
         self.files().filter(|(path, _)| path.ends_with(".rs"))
     }
 
-    /// What a file says, if it is there.
+    /// The text of a file, if the file exists.
     pub(super) fn text(&self, path: &str) -> Option<&str> {
         self.files.get(path).map(String::as_str)
+    }
+
+    /// The tokens of a Rust file; none if the file does not exist.
+    pub(super) fn tokens(&self, path: &str) -> &[Token] {
+        self.code.get(path).map_or(&[], Vec::as_slice)
     }
 
     /// Whether a path names a file or a folder with files in it.
@@ -86,9 +106,29 @@ impl Tree {
     /// A tree for a test.
     #[cfg(test)]
     pub(super) fn of<const COUNT: usize>(files: [(&str, &str); COUNT]) -> Self {
-        let files = files.map(|(path, text)| (path.to_owned(), text.to_owned()));
-        Self { files: files.into() }
+        let mut tree = Self::default();
+        for (path, text) in files {
+            tree.insert(path, text.to_owned()).unwrap();
+        }
+        tree
     }
+}
+
+/// A path relative to `folder`, from the top of the tree.
+pub(super) fn join(folder: &str, relative: &str) -> String {
+    let mut parts = Vec::new();
+    for part in folder.split('/').chain(relative.split('/')) {
+        match part {
+            "" | "." => {}
+            ".." => drop(parts.pop()),
+            part => parts.push(part),
+        }
+    }
+    parts.join("/")
+}
+
+pub(super) fn parent(path: &str) -> &str {
+    path.rsplit_once('/').map_or("", |(parent, _)| parent)
 }
 
 fn entries(folder: &Path) -> Result<Vec<String>> {
