@@ -8,7 +8,7 @@
 //! share.
 //!
 //! Reading order: [`identity`], [`checkpoint_name`], [`register_tag`], [`name`], [`position`],
-//! [`time`], [`quorum`], [`settings`], [`limits`], [`format`](mod@format).
+//! [`time`], [`quorum`], [`settings`], [`limits`], [`format`](mod@format), [`group_digests`].
 #![no_std]
 
 extern crate alloc;
@@ -22,6 +22,7 @@ pub mod cursor;
 pub mod format;
 #[cfg(feature = "testing")]
 pub mod golden;
+pub mod group_digests;
 pub mod identity;
 pub mod limits;
 pub mod name;

@@ -1,60 +1,18 @@
 //! Digests of a table of bucket settings.
 //!
-//! Buckets fall into [`BUCKET_GROUPS`] groups by a hash of their name. A group's digest is the sum
-//! of its entries' digests, so a change costs two hashes, however large the table is. Two nodes
-//! compare one number each second. Only if it differs do they compare the groups, and they send
-//! only the entries of groups that differ.
+//! Two nodes compare one fingerprint each second. Only if it differs do they compare the digests of
+//! the groups, and they send only the entries of groups that differ.
 
 use dynamo_types::Bucket;
+use dynamo_types::group_digests::{GROUPS, GroupDigests};
 
 use crate::bucket_entry::BucketEntry;
 
-/// The number of groups. Their digests fit one small message, and in a full table a group has some
-/// 160 entries.
-pub const BUCKET_GROUPS: usize = 64;
+/// The number of groups into which buckets fall, by a hash of their name. In a full table, a group
+/// has some 160 entries.
+pub const BUCKET_GROUPS: usize = GROUPS;
 
-/// The digests of all groups.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct BucketDigests {
-    groups: [u128; BUCKET_GROUPS],
-    /// The digest of `groups`. It is kept because it is read for each peer every second, and seldom
-    /// changes.
-    fingerprint: u128,
-}
-
-impl BucketDigests {
-    /// The digests of an empty table.
-    pub(crate) fn new() -> Self {
-        let groups = [0; BUCKET_GROUPS];
-        Self { groups, fingerprint: fingerprint_of(&groups) }
-    }
-
-    /// Updates the digests after an entry was added, or replaced `before`.
-    pub(crate) fn replace(
-        &mut self,
-        bucket: &Bucket,
-        before: Option<&BucketEntry>,
-        after: &BucketEntry,
-    ) {
-        let group = &mut self.groups[group_of(bucket)];
-        if let Some(before) = before {
-            *group = group.wrapping_sub(digest(bucket, before));
-        }
-        *group = group.wrapping_add(digest(bucket, after));
-        self.fingerprint = fingerprint_of(&self.groups);
-    }
-
-    pub(crate) fn groups(&self) -> &[u128; BUCKET_GROUPS] {
-        &self.groups
-    }
-
-    /// The digest of all groups.
-    pub(crate) fn fingerprint(&self) -> u128 {
-        self.fingerprint
-    }
-}
-
-fn fingerprint_of(groups: &[u128; BUCKET_GROUPS]) -> u128 {
+pub(crate) fn fingerprint_of(GroupDigests(groups): &GroupDigests) -> u128 {
     let mut hasher = blake3::Hasher::new();
     hasher.update(b"dynamo buckets 1");
     for group in groups {
@@ -63,13 +21,12 @@ fn fingerprint_of(groups: &[u128; BUCKET_GROUPS]) -> u128 {
     first_128_bits(&hasher)
 }
 
-/// The group that a bucket falls into.
-pub(crate) fn group_of(bucket: &Bucket) -> usize {
-    let hash = blake3::hash(bucket.as_bytes());
-    usize::from(hash.as_bytes()[0]) % BUCKET_GROUPS
+/// The number that decides a bucket's group.
+pub(crate) fn number_of(bucket: &Bucket) -> usize {
+    blake3::hash(bucket.as_bytes()).as_bytes()[0].into()
 }
 
-fn digest(bucket: &Bucket, entry: &BucketEntry) -> u128 {
+pub(crate) fn digest(bucket: &Bucket, entry: &BucketEntry) -> u128 {
     let mut hasher = blake3::Hasher::new();
     hasher.update(b"dynamo bucket 1");
     // An entry has a fixed length, so the name's start is unambiguous.

@@ -6,10 +6,11 @@
 
 use alloc::collections::BTreeMap;
 
+use dynamo_types::group_digests::{GroupDigests, is_in_groups};
 use dynamo_types::{Bucket, BucketSettings, Profile, Quorum, QuorumError, Replication};
 use thiserror::Error;
 
-use crate::bucket_digests::{BUCKET_GROUPS, BucketDigests, group_of};
+use crate::bucket_digests::{BUCKET_GROUPS, digest, fingerprint_of, number_of};
 use crate::bucket_entry::{BucketEntry, expiry_ms};
 
 /// The settings of all buckets of a cluster with N replicas.
@@ -17,7 +18,9 @@ use crate::bucket_entry::{BucketEntry, expiry_ms};
 pub struct BucketTable {
     n: Replication,
     entries: BTreeMap<Bucket, BucketEntry>,
-    digests: BucketDigests,
+    digests: GroupDigests,
+    /// The digest of `digests`. It is read for each peer every second, and seldom changes.
+    fingerprint: u128,
 }
 
 /// The most changes by which a received entry may be ahead of the known one. Operators do not set a
@@ -51,7 +54,8 @@ impl BucketTable {
     /// A table without settings.
     #[must_use]
     pub fn new(n: Replication) -> Self {
-        Self { n, entries: BTreeMap::new(), digests: BucketDigests::new() }
+        let digests = GroupDigests::EMPTY;
+        Self { n, entries: BTreeMap::new(), fingerprint: fingerprint_of(&digests), digests }
     }
 
     /// The settings of a bucket. If it was never set, these are those of the business-logic
@@ -125,29 +129,30 @@ impl BucketTable {
     /// The digest of all entries: equal tables have equal fingerprints.
     #[must_use]
     pub fn fingerprint(&self) -> u128 {
-        self.digests.fingerprint()
+        self.fingerprint
     }
 
     /// The digest of each group of buckets.
     #[must_use]
     pub fn groups(&self) -> &[u128; BUCKET_GROUPS] {
-        self.digests.groups()
+        &self.digests.0
     }
 
     /// The groups in which another table differs, as one bit each.
     #[must_use]
     pub fn differing_groups(&self, theirs: &[u128; BUCKET_GROUPS]) -> u64 {
-        let pairs = self.groups().iter().zip(theirs).enumerate();
-        pairs.filter(|(_, (own, their))| own != their).fold(0, |bits, (group, _)| bits | 1 << group)
+        self.digests.differing(theirs)
     }
 
     /// The entries of the groups whose bits are set.
     pub fn entries_in(&self, groups: u64) -> impl Iterator<Item = (&Bucket, &BucketEntry)> {
-        self.entries().filter(move |(bucket, _)| groups >> group_of(bucket) & 1 == 1)
+        self.entries().filter(move |(bucket, _)| is_in_groups(number_of(bucket), groups))
     }
 
     fn insert(&mut self, bucket: Bucket, entry: BucketEntry) {
-        self.digests.replace(&bucket, self.entries.get(&bucket), &entry);
+        let before = self.entries.get(&bucket).map_or(0, |before| digest(&bucket, before));
+        self.digests.replace(number_of(&bucket), before, digest(&bucket, &entry));
+        self.fingerprint = fingerprint_of(&self.digests);
         self.entries.insert(bucket, entry);
     }
 

@@ -13,6 +13,7 @@ use bytes::Bytes;
 use dynamo_register::requests::{holds_leftovers, read_set, write_sets};
 use dynamo_register::{Acceptor, AcceptorState, Register, Stage};
 use dynamo_ring::{Layout, ReplicaSet};
+use dynamo_types::group_digests::{GroupDigests, is_in_groups};
 use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_types::{NodeId, PartitionCount, PartitionId, Position, RegisterTag, Replication};
 
@@ -20,10 +21,6 @@ use crate::config::{NodeConfig, Recovered};
 use crate::counters::Counters;
 use crate::replica::{Role, Standing};
 use crate::rows;
-
-/// Number of groups that partitions are divided into. Nodes compare configurations by one digest
-/// for each group. Partition p is in group p mod 64.
-pub(crate) const REGISTER_GROUPS: usize = 64;
 
 /// A partition's configuration, with its tag and digest.
 #[derive(Debug)]
@@ -51,7 +48,8 @@ pub(crate) struct Registers {
     /// This node's promises and votes. A partition that still has its genesis configuration needs
     /// none, unless this node has forgotten its promises.
     acceptors: BTreeMap<PartitionId, Acceptor>,
-    groups: [u128; REGISTER_GROUPS],
+    /// Nodes compare configurations by these. A partition's number decides its group.
+    groups: GroupDigests,
 }
 
 impl Registers {
@@ -69,11 +67,10 @@ impl Registers {
             replication: layout.replication(),
             entries,
             acceptors: BTreeMap::new(),
-            groups: [0; REGISTER_GROUPS],
+            groups: GroupDigests::EMPTY,
         };
         for (index, entry) in registers.entries.iter().enumerate() {
-            let group = &mut registers.groups[index % REGISTER_GROUPS];
-            *group = group.wrapping_add(entry.digest);
+            registers.groups.replace(index, 0, entry.digest);
         }
         for (key, value) in &recovered.meta {
             let Some(id) = rows::parse_register_key(key) else { continue };
@@ -288,8 +285,7 @@ impl Registers {
             return None;
         }
         let new = Entry::of(register);
-        let group = &mut self.groups[usize::from(id.0) % REGISTER_GROUPS];
-        *group = group.wrapping_sub(entry.digest).wrapping_add(new.digest);
+        self.groups.replace(id.0.into(), entry.digest, new.digest);
         Some(core::mem::replace(entry, new).register)
     }
 
@@ -308,13 +304,13 @@ impl Registers {
     }
 
     /// Digests of all groups.
-    pub(crate) fn groups(&self) -> &[u128; REGISTER_GROUPS] {
-        &self.groups
+    pub(crate) fn groups(&self) -> &[u128] {
+        &self.groups.0
     }
 
     /// A digest of all configurations.
     pub(crate) fn fingerprint(&self) -> u128 {
-        let places = (0u128..).zip(&self.groups);
+        let places = (0u128..).zip(self.groups());
         places.fold(0, |sum, (place, group)| sum.wrapping_add(group.wrapping_mul(2 * place + 1)))
     }
 
@@ -322,7 +318,7 @@ impl Registers {
     /// are left out: they still have their genesis configuration, which every node knows.
     pub(crate) fn in_groups(&self, groups: u64) -> Vec<(PartitionId, Bytes)> {
         let changed = self.acceptors.keys().copied();
-        let asked = changed.filter(|id| groups >> (usize::from(id.0) % REGISTER_GROUPS) & 1 == 1);
+        let asked = changed.filter(|id| is_in_groups(id.0.into(), groups));
         asked.map(|id| (id, self.register(id).encode())).collect()
     }
 }
