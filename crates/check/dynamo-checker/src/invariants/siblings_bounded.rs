@@ -13,7 +13,7 @@
 //! - A key with a row that vanished without a trace. Its node answers for versions that it no
 //!   longer has, and the other replicas then forget what a version had replaced. If the node gets
 //!   that version again, the replaced one may return
-//!   (docs/internals/decisions/0010-what-random-histories-taught.md, "What may still happen").
+//!   (docs/internals/decisions/0010-recovery-and-collection.md, "What may still happen").
 
 use dynamo_types::Instant;
 
