@@ -14,7 +14,7 @@ use crate::setup::toolchain::{Need, find_program, provide};
 use crate::workspace::{Workspace, must_succeed};
 
 const TEST: &str = "scripts/browser";
-const PAGE: &str = "crates/app/dynamo-node/src/http/page";
+const PAGE: &str = "crates/server/dynamo-page/src";
 
 const NEEDS: [Need; 2] = [
     Need {

@@ -39,7 +39,7 @@ syn3 = { package = 'syn', version = '3', features = ['full'] }
 /// Checks every package that may be published.
 pub(crate) fn run(workspace: &Workspace) -> Result<()> {
     setup::run(workspace)?;
-    let libraries = libraries(workspace)?;
+    let libraries = libraries(workspace.root())?;
     let mut package = workspace.cargo();
     package.args(["package", "--quiet", "--allow-dirty", "--no-verify", "--exclude-lockfile"]);
     must_succeed(package.args(libraries.iter().flat_map(|library| ["--package", &library.name])))?;
@@ -69,9 +69,9 @@ pub(crate) fn run(workspace: &Workspace) -> Result<()> {
     Ok(())
 }
 
-/// The packages that may be published.
-pub(crate) fn libraries(workspace: &Workspace) -> Result<Vec<Package>> {
-    let metadata = MetadataCommand::new().current_dir(workspace.root()).no_deps().exec();
+/// The packages of a tree that may be published.
+pub(crate) fn libraries(tree: &Path) -> Result<Vec<Package>> {
+    let metadata = MetadataCommand::new().current_dir(tree).no_deps().exec();
     let mut libraries = metadata.context("cannot read the manifests")?.packages;
     libraries.retain(|package| package.publish.is_none());
     Ok(libraries)

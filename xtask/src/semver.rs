@@ -21,7 +21,7 @@ use crate::{crates, release, setup, tools};
 const TOOL_VERSION: &str = "0.48.0";
 
 /// The exhaustive types that may grow: their library, their names, and the lints that they are exempt
-/// from. `docs/operate/upgrade.md` says how to extend any other type.
+/// from. `docs/internals/changing-formats.md` says how to extend any other type.
 const GROWING_TYPES: [(&str, &[&str], &[&str]); 7] = [
     // The released docs tell programs to expect new messages and counters.
     ("dynamo-messages", &["PeerMessage", "Reply", "Request"], NEW_VARIANT),
@@ -50,7 +50,10 @@ pub(crate) fn run(workspace: &Workspace) -> Result<()> {
     release::unpack(workspace, &sources)?;
     setup::run(workspace)?;
     let tool = tools::install(workspace, "cargo-semver-checks", TOOL_VERSION)?;
-    let libraries = crates::libraries(workspace)?;
+    // A library that is new since the release has no API to keep. Nor have the crates of the server:
+    // no offered crate needs them.
+    let mut libraries = crates::libraries(&sources)?;
+    libraries.retain(|library| !library.manifest_path.starts_with(sources.join("crates/server")));
     progress("semver: documenting the last release and this tree");
     let released = document(workspace, &sources, &libraries)?;
     let current = document(workspace, workspace.root(), &libraries)?;
@@ -68,8 +71,7 @@ pub(crate) fn run(workspace: &Workspace) -> Result<()> {
             breaks.push(format!("{name}: the crate's root does not export {lost}"));
         }
     }
-    let advice =
-        "keep each released item, and add the new one beside it: docs/operate/upgrade.md says how";
+    let advice = "keep each released item, and add the new one beside it: docs/internals/changing-formats.md says how";
     ensure!(breaks.is_empty(), "the released API has changed:\n{}\n{advice}", breaks.join("\n"));
     say(&format!("{} libraries keep the API of the last release", libraries.len()));
     Ok(())

@@ -32,6 +32,12 @@ const TEXT: &[&str] = &["dynamo-text"];
 const TRANSPORT: &[&str] = &["dynamo-transport"];
 const CLIENT: &[&str] = &["dynamo-client"];
 const JSON: &[&str] = &["dynamo-json"];
+const CONFIG: &[&str] = &["dynamo-config"];
+const OVERVIEW: &[&str] = &["dynamo-overview"];
+/// The crates that only `dynamo-node` brings together.
+const WIRED: &[&str] = &["dynamo-init", "dynamo-runtime", "dynamo-http"];
+/// What the runtime and the listeners share.
+const SEAM: &[&str] = &["dynamo-membership", "dynamo-config", "dynamo-overview", "dynamo-service"];
 const BENCH: &[&str] = &["dynamo-bench"];
 /// Checks may use everything.
 const ALL: &[&[&str]] = &[
@@ -43,11 +49,13 @@ const ALL: &[&[&str]] = &[
     TRANSPORT,
     CLIENT,
     JSON,
+    SEAM,
+    WIRED,
     BENCH,
     &["dynamo-node", "dynamo-cli", "dynamo-checker", "dynamo-simulator", "dynamo-chaos"],
 ];
 
-const TABLE: [Row; 22] = [
+const TABLE: [Row; 29] = [
     row("model", "dynamo-types", &[]),
     row("model", "dynamo-ring", &[TYPES]),
     row("model", "dynamo-versioning", &[TYPES]),
@@ -62,9 +70,21 @@ const TABLE: [Row; 22] = [
     row("io", "dynamo-text", &[]),
     row("io", "dynamo-transport", &[]),
     row("server", "dynamo-json", &[MODEL]),
+    row("server", "dynamo-config", &[MODEL, MACHINES, PROTOCOL, TEXT, TRANSPORT]),
+    row("server", "dynamo-overview", &[MODEL, MACHINES, TEXT, JSON]),
+    row("server", "dynamo-init", &[MODEL, MACHINES, TEXT, TRANSPORT, CONFIG]),
+    row("server", "dynamo-page", &[MODEL, MACHINES, OVERVIEW]),
+    row(
+        "server",
+        "dynamo-service",
+        &[MODEL, MACHINES, PROTOCOL, STORAGE, TRANSPORT, CONFIG, OVERVIEW],
+    ),
+    row("server", "dynamo-runtime", &[MODEL, PROTOCOL, STORAGE, TRANSPORT, SEAM]),
+    // A listener names neither the state machine, nor storage, nor another listener.
+    row("server", "dynamo-http", &[MODEL, TEXT, JSON, SEAM, &["dynamo-page"]]),
     row("app", "dynamo-client", &[MODEL, TEXT, TRANSPORT]),
     row("app", "dynamo-bench", &[MODEL, TEXT, TRANSPORT, CLIENT]),
-    row("app", "dynamo-node", &[MODEL, MACHINES, PROTOCOL, STORAGE, TEXT, TRANSPORT, JSON]),
+    row("app", "dynamo-node", &[MODEL, PROTOCOL, STORAGE, TRANSPORT, SEAM, WIRED]),
     row("app", "dynamo-cli", &[MODEL, TEXT, TRANSPORT, CLIENT, JSON, BENCH]),
     // The checker is independent of the crates that run a cluster.
     row("check", "dynamo-checker", &[MODEL]),
@@ -77,13 +97,16 @@ const TABLE: [Row; 22] = [
 /// Layers from the bottom up: the tests of a crate may use its own layer and what is below it.
 const ORDER: [&str; 6] = ["model", "protocol", "io", "server", "app", "check"];
 
+/// The runtime and the listeners meet only in `dynamo-service`, even in their tests.
+const APART: [&str; 2] = ["dynamo-runtime", "dynamo-http"];
+
 /// External crates, each with the only crate of ours that may use it.
 const CONFINED: [(&str, &str); 5] = [
     ("rocksdb", "dynamo-storage"),
     ("quinn", "dynamo-transport"),
     ("rustls", "dynamo-transport"),
     ("rkyv", "dynamo-messages"),
-    ("axum", "dynamo-node"),
+    ("axum", "dynamo-http"),
 ];
 
 /// External crates that use no clock, file or socket, so pure crates may use them.
@@ -132,6 +155,7 @@ fn check_package(package: &Package) -> Vec<Finding> {
     }
     for dependency in &package.dependencies {
         let allowed = match TABLE.iter().find(|other| other.name == dependency.name) {
+            Some(other) if APART.contains(&row.name) && APART.contains(&other.name) => false,
             Some(other) if dependency.only_for_tests => height(other) <= height(row),
             Some(other) => row.uses.iter().any(|group| group.contains(&other.name)),
             None if dependency.only_for_tests => true,
@@ -192,6 +216,14 @@ mod tests {
     fn storage_knows_no_dynamo_at_all() {
         assert_eq!(messages("crates/io/dynamo-storage", &["rocksdb", "tokio"]), [""; 0]);
         assert_eq!(messages("crates/io/dynamo-storage", &["dynamo-types"]).len(), 1);
+    }
+
+    #[test]
+    fn the_runtime_and_a_listener_never_name_each_other() {
+        let runtime = ["dynamo-service", "dynamo-http", "~dynamo-http"];
+        assert_eq!(messages("crates/server/dynamo-runtime", &runtime).len(), 2);
+        let http = ["dynamo-service", "dynamo-runtime", "dynamo-protocol", "dynamo-storage"];
+        assert_eq!(messages("crates/server/dynamo-http", &http).len(), 3);
     }
 
     #[test]

@@ -5,9 +5,8 @@ use std::path::PathBuf;
 
 use clap::{Args, CommandFactory as _, Parser, Subcommand};
 use clap_complete::Shell;
+use dynamo_init::{ClusterPlan, DATA_DIRECTORY, Machine, MachinesPlan, NodePlan};
 use dynamo_types::{PartitionCount, Replication};
-
-use crate::init::{ClusterPlan, DATA_DIRECTORY, Machine, MachinesPlan, NodePlan};
 
 /// The configuration file of an installed node.
 pub const INSTALLED_CONFIG: &str = "/etc/dynamo/dynamo.toml";

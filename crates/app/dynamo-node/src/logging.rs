@@ -1,18 +1,15 @@
 //! Log lines to standard error, and what happens on a panic.
 
-mod filter;
 mod repeats;
 
 use std::sync::OnceLock;
 use std::time::Duration;
 
+use dynamo_config::settings::{LogFormat, Settings, parse_filter};
 use tracing_subscriber::layer::SubscriberExt as _;
 use tracing_subscriber::util::SubscriberInitExt as _;
 use tracing_subscriber::{EnvFilter, Registry, fmt, reload};
 
-use crate::settings::{LogFormat, Settings};
-
-pub(crate) use filter::parse_filter;
 use repeats::Repeats;
 
 /// The period within which repeated warnings are limited.

@@ -1,8 +1,7 @@
 //! Divides the limit on open files, so that connections never take the files of the database.
 
+use dynamo_config::settings::Settings;
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
-
-use crate::settings::Settings;
 
 /// Files for everything else: the database's logs and compactions, health checks, name resolution.
 const OTHERS: u32 = 128;

@@ -3,13 +3,13 @@
 use std::sync::Arc;
 
 use anyhow::{Result, ensure};
+use dynamo_config::identity_files::{self, ClusterSecret, NodeIdentity};
+use dynamo_config::settings::Settings;
+use dynamo_http::HttpState;
 use dynamo_transport::Endpoint;
 use tokio::signal::unix::Signal;
 
-use crate::http::HttpState;
-use crate::identity_files::{self, ClusterSecret, NodeIdentity};
 use crate::logging;
-use crate::settings::Settings;
 
 /// Reads the settings from the same sources as at the start.
 pub(crate) type LoadSettings = Arc<dyn Fn() -> Result<Settings> + Send + Sync>;

@@ -14,41 +14,31 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use dynamo_config::file_modes;
+use dynamo_config::genesis_file::{self, GenesisFile, GenesisFileError};
+use dynamo_config::identity_files::{self, ClusterSecret, IdentityError, NodeIdentity};
+use dynamo_config::settings::{ListenAddress, Settings};
+use dynamo_http::{HttpFacts, HttpServer, HttpState};
 use dynamo_membership::Genesis;
 use dynamo_protocol::{Announcement, MemberInfo, Node, NodeConfig, StartError};
+use dynamo_runtime::formats::{DataFormat, FormatError};
+use dynamo_runtime::run_marker::{RunMarker, RunMarkerError};
+use dynamo_runtime::{Disk, Runtime, bind_quic, database};
+use dynamo_service::clock::Clock;
+use dynamo_service::metrics::NodeSources;
 use dynamo_storage::{
-    DirectoryStamp, Durability, OpenError, RocksDbEngine, ScanError, StampError, StorageEngine,
-    WriteError,
+    DirectoryStamp, Durability, OpenError, ScanError, StampError, StorageEngine, WriteError,
 };
-use dynamo_transport::{BindError, Endpoint, EndpointConfig, Events, HelloConfig, Identity, Trust};
+use dynamo_transport::{BindError, Endpoint, Identity, Trust};
 use dynamo_types::{ClusterId, Format, NodeId};
 use thiserror::Error;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
-use crate::clock::Clock;
-use crate::database;
-use crate::effect_executor::EffectExecutor;
-use crate::event_loop::{EventLoop, Sources};
-use crate::formats::{DataFormat, FormatError};
-use crate::genesis_file::{self, GenesisFile, GenesisFileError};
-use crate::http::{HttpFacts, HttpServer, HttpState, MemberNames};
-use crate::identity_files::{self, ClusterSecret, IdentityError, NodeIdentity};
-use crate::input::NodeHandle;
-use crate::metrics::NodeSources;
-use crate::native::NativeServer;
-use crate::overview::survey::Survey;
-use crate::peers::Peers;
 use crate::reload::{LoadSettings, Reloader};
-use crate::run_marker::{RunMarker, RunMarkerError};
-use crate::settings::{ListenAddress, Settings};
 use crate::shutdown::StopSignals;
-use crate::{file_modes, logging, open_files, seeds, service_manager};
-
-/// Bound of the event loop's input queue: more than a turn takes, and less than a tenth of a
-/// second's work.
-const INPUTS_MAX: usize = 2048;
+use crate::{logging, open_files, service_manager};
 
 /// How long a stopped node waits for threads that resolve names. They cannot be interrupted, and
 /// may take minutes if DNS does not answer.
@@ -368,7 +358,7 @@ async fn serve_until_stopped(at_start: Settings, load: LoadSettings) -> Result<(
     }
 
     let stamp = DirectoryStamp { cluster: cluster.to_string(), node: node.to_string() };
-    let mut format = DataFormat::begin(stamp.claim(&settings.data)?, checked.format)?;
+    let format = DataFormat::begin(stamp.claim(&settings.data)?, checked.format)?;
     let _identity_lock = marker.lock()?;
     let engine = Arc::new(database::open(&settings, has_run, format.in_use())?);
     let recovered = database::recover(&engine)?;
@@ -382,9 +372,7 @@ async fn serve_until_stopped(at_start: Settings, load: LoadSettings) -> Result<(
     let mut seed = [0; 8];
     getrandom::fill(&mut seed).map_err(RunError::Randomness)?;
     let config = node_config(&checked, &settings, format.in_use());
-    let (names, replication) = (MemberNames::default(), config.layout.replication());
-    let facts =
-        HttpFacts { node, names: names.clone(), replication, limits: config.limits, secret };
+    let (replication, limits) = (config.layout.replication(), config.limits);
     let mut machine = Node::new(config, &recovered, clock.now(), u64::from_le_bytes(seed))?;
     if settings.distinct_zones {
         machine.count_copies_by_zone();
@@ -394,24 +382,15 @@ async fn serve_until_stopped(at_start: Settings, load: LoadSettings) -> Result<(
     let (endpoint, events) =
         bind_quic(checked.quic, checked.identity, checked.trust, genesis, &settings)?;
     let endpoint = Arc::new(endpoint);
-    format.require_of(&endpoint);
-    let peers = Peers::new(node, Arc::downgrade(&endpoint), names);
-
-    let (handle, inputs) = NodeHandle::channel(INPUTS_MAX);
     let database = Arc::clone(&engine);
-    let acknowledge = Box::new(move || database.acknowledge_recovery());
-    let (executor, results) = EffectExecutor::start(
-        Arc::<RocksDbEngine>::clone(&engine),
-        acknowledge,
-        &settings,
-        NativeServer::new(&settings, clock, handle.metrics.clone()),
-        peers,
-        format,
-    )
-    .map_err(system("start the storage threads"))?;
-    let survey = Survey::new(node, Arc::<RocksDbEngine>::clone(&engine), &settings);
-    let event_loop = EventLoop::new(machine, clock, executor, survey);
+    let acknowledge_recovery = Box::new(move || database.acknowledge_recovery());
+    let engine: Arc<dyn StorageEngine> = engine;
+    let disk = Disk { engine: Arc::clone(&engine), acknowledge_recovery, format };
+    let runtime = Runtime::start(node, machine, disk, (&endpoint, events), &settings, clock)
+        .map_err(system("start the storage threads"))?;
 
+    let handle = runtime.handle.clone();
+    let facts = HttpFacts { node, names: runtime.names.clone(), replication, limits, secret };
     let counters = Arc::clone(&endpoint);
     let sources = NodeSources {
         engine: Some(engine),
@@ -425,9 +404,6 @@ async fn serve_until_stopped(at_start: Settings, load: LoadSettings) -> Result<(
 
     let mut background = JoinSet::new();
     background.spawn(logging::keep_reporting_repeats());
-    for seed in &settings.seeds {
-        background.spawn(seeds::watch(Arc::clone(&endpoint), seed.clone()));
-    }
     let reloader = Reloader {
         load,
         at_start,
@@ -454,7 +430,7 @@ async fn serve_until_stopped(at_start: Settings, load: LoadSettings) -> Result<(
         }
         handle.stop(by).await;
     });
-    let events = event_loop.run(Sources { inputs, results, events }).await;
+    let events = runtime.run().await;
     if let Err(error) = stopping.await {
         tracing::error!(%error, "the shutdown task failed");
     }
@@ -482,26 +458,6 @@ fn node_config(checked: &Checked, settings: &Settings, in_use: Format) -> NodeCo
     }
 }
 
-fn bind_quic(
-    listen: SocketAddr,
-    identity: Identity,
-    trust: Trust,
-    genesis: &Genesis,
-    settings: &Settings,
-) -> Result<(Endpoint, Events), BindError> {
-    let hello = HelloConfig {
-        version_min: Format::FIRST.0,
-        version_max: Format::NEWEST.0,
-        fingerprint: genesis.fingerprint().to_vec(),
-    };
-    let limits = dynamo_transport::Limits {
-        idle_timeout: settings.quic_idle_timeout,
-        keep_alive: settings.quic_keep_alive,
-        ..dynamo_transport::Limits::default()
-    };
-    Endpoint::bind(EndpointConfig { listen, identity, trust, hello, limits })
-}
-
 /// Reports the addresses on which the node listens: in the log, and in the ready file if one is
 /// set.
 fn announce(endpoint: &Endpoint, server: &HttpServer, settings: &Settings) -> io::Result<()> {
@@ -517,9 +473,6 @@ fn announce(endpoint: &Endpoint, server: &HttpServer, settings: &Settings) -> io
     std::fs::set_permissions(draft, std::fs::Permissions::from_mode(0o644))?;
     std::fs::rename(draft, &settings.ready_file)
 }
-
-#[cfg(test)]
-mod stall_tests;
 
 #[cfg(test)]
 mod tests {

@@ -2,6 +2,9 @@
 
 use std::os::unix::fs::PermissionsExt as _;
 
+use dynamo_node::config_file;
+use dynamo_node::run::check;
+
 use crate::cluster::{Cluster, errors, run};
 use crate::http_client::request;
 
@@ -22,6 +25,28 @@ fn nodes_start_from_copied_directories_and_serve_with_the_operators_token() {
     assert_eq!(put(&headers).status, 204);
     let got = request(cluster.http(3), "GET", "/v1/kv/carts/alice", &headers, None);
     assert_eq!((got.status, &*got.body), (200, &b"milk"[..]));
+}
+
+#[test]
+fn the_files_of_init_and_add_node_pass_the_check_of_a_start() {
+    let place = tempfile::tempdir().unwrap();
+    let dir = place.path().join("cluster");
+    let command = |line: &str| {
+        let words: Vec<_> = line.split(' ').chain(["--dir", dir.to_str().unwrap()]).collect();
+        String::from_utf8(run(&words).stdout).unwrap()
+    };
+    let said = command("init --node a=127.0.0.2 --node b=127.0.0.3,zone=b2 --node c=localhost")
+        + &command("add-node --node d=127.0.0.5")
+        + &command("add-node --name e --address 127.0.0.6:1 --http-address 127.0.0.6:2");
+    // Node e shares the cluster's directory. Each other directory is all that its machine needs.
+    for name in ["a", "b", "c", "d"] {
+        std::fs::rename(dir.join(name), place.path().join(name)).unwrap();
+    }
+    for path in ["a", "b", "c", "d", "cluster/e"].map(|path| place.path().join(path)) {
+        let settings = config_file::load(&path.join("dynamo.toml"), [], &[], &path).unwrap();
+        let (name, node) = (path.file_name().unwrap(), check(&settings).unwrap().node);
+        assert!(said.contains(&format!("{}  {node}  QUIC", name.display())), "{said}");
+    }
 }
 
 #[test]

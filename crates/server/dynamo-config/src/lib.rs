@@ -1,0 +1,11 @@
+//! Reads and checks an operator's files: configuration, genesis, certificates and tokens.
+//!
+//! Start with [`settings`], which lists everything that an operator can set; a new setting is one
+//! row of its table. [`config_file`] fills the settings from file, environment and command line.
+
+pub mod access;
+pub mod config_file;
+pub mod file_modes;
+pub mod genesis_file;
+pub mod identity_files;
+pub mod settings;

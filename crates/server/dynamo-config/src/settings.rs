@@ -1,0 +1,230 @@
+//! The settings of a node, as checked values.
+//!
+//! [`SETTINGS`] is the only list of all settings. It defines how the configuration file, the
+//! environment and the command line are read. `config --explain` prints it, and
+//! `docs/operate/configuration.md` is generated from it. Code that uses [`Settings`] never parses text.
+
+mod explain;
+mod given;
+mod log_filter;
+mod nearest;
+mod table;
+
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use dynamo_protocol::{Announcement, MemberInfo, Timing};
+use dynamo_ring::Zone;
+use dynamo_types::Limits;
+
+use crate::access::Credential;
+
+pub use explain::{explain_markdown, explain_text};
+pub use given::Given;
+pub use given::is_host_and_port;
+pub use log_filter::parse_filter;
+pub(crate) use nearest::nearest;
+pub use table::{Kind, SETTINGS, Setting, WEIGHT_MAX};
+
+/// Where a server listens.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ListenAddress {
+    /// The address that the node advertises, or else the one in the genesis file.
+    FromGenesis,
+    /// This address. It may differ from the advertised one, for example behind address translation.
+    /// Port 0 takes any free port.
+    Explicit(SocketAddr),
+}
+
+/// What the node announces of itself. `None` leaves it at what the genesis file says.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct Advertise {
+    /// The node's name for people.
+    pub name: Option<String>,
+    /// The address of its QUIC endpoint, `host:port`.
+    pub address: Option<String>,
+    /// The address of its HTTP server, `host:port`.
+    pub http_address: Option<String>,
+}
+
+impl Advertise {
+    /// The complete announcement, with the values of the genesis file where nothing is set.
+    #[must_use]
+    pub fn over(&self, genesis: &MemberInfo) -> Announcement {
+        let or = |set: &Option<String>, genesis: &String| set.as_ref().unwrap_or(genesis).clone();
+        Announcement {
+            name: or(&self.name, &genesis.name),
+            address: or(&self.address, &genesis.address),
+            http_address: or(&self.http_address, &genesis.http_address),
+        }
+    }
+}
+
+/// What a node announces in addition when it joins. Only nodes that the genesis file does not name
+/// use this.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Join {
+    /// The node's capacity, relative to the others.
+    pub weight: u32,
+    /// The node's failure zone.
+    pub zone: Option<Zone>,
+}
+
+/// How log lines look.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum LogFormat {
+    /// For people.
+    Text,
+    /// One JSON object a line.
+    Json,
+}
+
+/// The settings of the HTTP server.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct HttpSettings {
+    /// Where the server listens.
+    pub address: ListenAddress,
+    /// Whether to serve without credentials on an address that is not loopback.
+    pub insecure: bool,
+    /// Tokens and their permissions. Without any, everybody may do everything, which only a
+    /// loopback address or `insecure` allows.
+    pub credentials: Vec<Credential>,
+    /// Host names that a node without credentials answers to, besides the advertised ones.
+    pub hosts: Vec<String>,
+    /// Bytes a second that a client must send or read while a body is in transit.
+    pub body_rate_min: u64,
+    /// How long a request's head may take.
+    pub header_timeout: Duration,
+    /// How long the body of a request, or a response, may make no progress.
+    pub body_timeout: Duration,
+    /// How long a connection may stay open without a request.
+    pub idle_timeout: Duration,
+    /// Connections served at once.
+    pub connections_max: usize,
+    /// Requests served at once.
+    pub requests_max: usize,
+}
+
+/// All settings of one node.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Settings {
+    /// The cluster's genesis file.
+    pub genesis: PathBuf,
+    /// Directory of certificate, key and cluster secret.
+    pub identity: PathBuf,
+    /// Directory of the database.
+    pub data: PathBuf,
+    /// A file that is written once the servers listen; empty for none.
+    pub ready_file: PathBuf,
+    /// What the node announces of itself.
+    pub advertise: Advertise,
+    /// What the node announces in addition when it joins.
+    pub join: Join,
+    /// Further addresses at which to look for members, `host:port`.
+    pub seeds: Vec<String>,
+    /// The configuration file and its token files, which other users should not read.
+    pub private_files: Vec<PathBuf>,
+    /// Where QUIC listens.
+    pub listen: ListenAddress,
+    /// The HTTP server.
+    pub http: HttpSettings,
+    /// A QUIC connection without any packet for this long is dead.
+    pub quic_idle_timeout: Duration,
+    /// A quiet QUIC connection is probed this often.
+    pub quic_keep_alive: Duration,
+    /// Requests of one native client in progress at once.
+    pub native_requests_max: usize,
+    /// Size of the cache of database blocks.
+    pub cache_bytes: usize,
+    /// Bytes of writes that the database holds in memory before it writes a file.
+    pub write_buffer_bytes: usize,
+    /// Disk space below which writes are refused.
+    pub free_bytes_min: u64,
+    /// Tables that the database keeps open.
+    pub open_tables_max: u32,
+    /// Threads for reads that miss the cache.
+    pub read_threads: usize,
+    /// How log lines look.
+    pub log_format: LogFormat,
+    /// Which log lines are written.
+    pub log_filter: String,
+    /// Bounds on what clients may put.
+    pub limits: Limits,
+    /// Requests of clients that the state machine handles at once.
+    pub requests_max: usize,
+    /// Bytes of values in progress at once.
+    pub bytes_in_flight_max: usize,
+    /// Recent puts remembered for retries.
+    pub retries_remembered_max: usize,
+    /// Bytes of hints kept for other nodes.
+    pub hint_bytes_max: u64,
+    /// Whether the copies of a write count by zone.
+    pub distinct_zones: bool,
+    /// How long things may take.
+    pub timing: Timing,
+    /// How long requests in progress may take after the signal to stop.
+    pub shutdown_grace: Duration,
+}
+
+impl Settings {
+    /// Every setting at its default. Relative paths start at `base`.
+    #[must_use]
+    pub fn defaults(base: &Path) -> Self {
+        let mut settings = Self::blank();
+        for setting in SETTINGS {
+            let given = Given { text: setting.default, base };
+            (setting.apply)(&mut settings, given).expect("a test applies every default");
+        }
+        settings
+    }
+
+    /// Placeholders, all of which the defaults of the table replace.
+    fn blank() -> Self {
+        let zero = Duration::ZERO;
+        Self {
+            genesis: PathBuf::new(),
+            identity: PathBuf::new(),
+            data: PathBuf::new(),
+            ready_file: PathBuf::new(),
+            advertise: Advertise::default(),
+            join: Join { weight: 0, zone: None },
+            seeds: Vec::new(),
+            private_files: Vec::new(),
+            listen: ListenAddress::FromGenesis,
+            http: HttpSettings {
+                address: ListenAddress::FromGenesis,
+                insecure: false,
+                credentials: Vec::new(),
+                hosts: Vec::new(),
+                body_rate_min: 0,
+                header_timeout: zero,
+                body_timeout: zero,
+                idle_timeout: zero,
+                connections_max: 0,
+                requests_max: 0,
+            },
+            quic_idle_timeout: zero,
+            quic_keep_alive: zero,
+            native_requests_max: 0,
+            cache_bytes: 0,
+            write_buffer_bytes: 0,
+            free_bytes_min: 0,
+            open_tables_max: 0,
+            read_threads: 0,
+            log_format: LogFormat::Text,
+            log_filter: String::new(),
+            limits: Limits { value_bytes_max: 0, siblings_max: 0 },
+            requests_max: 0,
+            bytes_in_flight_max: 0,
+            retries_remembered_max: 0,
+            hint_bytes_max: 0,
+            distinct_zones: false,
+            timing: Timing::default(),
+            shutdown_grace: zero,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

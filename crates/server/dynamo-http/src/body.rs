@@ -1,0 +1,121 @@
+//! Receives request bodies, with a maximum size and a minimum rate.
+
+use std::future::poll_fn;
+
+use axum::body::Body;
+use bytes::{Bytes, BytesMut};
+use http::header::{CONNECTION, EXPECT};
+use http::{HeaderValue, Request};
+use http_body_util::BodyExt as _;
+use hyper::body::Body as _;
+use serde::de::DeserializeOwned;
+
+use crate::pace::Pace;
+use crate::problem::{Problem, ProblemKind};
+use crate::state::HttpState;
+
+/// How much of an oversized body the server reads and discards. Some clients read the response only
+/// after they have sent the whole body, and would otherwise miss the refusal. If the body is still
+/// longer, the server closes the connection.
+const DISCARDED_BYTES_MAX: usize = 32 << 20;
+
+/// The most memory that [`receive`] needs for a body: none if it is declared too large.
+pub(crate) fn expected_bytes(body: &Body, bytes_max: usize) -> usize {
+    declared_bytes(body).map_or(bytes_max, |bytes| if bytes > bytes_max { 0 } else { bytes })
+}
+
+/// Receives a body of at most `bytes_max`.
+pub(crate) async fn receive(
+    state: &HttpState,
+    request: Request<Body>,
+    bytes_max: usize,
+) -> Result<Bytes, Problem> {
+    let awaits_continue = request.headers().contains_key(EXPECT);
+    let declared = declared_bytes(request.body());
+    let pace = Pace::new(&state.settings.http, state.clock);
+    let mut upload = Upload { body: request.into_body(), pace };
+    if let Some(bytes) = declared.filter(|bytes| *bytes > bytes_max) {
+        // The first read of the body would send `100 Continue`, which starts the upload.
+        if awaits_continue || bytes > DISCARDED_BYTES_MAX {
+            return Err(
+                too_large(bytes_max).with_header(CONNECTION, HeaderValue::from_static("close"))
+            );
+        }
+        upload.discard().await;
+        return Err(too_large(bytes_max));
+    }
+    let Some(first) = upload.next().await? else { return Ok(Bytes::new()) };
+    if declared == Some(first.len()) {
+        return Ok(first);
+    }
+    let mut whole = BytesMut::with_capacity(declared.unwrap_or(first.len()));
+    let mut piece = Some(first);
+    while let Some(bytes) = piece {
+        if whole.len() + bytes.len() > bytes_max {
+            upload.discard().await;
+            return Err(too_large(bytes_max));
+        }
+        whole.extend_from_slice(&bytes);
+        piece = upload.next().await?;
+    }
+    Ok(whole.freeze())
+}
+
+/// Parses a JSON body, which may come from a file with a byte order mark or in UTF-16.
+pub(crate) fn parse_json<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, String> {
+    let text =
+        dynamo_text::decode(bytes).map_err(|error| format!("cannot read the body: {error}"))?;
+    serde_json::from_str(&text).map_err(|error| error.to_string())
+}
+
+struct Upload {
+    body: Body,
+    pace: Pace,
+}
+
+impl Upload {
+    async fn next(&mut self) -> Result<Option<Bytes>, Problem> {
+        loop {
+            let frame = tokio::select! {
+                biased;
+                frame = self.body.frame() => frame,
+                () = poll_fn(|cx| self.pace.poll_exhausted(cx)) => return Err(too_slow()),
+            };
+            let Some(frame) = frame else { return Ok(None) };
+            let frame = frame.map_err(|error| {
+                let detail = format!("cannot read the body: {error}");
+                Problem::new(ProblemKind::MalformedRequest, detail)
+            })?;
+            // A frame without data holds trailers, which have no meaning here.
+            if let Ok(data) = frame.into_data() {
+                self.pace.advance(data.len());
+                return Ok(Some(data));
+            }
+        }
+    }
+
+    async fn discard(mut self) {
+        let mut discarded = 0;
+        while discarded < DISCARDED_BYTES_MAX {
+            match self.next().await {
+                Ok(Some(bytes)) => discarded += bytes.len(),
+                Ok(None) | Err(_) => return,
+            }
+        }
+    }
+}
+
+fn declared_bytes(body: &Body) -> Option<usize> {
+    body.size_hint().exact().map(|bytes| usize::try_from(bytes).unwrap_or(usize::MAX))
+}
+
+fn too_large(bytes_max: usize) -> Problem {
+    let detail = format!("the body exceeds the limit of {bytes_max} bytes; send a smaller one");
+    Problem::new(ProblemKind::ValueTooLarge, detail)
+}
+
+fn too_slow() -> Problem {
+    let detail = "the body stalled or arrived too slowly; send it faster, or change \
+                  http.body_timeout and http.body_rate_min";
+    Problem::new(ProblemKind::RequestTimeout, detail)
+}

@@ -1,0 +1,245 @@
+//! Shows, lists and changes the settings of buckets.
+
+use std::fmt::Display;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::body::Body;
+use axum::extract::State;
+use dynamo_messages::{Reply, Request as StoreRequest};
+use dynamo_types::{Bucket, BucketSettings, Durability, Profile, Quorum, Reconciliation};
+use http::{Request, Response, Uri};
+use serde::{Deserialize, Serialize};
+
+use crate::body;
+use crate::problem::{Problem, ProblemKind};
+use crate::router::{json, unexpected};
+use crate::state::{HttpFacts, HttpState};
+use crate::target::{self, Query};
+
+/// Bound on the body of a change: far more than all settings take.
+const SETTINGS_BYTES_MAX: usize = 16 << 10;
+
+#[derive(Serialize)]
+struct BucketBody<'a> {
+    #[serde(flatten)]
+    bucket: dynamo_json::BucketBody<'a>,
+    n: u8,
+    limits: LimitsBody,
+}
+
+#[derive(Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct LimitsBody {
+    value_bytes_max: usize,
+    siblings_max: usize,
+}
+
+impl<'a> BucketBody<'a> {
+    fn new(facts: &HttpFacts, bucket: &'a Bucket, settings: &BucketSettings, version: u64) -> Self {
+        Self {
+            bucket: dynamo_json::BucketBody::new(bucket, *settings, version),
+            n: facts.replication.get(),
+            limits: LimitsBody {
+                value_bytes_max: facts.limits.value_bytes_max,
+                siblings_max: facts.limits.siblings_max,
+            },
+        }
+    }
+}
+
+#[derive(Serialize)]
+struct BucketsBody<'a> {
+    buckets: Vec<BucketBody<'a>>,
+}
+
+/// The body of a change. Missing fields take the defaults of the profile.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields, expecting = "an object with bucket settings")]
+struct ChangeBody {
+    profile: Option<String>,
+    reconciliation: Option<String>,
+    r: Option<u8>,
+    w: Option<u8>,
+    durability: Option<String>,
+    expiry_ms: Option<u64>,
+    // A client may send back the body of a GET, which also has the fields below.
+    bucket: Option<String>,
+    n: Option<u8>,
+    limits: Option<LimitsBody>,
+    /// The cluster numbers the versions, so that saved settings can be restored at any time.
+    #[serde(rename = "version")]
+    _version: Option<u64>,
+}
+
+impl ChangeBody {
+    /// Refuses a body that differs in a field which a PUT cannot change.
+    fn check_fixed_fields(&self, bucket: &Bucket, facts: &HttpFacts) -> Result<(), String> {
+        fn check<T: PartialEq + Display>(
+            field: &str,
+            given: Option<T>,
+            fixed: T,
+        ) -> Result<(), String> {
+            given.filter(|given| *given != fixed).map_or(Ok(()), |given| {
+                Err(format!("cannot change `{field}` from {fixed} to {given}; correct or omit it"))
+            })
+        }
+        check("bucket", self.bucket.as_deref(), bucket.as_str())?;
+        check("n", self.n, facts.replication.get())?;
+        let Some(limits) = &self.limits else { return Ok(()) };
+        check(
+            "limits.value_bytes_max",
+            Some(limits.value_bytes_max),
+            facts.limits.value_bytes_max,
+        )?;
+        check("limits.siblings_max", Some(limits.siblings_max), facts.limits.siblings_max)
+    }
+}
+
+/// `GET /v1/buckets/{bucket}`.
+pub(crate) async fn get(
+    State(state): State<Arc<HttpState>>,
+    uri: Uri,
+) -> Result<Response<Body>, Problem> {
+    let bucket = target::bucket(uri.path(), "/v1/buckets/")?;
+    Query::parse(uri.query())?.finish()?;
+    let reply = state.node.ask(StoreRequest::GetBucket { bucket }).await;
+    bucket_response(&state, reply.map_err(|error| Problem::of_ask(error, false))?)
+}
+
+/// `PUT /v1/buckets/{bucket}`.
+pub(crate) async fn put(
+    State(state): State<Arc<HttpState>>,
+    request: Request<Body>,
+) -> Result<Response<Body>, Problem> {
+    let bucket = target::bucket(request.uri().path(), "/v1/buckets/")?;
+    Query::parse(request.uri().query())?.finish()?;
+    let bytes = body::receive(&state, request, SETTINGS_BYTES_MAX).await?;
+    let settings = parse_settings(&bytes, &bucket, &state.facts)
+        .map_err(|detail| Problem::new(ProblemKind::InvalidSettings, detail))?;
+    let reply = state.node.ask(StoreRequest::PutBucket { bucket, settings }).await;
+    bucket_response(&state, reply.map_err(|error| Problem::of_ask(error, true))?)
+}
+
+fn parse_settings(
+    bytes: &[u8],
+    bucket: &Bucket,
+    facts: &HttpFacts,
+) -> Result<BucketSettings, String> {
+    let body: ChangeBody = body::parse_json(bytes)?;
+    body.check_fixed_fields(bucket, facts)?;
+    fn named<T>(
+        what: &str,
+        name: Option<String>,
+        find: fn(&str) -> Option<T>,
+    ) -> Result<Option<T>, String> {
+        let known =
+            |name: String| find(&name).ok_or_else(|| format!("there is no {what} `{name}`"));
+        name.map(known).transpose()
+    }
+    let profile = named("profile", body.profile, Profile::from_name)?.unwrap_or_default();
+    let mut settings = BucketSettings::of_profile(profile, facts.replication);
+    if let Some(chosen) = named("reconciliation", body.reconciliation, Reconciliation::from_name)? {
+        settings.reconciliation = chosen;
+    }
+    if let Some(chosen) = named("durability", body.durability, Durability::from_name)? {
+        settings.durability = chosen;
+    }
+    let (r, w) = (body.r.unwrap_or(settings.r), body.w.unwrap_or(settings.w));
+    let quorum = Quorum::new(facts.replication, r, w).map_err(|error| error.to_string())?;
+    (settings.r, settings.w) = (quorum.r(), quorum.w());
+    if body.expiry_ms == Some(0) {
+        return Err("expiry_ms must be at least 1, or null".to_owned());
+    }
+    settings.expiry = body.expiry_ms.map(Duration::from_millis);
+    Ok(settings)
+}
+
+fn bucket_response(state: &HttpState, reply: Reply) -> Result<Response<Body>, Problem> {
+    match reply {
+        Reply::Bucket { bucket, settings, version } => {
+            Ok(json(&BucketBody::new(&state.facts, &bucket, &settings, version)))
+        }
+        other => Err(unexpected(other)),
+    }
+}
+
+/// `GET /v1/buckets`.
+pub(crate) async fn list(
+    State(state): State<Arc<HttpState>>,
+    uri: Uri,
+) -> Result<Response<Body>, Problem> {
+    Query::parse(uri.query())?.finish()?;
+    let reply = state.node.ask(StoreRequest::ListBuckets).await;
+    match reply.map_err(|error| Problem::of_ask(error, false))? {
+        Reply::Buckets(buckets) => {
+            let bodies = buckets.iter().map(|(bucket, settings, version)| {
+                BucketBody::new(&state.facts, bucket, settings, *version)
+            });
+            Ok(json(&BucketsBody { buckets: bodies.collect() }))
+        }
+        other => Err(unexpected(other)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use dynamo_config::identity_files::ClusterSecret;
+    use dynamo_service::MemberNames;
+    use dynamo_types::{Limits, NodeId, Replication};
+
+    use super::*;
+
+    fn bucket() -> Bucket {
+        Bucket::new("b").unwrap()
+    }
+
+    fn facts() -> HttpFacts {
+        HttpFacts {
+            node: NodeId(1),
+            names: MemberNames::default(),
+            replication: Replication::new(3).unwrap(),
+            limits: Limits::default(),
+            secret: ClusterSecret([0; 32]),
+        }
+    }
+
+    #[test]
+    fn omitted_settings_take_the_profiles_defaults() {
+        let settings =
+            parse_settings(br#"{"profile":"read-engine"}"#, &bucket(), &facts()).unwrap();
+        assert_eq!((settings.r, settings.w), (1, 3));
+        let settings = parse_settings(
+            br#"{"w":1,"expiry_ms":5,"durability":"buffered"}"#,
+            &bucket(),
+            &facts(),
+        )
+        .unwrap();
+        assert_eq!((settings.profile, settings.r, settings.w), (Profile::BusinessLogic, 2, 1));
+        assert_eq!(settings.expiry, Some(Duration::from_millis(5)));
+        assert_eq!(settings.durability, Durability::Buffered);
+    }
+
+    #[test]
+    fn invalid_settings_are_refused_with_the_reason() {
+        for (body, expected) in [
+            ("", "EOF"),
+            ("[]", "invalid"),
+            (r#"{"n":5}"#, "cannot change `n` from 3 to 5"),
+            (r#"{"bucket":"c"}"#, "cannot change `bucket` from b to c"),
+            (r#"{"limits":{"value_bytes_max":1,"siblings_max":100}}"#, "`limits.value_bytes_max`"),
+            (r#"{"limits":{"value_bytes_max":1048576,"siblings_max":1}}"#, "`limits.siblings_max`"),
+            (r#"{"expiry":1}"#, "unknown field `expiry`"),
+            (r#"{"r":0}"#, "r is from 1 to n=3"),
+            (r#"{"w":4}"#, "w is from 1 to n=3"),
+            (r#"{"w":-1}"#, "invalid value"),
+            (r#"{"profile":"fast"}"#, "no profile `fast`"),
+            (r#"{"durability":"maybe"}"#, "no durability `maybe`"),
+            (r#"{"expiry_ms":0}"#, "expiry_ms must be at least 1, or null"),
+            (r#"{"r":1} x"#, "trailing characters"),
+        ] {
+            let refused = parse_settings(body.as_bytes(), &bucket(), &facts()).unwrap_err();
+            assert!(refused.contains(expected), "{body}: {refused}");
+        }
+    }
+}

@@ -1,0 +1,233 @@
+//! Membership changes (plan, commit, cancel and force), and the progress of transfers.
+
+use std::sync::Arc;
+
+use axum::body::Body;
+use axum::extract::State;
+use bytes::Bytes;
+use dynamo_messages::{CHANGES_MAX, ClusterChange, Reply, Request as StoreRequest};
+use http::{Request, Response, Uri};
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
+
+use crate::body;
+use crate::problem::{Problem, ProblemKind};
+use crate::router::{json, unexpected};
+use crate::state::HttpState;
+use crate::target::Query;
+
+/// Bound on a request body: room for [`CHANGES_MAX`] changes with the longest names.
+const CHANGES_BYTES_MAX: usize = 256 << 10;
+
+#[derive(Debug, Deserialize)]
+#[serde(rename_all = "lowercase")]
+enum ChangeBody {
+    Join(String),
+    Leave(String),
+    Remove(String),
+    Reweight(ReweightBody),
+    Rezone(RezoneBody),
+}
+
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct ReweightBody {
+    node: String,
+    weight: u32,
+}
+
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct RezoneBody {
+    node: String,
+    zone: String,
+}
+
+impl From<ChangeBody> for ClusterChange {
+    fn from(change: ChangeBody) -> Self {
+        match change {
+            ChangeBody::Join(node) => Self::Join { node },
+            ChangeBody::Leave(node) => Self::Leave { node },
+            ChangeBody::Remove(node) => Self::Remove { node },
+            ChangeBody::Reweight(ReweightBody { node, weight }) => Self::Reweight { node, weight },
+            ChangeBody::Rezone(RezoneBody { node, zone }) => Self::Rezone { node, zone },
+        }
+    }
+}
+
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct PlanRequestBody {
+    changes: Vec<ChangeBody>,
+}
+
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct CommitRequestBody {
+    changes: Vec<ChangeBody>,
+    plan: String,
+}
+
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct ForceRequestBody {
+    given_up: Vec<String>,
+    /// If false, the node only answers with the plan and changes nothing.
+    #[serde(default)]
+    commit: bool,
+}
+
+/// A request to cancel has no fields.
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct CancelRequestBody {}
+
+/// `POST /v1/cluster/plan`.
+pub(crate) async fn plan(
+    State(state): State<Arc<HttpState>>,
+    request: Request<Body>,
+) -> Result<Response<Body>, Problem> {
+    let bytes = receive(&state, request).await?;
+    let PlanRequestBody { changes } = parse(&bytes)?;
+    let changes = convert(changes)?;
+    plan_response(ask(&state, StoreRequest::PlanChange { changes }, false).await?)
+}
+
+/// `POST /v1/cluster/commit`.
+pub(crate) async fn commit(
+    State(state): State<Arc<HttpState>>,
+    request: Request<Body>,
+) -> Result<Response<Body>, Problem> {
+    let bytes = receive(&state, request).await?;
+    let CommitRequestBody { changes, plan } = parse(&bytes)?;
+    let changes = convert(changes)?;
+    let plan = parse_plan(&plan)?;
+    plan_response(ask(&state, StoreRequest::CommitChange { changes, plan }, true).await?)
+}
+
+/// `POST /v1/cluster/cancel`.
+pub(crate) async fn cancel(
+    State(state): State<Arc<HttpState>>,
+    request: Request<Body>,
+) -> Result<Response<Body>, Problem> {
+    let bytes = receive(&state, request).await?;
+    if !bytes.trim_ascii().is_empty() {
+        let CancelRequestBody {} = parse(&bytes)?;
+    }
+    match ask(&state, StoreRequest::CancelMoves, true).await? {
+        Reply::Cancelled { moves } => Ok(json(&dynamo_json::cancelled(moves))),
+        other => Err(unexpected(other)),
+    }
+}
+
+/// `POST /v1/cluster/force`.
+pub(crate) async fn force(
+    State(state): State<Arc<HttpState>>,
+    request: Request<Body>,
+) -> Result<Response<Body>, Problem> {
+    let bytes = receive(&state, request).await?;
+    let ForceRequestBody { given_up, commit } = parse(&bytes)?;
+    if given_up.len() > CHANGES_MAX {
+        return Err(malformed(format!("`given_up` may name at most {CHANGES_MAX} nodes")));
+    }
+    plan_response(ask(&state, StoreRequest::ForceMoves { given_up, commit }, commit).await?)
+}
+
+/// `GET /v1/transfers`.
+pub(crate) async fn transfers(
+    State(state): State<Arc<HttpState>>,
+    uri: Uri,
+) -> Result<Response<Body>, Problem> {
+    Query::parse(uri.query())?.finish()?;
+    match ask(&state, StoreRequest::Transfers, false).await? {
+        Reply::Transfers(view) => Ok(json(&dynamo_json::transfers(&view))),
+        other => Err(unexpected(other)),
+    }
+}
+
+async fn receive(state: &HttpState, request: Request<Body>) -> Result<Bytes, Problem> {
+    Query::parse(request.uri().query())?.finish()?;
+    body::receive(state, request, CHANGES_BYTES_MAX).await
+}
+
+async fn ask(state: &HttpState, request: StoreRequest, changes: bool) -> Result<Reply, Problem> {
+    state.node.ask(request).await.map_err(|error| Problem::of_ask(error, changes))
+}
+
+fn plan_response(reply: Reply) -> Result<Response<Body>, Problem> {
+    match reply {
+        Reply::Plan(view) => Ok(json(&dynamo_json::plan(&view))),
+        other => Err(unexpected(other)),
+    }
+}
+
+fn malformed(detail: impl Into<String>) -> Problem {
+    Problem::new(ProblemKind::InvalidChange, detail)
+}
+
+fn parse<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Problem> {
+    body::parse_json(bytes).map_err(malformed)
+}
+
+fn convert(changes: Vec<ChangeBody>) -> Result<Vec<ClusterChange>, Problem> {
+    if changes.len() > CHANGES_MAX {
+        return Err(malformed(format!("at most {CHANGES_MAX} changes can be made at once")));
+    }
+    Ok(changes.into_iter().map(ClusterChange::from).collect())
+}
+
+fn parse_plan(text: &str) -> Result<u128, Problem> {
+    dynamo_json::parse_plan_id(text)
+        .ok_or_else(|| malformed("`plan` must have 32 hexadecimal digits"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_change_is_understood() {
+        let body = br#"{"changes":[{"join":"node-6"},{"leave":"node-2"},{"remove":"node-3"},
+            {"reweight":{"node":"node-1","weight":2}},{"rezone":{"node":"node-1","zone":"b"}}]}"#;
+        let PlanRequestBody { changes } = parse(body).unwrap();
+        let node = || "node-1".to_owned();
+        assert_eq!(
+            convert(changes).unwrap(),
+            [
+                ClusterChange::Join { node: "node-6".into() },
+                ClusterChange::Leave { node: "node-2".into() },
+                ClusterChange::Remove { node: "node-3".into() },
+                ClusterChange::Reweight { node: node(), weight: 2 },
+                ClusterChange::Rezone { node: node(), zone: "b".into() },
+            ]
+        );
+    }
+
+    #[test]
+    fn a_malformed_change_is_refused_with_the_reason() {
+        for (body, expected) in [
+            ("", "EOF"),
+            ("{}", "missing field `changes`"),
+            (r#"{"changes":[{"rename":"a"}]}"#, "unknown variant `rename`"),
+            (r#"{"changes":[{"join":"a","leave":"b"}]}"#, "expected"),
+            (r#"{"changes":[{"reweight":{"node":"a"}}]}"#, "missing field `weight`"),
+            (r#"{"changes":[{"reweight":{"node":"a","weight":-1}}]}"#, "invalid value"),
+            (r#"{"changes":[{"rezone":{"node":"a","zone":"b","x":1}}]}"#, "unknown field `x`"),
+            (r#"{"changes":[],"plan":"0"}"#, "unknown field `plan`"),
+        ] {
+            let refused = parse::<PlanRequestBody>(body.as_bytes()).unwrap_err();
+            assert_eq!(refused.kind, ProblemKind::InvalidChange);
+            assert!(refused.detail.contains(expected), "{body}: {}", refused.detail);
+        }
+        let many = (0..=CHANGES_MAX).map(|_| ChangeBody::Join("a".into())).collect();
+        assert!(convert(many).unwrap_err().detail.contains("at most 256"));
+    }
+
+    #[test]
+    fn a_plan_is_thirty_two_hexadecimal_digits() {
+        assert_eq!(parse_plan(&format!("{:032x}", 0xbeef)), Ok(0xbeef));
+        for text in ["", "beef", "+0000000000000000000000000000bee", &"g".repeat(32)] {
+            assert!(parse_plan(text).is_err(), "{text}");
+        }
+    }
+}

@@ -1,0 +1,32 @@
+//! Explains an object: what each of its replicas holds.
+
+use std::sync::Arc;
+
+use axum::body::Body;
+use axum::extract::State;
+use dynamo_messages::{Reply, Request as StoreRequest};
+use http::{Response, Uri};
+
+use crate::problem::Problem;
+use crate::router::{json, unexpected};
+use crate::state::HttpState;
+use crate::target::{self, Query};
+
+/// `GET /v1/explain/{bucket}/{key}`.
+pub(crate) async fn explain(
+    State(state): State<Arc<HttpState>>,
+    uri: Uri,
+) -> Result<Response<Body>, Problem> {
+    let name = target::object(uri.path(), target::EXPLAIN)?;
+    let mut query = Query::parse(uri.query())?;
+    let timeout_ms = query.timeout_ms()?;
+    query.finish()?;
+    let asked = StoreRequest::Explain { name: name.clone(), timeout_ms };
+    match state.node.ask(asked).await.map_err(|error| Problem::of_ask(error, false))? {
+        Reply::Explanation(explanation) => {
+            let now = state.clock.now().wall;
+            Ok(json(&dynamo_json::explanation(&name, &explanation, |id| state.name_of(id), now)))
+        }
+        other => Err(unexpected(other)),
+    }
+}

@@ -1,0 +1,131 @@
+//! Liveness, readiness and metrics.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use axum::body::Body;
+use axum::extract::State;
+use dynamo_membership::MemberStatus;
+use dynamo_service::metrics::{self, DiskReport};
+use dynamo_types::NodeId;
+use http::header::CONTENT_TYPE;
+use http::{HeaderValue, Response};
+use serde::Serialize;
+
+use crate::problem::{Problem, ProblemKind};
+use crate::router::json;
+use crate::state::HttpState;
+
+/// When to ask again whether the node is ready, in milliseconds: members take seconds to connect,
+/// or to be judged down.
+const READY_RETRY_MS: u32 = 1_000;
+
+#[derive(Serialize)]
+struct AliveBody {
+    status: &'static str,
+}
+
+#[derive(Serialize)]
+struct ReadyBody {
+    status: &'static str,
+    /// This node's membership status.
+    state: Option<&'static str>,
+    /// Members without a connection. A node that has been ready stays ready without them.
+    unreachable: Vec<String>,
+    /// `ok`, `behind`, `full` or `failed`. The node stays ready in each case: it serves gets, and
+    /// other replicas store its clients' puts.
+    disk: &'static str,
+}
+
+/// `GET /healthz`: the process serves HTTP.
+pub(crate) async fn alive() -> Response<Body> {
+    std::future::ready(json(&AliveBody { status: "alive" })).await
+}
+
+/// `GET /readyz`: 200 once every other member has been connected or judged down. 503 before that,
+/// and when this node is stopping or has left the cluster.
+pub(crate) async fn ready(State(state): State<Arc<HttpState>>) -> Result<Response<Body>, Problem> {
+    readiness(&state).await
+}
+
+pub(crate) async fn readiness(state: &HttpState) -> Result<Response<Body>, Problem> {
+    if state.is_stopping() {
+        return Err(Problem::new(ProblemKind::NotReady, "the node is stopping"));
+    }
+    let status = state.node.status().await.map_err(|error| Problem::of_ask(error, false))?;
+    if status.own_status == Some(MemberStatus::Removed) {
+        let detail = "this node was removed from the cluster and can be stopped for good";
+        return Err(Problem::new(ProblemKind::NotReady, detail));
+    }
+    if status.is_retiring {
+        let detail = "this node has handed over everything and leaves the cluster: ask other nodes";
+        return Err(Problem::new(ProblemKind::NotReady, detail));
+    }
+    if let Some((node, reason)) = &status.shut_out {
+        let detail = format!(
+            "this node reaches no member, and cannot connect to {}: {reason}; compare the clocks, \
+             certificates, releases and genesis files of both nodes",
+            state.name_of(*node)
+        );
+        return Err(Problem::retry(ProblemKind::NotReady, detail, READY_RETRY_MS));
+    }
+    let names = |nodes: &[NodeId]| -> Vec<String> {
+        nodes.iter().map(|node| state.name_of(*node)).collect()
+    };
+    if status.awaited.is_empty() {
+        state.was_ready.store(true, Ordering::Relaxed);
+    }
+    if state.was_ready.load(Ordering::Relaxed) {
+        let unreachable = names(&status.unreachable);
+        let disk = disk_state(state, &status.disk);
+        let state = status.own_status.map(MemberStatus::name);
+        return Ok(json(&ReadyBody { status: "ready", state, unreachable, disk }));
+    }
+    let detail = format!("no connection yet to {}", names(&status.awaited).join(", "));
+    Err(Problem::retry(ProblemKind::NotReady, detail, READY_RETRY_MS))
+}
+
+fn disk_state(state: &HttpState, report: &DiskReport) -> &'static str {
+    let statistics = state.sources.engine.as_ref().and_then(|engine| {
+        let warn = |error: &_| tracing::warn!(%error, "cannot read the statistics of the database");
+        engine.statistics().inspect_err(warn).ok()
+    });
+    let (free_bytes, stopped) = statistics.map_or((None, false), |s| (s.free_bytes, s.stopped));
+    if stopped {
+        "failed"
+    } else if report.is_full(free_bytes, free_bytes_min(state)) {
+        "full"
+    } else if report.is_behind {
+        "behind"
+    } else {
+        "ok"
+    }
+}
+
+/// `GET /metrics`.
+pub(crate) async fn metrics(
+    State(state): State<Arc<HttpState>>,
+) -> Result<Response<Body>, Problem> {
+    let status = state.node.status().await.map_err(|error| Problem::of_ask(error, false))?;
+    let hints = status.hints.iter().map(|(node, count)| (state.name_of(*node), *count));
+    let figures = metrics::Figures {
+        hints: hints.collect(),
+        status: &status,
+        hint_bytes_max: state.settings.hint_bytes_max,
+        free_bytes_min: free_bytes_min(&state),
+        requests: &state.node.metrics,
+    };
+    let mut page = metrics::render(&state.sources, &figures);
+    state.metrics.render(&mut page, state.in_flight.requests());
+    let mut response = Response::new(Body::from(page.into_text()));
+    response
+        .headers_mut()
+        .insert(CONTENT_TYPE, HeaderValue::from_static("text/plain; version=0.0.4; charset=utf-8"));
+    Ok(response)
+}
+
+/// The free space below which the node refuses puts. The database may keep more than the setting.
+fn free_bytes_min(state: &HttpState) -> u64 {
+    let engine = state.sources.engine.as_ref();
+    engine.map_or(state.settings.free_bytes_min, |engine| engine.reserved_bytes())
+}

@@ -1,0 +1,38 @@
+//! The HTTP/1.1 interface, for programs that do not use the native client.
+//!
+//! - Start with `router`, which lists the routes. `objects`, `buckets`, `cluster`, `changes`, `explain`
+//!   and `health` serve them. `page` serves the page for people.
+//! - `problem` defines all errors and their bodies. `target` parses paths and queries, `body`
+//!   receives request bodies, and `limits` bounds how much is in progress at once.
+//! - `browsers` keeps foreign web pages out, `write_headers` refuses headers that a write cannot
+//!   honour, and `pace` gives up on slow clients.
+//! - `server` accepts connections. `watched` adds a problem body to the refusals that the HTTP
+//!   library sends by itself.
+//!
+//! This crate knows nothing of replication: it converts a request to a
+//! [`dynamo_messages::Request`], and its reply to a response.
+
+mod body;
+mod browsers;
+mod buckets;
+mod changes;
+mod cluster;
+mod explain;
+mod health;
+mod limits;
+mod metrics;
+mod objects;
+mod pace;
+mod page;
+pub mod problem;
+mod router;
+mod server;
+mod siblings;
+mod state;
+mod target;
+mod watched;
+mod write_headers;
+
+pub use metrics::HttpMetrics;
+pub use server::HttpServer;
+pub use state::{HttpFacts, HttpState};

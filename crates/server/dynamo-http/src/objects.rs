@@ -1,0 +1,301 @@
+//! Objects: get, put, delete, and pages of keys.
+
+use std::sync::Arc;
+
+use axum::body::Body;
+use axum::extract::State;
+use bytes::Bytes;
+use dynamo_json::KeyBody;
+use dynamo_messages::{ListPage, Mutation, ObjectReply, Receipt, Reply, Request as StoreRequest};
+use dynamo_service::quota::SMALL_BYTES_MAX;
+use dynamo_types::limits::{CONTENT_TYPE_BYTES_MAX, CONTEXT_TEXT_BYTES_MAX, CONTEXTS_PER_PUT_MAX};
+use dynamo_types::{Key, ObjectName, RequestId};
+use dynamo_versioning::Content;
+use http::header::{CONTENT_SECURITY_POLICY, CONTENT_TYPE};
+use http::{HeaderMap, HeaderName, HeaderValue, Request, Response, StatusCode, Uri};
+use serde::Serialize;
+
+use crate::problem::{Problem, ProblemKind};
+use crate::router::{json_response, unexpected};
+use crate::siblings::SiblingsBody;
+use crate::state::HttpState;
+use crate::target::{self, Query};
+use crate::{body, browsers};
+
+const CONTEXT: HeaderName = HeaderName::from_static("dynamo-context");
+const SIBLINGS: HeaderName = HeaderName::from_static("dynamo-siblings");
+const RECEIPT: HeaderName = HeaderName::from_static("dynamo-receipt");
+const IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempotency-key");
+
+/// A longer idempotency key is a mistake: a UUID has 36 characters.
+const IDEMPOTENCY_KEY_BYTES_MAX: usize = 255;
+
+const DEFAULT_CONTENT_TYPE: HeaderValue = HeaderValue::from_static("application/octet-stream");
+
+/// `GET /v1/kv/{bucket}/{key}`.
+pub(crate) async fn get(
+    State(state): State<Arc<HttpState>>,
+    uri: Uri,
+) -> Result<Response<Body>, Problem> {
+    let name = target::object(uri.path(), target::OBJECTS)?;
+    let mut query = Query::parse(uri.query())?;
+    let options = query.options(state.facts.replication)?;
+    query.finish()?;
+    let reply = state.node.ask(StoreRequest::Get { name, options }).await;
+    match reply.map_err(|error| Problem::of_ask(error, false))? {
+        Reply::Object(object) => object_response(&state, object),
+        other => Err(unexpected(other)),
+    }
+}
+
+fn object_response(state: &HttpState, mut object: ObjectReply) -> Result<Response<Body>, Problem> {
+    let count = object.siblings.len();
+    let mut response = match count {
+        0 => Problem::new(
+            ProblemKind::NoSuchObject,
+            "the key was never written, was deleted or has expired",
+        )
+        .into_response(),
+        1 => {
+            let sibling = object.siblings.remove(0);
+            let content_type = HeaderValue::from_bytes(&sibling.content_type).ok();
+            let content_type = content_type.filter(|value| !value.is_empty());
+            let memory = state.in_flight.response(sibling.value.len())?;
+            let mut response = Response::new(Body::from(memory.tie_to(sibling.value)));
+            let content_type = content_type.unwrap_or(DEFAULT_CONTENT_TYPE);
+            response.headers_mut().insert(CONTENT_TYPE, content_type);
+            response
+        }
+        _ => {
+            let body = SiblingsBody::new(&object, &state.in_flight)?;
+            let mut response = json_response(Body::new(body));
+            *response.status_mut() = StatusCode::MULTIPLE_CHOICES;
+            response
+        }
+    };
+    let headers = response.headers_mut();
+    headers.insert(CONTENT_SECURITY_POLICY, browsers::VALUE_POLICY);
+    headers.insert(SIBLINGS, HeaderValue::from(count));
+    // Send the context even without a value: a put after a delete must cover the tombstone.
+    headers.insert(CONTEXT, context_value(object.context)?);
+    Ok(response)
+}
+
+fn context_value(context: String) -> Result<HeaderValue, Problem> {
+    HeaderValue::try_from(context)
+        .map_err(|_| Problem::new(ProblemKind::Internal, "the context is not a valid header value"))
+}
+
+/// `PUT /v1/kv/{bucket}/{key}`.
+pub(crate) async fn put(
+    State(state): State<Arc<HttpState>>,
+    request: Request<Body>,
+) -> Result<Response<Body>, Problem> {
+    let may_be_retry = request.headers().contains_key(IDEMPOTENCY_KEY);
+    let stored = put_object(&state, request).await;
+    if may_be_retry { stored.map_err(Problem::of_retry) } else { stored }
+}
+
+async fn put_object(state: &HttpState, request: Request<Body>) -> Result<Response<Body>, Problem> {
+    let target = MutationTarget::of(state, request.uri(), request.headers())?;
+    let content_type = request.headers().get(CONTENT_TYPE).map_or(&b""[..], HeaderValue::as_bytes);
+    if content_type.len() > CONTENT_TYPE_BYTES_MAX {
+        let detail = format!("Content-Type exceeds {CONTENT_TYPE_BYTES_MAX} bytes");
+        return Err(Problem::new(ProblemKind::InvalidHeader, detail));
+    }
+    let content_type = Bytes::copy_from_slice(content_type);
+    let bytes_max = state.facts.limits.value_bytes_max;
+    let memory = state.in_flight.body(body::expected_bytes(request.body(), bytes_max))?;
+    let bytes = body::receive(state, request, bytes_max).await?;
+    // A large value may outlive its request: it may wait for its turn, or for a slow replica.
+    let bytes = if bytes.len() > SMALL_BYTES_MAX { memory.tie_to(bytes) } else { bytes };
+    mutate(state, target, Content::Value { bytes, content_type }).await
+}
+
+/// `DELETE /v1/kv/{bucket}/{key}`.
+pub(crate) async fn delete(
+    State(state): State<Arc<HttpState>>,
+    uri: Uri,
+    headers: HeaderMap,
+) -> Result<Response<Body>, Problem> {
+    let deleted = match MutationTarget::of(&state, &uri, &headers) {
+        Ok(target) => mutate(&state, target, Content::Tombstone).await,
+        Err(problem) => Err(problem),
+    };
+    let may_be_retry = headers.contains_key(IDEMPOTENCY_KEY);
+    if may_be_retry { deleted.map_err(Problem::of_retry) } else { deleted }
+}
+
+/// What a put and a delete have in common.
+struct MutationTarget {
+    name: ObjectName,
+    contexts: Vec<String>,
+    request: RequestId,
+    retry: bool,
+    options: dynamo_messages::Options,
+}
+
+impl MutationTarget {
+    fn of(state: &HttpState, uri: &Uri, headers: &HeaderMap) -> Result<Self, Problem> {
+        let name = target::object(uri.path(), target::OBJECTS)?;
+        let mut query = Query::parse(uri.query())?;
+        let options = query.options(state.facts.replication)?;
+        query.finish()?;
+        let contexts = contexts(headers)?;
+        let (request, retry) = request_id(state, &name, headers)?;
+        Ok(Self { name, contexts, request, retry, options })
+    }
+}
+
+async fn mutate(
+    state: &HttpState,
+    target: MutationTarget,
+    content: Content,
+) -> Result<Response<Body>, Problem> {
+    let MutationTarget { name, contexts, request, retry, options } = target;
+    let mutation = Mutation { contexts, retry, options, ..Mutation::new(name, content, request) };
+    let reply = state.node.ask(StoreRequest::Mutate(mutation)).await;
+    match reply.map_err(|error| Problem::of_ask(error, true))? {
+        Reply::Stored { context, receipt } => {
+            let mut response = Response::new(Body::empty());
+            *response.status_mut() = StatusCode::NO_CONTENT;
+            response.headers_mut().insert(CONTEXT, context_value(context)?);
+            response.headers_mut().insert(RECEIPT, receipt_value(receipt));
+            Ok(response)
+        }
+        other if state.settings.distinct_zones => Err(unexpected(other).counted_by_zone()),
+        other => Err(unexpected(other)),
+    }
+}
+
+fn receipt_value(receipt: Receipt) -> HeaderValue {
+    let Receipt { copies, synced, nodes, zones, hints } = receipt;
+    let text = format!("copies={copies};synced={synced};nodes={nodes};zones={zones};hints={hints}");
+    HeaderValue::try_from(text).expect("letters, digits and `=;`")
+}
+
+/// All contexts of a request. The header may repeat, and each header may hold several contexts,
+/// separated by commas.
+fn contexts(headers: &HeaderMap) -> Result<Vec<String>, Problem> {
+    let refused = |detail: String| Problem::new(ProblemKind::InvalidContext, detail);
+    let mut contexts = Vec::new();
+    for header in headers.get_all(CONTEXT) {
+        let text =
+            header.to_str().map_err(|_| refused("Dynamo-Context is not ASCII text".to_owned()))?;
+        for context in text.split(',').map(str::trim).filter(|context| !context.is_empty()) {
+            if context.len() > CONTEXT_TEXT_BYTES_MAX {
+                let detail = format!("a context exceeds {CONTEXT_TEXT_BYTES_MAX} bytes");
+                return Err(refused(detail));
+            }
+            contexts.push(context.to_owned());
+        }
+    }
+    if contexts.len() > CONTEXTS_PER_PUT_MAX {
+        return Err(refused(format!("a put takes at most {CONTEXTS_PER_PUT_MAX} contexts")));
+    }
+    Ok(contexts)
+}
+
+/// The request's id, and whether the request may be a retry. A request with an idempotency key
+/// always counts as a retry, because no node knows which requests the other nodes have received.
+fn request_id(
+    state: &HttpState,
+    name: &ObjectName,
+    headers: &HeaderMap,
+) -> Result<(RequestId, bool), Problem> {
+    let mut given = headers.get_all(IDEMPOTENCY_KEY).iter();
+    let Some(key) = given.next() else {
+        let mut id = [0; 16];
+        getrandom::fill(&mut id).map_err(|error| {
+            Problem::new(ProblemKind::Internal, format!("cannot generate a request id: {error}"))
+        })?;
+        return Ok((RequestId(u128::from_be_bytes(id)), false));
+    };
+    let key = key.as_bytes();
+    if given.next().is_some() || !(1..=IDEMPOTENCY_KEY_BYTES_MAX).contains(&key.len()) {
+        let detail = format!("send one Idempotency-Key of 1 to {IDEMPOTENCY_KEY_BYTES_MAX} bytes");
+        return Err(Problem::new(ProblemKind::InvalidHeader, detail));
+    }
+    // The hash is keyed with the cluster's secret, so that nobody can guess the id of another
+    // client's put. The length stands before each part, so that two different triples never hash
+    // the same bytes.
+    let mut hasher = blake3::Hasher::new_keyed(&state.facts.secret.0);
+    hasher.update(b"idempotency key");
+    for part in [name.bucket.as_bytes(), name.key.as_bytes(), key] {
+        hasher.update(&u64::try_from(part.len()).expect("short").to_be_bytes());
+        hasher.update(part);
+    }
+    let mut id = [0; 16];
+    id.copy_from_slice(&hasher.finalize().as_bytes()[..16]);
+    Ok((RequestId(u128::from_be_bytes(id)), true))
+}
+
+/// `GET /v1/kv/{bucket}`.
+pub(crate) async fn list(
+    State(state): State<Arc<HttpState>>,
+    uri: Uri,
+) -> Result<Response<Body>, Problem> {
+    let bucket = target::bucket(uri.path(), target::OBJECTS)?;
+    let mut query = Query::parse(uri.query())?;
+    let limit = query.limit()?;
+    let prefix = query.prefix()?;
+    let after = query.take("after").map(Key::new).transpose();
+    let after = after.map_err(|error| {
+        Problem::new(ProblemKind::InvalidParameter, format!("`after`: {error}"))
+    })?;
+    let options = query.options(state.facts.replication)?;
+    query.finish()?;
+    let asked = StoreRequest::List { bucket, after, prefix, limit, options };
+    match state.node.ask(asked).await.map_err(|error| Problem::of_ask(error, false))? {
+        Reply::Page(page) => {
+            let body = page_body(&page);
+            Ok(json_response(state.in_flight.response(body.len())?.tie_to(body).into()))
+        }
+        other => Err(unexpected(other)),
+    }
+}
+
+#[derive(Serialize)]
+struct PageBody<'a> {
+    keys: Vec<KeyBody<'a>>,
+    more: bool,
+    /// The `after` parameter of the next page, percent-encoded.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    next: Option<String>,
+}
+
+fn page_body(page: &ListPage) -> Bytes {
+    let keys = page.keys.iter().map(KeyBody::of);
+    let last = page.keys.last().filter(|_| page.more);
+    let next = last.map(|key| {
+        percent_encoding::percent_encode(key.as_bytes(), percent_encoding::NON_ALPHANUMERIC)
+            .to_string()
+    });
+    let body = serde_json::to_vec(&PageBody { keys: keys.collect(), more: page.more, next });
+    // Give spare capacity back, because a response counts by its length.
+    body.expect("strings can be written").into_boxed_slice().into()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_page_shows_text_as_text_and_bytes_as_base64() {
+        let key = |bytes: &'static [u8]| Key::new(bytes).unwrap();
+        let page = ListPage { keys: vec![key(b"a b"), key(b"\xff/")], more: true };
+        let expected = r#"{"keys":["a b",{"base64":"/y8="}],"more":true,"next":"%FF%2F"}"#;
+        assert_eq!(page_body(&page), expected);
+    }
+
+    #[test]
+    fn contexts_may_repeat_or_share_a_header() {
+        let mut headers = HeaderMap::new();
+        assert_eq!(contexts(&headers).unwrap(), Vec::<String>::new());
+        headers.append(CONTEXT, HeaderValue::from_static("a, b"));
+        headers.append(CONTEXT, HeaderValue::from_static("c"));
+        assert_eq!(contexts(&headers).unwrap(), ["a", "b", "c"]);
+        headers.append(CONTEXT, HeaderValue::try_from("x,".repeat(14)).unwrap());
+        assert_eq!(contexts(&headers).unwrap_err().kind, ProblemKind::InvalidContext);
+    }
+}

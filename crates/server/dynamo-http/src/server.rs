@@ -1,0 +1,218 @@
+//! Accepts connections and serves each in a task of its own.
+
+use std::future::poll_fn;
+use std::io;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use hyper::server::conn::http1;
+use hyper::service::service_fn;
+use hyper_util::rt::{TokioIo, TokioTimer};
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+
+use crate::limits::too_many_connections;
+use crate::pace::Pace;
+use crate::problem::{Problem, ProblemKind};
+use crate::router::{Admission, router, serve};
+use crate::state::HttpState;
+use crate::watched::{ConnectionPhase, WatchedBody, WatchedIo, closing_response};
+
+/// Bound on the head of a request: room for sixteen contexts of 4 KiB and a key of 1 KiB, encoded.
+const HEAD_BYTES_MAX: usize = 128 << 10;
+
+/// Connections beyond `http.connections_max` that serve one health check each: enough for several
+/// load balancers and monitors at once.
+const RESERVED_CONNECTIONS_MAX: usize = 16;
+
+/// How long a reserved connection may take to send its request. A health check sends it at once.
+const RESERVED_HEAD_TIME: Duration = Duration::from_secs(1);
+
+/// How long to wait for a silent peer to close its side of a connection.
+const CLOSING_TIME: Duration = Duration::from_secs(1);
+
+/// The pause after the system could not accept a connection, for example without a free file
+/// descriptor.
+const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
+
+/// A server that listens but does not yet accept.
+#[derive(Debug)]
+pub struct HttpServer {
+    listener: TcpListener,
+    state: Arc<HttpState>,
+}
+
+impl HttpServer {
+    /// Binds the address. Connections wait until [`run`](Self::run) accepts them.
+    ///
+    /// # Errors
+    /// The address is in use or not available.
+    pub async fn bind(address: SocketAddr, state: Arc<HttpState>) -> io::Result<Self> {
+        Ok(Self { listener: TcpListener::bind(address).await?, state })
+    }
+
+    /// The address that the server is bound to, with the real port if port 0 was asked for.
+    ///
+    /// # Errors
+    /// The system does not report the address.
+    pub fn local_address(&self) -> io::Result<SocketAddr> {
+        self.listener.local_addr()
+    }
+
+    /// Serves until `stop` is true or its sender is dropped. Requests in progress then have
+    /// `shutdown_grace` to finish.
+    pub async fn run(self, mut stop: watch::Receiver<bool>) {
+        let app = router(&self.state);
+        let stop_connection = stop.clone();
+        let task = |socket, admission| {
+            serve_connection(
+                Arc::clone(&self.state),
+                app.clone(),
+                socket,
+                admission,
+                stop_connection.clone(),
+            )
+        };
+        let connections_max = self.state.settings.http.connections_max;
+        let (mut connections, mut reserved) = (JoinSet::new(), JoinSet::new());
+        loop {
+            tokio::select! {
+                biased;
+                () = stop_requested(&mut stop) => break,
+                Some(ended) = connections.join_next() => report_panic(ended),
+                Some(ended) = reserved.join_next() => report_panic(ended),
+                accepted = self.listener.accept() => match accepted {
+                    Ok((socket, _)) if connections.len() < connections_max => {
+                        connections.spawn(task(socket, Admission::Regular));
+                    }
+                    Ok((socket, _)) if reserved.len() < RESERVED_CONNECTIONS_MAX => {
+                        reserved.spawn(task(socket, Admission::HealthOnly));
+                    }
+                    Ok((socket, _)) => refuse(&socket),
+                    Err(error) => {
+                        tracing::warn!(%error, "cannot accept a connection");
+                        tokio::time::sleep(ACCEPT_PAUSE).await;
+                    }
+                },
+            }
+        }
+        drop(self.listener);
+        let grace = self.state.settings.shutdown_grace;
+        let all_end = async {
+            while let Some(ended) = connections.join_next().await {
+                report_panic(ended);
+            }
+        };
+        if tokio::time::timeout(grace, all_end).await.is_err() {
+            tracing::warn!("closing the remaining connections: timing.shutdown_grace has passed");
+        }
+    }
+}
+
+/// Waits for the order to stop. A dropped sender counts as this order.
+async fn stop_requested(stop: &mut watch::Receiver<bool>) {
+    let _stopped = stop.wait_for(|stop| *stop).await;
+}
+
+fn report_panic(ended: Result<(), tokio::task::JoinError>) {
+    if let Err(error) = ended {
+        tracing::error!(%error, "the task of a connection panicked");
+    }
+}
+
+/// Answers a connection beyond the bound with a 503, if the socket takes the response at once.
+fn refuse(socket: &TcpStream) {
+    let response = closing_response(&too_many_connections());
+    if let Err(error) = socket.try_write(&response) {
+        tracing::debug!(%error, "cannot send the refusal of a connection");
+    }
+}
+
+async fn serve_connection(
+    state: Arc<HttpState>,
+    app: axum::Router,
+    socket: TcpStream,
+    admission: Admission,
+    mut stop: watch::Receiver<bool>,
+) {
+    if let Err(error) = socket.set_nodelay(true) {
+        tracing::debug!(%error, "cannot set TCP_NODELAY");
+    }
+    let phase = Arc::new(ConnectionPhase::default());
+    let http = &state.settings.http;
+    let is_regular = admission == Admission::Regular;
+    let pace = Pace::new(http, state.clock);
+    let socket = WatchedIo::new(socket, Arc::clone(&phase), http.header_timeout, pace);
+    let service_phase = Arc::clone(&phase);
+    let service_state = Arc::clone(&state);
+    let service = service_fn(move |request| {
+        service_phase.request();
+        let phase = Arc::clone(&service_phase);
+        let served = serve(Arc::clone(&service_state), app.clone(), admission, request);
+        // Boxed, because `poll_without_shutdown` needs a future that is `Unpin`.
+        Box::pin(async move {
+            served.await.map(|response| response.map(|body| WatchedBody { body, phase }))
+        })
+    });
+    let mut connection = http1::Builder::new()
+        .timer(TokioTimer::new())
+        // This timer also runs between requests, so it is the idle timeout. `WatchedIo` limits the
+        // time for the head of a request.
+        .header_read_timeout(if is_regular { http.idle_timeout } else { RESERVED_HEAD_TIME })
+        .keep_alive(is_regular)
+        .max_buf_size(HEAD_BYTES_MAX)
+        .serve_connection(TokioIo::new(socket), service);
+    let mut stopping = false;
+    let ended = loop {
+        tokio::select! {
+            biased;
+            ended = poll_fn(|cx| connection.poll_without_shutdown(cx)) => break ended,
+            () = stop_requested(&mut stop), if !stopping => {
+                stopping = true;
+                std::pin::Pin::new(&mut connection).graceful_shutdown();
+            }
+        }
+    };
+    let mut final_response = Vec::new();
+    if let Err(error) = ended {
+        tracing::debug!(%error, "an HTTP connection ended");
+        state.metrics.connection_error(&error, phase.timed_out());
+        let too_late = phase.timed_out() || (error.is_timeout() && phase.has_partial_head());
+        if !is_regular && error.is_timeout() {
+            final_response = closing_response(&too_many_connections());
+        } else if too_late {
+            let detail = "the head of the request did not arrive within http.header_timeout";
+            final_response = closing_response(&Problem::new(ProblemKind::RequestTimeout, detail));
+        }
+    }
+    if stopping && phase.is_idle() {
+        // No request or response is in progress, so the peer misses nothing.
+        return;
+    }
+    let socket = connection.into_parts().io.into_inner();
+    // Many clients read a refusal only after they have sent their whole body.
+    let upload_time = if is_regular { http.body_timeout } else { Duration::ZERO };
+    match tokio::time::timeout(CLOSING_TIME.max(upload_time), close(socket, &final_response)).await
+    {
+        Ok(Ok(())) => {}
+        Ok(Err(error)) => tracing::debug!(%error, "cannot close a connection cleanly"),
+        Err(_) => tracing::debug!("a peer did not close its side"),
+    }
+}
+
+/// Sends the final response and waits for the peer to close its side. Closing a socket with unread
+/// bytes resets the connection, and the peer might lose that response.
+async fn close(
+    mut socket: impl AsyncRead + AsyncWrite + Unpin,
+    final_response: &[u8],
+) -> io::Result<()> {
+    socket.flush().await?;
+    socket.write_all(final_response).await?;
+    socket.shutdown().await?;
+    let mut discarded = vec![0; 16 << 10];
+    while tokio::time::timeout(CLOSING_TIME, socket.read(&mut discarded)).await?? > 0 {}
+    Ok(())
+}

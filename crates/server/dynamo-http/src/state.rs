@@ -1,0 +1,97 @@
+//! The state that all HTTP requests share.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use dynamo_config::access::{AccessTable, Credential, LastTokenRemoved};
+use dynamo_config::identity_files::ClusterSecret;
+use dynamo_config::settings::Settings;
+use dynamo_service::MemberNames;
+use dynamo_service::clock::Clock;
+use dynamo_service::input::NodeHandle;
+use dynamo_service::metrics::NodeSources;
+use dynamo_types::{Limits, NodeId, Replication};
+
+use crate::limits::InFlight;
+use crate::metrics::HttpMetrics;
+
+/// What the HTTP interface knows of the cluster.
+#[derive(Debug, Clone)]
+pub struct HttpFacts {
+    /// This node.
+    pub node: NodeId,
+    /// The members' names for people.
+    pub names: MemberNames,
+    /// N, the number of replicas of each key.
+    pub replication: Replication,
+    /// Bounds on what clients may put.
+    pub limits: Limits,
+    /// Turns idempotency keys into request ids, the same ones on all nodes.
+    pub secret: ClusterSecret,
+}
+
+/// Everything that the HTTP handlers share.
+#[derive(Debug)]
+pub struct HttpState {
+    pub(crate) node: NodeHandle,
+    pub(crate) clock: Clock,
+    pub(crate) facts: HttpFacts,
+    pub(crate) access: AccessTable,
+    pub(crate) in_flight: InFlight,
+    pub(crate) settings: Settings,
+    pub(crate) metrics: HttpMetrics,
+    pub(crate) sources: NodeSources,
+    /// Set by the first `/readyz` that found every member connected or judged down.
+    pub(crate) was_ready: AtomicBool,
+    stopping: AtomicBool,
+}
+
+impl HttpState {
+    /// Takes the credentials and the limits from the settings.
+    #[must_use]
+    pub fn new(
+        node: NodeHandle,
+        clock: Clock,
+        facts: HttpFacts,
+        settings: &Settings,
+        sources: NodeSources,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            node,
+            clock,
+            access: AccessTable::new(settings.http.credentials.clone()),
+            in_flight: InFlight::new(settings.http.requests_max, settings.bytes_in_flight_max),
+            metrics: HttpMetrics::default(),
+            sources,
+            facts,
+            settings: settings.clone(),
+            was_ready: AtomicBool::new(false),
+            stopping: AtomicBool::new(false),
+        })
+    }
+
+    /// Replaces all tokens, also for further requests on open connections.
+    ///
+    /// # Errors
+    /// The node has tokens and the new list is empty. The old tokens then stay valid.
+    pub fn replace_credentials(
+        &self,
+        credentials: Vec<Credential>,
+    ) -> Result<(), LastTokenRemoved> {
+        self.access.replace(credentials)
+    }
+
+    /// From now on `/readyz` says 503.
+    pub fn begin_stopping(&self) {
+        self.stopping.store(true, Ordering::Relaxed);
+    }
+
+    /// A member's name for people; its id if it is unknown.
+    pub(crate) fn name_of(&self, node: NodeId) -> String {
+        self.facts.names.of(node)
+    }
+
+    pub(crate) fn is_stopping(&self) -> bool {
+        self.stopping.load(Ordering::Relaxed)
+    }
+}

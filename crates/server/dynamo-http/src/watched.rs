@@ -1,0 +1,274 @@
+//! A socket wrapper that gives every refusal a problem body, and gives up on slow peers.
+//!
+//! The HTTP library answers requests that it cannot parse by itself, with a status but no body.
+//! [`WatchedIo`] sits between the library and the socket, and replaces such a response by a
+//! problem. Such a response is the only one written while no handler has a request, and
+//! [`ConnectionPhase`] tracks that.
+
+use std::io;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU8, Ordering};
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
+
+use hyper::body::{Body, Frame, SizeHint};
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::time::Sleep;
+
+use crate::pace::Pace;
+use crate::problem::{Problem, ProblemKind};
+
+/// What a connection is doing.
+#[derive(Debug, Default)]
+pub(crate) struct ConnectionPhase(AtomicU8);
+
+/// Between requests: nothing of the next one has arrived.
+const IDLE: u8 = 0;
+/// A part of a request's head has arrived.
+const READING_HEAD: u8 = 1;
+/// A request is being served.
+const SERVING: u8 = 2;
+/// The library has the whole response, and may still be writing it.
+const ANSWERED: u8 = 3;
+/// The rest of a request's head did not arrive in time.
+const TIMED_OUT: u8 = 4;
+
+impl ConnectionPhase {
+    /// A request arrived.
+    pub(crate) fn request(&self) {
+        self.0.store(SERVING, Ordering::Relaxed);
+    }
+
+    /// Whether the connection is between requests.
+    pub(crate) fn is_idle(&self) -> bool {
+        self.0.load(Ordering::Relaxed) == IDLE
+    }
+
+    /// Whether a request's head has begun but is not complete.
+    pub(crate) fn has_partial_head(&self) -> bool {
+        matches!(self.0.load(Ordering::Relaxed), READING_HEAD | TIMED_OUT)
+    }
+
+    /// Whether a request's head took too long.
+    pub(crate) fn timed_out(&self) -> bool {
+        self.0.load(Ordering::Relaxed) == TIMED_OUT
+    }
+
+    fn is_reading_head(&self) -> bool {
+        self.0.load(Ordering::Relaxed) == READING_HEAD
+    }
+
+    fn change(&self, from: u8, to: u8) {
+        // In any other state than `from` there is nothing to change.
+        let _state = self.0.compare_exchange(from, to, Ordering::Relaxed, Ordering::Relaxed);
+    }
+}
+
+/// The body of a response. The request counts as being served until the library drops the body:
+/// the library also flushes between chunks, and such a flush does not end the response.
+pub(crate) struct WatchedBody {
+    pub(crate) body: axum::body::Body,
+    pub(crate) phase: Arc<ConnectionPhase>,
+}
+
+impl Body for WatchedBody {
+    type Data = bytes::Bytes;
+    type Error = axum::Error;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Self::Data>, Self::Error>>> {
+        Pin::new(&mut self.body).poll_frame(cx)
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.body.is_end_stream()
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        self.body.size_hint()
+    }
+}
+
+impl Drop for WatchedBody {
+    fn drop(&mut self) {
+        self.phase.change(SERVING, ANSWERED);
+    }
+}
+
+/// A socket that replaces bare refusals and gives up on slow peers.
+pub(crate) struct WatchedIo<T> {
+    socket: T,
+    phase: Arc<ConnectionPhase>,
+    /// The problem to write in place of a bare refusal; empty without one.
+    substitute: Vec<u8>,
+    substituted: usize,
+    /// How long a head may take from its first byte to its last.
+    head_timeout: Duration,
+    /// Runs while the head of a request is incomplete.
+    head_timer: Option<Pin<Box<Sleep>>>,
+    /// How fast the peer reads responses.
+    pace: Pace,
+}
+
+impl<T> WatchedIo<T> {
+    pub(crate) fn new(
+        socket: T,
+        phase: Arc<ConnectionPhase>,
+        head_timeout: Duration,
+        pace: Pace,
+    ) -> Self {
+        let substitute = Vec::new();
+        Self { socket, phase, substitute, substituted: 0, head_timeout, head_timer: None, pace }
+    }
+}
+
+impl<T: AsyncWrite + Unpin> WatchedIo<T> {
+    /// Writes the problem that replaces a refusal.
+    fn poll_substitute(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        while self.substituted < self.substitute.len() {
+            let rest = &self.substitute[self.substituted..];
+            let written = Pin::new(&mut self.socket).poll_write(cx, rest);
+            let written = ready!(self.watch_pace(cx, written))?;
+            if written == 0 {
+                return Poll::Ready(Err(io::ErrorKind::WriteZero.into()));
+            }
+            self.substituted += written;
+        }
+        Poll::Ready(Ok(()))
+    }
+
+    /// If these bytes are a bare refusal, prepares the problem that replaces it and returns true.
+    fn substitutes(&mut self, bytes: &[u8]) -> bool {
+        let ours = matches!(self.phase.0.load(Ordering::Relaxed), SERVING | ANSWERED);
+        if ours || !self.substitute.is_empty() {
+            return false;
+        }
+        match refusal_of(bytes) {
+            Some(problem) => {
+                self.substitute = closing_response(&problem);
+                true
+            }
+            None => false,
+        }
+    }
+
+    /// Fails a write if the peer reads too slowly.
+    fn watch_pace(
+        &mut self,
+        cx: &mut Context<'_>,
+        written: Poll<io::Result<usize>>,
+    ) -> Poll<io::Result<usize>> {
+        match written {
+            Poll::Ready(result) => Poll::Ready(result.inspect(|bytes| self.pace.advance(*bytes))),
+            Poll::Pending => {
+                self.pace.poll_exhausted(cx).map(|()| Err(io::ErrorKind::TimedOut.into()))
+            }
+        }
+    }
+}
+
+/// The problem that says the same as a bare refusal of the library.
+fn refusal_of(bytes: &[u8]) -> Option<Problem> {
+    let status = bytes.strip_prefix(b"HTTP/1.1 ").or_else(|| bytes.strip_prefix(b"HTTP/1.0 "))?;
+    let (kind, detail) = match status.get(..3)? {
+        b"431" => (ProblemKind::HeadersTooLarge, "the head exceeds 128 KiB or 100 headers"),
+        b"414" => (ProblemKind::UriTooLong, "the path and query exceed 64 KiB"),
+        b"400" => {
+            (ProblemKind::MalformedRequest, "cannot parse the request; use HTTP/1.1 without TLS")
+        }
+        _ => return None,
+    };
+    Some(Problem::new(kind, detail))
+}
+
+/// A complete response that announces the end of the connection.
+pub(crate) fn closing_response(problem: &Problem) -> Vec<u8> {
+    let status = problem.kind.status();
+    let reason = status.canonical_reason().unwrap_or("Error");
+    let body = problem.body();
+    let retry_after = problem
+        .retry_after_seconds()
+        .map_or_else(String::new, |seconds| format!("retry-after: {seconds}\r\n"));
+    let mut response = format!(
+        "HTTP/1.1 {} {reason}\r\ncontent-type: application/problem+json\r\n\
+         x-content-type-options: nosniff\r\n{retry_after}\
+         content-length: {}\r\nconnection: close\r\n\r\n",
+        status.as_u16(),
+        body.len()
+    )
+    .into_bytes();
+    response.extend_from_slice(&body);
+    response
+}
+
+impl<T: AsyncRead + Unpin> AsyncRead for WatchedIo<T> {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        let before = buffer.filled().len();
+        let read = Pin::new(&mut self.socket).poll_read(cx, buffer);
+        if buffer.filled().len() > before {
+            self.phase.change(IDLE, READING_HEAD);
+        }
+        if !self.phase.is_reading_head() {
+            self.head_timer = None;
+        } else if read.is_pending() {
+            let timeout = self.head_timeout;
+            let sleep =
+                self.head_timer.get_or_insert_with(|| Box::pin(tokio::time::sleep(timeout)));
+            if sleep.as_mut().poll(cx).is_ready() {
+                self.phase.change(READING_HEAD, TIMED_OUT);
+                return Poll::Ready(Err(io::ErrorKind::TimedOut.into()));
+            }
+        }
+        read
+    }
+}
+
+impl<T: AsyncWrite + Unpin> AsyncWrite for WatchedIo<T> {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        if self.substitutes(bytes) {
+            return Poll::Ready(Ok(bytes.len()));
+        }
+        let written = Pin::new(&mut self.socket).poll_write(cx, bytes);
+        self.watch_pace(cx, written)
+    }
+
+    fn poll_write_vectored(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        slices: &[io::IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        let first = slices.iter().find(|slice| !slice.is_empty());
+        if first.is_some_and(|first| self.substitutes(first)) {
+            return Poll::Ready(Ok(slices.iter().map(|slice| slice.len()).sum()));
+        }
+        let written = Pin::new(&mut self.socket).poll_write_vectored(cx, slices);
+        self.watch_pace(cx, written)
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        self.socket.is_write_vectored()
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        ready!(self.poll_substitute(cx))?;
+        ready!(Pin::new(&mut self.socket).poll_flush(cx))?;
+        self.phase.change(ANSWERED, IDLE);
+        Poll::Ready(Ok(()))
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        ready!(self.poll_substitute(cx))?;
+        Pin::new(&mut self.socket).poll_shutdown(cx)
+    }
+}

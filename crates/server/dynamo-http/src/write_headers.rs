@@ -1,0 +1,50 @@
+//! Refuses headers that change the meaning of a write in a way that the node cannot honour.
+//!
+//! If the node ignored them, it would acknowledge a write that the client did not ask for.
+
+use http::header::{
+    ACCEPT_ENCODING, CONTENT_ENCODING, CONTENT_RANGE, IF_MATCH, IF_NONE_MATCH, IF_UNMODIFIED_SINCE,
+    RANGE, TRANSFER_ENCODING,
+};
+use http::{HeaderMap, HeaderValue};
+
+use crate::problem::{Problem, ProblemKind};
+
+/// Checks the headers of a PUT, DELETE or POST.
+pub(crate) fn check(headers: &HeaderMap) -> Result<(), Problem> {
+    for (name, value) in headers {
+        let reason = match *name {
+            // RFC 9110, 14.5.
+            CONTENT_RANGE | RANGE => {
+                "a write replaces the whole value; send all of it, without this header"
+            }
+            // The status is not 412, which would claim that the condition was checked and is false.
+            IF_MATCH | IF_NONE_MATCH | IF_UNMODIFIED_SINCE => {
+                "a leaderless store cannot guarantee a condition; send the Dynamo-Context of your \
+                 last read, so that concurrent values survive as siblings"
+            }
+            TRANSFER_ENCODING if !lists_only(value, b"chunked") => {
+                "the node decodes only `chunked`; send the body uncompressed"
+            }
+            CONTENT_ENCODING if !lists_only(value, b"identity") => {
+                return Err(unsupported_encoding());
+            }
+            _ => continue,
+        };
+        let detail = format!("cannot honour the header `{name}`: {reason}");
+        return Err(Problem::new(ProblemKind::InvalidHeader, detail));
+    }
+    Ok(())
+}
+
+fn lists_only(value: &HeaderValue, coding: &[u8]) -> bool {
+    let mut listed = value.as_bytes().split(|byte| *byte == b',').map(<[u8]>::trim_ascii);
+    listed.all(|listed| listed.is_empty() || listed.eq_ignore_ascii_case(coding))
+}
+
+fn unsupported_encoding() -> Problem {
+    let detail = "the node neither decodes nor stores `content-encoding`; send the body \
+                  uncompressed, or name its format in Content-Type, such as application/gzip";
+    Problem::new(ProblemKind::UnsupportedEncoding, detail)
+        .with_header(ACCEPT_ENCODING, HeaderValue::from_static("identity"))
+}

@@ -1,0 +1,396 @@
+//! Creates the identity and the configuration of a new node for an existing cluster.
+//!
+//! Both are made from the files that `init` left with the operator, such as the genesis file and
+//! the authority's key. The cluster does not change until the new node has started and the operator
+//! commits a plan that lets it join.
+
+use std::path::{Path, PathBuf};
+
+use dynamo_config::genesis_file::{self, GenesisFileError};
+use dynamo_config::identity_files::names;
+use dynamo_config::settings::{WEIGHT_MAX, is_host_and_port};
+use dynamo_membership::{Genesis, GenesisMember};
+use dynamo_ring::Zone;
+use dynamo_transport::certificates::{Authority, IssueError};
+use dynamo_transport::identity::CertificateError;
+use dynamo_transport::public_key_digest;
+use dynamo_types::NodeId;
+use thiserror::Error;
+
+use crate::machines::TOKEN_FILE;
+use crate::{Files, Machine, NODE_TOML, WriteError, is_directory_name, toml_text};
+
+/// The plan of a new node.
+#[derive(Debug, Clone)]
+pub struct NodePlan {
+    /// The directory that `init` made.
+    pub directory: PathBuf,
+    /// The node's name for people, and the name of its subdirectory.
+    pub name: String,
+    /// The address at which other nodes reach it over QUIC, `host:port`.
+    pub address: String,
+    /// The address of its HTTP server, `host:port`.
+    pub http_address: String,
+    /// The node's capacity, relative to the others.
+    pub weight: u32,
+    /// The node's failure zone. `None` makes the node its own zone, which works only if all nodes
+    /// of the genesis are their own zones.
+    pub zone: Option<String>,
+}
+
+/// A node whose files were made.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct AddedNode {
+    /// The node's id.
+    pub node: NodeId,
+    /// The node's failure zone.
+    pub zone: String,
+    /// The node's directory.
+    pub directory: PathBuf,
+}
+
+/// Why no node can be made. Nothing was written, unless it is an [`AddNodeError::Write`].
+#[derive(Debug, Error)]
+pub enum AddNodeError {
+    /// The genesis file cannot be used.
+    #[error(transparent)]
+    Genesis(#[from] GenesisFileError),
+    /// The name cannot be that of a new node's directory.
+    #[error(
+        "`{name}` cannot be the name of a new node: give it 1 to 64 letters, digits, `.`, `_`, `-`, with a letter or digit first, but not `ca` or `client`"
+    )]
+    Name {
+        /// The name.
+        name: String,
+    },
+    /// The genesis file has a node of this name already.
+    #[error("the genesis file has a node {name} already; choose another name")]
+    NameTaken {
+        /// The name.
+        name: String,
+    },
+    /// An address is not `host:port`.
+    #[error("`{address}` is not host:port")]
+    Address {
+        /// The address.
+        address: String,
+    },
+    /// The weight is out of range.
+    #[error("the smallest weight is 1, and the largest is {WEIGHT_MAX}")]
+    Weight,
+    /// The nodes of the genesis share zones, so the new node needs an explicit one.
+    #[error(
+        "name the failure zone of the node, with --zone ZONE or with zone=ZONE in --node; the zones of \
+         the genesis file are {}",
+        zones.join(", ")
+    )]
+    ZoneNeeded {
+        /// The zones of the genesis file.
+        zones: Vec<String>,
+    },
+    /// The zone's name is invalid.
+    #[error("`{zone}` is not a valid zone: use 1 to 64 letters, digits, `.`, `_`, `-`")]
+    Zone {
+        /// The zone.
+        zone: String,
+    },
+    /// The directory of the new node exists already.
+    #[error("{} exists already: nothing is overwritten", path.display())]
+    Exists {
+        /// The path that exists.
+        path: PathBuf,
+    },
+    /// A file that `init` left with the operator cannot be read.
+    #[error("cannot read {}, which `dynamo-node init` created", path.display())]
+    Read {
+        /// The file.
+        path: PathBuf,
+        /// The cause.
+        source: std::io::Error,
+    },
+    /// The operator has no HTTP token for a node on a machine of its own.
+    #[error(
+        "{} does not exist: put it back if it was moved; if this cluster was made without --node, \
+         describe the new node with --name, --address and --http-address",
+        path.display()
+    )]
+    NoToken {
+        /// Where `init --node` leaves the token.
+        path: PathBuf,
+    },
+    /// The authority cannot be used.
+    #[error("cannot make certificates")]
+    Issue(#[from] IssueError),
+    /// The authority's certificate cannot be read.
+    #[error("{} holds no usable certificate", path.display())]
+    Certificate {
+        /// The file.
+        path: PathBuf,
+        /// The cause.
+        source: CertificateError,
+    },
+    /// The authority is not the one that the genesis file names.
+    #[error("{} is not the authority that the genesis file names", path.display())]
+    OtherAuthority {
+        /// The file.
+        path: PathBuf,
+    },
+    /// A file could not be written.
+    #[error(transparent)]
+    Write(#[from] WriteError),
+}
+
+/// Creates the files of a new node.
+///
+/// # Errors
+/// The plan is invalid, a file of the operator is missing, the node exists already, or a file
+/// cannot be written.
+pub fn add_node(plan: &NodePlan) -> Result<AddedNode, AddNodeError> {
+    add(plan, None)
+}
+
+/// Creates the files of a new node for a cluster of
+/// [`create_on_machines`](super::create_on_machines). The node keeps its database in `data`.
+///
+/// # Errors
+/// As [`add_node`].
+pub fn add_machine(
+    directory: &Path,
+    machine: &Machine,
+    data: &str,
+) -> Result<AddedNode, AddNodeError> {
+    add(&machine.plan(directory), Some((machine, data)))
+}
+
+fn add(plan: &NodePlan, machine: Option<(&Machine, &str)>) -> Result<AddedNode, AddNodeError> {
+    let genesis = genesis_file::read(&plan.directory.join("genesis.toml"))?;
+    let zone = check(plan, &genesis)?;
+    let (authority, secret) = operators_files(&plan.directory, &genesis)?;
+    let directory = plan.directory.join(&plan.name);
+    if directory.exists() {
+        return Err(AddNodeError::Exists { path: directory });
+    }
+    let mut files = Files::new(&plan.directory);
+    let node = files.identity(&plan.name, &authority, &secret)?;
+    let toml = match machine {
+        None => NODE_TOML.to_owned(),
+        Some((machine, data)) => {
+            let path = plan.directory.join("client").join(TOKEN_FILE);
+            if !path.exists() {
+                return Err(AddNodeError::NoToken { path });
+            }
+            let token = read(path)?;
+            // The same text as on the other nodes, so that the format is the one with which the
+            // cluster began.
+            let genesis_text = read(plan.directory.join("genesis.toml"))?;
+            machine.add_files(&mut files, &genesis_text, &token);
+            machine.toml(data, &genesis.members)
+        }
+    };
+    // The configuration is written last: a node does not start without it.
+    files.secret(&format!("{}/dynamo.toml", plan.name), &(toml + &joining_toml(plan, &zone)));
+    files.write()?;
+    Ok(AddedNode { node, zone, directory })
+}
+
+/// Checks the plan, and returns the node's zone.
+fn check(plan: &NodePlan, genesis: &Genesis) -> Result<String, AddNodeError> {
+    let NodePlan { name, weight, .. } = plan;
+    if !is_directory_name(name) {
+        return Err(AddNodeError::Name { name: name.clone() });
+    }
+    if genesis.members.iter().any(|member| member.name == *name) {
+        return Err(AddNodeError::NameTaken { name: name.clone() });
+    }
+    for address in [&plan.address, &plan.http_address] {
+        if !is_host_and_port(address) {
+            return Err(AddNodeError::Address { address: address.clone() });
+        }
+    }
+    if !(1..=WEIGHT_MAX).contains(weight) {
+        return Err(AddNodeError::Weight);
+    }
+    let zone = match &plan.zone {
+        Some(zone) => zone.clone(),
+        None => zone_of_its_own(name, &genesis.members)?,
+    };
+    if !Zone::new(zone.as_str()).is_sound() {
+        return Err(AddNodeError::Zone { zone });
+    }
+    Ok(zone)
+}
+
+/// A zone for the new node alone, named as `init` would. Fails if nodes share zones, or if the name
+/// is taken.
+fn zone_of_its_own(name: &str, members: &[GenesisMember]) -> Result<String, AddNodeError> {
+    let mut zones: Vec<String> = members.iter().map(|member| member.zone.to_string()).collect();
+    zones.sort_unstable();
+    zones.dedup();
+    let zone = name.strip_prefix("node-").map_or_else(|| name.to_owned(), |n| format!("zone-{n}"));
+    if zones.len() < members.len() || zones.contains(&zone) {
+        return Err(AddNodeError::ZoneNeeded { zones });
+    }
+    Ok(zone)
+}
+
+fn read(path: PathBuf) -> Result<String, AddNodeError> {
+    dynamo_text::read(&path).map_err(|source| AddNodeError::Read { path, source })
+}
+
+/// The cluster's authority and its secret.
+fn operators_files(
+    directory: &Path,
+    genesis: &Genesis,
+) -> Result<(Authority, String), AddNodeError> {
+    let certificate_path = directory.join("ca/certificate.pem");
+    let certificate = read(certificate_path.clone())?;
+    let key = read(directory.join("ca/key.pem"))?;
+    let secret = read(directory.join("ca").join(names::SECRET))?;
+    let digest = public_key_digest(certificate.as_bytes())
+        .map_err(|source| AddNodeError::Certificate { path: certificate_path.clone(), source })?;
+    if digest != genesis.ca_fingerprint {
+        return Err(AddNodeError::OtherAuthority { path: certificate_path });
+    }
+    Ok((Authority::from_pem(&certificate, &key)?, secret))
+}
+
+/// The part of a node's configuration that is needed only if the genesis file does not name the
+/// node.
+fn joining_toml(plan: &NodePlan, zone: &str) -> String {
+    format!(
+        "\n\
+         # This node's name and addresses, since the genesis file does not list it.\n\
+         [advertise]\nname = {}\naddress = {}\nhttp_address = {}\n\n\
+         # Used only when the node joins. Later, change them with `dynamo cluster commit`.\n\
+         [join]\nweight = {}\nzone = {}\n",
+        toml_text(&plan.name),
+        toml_text(&plan.address),
+        toml_text(&plan.http_address),
+        plan.weight,
+        toml_text(zone)
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::fs::PermissionsExt as _;
+
+    use dynamo_config::{config_file, identity_files};
+    use dynamo_types::{PartitionCount, Replication};
+
+    use super::*;
+    use crate::{ClusterPlan, create};
+
+    fn cluster(directory: &Path, zones: &[&str]) -> PathBuf {
+        let directory = directory.join("cluster");
+        create(&ClusterPlan {
+            directory: directory.clone(),
+            nodes: 3,
+            replication: Replication::new(3).unwrap(),
+            partition_count: PartitionCount::new(16).unwrap(),
+            host: "127.0.0.1".parse().unwrap(),
+            quic_base: 7100,
+            http_base: 8100,
+            zones: zones.iter().map(ToString::to_string).collect(),
+            name: "test".into(),
+        })
+        .unwrap();
+        directory
+    }
+
+    fn plan(directory: &Path) -> NodePlan {
+        NodePlan {
+            directory: directory.to_owned(),
+            name: "node-4".into(),
+            address: "127.0.0.1:7104".into(),
+            http_address: "127.0.0.1:8104".into(),
+            weight: 2,
+            zone: None,
+        }
+    }
+
+    #[test]
+    fn an_added_node_has_all_files_to_join() {
+        let place = tempfile::tempdir().unwrap();
+        let directory = cluster(place.path(), &[]);
+        let before = std::fs::read(directory.join("genesis.toml")).unwrap();
+        let added = add_node(&plan(&directory)).unwrap();
+        assert_eq!(added.zone, "zone-4");
+        let genesis = genesis_file::read(&directory.join("genesis.toml")).unwrap();
+        let identity = added.directory.join("identity");
+        let read = identity_files::read(&identity, &genesis.ca_fingerprint).unwrap();
+        assert_eq!(read.node, added.node);
+        let of_node_1 = directory.join("node-1/identity");
+        let of_node_1 = identity_files::read(&of_node_1, &genesis.ca_fingerprint).unwrap();
+        assert_eq!(read.secret.0, of_node_1.secret.0);
+        for secret in [names::KEY, names::SECRET] {
+            let mode = identity.join(secret).metadata().unwrap().permissions().mode();
+            assert_eq!(mode & 0o777, 0o600, "{secret}");
+        }
+        let config = added.directory.join("dynamo.toml");
+        let settings = config_file::load(&config, [], &[], Path::new("/")).unwrap();
+        assert_eq!(settings.join.weight, 2);
+        assert_eq!(std::fs::read(directory.join("genesis.toml")).unwrap(), before);
+    }
+
+    #[test]
+    fn nothing_is_overwritten_and_nothing_is_left_behind() {
+        let place = tempfile::tempdir().unwrap();
+        let directory = cluster(place.path(), &[]);
+        let added = add_node(&plan(&directory)).unwrap();
+        let key = std::fs::read(added.directory.join("identity/key.pem")).unwrap();
+        let refused = add_node(&plan(&directory)).unwrap_err();
+        assert!(matches!(refused, AddNodeError::Exists { .. }), "{refused}");
+        assert_eq!(std::fs::read(added.directory.join("identity/key.pem")).unwrap(), key);
+
+        std::fs::remove_file(directory.join("ca/key.pem")).unwrap();
+        let refused = add_node(&NodePlan { name: "node-5".into(), ..plan(&directory) });
+        let refused = refused.unwrap_err().to_string();
+        assert!(refused.contains("ca/key.pem, which `dynamo-node init` created"), "{refused}");
+        assert!(!directory.join("node-5").exists());
+    }
+
+    #[test]
+    fn an_invalid_plan_is_refused_with_the_reason() {
+        let place = tempfile::tempdir().unwrap();
+        let directory = cluster(place.path(), &[]);
+        let check = |change: fn(&mut NodePlan), expected: &str| {
+            let mut plan = plan(&directory);
+            change(&mut plan);
+            let refused = add_node(&plan).unwrap_err().to_string();
+            assert!(refused.contains(expected), "{refused}");
+        };
+        check(|p| p.name = "node-2".into(), "has a node node-2 already");
+        for name in ["", "../x", "a/b", ".hidden", "ca"] {
+            let refused = add_node(&NodePlan { name: name.into(), ..plan(&directory) });
+            assert!(matches!(refused, Err(AddNodeError::Name { .. })), "{name}");
+        }
+        check(|p| p.address = "host".into(), "`host` is not host:port");
+        check(|p| p.http_address = "host:0".into(), "`host:0` is not host:port");
+        check(|p| p.http_address = "http://host:1".into(), "is not host:port");
+        check(|p| p.weight = WEIGHT_MAX + 1, "the largest is 1000000");
+        check(|p| p.weight = 0, "the smallest weight is 1");
+        check(|p| p.zone = Some("a b".into()), "`a b` is not a valid zone");
+    }
+
+    #[test]
+    fn a_zone_is_not_guessed_where_nodes_share_zones() {
+        let place = tempfile::tempdir().unwrap();
+        let directory = cluster(place.path(), &["east", "west"]);
+        let refused = add_node(&plan(&directory)).unwrap_err().to_string();
+        assert!(refused.ends_with("are east, west"), "{refused}");
+        let zone = Some("west".to_owned());
+        assert_eq!(add_node(&NodePlan { zone, ..plan(&directory) }).unwrap().zone, "west");
+    }
+
+    #[test]
+    fn the_authority_of_another_cluster_is_refused() {
+        let (place, other) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+        let (directory, other) = (cluster(place.path(), &[]), cluster(other.path(), &[]));
+        for name in ["certificate.pem", "key.pem"] {
+            std::fs::copy(other.join("ca").join(name), directory.join("ca").join(name)).unwrap();
+        }
+        let refused = add_node(&plan(&directory)).unwrap_err();
+        assert!(matches!(refused, AddNodeError::OtherAuthority { .. }), "{refused}");
+    }
+}

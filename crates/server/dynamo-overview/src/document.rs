@@ -1,0 +1,99 @@
+//! The overview as clients get it. `docs/operate/health.md` describes its fields.
+
+use std::time::Duration;
+
+use dynamo_membership::MemberStatus;
+use dynamo_types::Instant;
+use serde::Serialize;
+
+use crate::facts::{Event, Facts, Time};
+use crate::findings::{Finding, Judge};
+use crate::summary::Summary;
+use crate::words::{clause, count};
+
+/// Larger clusters are asked less often, since a round costs two messages for each member.
+const SMALL_CLUSTER_MAX: usize = 50;
+
+/// The state of the whole cluster, as one node sees and judges it.
+#[derive(Debug, Serialize)]
+pub struct Overview {
+    pub answered_by: String,
+    pub time: Time,
+    pub refresh_seconds: u64,
+    /// The worst finding, or the all-clear.
+    pub verdict: Finding,
+    /// The worst first.
+    pub findings: Vec<Finding>,
+    /// Why a rolling restart must not go on yet.
+    pub(crate) pending: Vec<String>,
+    #[serde(flatten)]
+    pub summary: Summary,
+    pub transfer_seconds_left: Option<u64>,
+    pub events: Vec<Event>,
+    #[serde(skip)]
+    pub facts: Facts,
+}
+
+#[derive(Serialize)]
+struct Aged<'a> {
+    age_ms: u128,
+    #[serde(flatten)]
+    overview: &'a Overview,
+}
+
+impl Overview {
+    /// Sums the facts up and judges them.
+    pub fn of(facts: Facts) -> Self {
+        let summary = Summary::of(&facts);
+        let judge = Judge { facts: &facts, summary: &summary };
+        let findings = judge.findings();
+        Self {
+            answered_by: facts.name(facts.own),
+            time: facts.time,
+            refresh_seconds: if summary.nodes.len() <= SMALL_CLUSTER_MAX { 2 } else { 5 },
+            verdict: findings.first().cloned().unwrap_or_else(|| judge.all_clear()),
+            findings,
+            pending: pending(&facts, &summary),
+            summary,
+            transfer_seconds_left: facts.transfer_seconds_left,
+            events: facts.events.clone(),
+            facts,
+        }
+    }
+
+    /// Whether the overview is so recent that nobody needs to be asked again.
+    pub fn is_current(&self, now: Instant) -> bool {
+        now < self.facts.asked_at + Duration::from_secs(self.refresh_seconds)
+    }
+
+    /// The overview with the time that has passed since the members were asked.
+    pub fn aged(&self, now: Instant) -> impl Serialize {
+        Aged { age_ms: now.saturating_since(self.facts.asked_at).as_millis(), overview: self }
+    }
+}
+
+fn pending(facts: &Facts, summary: &Summary) -> Vec<String> {
+    let joining = MemberStatus::Joining.name();
+    let absent = summary.names(|n| !n.is_up() && (n.state != joining || n.partitions > 0));
+    let unlinked = summary.names(|node| {
+        node.is_up() && facts.reports().any(|(_, f)| f.unlinked.contains_key(&node.node.0))
+    });
+    let incomplete = facts.reporting(|figures| figures.incomplete_partitions.count > 0);
+    let reasons = [
+        (absent, "is not up", "are not up"),
+        (unlinked, "lacks a link", "lack links"),
+        (facts.reporting(|f| f.storage_stopped), "takes no writes", "take no writes"),
+        (
+            facts.reporting(|f| !f.hints.is_empty()),
+            "keeps writes for others",
+            "keep writes for others",
+        ),
+        (incomplete, "still fills partitions", "still fill partitions"),
+    ];
+    let reasons = reasons.iter().filter(|(names, ..)| !names.is_empty());
+    let mut reasons: Vec<_> = reasons.map(|(names, one, many)| clause(names, one, many)).collect();
+    if !facts.transfers.is_empty() {
+        reasons.push(format!("{} in transfer", count(facts.transfers.len() as u64, "partition")));
+    }
+    reasons
+}

@@ -1,0 +1,111 @@
+//! Everything that one round of questions has found out, before any judgement.
+
+use std::fmt;
+
+use dynamo_membership::MemberStatus;
+use dynamo_messages::{RingView, TransferView};
+use dynamo_types::{Instant, NodeId, WallTime};
+use serde::{Serialize, Serializer};
+
+use crate::advice::Tools;
+use crate::figures::{Figures, Traffic};
+
+/// What the answering node knows at the end of a round.
+#[derive(Debug)]
+pub struct Facts {
+    pub time: Time,
+    pub asked_at: Instant,
+    pub own: NodeId,
+    /// Sorted by name, removed members included.
+    pub members: Vec<Member>,
+    pub ring: RingView,
+    pub transfers: Vec<TransferView>,
+    pub transfer_seconds_left: Option<u64>,
+    pub events: Vec<Event>,
+    pub tools: Tools,
+    /// Whether any member has come back after it was away.
+    pub saw_return: bool,
+}
+
+/// What the answering node knows of one member.
+#[derive(Debug)]
+pub struct Member {
+    pub id: NodeId,
+    pub name: String,
+    pub zone: String,
+    pub http_address: String,
+    pub status: MemberStatus,
+    pub is_judged_down: bool,
+    /// Whether the member is linked, but runs release 0.1.0, which reports no figures.
+    pub is_too_old: bool,
+    pub since: Time,
+    pub figures: Option<Figures>,
+}
+
+impl Facts {
+    /// The members that answered, with their figures.
+    pub(crate) fn reports(&self) -> impl Iterator<Item = (&Member, &Figures)> {
+        self.members.iter().filter_map(|member| Some((member, member.figures.as_ref()?)))
+    }
+
+    /// The names of the members whose figures meet a condition.
+    pub(crate) fn reporting(&self, condition: impl Fn(&Figures) -> bool) -> Vec<&str> {
+        let found = self.reports().filter(|(_, figures)| condition(figures));
+        found.map(|(member, _)| member.name.as_str()).collect()
+    }
+
+    /// The recent requests of all members together.
+    pub(crate) fn traffic(&self) -> Traffic {
+        self.reports().fold(Traffic::default(), |all, (_, figures)| all.plus(&figures.traffic))
+    }
+
+    /// A member's name; its id if it is unknown.
+    pub fn name(&self, id: NodeId) -> String {
+        let member = self.members.iter().find(|member| member.id == id);
+        member.map_or_else(|| id.to_string(), |member| member.name.clone())
+    }
+
+    /// The replica set of each partition, in order.
+    pub fn replica_sets(&self) -> impl ExactSizeIterator<Item = &[NodeId]> {
+        self.ring.replicas.chunks(usize::from(self.ring.replication.get()))
+    }
+
+    /// The copies that a read needs by default.
+    pub(crate) fn read_quorum(&self) -> usize {
+        usize::from(self.ring.replication.majority())
+    }
+}
+
+/// A recent change that the answering node has seen.
+#[derive(Debug, Clone, Serialize)]
+pub struct Event {
+    pub time: Time,
+    pub text: String,
+}
+
+/// A time that is written as in RFC 3339.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Time(pub WallTime);
+
+impl Time {
+    /// Whole seconds; 0 if `earlier` is later.
+    pub fn seconds_since(self, earlier: Self) -> u64 {
+        self.0.0.saturating_sub(earlier.0.0) / 1_000_000
+    }
+
+    pub(crate) fn before(self, seconds: u64) -> Self {
+        Self(WallTime(self.0.0.saturating_sub(seconds.saturating_mul(1_000_000))))
+    }
+}
+
+impl fmt::Display for Time {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&dynamo_json::timestamp(self.0))
+    }
+}
+
+impl Serialize for Time {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_str(self)
+    }
+}

@@ -1,0 +1,110 @@
+//! What one member reports about itself.
+//!
+//! The fields travel as JSON between releases: add new ones, and never change the meaning of one.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+/// The latency bound of requests that are slower than the histograms' last bucket.
+pub const UNBOUNDED: u64 = u64::MAX;
+
+/// The figures of one member. Maps are keyed by the ids of other members. Times are ages in
+/// seconds, so that they do not depend on the members' clocks.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Figures {
+    pub version: String,
+    /// Since the start of the process.
+    pub puts_stored: u64,
+    /// The reads and writes of the last `traffic_seconds`.
+    pub traffic: Traffic,
+    pub traffic_seconds: f64,
+    /// For how long requests have kept failing.
+    pub failing_seconds: u64,
+    /// Members without a link, and for how long they were unlinked without being judged down.
+    pub unlinked: BTreeMap<u64, u64>,
+    pub hints: BTreeMap<u64, Backlog>,
+    pub hint_bytes: u64,
+    pub hint_bytes_max: u64,
+    pub incomplete_partitions: Backlog,
+    pub unsettled_partitions: Backlog,
+    pub free_bytes: Option<u64>,
+    pub free_bytes_min: u64,
+    pub storage_stopped: bool,
+    pub disk_full: bool,
+    /// Whether the member's disk has lately been too slow for a put with the default timeout.
+    pub disk_behind: bool,
+    /// Whether the member has lately refused a put because disks were too slow, its own or others.
+    pub refuses_puts: bool,
+}
+
+impl Figures {
+    /// Turns a count of `traffic` into a rate.
+    pub fn per_second(&self, count: u64) -> f64 {
+        count as f64 / self.traffic_seconds.max(1.0)
+    }
+}
+
+/// Work that a node has yet to do.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Backlog {
+    pub count: u64,
+    /// For how long the work has made no progress.
+    pub stalled_seconds: u64,
+}
+
+/// Counts of answered requests.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Traffic {
+    /// All requests, by an upper bound of their latency in microseconds.
+    pub latencies: BTreeMap<u64, u64>,
+    /// The failed requests, by problem.
+    pub problems: BTreeMap<String, u64>,
+}
+
+impl Traffic {
+    /// All requests, failed or not.
+    pub fn requests(&self) -> u64 {
+        self.latencies.values().sum()
+    }
+
+    /// The requests that failed.
+    pub fn failed(&self) -> u64 {
+        self.problems.values().sum()
+    }
+
+    /// The bound within which 99 % of the requests were answered. `None` without requests, and
+    /// beyond the last bound.
+    pub(crate) fn p99_microseconds(&self) -> Option<u64> {
+        let (allowed, mut slower) = (self.requests() / 100, 0);
+        let bound = self.latencies.iter().rev().find_map(|(bound, count)| {
+            slower += count;
+            (slower > allowed).then_some(*bound)
+        });
+        bound.filter(|bound| *bound != UNBOUNDED)
+    }
+
+    pub(crate) fn plus(self, other: &Self) -> Self {
+        self.combine(other, u64::saturating_add)
+    }
+
+    /// The requests since an earlier count.
+    pub fn minus(self, other: &Self) -> Self {
+        self.combine(other, u64::saturating_sub)
+    }
+
+    fn combine(mut self, other: &Self, operation: fn(u64, u64) -> u64) -> Self {
+        for (bound, count) in &other.latencies {
+            let own = self.latencies.entry(*bound).or_default();
+            *own = operation(*own, *count);
+        }
+        for (problem, count) in &other.problems {
+            let own = self.problems.entry(problem.clone()).or_default();
+            *own = operation(*own, *count);
+        }
+        self
+    }
+}

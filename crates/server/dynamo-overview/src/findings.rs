@@ -1,0 +1,366 @@
+//! The rules that say what is wrong, one function each. Slow work counts only once it stalls.
+
+use dynamo_membership::MemberStatus;
+use serde::Serialize;
+
+use crate::advice::Command;
+use crate::facts::{Facts, Time};
+use crate::figures::Figures;
+use crate::summary::{CUT_SECONDS, NodeSummary, Presence, Summary};
+use crate::words::{clause, count, gigabytes, list, percent};
+
+/// The loss of a node can fail requests for a few seconds, until its links time out.
+const FAILING_SECONDS: u64 = 10;
+/// How long each kind of work may stall: several times the pause between its attempts.
+const HANDOFF_SECONDS: u64 = 60;
+const TRANSFER_SECONDS: u64 = 30;
+const REFILL_SECONDS: u64 = 600;
+
+/// How urgent a finding is.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Level {
+    /// Nothing is wrong.
+    Ok,
+    /// Something is wrong, and clients are not hurt.
+    Look,
+    /// Clients are hurt.
+    Act,
+}
+
+/// One thing that is wrong, and the commands that help.
+#[derive(Debug, Clone, Serialize)]
+pub struct Finding {
+    pub level: Level,
+    /// Names the rule for programs. The words may change between releases.
+    pub kind: &'static str,
+    pub title: String,
+    pub detail: String,
+    pub since: Option<Time>,
+    pub commands: Vec<Command>,
+}
+
+pub(crate) struct Judge<'a> {
+    pub(crate) facts: &'a Facts,
+    pub(crate) summary: &'a Summary,
+}
+
+impl Judge<'_> {
+    /// At most one finding of each kind, the worst first.
+    pub(crate) fn findings(&self) -> Vec<Finding> {
+        let findings = [
+            self.keys_unreadable(),
+            self.requests_fail(),
+            self.disk_failed(),
+            self.disk_full(),
+            self.puts_refused(),
+            self.absent(Presence::Down, "node_down", "is down", "are down"),
+            self.absent(Presence::Silent, "node_silent", "does not answer", "do not answer"),
+            self.link_cut(),
+            self.disk_behind(),
+            self.hint_space_low(),
+            self.handoff_stalled(),
+            self.transfer_stalled(),
+            self.disk_low(),
+            self.refill_stalled(),
+        ];
+        findings.into_iter().flatten().collect()
+    }
+
+    /// The verdict of a cluster without findings.
+    pub(crate) fn all_clear(&self) -> Finding {
+        let Summary { nodes, ring, .. } = self.summary;
+        let filling = self.facts.reporting(|figures| figures.incomplete_partitions.count > 0);
+        let copies = match ring.fewest_copies() {
+            _ if !filling.is_empty() => {
+                clause(&filling, "still fills its partitions", "still fill their partitions")
+            }
+            (copies, _) if copies < ring.replication => "Some keys wait for a new copy".into(),
+            (1, _) => "Every key has its one copy within reach".into(),
+            (copies, _) => format!("Every key has its {copies} copies within reach"),
+        };
+        Finding {
+            level: Level::Ok,
+            kind: "healthy",
+            title: match nodes.len() {
+                1 => "The only node is up".into(),
+                all => format!("All {all} nodes are up"),
+            },
+            detail: format!("{copies}. {}", self.who_may_stop()),
+            since: None,
+            commands: self.next_step().into_iter().collect(),
+        }
+    }
+
+    fn keys_unreadable(&self) -> Option<Finding> {
+        let (ring, needed) = (&self.summary.ring, self.facts.read_quorum());
+        let unreadable: u64 = ring.copies_within_reach[..needed].iter().sum();
+        (unreadable > 0).then(|| Finding {
+            level: Level::Act,
+            kind: "keys_unreadable",
+            title: format!("{} % of all keys cannot be read", percent(unreadable, ring.partitions)),
+            detail: format!(
+                "A read needs {needed} of {} copies, and these keys have fewer within reach.",
+                ring.replication
+            ),
+            since: self.away().map(|node| node.since).max(),
+            commands: self.bring_back(self.away().next()),
+        })
+    }
+
+    fn requests_fail(&self) -> Option<Finding> {
+        let seconds = self.facts.reports().map(|(_, figures)| figures.failing_seconds).max()?;
+        let traffic = self.facts.traffic();
+        let (problem, _) = traffic.problems.iter().max_by_key(|(_, count)| **count)?;
+        let share = match (traffic.failed(), traffic.requests()) {
+            (failed, all) if failed < all / 100 => "Fewer than 1".to_owned(),
+            (failed, all) => percent(failed, all).to_string(),
+        };
+        let failing = self.facts.reporting(|figures| figures.traffic.failed() > 0);
+        (seconds >= FAILING_SECONDS).then(|| Finding {
+            level: Level::Act,
+            kind: "requests_fail",
+            title: format!("{share} of 100 requests fail: {problem}"),
+            detail: format!("They fail on {}.", list(&failing)),
+            since: Some(self.facts.time.before(seconds)),
+            commands: vec![self.facts.tools.dynamo("See the members", &["cluster"])],
+        })
+    }
+
+    fn disk_failed(&self) -> Option<Finding> {
+        let names = self.facts.reporting(|figures| figures.storage_stopped);
+        Some(Finding {
+            level: Level::Act,
+            kind: "disk_failed",
+            title: clause(
+                &names,
+                "takes no writes: its disk failed",
+                "take no writes: their disks failed",
+            ),
+            detail: "Stop the node, repair or replace its disk, and start it again.".into(),
+            since: None,
+            commands: self.facts.tools.bring_back(names.first()?),
+        })
+    }
+
+    fn disk_full(&self) -> Option<Finding> {
+        let names = self.facts.reporting(|figures| figures.disk_full);
+        let join = ["cluster", "plan", "--join", "NEW"];
+        (!names.is_empty()).then(|| Finding {
+            level: Level::Act,
+            kind: "disk_full",
+            title: clause(
+                &names,
+                "stores no puts: its disk is full",
+                "store no puts: their disks are full",
+            ),
+            detail: "Gets and deletes still work. Delete data, make room, or add a node.".into(),
+            since: None,
+            commands: vec![self.facts.tools.dynamo("Add a node", &join)],
+        })
+    }
+
+    fn puts_refused(&self) -> Option<Finding> {
+        let names = self.facts.reporting(|figures| figures.refuses_puts);
+        (!names.is_empty()).then(|| Finding {
+            level: Level::Act,
+            kind: "puts_refused",
+            title: format!("{}: disks are too slow", clause(&names, "refuses puts", "refuse puts")),
+            detail: "Write less, allow puts a longer timeout, or add nodes or faster disks.".into(),
+            since: None,
+            commands: Vec::new(),
+        })
+    }
+
+    fn disk_behind(&self) -> Option<Finding> {
+        let names = self.facts.reporting(|figures| figures.disk_behind);
+        (!names.is_empty()).then(|| Finding {
+            level: Level::Look,
+            kind: "disk_behind",
+            title: clause(&names, "writes too slowly", "write too slowly"),
+            detail: "Writes queue for the disk. Check it, and what else uses it.".into(),
+            since: None,
+            commands: Vec::new(),
+        })
+    }
+
+    fn absent(
+        &self,
+        presence: Presence,
+        kind: &'static str,
+        singular: &str,
+        plural: &str,
+    ) -> Option<Finding> {
+        let nodes: Vec<_> = self.away().filter(|node| node.presence == presence).collect();
+        let since = nodes.iter().map(|node| node.since).min()?;
+        let writes = match nodes.iter().map(|node| node.hints).sum() {
+            0 => "Missed writes are".to_owned(),
+            hints => format!("The others keep {}, to be", count(hints, "missed write")),
+        };
+        let back = if nodes.len() == 1 { "it is" } else { "they are" };
+        Some(Finding {
+            level: Level::Look,
+            kind,
+            title: clause(&self.summary.names(|node| node.presence == presence), singular, plural),
+            detail: format!("{writes} delivered when {back} back. {}", self.who_may_stop()),
+            // A node that has just missed its first question is not in the history yet.
+            since: (presence == Presence::Down).then_some(since),
+            commands: self.bring_back(nodes.first().copied()),
+        })
+    }
+
+    fn link_cut(&self) -> Option<Finding> {
+        let cuts = |figures: &Figures| -> Vec<(&str, u64)> {
+            let running = self.summary.nodes.iter();
+            let running = running.filter(|node| node.is_up() || node.presence == Presence::Cut);
+            running
+                .filter_map(|node| Some((node.name.as_str(), *figures.unlinked.get(&node.node.0)?)))
+                .filter(|(_, seconds)| *seconds >= CUT_SECONDS)
+                .collect()
+        };
+        // The node that lacks the most links is the likeliest cause.
+        let all = self.facts.reports().map(|(member, figures)| (member, cuts(figures)));
+        let (worst, cut) = all.min_by_key(|(_, cut)| std::cmp::Reverse(cut.len()))?;
+        let (names, seconds): (Vec<_>, Vec<_>) = cut.into_iter().unzip();
+        let since = self.facts.time.before(seconds.into_iter().max()?);
+        let affected = self.facts.reporting(|figures| !cuts(figures).is_empty());
+        Some(Finding {
+            level: Level::Look,
+            kind: "link_cut",
+            title: format!("{} cannot reach {}; others can", worst.name, list(&names)),
+            detail: format!(
+                "{}. Check the network and the firewalls for UDP. {}",
+                clause(&affected, "lacks a link", "lack links"),
+                self.who_may_stop()
+            ),
+            since: Some(since),
+            commands: vec![self.facts.tools.dynamo("See the addresses", &["cluster"])],
+        })
+    }
+
+    fn hint_space_low(&self) -> Option<Finding> {
+        let names = self.facts.reporting(|figures| figures.hint_bytes > figures.hint_bytes_max / 2);
+        (!names.is_empty()).then(|| Finding {
+            level: Level::Look,
+            kind: "hint_space_low",
+            title: format!("Room for kept writes is over half full on {}", list(&names)),
+            detail: "When it is full, writes that need it are refused.".into(),
+            since: None,
+            commands: self.bring_back(self.away().max_by_key(|node| node.hints)),
+        })
+    }
+
+    fn handoff_stalled(&self) -> Option<Finding> {
+        let up = self.summary.nodes.iter().filter(|node| node.is_up());
+        let stalls = up.flat_map(|node| {
+            let hints = self.facts.reports().filter_map(|(_, f)| f.hints.get(&node.node.0));
+            hints.map(move |hints| (node, hints.stalled_seconds))
+        });
+        let (node, seconds) = stalls.max_by_key(|(_, seconds)| *seconds)?;
+        let writes = count(node.hints, "write");
+        (seconds >= HANDOFF_SECONDS).then(|| Finding {
+            level: Level::Look,
+            kind: "handoff_stalled",
+            title: format!("{} is up but does not take its {writes}", node.name),
+            detail: "Its log says why.".into(),
+            since: Some(self.facts.time.before(seconds)),
+            commands: Vec::new(),
+        })
+    }
+
+    fn transfer_stalled(&self) -> Option<Finding> {
+        let backlogs = self.facts.reports().map(|(_, figures)| figures.unsettled_partitions);
+        let seconds = backlogs.filter(|left| left.count > 0).map(|l| l.stalled_seconds).min()?;
+        let involved = || self.facts.transfers.iter().flat_map(|t| t.current.iter().chain(&t.next));
+        (seconds >= TRANSFER_SECONDS).then(|| {
+            let awaited = self.summary.names(|n| !n.is_up() && involved().any(|id| *id == n.node));
+            Finding {
+                level: Level::Look,
+                kind: "transfer_stalled",
+                title: match awaited[..] {
+                    [] => "Transfers stand still".into(),
+                    _ => format!("A transfer waits for {}", list(&awaited)),
+                },
+                detail: "The present replicas serve these partitions meanwhile.".into(),
+                since: Some(self.facts.time.before(seconds)),
+                commands: vec![self.facts.tools.dynamo("Watch them", &["transfers", "--watch"])],
+            }
+        })
+    }
+
+    fn disk_low(&self) -> Option<Finding> {
+        let low = |f: &Figures| f.free_bytes.filter(|free| free / 2 < f.free_bytes_min);
+        let all = self.facts.reports().filter_map(|(member, f)| Some((low(f)?, member, f)));
+        let (free, worst, figures) = all.min_by_key(|(free, ..)| *free)?;
+        let soon = if free < figures.free_bytes_min { "" } else { "soon " };
+        let names = self.facts.reporting(|figures| low(figures).is_some());
+        let join = ["cluster", "plan", "--join", "NEW"];
+        Some(Finding {
+            level: Level::Look,
+            kind: "disk_low",
+            title: format!("{} {soon}refuses writes: {} GB left", worst.name, gigabytes(free)),
+            detail: format!("Make room on {}, or add a node.", list(&names)),
+            since: None,
+            commands: vec![self.facts.tools.dynamo("Add a node", &join)],
+        })
+    }
+
+    fn refill_stalled(&self) -> Option<Finding> {
+        let all = self.facts.reports().map(|(member, f)| (member, f.incomplete_partitions));
+        let (member, left) = all.max_by_key(|(_, left)| left.stalled_seconds)?;
+        (left.stalled_seconds >= REFILL_SECONDS && self.away().next().is_none()).then(|| Finding {
+            level: Level::Look,
+            kind: "refill_stalled",
+            title: format!("{} still fills {}", member.name, count(left.count, "partition")),
+            detail: "It makes no progress although all members are up. Its log says why.".into(),
+            since: Some(self.facts.time.before(left.stalled_seconds)),
+            commands: Vec::new(),
+        })
+    }
+
+    fn away(&self) -> impl Iterator<Item = &NodeSummary> {
+        self.summary.nodes.iter().filter(|node| !node.is_up())
+    }
+
+    fn bring_back(&self, node: Option<&NodeSummary>) -> Vec<Command> {
+        node.map(|node| self.facts.tools.bring_back(&node.name)).unwrap_or_default()
+    }
+
+    fn who_may_stop(&self) -> String {
+        let free = self.summary.names(|node| node.may_stop);
+        let needed = self.summary.names(|node| node.is_up() && !node.may_stop);
+        let other = if self.away().next().is_some() { "other " } else { "" };
+        if free.is_empty() {
+            format!("Keep all {other}nodes running, or some keys cannot be read.")
+        } else if needed.is_empty() {
+            format!("Any one {other}node may stop: reads and writes go on.")
+        } else if needed.len() < free.len() {
+            format!("Keep {} running. Any one other node may stop.", list(&needed))
+        } else if let [name] = free[..] {
+            format!("Only {name} may stop.")
+        } else {
+            format!("Only one of these may stop: {}.", list(&free))
+        }
+    }
+
+    /// What a waiting node needs, or what a newcomer can try next in the source tree.
+    fn next_step(&self) -> Option<Command> {
+        let Facts { tools, own, members, transfers, saw_return, .. } = self.facts;
+        if !transfers.is_empty() {
+            return Some(tools.dynamo("Follow the transfers", &["transfers", "--watch"]));
+        }
+        if let Some(new) = members.iter().find(|member| member.status == MemberStatus::Joining) {
+            let purpose = format!("Let {} join", new.name);
+            return Some(tools.dynamo(&purpose, &["cluster", "plan", "--join", &new.name]));
+        }
+        let other = self.summary.nodes.iter().find(|node| node.node != *own && node.may_stop)?;
+        let number = tools.number(&other.name)?;
+        Some(if *saw_return {
+            Command::xtask("Try it: add a node and watch", "add")
+        } else if self.facts.reporting(|figures| figures.puts_stored > 0).is_empty() {
+            tools.dynamo("Try it: put a key", &["put", "carts", "alice", "milk"])
+        } else {
+            Command::xtask("Try it: stop a node and watch", &format!("kill {number}"))
+        })
+    }
+}

@@ -1,0 +1,28 @@
+//! Judges the state of the whole cluster, once for the page, `GET /v1/overview` and the command
+//! line. It does no IO.
+//!
+//! ```text
+//!   figures --> facts --> summary --> findings --> Overview
+//! ```
+//!
+//! When an operator looks, the runtime's survey collects the [`figures`] of all members into
+//! [`facts`]. Start with [`Overview::of`], which does the other steps. A new rule is one function in
+//! [`findings`]. [`advice`] has the commands that help, and [`words`] writes numbers and lists.
+#![expect(
+    missing_docs,
+    reason = "fields of plain data have a comment only where the name needs one"
+)]
+
+pub mod advice;
+mod document;
+pub mod facts;
+pub mod figures;
+pub mod findings;
+pub mod summary;
+#[cfg(any(test, feature = "testing"))]
+pub mod testing;
+#[cfg(test)]
+mod tests;
+pub mod words;
+
+pub use document::Overview;

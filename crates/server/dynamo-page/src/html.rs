@@ -1,0 +1,68 @@
+//! HTML in which all text is escaped, and the small elements that several parts of the page use.
+
+use std::fmt::Display;
+
+use dynamo_overview::advice::Command;
+use dynamo_overview::facts::Time;
+
+/// Markup that is safe to send.
+#[derive(Debug, Default)]
+pub(crate) struct Html(pub(crate) String);
+
+/// Like `format!`, but escapes each argument that is not [`Html`]. Attributes must be in quotes.
+///
+/// `concat!` keeps the template from capturing variables, which would pass unescaped.
+macro_rules! html {
+    ($template:literal $(, $argument:expr)* $(,)?) => {
+        Html(std::fmt::format(format_args!(
+            concat!($template) $(, $crate::html::Content::markup(&$argument))*
+        )))
+    };
+}
+pub(crate) use html;
+
+pub(crate) trait Content {
+    fn markup(&self) -> String;
+}
+
+impl Content for Html {
+    fn markup(&self) -> String {
+        self.0.clone()
+    }
+}
+
+impl<T: Display> Content for T {
+    fn markup(&self) -> String {
+        let mut markup = String::new();
+        for character in self.to_string().chars() {
+            match character {
+                '&' => markup.push_str("&amp;"),
+                '<' => markup.push_str("&lt;"),
+                '>' => markup.push_str("&gt;"),
+                '"' => markup.push_str("&quot;"),
+                '\'' => markup.push_str("&#39;"),
+                other => markup.push(other),
+            }
+        }
+        markup
+    }
+}
+
+/// The parts one after the other. An `Option` is one part or none.
+pub(crate) fn all(parts: impl IntoIterator<Item = Html>) -> Html {
+    Html(parts.into_iter().map(|part| part.0).collect())
+}
+
+/// A time in UTC, which the script turns into the reader's time.
+pub(crate) fn time(time: Time) -> Html {
+    let text = time.to_string();
+    html!("<time datetime='{}'>{} {} UTC</time>", text, &text[..10], &text[11..19])
+}
+
+pub(crate) fn command(command: &Command) -> Html {
+    html!(
+        "<p class=command><b>{}</b> <span><code>{}</code><button class=copy>Copy</button></span></p>",
+        command.purpose,
+        command.command
+    )
+}

@@ -1,0 +1,486 @@
+//! Carries out the effects of the state machine: reads, writes, messages and replies.
+
+use std::ops::{Bound, ControlFlow};
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use dynamo_config::settings::Settings;
+use dynamo_messages::encoding::encode_peer;
+use dynamo_messages::{Failure, Reply};
+use dynamo_protocol::{
+    ClientId, Column, Effect, Event, LoadId, LoadedRow, ScanId, ScannedRow, StoreId, StoreResult,
+    StoreWrite,
+};
+use dynamo_storage::{
+    Batch, CachedRead, Done, GroupCommit, GroupCommitLimits, ReadError, ReadPool, ReadPoolLimits,
+    ScanItem, StorageEngine, WriteError,
+};
+use dynamo_types::{Durability, Instant};
+use tokio::sync::mpsc;
+
+use crate::database::storage_column;
+use crate::disk_watch::DiskWatch;
+use crate::formats::DataFormat;
+use crate::large_gets::LargeGets;
+use crate::large_puts::LargePuts;
+use crate::links::Links;
+use crate::native::{self, NativeServer};
+use crate::peer_writes::PeerWrites;
+use crate::peers::Peers;
+use crate::read_memory::ReadMemory;
+use crate::runtime::Disk;
+use crate::waiters::{Waiter, Waiters};
+
+/// Bound of the queue of results from the storage threads, 32 times what the event loop takes in a
+/// turn. The threads wait while the queue is full. The event loop never waits for them, so this
+/// cannot deadlock.
+const RESULTS_MAX: usize = 8192;
+
+/// Bytes of cached rows that the event loop copies in one turn; the read pool loads further rows.
+/// Otherwise many reads of a large key stall the loop until its links time out.
+const TURN_LOAD_BYTES_MAX: usize = 8 << 20;
+
+/// Tells the database that the state machine has recorded the loss of data.
+pub(crate) type AcknowledgeRecovery = Box<dyn FnOnce() -> std::io::Result<()> + Send>;
+
+/// Everything that effects act on: the database, the links, the members and the waiting clients.
+pub(crate) struct EffectExecutor {
+    engine: Arc<dyn StorageEngine>,
+    /// `None` after the first [`Effect::IncompletenessRecorded`].
+    acknowledge_recovery: Option<AcknowledgeRecovery>,
+    commit: GroupCommit,
+    pub(crate) disk: DiskWatch,
+    reads: ReadPool,
+    /// When the current turn began.
+    now: Instant,
+    /// Bytes of the cached rows that the current turn has loaded.
+    turn_load_bytes: usize,
+    results: mpsc::Sender<Vec<Event>>,
+    pub(crate) read_memory: ReadMemory,
+    /// For the rows that writes load, so that slow readers cannot block them.
+    write_load_memory: ReadMemory,
+    pub(crate) large_gets: LargeGets,
+    pub(crate) large_puts: LargePuts,
+    pub(crate) peer_writes: PeerWrites,
+    pub(crate) native: NativeServer,
+    pub(crate) links: Links,
+    pub(crate) peers: Peers,
+    pub(crate) waiters: Waiters,
+    format: DataFormat,
+}
+
+impl EffectExecutor {
+    /// Starts the storage threads. The receiver gets their results.
+    pub(crate) fn start(
+        Disk { engine, acknowledge_recovery, format }: Disk,
+        settings: &Settings,
+        native: NativeServer,
+        peers: Peers,
+    ) -> std::io::Result<(Self, mpsc::Receiver<Vec<Event>>)> {
+        let (results, receiver) = mpsc::channel(RESULTS_MAX);
+        let commit_results = results.clone();
+        let commit_limits = GroupCommitLimits::default();
+        let commit = GroupCommit::start(Arc::clone(&engine), commit_limits, move |done| {
+            report(&commit_results, done.into_iter().map(stored).collect())
+        })?;
+        let limits = ReadPoolLimits { threads: settings.read_threads, ..ReadPoolLimits::default() };
+        let reads = ReadPool::start(&engine, limits)?;
+        let executor = Self {
+            engine,
+            acknowledge_recovery: Some(acknowledge_recovery),
+            commit,
+            disk: DiskWatch::new(commit_limits.queue_bytes, settings.timing.request_timeout),
+            reads,
+            now: Instant::ZERO,
+            turn_load_bytes: 0,
+            results,
+            read_memory: ReadMemory::new(settings.bytes_in_flight_max),
+            write_load_memory: ReadMemory::for_writes(settings.bytes_in_flight_max),
+            large_puts: LargePuts::new(settings.timing.request_timeout),
+            large_gets: LargeGets::new(settings.timing.request_timeout),
+            peer_writes: PeerWrites::new(settings.bytes_in_flight_max),
+            native,
+            links: Links::new(settings.bytes_in_flight_max),
+            peers,
+            waiters: Waiters::default(),
+            format,
+        };
+        Ok((executor, receiver))
+    }
+
+    /// Carries out one effect. If the result is known at once, returns it as an event for the same
+    /// turn. A store ends at once only if the commit queue is full.
+    pub(crate) fn execute(&mut self, effect: Effect) -> Option<Event> {
+        match effect {
+            Effect::Send { to, lane, envelope } => {
+                // Encoding is the most expensive part, so skip it for an unreachable member.
+                if self.links.reaches(to) {
+                    self.links.send_to_node(to, transport_lane(lane), encode_peer(&envelope));
+                } else {
+                    self.links.counters.sends_without_link += 1;
+                }
+                None
+            }
+            Effect::Datagram { to, bytes } => {
+                self.links.send_datagram(to, bytes);
+                None
+            }
+            Effect::MemberChanged { node, member } => {
+                self.peers.changed(node, &member);
+                None
+            }
+            Effect::LivenessChanged { node, liveness } => {
+                let name = self.peers.name(node);
+                tracing::info!(%node, name, liveness = liveness.name(), "a member's liveness changed");
+                None
+            }
+            Effect::Reply { client, reply } => {
+                self.reply(client, reply);
+                None
+            }
+            Effect::Load { load, column, key } => {
+                self.load(load, column, key, Some(self.write_load_memory.clone()))
+            }
+            Effect::Store { store, writes, durability } => self.store(store, writes, durability),
+            Effect::FormatRaised { format } => {
+                self.links.drop_older(format);
+                self.format.raise(format, self.engine.as_ref());
+                None
+            }
+            Effect::IncompletenessRecorded => {
+                self.acknowledge_recovery();
+                None
+            }
+            Effect::EndProcess => {
+                tracing::error!(
+                    "this machine was reverted to a snapshot with its memory: the process ends, \
+                     start the node again if no service manager does"
+                );
+                // A regular end would still answer requests and store what is queued.
+                std::process::abort();
+            }
+            Effect::Scan { scan, column, from, to, rows_max, bytes_max } => {
+                self.scan(ScanRequest { scan, column, from, to, rows_max, bytes_max })
+            }
+        }
+    }
+
+    pub(crate) fn reply(&mut self, client: ClientId, mut reply: Reply) {
+        // To the state machine, an overloaded replica is a missing one. If reads were refused while
+        // this get ran, it gets a second attempt. After that its client should back off, and not
+        // suspect an outage.
+        if matches!(reply, Reply::Failed(Failure::NotEnoughReplicas { .. }))
+            && let Some(reading) = self.waiters.reading(client)
+            && reading.refusals != self.read_memory.refusals()
+        {
+            if self.large_gets.retry(self.now, client, &mut reading.get) {
+                return;
+            }
+            reply = native::overloaded();
+        }
+        let Some((waiter, reading)) = self.waiters.take(client) else {
+            return tracing::error!(?client, "no client waits for this reply");
+        };
+        if let (Some(reading), Reply::Object(object)) = (reading, &reply) {
+            let bytes = object.siblings.iter().map(|sibling| sibling.value.len()).sum();
+            self.large_gets.note_size(&reading.get.name, bytes);
+        }
+        match waiter {
+            Waiter::Task(answer) => {
+                self.links.counters.replies_lost += u64::from(answer.send(reply).is_err());
+            }
+            Waiter::Native(call) => self.native.reply(&mut self.links, call, reply),
+        }
+    }
+
+    /// Renews the allowance of [`TURN_LOAD_BYTES_MAX`].
+    pub(crate) fn begin_turn(&mut self, now: Instant) {
+        self.now = now;
+        self.turn_load_bytes = 0;
+    }
+
+    /// Notes the results of a storage thread. The commit thread reports one group at a time.
+    pub(crate) fn note_results(&mut self, events: &[Event]) {
+        if !matches!(events.first(), Some(Event::Stored { .. })) {
+            return;
+        }
+        self.disk.group_ended(self.now, events.len());
+        if events.iter().any(|e| matches!(e, Event::Stored { result: StoreResult::Refused, .. })) {
+            self.disk.found_disk_full(self.now);
+        }
+    }
+
+    /// The delay of the disk, if it is time to tell it.
+    pub(crate) fn review_disk(&mut self) -> Option<Duration> {
+        self.disk.review(self.now, || self.engine.backlog().is_stalled)
+    }
+
+    pub(crate) fn is_disk_nearly_full(&self) -> bool {
+        self.engine.is_nearly_full()
+    }
+
+    /// Carries out an [`Effect::Load`], within `memory` if it is given.
+    ///
+    /// Answers at once if the value is in memory. Otherwise a thread of the pool reads the disk.
+    pub(crate) fn load(
+        &mut self,
+        load: LoadId,
+        column: Column,
+        key: Bytes,
+        memory: Option<ReadMemory>,
+    ) -> Option<Event> {
+        let column = storage_column(column);
+        let found = move |row| match memory {
+            Some(memory) => memory.admit(row),
+            None => LoadedRow::Found(row),
+        };
+        let cached = if self.turn_load_bytes < TURN_LOAD_BYTES_MAX {
+            self.engine.get_cached(column, &key)
+        } else {
+            Ok(CachedRead::NotCached)
+        };
+        match cached {
+            Ok(CachedRead::Found(value)) => {
+                self.turn_load_bytes += value.len();
+                Some(Event::Loaded { load, row: found(value) })
+            }
+            Ok(CachedRead::Absent) => Some(Event::Loaded { load, row: LoadedRow::Absent }),
+            Err(error) => Some(Event::Loaded { load, row: unreadable(&error) }),
+            Ok(CachedRead::NotCached) => {
+                let results = self.results.clone();
+                let queued = self.reads.submit(Box::new(move |engine| {
+                    let row = match engine.get(column, &key) {
+                        Ok(Some(value)) => found(value),
+                        Ok(None) => LoadedRow::Absent,
+                        Err(error) => unreadable(&error),
+                    };
+                    report(&results, vec![Event::Loaded { load, row }]);
+                }));
+                queued.err().map(|_| Event::Loaded { load, row: LoadedRow::Failed })
+            }
+        }
+    }
+
+    fn store(
+        &mut self,
+        store: StoreId,
+        writes: Vec<StoreWrite>,
+        durability: Durability,
+    ) -> Option<Event> {
+        let batch = Batch(writes.into_iter().map(storage_write).collect());
+        let durability = match durability {
+            Durability::Buffered => dynamo_storage::Durability::Buffered,
+            Durability::Synced => dynamo_storage::Durability::Synced,
+        };
+        let bytes = batch.encoded_bytes();
+        if self.commit.submit(store.0, batch, durability).is_err() {
+            self.disk.found_queue_full();
+            return Some(Event::Stored { store, result: StoreResult::Refused });
+        }
+        self.disk.submitted(self.now, bytes);
+        None
+    }
+
+    fn scan(&mut self, request: ScanRequest) -> Option<Event> {
+        let scan = request.scan;
+        let results = self.results.clone();
+        let queued = self.reads.submit(Box::new(move |engine| {
+            let event = request.run(engine);
+            report(&results, vec![event]);
+        }));
+        queued.err().map(|_| Event::Scanned {
+            scan,
+            rows: Vec::new(),
+            end: false,
+            failed: Some("the queue for reads is full".to_owned()),
+        })
+    }
+
+    /// Tells the database that its loss of data is now recorded in its rows, so that the next start
+    /// does not report it again. If this fails, the next start begins incomplete once more, which
+    /// costs an exchange with the other replicas.
+    fn acknowledge_recovery(&mut self) {
+        let Some(acknowledge) = self.acknowledge_recovery.take() else { return };
+        // This syncs a directory, so a thread of the pool does it and not the event loop.
+        let queued = self.reads.submit(Box::new(move |_| match acknowledge() {
+            Ok(()) => tracing::info!("recorded which partitions are incomplete"),
+            Err(error) => tracing::warn!(
+                %error,
+                "cannot confirm to the database that its loss was noted: the next start begins \
+                 incomplete again"
+            ),
+        }));
+        if let Err(error) = queued {
+            tracing::warn!(%error, "the loss of data was not confirmed: the next start begins incomplete again");
+        }
+    }
+
+    /// Finishes what was queued and syncs everything.
+    pub(crate) fn finish(self) {
+        // The data directory stays claimed until the last write.
+        let Self { engine, commit, reads, format: _format, .. } = self;
+        drop(reads);
+        drop(commit);
+        match engine.write(&[], dynamo_storage::Durability::Synced) {
+            Ok(()) => tracing::info!("the database is synced"),
+            Err(error) => tracing::error!(%error, "the last sync failed"),
+        }
+    }
+}
+
+struct ScanRequest {
+    scan: ScanId,
+    column: Column,
+    from: Bytes,
+    to: Option<Bytes>,
+    rows_max: u32,
+    bytes_max: u32,
+}
+
+impl ScanRequest {
+    fn run(self, engine: &dyn StorageEngine) -> Event {
+        let until = self.to.map_or(Bound::Unbounded, Bound::Excluded);
+        let range = (Bound::Included(self.from), until);
+        let mut rows: Vec<ScannedRow> = Vec::new();
+        let (mut bytes, mut end) = (0, true);
+        let rows_max = usize::try_from(self.rows_max).unwrap_or(usize::MAX);
+        let bytes_max = usize::try_from(self.bytes_max).unwrap_or(usize::MAX);
+        let mut damaged_range = false;
+        let visit = &mut |item: ScanItem<'_>| {
+            if rows.len() >= rows_max || bytes >= bytes_max {
+                end = false;
+                return ControlFlow::Break(());
+            }
+            match item {
+                ScanItem::Row { key, value } => {
+                    bytes += key.len() + value.len();
+                    let value = Some(Bytes::copy_from_slice(value));
+                    rows.push(ScannedRow { key: Bytes::copy_from_slice(key), value });
+                }
+                ScanItem::DamagedRow { key } => {
+                    bytes += key.len();
+                    rows.push(ScannedRow { key: Bytes::copy_from_slice(key), value: None });
+                }
+                ScanItem::DamagedRange { .. } => damaged_range = true,
+            }
+            ControlFlow::Continue(())
+        };
+        let scanned = engine.scan(storage_column(self.column), &range, visit);
+        let failed = match scanned {
+            Err(error) => Some(error.to_string()),
+            Ok(()) if damaged_range => Some("part of the range is damaged".to_owned()),
+            Ok(()) => None,
+        };
+        Event::Scanned { scan: self.scan, rows, end: end && failed.is_none(), failed }
+    }
+}
+
+fn report(results: &mpsc::Sender<Vec<Event>>, events: Vec<Event>) {
+    if results.blocking_send(events).is_err() {
+        tracing::debug!("the event loop ended before a result of the disk arrived");
+    }
+}
+
+fn stored(done: Done) -> Event {
+    let result = match done.result {
+        Ok(()) => StoreResult::Applied { synced: done.synced },
+        Err(WriteError::DiskFull { detail }) => {
+            tracing::warn!(%detail, "refused a write: the disk is full; free some space");
+            StoreResult::Refused
+        }
+        Err(error) => {
+            tracing::error!(%error, "a write failed, so all writes stop; check the disk, then restart");
+            StoreResult::Failed
+        }
+    };
+    Event::Stored { store: StoreId(done.ticket), result }
+}
+
+fn unreadable(error: &ReadError) -> LoadedRow {
+    tracing::error!(%error, "a row cannot be read");
+    match error {
+        ReadError::Damaged { .. } => LoadedRow::Damaged,
+        ReadError::Io { .. } => LoadedRow::Failed,
+    }
+}
+
+fn storage_write(write: StoreWrite) -> dynamo_storage::Write {
+    match write {
+        StoreWrite::Put { column, key, value } => {
+            dynamo_storage::Write::Put { column: storage_column(column), key, value }
+        }
+        StoreWrite::Delete { column, key } => {
+            dynamo_storage::Write::Delete { column: storage_column(column), key }
+        }
+        StoreWrite::DeleteRange { column, from, to } => {
+            dynamo_storage::Write::DeleteRange { column: storage_column(column), from, to }
+        }
+    }
+}
+
+fn transport_lane(lane: dynamo_protocol::Lane) -> dynamo_transport::Lane {
+    match lane {
+        dynamo_protocol::Lane::Foreground(number) => dynamo_transport::Lane::Foreground(number),
+        dynamo_protocol::Lane::Background => dynamo_transport::Lane::Background,
+        dynamo_protocol::Lane::Bulk => dynamo_transport::Lane::Bulk,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::path::Path;
+    use std::sync::Weak;
+
+    use dynamo_service::MemberNames;
+    use dynamo_service::clock::Clock;
+    use dynamo_service::metrics::RequestMetrics;
+    use dynamo_storage::DirectoryStamp;
+    use dynamo_types::{Format, NodeId};
+
+    use super::*;
+    use crate::database;
+
+    fn settings(place: &Path) -> Settings {
+        Settings { data: place.join("data"), free_bytes_min: 0, ..Settings::defaults(place) }
+    }
+
+    fn begins_incomplete(settings: &Settings) -> bool {
+        let engine = database::open(settings, true, Format::FIRST).unwrap();
+        database::recover(&engine).unwrap().incomplete
+    }
+
+    #[test]
+    fn a_loss_is_reported_at_every_start_until_the_state_machine_has_recorded_it() {
+        let place = tempfile::tempdir().unwrap();
+        let settings = settings(place.path());
+        assert!(begins_incomplete(&settings), "this node ran before and there is no database");
+        assert!(begins_incomplete(&settings), "it was killed before the machine noted it");
+
+        let engine = Arc::new(database::open(&settings, true, Format::FIRST).unwrap());
+        let database = Arc::clone(&engine);
+        let acknowledge_recovery = Box::new(move || database.acknowledge_recovery());
+        let peers = Peers::new(NodeId(1), Weak::new(), MemberNames::default());
+        let owner = DirectoryStamp { cluster: "c".into(), node: "n".into() };
+        let claimed = owner.claim(&place.path().join("claimed")).unwrap();
+        let format = DataFormat::begin(claimed, Format::FIRST).unwrap();
+        let native = NativeServer::new(&settings, Clock::start(), RequestMetrics::default());
+        let disk = Disk { engine, acknowledge_recovery, format };
+        let (mut executor, _results) =
+            EffectExecutor::start(disk, &settings, native, peers).unwrap();
+        assert_eq!(executor.execute(Effect::IncompletenessRecorded), None);
+        assert_eq!(executor.execute(Effect::IncompletenessRecorded), None, "twice does no harm");
+        executor.finish();
+        assert!(!begins_incomplete(&settings));
+    }
+
+    #[test]
+    fn a_node_that_never_ran_begins_complete() {
+        let place = tempfile::tempdir().unwrap();
+        let settings = settings(place.path());
+        let engine = database::open(&settings, false, Format::FIRST).unwrap();
+        assert!(!database::recover(&engine).unwrap().incomplete);
+        drop(engine);
+        assert!(!begins_incomplete(&settings), "an empty database is not a lost one");
+    }
+}

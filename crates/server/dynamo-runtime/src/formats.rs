@@ -1,0 +1,99 @@
+//! The format of a node's data: noted in the stamp of the data directory, and required of links.
+
+use std::sync::{Arc, Weak};
+
+use dynamo_storage::{Claimed, DirectoryFormat, DirectoryLock, StampError, StorageEngine};
+use dynamo_transport::Endpoint;
+use dynamo_types::Format;
+use thiserror::Error;
+
+use crate::database::columns;
+
+/// Why a node cannot use data of this format.
+#[derive(Debug, Error)]
+pub enum FormatError {
+    /// A later release wrote the data.
+    #[error(
+        "the data has format {format} and needs {program} or a later release: this one knows \
+         formats up to {newest}", newest = Format::NEWEST.0
+    )]
+    Newer {
+        /// The format of the data.
+        format: u16,
+        /// The program that first wrote it.
+        program: String,
+    },
+    /// The stamp of a new directory cannot be written.
+    #[error(transparent)]
+    Stamp(#[from] StampError),
+}
+
+/// The claimed data directory, and the endpoint whose links must know its format.
+#[derive(Debug)]
+pub struct DataFormat {
+    lock: DirectoryLock,
+    /// Weak, so that the endpoint ends when the node stops.
+    endpoint: Weak<Endpoint>,
+}
+
+impl DataFormat {
+    /// Checks that this program can read the directory. A new directory gets the format with which
+    /// its cluster began.
+    pub fn begin(claimed: Claimed, genesis: Format) -> Result<Self, FormatError> {
+        let is_new = matches!(claimed, Claimed::Fresh(_));
+        let mut lock = claimed.into_lock();
+        if is_new && genesis > Format::FIRST {
+            lock.set_format(directory_format(genesis))?;
+        }
+        let DirectoryFormat { number: format, program } = lock.format().clone();
+        if format > Format::NEWEST.0 {
+            return Err(FormatError::Newer { format, program });
+        }
+        Ok(Self { lock, endpoint: Weak::new() })
+    }
+
+    /// The format in which the node stores and sends.
+    pub fn in_use(&self) -> Format {
+        Format(self.lock.format().number)
+    }
+
+    /// Makes the endpoint refuse nodes that do not know the format in use, also after it rises.
+    pub(crate) fn require_of(&mut self, endpoint: &Arc<Endpoint>) {
+        endpoint.require_node_version(self.in_use().0);
+        self.endpoint = Arc::downgrade(endpoint);
+    }
+
+    /// Notes a newer format and creates its columns. Both must be done before anything of the format
+    /// is stored or sent, so a node that fails here ends, as after a crash. The next start goes on
+    /// from there.
+    pub(crate) fn raise(&mut self, format: Format, engine: &dyn StorageEngine) {
+        if let Err(error) = self.prepare(format, engine) {
+            let error = error.as_ref();
+            tracing::error!(error, %format, "this node cannot change its data to the cluster's format");
+            std::process::abort();
+        }
+        if let Some(endpoint) = self.endpoint.upgrade() {
+            endpoint.require_node_version(format.0);
+        }
+        tracing::info!(%format, "the cluster uses a newer format: older releases cannot return");
+    }
+
+    /// The stamp comes first: it keeps older programs from a database with columns that they do not
+    /// know.
+    fn prepare(
+        &mut self,
+        format: Format,
+        engine: &dyn StorageEngine,
+    ) -> Result<(), Box<dyn std::error::Error>> {
+        self.lock.set_format(directory_format(format))?;
+        for column in columns(format) {
+            engine.create_column(column)?;
+        }
+        Ok(())
+    }
+}
+
+fn directory_format(format: Format) -> DirectoryFormat {
+    let program = concat!("dynamo-node ", env!("CARGO_PKG_VERSION")).to_owned();
+    DirectoryFormat { number: format.0, program }
+}

@@ -1,0 +1,112 @@
+//! Starts large puts in turn.
+//!
+//! A put in progress is copied for the disk and for each replica. If a burst of large puts started
+//! at once, the copies would overflow the queues of the lanes and of the disk, and most puts would
+//! end with an unknown outcome. A put that waits here has one copy, and can still be refused.
+
+use std::time::Duration;
+
+use dynamo_messages::{Mutation, Options};
+use dynamo_protocol::ClientId;
+use dynamo_service::quota::SMALL_BYTES_MAX;
+use dynamo_types::Instant;
+use dynamo_versioning::Content;
+
+use crate::large_requests::{LargeRequests, Timed, Verdict, has_valid_timeout};
+
+/// The large puts of this node's clients. The memory for uploads and for native requests bounds them.
+#[derive(Debug)]
+pub(crate) struct LargePuts(LargeRequests<Mutation>);
+
+impl Timed for Mutation {
+    fn options(&mut self) -> &mut Options {
+        &mut self.options
+    }
+}
+
+impl LargePuts {
+    pub(crate) fn new(default_timeout: Duration) -> Self {
+        Self(LargeRequests::new(default_timeout))
+    }
+
+    /// Whether a put has to wait.
+    pub(crate) fn applies_to(put: &Mutation) -> bool {
+        value_bytes(put) > SMALL_BYTES_MAX && has_valid_timeout(&put.options)
+    }
+
+    pub(crate) fn push(&mut self, now: Instant, client: ClientId, put: Mutation) {
+        self.0.push(now, client, put);
+    }
+
+    /// The next put whose wait ends.
+    pub(crate) fn poll(
+        &mut self,
+        now: Instant,
+        is_unanswered: impl Fn(ClientId) -> bool,
+    ) -> Option<Verdict<Mutation>> {
+        self.0.poll(now, value_bytes, is_unanswered)
+    }
+
+    /// When [`poll`](Self::poll) is due even if no put is answered.
+    pub(crate) fn wake_at(&self) -> Option<Instant> {
+        self.0.wake_at()
+    }
+}
+
+pub(crate) fn value_bytes(put: &Mutation) -> usize {
+    match &put.content {
+        Content::Value { bytes, .. } => bytes.len(),
+        Content::Tombstone => 0,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use dynamo_types::{Bucket, Key, ObjectName, RequestId};
+
+    use super::*;
+    use crate::large_requests::STARTED_BYTES_MAX;
+
+    fn put(bytes: usize, timeout_ms: Option<u32>) -> Mutation {
+        let name = ObjectName { bucket: Bucket::new("b").unwrap(), key: Key::new("k").unwrap() };
+        let content = Content::Value { bytes: vec![0; bytes].into(), content_type: "".into() };
+        let options = Options { timeout_ms, ..Options::default() };
+        Mutation { options, ..Mutation::new(name, content, RequestId(1)) }
+    }
+
+    fn at(ms: u64) -> Instant {
+        Instant::ZERO + Duration::from_millis(ms)
+    }
+
+    /// The clients whose wait ends, each with the timeout that its put starts with.
+    fn verdicts(puts: &mut LargePuts, ms: u64, answered: &[u64]) -> Vec<(u64, Option<u32>)> {
+        std::iter::from_fn(|| puts.poll(at(ms), |client| !answered.contains(&client.0)))
+            .map(|verdict| match verdict {
+                Verdict::Start(client, put) => (client.0, put.options.timeout_ms),
+                Verdict::Refuse(client) => (client.0, None),
+            })
+            .collect()
+    }
+
+    #[test]
+    fn a_put_waits_until_another_is_answered_or_overdue_but_only_for_half_its_timeout() {
+        let mut puts = LargePuts::new(Duration::from_secs(20));
+        for (client, timeout_ms) in (0..).zip([None, None, None, None, Some(600)]) {
+            puts.push(at(0), ClientId(client), put(STARTED_BYTES_MAX / 2, timeout_ms));
+        }
+        assert_eq!(verdicts(&mut puts, 0, &[]), [(0, Some(20_000)), (1, Some(20_000))]);
+        assert_eq!(verdicts(&mut puts, 100, &[1]), [(2, Some(19_900))]);
+        assert_eq!(puts.wake_at(), Some(at(300)));
+        assert_eq!(verdicts(&mut puts, 300, &[1]), [(4, None)]);
+        assert_eq!(puts.wake_at(), Some(at(8_000)));
+        assert_eq!(verdicts(&mut puts, 8_000, &[1]), [(3, Some(12_000))]);
+        assert_eq!(puts.wake_at(), None);
+    }
+
+    #[test]
+    fn small_puts_and_invalid_timeouts_never_wait() {
+        assert!(LargePuts::applies_to(&put(SMALL_BYTES_MAX + 1, None)));
+        assert!(!LargePuts::applies_to(&put(SMALL_BYTES_MAX, None)));
+        assert!(!LargePuts::applies_to(&put(SMALL_BYTES_MAX + 1, Some(0))));
+    }
+}

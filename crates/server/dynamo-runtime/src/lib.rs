@@ -1,0 +1,41 @@
+//! Runs the state machine of `dynamo-protocol` over disk and QUIC. It has no rules of replication:
+//! it only carries out what the state machine decides.
+//!
+//! ```text
+//!   listeners -----------.                        .--> group commit thread --.
+//!   QUIC (transport) ----+--> event_loop: Node ---+--> read pool threads ----+--> event_loop
+//!   timers --------------'    (one thread)        '--> links, replies
+//! ```
+//!
+//! Everything except disk access runs on one thread, because waking another thread costs more than
+//! handling a request. Start with [`Runtime`], then read:
+//!
+//! - how a node works: `event_loop`, the only caller of the state machine, and `effect_executor`
+//! - its disk: [`database`], [`formats`], [`run_marker`], `reserve`, `disk_watch`
+//! - its connections: `links`, `peers`, `seeds`, and `native` for clients
+//! - what bounds its memory: `read_memory`, `large_gets`, `large_puts`, `peer_writes`
+//! - what it collects for the overview: `history`, `survey`
+
+mod clock_warning;
+pub mod database;
+mod disk_watch;
+mod effect_executor;
+mod event_loop;
+pub mod formats;
+mod history;
+mod large_gets;
+mod large_puts;
+mod large_requests;
+mod links;
+mod native;
+mod peer_writes;
+mod peers;
+mod read_memory;
+mod reserve;
+pub mod run_marker;
+mod runtime;
+mod seeds;
+mod survey;
+mod waiters;
+
+pub use runtime::{Disk, Runtime, bind_quic};

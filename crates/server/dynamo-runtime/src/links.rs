@@ -1,0 +1,161 @@
+//! The open links: one to each reachable member, and those of unknown nodes and native clients.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use dynamo_messages::{Envelope, PeerMessage, encode_peer};
+use dynamo_service::metrics::LinkCounters;
+use dynamo_service::quota::Quota;
+use dynamo_transport::{Lane, Link, LinkId, LinkSender, Role};
+use dynamo_types::{Format, NodeId};
+use dynamo_versioning::Hlc;
+
+/// A single put must always fit: it sends the largest object to at most seven nodes.
+const SENDING_BYTES_MIN: usize = 8 * dynamo_types::limits::OBJECT_BYTES_MAX;
+
+/// A link to a native client.
+#[derive(Debug)]
+pub(crate) struct ClientLink {
+    pub(crate) sender: LinkSender,
+    pub(crate) role: Role,
+    /// Requests in progress.
+    pub(crate) in_flight: usize,
+}
+
+/// What kind of peer is at the other end of a link.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Peer {
+    /// A member of the cluster, or a node that wants to become one.
+    Node(NodeId),
+    /// An application or an operator.
+    Client,
+}
+
+/// All links, by number and by member.
+#[derive(Debug)]
+pub(crate) struct Links {
+    peers: BTreeMap<LinkId, Peer>,
+    /// The newest link to each node, and the format that its ends agreed on.
+    nodes: BTreeMap<NodeId, (LinkId, LinkSender, Format)>,
+    clients: BTreeMap<LinkId, ClientLink>,
+    /// The large frames on their way to nodes. The bounds of the lanes alone would grow with the
+    /// cluster.
+    sending: Quota,
+    pub(crate) counters: LinkCounters,
+}
+
+impl Links {
+    pub(crate) fn new(sending_bytes_max: usize) -> Self {
+        Self {
+            peers: BTreeMap::new(),
+            nodes: BTreeMap::new(),
+            clients: BTreeMap::new(),
+            sending: Quota::new(sending_bytes_max.max(SENDING_BYTES_MIN)),
+            counters: LinkCounters::default(),
+        }
+    }
+
+    /// Adds a link. It replaces an older link of the same node.
+    pub(crate) fn add(&mut self, link: Link, node: Option<NodeId>) -> Peer {
+        let peer = match node {
+            Some(node) => {
+                self.nodes.insert(node, (link.id, link.sender, Format(link.version)));
+                Peer::Node(node)
+            }
+            None => {
+                let role = link.peer.role;
+                let client = ClientLink { sender: link.sender, role, in_flight: 0 };
+                self.clients.insert(link.id, client);
+                Peer::Client
+            }
+        };
+        self.peers.insert(link.id, peer);
+        peer
+    }
+
+    /// Removes a link. Returns the node at its other end if that node now has no link.
+    pub(crate) fn remove(&mut self, link: LinkId) -> Option<NodeId> {
+        match self.peers.remove(&link)? {
+            Peer::Client => {
+                self.clients.remove(&link);
+                None
+            }
+            Peer::Node(node) => {
+                let current = self.nodes.get(&node).is_some_and(|(id, ..)| *id == link);
+                if current {
+                    self.nodes.remove(&node);
+                }
+                current.then_some(node)
+            }
+        }
+    }
+
+    /// The nodes that have a link.
+    pub(crate) fn nodes(&self) -> impl Iterator<Item = NodeId> {
+        self.nodes.keys().copied()
+    }
+
+    pub(crate) fn peer(&self, link: LinkId) -> Option<Peer> {
+        self.peers.get(&link).copied()
+    }
+
+    pub(crate) fn client(&mut self, link: LinkId) -> Option<&mut ClientLink> {
+        self.clients.get_mut(&link)
+    }
+
+    pub(crate) fn client_count(&self) -> usize {
+        self.clients.len()
+    }
+
+    /// Sends a message to a node. A failure is only counted, because the state machine has its
+    /// timeouts.
+    pub(crate) fn send_to_node(&mut self, to: NodeId, lane: Lane, frame: Bytes) {
+        match self.nodes.get(&to) {
+            None => self.counters.sends_without_link += 1,
+            Some((_, sender, _)) => {
+                let Some(frame) = self.sending.hold(frame) else {
+                    self.counters.sends_queue_full += 1;
+                    return;
+                };
+                if let Err(error) = sender.send(lane, frame) {
+                    tracing::debug!(%to, %error, "a message was not sent");
+                    self.counters.sends_queue_full += 1;
+                }
+            }
+        }
+    }
+
+    /// Sends a short message that does not come from the state machine.
+    pub(crate) fn tell(&mut self, to: NodeId, message: PeerMessage) {
+        // These messages order no versions, so they need no hybrid clock. Behind background work
+        // they would make a busy member look silent.
+        let frame = encode_peer(&Envelope { hlc: Hlc(0), message });
+        self.send_to_node(to, Lane::Foreground(0), frame);
+    }
+
+    /// Sends a datagram to a node. A failure is only counted.
+    pub(crate) fn send_datagram(&mut self, to: NodeId, bytes: Bytes) {
+        let sent = self.nodes.get(&to).map(|(_, sender, _)| sender.send_datagram(bytes));
+        if let Some(Err(error)) = &sent {
+            tracing::debug!(%to, %error, "a datagram was not sent");
+        }
+        self.counters.datagrams_not_sent += u64::from(!matches!(sent, Some(Ok(()))));
+    }
+
+    /// Stops sending to the nodes that agreed on a format older than this one.
+    pub(crate) fn drop_older(&mut self, format: Format) {
+        self.nodes.retain(|_, (.., agreed)| *agreed >= format);
+    }
+
+    /// Whether there is a link to this node.
+    pub(crate) fn reaches(&self, node: NodeId) -> bool {
+        self.nodes.contains_key(&node)
+    }
+
+    /// Closes the link of a client that violates the protocol.
+    pub(crate) fn drop_client(&mut self, link: LinkId) {
+        if let Some(client) = self.clients.get(&link) {
+            client.sender.close();
+        }
+    }
+}

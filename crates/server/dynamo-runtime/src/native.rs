@@ -1,0 +1,193 @@
+//! Native clients: requests in frames over QUIC, many at once on one link.
+//!
+//! A client's certificate says what it may do: role `client` reads and writes objects, and role
+//! `admin` also changes the settings of buckets and the members. The node closes the link of a
+//! client that sends an undecodable frame.
+
+use bytes::Bytes;
+use dynamo_config::settings::Settings;
+use dynamo_messages::encoding::{ClientFrame, decode_client, encode_client};
+use dynamo_messages::{Failure, Invalid, Reply, Request};
+use dynamo_service::clock::Clock;
+use dynamo_service::metrics::{Protocol, RequestMetrics, Route};
+use dynamo_service::permissions;
+use dynamo_service::problem::ProblemKind;
+use dynamo_service::quota::Quota;
+use dynamo_transport::{Lane, LinkId, SendError};
+use dynamo_types::Instant;
+
+use crate::links::Links;
+
+/// All replies use one lane, because a link serves only one client.
+const REPLY_LANE: Lane = Lane::Foreground(0);
+
+/// The lane for short replies while long ones fill [`REPLY_LANE`].
+const SPARE_LANE: Lane = Lane::Background;
+
+/// When a client with too many requests should try again, in milliseconds: some of its own requests
+/// will have ended by then.
+const RETRY_AFTER_MS: u32 = 20;
+
+/// Admits and answers the requests of all native clients.
+#[derive(Debug)]
+pub(crate) struct NativeServer {
+    clock: Clock,
+    pub(crate) metrics: RequestMetrics,
+    /// Most requests of one client in progress at once.
+    requests_max: usize,
+    request_bytes: Quota,
+    /// Separate from `request_bytes`, so that slow readers cannot block writes.
+    reply_bytes: Quota,
+}
+
+/// A request that awaits its reply.
+#[derive(Debug)]
+pub(crate) struct Call {
+    /// The client's link, which may close before the reply.
+    link: LinkId,
+    /// The client's own id for the request.
+    id: u64,
+    route: Route,
+    begun: Instant,
+}
+
+impl NativeServer {
+    pub(crate) fn new(settings: &Settings, clock: Clock, metrics: RequestMetrics) -> Self {
+        Self {
+            clock,
+            metrics,
+            requests_max: settings.native_requests_max,
+            request_bytes: Quota::new(settings.bytes_in_flight_max),
+            reply_bytes: Quota::new(settings.bytes_in_flight_max),
+        }
+    }
+
+    /// Decodes a client's frame. Returns the request if it is for the state machine, and answers it
+    /// here if not.
+    pub(crate) fn accept(
+        &self,
+        links: &mut Links,
+        link: LinkId,
+        frame: Bytes,
+        now: Instant,
+    ) -> Option<(Call, Request)> {
+        let memory = self.request_bytes.take_for_buffer(frame.len());
+        let has_room = memory.is_some();
+        // The share stays with the value, which may wait for a slow replica after the reply.
+        let frame = memory.unwrap_or_default().tie_to(frame);
+        let (id, request) = match decode_client(frame) {
+            Ok(ClientFrame::Request { id, request }) => (id, request),
+            Ok(ClientFrame::Reply { .. }) => {
+                refuse_link(links, link, &"a client sent a reply");
+                return None;
+            }
+            Err(error) => {
+                refuse_link(links, link, &error);
+                return None;
+            }
+        };
+        let call = Call { link, id, route: Route::of_native(&request), begun: now };
+        let client = links.client(link)?;
+        client.in_flight += 1;
+        let refusal = if client.in_flight > self.requests_max {
+            links.counters.client_requests_over_cap += 1;
+            overloaded()
+        } else if !permissions::is_held_by(permissions::for_request(&request), client.role) {
+            forbidden(&request)
+        } else if !has_room {
+            overloaded()
+        } else {
+            return Some((call, request));
+        };
+        self.reply(links, call, refusal);
+        None
+    }
+
+    /// Sends a reply. If there is no room for an object in memory, in a frame or on the lane, the
+    /// client learns why it gets none.
+    pub(crate) fn reply(&self, links: &mut Links, call: Call, reply: Reply) {
+        let is_object = matches!(reply, Reply::Object(_));
+        let mut problem = None;
+        // The metrics count the reply that was encoded last.
+        let mut encode = |reply: Reply| {
+            if let Reply::Failed(failure) = &reply {
+                problem = Some(ProblemKind::of_failure(failure));
+            }
+            encode_client(&ClientFrame::Reply { id: call.id, reply })
+        };
+        let mut frame = encode(reply);
+        if matches!(call.route, Route::Get | Route::List) {
+            frame = self.reply_bytes.hold(frame).unwrap_or_else(|| encode(overloaded()));
+        }
+        let sent = links.client(call.link).map(|client| {
+            client.in_flight = client.in_flight.saturating_sub(1);
+            let error = match client.sender.send(REPLY_LANE, frame.clone()) {
+                Err(error @ (SendError::TooLong { .. } | SendError::QueueFull)) => error,
+                sent => return sent,
+            };
+            // A put keeps its own reply, which is short: its client must learn that it was stored.
+            let frame = refusal(error).filter(|_| is_object).map_or(frame, encode);
+            client.sender.send(SPARE_LANE, frame)
+        });
+        if !matches!(sent, Some(Ok(()))) {
+            links.counters.replies_lost += 1;
+        }
+        let took = self.clock.monotonic().saturating_since(call.begun);
+        self.metrics.record(call.route, Protocol::Native, problem, took);
+    }
+}
+
+/// The reply to a get whose object could not be sent.
+fn refusal(error: SendError) -> Option<Reply> {
+    match error {
+        SendError::TooLong { length, max } => {
+            let detail = format!(
+                "the versions of this key take {length} bytes, and a reply has at most {max}: get \
+                 them over HTTP and merge them, or delete the key"
+            );
+            let reason = Invalid::ValueTooLarge;
+            Some(Reply::Failed(Failure::Invalid { reason, detail }))
+        }
+        SendError::QueueFull => Some(overloaded()),
+        SendError::Gone => None,
+    }
+}
+
+fn refuse_link(links: &mut Links, link: LinkId, error: &dyn std::fmt::Display) {
+    tracing::warn!(%link, %error, "closing the link of a client that violates the protocol");
+    links.counters.undecodable_client_frames += 1;
+    links.drop_client(link);
+}
+
+/// The answer to a request that finds no room, or a stopping node.
+pub(crate) fn overloaded() -> Reply {
+    Reply::Failed(Failure::Overloaded { retry_after_ms: RETRY_AFTER_MS })
+}
+
+/// The answer to a client that lacks the role `admin`.
+fn forbidden(request: &Request) -> Reply {
+    let (reason, what) = if matches!(request, Request::PutBucket { .. }) {
+        (Invalid::Settings, "changing bucket settings")
+    } else {
+        (Invalid::Change, "a membership change")
+    };
+    let detail = format!("{what} needs a certificate of role admin");
+    Reply::Failed(Failure::Invalid { reason, detail })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_client_learns_why_it_gets_no_object() {
+        let too_long = refusal(SendError::TooLong { length: 40_000_000, max: 17_891_328 });
+        let Some(Reply::Failed(Failure::Invalid { reason, detail })) = too_long else {
+            panic!("{too_long:?}");
+        };
+        assert_eq!(reason, Invalid::ValueTooLarge);
+        assert!(detail.contains("40000000 bytes") && detail.contains("over HTTP"), "{detail}");
+        assert_eq!(refusal(SendError::QueueFull), Some(overloaded()));
+        assert_eq!(refusal(SendError::Gone), None);
+    }
+}

@@ -1,0 +1,183 @@
+//! What the shell knows of the members: which nodes to accept, which addresses to dial, and their
+//! names.
+//!
+//! The state machine reports the members: first those of the genesis, then
+//! every change that gossip brings. An address may contain a host name, which this
+//! module resolves.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::net::SocketAddr;
+use std::sync::Weak;
+use std::time::Duration;
+
+use dynamo_membership::{Member, MemberStatus};
+use dynamo_service::MemberNames;
+use dynamo_transport::{Endpoint, PeerName};
+use dynamo_types::NodeId;
+use tokio::task::AbortHandle;
+
+/// How soon to retry a host name that could not be resolved.
+const RETRY: Duration = Duration::from_secs(1);
+
+/// How often to resolve a host name again, because its address may change.
+const REFRESH: Duration = Duration::from_secs(30);
+
+/// The address of one node, and the task that resolves it.
+#[derive(Debug)]
+struct Known {
+    address: String,
+    /// The task that resolves the address, if it is a name.
+    resolving: Option<AbortHandle>,
+}
+
+/// All nodes that are or were members, this node included.
+#[derive(Debug)]
+pub(crate) struct Peers {
+    own: NodeId,
+    /// Weak, so that no entry here keeps the endpoint alive once the node stops.
+    endpoint: Weak<Endpoint>,
+    names: MemberNames,
+    known: BTreeMap<NodeId, Known>,
+    /// The status of this node that was last logged.
+    own_status: Option<MemberStatus>,
+}
+
+impl Peers {
+    /// Starts without members. All clones of `names` see later changes.
+    pub(crate) fn new(own: NodeId, endpoint: Weak<Endpoint>, names: MemberNames) -> Self {
+        Self { own, endpoint, names, known: BTreeMap::new(), own_status: None }
+    }
+
+    pub(crate) fn own(&self) -> NodeId {
+        self.own
+    }
+
+    /// Whether a node is or was a member. A removed node may still connect, to learn that it was
+    /// removed.
+    pub(crate) fn contains(&self, node: NodeId) -> bool {
+        self.known.contains_key(&node)
+    }
+
+    /// A member's name for people.
+    pub(crate) fn name(&self, node: NodeId) -> String {
+        self.names.of(node)
+    }
+
+    /// A member with which the handshake was refused, and why. `None` while any member is connected,
+    /// because the fault then lies with the other side.
+    pub(crate) fn shut_out(&self) -> Option<(NodeId, String)> {
+        let endpoint = self.endpoint.upgrade()?;
+        if self.known.keys().any(|node| endpoint.is_linked(&peer_name(*node))) {
+            return None;
+        }
+        self.known.keys().find_map(|node| Some((*node, endpoint.refusal(&peer_name(*node))?)))
+    }
+
+    /// Takes in what has changed about a member. Must be called within the runtime.
+    pub(crate) fn changed(&mut self, node: NodeId, member: &Member) {
+        let details = &member.details;
+        tracing::debug!(
+            %node, name = details.name, address = details.address, status = member.status.name(),
+            "a member changed"
+        );
+        self.names.set(node, details.name.clone());
+        self.names.set_addresses(node, [details.address.clone(), details.http_address.clone()]);
+        if node == self.own && self.own_status.replace(member.status) != Some(member.status) {
+            log_own_status(&details.name, member.status);
+        }
+        let needs_no_link = node == self.own || member.status == MemberStatus::Removed;
+        let same = |known: &Known| known.address == details.address;
+        if !needs_no_link && self.known.get(&node).is_some_and(same) {
+            return;
+        }
+        let resolving =
+            if needs_no_link { None } else { self.register_address(node, &details.address) };
+        let known = Known { address: details.address.clone(), resolving };
+        if let Some(Known { resolving: Some(task), .. }) = self.known.insert(node, known) {
+            task.abort();
+        }
+        if member.status == MemberStatus::Removed
+            && let Some(endpoint) = self.endpoint.upgrade()
+        {
+            endpoint.remove_peer(&peer_name(node));
+        }
+    }
+
+    /// Tells the transport the address of a node, now or as soon as the host name is resolved.
+    fn register_address(&self, node: NodeId, address: &str) -> Option<AbortHandle> {
+        let name = peer_name(node);
+        if let Ok(address) = address.parse::<SocketAddr>() {
+            self.endpoint.upgrade()?.add_peer(&name, address);
+            return None;
+        }
+        let endpoint = Weak::clone(&self.endpoint);
+        Some(tokio::spawn(keep_resolved(endpoint, name, address.to_owned())).abort_handle())
+    }
+}
+
+/// Logs what this node's operator has to know, and may have to do.
+fn log_own_status(name: &str, status: MemberStatus) {
+    match status {
+        MemberStatus::Joining => tracing::info!(
+            name,
+            "this node is joining: run `dynamo cluster commit --join` to give it partitions"
+        ),
+        MemberStatus::Active => tracing::info!(name, "this node is a member"),
+        MemberStatus::Leaving => tracing::info!(
+            name,
+            "this node is leaving: keep it running until it has transferred its data and is removed"
+        ),
+        MemberStatus::Removed => tracing::warn!(
+            name,
+            "this node was removed from the cluster and can be stopped for good"
+        ),
+    }
+}
+
+/// The name of a node in its certificate.
+pub(crate) fn peer_name(node: NodeId) -> PeerName {
+    PeerName::new(&node.to_string()).expect("hexadecimal digits are a DNS label")
+}
+
+async fn keep_resolved(endpoint: Weak<Endpoint>, name: PeerName, address: String) {
+    // An IPv4 socket reaches only IPv4 addresses. A socket for all IPv6 addresses reaches both kinds.
+    let own = endpoint.upgrade().and_then(|endpoint| endpoint.local_address().ok());
+    let only_ipv4 = own.is_some_and(|own| own.is_ipv4());
+    loop {
+        let resolved = resolve(&address, only_ipv4).await;
+        // The node may have stopped meanwhile.
+        let Some(endpoint) = endpoint.upgrade() else { return };
+        let pause = match resolved {
+            Ok(resolved) => {
+                endpoint.add_peer(&name, resolved);
+                REFRESH
+            }
+            Err(error) => {
+                tracing::warn!(%name, address, %error, "cannot resolve a member's address");
+                RETRY
+            }
+        };
+        drop(endpoint);
+        tokio::time::sleep(pause).await;
+    }
+}
+
+async fn resolve(address: &str, only_ipv4: bool) -> io::Result<SocketAddr> {
+    let mut found = tokio::net::lookup_host(address).await?;
+    let found = found.find(|found| found.is_ipv4() || !only_ipv4);
+    let missing = "it has no IPv4 address, and this node listens on IPv4 only: see `listen`";
+    found.ok_or_else(|| io::Error::new(io::ErrorKind::NotFound, missing))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_socket_for_ipv4_is_given_no_other_address() {
+        assert!(resolve("localhost:7100", true).await.unwrap().is_ipv4());
+        assert!(resolve("[::1]:7100", false).await.unwrap().is_ipv6());
+        resolve("[::1]:7100", true).await.unwrap_err();
+    }
+}

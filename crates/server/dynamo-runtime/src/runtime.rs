@@ -1,0 +1,120 @@
+//! Assembles the event loop around a state machine, a database and an endpoint.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::{fmt, io};
+
+use dynamo_config::settings::Settings;
+use dynamo_membership::Genesis;
+use dynamo_protocol::Node;
+use dynamo_service::MemberNames;
+use dynamo_service::clock::Clock;
+use dynamo_service::input::NodeHandle;
+use dynamo_storage::StorageEngine;
+use dynamo_transport::{BindError, Endpoint, EndpointConfig, Events, HelloConfig, Identity, Trust};
+use dynamo_types::{Format, NodeId};
+use tokio::task::JoinSet;
+
+use crate::effect_executor::{AcknowledgeRecovery, EffectExecutor};
+use crate::event_loop::{EventLoop, Sources};
+use crate::formats::DataFormat;
+use crate::native::NativeServer;
+use crate::peers::Peers;
+use crate::seeds;
+use crate::survey::Survey;
+
+/// Bound of the event loop's input queue: more than a turn takes, and less than a tenth of a
+/// second's work.
+const INPUTS_MAX: usize = 2048;
+
+/// The open database of a node.
+#[expect(missing_debug_implementations, reason = "neither an engine nor a closure has one")]
+pub struct Disk {
+    /// The rows.
+    pub engine: Arc<dyn StorageEngine>,
+    /// Tells the engine that the state machine has recorded a loss of data.
+    pub acknowledge_recovery: AcknowledgeRecovery,
+    /// The claim on the data directory.
+    pub format: DataFormat,
+}
+
+/// A node that is ready to [`run`](Self::run).
+pub struct Runtime {
+    /// Where listeners send their requests.
+    pub handle: NodeHandle,
+    /// The members' names, which the runtime keeps current.
+    pub names: MemberNames,
+    event_loop: EventLoop,
+    sources: Sources,
+    seeds: JoinSet<()>,
+}
+
+impl Runtime {
+    /// Starts the storage threads and the search at the seeds. Must be called within Tokio's runtime.
+    ///
+    /// # Errors
+    /// The system refuses to start a thread.
+    pub fn start(
+        own: NodeId,
+        machine: Node,
+        mut disk: Disk,
+        (endpoint, events): (&Arc<Endpoint>, Events),
+        settings: &Settings,
+        clock: Clock,
+    ) -> io::Result<Self> {
+        disk.format.require_of(endpoint);
+        let names = MemberNames::default();
+        let peers = Peers::new(own, Arc::downgrade(endpoint), names.clone());
+        let (handle, inputs) = NodeHandle::channel(INPUTS_MAX);
+        let native = NativeServer::new(settings, clock, handle.metrics.clone());
+        let survey = Survey::new(own, Arc::clone(&disk.engine), settings);
+        let (executor, results) = EffectExecutor::start(disk, settings, native, peers)?;
+        let event_loop = EventLoop::new(machine, clock, executor, survey);
+        let watch = |seed: &String| seeds::watch(Arc::clone(endpoint), seed.clone());
+        let seeds = settings.seeds.iter().map(watch).collect();
+        Ok(Self { handle, names, event_loop, sources: Sources { inputs, results, events }, seeds })
+    }
+
+    /// Serves until [`NodeHandle::stop`], then finishes all writes and syncs the database.
+    ///
+    /// Keep the returned events until the endpoint has shut down: the transport sends the last
+    /// replies only while they exist.
+    pub async fn run(mut self) -> Events {
+        let events = self.event_loop.run(self.sources).await;
+        self.seeds.shutdown().await;
+        events
+    }
+}
+
+impl fmt::Debug for Runtime {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Runtime").finish_non_exhaustive()
+    }
+}
+
+/// Creates the endpoint that the other nodes and the native clients share.
+///
+/// # Errors
+/// The address cannot be bound, or TLS refuses the identity.
+pub fn bind_quic(
+    listen: SocketAddr,
+    identity: Identity,
+    trust: Trust,
+    genesis: &Genesis,
+    settings: &Settings,
+) -> Result<(Endpoint, Events), BindError> {
+    let hello = HelloConfig {
+        version_min: Format::FIRST.0,
+        version_max: Format::NEWEST.0,
+        fingerprint: genesis.fingerprint().to_vec(),
+    };
+    let limits = dynamo_transport::Limits {
+        idle_timeout: settings.quic_idle_timeout,
+        keep_alive: settings.quic_keep_alive,
+        ..dynamo_transport::Limits::default()
+    };
+    Endpoint::bind(EndpointConfig { listen, identity, trust, hello, limits })
+}
+
+#[cfg(test)]
+mod stall_tests;

@@ -1,0 +1,286 @@
+//! Asks the members for their figures, and answers their questions.
+//!
+//! A round of questions begins only when a client wants an overview and the last one is too old. So
+//! the members are asked once an interval however many pages are open, and never when none is.
+//!
+//! One figure cannot wait for a question: a member whose disk falls behind tells its delay unasked.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use dynamo_config::settings::Settings;
+use dynamo_membership::{Liveness, MemberStatus};
+use dynamo_messages::{PeerMessage, Reply};
+use dynamo_overview::Overview;
+use dynamo_overview::advice::Tools;
+use dynamo_overview::facts::{Facts, Member, Time};
+use dynamo_overview::figures::{Figures, Traffic, UNBOUNDED};
+use dynamo_overview::words::natural_order;
+use dynamo_protocol::Node;
+use dynamo_service::metrics::Outcome;
+use dynamo_storage::StorageEngine;
+use dynamo_types::{Format, Instant, NodeId, Now};
+use serde::{Deserialize, Serialize};
+use tokio::sync::oneshot;
+
+use crate::disk_watch::DiskWatch;
+use crate::history::History;
+use crate::links::Links;
+use crate::native::{self, Call, NativeServer};
+
+/// The format that introduced [`PeerMessage::AskFigures`].
+const FIGURES_FORMAT: Format = Format(2);
+/// The format that introduced figures which nobody asked for, and the round that marks them.
+const UNASKED_FORMAT: Format = Format(3);
+const UNASKED_ROUND: u64 = u64::MAX;
+/// How long a round waits for answers: less than a native client waits for one attempt.
+const ROUND_TIMEOUT: Duration = Duration::from_millis(800);
+/// Bound on the clients that wait for one round: far more than the people who watch a cluster.
+const VIEWERS_MAX: usize = 256;
+
+/// A client that waits for an overview.
+pub(crate) enum Viewer {
+    Task(oneshot::Sender<Option<Arc<Overview>>>),
+    Native(Call),
+}
+
+/// The parts of the event loop that a survey works with.
+pub(crate) struct Shell<'a> {
+    pub(crate) now: Now,
+    pub(crate) node: &'a Node,
+    pub(crate) links: &'a mut Links,
+    pub(crate) native: &'a NativeServer,
+    pub(crate) disk: &'a DiskWatch,
+}
+
+/// The figures that a member sends unasked.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+struct Unasked {
+    disk_delay_ms: u32,
+}
+
+/// The delay of the sender's disk, if this message tells it.
+pub(crate) fn told_disk_delay(from: NodeId, message: &PeerMessage) -> Option<Duration> {
+    let PeerMessage::Figures { round: UNASKED_ROUND, json } = message else { return None };
+    let unasked = serde_json::from_str::<Unasked>(json)
+        .inspect_err(|error| tracing::warn!(%from, %error, "a member's figures cannot be read"));
+    Some(Duration::from_millis(unasked.ok()?.disk_delay_ms.into()))
+}
+
+pub(crate) struct Survey {
+    own: NodeId,
+    engine: Arc<dyn StorageEngine>,
+    tools: Tools,
+    hint_bytes_max: u64,
+    history: History,
+    round: Option<Round>,
+    latest: Option<Arc<Overview>>,
+}
+
+struct Round {
+    /// Also identifies the round in messages.
+    began: Instant,
+    awaited: BTreeSet<NodeId>,
+    answers: BTreeMap<NodeId, Figures>,
+    viewers: Vec<Viewer>,
+}
+
+impl Survey {
+    pub(crate) fn new(own: NodeId, engine: Arc<dyn StorageEngine>, settings: &Settings) -> Self {
+        Self {
+            own,
+            engine,
+            tools: Tools::of(&settings.genesis),
+            hint_bytes_max: settings.hint_bytes_max,
+            history: History::default(),
+            round: None,
+            latest: None,
+        }
+    }
+
+    /// When [`advance`](Self::advance) is due at the latest.
+    pub(crate) fn wake_at(&self) -> Instant {
+        let due = self.history.due();
+        self.round.as_ref().map_or(due, |round| due.min(round.began + ROUND_TIMEOUT))
+    }
+
+    /// Answers a client from the latest overview, or lets it wait for a round.
+    pub(crate) fn request(&mut self, shell: &mut Shell<'_>, viewer: Viewer) {
+        let now = shell.now.monotonic;
+        if let Some(latest) = self.latest.as_ref().filter(|latest| latest.is_current(now)) {
+            return shell.answer(viewer, Some(latest));
+        }
+        let round = self.round.get_or_insert_with(|| shell.begin_round());
+        if round.viewers.len() == VIEWERS_MAX {
+            return shell.answer(viewer, None);
+        }
+        round.viewers.push(viewer);
+    }
+
+    /// Handles a message if it belongs to a survey, and returns whether it does.
+    pub(crate) fn receive(
+        &mut self,
+        shell: &mut Shell<'_>,
+        from: NodeId,
+        message: &PeerMessage,
+    ) -> bool {
+        if let PeerMessage::AskFigures { round } = *message
+            && shell.is_member(from)
+        {
+            let json = serde_json::to_string(&self.figures(shell)).expect("figures are plain data");
+            shell.links.tell(from, PeerMessage::Figures { round, json });
+            return true;
+        }
+        let PeerMessage::Figures { round: number, json } = message else { return false };
+        if let Some(round) = self.round.as_mut().filter(|round| round.began.0 == *number)
+            && round.awaited.remove(&from)
+        {
+            match serde_json::from_str(json) {
+                Ok(figures) => drop(round.answers.insert(from, figures)),
+                Err(error) => tracing::warn!(%from, %error, "a member's figures cannot be read"),
+            }
+        }
+        true
+    }
+
+    /// Updates the history, and ends a round that is complete or out of time.
+    pub(crate) fn advance(&mut self, shell: &mut Shell<'_>) {
+        let now = shell.now.monotonic;
+        if now >= self.history.due() {
+            self.history.observe(shell.now, self.own, shell.node, shell.totals());
+        }
+        let is_over =
+            |round: &mut Round| round.awaited.is_empty() || now >= round.began + ROUND_TIMEOUT;
+        let Some(mut round) = self.round.take_if(is_over) else { return };
+        round.answers.insert(self.own, self.figures(shell));
+        let overview = Arc::new(Overview::of(self.facts(shell, round.began, round.answers)));
+        for viewer in round.viewers {
+            shell.answer(viewer, Some(&overview));
+        }
+        self.latest = Some(overview);
+    }
+
+    fn figures(&mut self, shell: &Shell<'_>) -> Figures {
+        self.history.observe(shell.now, self.own, shell.node, shell.totals());
+        let disk = self.engine.statistics();
+        let disk = disk.inspect_err(
+            |error| tracing::warn!(%error, "cannot read the statistics of the database"),
+        );
+        let (free_bytes, stopped) = disk.map_or((None, false), |d| (d.free_bytes, d.stopped));
+        let report = shell.disk.report(shell.now.monotonic);
+        let free_bytes_min = self.engine.reserved_bytes();
+        Figures {
+            disk_full: report.is_full(free_bytes, free_bytes_min),
+            disk_behind: report.is_behind,
+            refuses_puts: report.refuses_puts,
+            version: env!("CARGO_PKG_VERSION").to_owned(),
+            puts_stored: shell.node.counters().puts_stored,
+            hint_bytes: shell.node.hint_bytes(),
+            hint_bytes_max: self.hint_bytes_max,
+            free_bytes,
+            free_bytes_min,
+            storage_stopped: stopped || shell.node.is_stopped(),
+            ..self.history.figures(shell.now.monotonic)
+        }
+    }
+
+    fn facts(
+        &self,
+        shell: &Shell<'_>,
+        asked_at: Instant,
+        mut answers: BTreeMap<NodeId, Figures>,
+    ) -> Facts {
+        let (node, time) = (shell.node, Time(shell.now.wall));
+        let members = node.members().iter().map(|(id, member)| Member {
+            id,
+            name: member.details.name.clone(),
+            zone: member.details.zone.to_string(),
+            http_address: member.details.http_address.clone(),
+            status: member.status,
+            is_judged_down: node.liveness(id) == Liveness::Down,
+            is_too_old: shell.links.reaches(id) && !node.may_ask(id, FIGURES_FORMAT),
+            since: self.history.since(id).unwrap_or(time),
+            figures: answers.remove(&id),
+        });
+        let mut members: Vec<Member> = members.collect();
+        members.sort_by(|a, b| natural_order(&a.name).cmp(&natural_order(&b.name)));
+        Facts {
+            time,
+            asked_at,
+            own: self.own,
+            members,
+            ring: node.ring_view(),
+            transfers: node.transfers_view().transfers,
+            transfer_seconds_left: self.history.transfer_seconds_left(shell.now.monotonic),
+            events: self.history.events.iter().cloned().collect(),
+            tools: self.tools,
+            saw_return: self.history.saw_return,
+        }
+    }
+}
+
+impl Shell<'_> {
+    fn begin_round(&mut self) -> Round {
+        let began = self.now.monotonic;
+        self.links.counters.overview_rounds += 1;
+        let is_asked = |id: &NodeId| self.is_member(*id) && self.node.may_ask(*id, FIGURES_FORMAT);
+        let awaited: BTreeSet<NodeId> = self.links.nodes().filter(is_asked).collect();
+        for member in &awaited {
+            self.links.tell(*member, PeerMessage::AskFigures { round: began.0 });
+        }
+        Round { began, awaited, answers: BTreeMap::new(), viewers: Vec::new() }
+    }
+
+    /// All requests since the start. A client's own mistake does not count as a failure.
+    fn totals(&self) -> Traffic {
+        let mut all = Traffic::default();
+        for (series, histogram) in self.native.metrics.each() {
+            let buckets = histogram.buckets().map(|(bound, n)| (bound.as_micros() as u64, n));
+            let mut faster = 0;
+            for (bound, within) in buckets.chain([(UNBOUNDED, histogram.count())]) {
+                *all.latencies.entry(bound).or_default() += within - faster;
+                faster = within;
+            }
+            if let Some(problem) = series.problem.filter(|_| series.outcome != Outcome::Invalid) {
+                *all.problems.entry(problem.slug().to_owned()).or_default() += histogram.count();
+            }
+        }
+        all
+    }
+
+    fn is_member(&self, id: NodeId) -> bool {
+        self.node.members().get(id).is_some_and(|member| member.status != MemberStatus::Removed)
+    }
+
+    /// Tells the members how long a write waits for this node's disk.
+    pub(crate) fn tell_disk_delay(&mut self, delay: Duration) {
+        let disk_delay_ms = u32::try_from(delay.as_millis()).unwrap_or(u32::MAX);
+        let json =
+            serde_json::to_string(&Unasked { disk_delay_ms }).expect("figures are plain data");
+        let is_told = |id: &NodeId| self.is_member(*id) && self.node.may_ask(*id, UNASKED_FORMAT);
+        let members: Vec<NodeId> = self.links.nodes().filter(is_told).collect();
+        for member in members {
+            self.links
+                .tell(member, PeerMessage::Figures { round: UNASKED_ROUND, json: json.clone() });
+        }
+    }
+
+    /// `None` refuses the client because too many are waiting.
+    fn answer(&mut self, viewer: Viewer, overview: Option<&Arc<Overview>>) {
+        match viewer {
+            Viewer::Task(answer) => {
+                let is_lost = answer.send(overview.cloned()).is_err();
+                self.links.counters.replies_lost += u64::from(is_lost);
+            }
+            Viewer::Native(call) => {
+                let reply = overview.map_or_else(native::overloaded, |overview| {
+                    let json = serde_json::to_string(&overview.aged(self.now.monotonic));
+                    Reply::Overview(json.expect("an overview is plain data"))
+                });
+                self.native.reply(self.links, call, reply);
+            }
+        }
+    }
+}

@@ -1,0 +1,112 @@
+//! The inputs of the event loop, and the handle that sends them.
+
+use std::sync::Arc;
+
+use dynamo_messages::{Reply, Request};
+use dynamo_types::Instant;
+use thiserror::Error;
+use tokio::sync::{mpsc, oneshot};
+
+use crate::metrics::RequestMetrics;
+pub use crate::metrics::status::NodeStatus;
+use dynamo_overview::Overview;
+
+/// An input of the event loop.
+#[derive(Debug)]
+pub enum Input {
+    /// A client's request.
+    Request {
+        /// What the client asks for.
+        request: Request,
+        /// Receives the reply. The client may have gone by then.
+        answer: oneshot::Sender<Reply>,
+    },
+    /// A query of the node's state.
+    Status {
+        /// Receives the state.
+        answer: oneshot::Sender<NodeStatus>,
+    },
+    /// A query of the whole cluster's state.
+    Overview {
+        /// Receives the overview, or `None` if too many clients wait for one.
+        answer: oneshot::Sender<Option<Arc<Overview>>>,
+    },
+    /// The order to finish the requests in progress and then end.
+    Stop {
+        /// When to end at the latest, by the process's monotonic clock.
+        by: Instant,
+    },
+}
+
+/// Why the node did not answer a request.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
+pub enum AskError {
+    /// The queue is full; nothing was done.
+    #[error("the node's queue is full")]
+    Overloaded,
+    /// The node is stopping; nothing was done.
+    #[error("the node is stopping")]
+    Stopping,
+    /// The node stopped before it answered: nothing is known of the outcome.
+    #[error("the node stopped before it answered")]
+    Abandoned,
+}
+
+/// Sends inputs to the event loop. All clones share its queue.
+#[derive(Debug, Clone)]
+pub struct NodeHandle {
+    inputs: mpsc::Sender<Input>,
+    /// Shared by all listeners, which each count their own clients.
+    pub metrics: RequestMetrics,
+}
+
+impl NodeHandle {
+    /// A handle and the receiving end of its queue, which holds at most `inputs_max`.
+    #[must_use]
+    pub fn channel(inputs_max: usize) -> (Self, mpsc::Receiver<Input>) {
+        let (inputs, receiver) = mpsc::channel(inputs_max.max(1));
+        (Self { inputs, metrics: RequestMetrics::default() }, receiver)
+    }
+
+    /// Sends a request and waits for the reply, which the node gives within the request's timeout.
+    ///
+    /// # Errors
+    /// The node did not take the request, or ended before it answered.
+    pub async fn ask(&self, request: Request) -> Result<Reply, AskError> {
+        let (answer, answered) = oneshot::channel();
+        self.submit(Input::Request { request, answer })?;
+        answered.await.map_err(|_| AskError::Abandoned)
+    }
+
+    /// Asks for the node's state.
+    ///
+    /// # Errors
+    /// The node did not take the question, or ended before it answered.
+    pub async fn status(&self) -> Result<NodeStatus, AskError> {
+        let (answer, answered) = oneshot::channel();
+        self.submit(Input::Status { answer })?;
+        answered.await.map_err(|_| AskError::Abandoned)
+    }
+
+    /// Asks for the state of the whole cluster.
+    pub async fn overview(&self) -> Result<Arc<Overview>, AskError> {
+        let (answer, answered) = oneshot::channel();
+        self.submit(Input::Overview { answer })?;
+        answered.await.map_err(|_| AskError::Abandoned)?.ok_or(AskError::Overloaded)
+    }
+
+    /// Orders the event loop to end by this time. Waits for room in the queue, because this order
+    /// must not be lost.
+    pub async fn stop(&self, by: Instant) {
+        if self.inputs.send(Input::Stop { by }).await.is_err() {
+            tracing::debug!("the event loop has ended already");
+        }
+    }
+
+    fn submit(&self, input: Input) -> Result<(), AskError> {
+        self.inputs.try_send(input).map_err(|refused| match refused {
+            mpsc::error::TrySendError::Full(_) => AskError::Overloaded,
+            mpsc::error::TrySendError::Closed(_) => AskError::Stopping,
+        })
+    }
+}

@@ -1,0 +1,213 @@
+//! The page that `/metrics` shows, in the Prometheus text format.
+//!
+//! To add a metric, declare it with a doc comment, which becomes its help text:
+//!
+//! - A counter goes into a `counters!` list, such as that of [`Counters`]. Increment it where the
+//!   event happens. Counters may grow in any release; the other types of the offered crates may not,
+//!   so a new figure of a library needs a method of its own (`docs/internals/changing-formats.md`).
+//! - A gauge goes into `metrics/status.rs`. The compiler then asks for its value in the event loop.
+//!
+//! Metrics with labels are written by [`render`]. Describe a metric that operators need in
+//! `docs/operate/monitoring.md`.
+
+mod disk;
+mod histogram;
+mod links;
+mod process;
+mod requests;
+pub(crate) mod status;
+mod text;
+
+use std::fmt;
+use std::sync::Arc;
+
+use dynamo_messages::{Mutation, Request};
+use dynamo_protocol::{AntiEntropyCounters, Counters, HintCount};
+use dynamo_storage::{Backlog, StorageEngine};
+use dynamo_versioning::Content;
+
+pub use disk::DiskReport;
+pub use histogram::Histogram;
+pub use links::LinkCounters;
+pub use requests::{Outcome, Protocol, RequestMetrics, Series};
+use status::NodeStatus;
+pub use text::TextFormat;
+
+/// The kinds of requests that metrics distinguish.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[expect(missing_docs, reason = "each variant is the value of a label")]
+pub enum Route {
+    Get,
+    Put,
+    Delete,
+    List,
+    Buckets,
+    Cluster,
+    Explain,
+    Health,
+    Other,
+}
+
+impl Route {
+    /// Of native requests, metrics distinguish only those that read or write objects.
+    pub fn of_native(request: &Request) -> Self {
+        match request {
+            Request::Get { .. } => Self::Get,
+            Request::Mutate(Mutation { content: Content::Tombstone, .. }) => Self::Delete,
+            Request::Mutate(_) => Self::Put,
+            Request::List { .. } => Self::List,
+            _ => Self::Other,
+        }
+    }
+
+    /// The value of the label `route` or `operation`.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Get => "get",
+            Self::Put => "put",
+            Self::Delete => "delete",
+            Self::List => "list",
+            Self::Buckets => "buckets",
+            Self::Cluster => "cluster",
+            Self::Explain => "explain",
+            Self::Health => "health",
+            Self::Other => "other",
+        }
+    }
+}
+
+/// Returns the transport's counters, by name.
+pub type TransportCounters = Box<dyn Fn() -> Vec<(&'static str, u64)> + Send + Sync>;
+
+/// The sources of the figures of the database and the transport.
+pub struct NodeSources {
+    /// The database, if there is one.
+    pub engine: Option<Arc<dyn StorageEngine>>,
+    /// The transport, if there is one.
+    pub transport: Option<TransportCounters>,
+}
+
+impl fmt::Debug for NodeSources {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("NodeSources").finish_non_exhaustive()
+    }
+}
+
+/// The current figures for one page.
+#[derive(Debug)]
+pub struct Figures<'a> {
+    /// The figures of the event loop and the state machine.
+    pub status: &'a NodeStatus,
+    /// Hints that this node keeps, by the name of the member that they are for.
+    pub hints: Vec<(String, HintCount)>,
+    /// Bytes that all hints may take.
+    pub hint_bytes_max: u64,
+    /// Free disk space below which the node refuses writes.
+    pub free_bytes_min: u64,
+    /// Reads and writes of all clients.
+    pub requests: &'a RequestMetrics,
+}
+
+/// Writes the metrics of the node. The listener that serves the page appends its own.
+#[must_use]
+pub fn render(sources: &NodeSources, figures: &Figures<'_>) -> TextFormat {
+    let status = figures.status;
+    let mut page = TextFormat::default();
+    for (name, value) in &status.counters {
+        let help = Counters::help(name).or_else(|| LinkCounters::help(name));
+        page.counter(&format!("dynamo_{name}"), help.unwrap_or(name), *value);
+    }
+    for (name, value) in &status.anti_entropy {
+        let help = AntiEntropyCounters::help(name).unwrap_or(name);
+        page.counter(&format!("dynamo_anti_entropy_{name}"), help, *value);
+    }
+    status::render(&mut page, status);
+    let help = "Members without a connection to this node.";
+    page.gauge("dynamo_members_unreachable", help, status.unreachable.len());
+    let help = "Members by liveness, as the members together judge it.";
+    page.family("dynamo_members", "gauge", help, "liveness", &status.members_by_liveness);
+    if let Some(offset) = status.clock_offset {
+        let help =
+            "Seconds by which this node's clock is ahead of the median of all members' clocks.";
+        page.gauge("dynamo_clock_offset_seconds", help, offset);
+    }
+    let awaited = status.format_wait.as_ref().map_or(0, |wait| wait.awaited.len());
+    let help = "Members that keep the cluster from using the next format: they cannot be reached or \
+                run an older release.";
+    page.gauge("dynamo_format_awaited_members", help, awaited);
+    render_hints(&mut page, figures);
+    disk::render(&mut page, &status.disk);
+    if let Some(transport) = &sources.transport {
+        for (name, value) in transport() {
+            let help = dynamo_transport::Counters::help(name).unwrap_or(name);
+            page.counter(&format!("dynamo_transport_{name}"), help, value);
+        }
+    }
+    if let Some(engine) = &sources.engine {
+        render_storage(&mut page, engine.as_ref());
+        render_backlog(&mut page, &engine.backlog());
+    }
+    let help = "Free bytes on the disk below which the node refuses writes.";
+    page.gauge("dynamo_storage_free_bytes_min", help, figures.free_bytes_min);
+    figures.requests.render(&mut page);
+    process::render(&mut page);
+    page
+}
+
+fn render_hints(page: &mut TextFormat, figures: &Figures<'_>) {
+    let hints = || figures.hints.iter();
+    let help = "Hints that this node keeps for a member, one for each key.";
+    page.family("dynamo_hints", "gauge", help, "node", hints().map(|(to, n)| (to, n.rows)));
+    let help = "Bytes of the hints that this node keeps for a member.";
+    page.family("dynamo_hint_bytes", "gauge", help, "node", hints().map(|(to, n)| (to, n.bytes)));
+    let help = "Bytes of all hints on this node.";
+    page.gauge("dynamo_hint_space_bytes", help, figures.status.hint_bytes);
+    let help = "Hint space: beyond these bytes the node refuses hints.";
+    page.gauge("dynamo_hint_space_bytes_max", help, figures.hint_bytes_max);
+}
+
+fn render_storage(page: &mut TextFormat, engine: &dyn StorageEngine) {
+    let statistics = match engine.statistics() {
+        Ok(statistics) => statistics,
+        Err(error) => {
+            tracing::warn!(%error, "cannot read the statistics of the database");
+            return;
+        }
+    };
+    let help = "Rows in each column of the database, estimated.";
+    let rows = statistics.columns.iter().map(|column| (column.name, column.rows));
+    page.family("dynamo_storage_rows", "gauge", help, "column", rows);
+    let help = "Bytes on disk of each column of the database, estimated.";
+    let bytes = statistics.columns.iter().map(|column| (column.name, column.bytes));
+    page.family("dynamo_storage_bytes", "gauge", help, "column", bytes);
+    page.gauge(
+        "dynamo_storage_pending_compaction_bytes",
+        "Bytes that RocksDB still has to merge.",
+        statistics.pending_compaction_bytes,
+    );
+    if let Some(free) = statistics.free_bytes {
+        page.gauge("dynamo_storage_free_bytes", "Bytes free on the disk.", free);
+    }
+    let stopped = u64::from(statistics.stopped);
+    page.gauge(
+        "dynamo_storage_stopped",
+        "1 if a write or sync failed, so that the node writes nothing more until a restart.",
+        stopped,
+    );
+}
+
+fn render_backlog(page: &mut TextFormat, backlog: &Backlog) {
+    let help = "1 while the database delays writes, so that compaction catches up.";
+    page.gauge("dynamo_storage_slowed", help, u8::from(backlog.is_slowed));
+    let help = "1 while writes wait until compaction has caught up.";
+    page.gauge("dynamo_storage_stalled", help, u8::from(backlog.is_stalled));
+    for (state, time) in [("slowed", backlog.slowed), ("stalled", backlog.stalled)] {
+        let help = format!("Seconds for which the database {state} writes.");
+        page.counter(&format!("dynamo_storage_{state}_seconds"), &help, time.as_secs_f64());
+    }
+    let help = "Ranges of rows that were deleted.";
+    page.counter("dynamo_storage_range_deletes", help, backlog.range_deletes);
+    let help = "Deleted ranges that overlapped the previous one of their column.";
+    let overlapping = backlog.range_deletes_overlapping;
+    page.counter("dynamo_storage_range_deletes_overlapping", help, overlapping);
+}

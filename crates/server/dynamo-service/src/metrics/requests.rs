@@ -1,0 +1,178 @@
+//! Latency and outcome of reads and writes, over HTTP and from native clients.
+//!
+//! A request counts once, at the node that its client asked. Refused requests count too.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use super::text::TextFormat;
+use super::{Histogram, Route};
+use crate::problem::ProblemKind;
+
+/// The routes that read or write objects.
+const OPERATIONS: [Route; 4] = [Route::Get, Route::Put, Route::Delete, Route::List];
+
+/// How a client reaches the node.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Protocol {
+    /// HTTP/1.1.
+    Http,
+    /// Frames over QUIC.
+    Native,
+}
+
+impl Protocol {
+    fn name(self) -> &'static str {
+        match self {
+            Self::Http => "http",
+            Self::Native => "native",
+        }
+    }
+}
+
+/// How a request ended.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Outcome {
+    /// The request succeeded. This includes a get of a key without a value.
+    Ok,
+    /// The client made a mistake.
+    Invalid,
+    /// The cluster could not serve the request.
+    Failed,
+    /// A write may or may not take effect.
+    Unknown,
+}
+
+impl Outcome {
+    fn of(problem: Option<ProblemKind>) -> Self {
+        match problem {
+            None => Self::Ok,
+            Some(ProblemKind::OutcomeUnknown) => Self::Unknown,
+            Some(kind) if kind.status().is_client_error() => Self::Invalid,
+            Some(_) => Self::Failed,
+        }
+    }
+
+    fn name(self) -> &'static str {
+        match self {
+            Self::Ok => "ok",
+            Self::Invalid => "invalid",
+            Self::Failed => "failed",
+            Self::Unknown => "unknown",
+        }
+    }
+}
+
+/// The requests that one histogram counts.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Series {
+    /// `get`, `put`, `delete` or `list`.
+    pub operation: &'static str,
+    /// `http` or `native`.
+    pub protocol: &'static str,
+    /// The class of `problem`.
+    pub outcome: Outcome,
+    /// `None` for requests that succeeded.
+    pub problem: Option<ProblemKind>,
+}
+
+type Histograms = BTreeMap<(Route, Protocol, Option<ProblemKind>), Histogram>;
+
+/// All reads and writes since the start of the process. Clones share the figures.
+#[derive(Debug, Clone, Default)]
+pub struct RequestMetrics(Arc<Mutex<Histograms>>);
+
+impl RequestMetrics {
+    /// Counts an answered request, if it reads or writes objects.
+    pub fn record(
+        &self,
+        route: Route,
+        protocol: Protocol,
+        problem: Option<ProblemKind>,
+        took: Duration,
+    ) {
+        if OPERATIONS.contains(&route) {
+            let problem = problem.filter(|kind| *kind != ProblemKind::NoSuchObject);
+            let mut histograms = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+            histograms.entry((route, protocol, problem)).or_default().record(took);
+        }
+    }
+
+    /// A snapshot of every series that has counted a request.
+    pub fn each(&self) -> impl Iterator<Item = (Series, Histogram)> {
+        let histograms = self.0.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        histograms.into_iter().map(|((route, protocol, problem), histogram)| {
+            let (operation, protocol) = (route.name(), protocol.name());
+            (Series { operation, protocol, outcome: Outcome::of(problem), problem }, histogram)
+        })
+    }
+
+    pub(super) fn render(&self, page: &mut TextFormat) {
+        // Every series starts at zero. Otherwise `rate()` would miss the first failures.
+        let mut by_outcome = BTreeMap::new();
+        for route in OPERATIONS {
+            let unknown = matches!(route, Route::Put | Route::Delete).then_some(Outcome::Unknown);
+            for outcome in
+                [Outcome::Ok, Outcome::Invalid, Outcome::Failed].into_iter().chain(unknown)
+            {
+                for protocol in [Protocol::Http, Protocol::Native] {
+                    by_outcome
+                        .insert((route.name(), protocol.name(), outcome), Histogram::default());
+                }
+            }
+        }
+        let name = "dynamo_request_problems_total";
+        page.head(name, "counter", "Reads and writes that did not succeed, by kind of problem.");
+        for (Series { operation, protocol, outcome, problem }, histogram) in self.each() {
+            by_outcome.entry((operation, protocol, outcome)).or_default().add(&histogram);
+            if let Some(kind) = problem {
+                let labels =
+                    [("operation", operation), ("protocol", protocol), ("kind", kind.slug())];
+                page.sample(name, &labels, histogram.count());
+            }
+        }
+        let name = "dynamo_request_seconds";
+        page.head(name, "histogram", "Seconds from the arrival of a read or write to its answer.");
+        for ((operation, protocol, outcome), histogram) in by_outcome {
+            let labels =
+                [("operation", operation), ("protocol", protocol), ("outcome", outcome.name())];
+            histogram.render(page, name, &labels);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn problems_add_up_by_outcome_and_a_missing_key_is_a_success() {
+        let metrics = RequestMetrics::default();
+        for (route, kind, milliseconds) in [
+            (Route::Get, ProblemKind::NoSuchObject, 1),
+            (Route::Put, ProblemKind::Overloaded, 1),
+            (Route::Put, ProblemKind::StorageFull, 4),
+            (Route::Put, ProblemKind::OutcomeUnknown, 1),
+            (Route::Put, ProblemKind::InvalidKey, 1),
+            (Route::Health, ProblemKind::NotReady, 1),
+        ] {
+            metrics.record(route, Protocol::Http, Some(kind), Duration::from_millis(milliseconds));
+        }
+        let mut page = TextFormat::default();
+        metrics.render(&mut page);
+        let page = page.into_text();
+        for expected in [
+            r#"count{operation="get",protocol="http",outcome="ok"} 1"#,
+            r#"count{operation="get",protocol="native",outcome="failed"} 0"#,
+            r#"count{operation="put",protocol="http",outcome="unknown"} 1"#,
+            r#"count{operation="put",protocol="http",outcome="invalid"} 1"#,
+            r#"bucket{operation="put",protocol="http",outcome="failed",le="0.001"} 1"#,
+            r#"bucket{operation="put",protocol="http",outcome="failed",le="0.005"} 2"#,
+            r#"problems_total{operation="put",protocol="http",kind="storage-full"} 1"#,
+        ] {
+            assert!(page.lines().any(|line| line.ends_with(expected)), "{expected}");
+        }
+        assert!(!page.contains("not-ready") && !page.contains("no-such-object"));
+    }
+}

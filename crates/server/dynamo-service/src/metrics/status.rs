@@ -1,0 +1,89 @@
+//! What the event loop reports about the node. Its gauges become metrics without further code.
+
+use std::collections::BTreeMap;
+
+use dynamo_membership::{ClockOffset, MemberStatus};
+use dynamo_protocol::{FormatWait, HintCount};
+use dynamo_types::NodeId;
+
+use super::DiskReport;
+use super::text::TextFormat;
+
+/// Exports each gauge as `dynamo_` and its name, with its doc comment as the help text.
+macro_rules! node_status {
+    (gauges { $($(#[doc = $help:literal])+ $gauge:ident: $type:ty,)* } other { $($other:tt)* }) => {
+        /// The node's state, for health and metrics.
+        #[derive(Debug, Clone, Default)]
+        pub struct NodeStatus {
+            $($(#[doc = $help])+ pub $gauge: $type,)*
+            $($other)*
+        }
+
+        pub(super) fn render(page: &mut TextFormat, status: &NodeStatus) {
+            $(
+                let name = concat!("dynamo_", stringify!($gauge));
+                page.gauge(name, concat!($($help),+).trim_start(), status.$gauge);
+            )*
+        }
+    };
+}
+
+node_status! {
+    gauges {
+        /// Background work allowed now, in percent. It falls while requests are slow.
+        background_share: u8,
+        /// How unreliable this node's judgement of others is: 0 is healthy, 8 is worst.
+        local_health: u8,
+        /// Client requests that wait for an answer.
+        requests_waiting: usize,
+        /// Bytes of the large records that reads in progress hold.
+        read_memory_bytes: usize,
+        /// Bytes of the large puts and copies from other nodes that are in progress.
+        peer_write_bytes: usize,
+        /// Connections of native clients.
+        client_links: usize,
+        /// Copies of partitions on this node that may lack acknowledged writes.
+        incomplete_partitions: usize,
+        /// Deleted records that this node keeps until every replica has stored the delete.
+        deleted_records: usize,
+        /// Partitions in transfer, or not where the committed layout wants them.
+        unsettled_partitions: usize,
+        /// Partitions that this node no longer owns and still holds records of.
+        leftover_partitions: usize,
+        /// The format that this node stores and sends.
+        format: u16,
+    }
+    other {
+        /// The state machine's counters and those of the links, by name.
+        pub counters: Vec<(&'static str, u64)>,
+        /// How far the disk has fallen behind, and what was refused because of it.
+        pub disk: DiskReport,
+        /// The counters of anti-entropy, by name.
+        pub anti_entropy: Vec<(&'static str, u64)>,
+        /// Other members to which this node has no connection.
+        pub unreachable: Vec<NodeId>,
+        /// The unreachable members that are not judged down. A starting node is not ready until
+        /// there are none.
+        pub awaited: Vec<NodeId>,
+        /// A member with which the handshake was refused, and why. Set only while no member is
+        /// connected.
+        pub shut_out: Option<(NodeId, String)>,
+        /// The number of members in each state of liveness, this node included.
+        pub members_by_liveness: BTreeMap<&'static str, usize>,
+        /// How far this node's wall clock is ahead of the cluster's time. `None` until the node has
+        /// read the clocks of a majority.
+        pub clock_offset: Option<ClockOffset>,
+        /// Hints that this node keeps, by the member that they are for. Members without hints are
+        /// omitted.
+        pub hints: Vec<(NodeId, HintCount)>,
+        /// Bytes of all hints.
+        pub hint_bytes: u64,
+        /// This node's membership status, as far as this node knows.
+        pub own_status: Option<MemberStatus>,
+        /// Whether this node has handed over everything. It still serves its clients, but they
+        /// should use other nodes.
+        pub is_retiring: bool,
+        /// What keeps the next format waiting; `None` if this program knows no newer one.
+        pub format_wait: Option<FormatWait>,
+    }
+}

@@ -1,0 +1,48 @@
+//! The permission that each request needs, over HTTP and from native clients.
+
+use dynamo_config::access::Permission;
+use dynamo_messages::Request;
+use dynamo_transport::Role;
+use http::Method;
+
+/// Paths that need no token, because they tell nothing about the data or check a cookie instead.
+const OPEN_PATHS: &[&str] = &["/healthz", "/readyz", "/", "/sign-in", "/sign-out"];
+
+macro_rules! permissions {
+    ($($permission:ident: $methods:pat, $prefix:literal, $requests:pat,)*) => {
+        /// The permission that an HTTP request needs; `None` if everyone may make it.
+        pub fn for_http(method: &Method, path: &str) -> Option<Permission> {
+            match *method {
+                _ if OPEN_PATHS.contains(&path) => None,
+                $($methods if path.starts_with($prefix) => Some(Permission::$permission),)*
+                _ => Some(Permission::Admin),
+            }
+        }
+
+        /// The permission that a decoded request needs.
+        pub fn for_request(request: &Request) -> Permission {
+            match request { $($requests => Permission::$permission,)* }
+        }
+    };
+}
+
+// Permission: HTTP methods, path prefix, native requests. The first matching row decides, and an
+// HTTP request that matches no row needs `Admin`.
+permissions! {
+    Read: Method::GET | Method::HEAD | Method::OPTIONS, "",
+        Request::Get { .. } | Request::List { .. } | Request::Explain { .. }
+        | Request::GetBucket { .. } | Request::ListBuckets
+        | Request::Cluster | Request::Ring | Request::Transfers | Request::Overview,
+    Write: _, "/v1/kv/",
+        Request::Mutate(_),
+    Admin: _, "/v1/buckets/",
+        Request::PutBucket { .. },
+    Admin: _, "/v1/cluster/",
+        Request::PlanChange { .. } | Request::CommitChange { .. }
+        | Request::CancelMoves | Request::ForceMoves { .. },
+}
+
+/// Whether a native client with a certificate of this role has the permission.
+pub fn is_held_by(permission: Permission, role: Role) -> bool {
+    permission != Permission::Admin || role == Role::Admin
+}

@@ -1,0 +1,162 @@
+//! The kinds of problems that a request can end with. Their names are stable.
+//!
+//! `docs/use/errors.md` documents them, and a test compares it with [`ProblemKind::ALL`].
+
+use dynamo_messages::{Failure, Invalid};
+use http::StatusCode;
+
+macro_rules! problems {
+    ($($(#[$doc:meta])* $kind:ident = $status:ident, $slug:literal, $title:literal;)*) => {
+        /// The kind of a problem, with a stable name, a status and a title.
+        #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+        pub enum ProblemKind { $($(#[$doc])* $kind,)* }
+
+        impl ProblemKind {
+            /// All kinds, in the order of `docs/use/errors.md`.
+            pub const ALL: &'static [Self] = &[$(Self::$kind,)*];
+
+            /// The last part of the problem's `type`; it never changes.
+            #[must_use]
+            pub fn slug(self) -> &'static str {
+                match self { $(Self::$kind => $slug,)* }
+            }
+
+            /// The HTTP status of the response.
+            #[must_use]
+            pub fn status(self) -> StatusCode {
+                match self { $(Self::$kind => StatusCode::$status,)* }
+            }
+
+            /// The problem's `title`, the same for all problems of this kind.
+            #[must_use]
+            pub fn title(self) -> &'static str {
+                match self { $(Self::$kind => $title,)* }
+            }
+        }
+    };
+}
+
+problems! {
+    /// Not HTTP, or a body that broke off.
+    MalformedRequest = BAD_REQUEST, "malformed-request", "The request is malformed";
+    /// A bucket name outside its alphabet or length.
+    InvalidBucket = BAD_REQUEST, "invalid-bucket", "The bucket name is invalid";
+    /// An empty or overlong key, or a broken percent-encoding.
+    InvalidKey = BAD_REQUEST, "invalid-key", "The key is invalid";
+    /// A query parameter that is unknown, doubled, malformed or out of range.
+    InvalidParameter = BAD_REQUEST, "invalid-parameter", "A parameter is invalid";
+    /// A header that is malformed, or that the node cannot honour.
+    InvalidHeader = BAD_REQUEST, "invalid-header", "A header is invalid";
+    /// A context that is garbled, foreign or for another key.
+    InvalidContext = BAD_REQUEST, "invalid-context", "The context is invalid";
+    /// Bucket settings that are malformed or impossible.
+    InvalidSettings = BAD_REQUEST, "invalid-settings", "The bucket settings are invalid";
+    /// A malformed membership change.
+    InvalidChange = BAD_REQUEST, "invalid-change", "The membership change is malformed";
+    /// No credential, or an unknown one.
+    Unauthorized = UNAUTHORIZED, "unauthorized", "A valid credential is needed";
+    /// A credential that does not allow this.
+    Forbidden = FORBIDDEN, "forbidden", "The credential does not allow this";
+    /// A request from a web page of another origin.
+    ForeignOrigin = FORBIDDEN, "foreign-origin", "Requests from other web sites are not allowed";
+    /// A host name that a node without tokens does not answer to.
+    UnknownHost = FORBIDDEN, "unknown-host", "The node does not answer to this host name";
+    /// A path that does not exist.
+    NotFound = NOT_FOUND, "not-found", "There is no such path";
+    /// A key without a value.
+    NoSuchObject = NOT_FOUND, "no-such-object", "The key has no value";
+    /// A method that the path does not have.
+    MethodNotAllowed = METHOD_NOT_ALLOWED, "method-not-allowed", "The method is not allowed";
+    /// A request that did not arrive in time.
+    RequestTimeout = REQUEST_TIMEOUT, "request-timeout", "The request did not arrive in time";
+    /// A key at its limit of siblings or bytes.
+    TooManySiblings = CONFLICT, "too-many-siblings", "The key holds too many siblings";
+    /// A membership change that is not possible, or a plan made before the cluster changed.
+    ChangeRefused = CONFLICT, "change-refused", "This membership change is not possible";
+    /// A value over the limit.
+    ValueTooLarge = PAYLOAD_TOO_LARGE, "value-too-large", "The value is too large";
+    /// A request line over the limit.
+    UriTooLong = URI_TOO_LONG, "uri-too-long", "The path and query are too long";
+    /// A body with a `Content-Encoding`.
+    UnsupportedEncoding = UNSUPPORTED_MEDIA_TYPE, "unsupported-encoding",
+        "The content encoding is not supported";
+    /// An idempotency key that was used for another put.
+    RequestIdReused = UNPROCESSABLE_ENTITY, "request-id-reused",
+        "The idempotency key was used for another put";
+    /// A head over the limit.
+    HeadersTooLarge = REQUEST_HEADER_FIELDS_TOO_LARGE, "headers-too-large",
+        "The headers are too large";
+    /// A bug in the node.
+    Internal = INTERNAL_SERVER_ERROR, "internal", "The node had an internal error";
+    /// Something that this build cannot do.
+    Unsupported = NOT_IMPLEMENTED, "unsupported", "This release lacks the feature";
+    /// Too few replicas; nothing was applied.
+    NotEnoughReplicas = SERVICE_UNAVAILABLE, "not-enough-replicas",
+        "Too few replicas can be reached";
+    /// The node is overloaded; this request was not applied.
+    Overloaded = SERVICE_UNAVAILABLE, "overloaded", "The node is overloaded";
+    /// The disk cannot be used; nothing was applied.
+    StorageFailed = SERVICE_UNAVAILABLE, "storage-failed", "The node cannot use its disk";
+    /// The node is not ready yet, or is stopping or has left the cluster.
+    NotReady = SERVICE_UNAVAILABLE, "not-ready", "The node is not ready";
+    /// The node is stopping; this request was not applied.
+    Stopping = SERVICE_UNAVAILABLE, "stopping", "The node is stopping";
+    /// It is not known whether the put takes effect.
+    OutcomeUnknown = GATEWAY_TIMEOUT, "outcome-unknown", "The outcome is unknown";
+    /// A disk, or the space for hints, is full; nothing was applied.
+    StorageFull = INSUFFICIENT_STORAGE, "storage-full", "The storage is full";
+}
+
+impl ProblemKind {
+    /// The kind of a failure that the state machine reports.
+    #[must_use]
+    pub fn of_failure(failure: &Failure) -> Self {
+        match failure {
+            Failure::Invalid { reason, .. } => kind_of_invalid(*reason),
+            Failure::NotEnoughReplicas { .. } => Self::NotEnoughReplicas,
+            Failure::OutcomeUnknown { .. } => Self::OutcomeUnknown,
+            Failure::Overloaded { .. } => Self::Overloaded,
+            Failure::StorageFull => Self::StorageFull,
+            Failure::StorageFailed => Self::StorageFailed,
+        }
+    }
+}
+
+fn kind_of_invalid(reason: Invalid) -> ProblemKind {
+    match reason {
+        Invalid::Option => ProblemKind::InvalidParameter,
+        Invalid::Context => ProblemKind::InvalidContext,
+        Invalid::ValueTooLarge => ProblemKind::ValueTooLarge,
+        Invalid::RequestIdReused => ProblemKind::RequestIdReused,
+        Invalid::TooManySiblings => ProblemKind::TooManySiblings,
+        Invalid::Settings => ProblemKind::InvalidSettings,
+        Invalid::Unsupported => ProblemKind::Unsupported,
+        // The plan was made for another state of the cluster, or this state does not allow the
+        // change. The request itself is sound: a new plan may succeed.
+        Invalid::Change => ProblemKind::ChangeRefused,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_documentation_lists_exactly_the_problems_there_are() {
+        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../docs/use/errors.md");
+        let page = std::fs::read_to_string(path).unwrap();
+        let listed: Vec<_> = page
+            .lines()
+            .filter_map(|line| line.strip_prefix("| `"))
+            .filter_map(|row| row.split_once("` | "))
+            .filter_map(|(slug, rest)| Some((slug, rest.split_once(" | ")?.0)))
+            .collect();
+        let written: Vec<_> = ProblemKind::ALL
+            .iter()
+            .map(|kind| (kind.slug(), kind.status().as_str().to_owned()))
+            .collect();
+        let written: Vec<_> =
+            written.iter().map(|(slug, status)| (*slug, status.as_str())).collect();
+        assert_eq!(listed, written, "docs/use/errors.md and ProblemKind differ");
+    }
+}
