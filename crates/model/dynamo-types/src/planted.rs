@@ -3,6 +3,9 @@
 //! They exist only under `--cfg planted_bugs`, which `cargo xtask simulate` sets in a target
 //! directory of its own. In every other build [`planted`] is a constant `false`, so the compiler
 //! leaves the mistakes out of the program.
+//!
+//! Write each switch as a statement of its own: `if planted(..) { .. }`, with no other condition
+//! and no `else`. A reader who skips that statement then reads the real rule.
 
 /// The check that must find a planted bug.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

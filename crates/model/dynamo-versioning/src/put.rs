@@ -109,10 +109,12 @@ pub fn apply_put(
     // The new version also replaces what the replaced versions had replaced. The request's context
     // may lack these dots: it may have been shortened, or the put replaces versions that its client
     // has not seen.
-    let mut claim = put.context;
-    if !planted(PlantedBug::ClaimForgetsReplaced) {
-        claim.union_with(&stored.record.claims_of(&replaced));
+    let mut inherited = stored.record.claims_of(&replaced);
+    if planted(PlantedBug::ClaimForgetsReplaced) {
+        inherited = DotSet::new();
     }
+    let mut claim = put.context;
+    claim.union_with(&inherited);
     // The counters between the last own dot and this one went to other keys, so every context may
     // cover them. A context that covers the last own dot then keeps one interval instead of two.
     claim.insert_interval(dot.actor, own_end.unwrap_or(dot.counter - 1), dot.counter);

@@ -45,9 +45,9 @@ pub fn receive_delayed(stored: &mut StoredRecord, incoming: &Record, clock: &Dot
     for dot in collected {
         if planted(PlantedBug::DelayedFilterKeepsContext) {
             rest.drop_sibling(dot);
-        } else {
-            rest.forget(dot);
+            continue;
         }
+        rest.forget(dot);
     }
     // A message that has only collected versions must not create a row.
     if !(rest.siblings().is_empty() && stored.record.is_empty()) {
@@ -70,12 +70,15 @@ pub fn receive_state(
     sender: &DotClock,
 ) -> Received {
     // A member that was incomplete may know some dots only from its horizon.
-    let knows_all_collected = clock.horizon.is_subset_of(&sender.dots) || {
+    let mut knows_all_collected = clock.horizon.is_subset_of(&sender.dots) || {
         let mut known = sender.dots.clone();
         known.union_with(&sender.horizon);
         clock.horizon.is_subset_of(&known)
     };
-    if !knows_all_collected && !planted(PlantedBug::StateWithoutHorizonTest) {
+    if planted(PlantedBug::StateWithoutHorizonTest) {
+        knows_all_collected = true;
+    }
+    if !knows_all_collected {
         return receive_delayed(stored, incoming, clock);
     }
     let (mut received, _) = examine(stored, incoming, clock);
@@ -109,16 +112,22 @@ fn examine(stored: &StoredRecord, incoming: &Record, clock: &DotClock) -> (Recei
     for dot in incoming.dots().filter(|dot| stored.record.sibling(*dot).is_none()) {
         if stored.record.covers(dot) {
             received.obsolete.push(dot);
+        } else if is_collected(clock, dot) {
+            collected.push(dot);
         } else if clock.includes(dot) {
-            // The planted bugs of history 1 take every dot in the clock for a deleted version.
-            let believes = planted(PlantedBug::DelayedFilterKeepsContext)
-                || planted(PlantedBug::DelayedBelievesClock);
-            if clock.horizon.contains(dot) || believes {
-                collected.push(dot);
-            } else {
-                received.lost.push(dot);
-            }
+            received.lost.push(dot);
         }
     }
     (received, collected)
+}
+
+/// Whether a version that the row lacks was collected. The dots alone do not prove it (history 1).
+fn is_collected(clock: &DotClock, dot: Dot) -> bool {
+    if planted(PlantedBug::DelayedFilterKeepsContext) {
+        return clock.includes(dot);
+    }
+    if planted(PlantedBug::DelayedBelievesClock) {
+        return clock.includes(dot);
+    }
+    clock.includes(dot) && clock.horizon.contains(dot)
 }

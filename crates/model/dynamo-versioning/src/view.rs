@@ -43,11 +43,10 @@ impl<'a> View<'a> {
             }
             Reconciliation::LastWriteWins => record.newest().into_iter().filter(is_shown).collect(),
         };
-        let context = if planted(PlantedBug::ViewCoversWhatItShows) {
-            visible.iter().map(|sibling| sibling.dot).collect()
-        } else {
-            record.context().clone()
-        };
+        let mut context = record.context().clone();
+        if planted(PlantedBug::ViewCoversWhatItShows) {
+            context = visible.iter().map(|sibling| sibling.dot).collect();
+        }
         Self { visible, context, hlc_max: record.hlc_max() }
     }
 }

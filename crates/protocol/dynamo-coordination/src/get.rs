@@ -533,12 +533,15 @@ impl Get {
         self.checking.is_empty()
     }
 
-    fn check_answered(&mut self, from: NodeId, collected: Vec<Dot>) {
+    fn check_answered(&mut self, from: NodeId, mut collected: Vec<Dot>) {
         let is_awaited = self.checking.contains(&from) && !self.to_leave_out.contains_key(&from);
         if !is_awaited {
             return;
         }
-        if collected.is_empty() || planted(PlantedBug::HintsReadWithoutAsking) {
+        if planted(PlantedBug::HintsReadWithoutAsking) {
+            collected.clear();
+        }
+        if collected.is_empty() {
             self.checking.remove(&from);
         } else {
             self.to_leave_out.insert(from, collected);

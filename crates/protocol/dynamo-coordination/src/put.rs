@@ -263,12 +263,10 @@ impl PutAcknowledgements {
         self.deadline_passed = true;
         if !self.decided {
             let (reached, needed) = (self.reached(), self.needed);
-            let lie = planted(PlantedBug::TimeoutIsFailure);
-            self.decide(if lie {
-                PutEffect::FalselyFailed { reached, needed }
-            } else {
-                PutEffect::Unknown { reached, needed }
-            });
+            if planted(PlantedBug::TimeoutIsFailure) {
+                return self.decide(PutEffect::FalselyFailed { reached, needed });
+            }
+            self.decide(PutEffect::Unknown { reached, needed });
         }
     }
 
@@ -409,13 +407,11 @@ impl PutAcknowledgements {
 
     /// The number of copies in the set that has fewest.
     fn reached(&self) -> u8 {
-        let copies = if planted(PlantedBug::HintAndOwnCopyCountTwice) {
-            let stored =
-                |(_, state): &&(Placement, CopyState)| matches!(state, CopyState::Stored { .. });
-            self.states.iter().filter(stored).count()
-        } else {
-            self.least_of_sets(&self.copies(false))
-        };
+        let mut copies = self.least_of_sets(&self.copies(false));
+        if planted(PlantedBug::HintAndOwnCopyCountTwice) {
+            let states = self.states.iter();
+            copies = states.filter(|(_, state)| matches!(state, CopyState::Stored { .. })).count();
+        }
         u8::try_from(copies).unwrap_or(u8::MAX)
     }
 

@@ -473,11 +473,11 @@ impl Swim {
     }
 
     fn conclude(&mut self, node: NodeId, liveness: Liveness) {
-        let was_down = self.opinions.get(&node) == Some(&Liveness::Down);
-        if planted(PlantedBug::DownStaysDown) && was_down {
-            return;
+        let mut outdated = self.opinions.get_mut(&node).filter(|known| **known != liveness);
+        if planted(PlantedBug::DownStaysDown) {
+            outdated = outdated.filter(|known| **known != Liveness::Down);
         }
-        if let Some(opinion) = self.opinions.get_mut(&node).filter(|known| **known != liveness) {
+        if let Some(opinion) = outdated {
             *opinion = liveness;
             self.effects.push_back(match liveness {
                 Liveness::Up | Liveness::Suspect => SwimEffect::BecameUp(node),

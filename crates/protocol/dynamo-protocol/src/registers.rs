@@ -225,9 +225,11 @@ impl Registers {
         } else if register.current.contains(self.here) || register.is_decided() {
             Role::Member
         } else {
-            let sources: Vec<NodeId> = register.current.iter().collect();
-            let at_once = planted(PlantedBug::JoinerCompleteAtOnce);
-            Role::Joiner { sources, needed: if at_once { 0 } else { register.majority() } }
+            let mut needed = register.majority();
+            if planted(PlantedBug::JoinerCompleteAtOnce) {
+                needed = 0;
+            }
+            Role::Joiner { sources: register.current.iter().collect(), needed }
         };
         Standing {
             tag: Some(self.tag(id)),

@@ -288,11 +288,11 @@ impl Acceptor {
         let other_is_in_all = holders.len() == 2;
         if told.len() >= majority(&holders) || other_is_in_all {
             let through = self.state.register.cleaned().epoch.number;
-            self.state.memory = if other_is_in_all || planted(PlantedBug::ForgetfulVotesOnceTold) {
-                Memory::Whole
-            } else {
-                Memory::Abstains { through }
-            };
+            self.state.memory =
+                if other_is_in_all { Memory::Whole } else { Memory::Abstains { through } };
+            if planted(PlantedBug::ForgetfulVotesOnceTold) {
+                self.state.memory = Memory::Whole;
+            }
         }
         self.store();
     }
@@ -335,14 +335,13 @@ impl Acceptor {
     }
 
     fn accept(&mut self, sent: &Register, ballot: Ballot) -> bool {
-        let register = &self.state.register;
-        if planted(PlantedBug::VotesBelowPromise)
-            && register.epoch == sent.epoch
-            && register.stage() == Some(Stage::Fenced)
-        {
-            self.state.register = sent.at(Stage::Synced);
-            self.store();
-            return true;
+        if planted(PlantedBug::VotesBelowPromise) {
+            let register = &self.state.register;
+            if register.epoch == sent.epoch && register.stage() == Some(Stage::Fenced) {
+                self.state.register = sent.at(Stage::Synced);
+                self.store();
+                return true;
+            }
         }
         let votes = self.may_vote_for(sent, ballot);
         if votes && self.state.register.stage() == Some(Stage::Fenced) {

@@ -322,17 +322,20 @@ impl Driver {
             self.enter(proposal.at(Stage::Decided));
         }
         if self.known.stage() == Some(Stage::Decided) {
-            let enough =
-                if planted(PlantedBug::CommitsWhenOneRecorded) { 1 } else { self.known.majority() };
+            let mut enough = self.known.majority();
+            if planted(PlantedBug::CommitsWhenOneRecorded) {
+                enough = 1;
+            }
             if self.recorded.len() < enough {
                 return;
             }
             self.enter(self.known.at(Stage::Committed));
         }
-        let one_is_enough = planted(PlantedBug::LeaverWipedAfterOne) && !self.compared.is_empty();
-        if self.known.stage() == Some(Stage::Committed)
-            && (self.missing_comparisons().is_empty() || one_is_enough)
-        {
+        let mut is_handed_over = self.missing_comparisons().is_empty();
+        if planted(PlantedBug::LeaverWipedAfterOne) {
+            is_handed_over |= !self.compared.is_empty();
+        }
+        if self.known.stage() == Some(Stage::Committed) && is_handed_over {
             self.enter(self.known.cleaned());
         }
     }
@@ -357,9 +360,10 @@ impl Driver {
             return true;
         }
         let sources = self.exchanged.iter().filter(|(node, _)| *node == joiner).count();
-        let enough =
-            if planted(PlantedBug::JoinsFromOneSource) { 1 } else { self.known.majority() };
-        sources >= enough
+        if planted(PlantedBug::JoinsFromOneSource) {
+            return sources >= 1;
+        }
+        sources >= self.known.majority()
     }
 
     fn goal(&self) -> Goal {
@@ -368,10 +372,11 @@ impl Driver {
 
     /// The members whose votes count.
     fn voters(&self) -> ReplicaSet {
-        match self.proposal.and_then(|proposal| proposal.movement) {
-            Some(movement) if planted(PlantedBug::NextSetVotes) => movement.next,
-            _ => self.known.current,
+        if planted(PlantedBug::NextSetVotes) {
+            let movement = self.proposal.and_then(|proposal| proposal.movement);
+            return movement.map_or(self.known.current, |movement| movement.next);
         }
+        self.known.current
     }
 
     fn drop_proposal(&mut self) {

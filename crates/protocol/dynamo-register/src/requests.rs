@@ -31,7 +31,10 @@ pub struct CopyOf {
 /// Tags have no order, so either side may have the older configuration.
 #[must_use]
 pub fn is_stale(own: RegisterTag, sent: RegisterTag) -> bool {
-    own != sent && !planted(PlantedBug::AcceptsOneStageBehind)
+    if planted(PlantedBug::AcceptsOneStageBehind) {
+        return false;
+    }
+    own != sent
 }
 
 /// The sets in which a put needs w copies each: two during a reconfiguration until it is committed,
@@ -49,10 +52,12 @@ fn each_write_set(register: &Register) -> impl Iterator<Item = &ReplicaSet> {
 /// The set from which a get needs r answers.
 #[must_use]
 pub fn read_set(register: &Register) -> ReplicaSet {
-    let switches =
-        if planted(PlantedBug::ReadsSwitchWhenSynced) { Stage::Synced } else { Stage::Decided };
+    let mut switches_at = Stage::Decided;
+    if planted(PlantedBug::ReadsSwitchWhenSynced) {
+        switches_at = Stage::Synced;
+    }
     match register.movement {
-        Some(movement) if movement.stage >= switches => movement.next,
+        Some(movement) if movement.stage >= switches_at => movement.next,
         _ => register.current,
     }
 }

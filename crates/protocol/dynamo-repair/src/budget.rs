@@ -249,8 +249,11 @@ impl Budget {
     /// `store_since` is when the oldest store began that a request still waits for. It reveals a
     /// disk that hangs: such a disk ends no store, so there are no samples.
     pub fn tick(&mut self, now: Instant, store_since: Option<Instant>) -> bool {
-        let ran_dry = planted(PlantedBug::BudgetRunsDry) && self.share == 0;
-        if now.saturating_since(self.window_began) < self.config.window || ran_dry {
+        let mut is_due = now.saturating_since(self.window_began) >= self.config.window;
+        if planted(PlantedBug::BudgetRunsDry) {
+            is_due &= self.share > 0;
+        }
+        if !is_due {
             return false;
         }
         self.fill(now);
@@ -267,8 +270,10 @@ impl Budget {
         if self.has_rested(now, self.worked_at) {
             self.share = self.config.start.clamp(SHARE_MIN, 100);
         } else if is_slow {
-            let least = if planted(PlantedBug::BudgetRunsDry) { 0 } else { SHARE_MIN };
-            self.share = (self.share / 2).max(least);
+            self.share = (before / 2).max(SHARE_MIN);
+            if planted(PlantedBug::BudgetRunsDry) {
+                self.share = before / 2;
+            }
         } else if is_idle || is_known {
             let more = if is_idle { self.share } else { STEP };
             self.share = (self.share + more).min(100);
@@ -314,12 +319,14 @@ impl Budget {
 
     /// The rate, in parts of a unit a nanosecond.
     fn rate(&self, work: Work) -> u64 {
-        let share = u64::from(match work {
-            Work::Transfer if planted(PlantedBug::TransfersWithoutFloor) => self.share,
+        let mut share = match work {
             Work::Transfer => self.share.max(TRANSFER_SHARE_MIN),
             Work::Exchange | Work::Upkeep => self.share,
-        });
-        (u64::from(self.config.units_per_second) * share / 100).max(1)
+        };
+        if planted(PlantedBug::TransfersWithoutFloor) {
+            share = self.share;
+        }
+        (u64::from(self.config.units_per_second) * u64::from(share) / 100).max(1)
     }
 
     fn fill(&mut self, now: Instant) {

@@ -46,9 +46,11 @@ impl<K: Ord, M> SendWindow<K, M> {
     /// any length.
     pub fn poll(&mut self, now: Instant) -> Option<M> {
         let (_, bytes, _) = self.waiting.front()?;
-        let has_room = self.under_way_bytes == 0
-            || self.under_way_bytes + bytes <= self.bytes_max
-            || planted(PlantedBug::SentWithoutWindow);
+        let mut has_room =
+            self.under_way_bytes == 0 || self.under_way_bytes + bytes <= self.bytes_max;
+        if planted(PlantedBug::SentWithoutWindow) {
+            has_room = true;
+        }
         if !has_room {
             return None;
         }

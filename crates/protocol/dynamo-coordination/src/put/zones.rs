@@ -70,9 +70,10 @@ impl Zones {
     #[must_use]
     pub fn zones_to_lose(&self, copies: impl IntoIterator<Item = Placement>) -> usize {
         let zones_of = |copy: Placement| {
-            let last_holder =
-                if planted(PlantedBug::HintsStayInTheirZone) { copy.holder } else { copy.member };
-            [self.of(copy.holder), self.of(last_holder)]
+            if planted(PlantedBug::HintsStayInTheirZone) {
+                return [self.of(copy.holder); 2];
+            }
+            [self.of(copy.holder), self.of(copy.member)]
         };
         fewest_to_lose(&copies.into_iter().map(zones_of).collect::<Vec<_>>())
     }

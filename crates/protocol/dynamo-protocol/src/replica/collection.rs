@@ -184,18 +184,20 @@ impl Replica {
         if record.is_empty() || !self.is_dead_or_wasteful(name, record, wall) {
             return self.forget_dead(at.partition, name);
         }
-        let last_write_wins = self.last_write_wins.contains(&name.bucket);
         let partition = self.partitions.get_mut(at.partition);
         if !partition.is_complete() {
             return;
+        }
+        let mut may_replace_lost =
+            self.last_write_wins.contains(&name.bucket) && partition.standing.holds;
+        if planted(PlantedBug::LostValuesStay) {
+            may_replace_lost = false;
         }
         let before = held.stored.record.context().clone();
         if collectable(&held.stored.record, self.expired_by, &partition.stable) {
             counters.records_collected += 1;
             *held = RowContent::default();
-        } else if last_write_wins
-            && partition.standing.holds
-            && !planted(PlantedBug::LostValuesStay)
+        } else if may_replace_lost
             && let Some(dot) =
                 replace_lost(&mut held.stored, &mut partition.mint, &partition.stable)
         {

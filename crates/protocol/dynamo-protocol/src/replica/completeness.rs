@@ -50,7 +50,10 @@ impl Replica {
         doubt: Doubt,
         counters: &mut Counters,
     ) {
-        if !self.own_partitions.contains(&id) || planted(PlantedBug::DamageLeavesComplete) {
+        if planted(PlantedBug::DamageLeavesComplete) {
+            return;
+        }
+        if !self.own_partitions.contains(&id) {
             return;
         }
         let begins = self.partitions.get_mut(id).begin_incomplete(doubt);

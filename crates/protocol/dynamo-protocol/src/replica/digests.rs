@@ -35,7 +35,10 @@ impl Replica {
             [before, after].map(|held| record_bytes(row, &held.stored.record));
         let bytes = bytes.cast_signed() - bytes_before.cast_signed();
         // A context that was shortened changes only the size.
-        let changes = old != new || bytes != 0 && !planted(PlantedBug::CutsChangeNoSize);
+        let mut changes = old != new || bytes != 0;
+        if planted(PlantedBug::CutsChangeNoSize) {
+            changes = old != new;
+        }
         changes.then_some(RecordChange { position, sum, records, bytes })
     }
 }

@@ -192,9 +192,12 @@ impl Replica {
             return self.refuse(&job, self.stopped);
         }
         let mut key = SlotKey { name: name.clone(), place, variant: 0 };
-        if planted(PlantedBug::MergeWithoutSlot) && matches!(job, Job::Write(_)) {
-            self.next_slot_variant += 1;
-            key.variant = self.next_slot_variant;
+        if planted(PlantedBug::MergeWithoutSlot) {
+            // Each write gets a slot of its own.
+            if matches!(job, Job::Write(_)) {
+                self.next_slot_variant += 1;
+                key.variant = self.next_slot_variant;
+            }
         }
         if let Some(slot) = self.slots.get_mut(&key) {
             if slot.queue.len() >= JOBS_PER_SLOT_MAX {

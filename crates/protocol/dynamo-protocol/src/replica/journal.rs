@@ -93,9 +93,10 @@ impl Journal {
         if planted(PlantedBug::JournalKept) {
             return None;
         }
-        let mut count = self.rows.partition_point(|row| row.until < now);
-        if !planted(PlantedBug::JournalGrowsWithRate) {
-            count = count.max(self.surplus_rows);
+        let expired = self.rows.partition_point(|row| row.until < now);
+        let mut count = expired.max(self.surplus_rows);
+        if planted(PlantedBug::JournalGrowsWithRate) {
+            count = expired;
         }
         let end = self.rows.get(count.checked_sub(1)?)?.number + 1;
         if planted(PlantedBug::JournalTrimmedFromZero) {

@@ -260,7 +260,6 @@ impl Partition {
         let before = core::mem::take(&mut self.clock.dots);
         let mut learned = match (doubt, self.incomplete.take()) {
             (Doubt::Rows, _) => DotClock::new(),
-            (Doubt::Deletes, _) if planted(PlantedBug::ForceForgetsDeletes) => DotClock::new(),
             // The copy has every row that it ever had, and every row of the members that it has
             // exchanged with.
             (Doubt::Deletes, earlier) => {
@@ -269,6 +268,9 @@ impl Partition {
                 learned
             }
         };
+        if planted(PlantedBug::ForceForgetsDeletes) {
+            learned = DotClock::new();
+        }
         // Collected versions stay collected, because shortened contexts rely on the horizon.
         learned.horizon.union_with(&self.clock.horizon);
         self.durable = None;

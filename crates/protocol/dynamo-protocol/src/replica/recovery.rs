@@ -185,7 +185,10 @@ impl Replica {
 /// A running node deletes rows after the retry window. So a longer step between two rows means that
 /// a clock was wrong or the node was down, and such a step does not count (history 33). Smaller jumps
 /// may have been corrected since, so no row counts as older than the clock says now.
-fn journal_ages(now: WallTime, recovered: &Recovered, window: Duration) -> Vec<Duration> {
+fn journal_ages(now: WallTime, recovered: &Recovered, mut window: Duration) -> Vec<Duration> {
+    if planted(PlantedBug::JumpsAgeJournal) {
+        window = Duration::MAX;
+    }
     let mut ages = alloc::vec![Duration::ZERO; recovered.meta.len()];
     let (mut later, mut sum) = (now, Duration::ZERO);
     for ((key, value), age) in recovered.meta.iter().zip(&mut ages).rev() {
@@ -193,7 +196,7 @@ fn journal_ages(now: WallTime, recovered: &Recovered, window: Duration) -> Vec<D
         let Some((written, _)) = row.and_then(JournalRow::split_time) else { continue };
         let since = |until: WallTime| Duration::from_micros(until.0.saturating_sub(written.0));
         let step = since(later);
-        if step <= window || planted(PlantedBug::JumpsAgeJournal) {
+        if step <= window {
             sum += step;
         }
         later = written;

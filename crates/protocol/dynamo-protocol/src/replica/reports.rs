@@ -48,8 +48,10 @@ impl Replica {
             return None;
         }
         let durable = partition.durable.as_ref()?;
-        let live = planted(PlantedBug::ReportBeforeSync);
-        let dots = if live { &partition.clock.dots } else { &durable.dots }.clone();
+        let mut dots = durable.dots.clone();
+        if planted(PlantedBug::ReportBeforeSync) {
+            dots = partition.clock.dots.clone();
+        }
         let after = partition.known_by.get(&to).cloned().unwrap_or_default();
         let register = partition.standing.tag.filter(|_| partition.tag_is_synced)?;
         Some(ClockReport { partition: id, register, checkpoint: durable.checkpoint, after, dots })
@@ -99,8 +101,11 @@ impl Replica {
             report.checkpoint.includes(*known)
                 || report.after.iter().any(|after| after.includes(*known))
         };
-        let overtaken_counts = planted(PlantedBug::OvertakenReportCounts);
-        if overtaken_counts || kept.checkpoints.iter().all(has_said) {
+        let mut is_news = kept.checkpoints.iter().all(has_said);
+        if planted(PlantedBug::OvertakenReportCounts) {
+            is_news = true;
+        }
+        if is_news {
             kept.checkpoints = Vec::from([report.checkpoint]);
             ReportVerdict::News
         } else if let [later] = kept.checkpoints[..]
@@ -155,12 +160,13 @@ impl Replica {
     /// answer is yes.
     pub(super) fn has_taken_all(&self, id: PartitionId, names: &[CheckpointName]) -> bool {
         let Some(partition) = self.partitions.get(id) else { return names.is_empty() };
+        if planted(PlantedBug::RollbackUnnoticed) {
+            return true;
+        }
         let adopted =
             |name: CheckpointName| partition.adopted.iter().any(|taken| taken.includes(name));
         let taken = |name: &CheckpointName| self.names.contains(*name) || adopted(*name);
-        !partition.is_complete()
-            || names.iter().all(taken)
-            || planted(PlantedBug::RollbackUnnoticed)
+        !partition.is_complete() || names.iter().all(taken)
     }
 
     /// Notes by which checkpoints another member knows this node. If the disk has not taken them,

@@ -79,10 +79,12 @@ impl Retries {
     /// another copy of it was stored.
     pub(crate) fn forget(&mut self, position: Position, put: &KnownRequest) {
         let key = (put.request, position);
-        if let Some(known) = self.known.get(&key)
-            && known.put.dot == put.dot
-            && (!known.is_stored || planted(PlantedBug::RefusedCopyForgetsPut))
-        {
+        let Some(known) = self.known.get(&key) else { return };
+        let mut has_stored_copy = known.is_stored;
+        if planted(PlantedBug::RefusedCopyForgetsPut) {
+            has_stored_copy = false;
+        }
+        if known.put.dot == put.dot && !has_stored_copy {
             self.known.remove(&key);
         }
     }

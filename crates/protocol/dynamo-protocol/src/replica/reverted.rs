@@ -34,11 +34,12 @@ impl Replica {
     }
 
     fn end_process(&mut self) {
-        // With the first bug every process has the actor of the one before it.
-        if !planted(PlantedBug::ActorReusedAfterRestart)
-            && !planted(PlantedBug::RevertedProcessGoesOn)
-        {
-            self.effects.push_back(ReplicaEffect::MemoryReverted);
+        if planted(PlantedBug::ActorReusedAfterRestart) {
+            return; // With this bug, every restart looks like a reverted machine.
         }
+        if planted(PlantedBug::RevertedProcessGoesOn) {
+            return;
+        }
+        self.effects.push_back(ReplicaEffect::MemoryReverted);
     }
 }

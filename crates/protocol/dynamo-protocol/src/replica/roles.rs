@@ -147,14 +147,16 @@ impl Replica {
             return false;
         }
         let Some(partition) = self.partitions.get(id) else { return true };
-        let is_other = match register {
+        let mut is_other = match register {
             Some(register) => {
                 partition.standing.tag.is_none_or(|own| requests::is_stale(own, register))
-                    && !planted(PlantedBug::StaleWritesTaken)
             }
             // Delayed messages belong to the nodes that hold the partition from now on.
             None => !partition.standing.holds,
         };
+        if planted(PlantedBug::StaleWritesTaken) {
+            is_other &= register.is_none();
+        }
         !self.own_partitions.contains(&id) || is_other
     }
 

@@ -242,7 +242,11 @@ impl Replica {
         if held.stored.record.is_empty() {
             return;
         }
-        if held.stored.record == *taken || planted(PlantedBug::HintRemovedUnseen) {
+        let mut is_unchanged = held.stored.record == *taken;
+        if planted(PlantedBug::HintRemovedUnseen) {
+            is_unchanged = true;
+        }
+        if is_unchanged {
             *held = RowContent::default();
             turn.changed = true;
         } else {

@@ -38,9 +38,11 @@ impl Replica {
         // has forgotten.
         self.check_own_dots(partition, &job.put.context);
         let (request, digest) = (job.put.request, job.put.digest);
-        if let Some(known) = self.retries.find(position, request)
-            && !planted(PlantedBug::RetryMintsAgain)
-        {
+        let mut earlier_attempt = self.retries.find(position, request);
+        if planted(PlantedBug::RetryMintsAgain) {
+            earlier_attempt = None;
+        }
+        if let Some(known) = earlier_attempt {
             let record = held.stored.record.clone();
             return self.effects.push_back(if known.digest == digest {
                 ReplicaEffect::Known { operation, known, record }
@@ -140,9 +142,11 @@ impl Replica {
             // A version that arrives after its replacement changes no record. The clock needs its
             // number all the same, or the key could never be collected (history 47).
             let is_late = |dot: &Dot| !live.includes(*dot) && held.stored.record.covers(*dot);
-            turn.changed |= !hint
-                && received.obsolete.iter().any(is_late)
-                && !planted(PlantedBug::LateVersionsStayOpen);
+            let mut has_late_version = !hint && received.obsolete.iter().any(is_late);
+            if planted(PlantedBug::LateVersionsStayOpen) {
+                has_late_version = false;
+            }
+            turn.changed |= has_late_version;
             turn.lost |= !received.lost.is_empty();
             let is_here = |dot: &Dot| held.stored.record.sibling(*dot).is_some();
             refused.extend(collected.into_iter().filter(|dot| !is_here(dot)));

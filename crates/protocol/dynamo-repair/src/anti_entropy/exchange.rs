@@ -215,7 +215,7 @@ impl Exchange {
     }
 
     /// A record was read, as it is now. `None` if it does not exist.
-    pub(super) fn read(&mut self, name: ObjectName, record: Option<&Record>) {
+    pub(super) fn read(&mut self, name: ObjectName, mut record: Option<&Record>) {
         self.reading = self.reading.saturating_sub(1);
         let bytes = record.map_or(0, Record::encoded_len) + NAME_BYTES;
         self.typical_bytes = bytes.max(self.typical_bytes / 2);
@@ -223,12 +223,12 @@ impl Exchange {
             self.list(name, record);
             return self.advance();
         }
-        let record = match self.listed.remove(&name) {
-            Some(mut other) => record.filter(|record| {
-                other.merge(record) && !planted(PlantedBug::LeaverKeepsWhatBothHold)
-            }),
-            None => record,
-        };
+        if let Some(mut theirs) = self.listed.remove(&name) {
+            record = record.filter(|record| theirs.merge(record));
+            if planted(PlantedBug::LeaverKeepsWhatBothHold) {
+                record = None;
+            }
+        }
         let pieces: Vec<Record> = record.into_iter().flat_map(Record::pieces).collect();
         if pieces.is_empty() {
             self.push(StateRecord { name, pieces, last: true });

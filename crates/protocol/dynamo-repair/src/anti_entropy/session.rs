@@ -343,11 +343,13 @@ impl Session {
             }
         }
         if !self.is_over
-            && let Some(outcome) = self.exchange.outcome()
+            && let Some(mut outcome) = self.exchange.outcome()
         {
+            if planted(PlantedBug::PartialExchangeJoinsClocks) {
+                outcome = outcome.or(Ok(None));
+            }
             match outcome {
                 Ok(horizon) => self.complete(horizon),
-                Err(_) if planted(PlantedBug::PartialExchangeJoinsClocks) => self.complete(None),
                 Err(_) => self.end(Ending::Incomplete),
             }
         }

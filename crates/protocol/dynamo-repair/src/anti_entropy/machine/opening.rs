@@ -128,8 +128,11 @@ impl AntiEntropy {
         }
         // An empty copy lacks every record. Small leaves would narrow nothing down, and each costs
         // four scans and five messages.
-        let knows_size = !state.incomplete && state.records > 0;
-        if opening.root == Sum::EMPTY && knows_size && !planted(PlantedBug::TreeNotFolded) {
+        let mut knows_size = !state.incomplete && state.records > 0;
+        if planted(PlantedBug::TreeNotFolded) {
+            knows_size = false;
+        }
+        if opening.root == Sum::EMPTY && knows_size {
             mine.tree = mine.tree.fold(folded_depth(&state));
         }
         self.counters.sessions_answered += 1;
@@ -201,8 +204,10 @@ impl AntiEntropy {
 
     fn initiators_max(&self, cause: Cause) -> usize {
         let allowed = part_of(self.config.sessions_max, self.budget);
+        if planted(PlantedBug::TransfersLimitedAsRepairs) {
+            return allowed;
+        }
         match cause {
-            Cause::Transfer if planted(PlantedBug::TransfersLimitedAsRepairs) => allowed,
             Cause::Transfer => allowed.max(TRANSFER_SESSIONS_MIN).min(self.config.sessions_max),
             Cause::Repair => allowed,
         }

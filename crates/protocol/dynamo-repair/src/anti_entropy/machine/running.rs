@@ -174,6 +174,10 @@ impl AntiEntropy {
         self.counters.leaves_unresolved += u64::from(outcome.unresolved);
         let recovers = local.is_incomplete(partition);
         let retry = local.now + self.config.retry + self.random_up_to(self.config.retry);
+        let mut is_transfer = session.cause == Cause::Transfer;
+        if planted(PlantedBug::RefusedTransferWaits) {
+            is_transfer = false;
+        }
         match ending {
             // This node is a former member. It has handed over its copy, but did not ask for the
             // other side's records, so nothing is verified.
@@ -193,10 +197,7 @@ impl AntiEntropy {
                     losses: session.losses,
                 });
             }
-            Ending::Refused(why)
-                if session.cause == Cause::Transfer
-                    && !planted(PlantedBug::RefusedTransferWaits) =>
-            {
+            Ending::Refused(why) if is_transfer => {
                 self.retry_transfer(local.now, key.peer, partition, why);
             }
             // By then, the node with the older partition configuration will have learned the newer
