@@ -61,9 +61,13 @@ impl DotClock {
         if planted(PlantedBug::ClockTakesContexts) {
             self.dots.union_with(record.context());
         }
-        for dot in record.dots() {
-            self.dots.insert(dot);
-        }
+        record.dots().for_each(|dot| self.incorporate_version(dot));
+    }
+
+    /// Adds one stored version, as a journal row names it: its dot, and no other counter of its
+    /// actor. [`incorporate`](Self::incorporate) gives the reason.
+    pub fn incorporate_version(&mut self, dot: Dot) {
+        self.dots.insert(dot);
     }
 
     /// Adds the clock of another member. Call it after a complete exchange with that member, with

@@ -160,7 +160,7 @@ impl Replica {
             // The row may be older than the checkpoint, which may have dropped dots on purpose.
             if !entry.hint && is_uncovered(covered, entry.partition, number) {
                 let partition = self.partitions.get_mut(entry.partition);
-                partition.clock.dots.insert(entry.dot);
+                partition.clock.incorporate_version(entry.dot);
                 partition.changed = true;
             }
             let put = known_request(entry);

@@ -230,12 +230,8 @@ impl Replica {
         cursor.counted.add(CopySize { records: 1, bytes });
         // A version that is stored here was incorporated, even if the clock has lost it.
         let partition = self.partitions.get_mut(cursor.partition);
-        for dot in stored.record.dots() {
-            if !partition.clock.dots.contains(dot) {
-                partition.clock.dots.insert(dot);
-                partition.changed = true;
-            }
-        }
+        partition.changed |= stored.record.dots().any(|dot| !partition.clock.includes(dot));
+        partition.clock.incorporate(&stored.record);
         self.note_if_collectable(&name, &stored.record, now.wall);
     }
 

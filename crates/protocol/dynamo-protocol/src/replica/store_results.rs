@@ -63,7 +63,7 @@ impl Replica {
         }
         for entry in ended.journal.entries.iter().filter(|entry| !entry.hint) {
             let partition = self.partitions.get_mut(entry.partition);
-            partition.clock.dots.insert(entry.dot);
+            partition.clock.incorporate_version(entry.dot);
             partition.changed = true;
         }
         for change in &ended.journal.changes {
