@@ -12,7 +12,7 @@ use dynamo_versioning::{Content, Dot, Record, Sibling, StoredRecord};
 
 use crate::disk::Disk;
 
-/// What was observed of dots and writes.
+/// Evidence for the checker: which dots each write got, and when nodes stored or collected it.
 #[derive(Debug, Default)]
 pub struct Observer {
     dots: BTreeMap<(PartitionId, Dot), (KeyIndex, Option<WriteId>, u128)>,
@@ -25,9 +25,9 @@ pub struct Observer {
     /// What each delete covered, according to the first record that contained it; one entry for
     /// each time that the delete was minted.
     pub first_contexts: BTreeMap<WriteId, Vec<Vec<Dot>>>,
-    /// When a client or another node handed each write to each node, in order.
+    /// The times at which each node received each write from a client or a peer, in order.
     pub asked: BTreeMap<(WriteId, HostIndex), Vec<Instant>>,
-    /// The deletes whose tombstones are in each node's rows.
+    /// The tombstones in each row of each node, with the deletes that wrote them.
     tombstones: BTreeMap<(HostIndex, Bytes), Vec<(WriteId, Dot)>>,
     /// Deletes whose tombstones a node garbage-collected.
     pub collected: BTreeSet<WriteId>,
@@ -88,12 +88,12 @@ impl Observer {
         }
     }
 
-    /// A client or another node hands a write to a node.
+    /// Notes that a node has received a write from a client or a peer.
     pub fn asked(&mut self, now: Instant, write: WriteId, host: HostIndex) {
         self.asked.entry((write, host)).or_default().push(now);
     }
 
-    /// A node reported a record as stored.
+    /// Notes that a node reported a record as stored. Only the first report of each write counts.
     pub fn stored(&mut self, now: Instant, host: HostIndex, record: &Record) {
         for sibling in record.siblings() {
             if let Some(write) = WriteId::of_request(sibling.request) {
@@ -102,7 +102,7 @@ impl Observer {
         }
     }
 
-    /// A node stored this record as a replica.
+    /// Notes a replica's new row. Earlier tombstones that it does not cover count as collected.
     pub fn holds(&mut self, host: HostIndex, row: Bytes, record: &Record) {
         let tombstones = record.siblings().iter().filter(|sibling| sibling.is_tombstone());
         let writes = tombstones.filter_map(|s| Some((WriteId::of_request(s.request)?, s.dot)));
@@ -112,7 +112,7 @@ impl Observer {
         self.collected.extend(gone.map(|(write, _)| write));
     }
 
-    /// A node stored a hint.
+    /// Notes a fallback's new hint. Its writes are tracked only if the hint is acknowledging.
     pub fn keeps_hint(
         &mut self,
         host: HostIndex,
@@ -134,13 +134,13 @@ impl Observer {
         }
     }
 
-    /// A node removed a hint; returns the writes in it, if the hint was acknowledging.
+    /// Forgets a hint that a node has removed. Returns its writes if the hint was acknowledging.
     pub fn hint_removed(&mut self, host: HostIndex, row: &Bytes) -> Vec<(WriteId, Dot)> {
         self.hints.remove(&(host, row.clone())).unwrap_or_default()
     }
 
-    /// A node's process ended, or its disk was replaced: reads the disk again, because its rows may
-    /// differ from those observed last.
+    /// Reads a node's disk again. Call it when the process ends or the disk is replaced, because
+    /// the rows may then differ from those observed last.
     pub fn disk_may_differ(&mut self, host: HostIndex, disk: &Disk) {
         self.tombstones.retain(|(of, _), _| *of != host);
         self.reload_hints(host, disk);
@@ -151,18 +151,18 @@ impl Observer {
         }
     }
 
-    /// A node's row vanished without a trace.
+    /// Forgets a row that a disk has silently lost. Its tombstones do not count as collected.
     pub fn vanished(&mut self, host: HostIndex, row: &Bytes) {
         self.tombstones.remove(&(host, row.clone()));
     }
 
-    /// A node garbage-collected a row.
+    /// Counts the tombstones of a row as collected, because the node has removed the row.
     pub fn removed(&mut self, host: HostIndex, row: &Bytes) {
         let held = self.tombstones.remove(&(host, row.clone()));
         self.collected.extend(held.into_iter().flatten().map(|(write, _)| write));
     }
 
-    /// A node deleted all rows of a range, because it no longer holds the partition.
+    /// Forgets the rows of a partition that a node no longer holds. None counts as collected.
     pub fn wiped(&mut self, host: HostIndex, from: &Bytes, to: &Bytes) {
         self.tombstones.retain(|(of, row), _| *of != host || row < from || row >= to);
     }

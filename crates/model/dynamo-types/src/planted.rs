@@ -89,7 +89,7 @@ planted_bugs! {
     ReportBeforeSync = "report_before_sync" by Scripts,
     /// A clock report that arrives after a later one replaces it.
     OvertakenReportCounts = "overtaken_report_counts" by MachineTests,
-    /// A node whose disk was set back does not compare checkpoints, so it does not notice.
+    /// A node does not compare checkpoints, so it does not notice that its disk was rolled back.
     RollbackUnnoticed = "rollback_unnoticed" by MachineTests,
     /// A replica that may have lost data goes on as if its copy were complete.
     DamageLeavesComplete = "damage_leaves_complete" by Simulator,
@@ -121,7 +121,7 @@ planted_bugs! {
     PrunePerInterval = "prune_per_interval" by Model,
     /// Gossip keeps the older of two sets of details about a member.
     GossipKeepsOlderDetails = "gossip_keeps_older_details" by Simulator,
-    /// A member that was judged down stays down, although it has refuted.
+    /// A member that was declared down stays down, although it has refuted that.
     DownStaysDown = "down_stays_down" by Simulator,
     /// The next replica set votes on a reconfiguration, instead of the current one.
     NextSetVotes = "next_set_votes" by RegisterModel,
@@ -136,8 +136,8 @@ planted_bugs! {
     /// A reconfiguration counts as committed once one member knows the decision, instead of a
     /// majority.
     CommitsWhenOneRecorded = "commits_when_one_recorded" by RegisterModel,
-    /// A node that forgot its votes votes again in the same epoch, once a majority has told it the
-    /// partition's configuration.
+    /// After forgetting its votes, a node votes again in the same epoch, as soon as a majority has
+    /// told it the partition's configuration.
     ForgetfulVotesOnceTold = "forgetful_votes_once_told" by RegisterModel,
     /// Replicas accept writes whose sender has another partition configuration.
     StaleWritesTaken = "stale_writes_taken" by Scripts,
@@ -160,10 +160,10 @@ planted_bugs! {
     LeaverKeepsWhatBothHold = "leaver_keeps_what_both_hold" by Scripts,
     /// Hints for a former member wait for it to return.
     HintsWaitForFormerMembers = "hints_wait_for_former_members" by Simulator,
-    /// A hint is handed over to any one member, which may have the version already, if the node that
-    /// it is for is away or has left the replica set.
+    /// If a hint's intended node is away or has left the replica set, the fallback hands the hint
+    /// to just one member, which may have the version already.
     HintsTakenByOne = "hints_taken_by_one" by Scripts,
-    /// When a copy becomes complete, its clock does not include again what the copy had collected.
+    /// When a copy becomes complete, its clock does not regain the dots that it had collected.
     CollectedForgotten = "collected_forgotten" by Scripts,
     /// A node that holds a partition after a forced change forgets what it had learned about
     /// deletes.
@@ -205,23 +205,23 @@ planted_bugs! {
     JumpsAgeJournal = "jumps_age_journal" by MachineTests,
     /// Settings of buckets that a full disk refused are not stored later.
     RefusedSettingsForgotten = "refused_settings_forgotten" by MachineTests,
-    /// A plan that loses against a later one takes the admission of its joining nodes with it.
+    /// When a later plan supersedes a plan, the joining nodes of that plan lose their admission.
     AdmissionLostWithPlan = "admission_lost_with_plan" by Scripts,
     /// A process whose memory was reverted goes on under its old actor.
     RevertedProcessGoesOn = "reverted_process_goes_on" by Scripts,
     /// A member with an empty disk is complete after one exchange, even with another empty disk.
     RefilledFromOne = "refilled_from_one" by Scripts,
-    /// A refused retry fails for certain, whatever became of the earlier attempts.
+    /// A refused retry is reported as not applied, although an earlier attempt may have been.
     RetryFailsForCertain = "retry_fails_for_certain" by Simulator,
-    /// A retry fails for certain although some nodes were not asked about earlier attempts.
+    /// A retry is reported as not applied, although some nodes were not asked about its attempts.
     UnaskedNodesIgnored = "unasked_nodes_ignored" by MachineTests,
-    /// A node whose disk has failed rules out that it stored an earlier attempt of a put.
+    /// A node whose disk has failed denies having stored an earlier attempt of a put.
     FailedDiskDeniesAttempt = "failed_disk_denies_attempt" by MachineTests,
     /// A node forgets a put that it holds when its disk refuses a second copy.
     RefusedCopyForgetsPut = "refused_copy_forgets_put" by MachineTests,
     /// A fallback passes a hint on although no member can hear of the versions replaced in it.
     ReplacedLostOnTheWay = "replaced_lost_on_the_way" by Scripts,
-    /// A removed node confirms changes of the members, which the others ignore.
+    /// A removed node confirms membership changes, although the other nodes ignore them.
     RemovedNodeDecides = "removed_node_decides" by MachineTests,
     /// Journal rows stay after the retry window.
     JournalKept = "journal_kept" by Simulator,

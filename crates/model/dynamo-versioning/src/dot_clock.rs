@@ -19,7 +19,7 @@ pub struct DotClock {
     pub dots: DotSet,
     /// The whole contexts of records that were collected or shortened: what these replaced is
     /// deleted for good. The horizon lies inside `dots`, unless the replica is or was incomplete:
-    /// then it may not have learned again all dots that it lost.
+    /// such a replica may still lack some of the dots that it lost.
     pub horizon: DotSet,
 }
 
@@ -32,7 +32,7 @@ pub enum DecodeDotClockError {
     /// The horizon is malformed.
     #[error("dot clock has a malformed horizon")]
     Horizon(#[source] DecodeDotSetError),
-    /// Something follows the clock.
+    /// This many bytes are left over after the horizon.
     #[error("{0} bytes follow the dot clock")]
     Trailing(usize),
 }
@@ -44,7 +44,7 @@ impl DotClock {
         Self::default()
     }
 
-    /// Whether that version was incorporated.
+    /// Whether the replica has incorporated this version. It may have been replaced since.
     #[must_use]
     pub fn includes(&self, dot: Dot) -> bool {
         self.dots.contains(dot)

@@ -38,9 +38,9 @@ pub struct Put {
     pub content: Content,
     /// When the version expires, if ever.
     pub expires_at: Option<WallTime>,
-    /// The id of the client's request.
+    /// The id by which replicas recognise a retry of this put.
     pub request: RequestId,
-    /// The digest of the request's body.
+    /// The digest of the request's body. It tells a retry from another put with the same id.
     pub digest: BodyDigest,
     /// Also replace every sibling that the coordinator holds: for `timestamp` buckets.
     pub covers_all_held: bool,
@@ -53,7 +53,7 @@ pub struct Put {
 /// The result of a put.
 #[derive(Debug, Clone)]
 pub struct Applied {
-    /// The new version's dot.
+    /// The dot that the coordinator has minted for the new version.
     pub dot: Dot,
     /// The message for the other replicas: the new version and what it replaces.
     pub write: Record,
@@ -140,9 +140,9 @@ pub fn apply_put(
     Ok(Applied { dot, write, reply_context, reply_hlc: hlc })
 }
 
-/// The planted bug of history 5, in both of its forms. The own interval is extended even if the
-/// process has not held the row without a break, and the interval of an earlier process of this
-/// node is extended by a block of leased counters.
+/// The planted bug of history 5, in both of its forms. The coordinator extends its own interval
+/// even if it has lost the row in between. It also extends the interval of an earlier process of
+/// this node by a block of leased counters.
 fn extend_whatever_is_there(stored: &StoredRecord, dot: Dot, gained: &mut DotSet) {
     const LEASED_BLOCK: u64 = 10_000;
     if let Some((_, end)) = stored.record.context().last_interval(dot.actor) {

@@ -18,7 +18,7 @@ use crate::dot_clock::DotClock;
 use crate::record::Record;
 use crate::stored_record::StoredRecord;
 
-/// The result of a message.
+/// What a replica did with the versions of a message.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Received {
     /// Whether the stored record changed and must be stored.

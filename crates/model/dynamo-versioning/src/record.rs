@@ -132,7 +132,7 @@ impl Record {
         &self.siblings
     }
 
-    /// The sibling of that dot.
+    /// The version with this dot, unless it was replaced or never arrived.
     #[must_use]
     pub fn sibling(&self, dot: Dot) -> Option<&Sibling> {
         let at = self.siblings.binary_search_by_key(&dot, |s| s.dot).ok()?;
@@ -157,7 +157,7 @@ impl Record {
         self.siblings.iter().map(|s| s.dot)
     }
 
-    /// Whether both hold the same versions. Contexts then differ at most in form.
+    /// Whether both records hold the same versions. Their contexts then differ at most in form.
     #[must_use]
     pub fn same_versions(&self, other: &Self) -> bool {
         self.dots().eq(other.dots())
@@ -170,13 +170,13 @@ impl Record {
         VersionsDigest::of(self.dots())
     }
 
-    /// Whether the version of that dot is held or known to be replaced.
+    /// Whether the record holds this version, or knows that it was replaced.
     #[must_use]
     pub fn covers(&self, dot: Dot) -> bool {
         self.context.contains(dot)
     }
 
-    /// The bytes of all values.
+    /// The total length of the siblings' values, in bytes.
     #[must_use]
     pub fn value_bytes(&self) -> usize {
         self.siblings.iter().map(Sibling::value_bytes).sum()
@@ -314,7 +314,7 @@ impl Record {
         self.claims.get(place).unwrap_or(&self.context)
     }
 
-    /// The claims of these siblings, joined.
+    /// The union of the claims of these siblings.
     pub(crate) fn claims_of(&self, dots: &DotSet) -> DotSet {
         let mut claims = DotSet::new();
         for (place, sibling) in self.siblings.iter().enumerate() {

@@ -51,8 +51,8 @@ impl<'a> View<'a> {
     }
 }
 
-/// What all attempts at one put have in common. A true digest implies the content. Comparing the
-/// content too ensures that a made-up digest never hides a value.
+/// What all attempts at one put have in common. Equal digests should mean equal content, but the
+/// content is compared too, so that a forged digest never hides a value.
 fn put_of(sibling: &Sibling) -> impl Ord {
     let content = match &sibling.content {
         Content::Value { bytes, content_type } => Some((bytes, content_type)),

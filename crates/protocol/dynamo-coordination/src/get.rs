@@ -65,16 +65,16 @@ pub struct GetPlan {
 /// What the owner reports to [`Get`].
 #[derive(Debug, Clone)]
 pub enum GetEvent {
-    /// A node answered.
+    /// Answers [`GetEffect::Ask`].
     Answered {
-        /// The node.
+        /// The replica or fallback that was asked.
         from: NodeId,
         /// What it holds of the key, or one piece of that.
         outcome: ReadOutcome,
     },
     /// The connection to a node broke, so it will not answer.
     Lost {
-        /// The node.
+        /// The disconnected node. The get ignores it unless it still owes an answer.
         node: NodeId,
     },
     /// Answers [`GetEffect::Vet`].
@@ -95,7 +95,7 @@ pub enum GetEvent {
 pub enum GetEffect {
     /// Read the key at a node.
     Ask {
-        /// The node.
+        /// A replica or a fallback of the plan.
         node: NodeId,
         /// The node may leave out values longer than this.
         value_bytes_max: u32,
@@ -103,7 +103,7 @@ pub enum GetEffect {
     /// Ask a replica which of these versions it has garbage-collected. The owner reports the reply
     /// as [`GetEvent::Vetted`].
     Vet {
-        /// The replica.
+        /// A replica that has answered the read. Fallbacks get no collection checks.
         node: NodeId,
         /// Versions that other nodes have and this replica lacks.
         dots: Vec<Dot>,
@@ -218,7 +218,7 @@ impl Get {
         get
     }
 
-    /// Updates the get with an event.
+    /// Applies an event. Call [`poll_effect`](Self::poll_effect) afterwards.
     pub fn handle(&mut self, now: Instant, event: GetEvent) {
         match event {
             GetEvent::Answered { from, outcome } => self.answered(from, outcome),
@@ -239,7 +239,7 @@ impl Get {
         self.settle(now);
     }
 
-    /// Handles the timers that are due.
+    /// Hedges, asks stand-ins, fails the get or begins read repair, whichever is due.
     pub fn handle_timeout(&mut self, now: Instant) {
         match self.phase {
             Phase::Asking if now >= self.plan.deadline => {
@@ -311,7 +311,7 @@ impl Get {
         self.phase == Phase::Done && self.effects.is_empty()
     }
 
-    /// How many nodes can be asked in all.
+    /// The number of replicas and fallbacks in the plan.
     fn candidates(&self) -> usize {
         self.plan.replicas.len() + self.plan.fallbacks.len()
     }

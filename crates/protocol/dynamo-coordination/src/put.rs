@@ -86,21 +86,21 @@ pub struct PutPlan {
 pub enum PutEvent {
     /// A holder answered.
     Answered {
-        /// The holder.
+        /// The member or fallback that was sent a copy. Only its first answer counts.
         from: NodeId,
         /// What the holder did with the version.
         outcome: WriteOutcome,
     },
     /// The connection to a holder broke, so it will not answer. It may have stored the version.
     Lost {
-        /// The holder.
+        /// The disconnected node. The put ignores it unless it still owes an answer.
         node: NodeId,
     },
     /// Answers [`PutEffect::WantStandIn`]: the hint was sent.
     StandIn(Placement),
     /// Answers [`PutEffect::WantStandIn`]: no fallback is left.
     NoStandIn {
-        /// The member that needed one.
+        /// The member that needed a fallback.
         member: NodeId,
     },
     /// The bucket has newer settings, which ask for this many copies.
@@ -179,9 +179,9 @@ pub struct PutAcknowledgements {
     zones: Option<Zones>,
     /// At most one own copy and one hint for each member.
     states: Vec<(Placement, CopyState)>,
-    /// Members for which a fallback has been asked for once, whether or not one was found.
+    /// Members for which the machine has requested a fallback, whether or not one was found.
     stood_in: BTreeSet<NodeId>,
-    /// Those of them for which no fallback was left.
+    /// The members in `stood_in` for which no fallback was left.
     without_fallback: BTreeSet<NodeId>,
     /// Fallbacks that the machine has asked for and the owner has not named yet.
     wanted: usize,
@@ -221,7 +221,7 @@ impl PutAcknowledgements {
         Self { zones, ..self }
     }
 
-    /// Updates the count with an event.
+    /// Applies an event. Call [`poll_effect`](Self::poll_effect) afterwards.
     pub fn handle(&mut self, event: PutEvent) {
         match event {
             PutEvent::Answered { from, outcome } => {
@@ -251,7 +251,7 @@ impl PutAcknowledgements {
         self.settle();
     }
 
-    /// Handles the timers that are due.
+    /// Requests fallbacks for silent members, and answers the client once the deadline has passed.
     pub fn handle_timeout(&mut self, now: Instant) {
         if self.stand_in_at.is_some_and(|at| now >= at) || now >= self.deadline {
             self.stand_in_at = None;
@@ -405,7 +405,7 @@ impl PutAcknowledgements {
         weakest
     }
 
-    /// The number of copies in the set that has fewest.
+    /// The number of confirmed copies in the replica set that has the fewest.
     fn reached(&self) -> u8 {
         let mut copies = self.least_of_sets(&self.copies(false));
         if planted(PlantedBug::HintAndOwnCopyCountTwice) {
@@ -415,7 +415,7 @@ impl PutAcknowledgements {
         u8::try_from(copies).unwrap_or(u8::MAX)
     }
 
-    /// How many of `copies` count in the set where fewest do.
+    /// Counts `copies` in each replica set, and returns the smallest count.
     fn least_of_sets(&self, copies: &[Copy]) -> usize {
         if planted(PlantedBug::SetsCountTogether) {
             return copies.len();

@@ -146,7 +146,7 @@ impl Swim {
         *self.detector.identity()
     }
 
-    /// The opinion about a node.
+    /// Whether a member seems to be up. `Unknown` for this node itself and for non-members.
     #[must_use]
     pub fn liveness(&self, node: NodeId) -> Liveness {
         let suspected = || self.suspects().any(|member| member.id().node == node);
@@ -170,7 +170,7 @@ impl Swim {
         self.health.score()
     }
 
-    /// Takes in an event.
+    /// Applies an event. Call [`poll_effect`](Self::poll_effect) afterwards.
     pub fn handle(&mut self, now: Instant, event: SwimEvent) {
         self.notice_lateness(now);
         match event {
@@ -194,7 +194,7 @@ impl Swim {
         self.configure_detector();
     }
 
-    /// Does everything that is due by now.
+    /// Sends the greetings, reminders and probes that are due, and decides expired suspicions.
     pub fn handle_timeout(&mut self, now: Instant) {
         self.notice_lateness(now);
         while let Some((_, alarm)) = self.alarms.take_due(now) {
@@ -207,7 +207,7 @@ impl Swim {
         }
     }
 
-    /// When [`handle_timeout`](Self::handle_timeout) is to be called.
+    /// When [`handle_timeout`](Self::handle_timeout) is due.
     #[must_use]
     pub fn poll_timeout(&self) -> Option<Instant> {
         self.alarms.next()
@@ -347,8 +347,8 @@ impl Swim {
         }
     }
 
-    /// Notices from an overdue timer that this node's loop runs late, whatever it handles first
-    /// after a pause.
+    /// An overdue timer shows that this node's loop runs late. Every input checks for one, because
+    /// any input may be the first after a pause.
     fn notice_lateness(&mut self, now: Instant) {
         if let Some(due) = self.alarms.next() {
             self.handle_loop_lag(now, now.saturating_since(due));

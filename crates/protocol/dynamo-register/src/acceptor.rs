@@ -73,14 +73,14 @@ pub enum AcceptorEffect {
     Store {
         /// The store's number, one more than that of the store before.
         number: u64,
-        /// The row.
+        /// The row, which replaces the one stored before.
         state: AcceptorState,
     },
     /// Send an answer.
     Answer {
-        /// The driver.
+        /// The node whose driver sent the request.
         to: NodeId,
-        /// The answer.
+        /// The vote and the configuration. Both are synced by now.
         answer: Answer,
     },
 }
@@ -119,7 +119,7 @@ pub struct AcceptorState {
 pub enum Memory {
     /// The node remembers all its votes.
     Whole,
-    /// The node's disk was set back. It asks other members which configuration they know.
+    /// The node's disk was rolled back. It asks other members which configuration they know.
     Asking {
         /// The members that have answered; at most those of two sets.
         told: BTreeSet<NodeId>,
@@ -200,7 +200,7 @@ impl Acceptor {
         }
     }
 
-    /// The disk turned out to be older than the last stored state: see
+    /// Notes that the disk is older than the last stored state: see
     /// [`after_rollback`](Self::after_rollback).
     pub fn rolled_back(&mut self) {
         // A lone replica has no other member to ask, and none that it could contradict.
@@ -218,7 +218,7 @@ impl Acceptor {
         self.state.memory == Memory::Whole
     }
 
-    /// Handles a driver's request.
+    /// Learns the request's configuration and votes. The answer waits until the state is synced.
     pub fn handle(&mut self, from: NodeId, request: Request) {
         let (Request::Promise(sent) | Request::Accept(sent) | Request::Learn(sent)) = request;
         self.learn(&sent);
@@ -237,7 +237,7 @@ impl Acceptor {
         }
     }
 
-    /// All stores up to this number are synced: sends the answers that waited for them.
+    /// Notes that all stores up to this number are synced, and sends the answers that waited.
     pub fn stored(&mut self, number: u64) {
         self.stored = self.stored.max(number);
         while self.waiting.front().is_some_and(|(awaited, ..)| *awaited <= self.stored) {
@@ -313,7 +313,8 @@ impl Acceptor {
         }
         let ballot = sent.ballot();
         if before.epoch != sent.epoch || before.ballot() != ballot {
-            // The node may vote for a new ballot only if it reaches it from below.
+            // The node may vote for a new ballot only if it comes from an earlier configuration
+            // and has promised only lower ballots.
             self.state.may_vote = before < sent.at(Stage::Fenced) && ballot > self.state.promised;
         }
         self.state.promised = self.state.promised.max(ballot);

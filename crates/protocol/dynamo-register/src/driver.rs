@@ -36,9 +36,9 @@ pub enum Goal {
 pub enum DriverEffect {
     /// Send a request to a node.
     Send {
-        /// The node.
+        /// A node of the current or the next replica set, perhaps this one.
         to: NodeId,
-        /// The request.
+        /// The request may be lost, because [`Driver::step`] asks again.
         request: Request,
     },
     /// The reconfiguration has reached this configuration: pass it on, also to this node's own
@@ -152,14 +152,14 @@ impl Driver {
         self.goal
     }
 
-    /// Sets a new goal.
+    /// Sets a new goal, and drops the present proposal with its votes.
     pub fn want(&mut self, goal: Goal) {
         self.goal = goal;
         self.goal_epoch = self.known.cleaned().epoch;
         self.drop_proposal();
     }
 
-    /// Takes in a node's answer.
+    /// Counts a node's vote, learns its configuration, and enters the stages that this allows.
     pub fn answered(&mut self, from: NodeId, answer: &Answer) {
         self.learn(&answer.register, answer.promised);
         if let Some(vote) = answer.vote.filter(|_| self.voters().contains(from)) {
@@ -213,8 +213,8 @@ impl Driver {
         }
     }
 
-    /// Pairs of a joining node and a member of the current set from which it has not received
-    /// everything yet. Joining nodes that already have the data of a majority are left out.
+    /// The (joining node, current member) pairs whose exchange has not ended yet. Joining nodes
+    /// that already have the data of a majority are left out.
     #[must_use]
     pub fn missing_exchanges(&self) -> Vec<(NodeId, NodeId)> {
         let Some(proposal) = self.proposal else { return Vec::new() };
@@ -226,9 +226,8 @@ impl Driver {
         waiting.flat_map(missing).collect()
     }
 
-    /// Pairs of a leaving node and a member of the next set with which it has not compared its copy
-    /// yet. A dead member stays in this list until another reconfiguration replaces it (history
-    /// 24).
+    /// The (leaving node, member of the next set) pairs that have not compared their copies yet. A
+    /// dead member stays in this list until another reconfiguration replaces it (history 24).
     #[must_use]
     pub fn missing_comparisons(&self) -> Vec<(NodeId, NodeId)> {
         let Some(movement) = self.known.movement else { return Vec::new() };

@@ -23,7 +23,7 @@ use core::time::Duration;
 use dynamo_types::Instant;
 use dynamo_types::planted::{PlantedBug, planted};
 
-/// Settings of the budget.
+/// The full rate of background work, and how quickly the share adapts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct BudgetConfig {
     /// Work at a share of 100, in units a second.
@@ -34,7 +34,7 @@ pub struct BudgetConfig {
     pub window: Duration,
     /// How long without work counts as a rest.
     pub rest: Duration,
-    /// How many waits of a kind it takes to know how long they usually are.
+    /// The number of samples after which the usual wait for a store, or for a read, is known.
     pub learned: u32,
 }
 
@@ -83,7 +83,7 @@ pub fn part_of(most: usize, share: u8) -> usize {
 
 /// Requests were slow in a window if more than one in this many took long.
 const LONG_ONE_IN: u32 = 20;
-/// With fewer samples, a window says nothing.
+/// A window with fewer samples never counts as slow.
 const SAMPLES_MIN: u32 = 8;
 /// The least share, in percent. If requests are slow even so, background work is not the cause.
 const SHARE_MIN: u8 = 1;
@@ -97,7 +97,7 @@ const BURST_UNITS_MIN: i64 = 16;
 /// Parts in a unit. At a rate of one unit a second, each nanosecond earns one part.
 const UNIT: i64 = 1_000_000_000;
 
-/// The waits of one kind.
+/// The waits for stores, or for reads: their usual length, and the counts of the present window.
 #[derive(Debug, Clone, Default)]
 struct Waits {
     usual: Usual,
@@ -205,7 +205,7 @@ impl Allowance {
 }
 
 impl Budget {
-    /// Creates a budget that begins with the share after a rest.
+    /// Creates a budget whose share is [`BudgetConfig::start`].
     #[must_use]
     pub fn new(config: BudgetConfig, now: Instant) -> Self {
         Self {

@@ -149,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn lost_and_unwanted_messages_hold_nobody_up() {
+    fn lost_and_unwanted_messages_do_not_block_later_ones() {
         let mut window = window(&[100, 100, 100, 100]);
         assert_eq!(sent(&mut window), [0]);
         window.retain_waiting(|key, _| *key != 1);

@@ -151,7 +151,7 @@ fn zombie_gc_before_all_saw() {
 /// sender's clock from the time of sending. That clock lacks the delete, so the state cannot bring
 /// the value back.
 #[test]
-fn zombie_repair_window() {
+fn zombie_a_repair_sent_before_a_delete_does_not_undo_it() {
     let history = script(&[
         &everywhere(),
         &[SendState { key: KEY, from: 1, to: 2 }, put(0, DELETE)],

@@ -19,14 +19,14 @@ use super::Placement;
 /// The zone of each node. A clone is cheap, because all clones share one table.
 #[derive(Debug, Clone)]
 pub struct Zones {
-    /// The node that stands for the zone of each node.
+    /// For each node, the first node of its zone, which serves as the zone's name.
     zone_of: Arc<BTreeMap<NodeId, NodeId>>,
-    /// How many zones there are.
+    /// The number of distinct zones.
     total: usize,
 }
 
 impl Zones {
-    /// The zones of these nodes.
+    /// Builds the table. Nodes with equal [`Zone`]s count as one zone.
     #[must_use]
     pub fn new(nodes: impl IntoIterator<Item = (NodeId, Zone)>) -> Self {
         let mut first_in: BTreeMap<Zone, NodeId> = BTreeMap::new();
@@ -79,8 +79,8 @@ impl Zones {
     }
 }
 
-/// The smallest number of zones that include one of each pair. One of the first pair must be lost,
-/// so this tries both. With at most N = 7 pairs there are at most 2^7 ways.
+/// The size of the smallest set of zones that has a zone of every pair. The set needs one zone of
+/// the first pair, so the search tries both. At most N = 7 pairs give at most 2^7 cases.
 fn fewest_to_lose(copies: &[[NodeId; 2]]) -> usize {
     let Some(&[now, later]) = copies.first() else { return 0 };
     let with = |lost: NodeId| {
@@ -123,7 +123,7 @@ mod tests {
     }
 
     #[test]
-    fn copies_count_as_many_as_zones_must_be_lost() {
+    fn the_count_is_the_fewest_zones_whose_loss_destroys_all_copies() {
         for copies in hints() {
             for count in 0..=copies.len() {
                 let copies = &copies[..count];
@@ -169,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn a_list_is_spread_over_zones_before_any_repeats() {
+    fn spread_takes_a_node_from_every_zone_before_a_second_from_any() {
         let nodes = [1, 2, 11, 3, 21, 12].map(NodeId);
         let spread = |most| zones().spread(nodes.iter().copied(), most);
         assert_eq!(spread(9), [1, 11, 21, 2, 3, 12].map(NodeId));

@@ -23,8 +23,8 @@ const DEAD_MAX: usize = 1 << 18;
 /// Above this number, only causally stable records are remembered. Otherwise the records that wait for
 /// an absent member would leave no room for those of other partitions.
 const WAITING_MAX: usize = DEAD_MAX / 8 * 7;
-/// A write announces a context of more intervals than this, beside two for each sibling. A replica
-/// that shortens a context alone gets it back with the next put, so all must notice it together.
+/// A write marks a context for shortening if it has more [`spare_intervals`] than this. All
+/// replicas must mark it together: if only one shortens it, the next put brings it back.
 const ANNOUNCED_INTERVALS_MIN: usize = 6;
 /// Dead records that are tried at once. Each takes a read and a small write.
 const COLLECT_AT_ONCE: usize = 256;
@@ -44,7 +44,7 @@ pub(super) struct Round {
 }
 
 impl Replica {
-    /// Takes in how a bucket reconciles concurrent versions.
+    /// Records whether the last write wins in a bucket, which decides what a delete hides there.
     pub(crate) fn reconciles_by(&mut self, bucket: &Bucket, reconciliation: Reconciliation) {
         match reconciliation {
             Reconciliation::LastWriteWins => self.last_write_wins.insert(bucket.clone()),
@@ -218,8 +218,8 @@ impl Replica {
         turn.collected(&before);
     }
 
-    /// Takes the versions that a fallback names as replaced into the dot clock, as far as the
-    /// stored record covers them (history 47). No journal row has them, so the answer waits for a
+    /// A fallback names versions that were replaced in its hint. Adds those that the stored record
+    /// covers to the dot clock (history 47). No journal row has them, so the answer waits for a
     /// checkpoint.
     pub(super) fn take_replaced(
         &mut self,
@@ -298,7 +298,7 @@ impl Replica {
     }
 }
 
-/// Whether a slot may be open only for collection. One that serves writes may never close.
+/// Whether a slot may still be collecting. False if it serves writes, since it may never close.
 fn is_collecting(slot: &Slot) -> bool {
     match &slot.state {
         State::Loading(_) | State::Ready(_) => true,

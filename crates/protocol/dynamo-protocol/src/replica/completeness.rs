@@ -43,7 +43,7 @@ impl Replica {
         self.become_incomplete_for(id, Doubt::Rows, counters);
     }
 
-    /// Makes this node's copy incomplete for the given reason.
+    /// Makes this node's copy incomplete. `doubt` decides how much of its clock stays trusted.
     pub(super) fn become_incomplete_for(
         &mut self,
         id: PartitionId,
@@ -69,8 +69,8 @@ impl Replica {
         let id = self.partitions.count.partition_of(Position::of_object(name));
         let partition = self.partitions.get_mut(id);
         partition.mint.raise_floor();
-        // If this row is known to be corrupt, its repair has begun. To begin again each time that
-        // the row is read would never end.
+        // If this row is known to be corrupt, its repair has begun. The repair would never end if
+        // every read of the row restarted it.
         if partition.corrupt.insert(name.clone()) {
             self.become_incomplete(id, counters);
         }

@@ -17,15 +17,15 @@ use super::turns::row_of;
 use super::{Replica, ReplicaEffect};
 use crate::effect::LoadId;
 
-/// Jobs that may wait at one key. A hot key takes one sync for all that wait, so this many take
-/// only a few syncs. If more are waiting, the key is hopelessly overloaded.
+/// Jobs that may wait at one key. All waiting jobs share one sync, so this many take only a few
+/// syncs. If more are waiting, the key is hopelessly overloaded.
 pub(super) const JOBS_PER_SLOT_MAX: usize = 1024;
 
 /// Bytes that a job takes besides its values: slot, name and context. They count so that deletes
 /// and empty values are bounded too.
 const JOB_BYTES: usize = 512;
 
-/// A job for a slot.
+/// Work on one row. A slot applies its jobs in order.
 #[derive(Debug, Clone)]
 pub(crate) enum Job {
     Put(LocalPut),
@@ -48,7 +48,7 @@ pub(crate) enum Job {
         dots: Vec<Dot>,
         reply_to: ReplyTo,
     },
-    /// Take versions into the dot clock that were replaced before any member had them.
+    /// Add dots to the dot clock: their versions were replaced before any member had them.
     Replaced {
         dots: DotSet,
         reply_to: ReplyTo,
@@ -214,9 +214,9 @@ impl Replica {
         self.effects.push_back(ReplicaEffect::Load { load, column, key: row });
     }
 
-    /// Refuses the waiting puts of a request. The node that asks whether this replica knows the
-    /// request may then mint its version, so this replica must not make a second one later
-    /// (history 9).
+    /// Refuses the waiting puts of a request. Another node has asked whether this replica knows the
+    /// request, and may now mint the version itself. So this replica must not mint a second one
+    /// later (history 9).
     pub(crate) fn withdraw(&mut self, name: &ObjectName, request: RequestId) {
         let of_request = |job: &Job| matches!(job, Job::Put(put) if put.put.request == request);
         let first = SlotKey { name: name.clone(), place: Place::Own, variant: 0 };

@@ -40,9 +40,9 @@ pub(super) struct Journal {
     bytes: usize,
     versions_max: usize,
     bytes_max: usize,
-    /// Where the next deleted range begins. A storage engine pays for overlapping ranges with the
-    /// square of their number. Only a process's first range begins at 0, to include rows whose keys
-    /// were unreadable at the start.
+    /// Where the next deleted range begins. Overlapping ranges cost the storage engine quadratic
+    /// work. Only a process's first range begins at 0, to include rows whose keys were unreadable
+    /// at the start.
     deleted_until: u64,
 }
 
@@ -105,7 +105,7 @@ impl Journal {
         Some(self.deleted_until..end)
     }
 
-    /// Notes that the rows before the one with this number have left the disk.
+    /// Notes that all rows with numbers below `end` are deleted from the disk.
     pub(super) fn deleted(&mut self, end: u64) {
         self.deleted_until = end;
         while let Some(row) = self.rows.pop_front_if(|row| row.number < end) {

@@ -45,8 +45,7 @@ pub(super) struct Partition {
     /// The last dead record that was tried with the present causally stable set, or `Some(None)`
     /// before the first. `None` when all have been tried.
     pub(super) collecting: Option<Option<ObjectName>>,
-    /// Whether a dead record was found at or before that name since, so that a second pass must
-    /// follow.
+    /// Whether another pass must follow, because a dead record appeared at or before `collecting`.
     collects_again: bool,
     /// Set while this copy is incomplete.
     pub(super) incomplete: Option<Incomplete>,
@@ -114,7 +113,7 @@ pub(super) struct Durable {
 pub(super) struct Incomplete {
     /// Members with which this copy still needs a complete exchange.
     pub(super) waiting: BTreeSet<NodeId>,
-    /// How many of these the copy can do without: none, unless this node is joining.
+    /// How many members in `waiting` the copy can do without: none, unless this node is joining.
     pub(super) spared: usize,
     /// Whether there was an exchange with one of these members.
     pub(super) has_exchanged: bool,
@@ -166,7 +165,7 @@ impl Partition {
         self.changed = true;
     }
 
-    /// The partition's checkpoint, which covers all journal rows before the one with that number.
+    /// The partition's checkpoint, which covers all journal rows with numbers below `journal`.
     pub(super) fn checkpoint(&self, journal: u64) -> Checkpoint {
         Checkpoint {
             journal,
@@ -184,7 +183,7 @@ impl Partition {
         self.incomplete.is_none()
     }
 
-    /// The clock by which messages are judged.
+    /// The clock that decides whether an incoming version was collected or lost here.
     pub(super) fn judges_by(&self) -> &DotClock {
         self.incomplete.as_ref().map_or(&self.clock, |incomplete| &incomplete.learned)
     }
@@ -225,8 +224,8 @@ impl Partition {
     }
 
     /// The next dead records to try, at most `room`, until their values have used up `bytes_left`.
-    /// It leaves out those whose newest version some member has yet to report: they would cost a
-    /// read, and stay.
+    /// Skips records whose newest version some member has yet to report: they would cost a read,
+    /// and could not be collected.
     pub(super) fn next_dead(&mut self, room: usize, bytes_left: &mut usize) -> Vec<ObjectName> {
         let Some(last_tried) = self.collecting.take() else { return Vec::new() };
         if self.stable.is_empty() || !self.is_complete() {

@@ -179,8 +179,8 @@ impl Replica {
     }
 }
 
-/// The age of each `meta` row that is a journal row, and zero for the others. The age is the sum
-/// of the steps ahead from row to row until now.
+/// The age of each `meta` row that is a journal row, and zero for the others. A row's age is the
+/// sum of the wall clock's forward steps from that row to the next, and so on until `now`.
 ///
 /// A running node deletes rows after the retry window. So a longer step between two rows means that
 /// a clock was wrong or the node was down, and such a step does not count (history 33). Smaller jumps

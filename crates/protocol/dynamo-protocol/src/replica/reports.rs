@@ -38,10 +38,9 @@ pub(crate) enum ReportVerdict {
 }
 
 impl Replica {
-    /// This node's report of its durable clock for another member, if it has one to give. It has
-    /// none until all other members have said by which checkpoints they know this node. Before
-    /// that, its disk may have been rolled back, and perhaps only a member that is still missing
-    /// would notice.
+    /// This node's report of its durable clock for another member. `None` until all other members
+    /// have said by which checkpoints they know this node. Until then, its disk may have been
+    /// rolled back, and perhaps only a member that is still missing would notice.
     pub(crate) fn own_report(&self, id: PartitionId, to: NodeId) -> Option<ClockReport> {
         let partition = self.partitions.get(id).filter(|_| self.is_complete(id))?;
         if !partition.standing.others.iter().all(|other| partition.known_by.contains_key(other)) {
@@ -117,7 +116,7 @@ impl Replica {
         }
     }
 
-    /// Makes a member's report count, because it is synced here.
+    /// Lets a member's report count towards the causally stable set, once it is synced here.
     pub(crate) fn take_report(
         &mut self,
         id: PartitionId,

@@ -14,7 +14,7 @@ use dynamo_messages::KnownRequest;
 use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_types::{Instant, Position, RequestId};
 
-/// The memory of recent puts.
+/// The puts of the retry window, at most `count_max`.
 #[derive(Debug)]
 pub(crate) struct Retries {
     /// The key includes the object, because clients choose request ids and may use one for several
@@ -163,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    fn a_stored_copy_is_known_whatever_is_refused_before_or_after_it() {
+    fn a_stored_put_stays_known_when_the_disk_refuses_another_copy() {
         let second = KnownRequest { dot: put(2).dot, ..put(1) };
         for stored in [put(1), second] {
             let mut retries = Retries::new(3);

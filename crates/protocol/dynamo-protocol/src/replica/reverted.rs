@@ -24,8 +24,7 @@ impl Replica {
         }
     }
 
-    /// Ends the process if these dots, which came from outside, include one of its own that it
-    /// never made.
+    /// Ends the process if a client or peer names a dot of this actor that it never minted.
     pub(super) fn check_own_dots(&mut self, id: PartitionId, dots: &DotSet) {
         let Some((_, last)) = dots.last_interval(self.partitions.actor) else { return };
         if last > self.partitions.get(id).map_or(0, |partition| partition.mint.last()) {

@@ -69,8 +69,8 @@ pub(crate) struct Standing {
 }
 
 impl Replica {
-    /// Applies a change of a partition's configuration. `begins_anew` says that this node may have
-    /// been outside since the previous one, so that its copy does not count.
+    /// Applies a new configuration of a partition. `begins_anew` says that this node may have been
+    /// outside the partition since the previous configuration, so that its copy does not count.
     pub(crate) fn set_standing(
         &mut self,
         id: PartitionId,
@@ -117,8 +117,8 @@ impl Replica {
         }
     }
 
-    /// Notes that the configuration that the node acts on is synced, and with it all writes under
-    /// earlier ones. An exchange that begins now includes them.
+    /// Notes that the node's present configuration is synced, and with it all writes under earlier
+    /// configurations. An exchange that begins now includes those writes.
     pub(crate) fn standing_synced(&mut self, id: PartitionId) {
         if self.own_partitions.contains(&id) {
             self.partitions.get_mut(id).tag_is_synced = true;
@@ -221,8 +221,8 @@ impl Replica {
         self.mark_orphaned(id);
     }
 
-    /// Records that there may be orphaned data, in the same batch as the configuration that makes
-    /// it so. There may be no checkpoint yet, and a crash must not make the node forget its rows.
+    /// Marks the partition as orphaned on disk, in the batch that stores its new configuration.
+    /// There may be no checkpoint yet, and a crash must not make the node forget its rows.
     pub(crate) fn mark_orphaned(&mut self, id: PartitionId) {
         if self.orphaned.contains(&id) {
             let row = StoreWrite::meta(rows::leftover_key(id), bytes::Bytes::new());
@@ -311,7 +311,7 @@ impl Partition {
             || !self.standing.leavers.is_empty()
     }
 
-    /// Whether an exchange with that node is one that a transfer waits for. A joining node needs
+    /// Whether a transfer waits for an exchange with the node `with`. A joining node needs
     /// complete copies, because an incomplete one cannot vouch for acknowledged writes. Between
     /// members every exchange counts, because a leaving node only has to hand over what it has.
     fn counts_as_source(&self, with: NodeId, from_incomplete: bool) -> bool {

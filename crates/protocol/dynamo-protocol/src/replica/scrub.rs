@@ -51,7 +51,7 @@ struct Cursor {
     tries: u32,
     /// Whether the pass rebuilds the hash tree of an incomplete copy.
     rebuilds: bool,
-    /// The partition's `row_losses` as far as the pass has taken account of them.
+    /// The partition's `row_losses` that the pass has already accounted for.
     row_losses: u64,
 }
 
@@ -240,7 +240,7 @@ impl Replica {
         self.scrub.soon.insert(partition);
     }
 
-    /// All rows of the leaves before `until` are read: corrects these leaves in the hash tree.
+    /// Corrects the hash tree's leaves before `until`, once all their rows are read.
     fn leaves_done(&mut self, cursor: &mut Cursor, until: u32, counters: &mut Counters) {
         let partition = self.partitions.get_mut(cursor.partition);
         let depth = partition.tree.depth();

@@ -12,7 +12,7 @@ use crate::effect::StoreId;
 use crate::event::StoreResult;
 
 impl Replica {
-    /// A store ended. Only now do its versions enter the clocks (protocol rule 3).
+    /// Handles the end of a store. Its versions enter the clocks only now (protocol rule 3).
     pub(crate) fn stored(
         &mut self,
         now: Now,
@@ -135,8 +135,8 @@ impl Replica {
         }
     }
 
-    /// Notes that stores of records have ended, so that the scrub knows. A store that was applied
-    /// has replaced its row, which may have been corrupt.
+    /// Tells the scrub that these stores of records have ended. A store that was applied has
+    /// replaced its row, so that row is no longer corrupt.
     fn records_at_rest(&mut self, slots: &[SlotKey], applied: bool) {
         for key in slots.iter().filter(|key| key.place == Place::Own) {
             let id = self.partitions.count.partition_of(Position::of_object(&key.name));

@@ -18,7 +18,7 @@ use crate::event::LoadedRow;
 use crate::rows::{self, Hint, JournalEntry};
 
 impl Replica {
-    /// Takes a row that was loaded. Returns whether the load was the replica's.
+    /// Runs the jobs that waited for a row. Returns false if no slot asked for this load.
     pub(crate) fn loaded(
         &mut self,
         now: Now,
@@ -230,7 +230,7 @@ impl Replica {
         }
     }
 
-    /// The intended node has the hint, which is removed only if it still equals what was sent
+    /// Removes a hint that its intended node has stored, unless it has changed since it was sent
     /// (history 7).
     fn hint_taken(
         &mut self,

@@ -140,7 +140,7 @@ impl Replica {
             };
             turn.changed |= received.changed;
             // A version that arrives after its replacement changes no record. The clock needs its
-            // number all the same, or the key could never be collected (history 47).
+            // dot all the same, or the key could never be collected (history 47).
             let is_late = |dot: &Dot| !live.includes(*dot) && held.stored.record.covers(*dot);
             let mut has_late_version = !hint && received.obsolete.iter().any(is_late);
             if planted(PlantedBug::LateVersionsStayOpen) {

@@ -53,8 +53,8 @@ pub trait Partitions {
     fn known(&self, partition: PartitionId) -> Vec<KnownBy>;
 
     /// Whether this node's disk has taken all of these checkpoints, by which another member knows
-    /// its copy of the partition. False means that the disk was set back. An incomplete copy adopts
-    /// the checkpoints as its own, so it has taken them.
+    /// its copy of the partition. False means that the disk was rolled back. An incomplete copy
+    /// adopts the checkpoints as its own, so it has taken them.
     fn has_taken(&self, partition: PartitionId, checkpoints: &[CheckpointName]) -> bool;
 }
 
@@ -77,43 +77,42 @@ pub struct LeafItem {
     pub digest: ItemDigest,
 }
 
-/// What happened: the input of the machine.
+/// What the owner reports to the machine.
 #[derive(Debug, Clone, PartialEq)]
 pub enum AntiEntropyEvent {
-    /// The partitions that this node and a peer are both members of, connected or not. Send it at
-    /// the start and after a removal. No shared partition counts as verified until the machine
-    /// has heard of all its members.
+    /// Names the partitions that this node shares with a peer. Report it at the start and after a
+    /// removal. No partition counts as verified until the machine has heard of all its members.
     SharedWith {
-        /// The peer.
+        /// The peer, connected or not.
         node: NodeId,
-        /// The partitions.
+        /// All partitions that both nodes are members of.
         shared: Vec<PartitionId>,
     },
     /// The peers that share one partition with this node from now on. Unlike
     /// [`SharedWith`](Self::SharedWith), its cost does not grow with the number of partitions.
     PartitionShared {
-        /// The partition.
+        /// The partition whose members have changed.
         partition: PartitionId,
         /// The other members; empty if this node is not a member.
         nodes: Vec<NodeId>,
     },
     /// This node is connected to a peer.
     PeerConnected {
-        /// The peer.
+        /// The peer, with which the machine may now open sessions.
         node: NodeId,
         /// The partitions that both are members of.
         shared: Vec<PartitionId>,
     },
     /// The connection to a peer is gone, or the peer has restarted.
     PeerLost {
-        /// The peer.
+        /// The peer, whose sessions all end.
         node: NodeId,
     },
     /// A message from a peer arrived.
     Received {
-        /// The peer.
+        /// The sender.
         from: NodeId,
-        /// The message.
+        /// What the sender's machine emitted in [`AntiEntropyEffect::Send`].
         message: RepairMessage,
     },
     /// The result of [`AntiEntropyEffect::ReadLeaf`].
@@ -159,21 +158,21 @@ pub enum AntiEntropyEvent {
     /// This node's copy of a partition has become incomplete. Its sessions end, it is no longer
     /// verified with any peer, and the machine opens a session with every peer at once.
     Reset {
-        /// The partition.
+        /// The partition of the incomplete copy.
         partition: PartitionId,
     },
     /// This node's configuration of a partition has changed. Sessions about the partition end, and
     /// it is no longer verified with any peer.
     RegisterChanged {
-        /// The partition.
+        /// The partition that has a new [`PartitionState::register`].
         partition: PartitionId,
     },
     /// A transfer waits for an exchange with a peer, even if nothing differs. The exchange does not
     /// queue behind repairs, and is tried again soon if the peer refuses it.
     Exchange {
-        /// The peer.
+        /// The peer to exchange with.
         node: NodeId,
-        /// The partition.
+        /// The partition that is being transferred.
         partition: PartitionId,
     },
     /// The background budget: the percentage of the usual number of sessions that may run; 100 at
@@ -188,18 +187,18 @@ pub enum AntiEntropyEffect {
     /// Send a message to a peer. Messages to one peer must arrive in order. A lost or late message
     /// only costs a session.
     Send {
-        /// The peer.
+        /// The receiver.
         to: NodeId,
-        /// The message.
+        /// What the receiver's machine gets in [`AntiEntropyEvent::Received`].
         message: RepairMessage,
     },
-    /// Read all records under a node of a partition's tree.
+    /// Read all records in one range of a partition's hash tree.
     ReadLeaf {
         /// Repeat it in the result.
         read: ReadId,
-        /// The partition.
+        /// The partition whose tree is being compared.
         partition: PartitionId,
-        /// The node: a leaf of this node's tree, or a node above the leaves.
+        /// The range: one leaf, or a whole subtree if the session compares a folded tree.
         leaf: NodePath,
     },
     /// Read a record.
@@ -247,10 +246,10 @@ pub enum AntiEntropyEffect {
     },
     /// An exchange with another member is complete: this node has incorporated everything that the
     /// member held when its clock was taken. A complete copy joins that clock. An incomplete copy
-    /// remembers the clock and its member, and becomes complete with all of these clocks once it
-    /// has one of every other member.
+    /// keeps the clock aside. Once it has a clock from every other member, it joins them all and
+    /// becomes complete.
     Exchanged {
-        /// The partition.
+        /// The partition that was exchanged.
         partition: PartitionId,
         /// The other member.
         with: NodeId,
@@ -268,13 +267,13 @@ pub enum AntiEntropyEffect {
     /// The owner has to do the following:
     ///
     /// - If this node's disk has not taken a checkpoint by which the other member knows it, the
-    ///   disk was set back: make the copy incomplete. The exchange does not take place.
+    ///   disk was rolled back: make the copy incomplete. The exchange does not take place.
     /// - If this node's copy is incomplete, adopt these checkpoints, and also the checkpoints by
     ///   which the other member knows third members: what this copy learns from the other member
     ///   relies on their reports.
     /// - If the other member's copy is incomplete, discard its earlier reports.
     Met {
-        /// The partition.
+        /// The partition to be exchanged.
         partition: PartitionId,
         /// The other member.
         with: NodeId,
@@ -286,9 +285,9 @@ pub enum AntiEntropyEffect {
     /// The sums of a leaf differed although its records agree. Compare the leaf's sum in the tree
     /// with the sum of its records, and correct the tree if it is wrong.
     LeafAgrees {
-        /// The partition.
+        /// The partition whose tree may be wrong.
         partition: PartitionId,
-        /// The node of the partition's tree.
+        /// The range, as in [`ReadLeaf`](Self::ReadLeaf).
         leaf: NodePath,
         /// The sum of its records when they were read.
         scanned: Sum,

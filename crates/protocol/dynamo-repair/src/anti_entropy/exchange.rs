@@ -43,7 +43,7 @@ const NAME_BYTES: usize = 64;
 /// 100 bytes, and an initiator settles up to 4,096 records at once.
 const HELD_BYTES_MAX: usize = 1 << 10;
 /// In an exchange with a former member, a side sends a message after at most this many reads. At
-/// the least budget they take seconds, and a longer silence would abort the session.
+/// the lowest budget the reads take seconds, and a longer silence would abort the session.
 const SILENT_MAX: usize = 16;
 
 /// One side's part in the exchange of a session.
@@ -103,7 +103,7 @@ pub(super) struct Exchange {
 pub(super) struct Faults {
     /// This side did not compare everything that differs, or could not read a record.
     pub(super) left_out_here: bool,
-    /// The other side reported the same of itself.
+    /// The other side reported that it left something out.
     left_out_there: bool,
     /// One of the disks refused a record.
     refused: bool,
@@ -214,7 +214,7 @@ impl Exchange {
         self.advance();
     }
 
-    /// A record was read, as it is now. `None` if it does not exist.
+    /// Sends or lists a record that was just read. `record` is `None` if it does not exist.
     pub(super) fn read(&mut self, name: ObjectName, mut record: Option<&Record>) {
         self.reading = self.reading.saturating_sub(1);
         let bytes = record.map_or(0, Record::encoded_len) + NAME_BYTES;
@@ -242,7 +242,7 @@ impl Exchange {
         self.advance();
     }
 
-    /// A record could not be read.
+    /// Skips a record that cannot be read. If this side owes it, the exchange is not complete.
     pub(super) fn unreadable(&mut self, name: ObjectName) {
         self.reading = self.reading.saturating_sub(1);
         if self.sends_lists() {
@@ -370,7 +370,7 @@ impl Exchange {
         self.sides.there_left && !self.sides.here_left && !self.here_incomplete
     }
 
-    /// Whether this side is a former member, to which the member lists what it has.
+    /// Whether this side is a former member and the other a member, which lists what it has.
     fn receives_lists(&self) -> bool {
         self.sides.here_left && !self.sides.there_left && !self.there_incomplete
     }

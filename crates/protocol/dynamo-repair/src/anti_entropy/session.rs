@@ -29,7 +29,7 @@ pub(super) struct SessionKey {
     pub(super) is_initiator: bool,
 }
 
-/// One session.
+/// The comparison and exchange of one partition with one peer.
 #[derive(Debug)]
 pub(super) struct Session {
     /// The limit that this session counts against.
@@ -53,7 +53,7 @@ pub(super) struct Session {
     effects: VecDeque<SessionEffect>,
 }
 
-/// The machine that finds differences.
+/// This node's side of the search for differing records.
 #[derive(Debug)]
 enum Role {
     Initiator(Initiator),
@@ -169,7 +169,7 @@ impl Session {
         session
     }
 
-    /// Takes in an event.
+    /// Applies an event, and restarts the timeout. A session that is over ignores events.
     pub(super) fn handle(&mut self, now: Instant, event: SessionEvent) {
         if self.is_over {
             return;
@@ -449,8 +449,8 @@ impl Session {
     }
 }
 
-/// The dots that this side has certainly collected by now, and perhaps only since the snapshot,
-/// whose clock is `before`.
+/// The dots that this side has certainly collected by now. They include those collected since the
+/// snapshot, whose clock is `before`.
 ///
 /// A horizon also spans dots of rows that this copy has lost. These are left out: another member
 /// may still hold the rows, and they may come back while the session lasts.

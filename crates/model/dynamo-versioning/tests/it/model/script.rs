@@ -114,7 +114,7 @@ pub(crate) enum Step {
         a: usize,
         b: usize,
     },
-    /// The two sides of an open exchange exchange one key.
+    /// The two members of an open exchange send each other their records of one key.
     SessionKey {
         session: usize,
         key: usize,
@@ -286,7 +286,7 @@ enum Class {
     Damage,
     SilentLoss,
     Rollback,
-    /// Wherever there is something to recover from.
+    /// Included in every history that has `Damage`, `SilentLoss` or `Rollback`.
     Recovery,
 }
 

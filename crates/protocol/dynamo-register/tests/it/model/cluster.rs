@@ -73,7 +73,7 @@ pub(crate) enum Action {
     Put(NodeId),
     /// The get reaches a node that lacks the version, and the answer reaches the coordinator.
     Get(NodeId),
-    /// The coordinator of the put, or of the get once there is one, learns a configuration.
+    /// A coordinator learns a configuration: the put's until the get begins, then the get's.
     Hear(Register),
 }
 

@@ -156,13 +156,12 @@ impl AntiEntropy {
                 let partition = session.partition;
                 self.compare_checkpoints(local, partition, key.peer, clock.is_none(), known.clone())
             }
-            None => true, // a duplicate, or of no session
+            None => true, // The answer is a duplicate, or belongs to no session.
         }
     }
 
     /// Reports that another member is about to exchange a partition with this one. Returns false if
-    /// this node's disk has not taken a checkpoint that the member knows it by: the disk was set
-    /// back.
+    /// the member knows this node by a checkpoint that its disk lacks: the disk was rolled back.
     fn compare_checkpoints(
         &mut self,
         local: Local<'_>,

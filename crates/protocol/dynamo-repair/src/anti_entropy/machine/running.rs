@@ -87,7 +87,7 @@ impl AntiEntropy {
         }
     }
 
-    /// Carries out the effects of a session.
+    /// Turns a session's effects into the machine's, and removes the session if it has ended.
     pub(super) fn carry_out(&mut self, local: Local<'_>, key: SessionKey) {
         while let Some(session) = self.sessions.get_mut(&key)
             && let Some(effect) = session.poll_effect()
@@ -216,7 +216,7 @@ impl AntiEntropy {
         }
     }
 
-    /// Asks again for an exchange that a transfer waits for. Both sides store a new configuration
+    /// Retries an exchange that a transfer waits for. Both sides store a new configuration
     /// at the same moment, so the peer has usually refused because its own store has not ended yet.
     fn retry_transfer(&mut self, now: Instant, peer: NodeId, partition: PartitionId, why: Refusal) {
         let refusals = self.peers.link(peer, partition).map_or(0, |link| link.refusals);
