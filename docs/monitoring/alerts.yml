@@ -1,4 +1,4 @@
-# Alert rules for Dynamo. README.md explains how to load them.
+# Alert rules for Dynamo. docs/operate/monitoring.md explains how to load them.
 groups:
   - name: dynamo
     rules:

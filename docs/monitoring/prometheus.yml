@@ -1,4 +1,6 @@
-# Scrapes the local cluster of `cargo xtask cluster up`.
+# Scrapes the local cluster of `cargo xtask cluster up`. At the top of the checkout:
+#   prometheus --config.file docs/monitoring/prometheus.yml --storage.tsdb.path target/prometheus \
+#       --web.listen-address 127.0.0.1:9091
 global:
   scrape_interval: 15s
   evaluation_interval: 15s

@@ -138,8 +138,8 @@ fn a_cluster_remembers_its_programs_and_builds_no_others() {
 fn the_manual_replaces_a_dead_node_without_waiting_for_it() {
     let here = Playground::new();
     here.must("up --nodes 3");
-    let manual = include_str!("../../../docs/operate/failures.md");
-    let (_, section) = manual.split_once("### Replace a dead node").unwrap();
+    let manual = include_str!("../../../docs/operate/membership.md");
+    let (_, section) = manual.split_once("## Practise in a checkout").unwrap();
     let script = section.split("```").nth(1).unwrap();
     for line in script.lines().filter_map(|line| line.strip_prefix("cargo xtask cluster ")) {
         let ran = here.cluster(line.split('#').next().unwrap());
