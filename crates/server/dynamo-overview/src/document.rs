@@ -1,4 +1,4 @@
-//! The overview as clients get it. `docs/operate/health.md` describes its fields.
+//! The overview as clients get it. `docs/operate/admin-api.md` describes its fields.
 
 use std::time::Duration;
 
