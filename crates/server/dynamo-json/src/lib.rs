@@ -1,6 +1,7 @@
 //! The JSON that both the HTTP interface and `dynamo --json` print, one function per document.
 //!
-//! `docs/use/http.md` describes the fields. Scripts rely on them: add fields, but never rename one.
+//! `docs/use/http.md` and `docs/operate/admin-api.md` describe the fields. Scripts rely on them:
+//! add fields, but never rename one.
 
 #![allow(non_camel_case_types, reason = "`object!` names type parameters after fields")]
 
