@@ -80,6 +80,7 @@ pub fn run_seed(options: SeedOptions, readable: bool) -> SeedReport {
         return report;
     }
     let (evidence, markers, machine_counters) = cluster.into_evidence();
+    report.trace_hash = with_counters(report.trace_hash, &machine_counters);
     report.markers = markers;
     report.machine_counters = machine_counters;
     for invariant in invariants::ALL {
@@ -97,6 +98,12 @@ pub fn run_seed(options: SeedOptions, readable: bool) -> SeedReport {
         }
     }
     report
+}
+
+/// Extends the hash of a run's steps by the counters of its nodes.
+fn with_counters(steps: [u8; 32], counters: &BTreeMap<&'static str, u64>) -> [u8; 32] {
+    let counts: Vec<u8> = counters.values().flat_map(|count| count.to_le_bytes()).collect();
+    blake3::keyed_hash(&steps, &counts).into()
 }
 
 thread_local! {

@@ -15,7 +15,6 @@ use dynamo_versioning::{Record, StoredRecord};
 use super::{Answer, Cluster, Happening, PendingScan};
 use crate::disk::{Committed, Crash};
 use crate::markers::Marker;
-use crate::random::nanoseconds;
 use crate::wire;
 
 /// The most events that one turn takes, as in the shell.
@@ -59,8 +58,7 @@ impl Cluster {
         while first || !events.is_empty() {
             first = false;
             for event in events.drain(..) {
-                self.trace.note(now, 1, [u64::from(host.0), event_kind(&event)]);
-                self.trace.line(now, || format!("{host} <- {event:?}"));
+                self.trace.note_event(now, host, &event);
                 let state = &mut self.hosts[host.index()];
                 let clock = state.now(now);
                 let Some(machine) = state.machine.as_mut() else { return };
@@ -127,8 +125,7 @@ impl Cluster {
     }
 
     fn do_effect(&mut self, host: HostIndex, effect: Effect, at_once: &mut Vec<Event>) {
-        self.trace.note(self.now, 3, [u64::from(host.0), effect_kind(&effect)]);
-        self.trace.line(self.now, || format!("{host} -> {effect:?}"));
+        self.trace.note_effect(self.now, host, &effect);
         let process = self.host(host).process;
         match effect {
             Effect::Send { to, lane, envelope } => self.send(host, to, lane, envelope),
@@ -256,7 +253,6 @@ impl Cluster {
                     value,
                 } => {
                     self.object_rows_written += 1;
-                    self.trace.note_bytes(&value);
                     if let Some(record) = self.observe_store(host, column, &key, &value) {
                         self.observer.stored(self.now, host, &record);
                     }
@@ -435,40 +431,4 @@ fn is_dangerous(effects: &[Effect]) -> bool {
 
 fn index(number: u32) -> usize {
     usize::try_from(number).expect("32 bits fit")
-}
-
-fn event_kind(event: &Event) -> u64 {
-    match event {
-        Event::Connected { node, .. } => mix(16, node.0, 0),
-        Event::Disconnected { node } => mix(17, node.0, 0),
-        Event::Received { from, envelope } => mix(18, from.0, envelope.hlc.0),
-        Event::Requested { client, .. } => mix(19, client.0, 0),
-        Event::Datagram { from, bytes } => mix(23, from.0, bytes.len() as u64),
-        Event::LoopLag(lag) => mix(24, nanoseconds(*lag), 0),
-        Event::Stopping => mix(25, 0, 0),
-        Event::Loaded { load, .. } => mix(20, load.0, 0),
-        Event::Stored { store, .. } => mix(21, store.0, 0),
-        Event::Scanned { scan, .. } => mix(22, scan.0, 0),
-    }
-}
-
-fn effect_kind(effect: &Effect) -> u64 {
-    match effect {
-        Effect::Send { to, envelope, .. } => mix(1, to.0, envelope.hlc.0),
-        Effect::Reply { client, .. } => mix(2, client.0, 0),
-        Effect::Datagram { to, bytes } => mix(6, to.0, bytes.len() as u64),
-        Effect::MemberChanged { node, member } => mix(7, node.0, member.stamp.lamport),
-        Effect::LivenessChanged { node, liveness } => mix(8, node.0, *liveness as u64),
-        Effect::Load { load, .. } => mix(3, load.0, 0),
-        Effect::Store { store, writes, .. } => mix(4, store.0, writes.len() as u64),
-        Effect::Scan { scan, .. } => mix(5, scan.0, 0),
-        Effect::IncompletenessRecorded => mix(9, 0, 0),
-        Effect::FormatRaised { format } => mix(10, format.0.into(), 0),
-        Effect::EndProcess => mix(11, 0, 0),
-    }
-}
-
-/// Combines three numbers into one for the trace.
-fn mix(kind: u64, first: u64, second: u64) -> u64 {
-    (kind ^ first.rotate_left(8)).wrapping_mul(0x9e37_79b9_7f4a_7c15) ^ second
 }
