@@ -8,8 +8,9 @@
 //! machine runs in `dynamo-node` over QUIC and RocksDB, and in `dynamo-simulator` over a simulated
 //! network and disk.
 //!
-//! - [`node`] coordinates gets, puts and listings, and runs gossip, failure detection, hinted
-//!   handoff, anti-entropy and the transfer of partitions between nodes.
+//! - [`node`] routes each event to one of the `machines`.
+//! - `machines` has one for each subject: requests, hinted handoff, anti-entropy, membership, the
+//!   transfer of partitions, and so on.
 //! - `replica` stores records: one slot per key, dot clocks, and write batches with their journal
 //!   rows.
 //! - `registers` keeps the configuration of every partition: which nodes replicate it, and the
@@ -24,6 +25,7 @@ pub mod config;
 pub mod counters;
 pub mod effect;
 pub mod event;
+mod machines;
 mod memory_disk;
 pub mod node;
 mod registers;

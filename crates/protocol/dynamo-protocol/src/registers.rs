@@ -10,12 +10,15 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 
 use bytes::Bytes;
+use dynamo_messages::PeerMessage;
 use dynamo_register::requests::{holds_leftovers, read_set, write_sets};
 use dynamo_register::{Acceptor, AcceptorState, Register, Stage};
 use dynamo_ring::{Layout, ReplicaSet};
 use dynamo_types::group_digests::{GroupDigests, is_in_groups};
 use dynamo_types::planted::{PlantedBug, planted};
-use dynamo_types::{NodeId, PartitionCount, PartitionId, Position, RegisterTag, Replication};
+use dynamo_types::{
+    NodeId, ObjectName, PartitionCount, PartitionId, Position, RegisterTag, Replication,
+};
 
 use crate::config::{NodeConfig, Recovered};
 use crate::counters::Counters;
@@ -146,6 +149,10 @@ impl Registers {
         self.count.partition_of(position)
     }
 
+    pub(crate) fn partition_of_object(&self, name: &ObjectName) -> PartitionId {
+        self.partition_of(Position::of_object(name))
+    }
+
     /// The replica set that answers gets.
     pub(crate) fn read_set(&self, id: PartitionId) -> ReplicaSet {
         read_set(self.register(id))
@@ -177,6 +184,11 @@ impl Registers {
         let register = self.register(id);
         register.current.contains(node)
             || register.movement.is_some_and(|movement| movement.next.contains(node))
+    }
+
+    /// Whether a reconfiguration of the partition is under way, and this node takes part in it.
+    pub(crate) fn is_in_transfer(&self, id: PartitionId) -> bool {
+        self.register(id).movement.is_some() && self.is_involved(id, self.here)
     }
 
     /// Partitions whose current or next replica set contains a node.
@@ -289,6 +301,11 @@ impl Registers {
         let new = Entry::of(register);
         self.groups.replace(id.0.into(), entry.digest, new.digest);
         Some(core::mem::replace(entry, new).register)
+    }
+
+    /// The message that tells a partition's configuration to a node that uses another one.
+    pub(crate) fn announcement(&self, id: PartitionId) -> PeerMessage {
+        PeerMessage::Registers { registers: Vec::from([(id, self.register(id).encode())]) }
     }
 
     /// Decodes a configuration that another node sent. `None` if it is impossible in this cluster.

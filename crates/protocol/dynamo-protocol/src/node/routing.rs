@@ -1,17 +1,21 @@
-//! Routes clients' requests, other nodes' messages and the replica's effects to their handlers.
+//! Routes clients' requests, other nodes' messages and the disk's results to the machines.
 
 use dynamo_membership::GossipEvent;
-use dynamo_messages::{Failure, Invalid, Needs, PeerMessage, Reply, Request};
+use dynamo_messages::{Failure, Invalid, Needs, PeerMessage, ReplicaWriteReply, Reply, Request};
 use dynamo_repair::anti_entropy::AntiEntropyEvent;
 use dynamo_repair::hinted_handoff::HandoffEvent;
 use dynamo_types::NodeId;
 use dynamo_types::planted::{PlantedBug, planted};
 
-use super::operations::Origin;
-use super::{Node, invalid, views};
-use crate::effect::{Effect, Lane};
-use crate::event::ClientId;
-use crate::replica::{MetaTag, ReplicaEffect, ReplyTo};
+use super::Node;
+use crate::effect::{Effect, Lane, LoadId};
+use crate::event::{ClientId, LoadedRow};
+use crate::machines::base::{Page, ScanOwner, invalid};
+use crate::machines::transfers::{Commit, TransferFacts};
+use crate::replica::{CheckOrigin, MetaTag, ReplicaEffect, ReplyTo};
+
+/// The answer to a request beyond the limit, and to a commit while too many others wait for the disk.
+const BUSY: Failure = Failure::Overloaded { retry_after_ms: 1_000 };
 
 impl Node {
     pub(super) fn requested(&mut self, client: ClientId, request: Request) {
@@ -22,229 +26,323 @@ impl Node {
                 | Request::List { .. }
                 | Request::Explain { .. }
         );
-        if self.requests >= self.config.requests_max || is_data && self.refuses_clients() {
-            self.counters.requests_refused_overload += 1;
-            let reply = Reply::Failed(Failure::Overloaded { retry_after_ms: 1_000 });
-            return self.effects.push_back(Effect::Reply { client, reply });
+        let is_full = self.base.requests_under_way() >= self.base.config.requests_max;
+        if is_full || is_data && self.transfer_facts().refuses_clients() {
+            self.base.counters.requests_refused_overload += 1;
+            return self.base.emit(Effect::Reply { client, reply: Reply::Failed(BUSY) });
         }
-        self.requests += 1;
-        let origin = Origin::Client(client);
-        match request {
-            Request::Get { name, options } => self.get_requested(origin, name, options),
-            Request::Mutate(mutation) => self.put_requested(origin, mutation),
-            Request::List { bucket, after, prefix, limit, options } => {
-                self.list_requested(origin, bucket, after, prefix, limit, options);
-            }
-            Request::GetBucket { bucket } => self.answer(origin, self.bucket_reply(&bucket)),
-            Request::PutBucket { bucket, settings } => {
-                self.put_bucket_requested(origin, bucket, settings);
-            }
-            Request::ListBuckets => self.answer(origin, self.buckets_reply()),
-            Request::Cluster => self.answer(origin, Reply::Cluster(self.cluster_view())),
-            Request::Ring => self.answer(origin, Reply::Ring(self.ring_view())),
-            Request::Overview => self.answer(origin, views::no_overview()),
-            Request::Explain { name, timeout_ms } => {
-                self.explain_requested(origin, name, timeout_ms);
-            }
-            Request::PlanChange { .. }
-            | Request::CommitChange { .. }
-            | Request::CancelMoves
-            | Request::ForceMoves { .. }
-                if self.is_removed(self.config.node)
-                    && !planted(PlantedBug::RemovedNodeDecides) =>
-            {
-                let detail =
-                    "this node was removed, and the members ignore its plans: ask a member";
-                self.fail(origin, invalid(Invalid::Change, detail.into()));
-            }
-            Request::PlanChange { changes } => self.plan_requested(origin, &changes),
-            Request::CommitChange { changes, plan } => {
-                self.commit_requested(origin, &changes, plan);
-            }
-            Request::CancelMoves => self.cancel_requested(origin),
-            Request::ForceMoves { given_up, commit } => {
-                self.force_requested(origin, &given_up, commit);
-            }
-            Request::Transfers => self.answer(origin, Reply::Transfers(self.transfers_view())),
+        self.base.request_began();
+        match self.begin(client, request) {
+            Ok(None) => {}
+            Ok(Some(reply)) => self.base.reply(client, reply),
+            Err(failure) => self.base.reply(client, Reply::Failed(failure)),
         }
     }
 
+    /// Returns the reply to a request, or `None` if a machine has taken the request over.
+    fn begin(&mut self, client: ClientId, request: Request) -> Result<Option<Reply>, Failure> {
+        match request {
+            Request::Get { name, options } => self.requests().get_requested(client, name, options),
+            Request::Mutate(mutation) => self.requests().put_requested(client, mutation),
+            Request::List { bucket, after, prefix, limit, options } => {
+                self.requests().list_requested(client, bucket, after, prefix, limit, options);
+            }
+            Request::Explain { name, timeout_ms } => {
+                self.requests().explain_requested(client, name, timeout_ms);
+            }
+            Request::PutBucket { bucket, settings } => {
+                self.requests().put_bucket_requested(client, bucket.clone(), settings)?;
+                self.settings_changed(&[bucket]);
+            }
+            Request::GetBucket { bucket } => return Ok(Some(self.buckets.bucket_reply(&bucket))),
+            Request::ListBuckets => return Ok(Some(self.buckets.buckets_reply())),
+            Request::Cluster => return Ok(Some(Reply::Cluster(self.cluster_view()))),
+            Request::Ring => return Ok(Some(Reply::Ring(self.ring_view()))),
+            Request::Transfers => return Ok(Some(Reply::Transfers(self.transfers_view()))),
+            // A shell that gives an overview answers this request itself.
+            Request::Overview => {
+                return Err(invalid(Invalid::Unsupported, "this node gives no overview".into()));
+            }
+            Request::PlanChange { changes } => return self.planner()?.plan(&changes).map(Some),
+            Request::CommitChange { changes, plan } => {
+                self.commit(client, self.planner()?.checked_plan(&changes, plan)?)?;
+            }
+            Request::CancelMoves => self.commit(client, self.planner()?.cancel())?,
+            Request::ForceMoves { given_up, commit } => {
+                let forced = self.planner()?.forced_plan(&given_up, commit)?;
+                if !commit {
+                    return Ok(Some(forced.reply));
+                }
+                self.commit(client, forced)?;
+            }
+        }
+        Ok(None)
+    }
+
+    /// The facts for a plan, unless this node may make none.
+    fn planner(&self) -> Result<TransferFacts<'_>, Failure> {
+        if planted(PlantedBug::RemovedNodeDecides) {
+            return Ok(self.transfer_facts());
+        }
+        if self.membership.is_removed(self.base.here) {
+            let detail = "this node was removed, and the members ignore its plans: ask a member";
+            return Err(invalid(Invalid::Change, detail.into()));
+        }
+        Ok(self.transfer_facts())
+    }
+
+    fn commit(&mut self, client: ClientId, mut commit: Commit) -> Result<(), Failure> {
+        if !self.transfers().has_room_for_commit() {
+            return Err(BUSY);
+        }
+        if let Some(members) = commit.members.take() {
+            self.decide_members(members);
+        }
+        let target_layout = self.transfers().begin_commit(&commit);
+        self.adopt_target_layout(target_layout, Some((client, commit.reply)));
+        Ok(())
+    }
+
     pub(super) fn received(&mut self, from: NodeId, message: PeerMessage) {
-        if !self.accepts(from, &message) {
-            self.counters.messages_refused += 1;
+        if !self.membership.accepts(from, &message) {
+            self.base.counters.messages_refused += 1;
             return;
         }
         if let Needs::Cluster(format) = message.needs() {
             self.format_heard(format);
         }
         match message {
-            PeerMessage::Write(write) => self.replica_write_received(from, write),
+            PeerMessage::Write(write) => self.holder().replica_write_received(from, write),
             PeerMessage::WriteReply(reply) => self.write_reply_received(from, reply),
-            PeerMessage::Read(read) => self.replica_read_received(from, read),
-            PeerMessage::ReadReply(reply) => self.read_reply_received(from, reply),
+            PeerMessage::Read(read) => self.holder().replica_read_received(from, read),
+            PeerMessage::ReadReply(reply) => self.requests().read_reply_received(from, reply),
             PeerMessage::Forward { operation, remaining_ms, mutation } => {
-                self.forward_received(from, operation, remaining_ms, mutation);
+                self.requests().forward_received(from, operation, remaining_ms, mutation);
             }
             PeerMessage::ForwardReply { operation, reply } => {
-                self.forward_replied(operation, from, reply);
+                self.requests().forward_replied(operation, from, reply);
             }
-            PeerMessage::Scan(scan) => self.replica_scan_received(from, scan),
-            PeerMessage::ScanReply(reply) => self.scan_reply_received(from, reply),
+            PeerMessage::Scan(scan) => self.holder().replica_scan_received(from, scan),
+            PeerMessage::ScanReply(reply) => self.requests().scan_answered(from, reply),
             PeerMessage::Buckets { acknowledge, entries } => {
-                self.buckets_received(from, acknowledge, entries);
+                let changed = self.bucket_settings().buckets_received(from, acknowledge, entries);
+                self.settings_changed(&changed);
             }
             PeerMessage::BucketsStored { operation } => {
-                if !self.piece_answered(from, operation) {
-                    self.bucket_stored_at(operation, from);
+                if !self.base.piece_answered(from, operation) {
+                    self.requests().bucket_stored_at(operation, from);
                 }
             }
-            PeerMessage::AskBucket { bucket } => self.ask_bucket_received(from, &bucket),
+            PeerMessage::AskBucket { bucket } => {
+                self.bucket_settings().ask_bucket_received(from, &bucket)
+            }
             PeerMessage::Gossip { bytes } => {
                 self.gossip_event(GossipEvent::Received { from, bytes })
             }
             PeerMessage::BucketsFingerprint { fingerprint } => {
-                self.buckets_fingerprint_received(from, fingerprint);
+                self.bucket_settings().buckets_fingerprint_received(from, fingerprint);
             }
-            PeerMessage::BucketGroups { groups } => self.bucket_groups_received(from, &groups),
-            PeerMessage::AskBucketGroups { groups } => self.send_buckets_in(from, groups),
-            PeerMessage::AskCollected(asked) => self.ask_collected_received(from, asked),
+            PeerMessage::BucketGroups { groups } => {
+                self.bucket_settings().bucket_groups_received(from, &groups)
+            }
+            PeerMessage::AskBucketGroups { groups } => {
+                self.bucket_settings().send_buckets_in(from, groups)
+            }
+            PeerMessage::AskCollected(asked) => self.holder().ask_collected_received(from, asked),
             PeerMessage::Collected { operation, dots } => {
-                self.collection_check_answered(operation, from, dots)
+                self.requests().collection_check_answered(operation, from, dots)
             }
             PeerMessage::ClockReports { number, reports } => {
-                self.reports_received(from, number, reports);
+                self.reports().reports_received(from, number, reports);
             }
-            PeerMessage::ClockReportsStored { number } => self.reports_confirmed(from, number),
+            PeerMessage::ClockReportsStored { number } => {
+                self.reports().reports_confirmed(from, number)
+            }
             PeerMessage::KnownCheckpoints { known, wanted } => {
-                self.known_checkpoints_received(from, known, wanted);
+                self.reports().known_checkpoints_received(from, known, wanted);
             }
-            PeerMessage::Registers { registers } => self.registers_received(from, &registers),
+            PeerMessage::Registers { registers } => {
+                self.transfers().registers_received(from, &registers)
+            }
             PeerMessage::RegistersFingerprint { fingerprint } => {
-                self.registers_fingerprint_received(from, fingerprint);
+                self.transfers().registers_fingerprint_received(from, fingerprint);
             }
-            PeerMessage::RegisterGroups { groups } => self.register_groups_received(from, &groups),
-            PeerMessage::AskRegisterGroups { groups } => self.send_registers_in(from, groups),
+            PeerMessage::RegisterGroups { groups } => {
+                self.transfers().register_groups_received(from, &groups)
+            }
+            PeerMessage::AskRegisterGroups { groups } => {
+                self.transfers().send_registers_in(from, groups)
+            }
             PeerMessage::WantedLayout { bytes } => self.target_layout_received(&bytes),
             PeerMessage::RegisterRequest { partition, bytes } => {
-                self.register_request_received(from, partition, &bytes);
+                self.transfers().register_request_received(from, partition, &bytes);
             }
             PeerMessage::RegisterAnswer { partition, bytes } => {
-                self.register_answer_received(from, partition, &bytes);
+                self.transfers().register_answer_received(from, partition, &bytes);
             }
             PeerMessage::MoveProgress { partition, register, exchanged, compared } => {
-                self.progress_received(from, partition, register, &exchanged, &compared);
+                self.transfers()
+                    .progress_received(from, partition, register, &exchanged, &compared);
             }
             // The shell handles these, unless their sender is no member.
             PeerMessage::AskFigures { .. } | PeerMessage::Figures { .. } => {
-                self.counters.messages_refused += 1;
+                self.base.counters.messages_refused += 1;
             }
             PeerMessage::AskClock { asked_at, wall } => {
-                self.ask_clock_received(from, asked_at, wall);
+                self.time().ask_clock_received(from, asked_at, wall);
             }
-            PeerMessage::Clock { asked_at, wall } => self.clock_received(from, asked_at, wall),
+            PeerMessage::Clock { asked_at, wall } => {
+                self.time().clock_received(from, asked_at, wall)
+            }
             PeerMessage::Replaced { operation, name, dots } => {
-                self.replaced_received(from, operation, &name, dots);
+                self.holder().replaced_received(from, operation, &name, dots);
             }
             PeerMessage::Repair(message) => {
-                self.repair_event(AntiEntropyEvent::Received { from, message })
+                self.exchanges().repair_event(AntiEntropyEvent::Received { from, message })
             }
             PeerMessage::FormatInUse { format } => self.format_heard(format),
         }
     }
 
+    /// A holder has answered the write of a hint, of orphaned data or of a put.
+    fn write_reply_received(&mut self, from: NodeId, reply: ReplicaWriteReply) {
+        let ReplicaWriteReply { operation, outcome, .. } = reply;
+        self.base.piece_answered(from, operation);
+        if !self.handoff().hint_answered(operation, from, outcome)
+            && !self.transfers().offer_answered(operation, from, outcome)
+        {
+            self.requests().write_reply_received(from, reply);
+        }
+    }
+
+    /// The disk has read a row for a read, an exchange or a slot of the replica.
+    pub(super) fn loaded(&mut self, load: LoadId, row: LoadedRow) {
+        if let Some(read) = self.holder.take_read(load) {
+            if let Some(answer) = self.holder().read_loaded(read, row) {
+                self.requests().own_read_answered(answer);
+            }
+        } else if !self.exchanges().repair_loaded(load, &row)
+            && !self.base.replica.loaded(self.base.now, load, &row, &mut self.base.counters)
+        {
+            self.base.counters.messages_refused += 1;
+        }
+    }
+
+    pub(super) fn scanned(&mut self, page: Page<'_>) {
+        let here = self.base.here;
+        match self.base.scan_ended(page.scan) {
+            Some(ScanOwner::Holder) => {
+                if let Some(reply) = self.holder().scanned(page) {
+                    self.requests().scan_answered(here, reply);
+                }
+            }
+            Some(ScanOwner::Handoff(target)) => self.handoff().hints_scanned(target, page),
+            Some(ScanOwner::Exchanges) => self.exchanges().leaf_scanned(page),
+            Some(ScanOwner::Transfers) => self.transfers().orphans_scanned(page),
+            Some(ScanOwner::Scrub) => self.upkeep().page_scrubbed(page),
+            Some(ScanOwner::Sweep) => self.upkeep().page_swept(page),
+            None => self.base.counters.messages_refused += 1,
+        }
+    }
+
     /// Carries out the replica's effects until none is left.
     pub(super) fn settle(&mut self) {
-        while let Some(effect) = self.replica.poll_effect() {
+        while let Some(effect) = self.base.replica.poll_effect() {
             match effect {
                 ReplicaEffect::Load { load, column, key } => {
-                    self.effects.push_back(Effect::Load { load, column, key });
+                    self.base.emit(Effect::Load { load, column, key });
                 }
                 ReplicaEffect::Store { store, writes, durability, awaited } => {
                     if awaited {
-                        self.store_began(store);
+                        self.base.store_began(store);
                     }
-                    self.effects.push_back(Effect::Store { store, writes, durability });
+                    self.base.emit(Effect::Store { store, writes, durability });
                 }
-                ReplicaEffect::Minted { operation, applied } => self.minted(operation, applied),
+                ReplicaEffect::Minted { operation, applied } => {
+                    self.requests().minted(operation, applied)
+                }
                 ReplicaEffect::Known { operation, known, record } => {
-                    self.known_here(operation, known, &record);
+                    self.requests().known_here(operation, known, &record);
                 }
                 ReplicaEffect::Refused { operation, refusal } => {
-                    self.mint_refused(operation, refusal);
+                    self.requests().mint_refused(operation, refusal);
                 }
                 ReplicaEffect::Answer { reply_to, outcome } => match reply_to {
-                    ReplyTo::Local(operation)
-                        if self.hint_answered(operation, self.config.node, outcome) => {}
                     ReplyTo::Local(operation) => {
-                        self.write_answered(operation, self.config.node, outcome);
+                        let here = self.base.here;
+                        if !self.handoff().hint_answered(operation, here, outcome) {
+                            self.requests().write_answered(operation, here, outcome);
+                        }
                     }
                     ReplyTo::Peer { node, operation, bucket } => {
-                        self.send_write_reply(node, operation, &bucket, outcome);
+                        self.holder().send_write_reply(node, operation, &bucket, outcome);
                     }
                     ReplyTo::State { token, collected } => {
-                        self.state_answered(token, collected, outcome);
+                        self.exchanges().state_answered(token, collected, outcome);
                     }
                     ReplyTo::Nobody => {}
                 },
                 ReplicaEffect::MetaStored { tag, stored } => self.meta_stored(tag, stored),
                 ReplicaEffect::HintKept { intended } => {
-                    self.handoff_event(HandoffEvent::Pending(intended));
+                    self.handoff().handoff_event(HandoffEvent::Pending(intended));
                 }
                 ReplicaEffect::HintNotRemoved { intended } => {
-                    self.handoff_event(HandoffEvent::NotRemoved(intended));
+                    self.handoff().handoff_event(HandoffEvent::NotRemoved(intended));
                 }
-                ReplicaEffect::ClockDurable { partition } => self.clock_durable(partition),
+                ReplicaEffect::ClockDurable { partition } => {
+                    self.reports().clock_durable(partition)
+                }
                 // Peers can compare this copy only after the scrub has rebuilt its hash tree;
-                // `background` resets it once more then.
+                // `upkeep` resets it once more then.
                 ReplicaEffect::BecameIncomplete { partition } => {
-                    self.forget_progress(partition);
-                    self.repair_event(AntiEntropyEvent::Reset { partition });
+                    self.transfers().forget_progress(partition);
+                    self.exchanges().repair_event(AntiEntropyEvent::Reset { partition });
                 }
-                ReplicaEffect::RolledBack { partition } => self.rolled_back(partition),
-                ReplicaEffect::MemoryReverted => self.effects.push_back(Effect::EndProcess),
+                ReplicaEffect::RolledBack { partition } => self.transfers().rolled_back(partition),
+                ReplicaEffect::MemoryReverted => self.base.emit(Effect::EndProcess),
                 ReplicaEffect::CaughtUpWith { partition, member, tag } => {
                     if tag == Some(self.registers.tag(partition)) {
-                        self.caught_up_with(partition, member);
+                        self.transfers().caught_up_with(partition, member);
                     }
                 }
-                ReplicaEffect::IncompletenessRecorded => self.confirm_recorded_loss(),
-                ReplicaEffect::CollectionChecked { asker, verdict } => {
-                    self.answer_collection_check(asker, verdict)
-                }
+                ReplicaEffect::IncompletenessRecorded => self.transfers().confirm_recorded_loss(),
+                ReplicaEffect::CollectionChecked { asker, verdict } => match asker {
+                    CheckOrigin::Local(operation) => {
+                        self.requests().own_collection_checked(operation, verdict)
+                    }
+                    CheckOrigin::Peer { node, operation } => {
+                        self.holder().answer_collection_check(node, operation, verdict)
+                    }
+                },
             }
         }
     }
 
     fn meta_stored(&mut self, tag: MetaTag, stored: bool) {
+        let here = self.base.here;
         match tag {
-            MetaTag::BucketSet(id) if stored => self.bucket_stored_at(id, self.config.node),
+            MetaTag::BucketSet(id) if stored => self.requests().bucket_stored_at(id, here),
             MetaTag::BucketsFrom(node, operation) if stored => {
-                self.send(node, Lane::Background, PeerMessage::BucketsStored { operation });
+                self.base.send(node, Lane::Background, PeerMessage::BucketsStored { operation });
             }
-            MetaTag::ReportsFrom(node, number) => self.reports_stored(node, number, stored),
-            MetaTag::Time => self.time_stored(stored),
-            MetaTag::Members => self.members_saved(stored),
-            MetaTag::Register(id, number) => self.register_stored(id, number, stored),
-            MetaTag::TargetLayout(number) => self.target_layout_stored(number, stored),
-            MetaTag::CopyDeleted(id, revision) => self.orphans_deleted(id, revision, stored),
+            MetaTag::ReportsFrom(node, number) => {
+                self.reports().reports_stored(node, number, stored)
+            }
+            MetaTag::Time => self.time.time_stored(stored),
+            MetaTag::Members => self.membership.members_saved(stored),
+            MetaTag::Register(id, number) => self.transfers().register_stored(id, number, stored),
+            MetaTag::TargetLayout(number) => self.transfers().target_layout_stored(number, stored),
+            MetaTag::CopyDeleted(id, revision) => {
+                self.transfers().orphans_deleted(id, revision, stored)
+            }
             // This node does not confirm settings that its disk refused. If too few members
             // confirm, the request reports an unknown outcome at its deadline.
             MetaTag::BucketSet(_) | MetaTag::BucketsFrom(..) | MetaTag::Buckets => {
-                self.buckets_are_unstored |= !stored;
+                if !stored {
+                    self.buckets.store_refused();
+                }
             }
             MetaTag::Nobody => {}
-        }
-    }
-
-    /// Lets the shell forget that the disk lost writes, once the disk records both consequences:
-    /// the node's copies, if it has any, are incomplete, and it has forgotten its promises.
-    pub(super) fn confirm_recorded_loss(&mut self) {
-        if self.loss_is_unconfirmed
-            && self.replica.has_recorded_incompleteness()
-            && self.registers.are_all_synced()
-        {
-            self.loss_is_unconfirmed = false;
-            self.effects.push_back(Effect::IncompletenessRecorded);
         }
     }
 }

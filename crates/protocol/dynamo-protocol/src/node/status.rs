@@ -1,72 +1,221 @@
-//! Figures of a node for its shell and its metrics, and the invariants that the simulator checks.
+//! What a node tells its shell, its clients and its operators about itself and the cluster.
 
 use alloc::string::String;
 use alloc::vec::Vec;
 use core::time::Duration;
 
+use dynamo_membership::{BucketTable, ClockOffset, ClusterTime, Liveness, Members};
+use dynamo_messages::{ClusterView, MemberView, RingView, TransfersView};
 use dynamo_register::Register;
 use dynamo_repair::anti_entropy::AntiEntropyCounters;
 use dynamo_ring::ReplicaSet;
-use dynamo_types::{NodeId, PartitionId};
+use dynamo_types::{Format, NodeId, PartitionId};
 use dynamo_versioning::DotSet;
 
-use super::reads::READS_PER_QUESTION;
-use super::{Node, PEER_READS_MAX, buckets};
+use super::Node;
 use crate::counters::Counters;
+use crate::effect::LoadId;
+use crate::machines::membership::FormatWait;
 use crate::replica::HintCount;
 
 impl Node {
     /// Everything counted since this process started.
     #[must_use]
     pub fn counters(&self) -> &Counters {
-        &self.counters
+        &self.base.counters
+    }
+
+    /// All nodes that are or were members.
+    #[must_use]
+    pub fn members(&self) -> &Members {
+        self.membership.members()
+    }
+
+    /// The settings of all buckets, as this node knows them.
+    #[must_use]
+    pub fn buckets(&self) -> &BucketTable {
+        self.buckets.table()
     }
 
     /// The other members that this node has no link to.
     #[must_use]
     pub fn unreachable_members(&self) -> Vec<NodeId> {
-        let members = self.current_members().map(|(node, _)| node);
-        members.filter(|node| !self.is_reachable(*node)).collect()
+        let members = self.membership.current_members().map(|(node, _)| node);
+        members.filter(|node| !self.base.is_reachable(*node)).collect()
+    }
+
+    /// Members that this node has no link to, and that are not known to be down. A starting node
+    /// waits for them.
+    #[must_use]
+    pub fn awaited_members(&self) -> Vec<NodeId> {
+        let mut unreachable = self.unreachable_members();
+        unreachable.retain(|node| self.liveness(*node) != Liveness::Down);
+        unreachable
+    }
+
+    /// What the members together think of a node, as far as this one has heard. A node always
+    /// considers itself up. This is an opinion: where a link to the node can be checked, trust the
+    /// link instead.
+    #[must_use]
+    pub fn liveness(&self, node: NodeId) -> Liveness {
+        self.membership.liveness(node)
+    }
+
+    /// How reliable this node's own judgement of others is: 0 is healthy, 8 is worst.
+    #[must_use]
+    pub fn local_health(&self) -> u8 {
+        self.membership.local_health()
+    }
+
+    /// The format that this node stores and sends.
+    #[must_use]
+    pub fn format(&self) -> Format {
+        self.membership.format()
+    }
+
+    /// What the upgrade to the next format waits for; `None` if this program knows no newer one.
+    #[must_use]
+    pub fn format_wait(&self) -> Option<FormatWait> {
+        self.membership.format_wait(self.base.now.monotonic)
+    }
+
+    /// Whether a node understands questions that a format introduced. They are never stored, so the
+    /// cluster need not use that format yet.
+    #[must_use]
+    pub fn may_ask(&self, node: NodeId, since: Format) -> bool {
+        self.membership.may_ask(node, since)
+    }
+
+    /// The cluster's time as this node knew it at the last event.
+    #[must_use]
+    pub fn cluster_time(&self) -> ClusterTime {
+        self.time.cluster_time()
+    }
+
+    /// How far a member's wall clock is ahead of the cluster's time, as this node knows it. `None`
+    /// if it has not read that clock, or too few others.
+    #[must_use]
+    pub fn clock_offset(&self, member: NodeId) -> Option<ClockOffset> {
+        self.time.clock_offset(member)
+    }
+
+    pub(super) fn cluster_view(&self) -> ClusterView {
+        let layout = self.registers.settled();
+        let members = self.membership.members().iter().map(|(node, member)| MemberView {
+            node,
+            name: member.details.name.clone(),
+            state: String::from(member.status.name()),
+            reachable: self.base.is_reachable(node),
+            liveness: String::from(self.liveness(node).name()),
+            weight: member.details.weight,
+            zone: String::from(member.details.zone.as_str()),
+            address: member.details.address.clone(),
+            http_address: member.details.http_address.clone(),
+            replicas_held: u32::try_from(layout.partitions_of(node).count()).unwrap_or(u32::MAX),
+        });
+        let members = members.collect();
+        ClusterView {
+            cluster: self.base.config.cluster,
+            answered_by: self.base.here,
+            replication: layout.replication(),
+            partition_count: layout.partition_count().get(),
+            members,
+        }
+    }
+
+    /// The replicas that serve reads of each partition.
+    #[must_use]
+    pub fn ring_view(&self) -> RingView {
+        let mut replicas = Vec::new();
+        for id in self.registers.count().partitions() {
+            replicas.extend(&self.registers.read_set(id));
+        }
+        RingView {
+            version: self.registers.version(),
+            replication: self.registers.replication(),
+            replicas,
+        }
+    }
+
+    /// The transfers in progress, as this node knows them.
+    #[must_use]
+    pub fn transfers_view(&self) -> TransfersView {
+        self.transfer_facts().view()
+    }
+
+    /// Whether this leaving node has handed over everything, and only serves its last clients. They
+    /// should go to another node.
+    #[must_use]
+    pub fn is_retiring(&self) -> bool {
+        self.transfer_facts().is_retiring()
     }
 
     /// Whether nothing is under way: no request, no store.
     #[must_use]
     pub fn is_idle(&self) -> bool {
-        self.operations.is_empty() && self.effects.is_empty() && self.replica.is_idle()
+        self.requests.operations_under_way() == 0
+            && !self.base.has_effects()
+            && self.base.replica.is_idle()
+    }
+
+    /// Whether the node accepts no more writes because a store has failed.
+    #[must_use]
+    pub fn is_stopped(&self) -> bool {
+        self.base.replica.is_stopped()
     }
 
     /// Client requests and forwarded puts under way.
     #[must_use]
     pub fn requests_under_way(&self) -> usize {
-        self.requests
+        self.base.requests_under_way()
     }
 
     /// Recent puts remembered for retries.
     #[must_use]
     pub fn retries_remembered(&self) -> usize {
-        self.replica.retries_remembered()
+        self.base.replica.retries_remembered()
+    }
+
+    /// How much of the maximum rate background work may use now, in percent: from 1 to 100.
+    #[must_use]
+    pub fn background_share(&self) -> u8 {
+        self.base.background_share()
+    }
+
+    /// Whether a load serves a read, and no change of a record. A shell that is short of memory may
+    /// fail such a load: the coordinator then asks another replica.
+    #[must_use]
+    pub fn loads_for_read(&self, load: LoadId) -> bool {
+        self.holder.is_reading(load)
+    }
+
+    /// Whether a load serves anti-entropy or collection, which bound the number of their loads.
+    #[must_use]
+    pub fn loads_for_background(&self, load: LoadId) -> bool {
+        self.exchanges.is_reading(load) || self.base.replica.loads_for_background(load)
     }
 
     /// How many hints this node keeps for each other node, and their bytes.
     pub fn hints(&self) -> impl Iterator<Item = (NodeId, HintCount)> + '_ {
-        self.replica.hint_counts()
+        self.base.replica.hint_counts()
     }
 
     /// Bytes of all hints; bounded by [`hint_bytes_max`](crate::NodeConfig::hint_bytes_max).
     #[must_use]
     pub fn hint_bytes(&self) -> u64 {
-        self.replica.hint_bytes()
+        self.base.replica.hint_bytes()
     }
 
     /// Partitions whose copy here does not count in reads: the copy may lack acknowledged writes,
     /// or this node has forgotten its promises for the partition.
     #[must_use]
     pub fn incomplete_partitions(&self) -> usize {
-        let here = self.config.node;
+        let here = self.base.here;
         let forgotten = self.registers.forgotten().into_iter();
-        let forgotten = forgotten
-            .filter(|id| self.registers.is_involved(*id, here) && self.replica.is_complete(*id));
-        self.replica.incomplete_count() + forgotten.count()
+        let forgotten = forgotten.filter(|id| {
+            self.registers.is_involved(*id, here) && self.base.replica.is_complete(*id)
+        });
+        self.base.replica.incomplete_count() + forgotten.count()
     }
 
     /// Partitions that are being transferred, or that are not placed as the target layout says, as
@@ -74,7 +223,7 @@ impl Node {
     #[must_use]
     pub fn unsettled_partitions(&self) -> usize {
         let count = self.registers.count();
-        count.partitions().filter(|id| !self.is_settled(*id)).count()
+        count.partitions().filter(|id| !self.placement.is_settled(&self.registers, *id)).count()
     }
 
     /// The first unsettled partition and what it waits for, as text for people. Empty if every
@@ -82,15 +231,15 @@ impl Node {
     #[must_use]
     pub fn moves_told(&self) -> String {
         let count = self.registers.count();
-        let first = count.partitions().find(|id| !self.is_settled(*id));
-        first.map_or_else(String::new, |id| self.describe_transfer(id))
+        let first = count.partitions().find(|id| !self.placement.is_settled(&self.registers, *id));
+        first.map_or_else(String::new, |id| self.transfer_facts().describe_transfer(id))
     }
 
     /// Partitions with orphaned data: this node still holds records of them, but no longer owns
     /// them.
     #[must_use]
     pub fn leftover_partitions(&self) -> usize {
-        self.replica.orphaned().len()
+        self.base.replica.orphaned().len()
     }
 
     /// The nodes that hold a partition, by the latest decision that this node knows of.
@@ -109,13 +258,13 @@ impl Node {
     /// Records that are known to be deleted, and that are not garbage-collected yet.
     #[must_use]
     pub fn dead_records(&self) -> usize {
-        self.replica.dead_records()
+        self.base.replica.dead_records()
     }
 
     /// Whether this node's clock of a partition has all of these versions.
     #[must_use]
     pub fn has_incorporated(&self, partition: PartitionId, dots: &DotSet) -> bool {
-        self.replica.has_incorporated(partition, dots)
+        self.base.replica.has_incorporated(partition, dots)
     }
 
     /// The number of records in this node's copy of a partition, and their bytes including names.
@@ -123,40 +272,27 @@ impl Node {
     /// scrub has passed over the copy.
     #[must_use]
     pub fn counted(&self, partition: PartitionId) -> (u64, u64) {
-        self.replica.counted(partition)
+        self.base.replica.counted(partition)
     }
 
     /// What anti-entropy has done since this process started.
     #[must_use]
     pub fn anti_entropy(&self) -> AntiEntropyCounters {
-        self.repairs.machine.counters()
+        self.exchanges.counters()
     }
 
     /// How long ago this node last verified a partition with all its other members. `None` if it
     /// has not done so since its start, or if the partition is not its own.
     #[must_use]
     pub fn verified_ago(&self, partition: PartitionId) -> Option<Duration> {
-        let at = self.repairs.machine.verified_until(partition)?;
-        Some(self.now.monotonic.saturating_since(at))
-    }
-
-    /// Whether the node accepts no more writes because a store has failed.
-    #[must_use]
-    pub fn is_stopped(&self) -> bool {
-        self.replica.is_stopped()
+        self.exchanges.verified_ago(partition, self.base.now.monotonic)
     }
 
     /// Asserts what must always hold. The simulator calls this after every event.
     pub fn check_invariants(&self) {
-        self.replica.check_invariants();
-        assert!(
-            self.reads.len() <= (PEER_READS_MAX + self.operations.len() * 8) * READS_PER_QUESTION,
-            "reads are bounded"
-        );
-        for operation in self.operations.keys() {
-            assert!(self.timers.contains(*operation), "operation {operation:?} has no timer");
-        }
-        assert!(self.gated.len() <= buckets::GATED_MAX, "gated answers are bounded");
-        self.repairs.check_invariants();
+        self.base.replica.check_invariants();
+        self.holder.check_invariants(self.requests.operations_under_way());
+        self.exchanges.check_invariants();
+        self.requests.check_invariants();
     }
 }

@@ -1,0 +1,45 @@
+//! The machines of a [`Node`](crate::Node).
+//!
+//! Each machine has two structs. `HandoffState` holds what the machine remembers, in private fields.
+//! `Handoff<'_>` lasts for one call: it borrows that state, and the other machines that the work
+//! needs. So its fields list all that the machine can read or change.
+//!
+//! **A machine may use only the machines that stand before it in this file.** If a later machine
+//! must react, the earlier one returns the news, and the node passes it on. `cargo xtask tidy`
+//! checks the order.
+
+/// What all machines work with: the replica, the health of peers, the outbox and the budget.
+pub(crate) mod base;
+
+/// The members, their liveness and the format that they use.
+pub(crate) mod membership;
+
+/// The target layout, and the nodes that hold a key now.
+pub(crate) mod placement;
+
+/// The settings of buckets.
+pub(crate) mod buckets;
+
+/// The cluster's time.
+pub(crate) mod time;
+
+/// Serves the reads, scans and writes of coordinators.
+pub(crate) mod holder;
+
+/// Delivers hints.
+pub(crate) mod handoff;
+
+/// Exchanges the clock reports on which garbage collection rests.
+pub(crate) mod reports;
+
+/// Runs anti-entropy.
+pub(crate) mod exchanges;
+
+/// Coordinates the requests of clients.
+pub(crate) mod requests;
+
+/// Changes replica sets, and transfers partitions.
+pub(crate) mod transfers;
+
+/// Schedules checkpoints, the scrub and the sweep.
+pub(crate) mod upkeep;

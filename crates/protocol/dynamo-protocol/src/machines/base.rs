@@ -1,0 +1,219 @@
+//! What every machine works with: the replica, the health of peers, the outbox of effects, and the
+//! budget of background work.
+
+mod budget;
+mod send_windows;
+
+use alloc::collections::{BTreeMap, VecDeque};
+use alloc::string::String;
+use alloc::vec::Vec;
+use core::time::Duration;
+
+use bytes::Bytes;
+use dynamo_membership::PeerHealth;
+use dynamo_messages::{Envelope, Failure, Invalid, OperationId, Options, PeerMessage, Reply};
+use dynamo_types::limits::TIMEOUT_MS_MAX;
+use dynamo_types::{Instant, NodeId, Now, ObjectName, Position};
+
+use crate::config::NodeConfig;
+use crate::counters::Counters;
+use crate::effect::{Column, Effect, Lane, ScanId};
+use crate::event::{ClientId, ScannedRow};
+use crate::replica::Replica;
+use budget::BackgroundBudget;
+use send_windows::SendWindows;
+
+pub(crate) use budget::{RECONFIGURATION_UNITS, ROWS_PER_UNIT, SESSION_UNITS, units_of_record};
+pub(crate) use send_windows::ReplyHeader;
+
+/// The parts of a node that all machines share.
+#[derive(Debug)]
+pub(crate) struct Base {
+    pub(crate) config: NodeConfig,
+    /// This node.
+    pub(crate) here: NodeId,
+    /// The time of the last event. Its `wall` is the latest that the cluster's time can be.
+    pub(crate) now: Now,
+    pub(crate) counters: Counters,
+    pub(crate) replica: Replica,
+    pub(crate) health: PeerHealth,
+    effects: VecDeque<Effect>,
+    send_windows: SendWindows,
+    budget: BackgroundBudget,
+    next_operation: u64,
+    /// The scans under way. Each owner bounds its own.
+    scans: BTreeMap<ScanId, ScanOwner>,
+    /// Client requests and forwarded puts under way.
+    requests: usize,
+}
+
+/// The machine that waits for the rows of a scan.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum ScanOwner {
+    Holder,
+    /// The scan reads the hints for this node.
+    Handoff(NodeId),
+    Exchanges,
+    Transfers,
+    Scrub,
+    Sweep,
+}
+
+/// What a scan has read: the fields of [`Event::Scanned`](crate::Event::Scanned).
+#[derive(Clone, Copy)]
+pub(crate) struct Page<'a> {
+    pub(crate) scan: ScanId,
+    pub(crate) rows: &'a [ScannedRow],
+    pub(crate) end: bool,
+    pub(crate) failed: bool,
+}
+
+impl Base {
+    pub(crate) fn new(
+        config: NodeConfig,
+        now: Now,
+        counters: Counters,
+        replica: Replica,
+        next_operation: u64,
+    ) -> Self {
+        Self {
+            here: config.node,
+            now,
+            counters,
+            replica,
+            health: PeerHealth::new(),
+            effects: VecDeque::new(),
+            send_windows: SendWindows::default(),
+            budget: BackgroundBudget::new(config.background, now.monotonic),
+            next_operation,
+            scans: BTreeMap::new(),
+            requests: 0,
+            config,
+        }
+    }
+
+    /// Whether a node is this one, or has a link to it.
+    pub(crate) fn is_reachable(&self, node: NodeId) -> bool {
+        node == self.here || self.health.is_connected(node)
+    }
+
+    /// Whether to count on a node: it is this one, or it has a link and has answered lately.
+    pub(crate) fn is_healthy(&self, node: NodeId) -> bool {
+        node == self.here || self.health.is_healthy(node, self.now.monotonic)
+    }
+
+    /// The reachable ones among these nodes, best first: this node, then the fastest.
+    pub(crate) fn ranked(&self, nodes: impl Iterator<Item = NodeId>) -> Vec<NodeId> {
+        let reachable: Vec<NodeId> = nodes.filter(|node| self.is_reachable(*node)).collect();
+        let (own, others): (Vec<NodeId>, Vec<NodeId>) =
+            reachable.into_iter().partition(|node| *node == self.here);
+        let ranked = self.health.rank(&others, self.now.monotonic);
+        own.into_iter().chain(ranked).collect()
+    }
+
+    pub(crate) fn deadline(&self, options: &Options) -> Result<Instant, Failure> {
+        let now = self.now.monotonic;
+        match options.timeout_ms {
+            None => Ok(now + self.config.timing.request_timeout),
+            Some(ms) if (1..=TIMEOUT_MS_MAX).contains(&ms) => {
+                Ok(now + Duration::from_millis(ms.into()))
+            }
+            Some(ms) => {
+                let detail = alloc::format!("timeout_ms is from 1 to {TIMEOUT_MS_MAX}, not {ms}");
+                Err(invalid(Invalid::Option, detail))
+            }
+        }
+    }
+
+    /// The time left until a deadline, as sent to peers. It is at least 1 ms, even after the
+    /// deadline.
+    pub(crate) fn remaining_ms(&self, deadline: Instant) -> u32 {
+        let left = deadline.saturating_since(self.now.monotonic);
+        u32::try_from(left.as_millis()).unwrap_or(u32::MAX).max(1)
+    }
+
+    /// A peer's remaining time as a deadline on this process's clock, within the longest timeout
+    /// allowed.
+    pub(crate) fn deadline_in(&self, remaining_ms: u32) -> Instant {
+        self.now.monotonic + Duration::from_millis(remaining_ms.min(TIMEOUT_MS_MAX).into())
+    }
+
+    pub(crate) fn new_operation(&mut self) -> OperationId {
+        self.next_operation = self.next_operation.wrapping_add(1);
+        OperationId(self.next_operation)
+    }
+
+    /// Queues an effect for the shell.
+    pub(crate) fn emit(&mut self, effect: Effect) {
+        self.effects.push_back(effect);
+    }
+
+    pub(crate) fn has_effects(&self) -> bool {
+        !self.effects.is_empty()
+    }
+
+    pub(crate) fn poll_effect(&mut self) -> Option<Effect> {
+        self.effects.pop_front()
+    }
+
+    pub(crate) fn send(&mut self, to: NodeId, lane: Lane, message: PeerMessage) {
+        let envelope = Envelope { hlc: self.replica.clock.last(), message };
+        self.effects.push_back(Effect::Send { to, lane, envelope });
+    }
+
+    /// Asks the shell for a page of rows: hints for the handoff, and objects for all other owners.
+    pub(crate) fn start_scan(
+        &mut self,
+        owner: ScanOwner,
+        (from, to): (Bytes, Option<Bytes>),
+        rows_max: u32,
+        bytes_max: u32,
+    ) -> ScanId {
+        let scan = ScanId(self.replica.next_load().0);
+        let is_of_hints = matches!(owner, ScanOwner::Handoff(_));
+        let column = if is_of_hints { Column::Hints } else { Column::Objects };
+        self.scans.insert(scan, owner);
+        self.effects.push_back(Effect::Scan { scan, column, from, to, rows_max, bytes_max });
+        scan
+    }
+
+    /// The owner of a scan that has ended; `None` if no such scan is under way.
+    pub(crate) fn scan_ended(&mut self, scan: ScanId) -> Option<ScanOwner> {
+        self.scans.remove(&scan)
+    }
+
+    /// Counts a client's request or a forwarded put as under way, until its reply.
+    pub(crate) fn request_began(&mut self) {
+        self.requests += 1;
+    }
+
+    pub(crate) fn requests_under_way(&self) -> usize {
+        self.requests
+    }
+
+    /// Ends a client's request.
+    pub(crate) fn reply(&mut self, client: ClientId, reply: Reply) {
+        self.requests = self.requests.saturating_sub(1);
+        if let Reply::Failed(Failure::Invalid { reason, .. }) = &reply {
+            self.counters.requests_refused_invalid += 1;
+            self.counters.contexts_refused += u64::from(*reason == Invalid::Context);
+        }
+        self.emit(Effect::Reply { client, reply });
+    }
+
+    /// Ends a put that another node has forwarded.
+    pub(crate) fn reply_to_forward(&mut self, node: NodeId, operation: OperationId, reply: Reply) {
+        self.requests = self.requests.saturating_sub(1);
+        self.send(node, Lane::Foreground(0), PeerMessage::ForwardReply { operation, reply });
+    }
+}
+
+/// The lane of a key's messages. All of them take the same one, so they arrive in order.
+pub(crate) fn lane_of(name: &ObjectName) -> Lane {
+    let low = Position::of_object(name).0 % u128::from(Lane::FOREGROUND);
+    Lane::Foreground(u8::try_from(low).expect("a remainder below a u8"))
+}
+
+pub(crate) fn invalid(reason: Invalid, detail: String) -> Failure {
+    Failure::Invalid { reason, detail }
+}

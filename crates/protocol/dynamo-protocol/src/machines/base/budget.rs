@@ -1,0 +1,96 @@
+//! The background budget (Paper §6.5): measures how long clients wait, and holds background work
+//! back.
+//!
+//! It limits the reads and stores of anti-entropy, the number of exchanges, the pace of hinted
+//! handoff, new reconfigurations, offers of orphaned data, and the scrub. Work that other nodes ask
+//! for waits like this node's own, and fewer of their exchanges are answered at once.
+
+use alloc::collections::BTreeMap;
+
+use dynamo_repair::budget::{Budget, BudgetConfig, Waited, Work, part_of};
+use dynamo_types::Instant;
+
+use super::Base;
+use crate::effect::StoreId;
+
+/// What a session of anti-entropy costs besides its records, in units: copies of a hash tree and
+/// two clocks, and about ten messages.
+pub(crate) const SESSION_UNITS: u32 = 8;
+/// What beginning a reconfiguration costs, in units: four rounds of promises and votes that a
+/// majority syncs, and the exchanges that compare what was not transferred.
+pub(crate) const RECONFIGURATION_UNITS: u32 = 64;
+/// Scanned rows that cost one unit, as much as reading, decoding and sending one record.
+pub(crate) const ROWS_PER_UNIT: u64 = 16;
+/// Bytes of a record that cost one more unit.
+const BYTES_PER_UNIT: usize = 4096;
+
+/// What reading or storing a record of this size costs, in units.
+pub(crate) fn units_of_record(bytes: usize) -> u32 {
+    u32::try_from(1 + bytes / BYTES_PER_UNIT).unwrap_or(u32::MAX)
+}
+
+/// The budget, and the stores that it is timing.
+#[derive(Debug)]
+pub(super) struct BackgroundBudget {
+    machine: Budget,
+    /// The start of each store that an operation waits for. At most as many as the replica has
+    /// under way.
+    stores: BTreeMap<StoreId, Instant>,
+}
+
+impl BackgroundBudget {
+    pub(crate) fn new(config: BudgetConfig, now: Instant) -> Self {
+        Self { machine: Budget::new(config, now), stores: BTreeMap::new() }
+    }
+}
+
+impl Base {
+    /// How much of the maximum rate background work may use now, in percent: from 1 to 100.
+    pub(crate) fn background_share(&self) -> u8 {
+        self.budget.machine.share()
+    }
+
+    /// Starts timing a store that an operation waits for.
+    pub(crate) fn store_began(&mut self, store: StoreId) {
+        self.budget.stores.insert(store, self.now.monotonic);
+    }
+
+    /// A store has ended. Its duration shows how long clients wait.
+    pub(crate) fn store_ended(&mut self, store: StoreId) {
+        if let Some(began) = self.budget.stores.remove(&store) {
+            let took = self.now.monotonic.saturating_since(began);
+            self.budget.machine.waited(self.now.monotonic, Waited::Store, took);
+        }
+    }
+
+    /// A replica has answered a read after this time.
+    pub(crate) fn read_took(&mut self, took: core::time::Duration) {
+        self.budget.machine.waited(self.now.monotonic, Waited::Read, took);
+    }
+
+    /// Whether the budget has room for another piece of background work.
+    pub(crate) fn has_background_room(&mut self, work: Work) -> bool {
+        self.budget.machine.has_room(self.now.monotonic, work)
+    }
+
+    /// When the budget next has room for this kind of work.
+    pub(crate) fn next_background_room(&self, work: Work) -> Instant {
+        self.budget.machine.next_room(work)
+    }
+
+    /// Charges the budget for work that begins, or that turns out to be larger than expected.
+    pub(crate) fn spend(&mut self, work: Work, units: u32) {
+        self.budget.machine.spend(self.now.monotonic, work, units);
+    }
+
+    /// The part of a maximum that the current share allows: at least 1.
+    pub(crate) fn share_of(&self, most: usize) -> usize {
+        part_of(most, self.background_share()).max(1)
+    }
+
+    /// Adjusts the share to how long clients have waited. Returns whether it has changed.
+    pub(crate) fn adjust_budget(&mut self) -> bool {
+        let store_since = self.budget.stores.values().min().copied();
+        self.budget.machine.tick(self.now.monotonic, store_since)
+    }
+}

@@ -1,0 +1,240 @@
+//! Bucket settings: how they are stored, and how they spread.
+//!
+//! Every node keeps the settings of all buckets, and settings merge in any order to the same result.
+//! A change is sent to all members at once. Each round of gossip also compares digests, and the two
+//! nodes exchange what differs.
+
+use alloc::string::ToString;
+use alloc::vec::Vec;
+
+use bytes::Bytes;
+use dynamo_membership::{BucketEntry, BucketTable};
+use dynamo_messages::{Failure, Invalid, OperationId, Options, PeerMessage, Reply};
+use dynamo_types::planted::{PlantedBug, planted};
+use dynamo_types::{Bucket, BucketSettings, NodeId, Quorum, Replication};
+
+use crate::config::Recovered;
+use crate::effect::{Lane, StoreWrite};
+use crate::machines::base::{Base, invalid};
+use crate::replica::MetaTag;
+use crate::rows;
+
+/// Settings in one message: far below a frame.
+const ENTRIES_PER_MESSAGE: usize = 512;
+
+#[derive(Debug)]
+pub(crate) struct BucketsState {
+    table: BucketTable,
+    replication: Replication,
+    /// Whether the disk may lack some of these settings.
+    is_unstored: bool,
+}
+
+pub(crate) struct Buckets<'a> {
+    pub(crate) state: &'a mut BucketsState,
+    pub(crate) base: &'a mut Base,
+}
+
+impl BucketsState {
+    pub(crate) fn new(replication: Replication) -> Self {
+        Self { table: BucketTable::new(replication), replication, is_unstored: false }
+    }
+
+    pub(crate) fn table(&self) -> &BucketTable {
+        &self.table
+    }
+
+    /// A bucket's settings with their version: the defaults, if nobody has set any.
+    pub(crate) fn get(&self, bucket: &Bucket) -> BucketEntry {
+        self.table.get(bucket)
+    }
+
+    /// r and w of a request: the request's own values, else the bucket's.
+    pub(crate) fn quorum(&self, bucket: &Bucket, options: &Options) -> Result<Quorum, Failure> {
+        let BucketEntry { mut settings, version, .. } = self.get(bucket);
+        if planted(PlantedBug::RaisedQuorumIgnored) {
+            settings.w = (settings.w - u8::from(version > 1)).max(1);
+        }
+        let (r, w) = (options.r.unwrap_or(settings.r), options.w.unwrap_or(settings.w));
+        Quorum::new(self.replication, r, w)
+            .map_err(|error| invalid(Invalid::Option, error.to_string()))
+    }
+
+    pub(crate) fn bucket_reply(&self, bucket: &Bucket) -> Reply {
+        let entry = self.table.get(bucket);
+        Reply::Bucket { bucket: bucket.clone(), settings: entry.settings, version: entry.version }
+    }
+
+    pub(crate) fn buckets_reply(&self) -> Reply {
+        let all = self.table.entries();
+        Reply::Buckets(all.map(|(b, entry)| (b.clone(), entry.settings, entry.version)).collect())
+    }
+
+    /// The disk has refused some settings.
+    pub(crate) fn store_refused(&mut self) {
+        self.is_unstored = true;
+    }
+}
+
+impl Buckets<'_> {
+    pub(crate) fn recover_buckets(&mut self, recovered: &Recovered) {
+        for (key, value) in &recovered.meta {
+            if key.first() != Some(&rows::BUCKET) {
+                continue;
+            }
+            let entry = Bucket::new(key.slice(1..))
+                .ok()
+                .zip(value.as_ref().and_then(|value| BucketEntry::decode(value).ok()));
+            match entry {
+                Some((bucket, entry)) => {
+                    self.state.table.merge_entry(bucket.clone(), entry);
+                    self.reconciliation_known(&bucket);
+                }
+                None => self.base.counters.meta_rows_damaged += 1,
+            }
+        }
+    }
+
+    /// Tells the replica how the bucket reconciles versions, on which garbage collection depends.
+    fn reconciliation_known(&mut self, bucket: &Bucket) {
+        let settings = self.state.table.get(bucket).settings;
+        self.base.replica.reconciles_by(bucket, settings.reconciliation);
+    }
+
+    /// Changes a bucket's settings, stores them, and asks these members to store them too. Each
+    /// store is confirmed under the returned operation.
+    pub(crate) fn change(
+        &mut self,
+        bucket: &Bucket,
+        settings: BucketSettings,
+        members: Vec<NodeId>,
+    ) -> Result<(OperationId, BucketEntry), Failure> {
+        let entry = self.state.table.set(bucket, settings);
+        let entry = entry.map_err(|error| invalid(Invalid::Settings, error.to_string()))?;
+        self.reconciliation_known(bucket);
+        let id = self.base.new_operation();
+        self.base.replica.store_meta(Vec::from([row(bucket, &entry)]), MetaTag::BucketSet(id));
+        for node in members {
+            let entries = Vec::from([(bucket.clone(), entry.encode())]);
+            let message = PeerMessage::Buckets { acknowledge: Some(id), entries };
+            self.base.send(node, Lane::Background, message);
+        }
+        Ok((id, entry))
+    }
+
+    /// Merges and stores the settings that another node sent. Returns the buckets that changed.
+    pub(crate) fn buckets_received(
+        &mut self,
+        from: NodeId,
+        mut acknowledge: Option<OperationId>,
+        entries: Vec<(Bucket, Bytes)>,
+    ) -> Vec<Bucket> {
+        if let (Some(operation), []) = (acknowledge, entries.as_slice()) {
+            // The sender only asks whether a piece has arrived (`send_windows`). A get waits for
+            // the next piece, so the answer waits for neither the disk nor background messages.
+            self.base.send(from, Lane::Foreground(0), PeerMessage::BucketsStored { operation });
+            return Vec::new();
+        }
+        let mut writes = Vec::new();
+        let mut changed = Vec::new();
+        for (bucket, bytes) in entries {
+            let Ok(entry) = BucketEntry::decode(&bytes) else {
+                // A newer release may have written this entry. This node keeps nothing of it, so it
+                // must not confirm the message (history 43).
+                self.base.counters.messages_refused += 1;
+                acknowledge = None;
+                continue;
+            };
+            let merged = self.state.table.merge_entry(bucket.clone(), entry);
+            let current = self.state.table.get(&bucket);
+            if entry.supersedes(&current) {
+                // The table has no room for this entry, so this node must not confirm it as stored.
+                self.base.counters.messages_refused += 1;
+                acknowledge = None;
+                continue;
+            }
+            // The disk may have refused the entry that the table has. Write it again before
+            // confirming it.
+            if merged || acknowledge.is_some() {
+                writes.push(row(&bucket, &current));
+            }
+            if merged {
+                self.reconciliation_known(&bucket);
+                changed.push(bucket);
+            }
+        }
+        if acknowledge.is_some() || !writes.is_empty() {
+            let tag = acknowledge.map_or(MetaTag::Buckets, |id| MetaTag::BucketsFrom(from, id));
+            self.base.replica.store_meta(writes, tag);
+        }
+        changed
+    }
+
+    /// Stores all settings if the disk has refused some. Gossip would not bring them again, because
+    /// it compares the tables in memory.
+    pub(crate) fn store_refused_buckets(&mut self) {
+        if planted(PlantedBug::RefusedSettingsForgotten) {
+            return;
+        }
+        if core::mem::take(&mut self.state.is_unstored) {
+            let writes =
+                self.state.table.entries().map(|(bucket, entry)| row(bucket, entry)).collect();
+            self.base.replica.store_meta(writes, MetaTag::Buckets);
+        }
+    }
+
+    pub(crate) fn ask_bucket_received(&mut self, from: NodeId, bucket: &Bucket) {
+        let entries = Vec::from([(bucket.clone(), self.state.table.get(bucket).encode())]);
+        self.base.send(from, Lane::Background, PeerMessage::Buckets { acknowledge: None, entries });
+    }
+
+    pub(crate) fn send_all_buckets(&mut self, node: NodeId) {
+        self.send_buckets_in(node, u64::MAX);
+    }
+
+    /// Sends the settings of some groups of buckets, given as one bit for each group.
+    pub(crate) fn send_buckets_in(&mut self, node: NodeId, groups: u64) {
+        let entries = self.state.table.entries_in(groups);
+        let all: Vec<(Bucket, Bytes)> =
+            entries.map(|(b, entry)| (b.clone(), entry.encode())).collect();
+        for entries in all.chunks(ENTRIES_PER_MESSAGE) {
+            let entries = entries.to_vec();
+            self.base.send(
+                node,
+                Lane::Background,
+                PeerMessage::Buckets { acknowledge: None, entries },
+            );
+        }
+    }
+
+    pub(crate) fn send_fingerprint(&mut self, to: NodeId) {
+        let fingerprint = self.state.table.fingerprint();
+        self.base.send(to, Lane::Background, PeerMessage::BucketsFingerprint { fingerprint });
+    }
+
+    /// Another node sent a digest of its bucket settings. If it differs from this node's, the
+    /// answer has a digest for each group of buckets.
+    pub(crate) fn buckets_fingerprint_received(&mut self, from: NodeId, fingerprint: u128) {
+        if fingerprint != self.state.table.fingerprint() {
+            let groups = self.state.table.groups().to_vec();
+            self.base.send(from, Lane::Background, PeerMessage::BucketGroups { groups });
+        }
+    }
+
+    /// Sends the settings of all groups that differ, and asks for the other node's.
+    pub(crate) fn bucket_groups_received(&mut self, from: NodeId, groups: &[u128]) {
+        let Ok(groups) = groups.try_into() else {
+            self.base.counters.messages_refused += 1;
+            return;
+        };
+        let groups = self.state.table.differing_groups(groups);
+        if groups != 0 {
+            self.send_buckets_in(from, groups);
+            self.base.send(from, Lane::Background, PeerMessage::AskBucketGroups { groups });
+        }
+    }
+}
+
+fn row(bucket: &Bucket, entry: &BucketEntry) -> StoreWrite {
+    StoreWrite::meta(rows::bucket_key(bucket), entry.encode())
+}

@@ -1,0 +1,65 @@
+//! This node as a holder of copies: it serves the reads, scans and writes that coordinators ask for,
+//! as a replica or as a fallback.
+//!
+//! Answers to other nodes leave from here. If this node is itself the coordinator, the answer is
+//! returned instead, and the node passes it to `requests`.
+
+mod reads;
+mod scans;
+mod writes;
+
+use alloc::collections::BTreeMap;
+
+use dynamo_types::NodeId;
+
+use crate::effect::{LoadId, ScanId};
+use crate::machines::base::Base;
+use crate::machines::buckets::BucketsState;
+use crate::machines::membership::MembershipState;
+use crate::registers::Registers;
+use reads::{PendingRead, READS_PER_QUESTION};
+use scans::PendingScan;
+
+pub(crate) use reads::{OwnAnswer, pieces};
+
+/// Reads and scans that may wait for this node's disk. Beyond that the node refuses those of its
+/// peers, which then ask another replica: at 50 us each, this many are 0.2 s of work.
+const PEER_READS_MAX: usize = 4096;
+
+#[derive(Debug, Default)]
+pub(crate) struct HolderState {
+    reads: BTreeMap<LoadId, PendingRead>,
+    scans: BTreeMap<ScanId, PendingScan>,
+}
+
+pub(crate) struct Holder<'a> {
+    pub(crate) state: &'a mut HolderState,
+    pub(crate) base: &'a mut Base,
+    pub(crate) membership: &'a MembershipState,
+    pub(crate) registers: &'a Registers,
+    pub(crate) buckets: &'a BucketsState,
+}
+
+/// The coordinator that waits for a read or a scan.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Asker {
+    Here,
+    Peer(NodeId),
+}
+
+impl HolderState {
+    pub(crate) fn is_reading(&self, load: LoadId) -> bool {
+        self.reads.contains_key(&load)
+    }
+
+    /// The read that waited for a load; `None` if the load is another machine's.
+    pub(crate) fn take_read(&mut self, load: LoadId) -> Option<PendingRead> {
+        self.reads.remove(&load)
+    }
+
+    /// Asserts the bound on reads, given the number of operations that this node coordinates.
+    pub(crate) fn check_invariants(&self, operations: usize) {
+        let bound = (PEER_READS_MAX + operations * 8) * READS_PER_QUESTION;
+        assert!(self.reads.len() <= bound, "reads are bounded");
+    }
+}

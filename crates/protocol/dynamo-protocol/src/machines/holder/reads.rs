@@ -1,0 +1,327 @@
+//! Reads of this node's own rows, and collection checks.
+
+use alloc::vec;
+use alloc::vec::Vec;
+
+use dynamo_messages::{
+    AskCollected, KnownRequest, OperationId, PeerMessage, PiecePlace, ReadOutcome, ReplicaRead,
+};
+use dynamo_register::requests;
+use dynamo_types::planted::{PlantedBug, planted};
+use dynamo_types::{Format, Instant, NodeId, ObjectName, Position};
+use dynamo_versioning::{Record, StoredRecord};
+
+use super::{Asker, Holder, PEER_READS_MAX};
+use crate::effect::{Column, Effect, Lane};
+use crate::event::LoadedRow;
+use crate::machines::base::{ReplyHeader, lane_of};
+use crate::replica::{CheckOrigin, CheckVerdict, Job, Place};
+use crate::rows;
+
+/// Records up to this size travel in one message. A larger one travels one sibling at a time, so
+/// that no number of siblings outgrows a frame (protocol rule 7, history 30).
+const WHOLE_RECORD_BYTES_MAX: usize = 256 << 10;
+/// Rows that one question may read. A fallback looks for hints for each replica of the key, and
+/// there are at most seven replicas.
+pub(super) const READS_PER_QUESTION: usize = 7;
+/// Programs that know this format confirm a piece of an answer without a sync of their disk.
+const CONFIRMED_QUICKLY_FROM: Format = Format(2);
+
+/// A read under way, and the node that asked for it.
+#[derive(Debug)]
+pub(crate) struct PendingRead {
+    asker: Asker,
+    question: ReplicaRead,
+    deadline: Instant,
+    /// The hints found so far, if this node reads as a fallback.
+    hints: Option<FoundHints>,
+}
+
+/// The hints that a fallback has found for one key.
+#[derive(Debug)]
+struct FoundHints {
+    /// Replicas whose hints are still to be read, the one under way first.
+    intended: Vec<NodeId>,
+    found: Record,
+    any: bool,
+}
+
+/// The answer to a read that this node has asked of itself.
+pub(crate) struct OwnAnswer {
+    pub(crate) operation: OperationId,
+    pub(crate) outcomes: Vec<ReadOutcome>,
+    pub(crate) known: Option<KnownRequest>,
+}
+
+impl Holder<'_> {
+    /// Asks a replica, which may be this node, what it has of an object.
+    pub(crate) fn ask_replica(&mut self, to: NodeId, question: ReplicaRead) {
+        if to == self.base.here {
+            // The read needs no deadline, because the operation that waits for it has one.
+            let (deadline, hints) = (Instant(u64::MAX), self.hints_to_look_for(&question.name));
+            self.load(PendingRead { asker: Asker::Here, question, deadline, hints });
+        } else {
+            self.base.send(to, lane_of(&question.name), PeerMessage::Read(question));
+        }
+    }
+
+    /// The replicas for which this node may keep hints of a key. `None` if this node is itself a
+    /// replica.
+    fn hints_to_look_for(&self, name: &ObjectName) -> Option<FoundHints> {
+        if planted(PlantedBug::FormerMemberAnswers) {
+            return None;
+        }
+        let partition = self.registers.partition_of_object(name);
+        let intended = self.registers.holders(partition);
+        let hints = FoundHints { intended, found: Record::new(), any: false };
+        let involved = self.registers.is_involved(partition, self.base.here);
+        (!involved).then_some(hints)
+    }
+
+    pub(crate) fn replica_read_received(&mut self, from: NodeId, question: ReplicaRead) {
+        if let Some(request) = question.known {
+            self.base.replica.withdraw(&question.name, request);
+        }
+        let hints = self.hints_to_look_for(&question.name);
+        let deadline = self.base.deadline_in(question.remaining_ms);
+        let pending = PendingRead { asker: Asker::Peer(from), question, deadline, hints };
+        if self.is_read_stale(&pending) {
+            self.answer_read(pending, vec![ReadOutcome::Stale]);
+        } else if self.state.reads.len() >= PEER_READS_MAX {
+            self.answer_read(pending, vec![ReadOutcome::Overloaded]);
+        } else {
+            self.load(pending);
+        }
+    }
+
+    fn load(&mut self, read: PendingRead) {
+        let load = self.base.replica.next_load();
+        let (column, key) = match &read.hints {
+            None => (Column::Objects, rows::object_key(&read.question.name)),
+            Some(hints) => {
+                let intended = hints.intended.first().expect("a replica set is never empty");
+                let position = Position::of_object(&read.question.name);
+                (Column::Hints, rows::hint_key(*intended, position, &read.question.name))
+            }
+        };
+        self.state.reads.insert(load, read);
+        self.base.emit(Effect::Load { load, column, key });
+    }
+
+    /// A fallback has read one of the rows that may hold a hint of the key.
+    fn hint_loaded(&mut self, mut read: PendingRead, row: &LoadedRow) -> Option<OwnAnswer> {
+        let hints = read.hints.as_mut()?;
+        match row {
+            LoadedRow::Absent => {}
+            LoadedRow::Found(bytes) => match rows::decode_hint(bytes) {
+                Some((_, stored)) => {
+                    hints.found.merge(&stored.record);
+                    hints.any = true;
+                }
+                None => self.base.counters.rows_damaged += 1,
+            },
+            LoadedRow::Damaged => self.base.counters.rows_damaged += 1,
+            LoadedRow::Failed => {
+                self.base.counters.loads_failed += 1;
+                return self.answer_read(read, vec![ReadOutcome::Overloaded]);
+            }
+        }
+        hints.intended.remove(0);
+        if !hints.intended.is_empty() {
+            self.load(read);
+            return None;
+        }
+        let outcomes = if hints.any {
+            pieces(core::mem::take(&mut hints.found), read.question.value_bytes_max)
+        } else {
+            // Only a replica may say that a key is missing (history 14).
+            vec![ReadOutcome::NoHint]
+        };
+        self.answer_read(read, outcomes)
+    }
+
+    /// Answers a read whose row has arrived. Returns the answer if this node has asked itself.
+    pub(crate) fn read_loaded(&mut self, read: PendingRead, row: LoadedRow) -> Option<OwnAnswer> {
+        if self.base.now.monotonic >= read.deadline {
+            // The asker has given up, so nobody needs the answer.
+            return None;
+        }
+        // The partition configuration may have changed during the read.
+        if self.is_read_stale(&read) {
+            return self.answer_read(read, vec![ReadOutcome::Stale]);
+        }
+        if read.hints.is_some() {
+            return self.hint_loaded(read, &row);
+        }
+        let outcomes = match row {
+            // A holder outside the read set answers like a fallback: only for the requests that it
+            // remembers.
+            LoadedRow::Absent | LoadedRow::Found(_)
+                if read.question.known.is_some() && !self.is_read_from(&read.question.name) =>
+            {
+                vec![ReadOutcome::NoHint]
+            }
+            // An incomplete copy cannot say what the key holds: it may lack the version that
+            // replaced what it has (protocol rule 4).
+            LoadedRow::Absent | LoadedRow::Found(_)
+                if !self.is_complete_for(&read.question.name) =>
+            {
+                vec![ReadOutcome::Unsure]
+            }
+            LoadedRow::Absent => vec![ReadOutcome::Missing],
+            LoadedRow::Found(bytes) => match StoredRecord::decode(&bytes) {
+                Ok(stored) => pieces(stored.record, read.question.value_bytes_max),
+                Err(_) => {
+                    self.base
+                        .replica
+                        .found_corrupt_row(&read.question.name, &mut self.base.counters);
+                    vec![ReadOutcome::Unsure]
+                }
+            },
+            LoadedRow::Damaged => {
+                self.base.replica.found_corrupt_row(&read.question.name, &mut self.base.counters);
+                vec![ReadOutcome::Unsure]
+            }
+            LoadedRow::Failed => {
+                self.base.counters.loads_failed += 1;
+                vec![ReadOutcome::Overloaded]
+            }
+        };
+        self.answer_read(read, outcomes)
+    }
+
+    /// Whether the asker acts under another partition configuration than this node.
+    fn is_read_stale(&self, read: &PendingRead) -> bool {
+        if planted(PlantedBug::FormerMemberAnswers) {
+            return false;
+        }
+        let own = self.registers.tag(self.registers.partition_of_object(&read.question.name));
+        read.question.register.is_some_and(|sent| requests::is_stale(own, sent))
+    }
+
+    fn is_read_from(&self, name: &ObjectName) -> bool {
+        let partition = self.registers.partition_of_object(name);
+        requests::is_read_from(self.registers.register(partition), self.base.here)
+    }
+
+    /// Whether this node can say that a version is missing: its copy is complete, and it remembers
+    /// its promises for the partition.
+    fn is_complete_for(&self, name: &ObjectName) -> bool {
+        let partition = self.registers.partition_of_object(name);
+        let mut is_complete = self.base.replica.is_complete(partition)
+            && self.registers.remembers_promises(partition);
+        if planted(PlantedBug::FormerMemberAnswers) {
+            is_complete |= !self.registers.is_involved(partition, self.base.here);
+        }
+        is_complete
+    }
+
+    fn answer_read(
+        &mut self,
+        read: PendingRead,
+        mut outcomes: Vec<ReadOutcome>,
+    ) -> Option<OwnAnswer> {
+        let position = Position::of_object(&read.question.name);
+        let known: Option<KnownRequest> = read
+            .question
+            .known
+            .and_then(|request| self.base.replica.known_request(position, request));
+        let mut is_in_doubt = read
+            .question
+            .known
+            .is_some_and(|request| self.base.replica.is_in_doubt(position, request));
+        if planted(PlantedBug::FailedDiskDeniesAttempt) {
+            is_in_doubt = false;
+        }
+        if is_in_doubt {
+            outcomes = vec![ReadOutcome::Unsure];
+        }
+        let settings_version = self.buckets.get(&read.question.name.bucket).version;
+        let queue = u32::try_from(self.state.reads.len()).unwrap_or(u32::MAX);
+        if let (Asker::Peer(node), [ReadOutcome::Stale]) = (read.asker, outcomes.as_slice()) {
+            let partition = self.registers.partition_of(position);
+            self.base.send(
+                node,
+                lane_of(&read.question.name),
+                self.registers.announcement(partition),
+            );
+        }
+        let operation = read.question.operation;
+        match read.asker {
+            Asker::Here => Some(OwnAnswer { operation, outcomes, known }),
+            Asker::Peer(node) => {
+                let header = ReplyHeader { operation, known, settings_version, queue };
+                let route = (node, lane_of(&read.question.name));
+                self.send_read_replies(route, header, outcomes, read.deadline);
+                None
+            }
+        }
+    }
+
+    fn send_read_replies(
+        &mut self,
+        route: (NodeId, Lane),
+        header: ReplyHeader,
+        outcomes: Vec<ReadOutcome>,
+        until: Instant,
+    ) {
+        let confirms_quickly = self.membership.may_ask(route.0, CONFIRMED_QUICKLY_FROM);
+        self.base.send_read_replies(route, header, outcomes, until, confirms_quickly);
+    }
+
+    /// Begins a collection check: a coordinator asks which of some versions this node has
+    /// garbage-collected.
+    pub(crate) fn ask_collected_received(&mut self, from: NodeId, asked: AskCollected) {
+        let AskCollected { operation, name, dots, .. } = asked;
+        // Only a replica has collected anything.
+        if !self.registers.is_involved(self.registers.partition_of_object(&name), self.base.here) {
+            self.base.counters.messages_refused += 1;
+            return self.answer_collection_check(from, operation, CheckVerdict::Unsure);
+        }
+        let asker = CheckOrigin::Peer { node: from, operation };
+        self.base.replica.submit(&name, Place::Own, Job::CheckCollected { asker, dots });
+    }
+
+    /// Answers a collection check with the versions that were collected here, with the newer record
+    /// that this replica has, or with `Unsure`.
+    pub(crate) fn answer_collection_check(
+        &mut self,
+        to: NodeId,
+        operation: OperationId,
+        verdict: CheckVerdict,
+    ) {
+        let lane = Lane::Foreground(0);
+        let outcomes = match verdict {
+            CheckVerdict::Collected(dots) => {
+                return self.base.send(to, lane, PeerMessage::Collected { operation, dots });
+            }
+            CheckVerdict::Newer(record) => pieces(record, u32::MAX),
+            CheckVerdict::Unsure => vec![ReadOutcome::Unsure],
+        };
+        let until = self.base.now.monotonic + self.base.config.timing.request_timeout;
+        let header = ReplyHeader { operation, known: None, settings_version: 0, queue: 0 };
+        self.send_read_replies((to, lane), header, outcomes, until);
+    }
+}
+
+/// Prepares a record for sending: whole if it is small, else one sibling per message.
+pub(crate) fn pieces(record: Record, value_bytes_max: u32) -> Vec<ReadOutcome> {
+    let long = |bytes: usize| u32::try_from(bytes).map_or(true, |bytes| bytes > value_bytes_max);
+    if record.siblings().iter().any(|sibling| long(sibling.value_bytes())) {
+        let record = record.without_values();
+        return vec![ReadOutcome::Piece { record, without_values: true, at: PiecePlace::ONLY }];
+    }
+    if record.siblings().len() <= 1 || record.value_bytes() <= WHOLE_RECORD_BYTES_MAX {
+        return vec![ReadOutcome::Piece { record, without_values: false, at: PiecePlace::ONLY }];
+    }
+    // The limit on siblings keeps their number far below `u16::MAX`. If it were ever exceeded, the
+    // answer would stay incomplete, but not become wrong.
+    let count = u16::try_from(record.siblings().len()).unwrap_or(u16::MAX);
+    let pieces = (0..count).zip(record.pieces());
+    pieces
+        .filter_map(|(place, record)| {
+            let at = PiecePlace::new(place, count)?;
+            Some(ReadOutcome::Piece { record, without_values: false, at })
+        })
+        .collect()
+}

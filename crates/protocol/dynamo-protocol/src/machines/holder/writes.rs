@@ -1,0 +1,98 @@
+//! Writes that other nodes send: the versions of puts, read repairs, hints and orphaned data.
+
+use dynamo_membership::MemberStatus;
+use dynamo_messages::{OperationId, PeerMessage, ReplicaWrite, ReplicaWriteReply, WriteOutcome};
+use dynamo_register::requests;
+use dynamo_types::planted::{PlantedBug, planted};
+use dynamo_types::{Bucket, NodeId, ObjectName};
+use dynamo_versioning::DotSet;
+
+use super::Holder;
+use crate::effect::Lane;
+use crate::replica::{IncomingWrite, Job, Place, ReplyTo};
+
+impl Holder<'_> {
+    /// Passes a coordinator's write to the key's slot, as this node's own copy or as a hint.
+    pub(crate) fn replica_write_received(&mut self, from: NodeId, write: ReplicaWrite) {
+        let reply_to = match write.operation {
+            Some(operation) => {
+                ReplyTo::Peer { node: from, operation, bucket: write.name.bucket.clone() }
+            }
+            None => ReplyTo::Nobody,
+        };
+        let partition = self.registers.partition_of_object(&write.name);
+        let tag = self.registers.tag(partition);
+        let mut is_stale = write.register.is_some_and(|sent| requests::is_stale(tag, sent));
+        if planted(PlantedBug::StaleWritesTaken) {
+            is_stale = false;
+        }
+        if is_stale {
+            // Answers take this lane too, so the sender learns the configuration before it reads
+            // the answer.
+            self.base.send(from, Lane::Foreground(0), self.registers.announcement(partition));
+            if let ReplyTo::Peer { node, operation, bucket } = reply_to {
+                self.send_write_reply(node, operation, &bucket, WriteOutcome::Stale);
+            }
+            return;
+        }
+        let here = self.base.here;
+        let status = self.membership.status_of(here);
+        // A leaving node accepts no new hints.
+        let keeps_hints = status < Some(MemberStatus::Leaving);
+        let is_holder = self.registers.is_holder(partition, here);
+        let place = match write.hint {
+            // A delayed write names no configuration: every current holder accepts it.
+            None if is_holder => Some(Place::Own),
+            Some(hint)
+                if keeps_hints
+                    && !is_holder
+                    && self.registers.is_holder(partition, hint.intended) =>
+            {
+                Some(Place::Hint(hint.intended))
+            }
+            None | Some(_) => None,
+        };
+        let Some(place) = place else {
+            self.base.counters.messages_refused += 1;
+            if let ReplyTo::Peer { node, operation, bucket } = reply_to {
+                self.send_write_reply(node, operation, &bucket, WriteOutcome::Overloaded);
+            }
+            return;
+        };
+        let job = IncomingWrite {
+            reply_to,
+            register: write.register,
+            pieces: write.pieces,
+            state_of: None,
+            acknowledging: write.hint.is_some_and(|hint| hint.acknowledging),
+            durability: write.durability,
+            deadline: Some(self.base.deadline_in(write.remaining_ms)),
+        };
+        self.base.replica.submit(&write.name, place, Job::Write(job));
+    }
+
+    /// A fallback names versions that it minted, and that were replaced within its hint (history 47).
+    pub(crate) fn replaced_received(
+        &mut self,
+        from: NodeId,
+        operation: OperationId,
+        name: &ObjectName,
+        dots: DotSet,
+    ) {
+        let reply_to = ReplyTo::Peer { node: from, operation, bucket: name.bucket.clone() };
+        self.base.replica.submit(name, Place::Own, Job::Replaced { dots, reply_to });
+    }
+
+    pub(crate) fn send_write_reply(
+        &mut self,
+        node: NodeId,
+        operation: OperationId,
+        bucket: &Bucket,
+        outcome: WriteOutcome,
+    ) {
+        let settings_version = self.buckets.get(bucket).version;
+        let reply = ReplicaWriteReply { operation, outcome, settings_version };
+        let lane = Lane::Foreground(0);
+        self.base.send(node, lane, PeerMessage::WriteReply(reply));
+    }
+}

@@ -1,0 +1,352 @@
+//! Coordinates gets: asks replicas, answers the client, and repairs the replicas that are stale.
+
+use alloc::boxed::Box;
+use alloc::collections::BTreeMap;
+use alloc::vec::Vec;
+
+use dynamo_coordination::explain::ExplainEvent;
+use dynamo_coordination::get::{Get, GetEffect, GetEvent, GetPlan, INLINE_VALUE_BYTES};
+use dynamo_messages::{
+    AskCollected, Failure, KnownRequest, ObjectReply, OperationId, Options, PeerMessage,
+    ReadOutcome, ReplicaRead, ReplicaReadReply, Reply, SiblingReply,
+};
+use dynamo_types::{Durability, Instant, NodeId, ObjectName, Position};
+use dynamo_versioning::{ClientContext, Content, Dot, Record, View};
+
+use super::operations::{GetOperation, Operation};
+use super::puts::PutIntent;
+use super::replication::STALE_MAX;
+use super::settings::GatedReply;
+use super::{Origin, Requests, enough};
+use crate::event::ClientId;
+use crate::machines::base::lane_of;
+use crate::machines::holder::{OwnAnswer, pieces};
+use crate::replica::{CheckOrigin, CheckVerdict, IncomingWrite, Job, Place, ReplyTo};
+
+/// With at most this many operations under way, the node counts as nearly idle. A get then asks all
+/// replicas at once: the capacity is free, and a slow replica delays nobody.
+const NEARLY_IDLE: usize = 1;
+
+/// What a get is for.
+#[derive(Debug)]
+pub(super) enum GetPurpose {
+    /// To answer a client.
+    Answer(Origin),
+    /// A delete without a context covers what a get sees (protocol rule 7, history 25).
+    CoverForDelete(Box<PutIntent>),
+}
+
+impl Requests<'_> {
+    pub(crate) fn get_requested(&mut self, client: ClientId, name: ObjectName, options: Options) {
+        let origin = Origin::Client(client);
+        match self.base.deadline(&options) {
+            Ok(deadline) => self.begin_get(GetPurpose::Answer(origin), name, options, deadline, 0),
+            Err(failure) => self.fail(origin, failure),
+        }
+    }
+
+    /// Asks the replicas. `resent` counts the get's earlier attempts under other configurations.
+    pub(super) fn begin_get(
+        &mut self,
+        purpose: GetPurpose,
+        name: ObjectName,
+        options: Options,
+        deadline: Instant,
+        resent: u8,
+    ) {
+        let needed = match self.buckets.quorum(&name.bucket, &options) {
+            Ok(quorum) => quorum.r(),
+            Err(failure) => return self.get_failed(purpose, failure),
+        };
+        let (partition, replicas) =
+            self.preference().reachable_replicas(Position::of_object(&name));
+        // At most N fallbacks: no more of them can be among the first N healthy nodes.
+        let n = usize::from(self.registers.replication().get());
+        let fallbacks = if options.strict {
+            Vec::new()
+        } else {
+            self.preference().healthy_fallbacks(partition, n)
+        };
+        let asked: Vec<NodeId> = replicas.iter().chain(&fallbacks).copied().collect();
+        if let Err(failure) = enough(&asked, needed) {
+            return self.get_failed(purpose, failure);
+        }
+        self.base.counters.gets_coordinated += 1;
+        self.state.hedges.read_started();
+        let idle = self.state.operations.len() <= NEARLY_IDLE;
+        let at_once = if idle { u8::try_from(replicas.len()).unwrap_or(needed) } else { needed };
+        let plan = GetPlan {
+            replicas,
+            fallbacks,
+            needed,
+            at_once,
+            hedge_delay: self.state.read_latency.p95().max(self.base.config.timing.hedge_delay_min),
+            stand_in_at: self.base.now.monotonic + self.base.config.timing.stand_in_delay,
+            deadline,
+            repair_wait: self.base.config.timing.read_repair_wait,
+            // A delete needs only the context of what it covers.
+            values: matches!(purpose, GetPurpose::Answer(_)),
+        };
+        let machine = Get::new(plan, self.base.now.monotonic);
+        let register = self.registers.tag(partition);
+        let get = GetOperation {
+            machine,
+            purpose: Some(purpose),
+            name,
+            options,
+            deadline,
+            asked: BTreeMap::new(),
+            register,
+            resent,
+        };
+        let id = self.base.new_operation();
+        self.drive_get(id, get);
+    }
+
+    fn get_failed(&mut self, purpose: GetPurpose, failure: Failure) {
+        self.base.counters.gets_failed += 1;
+        match purpose {
+            GetPurpose::Answer(origin) => self.fail(origin, failure),
+            GetPurpose::CoverForDelete(intent) => self.refuse(&intent, failure),
+        }
+    }
+
+    /// Carries out a get's effects, and keeps the get while it has something to wait for.
+    pub(super) fn drive_get(&mut self, id: OperationId, mut get: GetOperation) {
+        while let Some(effect) = get.machine.poll_effect() {
+            match effect {
+                GetEffect::Ask { node, value_bytes_max } => {
+                    self.ask_for_get(id, &mut get, node, value_bytes_max);
+                }
+                GetEffect::Vet { node, dots } => self.ask_collected(id, &get, node, dots),
+                GetEffect::WantHedge => {
+                    if self.state.hedges.take() {
+                        self.base.counters.hedges_sent += 1;
+                        get.machine.handle(self.base.now.monotonic, GetEvent::HedgeGranted);
+                    } else {
+                        self.base.counters.hedges_refused += 1;
+                    }
+                }
+                GetEffect::Answer { record, fastest } => match get.purpose.take() {
+                    Some(GetPurpose::Answer(origin)) => {
+                        let reply = self.object_reply(&get.name, &record, fastest);
+                        self.answer(origin, reply);
+                    }
+                    Some(GetPurpose::CoverForDelete(mut intent)) => {
+                        intent.context.dots.union_with(record.context());
+                        intent.context.hlc_max = intent.context.hlc_max.max(record.hlc_max());
+                        self.mint(*intent);
+                    }
+                    None => {}
+                },
+                GetEffect::Failed { reached, needed } => {
+                    if let Some(purpose) = get.purpose.take() {
+                        self.get_failed(purpose, Failure::NotEnoughReplicas { reached, needed });
+                    }
+                }
+                GetEffect::Differed { merged, answers, without_value } => {
+                    self.base.counters.gets_that_differed += 1;
+                    self.repair_after_get(&get.name, &merged, &answers, &without_value);
+                }
+            }
+        }
+        if get.machine.is_done() {
+            self.note_silent(core::mem::take(&mut get.asked));
+        }
+        self.keep(id, Operation::Get(get));
+    }
+
+    fn ask_for_get(
+        &mut self,
+        id: OperationId,
+        get: &mut GetOperation,
+        node: NodeId,
+        value_bytes_max: u32,
+    ) {
+        if node != self.base.here {
+            get.asked.insert(node, self.base.now.monotonic);
+            self.base.health.request_sent(node, self.base.now.monotonic);
+        }
+        let question = ReplicaRead {
+            operation: id,
+            name: get.name.clone(),
+            register: Some(get.register),
+            value_bytes_max,
+            known: None,
+            remaining_ms: self.base.remaining_ms(get.deadline),
+        };
+        self.holder().ask_replica(node, question);
+    }
+
+    /// Sends a collection check to a replica, which may be this node: it asks which of these
+    /// versions the replica has garbage-collected.
+    fn ask_collected(&mut self, id: OperationId, get: &GetOperation, node: NodeId, dots: Vec<Dot>) {
+        if node == self.base.here {
+            let job = Job::CheckCollected { asker: CheckOrigin::Local(id), dots };
+            return self.base.replica.submit(&get.name, Place::Own, job);
+        }
+        let asked = AskCollected {
+            operation: id,
+            name: get.name.clone(),
+            dots,
+            remaining_ms: self.base.remaining_ms(get.deadline),
+        };
+        self.base.send(node, lane_of(&get.name), PeerMessage::AskCollected(asked));
+    }
+
+    /// This node's own replica has ended a collection check.
+    pub(crate) fn own_collection_checked(&mut self, operation: OperationId, verdict: CheckVerdict) {
+        let outcomes = match verdict {
+            CheckVerdict::Collected(dots) => {
+                return self.collection_check_answered(operation, self.base.here, dots);
+            }
+            CheckVerdict::Newer(record) => pieces(record, u32::MAX),
+            CheckVerdict::Unsure => Vec::from([ReadOutcome::Unsure]),
+        };
+        self.own_read_answered(OwnAnswer { operation, outcomes, known: None });
+    }
+
+    /// A replica, which may be this node, answered a collection check.
+    pub(crate) fn collection_check_answered(
+        &mut self,
+        id: OperationId,
+        from: NodeId,
+        collected: Vec<Dot>,
+    ) {
+        let Some(mut get) = self.take_get(id) else { return };
+        self.base.counters.versions_left_out += collected.len() as u64;
+        get.machine.handle(self.base.now.monotonic, GetEvent::Vetted { from, collected });
+        self.drive_get(id, get);
+    }
+
+    fn object_reply(&mut self, name: &ObjectName, record: &Record, fastest: NodeId) -> Reply {
+        let reconciliation = self.buckets.get(&name.bucket).settings.reconciliation;
+        let view = View::of(record, reconciliation, self.time.cluster_time().likely);
+        let siblings: Vec<SiblingReply> = view
+            .visible
+            .iter()
+            .filter_map(|sibling| match &sibling.content {
+                Content::Value { bytes, content_type } => Some(SiblingReply {
+                    value: bytes.clone(),
+                    content_type: content_type.clone(),
+                    dot: sibling.dot,
+                    written_at: sibling.hlc.wall(),
+                    expires_at: sibling.expires_at,
+                }),
+                Content::Tombstone => None,
+            })
+            .collect();
+        self.base.counters.gets_with_siblings += u64::from(siblings.len() > 1);
+        let context = ClientContext::of_view(record, Some(fastest));
+        Reply::Object(ObjectReply { siblings, context: self.seal(&context, name) })
+    }
+
+    fn repair_after_get(
+        &mut self,
+        name: &ObjectName,
+        merged: &Record,
+        answers: &[(NodeId, Record)],
+        without_value: &[Dot],
+    ) {
+        let now = self.base.now.monotonic;
+        for write in self.state.read_repair.plan(now, name, merged, answers, without_value) {
+            self.base.counters.read_repairs_sent += 1;
+            if write.node != self.base.here {
+                self.base.send_repair(write.node, name, write.pieces);
+                continue;
+            }
+            let mut job = IncomingWrite::new(ReplyTo::Nobody, write.pieces);
+            // The replica that returned this version keeps it, so the repaired copy need not be
+            // synced at once.
+            job.durability = Durability::Buffered;
+            self.base.replica.submit(name, Place::Own, Job::Write(job));
+        }
+    }
+
+    pub(crate) fn read_reply_received(&mut self, from: NodeId, reply: ReplicaReadReply) {
+        let operation = reply.operation;
+        if self.is_explaining(operation) {
+            // What a replica has does not depend on the bucket's settings.
+            return self.read_answered(operation, from, reply.outcome, reply.known);
+        }
+        let Some(bucket) = self.bucket_of(operation) else { return };
+        if reply.settings_version > self.buckets.get(&bucket).version {
+            let version = reply.settings_version;
+            return self.gate(from, operation, bucket, version, GatedReply::Read(reply));
+        }
+        self.base.health.queue_reported(from, reply.queue);
+        self.read_answered(operation, from, reply.outcome, reply.known);
+    }
+
+    /// A node refused the read because it uses another partition configuration. If this node's
+    /// configuration has not changed since, this node sends it to the other one, and asks again. If
+    /// it has changed, the get begins again under the new one.
+    fn get_was_stale(&mut self, id: OperationId, mut get: GetOperation, from: NodeId) {
+        let partition = self.registers.partition_of_object(&get.name);
+        let is_same = self.was_stale(from, partition, get.register);
+        let goes_on = get.resent < STALE_MAX && get.purpose.is_some();
+        if goes_on && is_same && from != self.base.here {
+            get.resent += 1;
+            let reads_values = matches!(get.purpose, Some(GetPurpose::Answer(_)));
+            let value_bytes_max = if reads_values { u32::MAX } else { INLINE_VALUE_BYTES };
+            self.ask_for_get(id, &mut get, from, value_bytes_max);
+            return self.keep(id, Operation::Get(get));
+        }
+        if goes_on
+            && !is_same
+            && let Some(purpose) = get.purpose.take()
+        {
+            self.end(id);
+            let GetOperation { name, options, deadline, resent, .. } = get;
+            return self.begin_get(purpose, name, options, deadline, resent + 1);
+        }
+        let now = self.base.now.monotonic;
+        get.machine.handle(now, GetEvent::Answered { from, outcome: ReadOutcome::Stale });
+        self.drive_get(id, get);
+    }
+
+    pub(crate) fn own_read_answered(
+        &mut self,
+        OwnAnswer { operation, outcomes, known }: OwnAnswer,
+    ) {
+        for outcome in outcomes {
+            self.read_answered(operation, self.base.here, outcome, known);
+        }
+    }
+
+    /// A replica, which may be this node, answered a read.
+    fn read_answered(
+        &mut self,
+        id: OperationId,
+        from: NodeId,
+        outcome: ReadOutcome,
+        known: Option<KnownRequest>,
+    ) {
+        let now = self.base.now.monotonic;
+        match self.take(id) {
+            Some(Operation::Get(get)) if outcome == ReadOutcome::Stale => {
+                self.get_was_stale(id, get, from);
+            }
+            Some(Operation::Get(mut get)) => {
+                // Measure the first piece only: the others arrive with it.
+                if let Some(asked) = get.asked.remove(&from) {
+                    let latency = now.saturating_since(asked);
+                    self.base.health.request_answered(from, now, latency);
+                    self.state.read_latency.record(latency);
+                    self.base.read_took(latency);
+                }
+                get.machine.handle(now, GetEvent::Answered { from, outcome });
+                self.drive_get(id, get);
+            }
+            Some(Operation::RetryCheck { mut machine, intent }) => {
+                machine.answered(now, from, &outcome, known);
+                self.drive_retry_check(id, machine, intent);
+            }
+            Some(Operation::Explain(explain)) => {
+                self.explain_event(id, explain, ExplainEvent::Answered { from, outcome });
+            }
+            Some(other) => self.keep(id, other),
+            None => {}
+        }
+    }
+}

@@ -1,0 +1,288 @@
+//! A put at its coordinator, until the key's slot mints its version.
+//!
+//! A retry first looks for the version of an earlier attempt. A delete without a context first
+//! reads what it shall cover.
+
+use alloc::boxed::Box;
+use alloc::string::ToString;
+use alloc::vec::Vec;
+use core::time::Duration;
+
+use dynamo_coordination::get::INLINE_VALUE_BYTES;
+use dynamo_coordination::known_request::{KnownRequestCheck, KnownRequestEffect, KnownRequestPlan};
+use dynamo_coordination::put::{Copy, Placement};
+use dynamo_messages::{Failure, Invalid, KnownRequest, OperationId, ReplicaRead, Reply};
+use dynamo_types::planted::{PlantedBug, planted};
+use dynamo_types::{Durability, NodeId, Position, Reconciliation, WallTime};
+use dynamo_versioning::{ClientContext, Hlc, Put, Record};
+
+use super::gets::GetPurpose;
+use super::operations::{Minting, Operation};
+use super::puts::{PutIntent, RETRY_AFTER_MS};
+use super::{Requests, enough};
+use crate::machines::base::invalid;
+use crate::replica::{IncomingWrite, Job, LocalPut, Place, PutRefusal, ReplyTo};
+
+/// How long a retry waits for the remaining replicas after w have answered. A healthy replica
+/// answers in this time, and a client hardly notices it.
+const KNOWN_REQUEST_PATIENCE: Duration = Duration::from_millis(100);
+
+impl Requests<'_> {
+    /// Asks all replicas, and the fallbacks that may have stood in, whether an earlier attempt
+    /// reached them (protocol rule 7); with `asks_all`, every other healthy node too. They send
+    /// large values only if the attempt is `known`.
+    pub(super) fn check_known(&mut self, mut intent: PutIntent, known: Option<KnownRequest>) {
+        let (partition, members) =
+            self.preference().reachable_replicas(Position::of_object(&intent.name));
+        let n = self.registers.replication();
+        // A sloppy quorum has at most N fallbacks. Ask them even if all members are reachable: a
+        // member may have been down at the first attempt, or may have just died.
+        let mut stand_ins = self.preference().stand_ins(partition);
+        if intent.earlier.asks_all {
+            let others = self.members_beyond(&members, &stand_ins);
+            let others: Vec<NodeId> = others.filter(|node| self.base.is_healthy(*node)).collect();
+            stand_ins.extend(others);
+        }
+        intent.earlier.lacks_answers = true;
+        intent.earlier.has_unasked = self.members_beyond(&members, &stand_ins).next().is_some();
+        if planted(PlantedBug::UnaskedNodesIgnored) {
+            intent.earlier.has_unasked = false;
+        }
+        // If a member is known to be down, its fallback may answer for it. Otherwise two dead
+        // members would make every retry fail.
+        let is_whole = members.len() == usize::from(n.get());
+        let members_needed = if is_whole { intent.needed.min(n.majority()) } else { 0 };
+        let id = self.base.new_operation();
+        for node in members.iter().chain(&stand_ins) {
+            let question = ReplicaRead {
+                operation: id,
+                name: intent.name.clone(),
+                value_bytes_max: if known.is_some() { u32::MAX } else { INLINE_VALUE_BYTES },
+                register: None,
+                known: Some(intent.request),
+                remaining_ms: self.base.remaining_ms(intent.deadline),
+            };
+            self.holder().ask_replica(*node, question);
+        }
+        let plan = KnownRequestPlan {
+            members,
+            stand_ins,
+            needed: intent.needed,
+            members_needed,
+            patience: KNOWN_REQUEST_PATIENCE,
+            deadline: intent.deadline,
+        };
+        self.drive_retry_check(id, KnownRequestCheck::knowing(plan, known), intent);
+    }
+
+    /// The cluster's members that are in neither list.
+    fn members_beyond(
+        &self,
+        replicas: &[NodeId],
+        stand_ins: &[NodeId],
+    ) -> impl Iterator<Item = NodeId> {
+        let all = self.membership.current_members().map(|(node, _)| node);
+        all.filter(|node| !replicas.contains(node) && !stand_ins.contains(node))
+    }
+
+    fn all_are_healthy(&self) -> bool {
+        self.membership.current_members().all(|(node, _)| self.base.is_healthy(node))
+    }
+
+    pub(super) fn drive_retry_check(
+        &mut self,
+        id: OperationId,
+        mut machine: KnownRequestCheck,
+        mut intent: PutIntent,
+    ) {
+        match machine.poll_effect() {
+            None => self.keep(id, Operation::RetryCheck { machine, intent }),
+            Some(KnownRequestEffect::Unknown) => {
+                self.end(id);
+                // Any node may have coordinated an earlier attempt, as a fallback that was cut off.
+                intent.earlier.lacks_answers = !(machine.all_answered() && self.all_are_healthy());
+                self.cover_and_mint(intent);
+            }
+            Some(KnownRequestEffect::Known { known, record }) => {
+                self.end(id);
+                if machine.lacks_values() && self.base.now.monotonic < intent.deadline {
+                    self.check_known(intent, Some(known));
+                } else {
+                    self.send_known_again(intent, known, &record);
+                }
+            }
+            Some(KnownRequestEffect::Failed { reached, needed }) => {
+                self.end(id);
+                self.refuse(&intent, Failure::NotEnoughReplicas { reached, needed });
+            }
+        }
+    }
+
+    /// Hands a put to its slot. A delete without a context first reads the key, and covers what it
+    /// saw.
+    pub(super) fn cover_and_mint(&mut self, intent: PutIntent) {
+        if intent.covers_what_is_read {
+            let (name, options, deadline) = (intent.name.clone(), intent.options, intent.deadline);
+            let purpose = GetPurpose::CoverForDelete(Box::new(intent));
+            self.begin_get(purpose, name, options, deadline, 0);
+        } else {
+            self.mint(intent);
+        }
+    }
+
+    /// Hands a put to its key's slot.
+    pub(super) fn mint(&mut self, mut intent: PutIntent) {
+        self.renew_quorum(&mut intent);
+        let position = Position::of_object(&intent.name);
+        let partition = self.registers.partition_of(position);
+        let register = self.registers.tag(partition);
+        let holders = self.preference().available_holders(position, intent.options.strict);
+        if let Err(failure) = enough(&holders, intent.needed) {
+            return self.refuse(&intent, failure);
+        }
+        let settings = self.buckets.get(&intent.name.bucket).settings;
+        let expires_at = settings.expiry.map(|expiry| {
+            let micros = u64::try_from(expiry.as_micros()).unwrap_or(u64::MAX);
+            WallTime(self.base.now.wall.0.saturating_add(micros))
+        });
+        let place = self.preference().own_place(position);
+        let id = self.base.new_operation();
+        // With `buffered`, one of the other holders syncs its copy. Only a lone holder must sync
+        // its own.
+        let durability = if holders.len() == 1 { Durability::Synced } else { settings.durability };
+        let put = LocalPut {
+            operation: id,
+            register,
+            put: Put {
+                context: intent.context.dots.clone(),
+                context_hlc: intent.context.hlc_max,
+                content: intent.content.clone(),
+                expires_at,
+                request: intent.request,
+                digest: intent.digest,
+                covers_all_held: settings.reconciliation == Reconciliation::LastWriteWins,
+                // A fallback must not extend an interval, because its rows come and go
+                // (protocol rule 1).
+                may_extend: place == Place::Own,
+            },
+            durability,
+            deadline: intent.deadline,
+            siblings_max: self.base.config.limits.siblings_max,
+            format: self.membership.format(),
+        };
+        let name = intent.name.clone();
+        self.keep(id, Operation::Minting(Minting { intent, place, register }));
+        self.base.replica.submit(&name, place, Job::Put(put));
+    }
+
+    /// Looks up w again: the bucket's settings may have changed while replicas were asked
+    /// (history 28).
+    pub(super) fn renew_quorum(&self, intent: &mut PutIntent) {
+        if let Ok(quorum) = self.buckets.quorum(&intent.name.bucket, &intent.options) {
+            intent.needed = quorum.w();
+        }
+    }
+
+    /// The slot found that this replica has already seen the put.
+    pub(crate) fn known_here(&mut self, id: OperationId, known: KnownRequest, record: &Record) {
+        let Some(Minting { intent, .. }) = self.take_minting(id) else { return };
+        self.end(id);
+        self.send_known_again(intent, known, record);
+    }
+
+    /// Finishes a put that an earlier attempt has already made. It mints nothing: it sends again
+    /// what the replicas hold of the version, and counts copies anew (protocol rule 7).
+    fn send_known_again(&mut self, mut intent: PutIntent, known: KnownRequest, record: &Record) {
+        self.renew_quorum(&mut intent);
+        if known.digest != intent.digest {
+            self.base.counters.puts_failed += 1;
+            return self.fail(intent.origin, request_id_reused());
+        }
+        self.base.counters.retries_recognised += 1;
+        // One piece is enough: the version, or what replaced it.
+        let Some(piece) = record.pieces().find(|piece| piece.covers(known.dot)) else {
+            return self.answer_without_record(intent, known);
+        };
+        let position = Position::of_object(&intent.name);
+        let register = self.registers.tag(self.registers.partition_of(position));
+        let here = Some(self.base.here);
+        let context = ClientContext::of_known(&intent.context, known.dot, record.hlc_max(), here);
+        let id = self.base.new_operation();
+        let pieces = Vec::from([piece]);
+        let job = IncomingWrite {
+            register: Some(register),
+            acknowledging: true,
+            deadline: Some(intent.deadline),
+            ..IncomingWrite::new(ReplyTo::Local(id), pieces.clone())
+        };
+        let name = intent.name.clone();
+        let place = self.preference().own_place(position);
+        self.replicate(id, intent, place, &context, pieces, true);
+        self.base.replica.submit(&name, place, Job::Write(job));
+    }
+
+    /// Finishes a put that an earlier attempt has made, if the record shows neither its version nor
+    /// what replaced it. If every member had the version, the record has been collected or
+    /// shortened since, and the put was stored (history 32). Otherwise a store may still be under
+    /// way, so the outcome is unknown.
+    fn answer_without_record(&mut self, intent: PutIntent, known: KnownRequest) {
+        let partition = self.registers.partition_of_object(&intent.name);
+        if !self.base.replica.was_stable(partition, known.dot) {
+            let needed = intent.needed;
+            self.base.counters.puts_unknown += 1;
+            return self.fail(intent.origin, Failure::OutcomeUnknown { reached: 0, needed });
+        }
+        self.base.counters.puts_stored += 1;
+        let own_copy = |node| Copy { placement: Placement::own(node), synced: true };
+        let copies: Vec<Copy> = self.registers.read_set(partition).iter().map(own_copy).collect();
+        let here = Some(self.base.here);
+        let context = ClientContext::of_known(&intent.context, known.dot, Hlc::ZERO, here);
+        let context = self.seal(&context, &intent.name);
+        self.answer(intent.origin, Reply::Stored { context, receipt: self.receipt(&copies) });
+    }
+
+    /// The slot refused the put: nothing was applied or sent.
+    pub(crate) fn mint_refused(&mut self, id: OperationId, refusal: PutRefusal) {
+        let Some(Minting { mut intent, .. }) = self.take_minting(id) else { return };
+        self.end(id);
+        if refusal == PutRefusal::Stale && self.base.now.monotonic < intent.deadline {
+            // Nothing was stored or sent, so begin again under the current partition configuration.
+            self.base.counters.requests_stale += 1;
+            return self.mint(intent);
+        }
+        // A client must learn that its key is full, because only a merge makes room. So this
+        // refusal alone is worth a question to every node (history 41).
+        let is_full =
+            matches!(refusal, PutRefusal::TooManySiblings(_) | PutRefusal::ObjectTooLarge(_));
+        if is_full && intent.earlier.needs_wider_search() {
+            intent.earlier.asks_all = true;
+            return self.check_known(intent, None);
+        }
+        let failure = match refusal {
+            PutRefusal::TooManySiblings(too_many) => {
+                invalid(Invalid::TooManySiblings, too_many.to_string())
+            }
+            PutRefusal::ObjectTooLarge(too_large) => {
+                invalid(Invalid::TooManySiblings, too_large.to_string())
+            }
+            PutRefusal::RequestIdReused => request_id_reused(),
+            PutRefusal::Overloaded | PutRefusal::Stale => {
+                Failure::Overloaded { retry_after_ms: RETRY_AFTER_MS }
+            }
+            PutRefusal::HintsFull => Failure::StorageFull,
+            PutRefusal::Stopped => Failure::StorageFailed,
+        };
+        self.refuse(&intent, failure);
+    }
+
+    /// The deadline passed while the put waited for its slot. The slot skips it from now on, so it
+    /// is never applied.
+    pub(super) fn minting_timed_out(&mut self, intent: &PutIntent) {
+        self.refuse(intent, Failure::Overloaded { retry_after_ms: RETRY_AFTER_MS });
+    }
+}
+
+fn request_id_reused() -> Failure {
+    let detail = "this request id was used for another put of this key".to_string();
+    invalid(Invalid::RequestIdReused, detail)
+}

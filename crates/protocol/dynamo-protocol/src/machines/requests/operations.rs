@@ -1,0 +1,268 @@
+//! The operations under way, between two of their events.
+
+use alloc::collections::BTreeMap;
+use alloc::string::String;
+use alloc::vec::Vec;
+
+use dynamo_coordination::explain::{Explain, ExplainEvent};
+use dynamo_coordination::forward::{Forward, ForwardEvent};
+use dynamo_coordination::get::{Get, GetEvent};
+use dynamo_coordination::known_request::KnownRequestCheck;
+use dynamo_coordination::list::List;
+use dynamo_coordination::put::{PutAcknowledgements, PutEvent};
+use dynamo_membership::PeerHealth;
+use dynamo_messages::{Mutation, OperationId, Options};
+use dynamo_types::{Bucket, Instant, NodeId, ObjectName, PartitionId, RegisterTag};
+use dynamo_versioning::Record;
+
+use super::gets::GetPurpose;
+use super::puts::PutIntent;
+use super::settings::SetBucket;
+use super::{Origin, Requests};
+use crate::replica::Place;
+
+/// An operation under way.
+#[derive(Debug)]
+pub(super) enum Operation {
+    Get(GetOperation),
+    Minting(Minting),
+    Put(PutOperation),
+    /// Asks whether a retried put was made before.
+    RetryCheck {
+        machine: KnownRequestCheck,
+        intent: PutIntent,
+    },
+    Forward(ForwardOperation),
+    List(ListOperation),
+    /// One question of a listing; the listing is the operation that it names.
+    ListQuestion {
+        list: OperationId,
+        deadline: Instant,
+    },
+    SetBucket(SetBucket),
+    Explain(ExplainOperation),
+}
+
+/// A get under way.
+#[derive(Debug)]
+pub(super) struct GetOperation {
+    pub(super) machine: Get,
+    /// Taken when the get is answered. The get may live on to repair replicas.
+    pub(super) purpose: Option<GetPurpose>,
+    pub(super) name: ObjectName,
+    pub(super) options: Options,
+    pub(super) deadline: Instant,
+    /// When each replica was asked.
+    pub(super) asked: BTreeMap<NodeId, Instant>,
+    /// The partition configuration that the get acts under.
+    pub(super) register: RegisterTag,
+    /// How often the get began or asked again because of another partition configuration.
+    pub(super) resent: u8,
+}
+
+/// A put that waits for its key's slot.
+#[derive(Debug)]
+pub(super) struct Minting {
+    pub(super) intent: PutIntent,
+    /// Where this node's copy goes.
+    pub(super) place: Place,
+    /// The partition configuration that the put acts under.
+    pub(super) register: RegisterTag,
+}
+
+/// A put whose version exists: minted just now, or by an earlier attempt.
+#[derive(Debug)]
+pub(super) struct PutOperation {
+    pub(super) machine: PutAcknowledgements,
+    pub(super) origin: Origin,
+    pub(super) name: ObjectName,
+    /// What was sent, for fallbacks that stand in later.
+    pub(super) pieces: Vec<Record>,
+    pub(super) deadline: Instant,
+    pub(super) options: Options,
+    /// Copies needed of each set (w).
+    pub(super) needed: u8,
+    /// The partition configuration that the put acts under.
+    pub(super) register: RegisterTag,
+    /// How often the version was sent again because of another partition configuration.
+    pub(super) resent: u8,
+    /// The sealed context for the client's next put.
+    pub(super) context: String,
+    /// When the version was sent to each holder.
+    pub(super) sent: BTreeMap<NodeId, Instant>,
+}
+
+/// A put that this node has handed to a coordinator.
+#[derive(Debug)]
+pub(super) struct ForwardOperation {
+    pub(super) machine: Forward,
+    pub(super) origin: Origin,
+    pub(super) mutation: Mutation,
+    pub(super) deadline: Instant,
+}
+
+/// A listing under way.
+#[derive(Debug)]
+pub(super) struct ListOperation {
+    pub(super) machine: List,
+    pub(super) origin: Origin,
+    pub(super) bucket: Bucket,
+    pub(super) prefix: bytes::Bytes,
+    pub(super) limit: u32,
+    pub(super) deadline: Instant,
+    /// The node that each question was sent to, and the partition it is about.
+    pub(super) questions: BTreeMap<OperationId, (NodeId, PartitionId)>,
+}
+
+/// An explanation under way: it asks what each replica has of an object.
+#[derive(Debug)]
+pub(super) struct ExplainOperation {
+    pub(super) machine: Explain,
+    pub(super) origin: Origin,
+    pub(super) name: ObjectName,
+    pub(super) deadline: Instant,
+}
+
+/// Defines methods like `take` that leave an operation of any other kind where it is.
+macro_rules! take_by_kind {
+    ($($method:ident: $kind:ident($content:ty),)*) => {$(
+        pub(super) fn $method(&mut self, id: OperationId) -> Option<$content> {
+            match self.take(id)? {
+                Operation::$kind(content) => return Some(content),
+                other => self.keep(id, other),
+            }
+            None
+        }
+    )*};
+}
+
+impl Requests<'_> {
+    /// Keeps an operation and sets its timer, or drops it if it has nothing left to wait for.
+    pub(super) fn keep(&mut self, id: OperationId, operation: Operation) {
+        let at = match &operation {
+            Operation::Get(get) => get.machine.poll_timeout(),
+            Operation::Minting(minting) => Some(minting.intent.deadline),
+            Operation::Put(put) => put.machine.poll_timeout(),
+            Operation::RetryCheck { machine, .. } => machine.poll_timeout(),
+            Operation::Forward(forward) => forward.machine.poll_timeout(),
+            Operation::List(list) => list.machine.poll_timeout(),
+            Operation::ListQuestion { deadline, .. } => Some(*deadline),
+            Operation::SetBucket(set) => Some(set.deadline),
+            Operation::Explain(explain) => explain.machine.poll_timeout(),
+        };
+        self.state.timers.set(id, at);
+        if at.is_some() {
+            self.state.operations.insert(id, operation);
+        }
+    }
+
+    /// Takes an operation out while an event for it is handled. Its timer stays, so pass the
+    /// operation to [`keep`](Self::keep) afterwards, or [`end`](Self::end) it.
+    pub(super) fn take(&mut self, id: OperationId) -> Option<Operation> {
+        self.state.operations.remove(&id)
+    }
+
+    take_by_kind! {
+        take_get: Get(GetOperation),
+        take_minting: Minting(Minting),
+        take_put: Put(PutOperation),
+        take_forward: Forward(ForwardOperation),
+        take_list: List(ListOperation),
+        take_set_bucket: SetBucket(SetBucket),
+    }
+
+    /// Clears the timer of an operation that was taken out for good.
+    pub(crate) fn end(&mut self, id: OperationId) {
+        self.state.timers.set(id, None);
+    }
+
+    pub(crate) fn operation_timeout(&mut self, id: OperationId) {
+        let now = self.base.now.monotonic;
+        match self.take(id) {
+            Some(Operation::Get(mut get)) => {
+                get.machine.handle_timeout(now);
+                self.drive_get(id, get);
+            }
+            Some(Operation::Minting(minting)) => self.minting_timed_out(&minting.intent),
+            Some(Operation::Put(mut put)) => {
+                put.machine.handle_timeout(now);
+                self.drive_put(id, put);
+            }
+            Some(Operation::RetryCheck { mut machine, intent }) => {
+                machine.handle_timeout(now);
+                self.drive_retry_check(id, machine, intent);
+            }
+            Some(Operation::Forward(mut forward)) => {
+                forward.machine.handle_timeout(now);
+                self.drive_forward(id, forward);
+            }
+            Some(Operation::List(mut list)) => {
+                list.machine.handle_timeout(now);
+                self.drive_list(id, list);
+            }
+            Some(Operation::ListQuestion { .. }) | None => {}
+            Some(Operation::SetBucket(set)) => self.set_bucket_timed_out(set),
+            Some(Operation::Explain(mut explain)) => {
+                explain.machine.handle_timeout(now);
+                self.drive_explain(id, explain);
+            }
+        }
+    }
+
+    /// A node's link is broken: no operation waits for that node any longer.
+    pub(crate) fn peer_lost(&mut self, node: NodeId) {
+        self.state.gated.retain(|gated| gated.from != node);
+        for id in self.state.operations.keys().copied().collect::<Vec<_>>() {
+            self.operation_lost_peer(id, node);
+        }
+    }
+
+    fn operation_lost_peer(&mut self, id: OperationId, node: NodeId) {
+        let now = self.base.now.monotonic;
+        match self.take(id) {
+            Some(Operation::Get(mut get)) => {
+                get.asked.remove(&node);
+                get.machine.handle(now, GetEvent::Lost { node });
+                self.drive_get(id, get);
+            }
+            Some(Operation::Put(mut put)) => {
+                put.sent.remove(&node);
+                put.machine.handle(PutEvent::Lost { node });
+                self.drive_put(id, put);
+            }
+            Some(Operation::RetryCheck { mut machine, intent }) => {
+                machine.lost(now, node);
+                self.drive_retry_check(id, machine, intent);
+            }
+            Some(Operation::Forward(mut forward)) => {
+                forward.machine.handle(now, ForwardEvent::Lost { node });
+                self.drive_forward(id, forward);
+            }
+            Some(Operation::List(mut list)) => {
+                list.questions.retain(|_, (asked, _)| *asked != node);
+                list.machine.lost(node);
+                self.drive_list(id, list);
+            }
+            Some(Operation::Explain(explain)) => {
+                self.explain_event(id, explain, ExplainEvent::Lost { node });
+            }
+            Some(
+                other @ (Operation::Minting(_)
+                | Operation::ListQuestion { .. }
+                | Operation::SetBucket(_)),
+            ) => self.keep(id, other),
+            None => {}
+        }
+    }
+
+    /// Notes replicas that did not answer in time, so that they are asked less for a while. A
+    /// replica that was asked only just now is not late: the operation did not need its answer.
+    pub(super) fn note_silent(&mut self, asked: BTreeMap<NodeId, Instant>) {
+        let now = self.base.now.monotonic;
+        for (node, at) in asked {
+            if now.saturating_since(at) >= PeerHealth::TIMEOUT_LATENCY {
+                self.base.health.request_timed_out(node, now);
+            }
+        }
+    }
+}

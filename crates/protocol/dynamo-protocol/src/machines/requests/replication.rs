@@ -1,0 +1,304 @@
+//! Sends a minted version to the other holders, and counts the copies that they confirm.
+
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::vec;
+use alloc::vec::Vec;
+
+use dynamo_coordination::put::{
+    Copy, Placement, PutAcknowledgements, PutEffect, PutEvent, PutPlan,
+};
+use dynamo_messages::{
+    Failure, HintFor, OperationId, PeerMessage, Receipt, ReplicaWrite, ReplicaWriteReply, Reply,
+    WriteOutcome,
+};
+use dynamo_types::planted::{PlantedBug, planted};
+use dynamo_types::{Durability, NodeId, Position};
+use dynamo_versioning::{Applied, ClientContext, Record};
+
+use super::Requests;
+use super::operations::{Minting, Operation, PutOperation};
+use super::puts::{PutIntent, RETRY_AFTER_MS};
+use super::settings::GatedReply;
+use crate::machines::base::lane_of;
+use crate::replica::{IncomingWrite, Job, Place, ReplyTo};
+
+/// How often a put or a get may begin again because a partition's configuration has advanced. Each
+/// time, some node has learned a newer one. No partition is reconfigured this often within one
+/// deadline, so more attempts mean that some node fails to learn.
+pub(super) const STALE_MAX: u8 = 16;
+
+impl Requests<'_> {
+    /// The slot has minted the version. Its store has begun here, and the other holders get it now.
+    pub(crate) fn minted(&mut self, id: OperationId, applied: Applied) {
+        // If the put has ended, its client was answered. The version stands all the same.
+        let Some(Minting { intent, place, register }) = self.take_minting(id) else { return };
+        let is_stale =
+            register != self.registers.tag(self.registers.partition_of_object(&intent.name));
+        let context = ClientContext::of_put(&applied, Some(self.base.here));
+        self.replicate(id, intent, place, &context, vec![applied.write], false);
+        // The configuration advanced in the same moment, and this node's copy does not count under
+        // the new one: send the version again.
+        if is_stale && let Some(put) = self.take_put(id) {
+            self.end(id);
+            self.replicate_again(put);
+        }
+    }
+
+    /// Sends pieces to the other holders, and counts copies, including this node's own at `place`.
+    /// `made_before` says that an earlier attempt made this very version.
+    pub(super) fn replicate(
+        &mut self,
+        id: OperationId,
+        intent: PutIntent,
+        place: Place,
+        context: &ClientContext,
+        pieces: Vec<Record>,
+        made_before: bool,
+    ) {
+        let partition = self.registers.partition_of_object(&intent.name);
+        let register = self.registers.tag(partition);
+        let placements = self.preference().place_copies(Position::of_object(&intent.name), place);
+        let durability = self.buckets.get(&intent.name.bucket).settings.durability;
+        let stand_in_at = self.base.now.monotonic + self.base.config.timing.stand_in_delay;
+        let machine = PutAcknowledgements::new(PutPlan {
+            placements: placements.list.clone(),
+            unplaced: placements.unplaced,
+            sets: self.registers.write_sets(partition),
+            needed: intent.needed,
+            strict: intent.options.strict,
+            stand_in_at,
+            deadline: intent.deadline,
+            made_before: made_before || intent.earlier.may_exist(),
+        })
+        .counting_by(self.placement.zones().cloned());
+        let mut put = PutOperation {
+            machine,
+            origin: intent.origin,
+            context: self.seal(context, &intent.name),
+            name: intent.name,
+            pieces,
+            deadline: intent.deadline,
+            options: intent.options,
+            needed: intent.needed,
+            register,
+            resent: 0,
+            sent: BTreeMap::new(),
+        };
+        let here = self.base.here;
+        let others: Vec<Placement> =
+            placements.list.into_iter().filter(|copy| copy.holder != here).collect();
+        for (number, copy) in others.iter().enumerate() {
+            // Paper §6.1: one replica writes durably. Here it is the last of the other holders.
+            // Fallbacks sync too, because a hint must survive their restart.
+            let last = number + 1 == others.len();
+            let durable = last || copy.is_hint();
+            let durability = if durable { Durability::Synced } else { durability };
+            self.send_copy(id, &mut put, *copy, true, durability);
+        }
+        self.drive_put(id, put);
+    }
+
+    fn send_copy(
+        &mut self,
+        id: OperationId,
+        put: &mut PutOperation,
+        copy: Placement,
+        acknowledging: bool,
+        durability: Durability,
+    ) {
+        // A best-effort hint is still useful after the client has given up.
+        let remaining_ms = if acknowledging {
+            self.base.remaining_ms(put.deadline)
+        } else {
+            self.base
+                .remaining_ms(self.base.now.monotonic + self.base.config.timing.request_timeout)
+        };
+        let hint = copy.is_hint().then_some(HintFor { intended: copy.member, acknowledging });
+        let write = ReplicaWrite {
+            operation: Some(id),
+            name: put.name.clone(),
+            register: Some(put.register),
+            hint,
+            pieces: put.pieces.clone(),
+            durability,
+            remaining_ms,
+        };
+        put.sent.insert(copy.holder, self.base.now.monotonic);
+        self.base.health.request_sent(copy.holder, self.base.now.monotonic);
+        self.base.send(copy.holder, lane_of(&put.name), PeerMessage::Write(write));
+    }
+
+    /// Asks a fallback to keep a hint for a member that refused, is disconnected or stays silent.
+    fn stand_in(
+        &mut self,
+        id: OperationId,
+        put: &mut PutOperation,
+        member: NodeId,
+        acknowledging: bool,
+    ) {
+        let partition = self.registers.partition_of_object(&put.name);
+        let holders: Vec<NodeId> = put.machine.holders().collect();
+        match self.preference().another_fallback(partition, member, &holders) {
+            Some(holder) if holder == self.base.here => {
+                // The coordinator keeps a copy already, and no node keeps two.
+                put.machine.handle(PutEvent::NoStandIn { member });
+            }
+            Some(holder) => {
+                self.base.counters.stand_ins_asked += 1;
+                let copy = Placement { member, holder };
+                self.send_copy(id, put, copy, acknowledging, Durability::Synced);
+                put.machine.handle(PutEvent::StandIn(copy));
+            }
+            None => put.machine.handle(PutEvent::NoStandIn { member }),
+        }
+    }
+
+    /// Carries out a put's effects: asks fallbacks to stand in, and answers the client once the
+    /// outcome is decided.
+    pub(super) fn drive_put(&mut self, id: OperationId, mut put: PutOperation) {
+        while let Some(effect) = put.machine.poll_effect() {
+            let reply = match effect {
+                PutEffect::WantStandIn { member, acknowledging } => {
+                    self.stand_in(id, &mut put, member, acknowledging);
+                    continue;
+                }
+                PutEffect::Stored { copies } => {
+                    self.base.counters.puts_stored += 1;
+                    let context = core::mem::take(&mut put.context);
+                    Reply::Stored { context, receipt: self.receipt(&copies) }
+                }
+                PutEffect::Unknown { reached, needed } => {
+                    self.base.counters.puts_unknown += 1;
+                    Reply::Failed(Failure::OutcomeUnknown { reached, needed })
+                }
+                PutEffect::Refused { disk_full } => {
+                    self.base.counters.puts_failed += 1;
+                    Reply::Failed(if disk_full {
+                        Failure::StorageFull
+                    } else {
+                        Failure::Overloaded { retry_after_ms: RETRY_AFTER_MS }
+                    })
+                }
+                PutEffect::FalselyFailed { reached, needed } => {
+                    Reply::Failed(Failure::NotEnoughReplicas { reached, needed })
+                }
+            };
+            self.answer(put.origin, reply);
+        }
+        if put.machine.poll_timeout().is_none() {
+            self.note_silent(core::mem::take(&mut put.sent));
+        }
+        self.keep(id, Operation::Put(put));
+    }
+
+    pub(super) fn receipt(&self, copies: &[Copy]) -> Receipt {
+        let count = |number: usize| u8::try_from(number).unwrap_or(u8::MAX);
+        let zone_of = |node: NodeId| {
+            let member = self.membership.members().get(node);
+            member.map(|member| member.details.zone.as_str())
+        };
+        let zones: BTreeSet<Option<&str>> =
+            copies.iter().map(|copy| zone_of(copy.placement.holder)).collect();
+        Receipt {
+            copies: count(copies.len()),
+            synced: count(copies.iter().filter(|copy| copy.synced).count()),
+            nodes: count(copies.len()),
+            zones: count(zones.len()),
+            hints: count(copies.iter().filter(|copy| copy.placement.is_hint()).count()),
+        }
+    }
+
+    pub(crate) fn write_reply_received(&mut self, from: NodeId, reply: ReplicaWriteReply) {
+        let Some(bucket) = self.bucket_of(reply.operation) else { return };
+        if reply.settings_version > self.buckets.get(&bucket).version {
+            let version = reply.settings_version;
+            let operation = reply.operation;
+            return self.gate(from, operation, bucket, version, GatedReply::Write(reply));
+        }
+        self.write_answered(reply.operation, from, reply.outcome);
+    }
+
+    /// A holder, which may be this node, answered a write.
+    pub(crate) fn write_answered(&mut self, id: OperationId, from: NodeId, outcome: WriteOutcome) {
+        let Some(mut put) = self.take_put(id) else { return };
+        if outcome == WriteOutcome::Stale {
+            return self.put_was_stale(id, put, from);
+        }
+        if let Some(sent) = put.sent.remove(&from) {
+            let now = self.base.now.monotonic;
+            self.base.health.request_answered(from, now, now.saturating_since(sent));
+        }
+        put.machine.handle(PutEvent::Answered { from, outcome });
+        self.drive_put(id, put);
+    }
+
+    /// A holder refused the version because it uses another partition configuration. If this node's
+    /// configuration has not changed since, this node sends it to the holder, and then the version
+    /// again. If it has changed, the put begins again under the new one: the copies counted so far
+    /// say nothing about the new replica sets (protocol rule 8).
+    fn put_was_stale(&mut self, id: OperationId, mut put: PutOperation, from: NodeId) {
+        let partition = self.registers.partition_of_object(&put.name);
+        let mut is_same = self.was_stale(from, partition, put.register);
+        if planted(PlantedBug::PutKeepsItsSets) {
+            (is_same, put.register) = (true, self.registers.tag(partition));
+        }
+        let goes_on = put.resent < STALE_MAX && !put.machine.is_decided();
+        if goes_on && is_same && from != self.base.here {
+            put.resent += 1;
+            if let Some(copy) = put.machine.awaited_from(from) {
+                let acknowledging = true;
+                self.send_copy(id, &mut put, copy, acknowledging, Durability::Synced);
+            }
+            return self.keep(id, Operation::Put(put));
+        }
+        if goes_on && !is_same {
+            return self.replicate_again(put);
+        }
+        put.machine.handle(PutEvent::Answered { from, outcome: WriteOutcome::Stale });
+        self.drive_put(id, put);
+    }
+
+    /// Sends a version again to every holder under the current partition configuration, this node
+    /// included.
+    fn replicate_again(&mut self, put: PutOperation) {
+        let id = self.base.new_operation();
+        let position = Position::of_object(&put.name);
+        let partition = self.registers.partition_of(position);
+        let register = self.registers.tag(partition);
+        let place = self.preference().own_place(position);
+        let placements = self.preference().place_copies(position, place);
+        let durability = self.buckets.get(&put.name.bucket).settings.durability;
+        let machine = PutAcknowledgements::new(PutPlan {
+            placements: placements.list.clone(),
+            unplaced: placements.unplaced,
+            sets: self.registers.write_sets(partition),
+            needed: put.needed,
+            strict: put.options.strict,
+            stand_in_at: self.base.now.monotonic + self.base.config.timing.stand_in_delay,
+            deadline: put.deadline,
+            made_before: true,
+        })
+        .counting_by(self.placement.zones().cloned());
+        let mut again = PutOperation {
+            machine,
+            register,
+            resent: put.resent + 1,
+            sent: BTreeMap::new(),
+            ..put
+        };
+        let here = self.base.here;
+        for copy in placements.list.into_iter().filter(|copy| copy.holder != here) {
+            let durability = if copy.is_hint() { Durability::Synced } else { durability };
+            self.send_copy(id, &mut again, copy, true, durability);
+        }
+        let job = IncomingWrite {
+            register: Some(register),
+            acknowledging: place != Place::Own,
+            deadline: Some(again.deadline),
+            ..IncomingWrite::new(ReplyTo::Local(id), again.pieces.clone())
+        };
+        let name = again.name.clone();
+        self.drive_put(id, again);
+        self.base.replica.submit(&name, place, Job::Write(job));
+    }
+}

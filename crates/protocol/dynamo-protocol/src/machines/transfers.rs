@@ -1,0 +1,225 @@
+//! Transfers partitions to where the target layout places them (protocol rule 8, Paper §6.2
+//! strategy 3).
+//!
+//! All nodes learn the same target layout. A partition that differs from it needs a
+//! reconfiguration, which the first healthy node of its replica sets drives. If two nodes drive the
+//! same one, that costs some messages and harms nothing. A driver's state need not survive a
+//! restart.
+//!
+//! Exchanges of anti-entropy carry the data: a joining node starts as an incomplete copy, and
+//! receives only what differs. An interrupted transfer therefore resumes with what is still
+//! missing, and the hash trees of both sides verify what has arrived.
+//!
+//! | module | subject |
+//! |---|---|
+//! | `plans`, `target_layout` | what operators ask for, and how it reaches all members |
+//! | `drivers`, `progress` | the reconfigurations that this node drives, and the data that they wait for |
+//! | `configurations` | this node's promises and votes, and what follows from a new configuration |
+//! | `orphans`, `own_status` | the last steps of a node that gives up a partition, joins or leaves |
+//! | `view` | the transfers as operators see them |
+
+mod configurations;
+mod drivers;
+mod orphans;
+mod own_status;
+mod plans;
+mod progress;
+mod target_layout;
+mod view;
+
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::vec::Vec;
+
+use dynamo_messages::Reply;
+use dynamo_register::Driver;
+use dynamo_repair::budget::Work;
+use dynamo_types::{Instant, NodeId, PartitionId, RegisterTag};
+
+use crate::config::{NodeConfig, Recovered};
+use crate::event::ClientId;
+use crate::machines::base::Base;
+use crate::machines::exchanges::{Exchanges, ExchangesState};
+use crate::machines::handoff::HandoffState;
+use crate::machines::membership::MembershipState;
+use crate::machines::placement::PlacementState;
+use crate::machines::reports::{Reports, ReportsState};
+use crate::registers::Registers;
+use orphans::{Offer, Taken};
+use progress::Handover;
+
+pub(crate) use plans::Commit;
+
+#[derive(Debug)]
+pub(crate) struct TransfersState {
+    /// Whether the shell still waits for [`Effect::IncompletenessRecorded`].
+    loss_is_unconfirmed: bool,
+    /// Since when this leaving node holds nothing, and only serves its last clients.
+    draining_since: Option<Instant>,
+    /// Whether a reconfiguration may need attention. If not, a round looks at none.
+    needs_review: bool,
+    /// Whether the disk refused the target layout, so that the next round has to store it again.
+    target_is_unsaved: bool,
+    /// How many stores of the target layout were requested. The last one has this number.
+    target_stores: u64,
+    /// Commits to confirm to their operators once the store with this number has ended.
+    commits: Vec<(u64, ClientId, Reply)>,
+    drivers: BTreeMap<PartitionId, Driver>,
+    /// Partitions whose new configuration this node has not passed on yet.
+    changed: BTreeSet<PartitionId>,
+    /// Nodes with which this node now shares other partitions than anti-entropy knows of.
+    reshare: BTreeSet<NodeId>,
+    /// Partitions whose configuration the disk refused to store.
+    unsaved: BTreeSet<PartitionId>,
+    /// The nodes from which this node has everything that a reconfiguration demands, and the
+    /// configuration under which that was reached.
+    caught_up_with: BTreeMap<PartitionId, (RegisterTag, BTreeSet<NodeId>)>,
+    /// For a leaving node: the new members that have all of its data.
+    handed_to: BTreeMap<PartitionId, BTreeSet<NodeId>>,
+    /// Partitions that this node has left before every new member confirmed that it has everything.
+    handovers: BTreeMap<PartitionId, Handover>,
+    /// Partitions that all new members have in full: this node need not offer its copy.
+    handed_over: BTreeSet<PartitionId>,
+    /// The offer under way of orphaned data to the nodes that now hold its partition.
+    offer: Option<Offer>,
+    /// How much of its orphaned data other members have taken, for each partition not yet finished.
+    orphans_taken: BTreeMap<PartitionId, Taken>,
+    /// The partition whose orphaned data was offered last.
+    offered_last: PartitionId,
+    /// When this node last saw a partition's configuration change, for each reconfiguration under
+    /// way.
+    changed_at: BTreeMap<PartitionId, Instant>,
+    /// When each reconfiguration last made progress. A change need not be progress: two drivers
+    /// that outbid each other change the configuration forever.
+    progressed_at: BTreeMap<PartitionId, Instant>,
+    started: Instant,
+    /// When the next round looks at all reconfigurations.
+    at: Instant,
+    /// When the background budget has room for more of them.
+    resume_at: Option<Instant>,
+}
+
+pub(crate) struct Transfers<'a> {
+    pub(crate) state: &'a mut TransfersState,
+    pub(crate) base: &'a mut Base,
+    pub(crate) membership: &'a MembershipState,
+    pub(crate) registers: &'a mut Registers,
+    pub(crate) placement: &'a mut PlacementState,
+    pub(crate) handoff: &'a mut HandoffState,
+    pub(crate) reports: &'a mut ReportsState,
+    pub(crate) exchanges: &'a mut ExchangesState,
+}
+
+/// Like [`Transfers`], for the questions that change nothing.
+pub(crate) struct TransferFacts<'a> {
+    pub(crate) state: &'a TransfersState,
+    pub(crate) base: &'a Base,
+    pub(crate) membership: &'a MembershipState,
+    pub(crate) registers: &'a Registers,
+    pub(crate) placement: &'a PlacementState,
+}
+
+impl TransfersState {
+    pub(crate) fn new(config: &NodeConfig, recovered: &Recovered, now: Instant) -> Self {
+        Self {
+            loss_is_unconfirmed: recovered.incomplete,
+            needs_review: true,
+            draining_since: None,
+            target_is_unsaved: false,
+            target_stores: 0,
+            commits: Vec::new(),
+            drivers: BTreeMap::new(),
+            changed: BTreeSet::new(),
+            reshare: BTreeSet::new(),
+            unsaved: BTreeSet::new(),
+            caught_up_with: BTreeMap::new(),
+            handed_to: BTreeMap::new(),
+            handovers: BTreeMap::new(),
+            handed_over: BTreeSet::new(),
+            offer: None,
+            orphans_taken: BTreeMap::new(),
+            offered_last: PartitionId(0),
+            changed_at: BTreeMap::new(),
+            progressed_at: BTreeMap::new(),
+            started: now,
+            at: now + config.timing.move_interval,
+            resume_at: None,
+        }
+    }
+
+    pub(crate) fn poll_timeout(&self) -> Instant {
+        self.resume_at.map_or(self.at, |resume_at| resume_at.min(self.at))
+    }
+}
+
+impl Transfers<'_> {
+    fn facts(&self) -> TransferFacts<'_> {
+        let Self { state, base, membership, registers, placement, .. } = self;
+        TransferFacts { state, base, membership, registers, placement }
+    }
+
+    fn reports(&mut self) -> Reports<'_> {
+        let Self { reports: state, base, membership, registers, .. } = self;
+        Reports { state, base, membership, registers }
+    }
+
+    fn exchanges(&mut self) -> Exchanges<'_> {
+        let Self { exchanges: state, base, membership, registers, reports, .. } = self;
+        Exchanges { state, base, membership, registers, reports }
+    }
+
+    /// Advances all reconfigurations, about once a second. Returns whether it did.
+    pub(crate) fn run_round(&mut self) -> bool {
+        if self.base.now.monotonic < self.state.at {
+            return false;
+        }
+        let interval = self.base.config.timing.move_interval;
+        let soon = if self.state.draining_since.is_some() { interval / 10 } else { interval };
+        self.state.at = self.base.now.monotonic + soon;
+        if self.base.replica.is_stopped() {
+            return false;
+        }
+        self.base.replica.checkpoint_incomplete();
+        for id in core::mem::take(&mut self.state.unsaved) {
+            self.registers.acceptor(id).store_again();
+            self.base.replica.mark_orphaned(id);
+            self.drive_acceptor(id);
+        }
+        if self.state.target_is_unsaved {
+            self.save_target_layout();
+        }
+        self.ask_forgotten_registers();
+        if self.state.needs_review {
+            self.advance_transfers();
+            let count = self.registers.count();
+            let moving: Vec<PartitionId> =
+                count.partitions().filter(|id| self.registers.is_in_transfer(*id)).collect();
+            for id in &moving {
+                self.exchange_for_transfer(*id);
+                self.tell_progress(*id);
+            }
+            self.state.needs_review = !moving.is_empty()
+                || count.partitions().any(|id| {
+                    !self.placement.is_settled(self.registers, id)
+                        || !self.registers.remembers_promises(id)
+                });
+        }
+        true
+    }
+
+    /// Resumes work that the background budget held back, as soon as the budget has room.
+    fn resume_when_budget_allows(&mut self, work: Work) {
+        let next = self.base.next_background_room(work);
+        self.state.resume_at = Some(self.state.resume_at.map_or(next, |at| at.min(next)));
+    }
+
+    /// Begins the reconfigurations and offers that waited for the background budget.
+    pub(crate) fn resume_transfers(&mut self) {
+        if self.state.resume_at.is_some_and(|at| at <= self.base.now.monotonic) {
+            self.state.resume_at = None;
+            if !self.base.replica.is_stopped() {
+                self.begin_transfers();
+                self.offer_orphans();
+            }
+        }
+    }
+}

@@ -1,0 +1,189 @@
+//! Chooses the reconfigurations that this node drives, and carries out what their drivers ask for.
+
+use core::time::Duration;
+
+use dynamo_messages::PeerMessage;
+use dynamo_register::{Answer, Driver, DriverEffect, Goal, Stage};
+use dynamo_repair::budget::Work;
+use dynamo_types::{Instant, NodeId, PartitionId};
+
+use super::{TransferFacts, Transfers};
+use crate::effect::Lane;
+use crate::machines::base::RECONFIGURATION_UNITS;
+
+/// Reconfigurations that this node drives at once. Each joining node needs one or two exchanges,
+/// and a node runs at most 32. While clients send requests, the background budget allows fewer. A
+/// partition that waits is at rest: puts go to one replica set only, and no changes pile up that an
+/// exchange would have to compare.
+const DRIVERS_MAX: usize = 16;
+/// Reconfigurations that this node may drive under any load, so that data flows for some while
+/// others wait for votes.
+const DRIVERS_MIN: usize = 4;
+/// How many intervals a reconfiguration may stand still before the next node of its sets drives it
+/// too.
+const TAKEOVER_INTERVALS: u32 = 10;
+/// An operator may force a reconfiguration that has made no progress for this long. A healthy one
+/// advances within a second, and any disk delivers the data of one partition within this time.
+const STUCK_AFTER: Duration = Duration::from_secs(30);
+
+impl TransferFacts<'_> {
+    /// Whether this node drives a partition's reconfiguration. The first healthy node of its sets
+    /// does, and so does a member that has forgotten its votes.
+    pub(super) fn drives(&self, id: PartitionId) -> bool {
+        let here = self.base.here;
+        if self.membership.is_removed(here) {
+            // The members ignore a removed node.
+            return false;
+        }
+        let register = self.registers.register(id);
+        let forgot = !self.registers.remembers_promises(id) && register.current.contains(here);
+        let up = |node: &NodeId| {
+            self.base.is_healthy(*node) && (*node != here || self.registers.remembers_promises(id))
+        };
+        let everyone = register.everyone();
+        // If the configuration stands still, the other nodes drive it too, in turn: they may reach
+        // nodes that the first one does not.
+        let place = everyone.iter().position(|node| *node == here);
+        let patience = self.base.config.timing.move_interval * TAKEOVER_INTERVALS;
+        let waited = self.base.now.monotonic.saturating_since(self.unchanged_since(id));
+        let takes_over = place
+            .and_then(|place| u32::try_from(place).ok())
+            .is_some_and(|place| place > 0 && waited >= patience * place);
+        forgot || takes_over || everyone.into_iter().find(up) == Some(here)
+    }
+
+    /// Whether a partition is misplaced, or this node has forgotten its promises for it, and
+    /// nothing has advanced for `STUCK_AFTER`. Perhaps other members have forgotten their promises
+    /// too, and those that remember are no majority.
+    pub(super) fn is_stuck(&self, id: PartitionId) -> bool {
+        let waited = self.base.now.monotonic.saturating_since(self.stalled_since(id));
+        let forgot = !self.registers.remembers_promises(id);
+        (!self.placement.is_settled(self.registers, id) || forgot) && waited >= STUCK_AFTER
+    }
+
+    /// Since when a reconfiguration has made no progress.
+    fn stalled_since(&self, id: PartitionId) -> Instant {
+        self.state.progressed_at.get(&id).copied().unwrap_or(self.state.started)
+    }
+
+    fn unchanged_since(&self, id: PartitionId) -> Instant {
+        self.state.changed_at.get(&id).copied().unwrap_or(self.state.started)
+    }
+}
+
+impl Transfers<'_> {
+    /// Advances every reconfiguration that this node drives, and begins more of them.
+    pub(super) fn advance_transfers(&mut self) {
+        for id in self.registers.count().partitions() {
+            let goal = self.placement.goal(self.registers, id);
+            let needs = self.registers.register(id).movement.is_some() || goal != Goal::Finish;
+            if !needs || !self.facts().drives(id) {
+                self.state.drivers.remove(&id);
+            } else if !self.is_yet_to_begin(id, goal) {
+                self.step(id, goal);
+            }
+        }
+        self.begin_transfers();
+    }
+
+    /// Whether a partition needs a new reconfiguration that this node does not drive yet.
+    fn is_yet_to_begin(&self, id: PartitionId, goal: Goal) -> bool {
+        let register = self.registers.register(id);
+        register.movement.is_none_or(|movement| movement.stage == Stage::Committed)
+            && goal != Goal::Finish
+            && !self.state.drivers.contains_key(&id)
+    }
+
+    /// Begins as many reconfigurations as `DRIVERS_MAX` and the background budget allow.
+    pub(super) fn begin_transfers(&mut self) {
+        let allowed = self.base.share_of(DRIVERS_MAX).max(DRIVERS_MIN);
+        let mut room = allowed.saturating_sub(self.transfers_under_way());
+        for id in self.registers.count().partitions() {
+            if room == 0 {
+                return;
+            }
+            let goal = self.placement.goal(self.registers, id);
+            if !self.is_yet_to_begin(id, goal) || !self.facts().drives(id) {
+                continue;
+            }
+            if !self.base.has_background_room(Work::Transfer) {
+                return self.resume_when_budget_allows(Work::Transfer);
+            }
+            room -= 1;
+            self.base.spend(Work::Transfer, RECONFIGURATION_UNITS);
+            self.base.counters.moves_begun += 1;
+            self.step(id, goal);
+        }
+    }
+
+    /// How many reconfigurations this node drives. It leaves out those that make no progress or
+    /// need an unhealthy node: they may take long, and must not keep others from beginning.
+    fn transfers_under_way(&self) -> usize {
+        let is_under_way = |(id, driver): &(&PartitionId, &Driver)| {
+            let unchanged =
+                self.base.now.monotonic.saturating_since(self.facts().stalled_since(**id));
+            let everyone = driver.known().everyone();
+            unchanged < STUCK_AFTER && everyone.into_iter().all(|node| self.base.is_healthy(node))
+        };
+        self.state.drivers.iter().filter(is_under_way).count()
+    }
+
+    fn step(&mut self, id: PartitionId, goal: Goal) {
+        let known = *self.registers.register(id);
+        let driver = self.state.drivers.entry(id).or_insert_with(|| Driver::new(known, goal));
+        if driver.wish() != goal {
+            driver.want(goal);
+        }
+        if driver.step().is_err() {
+            self.base.counters.moves_refused += 1;
+        }
+        self.drive_driver(id);
+        self.tell_own_progress(id);
+    }
+
+    pub(super) fn driver_answered(&mut self, from: NodeId, id: PartitionId, answer: &Answer) {
+        if let Some(driver) = self.state.drivers.get_mut(&id) {
+            driver.answered(from, answer);
+            self.drive_driver(id);
+        }
+    }
+
+    pub(super) fn drive_driver(&mut self, id: PartitionId) {
+        self.give_up_removed(id);
+        while let Some(driver) = self.state.drivers.get_mut(&id)
+            && let Some(effect) = driver.poll_effect()
+        {
+            match effect {
+                DriverEffect::Send { to, request } if to == self.base.here => {
+                    self.register_requested(to, id, request);
+                }
+                DriverEffect::Send { to, request } => {
+                    let bytes = request.encode();
+                    let message = PeerMessage::RegisterRequest { partition: id, bytes };
+                    self.base.send(to, Lane::Background, message);
+                }
+                DriverEffect::Entered(register) => {
+                    self.learn_register(id, &register);
+                    self.tell_own_progress(id);
+                }
+            }
+        }
+        let ended = self.state.drivers.get(&id).is_some_and(Driver::is_done);
+        if ended && self.state.drivers.remove(&id).is_some() {
+            self.base.counters.moves_ended += 1;
+            // Another one may begin at once.
+            self.state.resume_at = Some(self.base.now.monotonic);
+        }
+    }
+
+    /// Lets a driver go on without removed nodes: it waits neither for the data that they hold nor
+    /// for them to receive any.
+    fn give_up_removed(&mut self, id: PartitionId) {
+        let Some(driver) = self.state.drivers.get_mut(&id) else { return };
+        for node in driver.known().everyone() {
+            if self.membership.is_removed(node) {
+                driver.give_up(node);
+            }
+        }
+    }
+}

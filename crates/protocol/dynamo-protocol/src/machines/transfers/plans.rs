@@ -1,0 +1,285 @@
+//! Plans that change the cluster: those of operators, forced ones, and those that a node renews.
+
+use alloc::collections::BTreeSet;
+use alloc::string::{String, ToString};
+use alloc::vec::Vec;
+
+use dynamo_membership::{
+    ChangeError, ClusterState, MemberStatus, Members, PlannedChange, WantedLayout, counted_on,
+    find_member, plan_change,
+};
+use dynamo_messages::{
+    ClusterChange, Failure, Invalid, LinkView, PeerMessage, PlanView, PlannedNodeView, Reply,
+};
+use dynamo_register::{Register, Request, Stage};
+use dynamo_ring::{Layout, Preview, ReplicaSet, RingMember, rebalance};
+use dynamo_types::{NodeId, PartitionId};
+
+use super::{TransferFacts, Transfers};
+use crate::effect::Lane;
+use crate::machines::base::invalid;
+use crate::machines::membership::removed;
+
+/// Roughly what a node fetches in a second while it serves requests. A plan estimates its duration
+/// by it.
+const BYTES_PER_SECOND: u64 = 20 << 20;
+
+/// A change that an operator has asked for, and that has passed all checks.
+pub(crate) struct Commit {
+    /// The members after the change, which the node adopts first.
+    pub(crate) members: Option<Members>,
+    /// The operator gets this once the target layout is on disk.
+    pub(crate) reply: Reply,
+    /// The replica sets of the new target layout; `None` cancels the present one.
+    sets: Option<Vec<ReplicaSet>>,
+    /// Partitions that get their new set by force, without these nodes.
+    stuck: BTreeSet<PartitionId>,
+    given_up: BTreeSet<NodeId>,
+}
+
+impl Commit {
+    pub(crate) fn new(members: Option<Members>, layout: Option<&Layout>, reply: Reply) -> Self {
+        let sets = layout.map(sets_of);
+        Self { members, reply, sets, stuck: BTreeSet::new(), given_up: BTreeSet::new() }
+    }
+}
+
+impl TransferFacts<'_> {
+    pub(crate) fn plan(&self, changes: &[ClusterChange]) -> Result<Reply, Failure> {
+        self.planned(changes).map(|(_, view)| Reply::Plan(view))
+    }
+
+    /// Plans the changes again, and checks that this gives the plan that the operator has seen.
+    pub(crate) fn checked_plan(
+        &self,
+        changes: &[ClusterChange],
+        plan: u128,
+    ) -> Result<Commit, Failure> {
+        let (planned, mut view) = self.planned(changes)?;
+        if view.plan != plan {
+            let detail = "the cluster has changed since this plan was made: plan again";
+            return Err(invalid(Invalid::Change, detail.to_string()));
+        }
+        view.committed = true;
+        Ok(Commit::new(Some(planned.members), Some(&planned.plan.layout), Reply::Plan(view)))
+    }
+
+    /// Withdraws the target layout, which cancels the reconfigurations that are not decided yet.
+    pub(crate) fn cancel(&self) -> Commit {
+        let count = self.registers.count();
+        let undecided = |id: &PartitionId| {
+            let register = self.registers.register(*id);
+            !register.is_decided() && !self.placement.is_settled(self.registers, *id)
+        };
+        let moves = count.partitions().filter(undecided).count();
+        let moves = u32::try_from(moves).unwrap_or(u32::MAX);
+        Commit::new(None, None, Reply::Cancelled { moves })
+    }
+
+    /// Chooses new holders for partitions whose majority is gone for good (history 21) and for
+    /// those that are stuck.
+    pub(crate) fn forced_plan(&self, given_up: &[String], commit: bool) -> Result<Commit, Failure> {
+        let gone = self.named(given_up)?;
+        let settled = self.registers.settled();
+        let after = self.remaining(&gone);
+        let all_gone = gone.iter().copied().chain(removed(self.membership.members())).collect();
+        let mut stuck = self.without_majority(&all_gone);
+        let count = self.registers.count();
+        stuck.extend(count.partitions().filter(|id| self.is_stuck(*id)));
+        let (n, count) = (settled.replication(), settled.partition_count());
+        let plan = rebalance(Some(&settled), &after, n, count)
+            .map_err(|error| invalid(Invalid::Change, error.to_string()))?;
+        let mut members = self.membership.members().clone();
+        for node in &gone {
+            members.climb(*node, MemberStatus::Removed);
+        }
+        let before = self.membership.members().ring_members();
+        let planned = PlannedChange { members, plan, before, after };
+        let mut view = self.plan_view(&settled, &planned);
+        view.partitions_changed = u32::try_from(stuck.len()).unwrap_or(u32::MAX);
+        view.committed = commit;
+        let commit =
+            Commit::new(Some(planned.members), Some(&planned.plan.layout), Reply::Plan(view));
+        Ok(Commit { stuck, given_up: gone, ..commit })
+    }
+
+    fn planned(&self, changes: &[ClusterChange]) -> Result<(PlannedChange, PlanView), Failure> {
+        let settled = self.registers.settled();
+        let admitted = self.placement.admitted(self.registers);
+        let state = ClusterState {
+            members: self.membership.members(),
+            settled: &settled,
+            let_in: &admitted,
+        };
+        let planned = plan_change(state, changes, self.base.here)
+            .map_err(|error| invalid(Invalid::Change, error.to_string()))?;
+        let gone = removed(&planned.members);
+        let lost = self.without_majority(&gone);
+        if !lost.is_empty() && gone != removed(self.membership.members()) {
+            let detail = alloc::format!(
+                "with these nodes removed, {} partitions have no majority left to transfer them: \
+                 bring one of the nodes back, or give them up with force",
+                lost.len()
+            );
+            return Err(invalid(Invalid::Change, detail));
+        }
+        let view = self.plan_view(&settled, &planned);
+        Ok((planned, view))
+    }
+
+    /// Partitions without a majority once these nodes are gone.
+    fn without_majority(&self, gone: &BTreeSet<NodeId>) -> BTreeSet<PartitionId> {
+        let count = self.registers.count();
+        count.partitions().filter(|id| self.lacks_majority(*id, gone)).collect()
+    }
+
+    fn plan_view(&self, settled: &Layout, planned: &PlannedChange) -> PlanView {
+        let can_send =
+            |node: NodeId| self.base.is_healthy(node) && !self.membership.is_removed(node);
+        let preview =
+            Preview::new(settled, &planned.plan, &planned.before, &planned.after, can_send);
+        let copy_bytes = self.base.replica.average_copy_bytes();
+        let name_of = |node: NodeId| {
+            let member = planned.members.get(node);
+            member.map(|member| member.details.name.clone()).unwrap_or_default()
+        };
+        let nodes: Vec<PlannedNodeView> = preview
+            .nodes
+            .iter()
+            .map(|(node, change)| PlannedNodeView {
+                node: *node,
+                name: name_of(*node),
+                before: change.before,
+                after: change.after,
+                received: change.received,
+                sent: change.sent,
+            })
+            .collect();
+        let links = preview.links().into_iter().map(|((from, to), copies)| LinkView {
+            from,
+            to,
+            copies,
+            bytes: copy_bytes.saturating_mul(copies.into()),
+        });
+        let most = nodes.iter().map(|node| node.received.max(node.sent)).max().unwrap_or(0);
+        let moved = planned.plan.moved;
+        PlanView {
+            plan: planned.id(settled),
+            committed: false,
+            partitions_changed: preview.partitions_changed,
+            copies_moved: moved,
+            copies_lower_bound: preview.lower_bound,
+            copies: preview.copies,
+            bytes: copy_bytes.saturating_mul(moved.into()),
+            seconds: u32::try_from(
+                copy_bytes.saturating_mul(most.into()).div_ceil(BYTES_PER_SECOND),
+            )
+            .unwrap_or(u32::MAX),
+            zone_safe_before: preview.zone_safe_before,
+            zone_safe_after: preview.zone_safe_after,
+            out_of_reach: u32::try_from(preview.out_of_reach().count()).unwrap_or(u32::MAX),
+            nodes,
+            links: links.collect(),
+        }
+    }
+
+    /// Whether a partition has no majority left once these nodes are gone.
+    fn lacks_majority(&self, id: PartitionId, gone: &BTreeSet<NodeId>) -> bool {
+        let register = self.registers.register(id);
+        let lacks = |set: ReplicaSet| {
+            set.iter().filter(|node| !gone.contains(node)).count() < register.majority()
+        };
+        // Between decision and commit, a majority of the old set still has to learn of the
+        // decision.
+        let is_decided = register.stage() == Some(Stage::Decided);
+        lacks(register.settled_set()) || is_decided && lacks(register.current)
+    }
+
+    /// Members that a plan may place copies on: active nodes, and joining nodes that are admitted.
+    fn remaining(&self, gone: &BTreeSet<NodeId>) -> Vec<RingMember> {
+        let mut all =
+            counted_on(self.membership.members(), &self.placement.admitted(self.registers));
+        all.retain(|member| !gone.contains(&member.node));
+        all
+    }
+
+    fn named(&self, names: &[String]) -> Result<BTreeSet<NodeId>, Failure> {
+        let mut gone = BTreeSet::new();
+        for name in names {
+            match find_member(self.membership.members(), name) {
+                Ok(node) if node == self.base.here => {
+                    let detail = "a node cannot give itself up: send the request to another node"
+                        .to_string();
+                    return Err(invalid(Invalid::Change, detail));
+                }
+                Ok(node) => {
+                    gone.insert(node);
+                }
+                // A removed node is given up anyway.
+                Err(ChangeError::Gone { .. }) => {}
+                Err(error) => return Err(invalid(Invalid::Change, error.to_string())),
+            }
+        }
+        Ok(gone)
+    }
+}
+
+impl Transfers<'_> {
+    /// Forces the stuck partitions of a commit, if it has any, and returns its target layout.
+    pub(crate) fn begin_commit(&mut self, commit: &Commit) -> WantedLayout {
+        for id in &commit.stuck {
+            let sets = commit.sets.as_ref().expect("a forced plan has a layout");
+            self.force(*id, sets[usize::from(id.0)], &commit.given_up);
+        }
+        self.next_target_layout(commit.sets.clone())
+    }
+
+    /// Names a partition's holders in a new epoch, above all that this node knows. If a member that
+    /// was not reached knows a later epoch, that one wins. The losing holders then offer their data
+    /// to the winning ones.
+    fn force(&mut self, id: PartitionId, set: ReplicaSet, gone: &BTreeSet<NodeId>) {
+        let seen = [*self.registers.register(id)];
+        let Ok(forced) = Register::force(&seen, set, gone) else {
+            self.base.counters.moves_refused += 1;
+            return;
+        };
+        self.base.counters.moves_forced += 1;
+        self.learn_register(id, &forced.register);
+        let bytes = Request::Learn(forced.register).encode();
+        for node in self.membership.connected(self.base) {
+            let bytes = bytes.clone();
+            let message = PeerMessage::RegisterRequest { partition: id, bytes };
+            self.base.send(node, Lane::Background, message);
+        }
+    }
+
+    /// Plans again if the target layout counts on a node that is leaving or removed. That happens
+    /// when two operators change the cluster on both sides of a network partition. The first
+    /// healthy active member does it for all.
+    pub(crate) fn renewed_plan(&mut self) -> Option<WantedLayout> {
+        let sets = self.placement.target()?.sets.as_ref()?;
+        let is_out =
+            |node| self.membership.status_of(node).is_none_or(|is| is >= MemberStatus::Leaving);
+        let active =
+            self.membership.current_members().filter(|(_, m)| m.status == MemberStatus::Active);
+        let first = active.map(|(node, _)| node).find(|node| self.base.is_healthy(*node));
+        if first != Some(self.base.here) || !sets.iter().flatten().any(is_out) {
+            return None;
+        }
+        let (count, n) = (self.registers.count(), self.registers.replication());
+        let members = self.facts().remaining(&BTreeSet::new());
+        let old = Layout::new(count, n, sets.clone(), 1).ok()?;
+        // With too few members left, no plan is possible until operators add some.
+        let plan = rebalance(Some(&old), &members, n, count).ok()?;
+        self.base.counters.plans_renewed += 1;
+        Some(self.next_target_layout(Some(sets_of(&plan.layout))))
+    }
+
+    fn next_target_layout(&self, sets: Option<Vec<ReplicaSet>>) -> WantedLayout {
+        WantedLayout::after(self.placement.target(), self.base.here, sets)
+    }
+}
+
+fn sets_of(layout: &Layout) -> Vec<ReplicaSet> {
+    layout.iter().map(|(_, set)| *set).collect()
+}

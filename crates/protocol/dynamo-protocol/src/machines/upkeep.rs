@@ -1,0 +1,125 @@
+//! Work that no client waits for, a little at a time: checkpoints, garbage collection, the scrub and
+//! the sweep (Paper §6.5). The replica does the work; this machine says when, and reads the rows.
+
+mod sweep;
+
+use core::time::Duration;
+
+use dynamo_repair::anti_entropy::AntiEntropyEvent;
+use dynamo_repair::budget::Work;
+use dynamo_types::Instant;
+
+use crate::config::Timing;
+use crate::machines::base::{Base, Page, ROWS_PER_UNIT, ScanOwner};
+use crate::machines::exchanges::{Exchanges, ExchangesState};
+use crate::machines::membership::MembershipState;
+use crate::machines::reports::ReportsState;
+use crate::registers::Registers;
+use crate::replica::{PAGE_BYTES, PAGE_ROWS};
+use sweep::Sweep;
+
+#[derive(Debug)]
+pub(crate) struct UpkeepState {
+    checkpoint_at: Instant,
+    tick_at: Instant,
+    /// When the next page of the scrub is due.
+    scrub_at: Instant,
+    /// Whether a page of the scrub is being read.
+    is_scrubbing: bool,
+    sweep: Sweep,
+}
+
+pub(crate) struct Upkeep<'a> {
+    pub(crate) state: &'a mut UpkeepState,
+    pub(crate) base: &'a mut Base,
+    pub(crate) membership: &'a MembershipState,
+    pub(crate) registers: &'a Registers,
+    pub(crate) reports: &'a mut ReportsState,
+    pub(crate) exchanges: &'a mut ExchangesState,
+}
+
+impl UpkeepState {
+    pub(crate) fn new(timing: &Timing, now: Instant) -> Self {
+        Self {
+            checkpoint_at: now + timing.checkpoint_interval,
+            tick_at: now + timing.background_interval,
+            scrub_at: now,
+            is_scrubbing: false,
+            sweep: Sweep::new(now),
+        }
+    }
+
+    pub(crate) fn poll_timeout(&self) -> Instant {
+        self.checkpoint_at.min(self.tick_at)
+    }
+
+    /// Whether a checkpoint is due. If so, this schedules the next one.
+    pub(crate) fn take_checkpoint_turn(&mut self, base: &Base) -> bool {
+        take_turn(
+            &mut self.checkpoint_at,
+            base.now.monotonic,
+            base.config.timing.checkpoint_interval,
+        )
+    }
+
+    /// Whether a tick of background work is due. If so, this schedules the next one.
+    pub(crate) fn take_tick(&mut self, base: &Base) -> bool {
+        take_turn(&mut self.tick_at, base.now.monotonic, base.config.timing.background_interval)
+    }
+}
+
+impl Upkeep<'_> {
+    fn exchanges(&mut self) -> Exchanges<'_> {
+        let Self { exchanges: state, base, membership, registers, reports, .. } = self;
+        Exchanges { state, base, membership, registers, reports }
+    }
+
+    /// Collects some dead records, and reads the pages of the sweep and the scrub that are due.
+    pub(crate) fn collect_and_scrub(&mut self) {
+        self.base.replica.collect_some();
+        self.sweep_if_due();
+        let now = self.base.now.monotonic;
+        let is_due = now >= self.state.scrub_at || self.base.replica.scrub_is_urgent();
+        if is_due && self.base.has_background_room(Work::Upkeep) {
+            self.state.scrub_at = now + self.base.config.timing.scrub_interval;
+            self.scrub();
+        }
+    }
+
+    fn scrub(&mut self) {
+        if self.state.is_scrubbing {
+            return;
+        }
+        let Some(range) = self.base.replica.scrub_page() else { return };
+        self.base.start_scan(ScanOwner::Scrub, range, PAGE_ROWS, PAGE_BYTES);
+        self.state.is_scrubbing = true;
+    }
+
+    /// Takes in a page of the scrub.
+    pub(crate) fn page_scrubbed(&mut self, Page { rows, end, failed, .. }: Page<'_>) {
+        self.state.is_scrubbing = false;
+        let now = self.base.now;
+        let rebuilt = self.base.replica.scrubbed(now, rows, end, failed, &mut self.base.counters);
+        if let Some(partition) = rebuilt {
+            // The copy has its hash tree again, so the other members can compare with it now.
+            self.exchanges().repair_event(AntiEntropyEvent::Reset { partition });
+        }
+        if !failed && self.base.replica.scrub_is_urgent() {
+            // Regular pages are too rare to delay a client, so only urgent ones are charged to the
+            // budget.
+            let units = u32::try_from(rows.len() as u64 / ROWS_PER_UNIT).unwrap_or(u32::MAX);
+            self.base.spend(Work::Upkeep, units);
+            if self.base.has_background_room(Work::Upkeep) {
+                self.scrub();
+            }
+        }
+    }
+}
+
+fn take_turn(due_at: &mut Instant, now: Instant, interval: Duration) -> bool {
+    let is_due = now >= *due_at;
+    if is_due {
+        *due_at = now + interval;
+    }
+    is_due
+}

@@ -1,0 +1,175 @@
+//! News that concerns several machines: a link, the members, the format, bucket settings or the
+//! target layout have changed. Each method lists the machines that hear of it, in order.
+
+use dynamo_membership::{GossipEvent, Members, SwimEvent, WantedLayout};
+use dynamo_messages::Reply;
+use dynamo_repair::anti_entropy::AntiEntropyEvent;
+use dynamo_repair::hinted_handoff::HandoffEvent;
+use dynamo_types::{Bucket, Format, NodeId};
+
+use super::Node;
+use crate::event::ClientId;
+use crate::machines::membership::GossipNews;
+
+impl Node {
+    pub(super) fn peer_connected(&mut self, node: NodeId) {
+        if !self.membership.is_member(node) {
+            // The node counts as connected once gossip has made it a member.
+            if self.membership.note_unknown(node) {
+                self.gossip_event(GossipEvent::Connected(node));
+            } else {
+                self.base.counters.messages_refused += 1;
+            }
+            return;
+        }
+        self.base.health.connected(node, self.base.now.monotonic);
+        // Ask for the clock first: the expiry of new versions depends on the cluster's time.
+        self.time().ask_clock(node);
+        self.handoff().handoff_event(HandoffEvent::Up(node));
+        let shared = self.base.replica.shared_with(node);
+        self.exchanges().repair_event(AntiEntropyEvent::PeerConnected { node, shared });
+        self.reports().report_all(node);
+        self.bucket_settings().send_all_buckets(node);
+        self.gossip_event(GossipEvent::Connected(node));
+        self.swim_event(SwimEvent::Linked(node));
+        self.transfers().send_register_groups(node);
+        self.transfers().ask_forgotten_registers();
+    }
+
+    pub(super) fn peer_lost(&mut self, node: NodeId) {
+        self.membership.forget_unknown(node);
+        if !self.base.health.is_connected(node) {
+            return;
+        }
+        self.base.link_broke(node);
+        self.handoff().handoff_event(HandoffEvent::Down(node));
+        self.exchanges().repair_event(AntiEntropyEvent::PeerLost { node });
+        self.reports().reports_lost(node);
+        self.requests().peer_lost(node);
+    }
+
+    /// Adopts a decision about members, and gossips it.
+    pub(super) fn decide_members(&mut self, members: Members) {
+        self.gossip_event(GossipEvent::Decided(members));
+    }
+
+    pub(super) fn gossip_event(&mut self, event: GossipEvent) {
+        self.membership().handle_gossip(event);
+        self.drive_gossip(false);
+    }
+
+    pub(super) fn gossip_timeout(&mut self) {
+        if self.membership().begin_gossip_round() {
+            self.drive_gossip(true);
+            self.membership().save_refused_members();
+        }
+    }
+
+    /// Passes on the news of gossip. A periodic round also compares the format, the bucket settings
+    /// and the partition configurations.
+    fn drive_gossip(&mut self, is_periodic: bool) {
+        while let Some(news) = self.membership().poll_gossip() {
+            match news {
+                GossipNews::SentTo(node) if is_periodic => {
+                    self.membership().tell_format(node);
+                    self.bucket_settings().send_fingerprint(node);
+                    self.transfers().send_registers_fingerprint(node);
+                }
+                GossipNews::SentTo(_) => {}
+                GossipNews::Changed => {
+                    self.spread_members();
+                    for node in self.membership.newly_known() {
+                        self.membership.forget_unknown(node);
+                        self.peer_connected(node);
+                    }
+                }
+            }
+        }
+    }
+
+    /// Tells the shell and the machines what has changed about the members.
+    pub(super) fn spread_members(&mut self) {
+        let removed = self.membership().tell_shell();
+        // Weights and zones determine the order of fallbacks.
+        self.placement.forget_fallbacks(self.membership.members());
+        self.time().choose_clocks();
+        let current = self.membership.current_members().map(|(node, _)| node).collect();
+        self.swim_event(SwimEvent::Members(current));
+        for node in &removed {
+            self.handoff().handoff_event(HandoffEvent::Down(*node));
+        }
+        if !removed.is_empty() {
+            self.transfers().members_removed(&removed);
+        }
+    }
+
+    pub(super) fn swim_event(&mut self, event: SwimEvent) {
+        for member in self.membership().handle_swim(event) {
+            self.time().member_started(member);
+        }
+    }
+
+    pub(super) fn swim_timeout(&mut self) {
+        for member in self.membership().handle_swim_timeout() {
+            self.time().member_started(member);
+        }
+    }
+
+    /// A message shows that its sender uses a format. This node uses it too, before it handles that
+    /// message.
+    pub(super) fn format_heard(&mut self, format: Format) {
+        if format > self.membership.format() {
+            self.raise_format(format);
+        }
+    }
+
+    pub(super) fn raise_format(&mut self, format: Format) {
+        for node in self.membership().raise_format(format) {
+            self.peer_lost(node);
+        }
+        self.membership().tell_format_to_all();
+    }
+
+    pub(super) fn settings_changed(&mut self, buckets: &[Bucket]) {
+        if !buckets.is_empty() {
+            // The stored time matters only while the versions of some bucket expire.
+            self.time().store_time();
+        }
+        for bucket in buckets {
+            self.requests().settings_changed(bucket);
+        }
+    }
+
+    pub(super) fn target_layout_received(&mut self, bytes: &[u8]) {
+        if let Some(target_layout) = self.transfers().later_target_layout(bytes) {
+            self.adopt_target_layout(target_layout, None);
+        }
+    }
+
+    pub(super) fn adopt_target_layout(
+        &mut self,
+        layout: WantedLayout,
+        told: Option<(ClientId, Reply)>,
+    ) {
+        if let Some(members) = self.transfers().admissions_to_keep(&layout) {
+            self.decide_members(members);
+        }
+        self.transfers().adopt_target_layout(layout, told);
+    }
+
+    /// Runs a round of transfers. It may change this node's status, and the target layout.
+    pub(super) fn transfers_timeout(&mut self) {
+        if !self.transfers().run_round() {
+            return;
+        }
+        let has_operations = self.requests.operations_under_way() > 0;
+        if let Some(members) = self.transfers().advance_own_status(has_operations) {
+            self.decide_members(members);
+        }
+        self.transfers().offer_orphans();
+        self.handoff().reroute_hints();
+        if let Some(target_layout) = self.transfers().renewed_plan() {
+            self.adopt_target_layout(target_layout, None);
+        }
+    }
+}
