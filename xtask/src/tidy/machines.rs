@@ -20,8 +20,9 @@ pub(super) fn check(tree: &Tree, packages: &[Package]) -> Vec<Finding> {
     if machines.is_empty() {
         return vec![Finding::new(ORDER, "declare the machines here, in their order")];
     }
+    // The first module bundles what all machines share, so they reach into it.
     let mut findings: Vec<Finding> =
-        machines.iter().flat_map(|machine| check_fields(tree, machine)).collect();
+        machines[1..].iter().flat_map(|machine| check_fields(tree, machine)).collect();
     let mut node_blocks = 0;
     for (path, tokens) in packages.iter().flat_map(|package| sources(tree, package)) {
         let Some(module) = path.strip_prefix(SOURCES) else { continue };
@@ -49,7 +50,8 @@ pub(super) fn check(tree: &Tree, packages: &[Package]) -> Vec<Finding> {
 }
 
 fn check_fields(tree: &Tree, machine: &str) -> Vec<Finding> {
-    let (path, name) = (format!("{SOURCES}machines/{machine}.rs"), struct_name(machine));
+    let path = format!("{SOURCES}machines/{machine}.rs");
+    let name = struct_name(machine) + "State";
     let tokens = tree.tokens(&path);
     let Some(&start) = find(tokens, &format!("struct {name}")).first() else {
         return vec![Finding::new(path, format!("keep the machine's state in `struct {name}`"))];
@@ -143,15 +145,15 @@ mod tests {
         ("machines.rs", "/// Sends.\npub(crate) mod outbox;\n\npub(crate) mod read_repair;"),
         ("machines/outbox.rs", "mod part; pub(crate) struct Other { pub(crate) a: u8 }"),
         ("machines/outbox/part.rs", ""),
-        ("machines/read_repair.rs", "pub(crate) struct ReadRepair { a: u8 }"),
+        ("machines/read_repair.rs", "pub(crate) struct ReadRepair { pub(crate) state: u8 }"),
     ];
-    const OUTBOX: &str = "pub(crate) struct Outbox { a: u8 }";
+    const STATE: &str = "pub(crate) struct ReadRepairState { a: u8 }";
 
     /// The messages for a crate with two machines, after `code` is put at the top of one file.
     fn messages(file: &str, code: &str) -> Vec<String> {
         let files = FILES.map(|(path, text)| {
             let added = if path == file { code } else { "" };
-            let state = if path == "machines/outbox.rs" { OUTBOX } else { "" };
+            let state = if path == "machines/read_repair.rs" { STATE } else { "" };
             (format!("{SOURCES}{path}"), format!("{added} {text} {state}"))
         });
         let tree = Tree::of(files.each_ref().map(|(path, text)| (&**path, &**text)));
@@ -178,8 +180,13 @@ mod tests {
             (part, "use crate::machines::{self};", "hides which machines"),
             (part, "use crate::node::A;", "only `Node`"),
             (part, "fn f(node: &crate::Node) {}", "only `Node`"),
-            (outbox, "struct Outbox { a: u8, pub(super) b: u8 }", "is not private"),
-            ("machines.rs", "mod time;", "`struct Time`"),
+            (
+                "machines/read_repair.rs",
+                "struct ReadRepairState { pub(super) b: u8 }",
+                "not private",
+            ),
+            ("machines/read_repair.rs", "use crate::*;", "hides which machines"),
+            ("machines.rs", "mod base;", "`struct OutboxState`"),
             ("lib.rs", &"impl crate::Node {}".repeat(5), "stands in 6 blocks"),
         ] {
             let found = messages(file, code);

@@ -9,7 +9,7 @@
 //!                  3 timeouts without an answer between
 //!   healthy  ------------------------------------------->  suspect
 //!      ^                                                     |  |
-//!      |  anything is heard from it, or a new link           |  | 1 s: tried again,
+//!      |  a new link, or `heard_from`                        |  | 1 s: tried again,
 //!      +-----------------------------------------------------+  | one more timeout brings it back
 //!      ^                                                        v
 //!      +---------------- answer ---------------------------  on trial
@@ -124,6 +124,8 @@ impl PeerHealth {
     }
 
     /// The peer has sent something that ends no request: a late answer, or a request of its own.
+    /// This ends its suspicion. Call it only where any message shows that the peer can serve: a
+    /// Dynamo node does not call it, because a peer whose disk hangs still gossips.
     pub fn heard_from(&mut self, node: NodeId) {
         self.change(node, |peer| {
             peer.timeouts_in_a_row = 0;

@@ -1,4 +1,4 @@
-//! Finds dead records in the pages of the sweep, which `node::sweep` reads.
+//! Finds dead records in the pages of the sweep, which `machines::upkeep` reads.
 
 use bytes::Bytes;
 
