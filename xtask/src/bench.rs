@@ -9,8 +9,9 @@ mod trials;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use anyhow::{Context, Result};
+use anyhow::Result;
 
+use crate::cluster;
 use crate::console::{progress, say};
 use crate::workspace::{Workspace, must_succeed};
 
@@ -67,20 +68,11 @@ pub(crate) fn run(workspace: &Workspace, options: &Options) -> Result<()> {
         );
     }
     let directory = workspace.own_target().join("bench-cluster");
-    let cluster = |arguments: &[String]| -> Result<()> {
-        let program = std::env::current_exe().context("cannot find this program")?;
-        let mut command = Command::new(program);
-        command.arg("cluster").args(arguments).arg("--dir").arg(&directory);
-        must_succeed(command.stdout(std::process::Stdio::null()))
-    };
-    let up = ["up", "--nodes", "3", "--quic-base"].map(str::to_owned).into_iter().chain([
-        options.quic_base.to_string(),
-        "--http-base".to_owned(),
-        options.http_base.to_string(),
-    ]);
-    cluster(&up.collect::<Vec<_>>())?;
+    let mut up = cluster::command(&directory, &["up", "--nodes", "3"])?;
+    up.arg(format!("--quic-base={}", options.quic_base));
+    must_succeed(up.arg(format!("--http-base={}", options.http_base)))?;
     let measured = measure(workspace, options, &directory);
-    cluster(&["wipe".to_owned()])?;
+    must_succeed(&mut cluster::command(&directory, &["wipe"])?)?;
     measured
 }
 

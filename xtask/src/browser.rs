@@ -3,11 +3,11 @@
 //! The test and its tools are in `scripts/browser`. They run from a copy in `target/browser`, so
 //! that npm's packages stay out of the tree.
 
-use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context, Result};
+use fs_err as fs;
 
 use crate::programs::{self, COMMAND, NODE};
 use crate::setup::toolchain::{Need, find_program, provide};
@@ -44,7 +44,7 @@ pub(crate) struct Options {
 pub(crate) fn run(workspace: &Workspace, options: &Options) -> Result<()> {
     provide(&NEEDS)?;
     let (root, copy) = (workspace.root(), workspace.target().join("browser"));
-    copy_sources(root, &copy).with_context(|| format!("cannot fill {}", copy.display()))?;
+    copy_sources(root, &copy)?;
     let install = ["ci", "--ignore-scripts", "--prefer-offline", "--no-audit", "--no-fund"];
     must_succeed(Command::new("npm").args(install).current_dir(&copy))?;
 
@@ -72,7 +72,7 @@ fn chromium() -> Option<PathBuf> {
 
 fn copy_sources(root: &Path, copy: &Path) -> std::io::Result<()> {
     fs::create_dir_all(copy)?;
-    for file in root.join(TEST).read_dir()? {
+    for file in fs::read_dir(root.join(TEST))? {
         let file = file?;
         fs::copy(file.path(), copy.join(file.file_name()))?;
     }

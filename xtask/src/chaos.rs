@@ -8,11 +8,11 @@ use std::process::Command;
 
 use anyhow::Result;
 
-use crate::programs::{self, CHAOS, NODE};
+use crate::programs::{self, CHAOS, NODE, Program};
 use crate::release;
 use crate::workspace::{Workspace, must_succeed};
 
-#[derive(Debug, clap::Args)]
+#[derive(Debug, Default, clap::Args)]
 pub(crate) struct Options {
     /// Which scenario, or `all` in turn [default: all].
     #[arg(long, value_name = "NAME|all")]
@@ -32,31 +32,15 @@ pub(crate) struct Options {
     /// Whether reads help replicas to converge after healing [default: reads].
     #[arg(long, value_name = "reads|alone")]
     pub(crate) converge: Option<String>,
-    /// The Cargo profile of the nodes.
-    #[arg(long, default_value = "dev")]
-    pub(crate) profile: String,
+    /// The Cargo profile of the nodes [default: dev].
+    #[arg(long)]
+    pub(crate) profile: Option<String>,
     /// Further arguments for `chaos`.
     #[arg(last = true)]
     pub(crate) further: Vec<String>,
     /// Whether `all` leaves out the scenario `upgrade`.
     #[arg(skip)]
     pub(crate) without_upgrade: bool,
-}
-
-impl Default for Options {
-    fn default() -> Self {
-        Self {
-            scenario: None,
-            seconds: None,
-            seed: None,
-            keep: false,
-            wipe: false,
-            converge: None,
-            profile: "dev".to_owned(),
-            further: Vec::new(),
-            without_upgrade: false,
-        }
-    }
 }
 
 impl Options {
@@ -90,7 +74,8 @@ impl Options {
 
 /// Runs scenarios; fails when one of them breaks a promise or cannot be judged.
 pub(crate) fn run(workspace: &Workspace, options: &Options) -> Result<()> {
-    let programs = programs::build(workspace, &[NODE, CHAOS], &options.profile)?;
+    let profile = options.profile.as_deref().unwrap_or(programs::DEV);
+    let programs = programs::build(workspace, &[NODE, CHAOS], profile)?;
     let mut chaos = Command::new(programs.join("chaos"));
     chaos.arg("--node").arg(programs.join("dynamo-node"));
     chaos.arg("--dir").arg(workspace.own_target().join("chaos"));
@@ -98,6 +83,24 @@ pub(crate) fn run(workspace: &Workspace, options: &Options) -> Result<()> {
         chaos.arg("--old").arg(release::build(workspace, programs::DEV)?);
     }
     must_succeed(chaos.args(options.arguments()))
+}
+
+/// Runs a subcommand of `chaos`. Builds the `measured` programs too, unless the arguments name
+/// others or ask for help.
+pub(crate) fn run_subcommand(
+    workspace: &Workspace,
+    name: &str,
+    measured: &[Program],
+    profile: &str,
+    arguments: &[String],
+) -> Result<()> {
+    let mut chaos = Command::new(programs::build(workspace, &[CHAOS], profile)?.join("chaos"));
+    chaos.args([name, "--dir"]).arg(workspace.own_target().join("chaos"));
+    let has = |option| arguments.iter().any(|argument| argument.starts_with(option));
+    if !["--binaries", "--help", "-h"].into_iter().any(has) {
+        chaos.arg("--binaries").arg(programs::build(workspace, measured, profile)?);
+    }
+    must_succeed(chaos.args(arguments))
 }
 
 #[cfg(test)]

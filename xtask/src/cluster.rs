@@ -22,16 +22,17 @@ mod description;
 mod directory;
 mod http;
 mod logs;
-mod process;
+pub(crate) mod process;
 mod remove;
 mod status;
 mod stop;
 mod up;
 mod wipe;
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
 
-use anyhow::{Result, bail};
+use anyhow::{Context, Result, bail};
 use clap::Subcommand;
 
 use crate::console::{progress, say};
@@ -123,6 +124,13 @@ pub(crate) fn run(workspace: &Workspace, options: Options) -> Result<()> {
             done(node, "has no data left; `cargo xtask cluster restart` starts it empty")
         }
     }
+}
+
+/// This program as `cluster ARGUMENTS`, for a task that needs a cluster of its own.
+pub(crate) fn command(directory: &Path, arguments: &[&str]) -> Result<Command> {
+    let mut command = Command::new(std::env::current_exe().context("cannot find this program")?);
+    command.args(["cluster", "--dir"]).arg(directory).args(arguments).stdout(Stdio::null());
+    Ok(command)
 }
 
 fn nothing_there(directory: &Directory) -> Result<()> {

@@ -1,12 +1,11 @@
 //! `cargo xtask drill`: builds the programs, and runs a drill of `dynamo-chaos`.
 
-use std::process::Command;
-
 use anyhow::Result;
 
-use crate::programs::{self, CHAOS, COMMAND, NODE, RELEASE};
+use crate::chaos;
+use crate::programs::{COMMAND, NODE, RELEASE};
 use crate::setup::toolchain::{Need, find_program, provide};
-use crate::workspace::{Workspace, must_succeed};
+use crate::workspace::Workspace;
 
 const FAKETIME: Need = Need {
     name: "faketime",
@@ -30,12 +29,11 @@ pub(crate) fn run(workspace: &Workspace, options: &Options) -> Result<()> {
     if options.arguments.iter().any(|argument| argument == "clocks") {
         provide(&[FAKETIME])?;
     }
-    let build = |programs| programs::build(workspace, programs, &options.profile);
-    let mut drill = Command::new(build(&[CHAOS])?.join("chaos"));
-    drill.args(["drill", "--dir"]).arg(workspace.own_target().join("chaos"));
-    let has = |option| options.arguments.iter().any(|argument| argument.starts_with(option));
-    if !["--binaries", "--help", "-h"].into_iter().any(has) {
-        drill.arg("--binaries").arg(build(&[NODE, COMMAND])?);
-    }
-    must_succeed(drill.args(&options.arguments))
+    chaos::run_subcommand(
+        workspace,
+        "drill",
+        &[NODE, COMMAND],
+        &options.profile,
+        &options.arguments,
+    )
 }

@@ -12,10 +12,11 @@ use std::process::{Child, Command, Stdio};
 use anyhow::{Context, Result, bail};
 use serde_json::Value;
 
+use crate::cluster;
 use crate::console::{progress, say};
 use crate::programs::{self, COMMAND, DEV, EXAMPLES, NODE};
 use crate::setup::toolchain::find_program;
-use crate::workspace::{Workspace, must_succeed, written};
+use crate::workspace::{Workspace, must_succeed, output_of, written};
 
 const NODES: u16 = 3;
 
@@ -129,7 +130,7 @@ fn run_all(
             command
         };
         for check in program.checks {
-            printed(&mut command(check))?;
+            output_of(&mut command(check))?;
         }
         let addresses = cluster.addresses(cluster.http_base);
         must_print(command(program.run).args(addresses), &CART_PRINTED)?;
@@ -152,7 +153,7 @@ fn run_all(
 fn stored_carts(cluster: &Cluster, programs: &Path) -> Result<Vec<Vec<String>>> {
     let mut export = Command::new(programs.join("dynamo"));
     export.arg("--config").arg(cluster.directory.join("client/client.toml"));
-    let versions = printed(export.args(["export", "carts"]))?;
+    let (versions, _) = output_of(export.args(["export", "carts"]))?;
     let cart = |version: &str| {
         let version: Value = serde_json::from_str(version).context("the export is not JSON")?;
         let text = version["value"].as_str().with_context(|| format!("no text: {version}"))?;
@@ -169,25 +170,13 @@ fn stored_carts(cluster: &Cluster, programs: &Path) -> Result<Vec<Vec<String>>> 
 
 /// Runs a program that must print these lines in any order.
 fn must_print(command: &mut Command, expected: &[&str]) -> Result<()> {
-    let text = printed(command)?;
+    let (text, _) = output_of(command)?;
     let mut lines: Vec<&str> = text.lines().collect();
     lines.sort_unstable();
     if lines != expected {
         bail!("{} printed\n{text}instead of\n{}", written(command), expected.join("\n"));
     }
     Ok(())
-}
-
-/// Runs a program that must succeed, and returns its standard output.
-fn printed(command: &mut Command) -> Result<String> {
-    let output = command.stdin(Stdio::null()).output();
-    let output = output.with_context(|| format!("cannot start {}", written(command)))?;
-    let text = String::from_utf8_lossy(&output.stdout).into_owned();
-    if !output.status.success() {
-        let errors = String::from_utf8_lossy(&output.stderr);
-        bail!("{} failed with {}:\n{text}{errors}", written(command), output.status);
-    }
-    Ok(text)
 }
 
 /// A cluster that is removed even if this program is interrupted.
@@ -221,18 +210,11 @@ impl Cluster {
 
     /// Starts all nodes and kills the first.
     fn start(&self, programs: &Path) -> Result<()> {
-        let mut up = self.xtask(&["up", "--binaries"])?;
+        let mut up = cluster::command(&self.directory, &["up", "--binaries"])?;
         up.arg(programs).args(["--nodes", &NODES.to_string(), "--host", &self.host.to_string()]);
         up.args(["--quic-base", &self.quic_base.to_string()]);
         must_succeed(up.args(["--http-base", &self.http_base.to_string()]))?;
-        must_succeed(&mut self.xtask(&["kill", "1"])?)
-    }
-
-    fn xtask(&self, arguments: &[&str]) -> Result<Command> {
-        let mut command = Command::new(env::current_exe().context("cannot find this program")?);
-        command.args(["cluster", "--dir"]).arg(&self.directory).args(arguments);
-        command.stdout(Stdio::null());
-        Ok(command)
+        must_succeed(&mut cluster::command(&self.directory, &["kill", "1"])?)
     }
 
     fn addresses(&self, base: u16) -> impl Iterator<Item = String> {

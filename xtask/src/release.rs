@@ -9,17 +9,17 @@
 //!     dynamo-node
 //! ```
 
-use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context, Result, bail};
+use fs_err as fs;
 
 use crate::console::progress;
 use crate::programs::{self, COMMAND, DEV, EXAMPLES, NODE, Program};
 use crate::setup;
 use crate::shared_cache::{self, make_once};
-use crate::workspace::{Workspace, must_succeed};
+use crate::workspace::{Workspace, create_empty, must_succeed};
 
 /// The release, and its commit. The manifests of that commit say 0.1.0, and so do its programs.
 pub(crate) const VERSION: &str = "0.1.1";
@@ -44,19 +44,15 @@ pub(crate) fn unpack(workspace: &Workspace, sources: &Path) -> Result<()> {
     if let Some(obstacle) = missing_commit(workspace)? {
         bail!("{obstacle}");
     }
-    let unwritable = || format!("cannot write to {}", sources.display());
-    if sources.exists() {
-        fs::remove_dir_all(sources).with_context(unwritable)?;
-    }
-    fs::create_dir_all(sources).with_context(unwritable)?;
+    create_empty(sources)?;
     let archive = sources.join("sources.tar");
     must_succeed(git(workspace).args(["archive", "--output"]).arg(&archive).arg(COMMIT))?;
     // Without `-m`, Cargo could take what it compiled from an earlier release for up to date.
     must_succeed(Command::new("tar").arg("-xmf").arg(&archive).arg("-C").arg(sources))?;
-    fs::remove_file(&archive).with_context(unwritable)
+    Ok(fs::remove_file(&archive)?)
 }
 
-/// What keeps [`build`] from working in this clone; `None` if nothing does.
+/// The reason why [`build`] cannot work in this clone, if there is one.
 pub(crate) fn obstacle(workspace: &Workspace, profile: &str) -> Result<Option<String>> {
     if is_whole(&directory(profile)?) { Ok(None) } else { missing_commit(workspace) }
 }
@@ -126,11 +122,10 @@ fn compile(workspace: &Workspace, directory: &Path, profile: &str) -> Result<()>
 
     for (_, program) in PROGRAMS {
         let built = target.join(programs::folder(profile)).join(program);
-        fs::copy(&built, directory.join(program))
-            .with_context(|| format!("cannot copy {}", built.display()))?;
+        fs::copy(&built, directory.join(program))?;
     }
     for rest in [sources, target] {
-        fs::remove_dir_all(&rest).with_context(|| format!("cannot remove {}", rest.display()))?;
+        fs::remove_dir_all(&rest)?;
     }
     Ok(())
 }
@@ -138,8 +133,7 @@ fn compile(workspace: &Workspace, directory: &Path, profile: &str) -> Result<()>
 /// The version of the RocksDB binding that the lock file of a tree names.
 fn locked_rocksdb(tree: &Path) -> Result<String> {
     let path = tree.join("Cargo.lock");
-    let lock =
-        fs::read_to_string(&path).with_context(|| format!("cannot read {}", path.display()))?;
+    let lock = fs::read_to_string(&path)?;
     let mut lines = lock.lines().skip_while(|line| *line != "name = \"librocksdb-sys\"");
     let version = lines.nth(1).with_context(|| format!("{} has no RocksDB", path.display()))?;
     Ok(version.to_owned())

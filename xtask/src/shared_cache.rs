@@ -9,12 +9,13 @@
 //! ```
 
 use std::env;
-use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
+use fs_err::{self as fs, File};
 
 use crate::console::progress;
+use crate::workspace::create_empty;
 
 /// The path of a directory in the cache.
 pub(crate) fn path(name: &str) -> Result<PathBuf> {
@@ -40,27 +41,23 @@ pub(crate) fn make_once(
         PathBuf::from(path)
     };
     let parent = directory.parent().context("a directory of the cache has a parent")?;
-    fs::create_dir_all(parent).with_context(|| format!("cannot create {}", parent.display()))?;
-    let lock_path = beside(".lock");
-    let lock = File::create(&lock_path)
-        .with_context(|| format!("cannot create {}", lock_path.display()))?;
+    fs::create_dir_all(parent)?;
+    let lock = File::create(beside(".lock"))?;
     if lock.try_lock().is_err() {
         progress(&format!("another process is making {}; waiting for it", directory.display()));
-        lock.lock().with_context(|| format!("cannot lock {}", lock_path.display()))?;
+        lock.lock()?;
     }
     if is_complete(directory) {
         return Ok(());
     }
     let fresh = beside(".new");
     // An interrupted process leaves `fresh` behind, and a system update can break `directory`.
-    for old in [&fresh, directory] {
-        if old.exists() {
-            fs::remove_dir_all(old).with_context(|| format!("cannot remove {}", old.display()))?;
-        }
+    create_empty(&fresh)?;
+    if directory.exists() {
+        fs::remove_dir_all(directory)?;
     }
-    fs::create_dir(&fresh).with_context(|| format!("cannot create {}", fresh.display()))?;
     make(&fresh)?;
-    fs::rename(&fresh, directory).with_context(|| format!("cannot rename {}", fresh.display()))
+    Ok(fs::rename(&fresh, directory)?)
 }
 
 #[cfg(test)]

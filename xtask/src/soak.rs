@@ -1,11 +1,10 @@
 //! `cargo xtask soak`: builds the programs, and runs the soak of `dynamo-chaos`.
 
-use std::process::Command;
-
 use anyhow::Result;
 
-use crate::programs::{self, CHAOS, DEV, NODE, RELEASE};
-use crate::workspace::{Workspace, must_succeed};
+use crate::chaos;
+use crate::programs::{DEV, NODE, RELEASE};
+use crate::workspace::Workspace;
 
 #[derive(Debug, clap::Args)]
 #[command(disable_help_flag = true)]
@@ -26,12 +25,5 @@ impl Options {
 }
 
 pub(crate) fn run(workspace: &Workspace, options: &Options) -> Result<()> {
-    let build = |programs| programs::build(workspace, programs, &options.profile);
-    let mut soak = Command::new(build(&[CHAOS])?.join("chaos"));
-    soak.args(["soak", "--dir"]).arg(workspace.own_target().join("chaos"));
-    let has = |option| options.arguments.iter().any(|argument| argument.starts_with(option));
-    if !["--binaries", "--help", "-h"].into_iter().any(has) {
-        soak.arg("--binaries").arg(build(&[NODE])?);
-    }
-    must_succeed(soak.args(&options.arguments))
+    chaos::run_subcommand(workspace, "soak", &[NODE], &options.profile, &options.arguments)
 }

@@ -25,6 +25,8 @@ mod source;
 mod thin_node;
 mod tree;
 
+use std::fmt;
+
 use anyhow::{Result, bail};
 
 use crate::console::{progress, say};
@@ -49,8 +51,19 @@ impl Finding {
         Self { place: place.into(), message: message.into() }
     }
 
+    fn at_offset(path: &str, text: &str, offset: usize, message: impl Into<String>) -> Self {
+        let line = text[..offset].matches('\n').count() + 1;
+        Self::new(format!("{path}:{line}"), message)
+    }
+
     fn at(path: &str, token: &Token, message: impl Into<String>) -> Self {
         Self::new(format!("{path}:{}", token.line), message)
+    }
+}
+
+impl fmt::Display for Finding {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(formatter, "{}: {}", self.place, self.message)
     }
 }
 
@@ -58,7 +71,7 @@ impl Finding {
 pub(crate) fn run(workspace: &Workspace) -> Result<()> {
     let findings = check(workspace)?;
     for finding in &findings {
-        say(&format!("{}: {}", finding.place, finding.message));
+        say(&finding.to_string());
     }
     if !findings.is_empty() {
         bail!("tidy: problems found: {}", findings.len());
@@ -104,10 +117,7 @@ mod tests {
     #[test]
     fn the_tree_is_tidy() {
         let findings = check(&Workspace::find().unwrap()).unwrap();
-        let lines: Vec<String> = findings
-            .iter()
-            .map(|finding| format!("{}: {}", finding.place, finding.message))
-            .collect();
+        let lines: Vec<String> = findings.iter().map(ToString::to_string).collect();
         assert!(lines.is_empty(), "put these right:\n{}", lines.join("\n"));
     }
 }

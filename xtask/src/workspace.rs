@@ -3,7 +3,7 @@
 use std::env;
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::process::{Command, Stdio};
 
 use anyhow::{Context, Result, bail};
 
@@ -48,19 +48,24 @@ impl Workspace {
         self.root.join("target")
     }
 
-    /// Cargo at the top of the tree, without the variables that describe the xtask package. They
-    /// would rerun every build script that watches them.
+    /// Cargo at the top of the tree.
     pub(crate) fn cargo(&self) -> Command {
-        let mut cargo = Command::new(cargo_program());
-        cargo.current_dir(&self.root);
-        for (name, _) in env::vars_os() {
-            if name.to_str().is_some_and(is_about_this_package) {
-                cargo.env_remove(&name);
-            }
-        }
-        cargo.env("CARGO_TARGET_DIR", &self.target);
+        let mut cargo = cargo_command();
+        cargo.current_dir(&self.root).env("CARGO_TARGET_DIR", &self.target);
         cargo
     }
+}
+
+/// Cargo without the variables that describe the xtask package. They would rerun every build script
+/// that watches them.
+pub(crate) fn cargo_command() -> Command {
+    let mut cargo = Command::new(cargo_program());
+    for (name, _) in env::vars_os() {
+        if name.to_str().is_some_and(is_about_this_package) {
+            cargo.env_remove(&name);
+        }
+    }
+    cargo
 }
 
 /// The Cargo that runs this program, or the one on the path.
@@ -69,7 +74,7 @@ pub(crate) fn cargo_program() -> OsString {
 }
 
 /// Whether Cargo sets this variable to describe the package that it runs.
-pub(crate) fn is_about_this_package(name: &str) -> bool {
+fn is_about_this_package(name: &str) -> bool {
     ["CARGO_PKG_", "CARGO_MANIFEST_", "CARGO_BIN_", "CARGO_CRATE_"]
         .iter()
         .any(|prefix| name.starts_with(prefix))
@@ -86,6 +91,29 @@ pub(crate) fn must_succeed(command: &mut Command) -> Result<()> {
         bail!("{} failed with {status}", written(command));
     }
     Ok(())
+}
+
+/// Runs a program without input to its end, and returns its standard output and standard error.
+///
+/// # Errors
+/// As for [`must_succeed`]. The message has both outputs.
+pub(crate) fn output_of(command: &mut Command) -> Result<(String, String)> {
+    let output = command.stdin(Stdio::null()).output();
+    let output = output.with_context(|| format!("cannot start {}", written(command)))?;
+    let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
+    let (printed, errors) = (text(&output.stdout), text(&output.stderr));
+    if !output.status.success() {
+        bail!("{} failed with {}:\n{printed}{errors}", written(command), output.status);
+    }
+    Ok((printed, errors))
+}
+
+/// Creates a directory, after removing the directory that has its place.
+pub(crate) fn create_empty(directory: &Path) -> Result<()> {
+    if directory.exists() {
+        fs_err::remove_dir_all(directory)?;
+    }
+    Ok(fs_err::create_dir_all(directory)?)
 }
 
 /// A command line as a person would type it, without its directories and environment.

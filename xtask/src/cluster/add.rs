@@ -33,7 +33,7 @@ pub(super) struct Options {
 
 /// Returns when the join is committed.
 pub(super) fn run(workspace: &Workspace, directory: &Directory, options: &Options) -> Result<()> {
-    directory.read()?.with_context(|| directory.absence())?;
+    directory.existing()?;
     let programs = options.launch.programs(workspace, directory)?;
     let mut cluster = directory.lock()?;
     let mut grown = cluster.description.clone();

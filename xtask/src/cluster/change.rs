@@ -1,10 +1,10 @@
 //! Plans and commits changes of the members, through any node that answers.
 
-use std::fs;
 use std::io::ErrorKind;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
+use fs_err as fs;
 use serde_json::{Value, json};
 
 use super::directory::{Locked, replace_file};
@@ -23,11 +23,10 @@ const TRANSFERS_INTERVAL: Duration = Duration::from_secs(1);
 /// Makes the current members the seeds of the `dynamo` command.
 pub(super) fn write_seeds(cluster: &Locked) -> Result<()> {
     let path = cluster.path().join("client/client.toml");
-    let cannot = || format!("cannot read {}", path.display());
     let text = match fs::read_to_string(&path) {
         Ok(text) => text,
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
-        Err(error) => return Err(error).with_context(cannot),
+        Err(error) => return Err(error.into()),
     };
     let description = &cluster.description;
     let seeds: Vec<String> =

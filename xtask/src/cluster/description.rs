@@ -4,17 +4,19 @@ use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 
-use anyhow::{Context, Result, bail};
-use serde_json::{Value, json};
+use anyhow::{Result, bail};
+use serde::{Deserialize, Serialize};
 
 /// A cluster's sizes and addresses, and the nodes that were added or removed.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Description {
     /// How many nodes it was made with, numbered from 1.
     pub(super) nodes: u32,
     /// How many nodes were added since, with the numbers that follow.
+    #[serde(default)]
     pub(super) added: u32,
     /// Former members. Their directories stay.
+    #[serde(default)]
     pub(super) removed: BTreeSet<u32>,
     /// Replicas of each partition.
     pub(super) replication: u32,
@@ -28,12 +30,14 @@ pub(super) struct Description {
     pub(super) http_base: u16,
     /// Whether `dynamo-node init` has succeeded. Until then, files may be missing.
     pub(super) complete: bool,
-    /// The programs that the last `up` ran.
-    pub(super) programs: Programs,
+    /// The programs that the last `up` ran. Older files name none.
+    #[serde(flatten)]
+    pub(super) programs: Option<Programs>,
 }
 
 /// Where the nodes' programs come from.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
 pub(super) enum Programs {
     /// Built from the workspace with this Cargo profile.
     Profile(String),
@@ -108,60 +112,13 @@ impl Description {
     }
 
     /// The text of `cluster.json`.
-    pub(super) fn to_json(&self) -> String {
-        let mut fields = json!({
-            "nodes": self.nodes,
-            "added": self.added,
-            "removed": self.removed,
-            "replication": self.replication,
-            "partitions": self.partitions,
-            "host": self.host.to_string(),
-            "quic_base": self.quic_base,
-            "http_base": self.http_base,
-            "complete": self.complete,
-        });
-        match &self.programs {
-            Programs::Profile(profile) => fields["profile"] = json!(profile),
-            Programs::Binaries(path) => fields["binaries"] = json!(path.to_string_lossy()),
-        }
-        format!("{fields:#}\n")
+    pub(super) fn to_json(&self) -> Result<String> {
+        Ok(serde_json::to_string_pretty(self)? + "\n")
     }
 
     /// Reads `cluster.json`.
     pub(super) fn from_json(text: &str) -> Result<Self> {
-        let fields: Value = serde_json::from_str(text).context("it is not JSON")?;
-        let number = |name: &str| {
-            let number = fields[name].as_u64().and_then(|number| u32::try_from(number).ok());
-            number.with_context(|| format!("`{name}` is missing or not a number"))
-        };
-        // Older files lack `added` and `removed`.
-        let added = if fields["added"].is_null() { 0 } else { number("added")? };
-        let removed = match fields["removed"].as_array() {
-            None => BTreeSet::new(),
-            Some(removed) => {
-                let node = |node: &Value| node.as_u64().and_then(|node| u32::try_from(node).ok());
-                let nodes: Option<BTreeSet<u32>> = removed.iter().map(node).collect();
-                nodes.context("`removed` holds something that is not a number")?
-            }
-        };
-        let port = |name: &str| u16::try_from(number(name)?).context("a port is too large");
-        let host = fields["host"].as_str().and_then(|host| host.parse().ok());
-        let description = Self {
-            nodes: number("nodes")?,
-            added,
-            removed,
-            replication: number("replication")?,
-            partitions: number("partitions")?,
-            host: host.context("`host` is missing or not an address")?,
-            quic_base: port("quic_base")?,
-            http_base: port("http_base")?,
-            complete: fields["complete"].as_bool().context("`complete` is missing")?,
-            programs: match (fields["binaries"].as_str(), fields["profile"].as_str()) {
-                (Some(path), _) => Programs::Binaries(path.into()),
-                (None, Some(profile)) => Programs::Profile(profile.to_owned()),
-                (None, None) => Programs::default(),
-            },
-        };
+        let description: Self = serde_json::from_str(text)?;
         description.check()?;
         Ok(description)
     }
@@ -184,31 +141,35 @@ mod tests {
             quic_base: 7100,
             http_base: 8100,
             complete: true,
-            programs: super::Programs::Profile("dev".to_owned()),
+            programs: Some(super::Programs::Profile("dev".to_owned())),
         }
     }
 
     #[test]
-    fn what_was_written_is_read_back() {
-        assert_eq!(Description::from_json(&five().to_json()).unwrap(), five());
+    fn a_description_is_read_back_from_its_json() {
+        assert_eq!(Description::from_json(&five().to_json().unwrap()).unwrap(), five());
     }
 
     #[test]
     fn nodes_that_came_and_went_are_remembered() {
         let changed = Description { added: 2, removed: BTreeSet::from([3, 6]), ..five() };
-        assert_eq!(Description::from_json(&changed.to_json()).unwrap(), changed);
+        assert_eq!(Description::from_json(&changed.to_json().unwrap()).unwrap(), changed);
         assert_eq!(changed.members(), [1, 2, 4, 5, 7]);
         assert_eq!(changed.numbers().count(), 7);
-        let before = five().to_json().replace("\"added\": 0,", "").replace("\"removed\": [],", "");
+        let before =
+            five().to_json().unwrap().replace("\"added\": 0,", "").replace("\"removed\": [],", "");
         assert_eq!(Description::from_json(&before).unwrap(), five());
+        let before = five().to_json().unwrap().replace(",\n  \"profile\": \"dev\"", "");
+        assert_eq!(Description::from_json(&before).unwrap().programs, None);
     }
 
     #[test]
     fn a_damaged_description_is_refused_with_its_reason() {
         let error = Description::from_json("{}").unwrap_err();
-        assert_eq!(error.to_string(), "`nodes` is missing or not a number");
-        assert_eq!(Description::from_json("half").unwrap_err().to_string(), "it is not JSON");
-        let wrong = five().to_json().replace("1024", "1000");
+        assert!(error.to_string().starts_with("missing field `nodes`"), "{error}");
+        let error = Description::from_json("half").unwrap_err();
+        assert!(error.to_string().starts_with("expected value"), "{error}");
+        let wrong = five().to_json().unwrap().replace("1024", "1000");
         assert!(Description::from_json(&wrong).is_err());
     }
 

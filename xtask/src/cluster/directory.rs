@@ -1,10 +1,10 @@
 //! A cluster's directory: its lock and its files.
 
-use std::fs::{self, File};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail};
+use fs_err::{self as fs, File};
 
 use super::Description;
 use super::process::{Process, State};
@@ -47,11 +47,15 @@ impl Directory {
         if !path.exists() {
             return Ok(None);
         }
-        let text =
-            fs::read_to_string(&path).with_context(|| format!("cannot read {}", path.display()))?;
+        let text = fs::read_to_string(&path)?;
         let description = Description::from_json(&text)
             .with_context(|| format!("{} is damaged", path.display()))?;
         Ok(Some(description))
+    }
+
+    /// Reads the description of a cluster that must exist, without locking.
+    pub(super) fn existing(&self) -> Result<Description> {
+        self.read()?.with_context(|| self.absence())
     }
 
     /// Locks the cluster, which must exist.
@@ -60,7 +64,7 @@ impl Directory {
     }
 
     /// The error message for a missing cluster.
-    pub(super) fn absence(&self) -> String {
+    fn absence(&self) -> String {
         format!(
             "no cluster in {}; make one with `cargo xtask cluster up{}`",
             self.path.display(),
@@ -90,14 +94,12 @@ impl Directory {
             progress("removing the incomplete cluster that an interrupted `up` left");
             cluster.remove()?;
         }
-        fs::create_dir_all(&self.path)
-            .with_context(|| format!("cannot create {}", self.path.display()))?;
+        fs::create_dir_all(&self.path)?;
         let lock = self.acquire()?;
         if let Some(found) = self.read()? {
             return Ok(self.locked(found, lock));
         }
-        let unreadable = || format!("cannot read {}", self.path.display());
-        if self.path.read_dir().with_context(unreadable)?.next().is_some() {
+        if fs::read_dir(&self.path)?.next().is_some() {
             bail!(
                 "{} is not empty and holds no local cluster; choose another --dir",
                 self.path.display()
@@ -114,19 +116,16 @@ impl Directory {
 
     /// Locks the directory itself, since a concurrent `wipe` would remove a lock file.
     fn acquire(&self) -> Result<File> {
-        let cannot = || format!("cannot lock {}", self.path.display());
         loop {
-            let lock = File::open(&self.path).with_context(cannot)?;
+            let lock = File::open(&self.path)?;
             if lock.try_lock().is_err() {
                 progress("waiting for another `cargo xtask cluster` to end");
-                lock.lock().with_context(cannot)?;
+                lock.lock()?;
             }
-            let held = lock.metadata().with_context(cannot)?.ino();
-            match fs::metadata(&self.path) {
-                Ok(there) if there.ino() == held => return Ok(lock),
-                // The directory was removed and created again meanwhile, so lock the new one.
-                Ok(_) => {}
-                Err(error) => return Err(error).with_context(cannot),
+            let held = lock.metadata()?.ino();
+            // If the directory was removed and created again meanwhile, lock the new one.
+            if fs::metadata(&self.path)?.ino() == held {
+                return Ok(lock);
             }
         }
     }
@@ -166,22 +165,20 @@ impl Locked {
 
     /// Writes the description.
     pub(super) fn save(&self) -> Result<()> {
-        replace_file(&self.path.join(DESCRIPTION), &self.description.to_json())
+        replace_file(&self.path.join(DESCRIPTION), &self.description.to_json()?)
     }
 
     /// Removes everything; the description goes last, so that an interrupted removal can be repeated.
     pub(super) fn remove(self) -> Result<()> {
-        let cannot = |path: &Path| format!("cannot remove {}", path.display());
-        for entry in self.path.read_dir().with_context(|| cannot(&self.path))? {
-            let path = entry.with_context(|| cannot(&self.path))?.path();
-            if path.ends_with(DESCRIPTION) {
-                continue;
+        for entry in fs::read_dir(&self.path)? {
+            let path = entry?.path();
+            if path.is_dir() {
+                fs::remove_dir_all(&path)?;
+            } else if !path.ends_with(DESCRIPTION) {
+                fs::remove_file(&path)?;
             }
-            let removed =
-                if path.is_dir() { fs::remove_dir_all(&path) } else { fs::remove_file(&path) };
-            removed.with_context(|| cannot(&path))?;
         }
-        fs::remove_dir_all(&self.path).with_context(|| cannot(&self.path))
+        Ok(fs::remove_dir_all(&self.path)?)
     }
 }
 
@@ -202,7 +199,6 @@ pub(super) fn check_node(description: &Description, node: u32) -> Result<u32> {
 /// Writes a file atomically, so that an interrupt leaves either the old text or the new one.
 pub(super) fn replace_file(path: &Path, text: &str) -> Result<()> {
     let half = path.with_extension("half");
-    fs::write(&half, text)
-        .and_then(|()| fs::rename(&half, path))
-        .with_context(|| format!("cannot write {}", path.display()))
+    fs::write(&half, text)?;
+    Ok(fs::rename(&half, path)?)
 }

@@ -1,17 +1,17 @@
 //! `logs`: prints and follows a node's log.
 
-use std::fs::File;
 use std::io::{self, Read, Seek, SeekFrom, Write};
 use std::path::Path;
 
-use anyhow::{Context, Result};
+use anyhow::Result;
+use fs_err::File;
 
 use super::directory::{Directory, check_node, node_directory};
 use crate::clock::pause;
 
 /// Prints a node's log; with `follow` it never ends by itself.
 pub(super) fn run(directory: &Directory, node: u32, follow: bool) -> Result<()> {
-    let description = directory.read()?.with_context(|| directory.absence())?;
+    let description = directory.existing()?;
     let node = check_node(&description, node)?;
     let path = node_directory(directory.path(), node).join("log");
     let mut printed = print_from(&path, 0)?;
@@ -29,16 +29,15 @@ struct Printed {
 
 /// Prints from an offset to the end, from the start again if the file was cut short.
 fn print_from(path: &Path, offset: u64) -> Result<Printed> {
-    let cannot = || format!("cannot read {}", path.display());
-    let mut log = File::open(path).with_context(cannot)?;
-    let length = log.metadata().with_context(cannot)?.len();
+    let mut log = File::open(path)?;
+    let length = log.metadata()?.len();
     let start = if length < offset { 0 } else { offset };
-    log.seek(SeekFrom::Start(start)).with_context(cannot)?;
+    log.seek(SeekFrom::Start(start))?;
     let mut piece = vec![0; 64 << 10];
     let mut end = start;
     let mut out = io::stdout().lock();
     loop {
-        let read = log.read(&mut piece).with_context(cannot)?;
+        let read = log.read(&mut piece)?;
         if read == 0 {
             return Ok(Printed { end, reader_is_there: true });
         }

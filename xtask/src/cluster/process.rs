@@ -1,11 +1,11 @@
 //! One node's process: started in a session of its own, found again by id and start time.
 
-use std::fs::{self, File};
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 use anyhow::{Context, Result};
+use fs_err::{self as fs, File};
 use nix::errno::Errno;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
@@ -39,7 +39,7 @@ impl State {
 
 /// A process, known by its id and start time, because the system reuses ids.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Process {
+pub(crate) struct Process {
     pid: i32,
     /// Clock ticks since boot, as the kernel counts them.
     started: u64,
@@ -50,8 +50,7 @@ impl Process {
     ///
     /// The child is returned too, so that its end can be seen while this program is its parent.
     pub(super) fn start(node_program: &Path, config: &Path, log: &Path) -> Result<(Self, Child)> {
-        let log_file = File::options().create(true).append(true).open(log);
-        let log_file = log_file.with_context(|| format!("cannot open {}", log.display()))?;
+        let log_file = File::options().create(true).append(true).open(log)?.into_file();
         let errors = log_file.try_clone().context("cannot duplicate the log's handle")?;
         // setsid(1) makes the session and becomes the node: it keeps its process number, since a
         // fresh child never leads a process group.
@@ -64,9 +63,14 @@ impl Process {
             .stderr(errors)
             .spawn()
             .context("cannot start setsid; `cargo xtask setup` says what is missing")?;
+        Ok((Self::of(&child)?, child))
+    }
+
+    /// The process of a child that nobody has waited for.
+    pub(crate) fn of(child: &Child) -> Result<Self> {
         let pid = i32::try_from(child.id()).context("a process number is too large")?;
         let (_, started) = read_stat(pid).context("the node's process cannot be seen in /proc")?;
-        Ok((Self { pid, started }, child))
+        Ok(Self { pid, started })
     }
 
     /// Reads a pid file; `None` when there is none.
@@ -74,9 +78,7 @@ impl Process {
         let text = match fs::read_to_string(pid_file) {
             Ok(text) => text,
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(None),
-            Err(error) => {
-                return Err(error).with_context(|| format!("cannot read {}", pid_file.display()));
-            }
+            Err(error) => return Err(error.into()),
         };
         let mut numbers = text.split_whitespace();
         let process = numbers.next().zip(numbers.next()).and_then(|(pid, started)| {
@@ -110,7 +112,7 @@ impl Process {
     }
 
     /// Sends SIGTERM, and then SIGCONT, because a paused process cannot handle a signal.
-    pub(super) fn terminate(&self) -> Result<()> {
+    pub(crate) fn terminate(&self) -> Result<()> {
         self.signal(Signal::SIGTERM)?;
         self.signal(Signal::SIGCONT)
     }
@@ -170,13 +172,11 @@ mod tests {
     use std::fs;
     use std::process::{Command, Stdio};
 
-    use super::{Process, State, parse_stat, read_stat};
+    use super::{Process, State, parse_stat};
 
     fn sleeper() -> (Process, std::process::Child) {
         let child = Command::new("sleep").arg("600").stdin(Stdio::null()).spawn().unwrap();
-        let pid = i32::try_from(child.id()).unwrap();
-        let (_, started) = read_stat(pid).unwrap();
-        (Process { pid, started }, child)
+        (Process::of(&child).unwrap(), child)
     }
 
     #[test]

@@ -61,7 +61,7 @@ impl Launch {
                 Programs::Binaries(path.canonicalize().context("--binaries names no directory")?)
             }
             (None, Some(profile)) => Programs::Profile(profile.clone()),
-            (None, None) => directory.read()?.map(|found| found.programs).unwrap_or_default(),
+            (None, None) => directory.read()?.and_then(|found| found.programs).unwrap_or_default(),
         })
     }
 
@@ -107,7 +107,7 @@ impl Options {
             quic_base: self.quic_base.unwrap_or(QUIC_BASE),
             http_base: self.http_base.unwrap_or(HTTP_BASE),
             complete: false,
-            programs: Programs::default(),
+            programs: None,
         }
     }
 
@@ -157,7 +157,7 @@ pub(super) fn run(workspace: &Workspace, directory: &Directory, options: &Option
     let chosen = options.launch.choose(directory)?;
     let mut cluster = directory.lock_or_begin(options.description())?;
     options.check_against(&cluster.description)?;
-    cluster.description.programs = chosen;
+    cluster.description.programs = Some(chosen);
     cluster.save()?;
     if !cluster.description.complete {
         initialise(&mut cluster, &programs)?;
@@ -173,7 +173,15 @@ pub(super) fn run(workspace: &Workspace, directory: &Directory, options: &Option
             State::Dead => started.push((node, start(&cluster, node, &programs)?)),
         }
     }
-    wait_until_ready(&cluster, &mut started, options.launch.patience())?;
+    let (members, patience) = (cluster.description.members(), options.launch.patience());
+    let unready = wait_for_answers(&cluster, &mut started, members, "/readyz", patience)?;
+    if let Some(first) = unready.first() {
+        bail!(
+            "after {} s these nodes are not ready: {unready:?}; the log of node {first} is {}",
+            patience.as_secs(),
+            cluster.node(*first).join("log").display()
+        );
+    }
     print_cluster(&cluster, &programs, directory);
     Ok(())
 }
@@ -184,7 +192,7 @@ pub(super) fn restart(
     directory: &Directory,
     options: &RestartOptions,
 ) -> Result<()> {
-    let found = directory.read()?.with_context(|| directory.absence())?;
+    let found = directory.existing()?;
     super::directory::check_node(&found, options.node)?;
     let programs = options.launch.programs(workspace, directory)?;
     let cluster = directory.lock()?;
@@ -203,22 +211,17 @@ pub(super) fn serve(
     launch: &Launch,
     directory: &Directory,
 ) -> Result<()> {
-    let mut child = start(cluster, node, programs)?;
-    let address = cluster.description.http(node);
-    let answer = clock::wait_for(launch.patience(), || {
-        if has_ended(&mut child) {
-            return Some(Err(death(cluster, node)));
-        }
-        (http::status(address, "/healthz") == Some(200)).then_some(Ok(()))
-    });
-    answer.unwrap_or_else(|| {
-        Err(anyhow::anyhow!(
-            "node {node} does not serve http://{address}/healthz after {} s; see `cargo xtask \
-             cluster logs {node}{}`",
+    let started = &mut [(node, start(cluster, node, programs)?)];
+    if !wait_for_answers(cluster, started, vec![node], "/healthz", launch.patience())?.is_empty() {
+        bail!(
+            "node {node} does not serve http://{}/healthz after {} s; see `cargo xtask cluster \
+             logs {node}{}`",
+            cluster.description.http(node),
             launch.wait,
             directory.option()
-        ))
-    })
+        );
+    }
+    Ok(())
 }
 
 /// Lets the node program make identities, certificates and configuration.
@@ -278,34 +281,26 @@ fn check_ports(description: &Description, node: u32) -> Result<()> {
     Ok(())
 }
 
-fn wait_until_ready(
+/// Waits until the `waiting` nodes answer a path with 200, and returns those that do not in time.
+/// Fails at once if a node that was just started ends.
+fn wait_for_answers(
     cluster: &Locked,
     started: &mut [(u32, Child)],
+    mut waiting: Vec<u32>,
+    path: &str,
     patience: Duration,
-) -> Result<()> {
-    let mut waiting = cluster.description.members();
+) -> Result<Vec<u32>> {
     let answer = clock::wait_for(patience, || {
         for (node, child) in started.iter_mut() {
-            if has_ended(child) {
+            if !matches!(child.try_wait(), Ok(None)) {
                 return Some(Err(death(cluster, *node)));
             }
         }
-        let http = |node: &u32| cluster.description.http(*node);
-        waiting.retain(|node| http::status(http(node), "/readyz") != Some(200));
+        waiting.retain(|node| http::status(cluster.description.http(*node), path) != Some(200));
         waiting.is_empty().then_some(Ok(()))
     });
-    answer.unwrap_or_else(|| {
-        let first = waiting[0];
-        bail!(
-            "after {} s these nodes are not ready: {waiting:?}; the log of node {first} is {}",
-            patience.as_secs(),
-            cluster.node(first).join("log").display()
-        )
-    })
-}
-
-fn has_ended(child: &mut Child) -> bool {
-    !matches!(child.try_wait(), Ok(None))
+    answer.transpose()?;
+    Ok(waiting)
 }
 
 /// The error for a node that died while starting, with the end of its log.

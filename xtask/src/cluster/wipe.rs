@@ -1,9 +1,9 @@
 //! `wipe`: removes a cluster, or what one node has stored.
 
-use std::fs;
 use std::io::ErrorKind;
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Result, bail};
+use fs_err as fs;
 
 use super::directory::Locked;
 use super::process::State;
@@ -27,9 +27,7 @@ pub(super) fn data_of(cluster: &Locked, node: u32) -> Result<()> {
     }
     let data = cluster.node(node).join("data");
     match fs::remove_dir_all(&data) {
-        Err(error) if error.kind() != ErrorKind::NotFound => {
-            Err(error).with_context(|| format!("cannot remove {}", data.display()))
-        }
+        Err(error) if error.kind() != ErrorKind::NotFound => Err(error.into()),
         _ => Ok(()),
     }
 }

@@ -3,14 +3,14 @@
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
 
 use crate::tools;
-use crate::workspace::{Workspace, written};
+use crate::workspace::{Workspace, output_of, written};
 
 const VERSION: &str = "3.7.0";
 
-/// Packs the files in `target/release`, and answers with the path of the package in `directory`.
+/// Packs the files in `target/release`, and returns the path of the package in `directory`.
 ///
 /// The section `package.metadata.deb` in the manifest of dynamo-node says where each file goes.
 pub(super) fn pack(workspace: &Workspace, target: &Path, directory: &Path) -> Result<PathBuf> {
@@ -20,9 +20,7 @@ pub(super) fn pack(workspace: &Workspace, target: &Path, directory: &Path) -> Re
     deb.arg("--fast");
     deb.arg("--output").arg(directory).current_dir(workspace.root());
     deb.env("CARGO_TARGET_DIR", target).stderr(Stdio::inherit());
-    let output = deb.output().with_context(|| format!("cannot start {}", written(&deb)))?;
-    ensure!(output.status.success(), "{} failed with {}", written(&deb), output.status);
-    let package = PathBuf::from(String::from_utf8_lossy(&output.stdout).trim());
+    let package = PathBuf::from(output_of(&mut deb)?.0.trim());
     ensure!(package.is_file(), "{} made no package: {}", written(&deb), package.display());
     Ok(package)
 }

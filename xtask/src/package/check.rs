@@ -6,18 +6,18 @@
 
 mod cluster;
 
-use std::fs;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
+use fs_err as fs;
 
 use crate::console::progress;
-use crate::workspace::written;
+use crate::workspace::{create_empty, output_of, written};
 use cluster::Cluster;
 
-/// Files that the cluster does not need, so that it would not miss them.
+/// Files that are checked by name, because the cluster runs without them.
 const FILES: [&str; 10] = [
     "usr/lib/systemd/system/dynamo.service",
     "usr/share/bash-completion/completions/dynamo",
@@ -40,13 +40,13 @@ pub(super) fn run(package: &Path, directory: &Path) -> Result<()> {
     let root = Root::create(directory)?;
     let has_systemd = Command::new("systemd-analyze").arg("--version").output().is_ok();
     // The scripts create a user, and directories that belong to it.
-    let is_installed = has_systemd && root.belongs_to_administrator()?;
+    let is_installed = has_systemd && fs::metadata(directory)?.uid() == 0;
     if is_installed {
         progress("installing the package in an empty directory");
         root.dpkg(&["--install".as_ref(), package])?;
     } else {
         progress("unpacking the package; its scripts are not checked without root and systemd");
-        quietly(Command::new("dpkg-deb").arg("--extract").args([package, directory]))?;
+        output_of(Command::new("dpkg-deb").arg("--extract").args([package, directory]))?;
     }
     for file in FILES {
         ensure!(root.0.join(file).is_file(), "the package has no /{file}");
@@ -65,23 +65,13 @@ struct Root(PathBuf);
 
 impl Root {
     fn create(directory: &Path) -> Result<Self> {
-        if directory.exists() {
-            fs::remove_dir_all(directory)
-                .with_context(|| format!("cannot empty {}", directory.display()))?;
-        }
+        create_empty(directory)?;
         let root = Self(directory.to_owned());
-        // dpkg keeps its records in the one, systemd-sysusers notes the user in the other.
+        // dpkg keeps its records in the first folder, systemd-sysusers the user in the second.
         for folder in ["var/lib/dpkg", "etc"] {
-            let folder = directory.join(folder);
-            fs::create_dir_all(&folder)
-                .with_context(|| format!("cannot create {}", folder.display()))?;
+            fs::create_dir_all(directory.join(folder))?;
         }
         Ok(root)
-    }
-
-    fn belongs_to_administrator(&self) -> Result<bool> {
-        let found = fs::metadata(&self.0);
-        Ok(found.with_context(|| format!("cannot read {}", self.0.display()))?.uid() == 0)
     }
 
     fn dpkg(&self, action: &[&Path]) -> Result<()> {
@@ -91,7 +81,7 @@ impl Root {
         dpkg.arg(format!("--log={}", self.0.join("dpkg.log").display())).arg("--path-include=*");
         // The scripts know DPKG_ROOT. The directory has none of the packages that this one depends on.
         dpkg.args(["--force-script-chrootless", "--force-depends"]);
-        quietly(dpkg.args(action)).map(drop)
+        output_of(dpkg.args(action)).map(drop)
     }
 
     /// Checks the service's file. systemd does not have to run for that.
@@ -100,7 +90,7 @@ impl Root {
         analyze.arg(format!("--root={}", self.0.display()));
         analyze.args(["--man=no", "--recursive-errors=no", "verify", "dynamo.service"]);
         // systemd ignores a line that it does not know, and only says so.
-        let said = quietly(&mut analyze)?;
+        let (_, said) = output_of(&mut analyze)?;
         ensure!(said.is_empty(), "{} says:\n{said}", written(&analyze));
         Ok(())
     }
@@ -126,16 +116,7 @@ impl Root {
 impl Drop for Root {
     fn drop(&mut self) {
         if let Err(error) = fs::remove_dir_all(&self.0) {
-            progress(&format!("cannot remove {}: {error}", self.0.display()));
+            progress(&error.to_string());
         }
     }
-}
-
-/// Runs a program to its end, and answers with what it wrote to standard error. That is in the message if
-/// the program fails.
-fn quietly(command: &mut Command) -> Result<String> {
-    let output = command.output().with_context(|| format!("cannot start {}", written(command)))?;
-    let said = String::from_utf8_lossy(&output.stderr).into_owned();
-    ensure!(output.status.success(), "{} failed with {}:\n{said}", written(command), output.status);
-    Ok(said)
 }

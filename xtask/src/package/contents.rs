@@ -7,14 +7,14 @@
 //! share/                  man pages, and completions for bash, fish and zsh
 //! ```
 
-use std::fs::{self, File};
 use std::path::Path;
 use std::process::Command;
 
 use anyhow::{Context, Result};
+use fs_err::{self as fs, File};
 
 use crate::programs::{COMMAND, NODE};
-use crate::workspace::{Workspace, must_succeed};
+use crate::workspace::{Workspace, create_empty, must_succeed};
 
 /// The files that are not generated, from the top of the tree.
 const FILES: &str = "crates/app/dynamo-node/package/files";
@@ -28,10 +28,8 @@ const COMPLETIONS: [(&str, &str); 3] = [
 
 /// Replaces the directory `into`. The programs write their own man pages and completions.
 pub(super) fn lay_out(workspace: &Workspace, programs: &Path, into: &Path) -> Result<()> {
-    if into.exists() {
-        fs::remove_dir_all(into).with_context(|| format!("cannot empty {}", into.display()))?;
-    }
-    create_folder(&into.join("bin"))?;
+    create_empty(into)?;
+    fs::create_dir(into.join("bin"))?;
     let files = workspace.root().join(FILES).join(".");
     let license = workspace.root().join("LICENSE");
     must_succeed(Command::new("cp").arg("--recursive").args([&files, &license]).arg(into))?;
@@ -45,15 +43,10 @@ pub(super) fn lay_out(workspace: &Workspace, programs: &Path, into: &Path) -> Re
         must_succeed(Command::new(&program).args(["man", "--dir"]).arg(&pages))?;
         for (shell, place) in COMPLETIONS {
             let path = into.join(place.replace('*', name));
-            create_folder(path.parent().context("a path of completions has a folder")?)?;
-            let file =
-                File::create(&path).with_context(|| format!("cannot create {}", path.display()))?;
+            fs::create_dir_all(path.parent().context("a path of completions has a folder")?)?;
+            let file = File::create(&path)?.into_file();
             must_succeed(Command::new(&program).args(["completions", shell]).stdout(file))?;
         }
     }
     Ok(())
-}
-
-fn create_folder(folder: &Path) -> Result<()> {
-    fs::create_dir_all(folder).with_context(|| format!("cannot create {}", folder.display()))
 }

@@ -4,11 +4,11 @@
 //! here, beside all of them, and the workspace links the finished archive: `.cargo/config.toml` points
 //! `ROCKSDB_LIB_DIR` at the link in `target/`.
 
-use std::fs;
-use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail};
+use fs_err as fs;
+use fs_err::os::unix::fs::symlink;
 
 use super::compile::{LIBRARY, compile};
 use crate::console::progress;
@@ -51,12 +51,10 @@ impl Archive {
                 ));
                 let build = directory.join("build");
                 let made = compile(&build, self.cxx_flags)?;
-                let failed = || format!("cannot move {} to lib", made.display());
-                fs::create_dir(directory.join("lib")).with_context(failed)?;
-                fs::rename(&made, directory.join(&library)).with_context(failed)?;
+                fs::create_dir(directory.join("lib"))?;
+                fs::rename(&made, directory.join(&library))?;
                 // Some hundred megabytes that nobody needs again.
-                fs::remove_dir_all(&build)
-                    .with_context(|| format!("cannot remove {}", build.display()))
+                Ok(fs::remove_dir_all(&build)?)
             },
         )
     }
@@ -70,13 +68,10 @@ impl Archive {
             bail!("{} is a directory; remove it, a link belongs there", link.display());
         }
         let parent = link.parent().context("a link stands in a directory")?;
-        fs::create_dir_all(parent)
-            .with_context(|| format!("cannot create {}", parent.display()))?;
+        fs::create_dir_all(parent)?;
         let fresh = link.with_extension(format!("{}", std::process::id()));
-        symlink(&self.directory, &fresh)
-            .with_context(|| format!("cannot create the link {}", fresh.display()))?;
-        fs::rename(&fresh, link)
-            .with_context(|| format!("cannot rename {} to {}", fresh.display(), link.display()))
+        symlink(&self.directory, &fresh)?;
+        Ok(fs::rename(&fresh, link)?)
     }
 }
 

@@ -3,7 +3,6 @@
 //! The first try compiles [`large_units`]. Should a compiler refuse them, the binding compiles its
 //! sources one by one, as it does by itself: the same library in five times the time.
 
-use std::fs;
 use std::io::{BufRead, BufReader};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -11,11 +10,12 @@ use std::thread;
 
 use anyhow::{Context, Result, bail};
 use cargo_metadata::MetadataCommand;
+use fs_err as fs;
 
 use super::large_units;
 use crate::clock;
 use crate::console::progress;
-use crate::workspace::{cargo_program, is_about_this_package, written};
+use crate::workspace::{cargo_command, cargo_program, written};
 
 /// The binding, exactly: its version is the one in Cargo.lock, so that headers and archive agree.
 pub(super) const LIBROCKSDB_SYS: &str = "0.19.0";
@@ -38,7 +38,7 @@ const MISLEADING: [&str; 9] = [
     "CARGO_PROFILE_RELEASE_LTO",
 ];
 
-/// Compiles librocksdb in a new directory, and answers with the library.
+/// Compiles librocksdb in a new directory, and returns the library.
 pub(super) fn compile(directory: &Path, cxx_flags: &str) -> Result<PathBuf> {
     let build = Build { directory, cxx_flags };
     build.write_crate(&format!("version = \"={LIBROCKSDB_SYS}\""))?;
@@ -85,14 +85,9 @@ opt-level = 2
 [workspace]
 "#
         );
-        let folder = self.directory.join("src");
-        fs::create_dir_all(&folder)
-            .with_context(|| format!("cannot create {}", folder.display()))?;
-        for (path, text) in [("Cargo.toml", manifest.as_str()), ("src/lib.rs", "")] {
-            let path = self.directory.join(path);
-            fs::write(&path, text).with_context(|| format!("cannot write {}", path.display()))?;
-        }
-        Ok(())
+        fs::create_dir_all(self.directory.join("src"))?;
+        fs::write(self.directory.join("Cargo.toml"), manifest)?;
+        Ok(fs::write(self.directory.join("src/lib.rs"), "")?)
     }
 
     fn in_large_units(&self) -> Result<PathBuf> {
@@ -111,7 +106,7 @@ opt-level = 2
         Ok(manifest.parent().context("a manifest stands in a directory")?.into())
     }
 
-    /// Runs Cargo and answers with the library that the binding's build script made. With a number
+    /// Runs Cargo and returns the library that the binding's build script made. With a number
     /// of large units it says how many of them are done.
     fn run(&self, units: Option<usize>) -> Result<PathBuf> {
         let mut cargo = self.cargo();
@@ -153,15 +148,10 @@ opt-level = 2
     }
 
     fn cargo(&self) -> Command {
-        let mut cargo = Command::new(cargo_program());
+        let mut cargo = cargo_command();
         cargo.args(["build", "--release", "--message-format=json-render-diagnostics"]);
         cargo.args(["--jobs", &jobs().to_string()]);
         cargo.current_dir(self.directory).stdin(Stdio::null()).stdout(Stdio::piped());
-        for (name, _) in std::env::vars_os() {
-            if name.to_str().is_some_and(is_about_this_package) {
-                cargo.env_remove(&name);
-            }
-        }
         for name in MISLEADING {
             cargo.env_remove(name);
         }

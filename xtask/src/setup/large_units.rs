@@ -6,11 +6,11 @@
 //! reads the list of sources from a file of its package, so a copy of the package with another list
 //! is all that it takes.
 
-use std::fs;
-use std::os::unix::fs::symlink;
 use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
+use fs_err as fs;
+use fs_err::os::unix::fs::symlink;
 
 /// More units compile side by side and take less memory each; fewer read the headers less often.
 /// At six, each compiler needs 2 GB.
@@ -47,14 +47,11 @@ const LEFT_OUT: [&str; 17] = [
 
 /// Makes `copy` the binding's package `original` with large units. Folders are linked, not copied.
 pub(super) fn prepare(original: &Path, copy: &Path) -> Result<()> {
-    fs::create_dir_all(copy.join(SOURCES))
-        .with_context(|| format!("cannot create {}", copy.display()))?;
+    fs::create_dir_all(copy.join(SOURCES))?;
     mirror(original, copy)?;
     mirror(&original.join(SOURCES), &copy.join(SOURCES))?;
 
-    let list = original.join(LIST);
-    let list =
-        fs::read_to_string(&list).with_context(|| format!("cannot read {}", list.display()))?;
+    let list = fs::read_to_string(original.join(LIST))?;
     let mut sources = Vec::new();
     let is_needed = |name: &&str| !LEFT_OUT.iter().any(|start| name.starts_with(start));
     for name in list.split_whitespace().filter(is_needed) {
@@ -71,34 +68,28 @@ pub(super) fn prepare(original: &Path, copy: &Path) -> Result<()> {
     for (number, unit) in (1..).zip(units) {
         let name = format!("{UNIT_PREFIX}{number:02}.cc");
         let text: String = unit.iter().map(|source| format!("#include \"{source}\"\n")).collect();
-        write(&copy.join(SOURCES).join(&name), &text)?;
+        fs::write(copy.join(SOURCES).join(&name), text)?;
         names.push_str(&name);
         names.push('\n');
     }
-    write(&copy.join(LIST), &names)
+    Ok(fs::write(copy.join(LIST), names)?)
 }
 
 /// Links the folders of a directory into another one and copies its files. What is there stays.
 fn mirror(from: &Path, to: &Path) -> Result<()> {
-    let entries = from.read_dir().with_context(|| format!("cannot read {}", from.display()))?;
-    for entry in entries {
-        let original = entry.with_context(|| format!("cannot read {}", from.display()))?.path();
-        let copy = to.join(original.file_name().context("a directory's entry has a name")?);
+    for entry in fs::read_dir(from)? {
+        let entry = entry?;
+        let (original, copy) = (entry.path(), to.join(entry.file_name()));
         if copy.exists() {
             continue;
         }
-        let made = if original.is_dir() {
-            symlink(&original, &copy)
+        if original.is_dir() {
+            symlink(&original, &copy)?;
         } else {
-            fs::copy(&original, &copy).map(drop)
-        };
-        made.with_context(|| format!("cannot make {}", copy.display()))?;
+            fs::copy(&original, &copy)?;
+        }
     }
     Ok(())
-}
-
-fn write(path: &Path, text: &str) -> Result<()> {
-    fs::write(path, text).with_context(|| format!("cannot write {}", path.display()))
 }
 
 /// Cuts a list of sources with their sizes into at most `count` runs of about equal size. The order

@@ -39,13 +39,13 @@ const NEEDS: [Need; 4] = [
         name: "setsid",
         why: "to start the nodes of a local cluster in sessions of their own",
         debian_package: "util-linux",
-        is_there: setsid_is_there,
+        is_there: || find_program("setsid").is_some(),
     },
     Need {
         name: "setpriv",
-        why: "to start nodes that end with the program that hurts them",
+        why: "to start nodes that cannot outlive the check that started them",
         debian_package: "util-linux",
-        is_there: setpriv_is_there,
+        is_there: || find_program("setpriv").is_some(),
     },
 ];
 
@@ -149,14 +149,6 @@ fn cxx_compiler_is_there() -> bool {
         Some(chosen) => find_program(&chosen.to_string_lossy()).is_some(),
         None => ["c++", "g++", "clang++"].iter().any(|name| find_program(name).is_some()),
     }
-}
-
-fn setsid_is_there() -> bool {
-    find_program("setsid").is_some()
-}
-
-fn setpriv_is_there() -> bool {
-    find_program("setpriv").is_some()
 }
 
 fn libclang_is_there() -> bool {

@@ -2,7 +2,7 @@
 
 use super::Finding;
 use super::packages::Package;
-use super::source::{Token, find, line_of};
+use super::source::{Token, find};
 use super::tree::Tree;
 
 /// Markers of unfinished work, split so that this file passes its own check.
@@ -28,9 +28,8 @@ fn check_notes(path: &str, text: &str) -> Vec<Finding> {
             if text[..at].ends_with(in_word) || text[at + note.len()..].starts_with(in_word) {
                 continue;
             }
-            let place = format!("{path}:{}", line_of(text, at));
             let message = format!("{note}: do it now, or describe it in an issue");
-            findings.push(Finding::new(place, message));
+            findings.push(Finding::at_offset(path, text, at, message));
         }
     }
     findings

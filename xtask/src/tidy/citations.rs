@@ -3,7 +3,6 @@
 
 use super::Finding;
 use super::packages::Package;
-use super::source::line_of;
 use super::tree::Tree;
 
 /// The sections of "Dynamo: Amazon's Highly Available Key-value Store" (SOSP 2007).
@@ -42,17 +41,16 @@ pub(super) fn check(tree: &Tree, _: &[Package]) -> Vec<Finding> {
     for (path, text) in tree.files() {
         for (at, _) in text.match_indices(TAG) {
             let sections = cited(&text[at + TAG.len()..]);
-            let place = || format!("{path}:{}", line_of(text, at));
             // A page that explains the form quotes it bare.
             let is_quoted = text[at + TAG.len()..].starts_with(['`', '"']);
             if sections.is_empty() && !is_quoted {
                 let message = "a citation needs its section: write `Paper §4.6`";
-                findings.push(Finding::new(place(), message));
+                findings.push(Finding::at_offset(path, text, at, message));
             }
             for section in sections.iter().filter(|section| !SECTIONS.contains(section)) {
                 let message =
                     format!("the paper has no section {section}: cite the one that says this");
-                findings.push(Finding::new(place(), message));
+                findings.push(Finding::at_offset(path, text, at, message));
             }
         }
     }
@@ -70,9 +68,8 @@ fn unexplained(tree: &Tree, numbered: &Numbered) -> Vec<Finding> {
         for (at, word) in words.iter().flat_map(|word| lower.match_indices(*word)) {
             for number in cited_numbers(&lower[at + word.len()..]) {
                 if !headings.contains(&format!("{heading} {number}:")) {
-                    let place = format!("{path}:{}", line_of(text, at));
                     let message = format!("{page} has no {name} {number}: cite one that it has");
-                    findings.push(Finding::new(place, message));
+                    findings.push(Finding::at_offset(path, text, at, message));
                 }
             }
         }
@@ -158,7 +155,7 @@ mod tests {
             ),
         ]);
         let findings = check(&tree, &[]);
-        findings.into_iter().map(|f| format!("{}: {}", f.place, f.message)).collect()
+        findings.iter().map(ToString::to_string).collect()
     }
 
     #[test]

@@ -4,7 +4,6 @@ use clap::Command;
 
 use super::Finding;
 use super::packages::Package;
-use super::source::line_of;
 use super::tree::Tree;
 
 const CALL: &str = "cargo xtask ";
@@ -17,11 +16,10 @@ pub(super) fn check(tree: &Tree, _: &[Package]) -> Vec<Finding> {
     for (path, text) in tree.files() {
         for (at, _) in text.match_indices(CALL) {
             if let Some(unknown) = unknown_word(&program, &text[at + CALL.len()..]) {
-                let place = format!("{path}:{}", line_of(text, at));
                 let message = format!(
                     "there is no `{CALL}{unknown}`: `cargo xtask help` lists what there is"
                 );
-                findings.push(Finding::new(place, message));
+                findings.push(Finding::at_offset(path, text, at, message));
             }
         }
     }

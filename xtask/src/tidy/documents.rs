@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::Finding;
 use super::packages::Package;
-use super::source::line_of;
 use super::tree::{Tree, join, parent};
 
 const MAP: &str = "docs/internals/architecture.md";
@@ -37,8 +36,12 @@ pub(super) fn check(tree: &Tree, packages: &[Package]) -> Vec<Finding> {
             }
         }
         findings.extend(missing.into_iter().map(|(at, to)| {
-            let place = format!("{path}:{}", line_of(text, at));
-            Finding::new(place, format!("{to} does not exist: correct the path or remove it"))
+            Finding::at_offset(
+                path,
+                text,
+                at,
+                format!("{to} does not exist: correct the path or remove it"),
+            )
         }));
     }
     findings

@@ -83,10 +83,7 @@ mod tests {
             ("docs/internals/dependencies.md", "- `rkyv`: the wire"),
         ]);
         let packages = [Package::of("a", &["rkyv"]), Package::of("b", &["~quinn"])];
-        let found: Vec<String> = check(&tree, &packages)
-            .into_iter()
-            .map(|finding| format!("{}: {}", finding.place, finding.message))
-            .collect();
+        let found: Vec<String> = check(&tree, &packages).iter().map(ToString::to_string).collect();
         assert_eq!(
             found,
             [

@@ -37,10 +37,8 @@ mod tests {
             ("a/src/told.rs", "fn f() {}"),
             ("a/src/forgotten.rs", "//! Forgotten."),
         ]);
-        let found: Vec<String> = check(&tree, &[Package::of("a", &[])])
-            .into_iter()
-            .map(|finding| format!("{}: {}", finding.place, finding.message))
-            .collect();
+        let found: Vec<String> =
+            check(&tree, &[Package::of("a", &[])]).iter().map(ToString::to_string).collect();
         assert_eq!(
             found,
             [

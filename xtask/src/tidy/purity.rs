@@ -60,7 +60,7 @@ mod tests {
             ("crates/model/dynamo-ring/src/other.rs", other),
         ]);
         let findings = check(&tree, &[Package::of("crates/model/dynamo-ring", &[])]);
-        findings.into_iter().map(|f| format!("{}: {}", f.place, f.message)).collect()
+        findings.iter().map(ToString::to_string).collect()
     }
 
     #[test]

@@ -49,11 +49,6 @@ pub(super) fn inside(tokens: &[Token], opening: usize) -> &[Token] {
     &rest[..rest.iter().take_while(|token| token.depth > tokens[opening].depth).count()]
 }
 
-/// The line of a byte offset, from 1.
-pub(super) fn line_of(text: &str, offset: usize) -> usize {
-    text.as_bytes()[..offset].iter().filter(|byte| **byte == b'\n').count() + 1
-}
-
 fn flatten(stream: TokenStream, depth: usize, tokens: &mut Vec<Token>) {
     let token = |text: String, span: Span| Token {
         text,

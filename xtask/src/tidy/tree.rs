@@ -1,10 +1,10 @@
 //! The text files of the repository, as values: rules read these and never the disk.
 
 use std::collections::BTreeMap;
-use std::fs;
 use std::path::Path;
 
-use anyhow::{Context, Result, anyhow};
+use anyhow::{Result, anyhow};
+use fs_err as fs;
 
 use super::source::{Token, tokens};
 
@@ -51,7 +51,7 @@ impl Tree {
     }
 
     fn read_file(&mut self, root: &Path, path: &str) -> Result<()> {
-        let bytes = fs::read(root.join(path)).with_context(|| format!("cannot read {path}"))?;
+        let bytes = fs::read(root.join(path))?;
         if let Ok(text) = String::from_utf8(bytes) {
             self.insert(path, text)?;
         } else if path.ends_with(".png") {
@@ -132,11 +132,10 @@ pub(super) fn parent(path: &str) -> &str {
 }
 
 fn entries(folder: &Path) -> Result<Vec<String>> {
-    let unreadable = || format!("cannot read {}", folder.display());
     let mut names = Vec::new();
-    for entry in folder.read_dir().with_context(unreadable)? {
+    for entry in fs::read_dir(folder)? {
         // A name that is not UTF-8 cannot be written in a document or a `mod` line either.
-        names.extend(entry.with_context(unreadable)?.file_name().into_string().ok());
+        names.extend(entry?.file_name().into_string().ok());
     }
     names.sort();
     Ok(names)

@@ -1,18 +1,16 @@
 //! Three nodes on loopback, run by the installed programs alone.
 
-use std::io;
 use std::net::{Ipv4Addr, TcpListener, UdpSocket};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, ensure};
-use nix::sys::signal::{Signal, kill};
-use nix::unistd::Pid;
 
-use super::{CONFIGURATION, DATA, quietly};
+use super::{CONFIGURATION, DATA};
 use crate::clock;
-use crate::workspace::written;
+use crate::cluster::process::Process;
+use crate::workspace::{output_of, written};
 
 /// How long nodes may take until they serve, and to stop: far longer than they need.
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -39,12 +37,13 @@ impl Cluster {
         // While these sockets are open, no other program gets their ports.
         let mut sockets = Vec::new();
         for name in names {
-            let (quic, http) = free_ports().context("loopback has no free ports")?;
+            let any = (Ipv4Addr::LOCALHOST, 0);
+            let (quic, http) = (UdpSocket::bind(any)?, TcpListener::bind(any)?);
             let (quic_port, http_port) = (quic.local_addr()?.port(), http.local_addr()?.port());
             init.args(["--node", &format!("{name}=127.0.0.1,quic={quic_port},http={http_port}")]);
             sockets.push((quic, http));
         }
-        quietly(&mut init)?;
+        output_of(&mut init)?;
         drop(sockets);
 
         let mut cluster = Self { root: root.to_owned(), nodes: Vec::new() };
@@ -77,8 +76,8 @@ impl Cluster {
     /// Stops all nodes as systemd does.
     pub(super) fn stop(&mut self) -> Result<()> {
         for Node { name, process } in &self.nodes {
-            let process = i32::try_from(process.id()).context("a process id is positive")?;
-            kill(Pid::from_raw(process), Signal::SIGTERM)
+            Process::of(process)?
+                .terminate()
                 .with_context(|| format!("cannot stop node {name}"))?;
         }
         for Node { name, process } in &mut self.nodes {
@@ -108,16 +107,9 @@ fn put_and_get(root: &Path) -> Result<()> {
         dynamo
     };
     // An earlier attempt may have stored a version without being able to say so.
-    quietly(dynamo(&["put", "--replace", "--strict", "-w", "3"]).arg(VALUE))?;
-    let mut get = dynamo(&["get", "--strict", "-r", "3"]);
-    let output = get.output().with_context(|| format!("cannot start {}", written(&get)))?;
-    let printed = String::from_utf8_lossy(&output.stdout);
-    ensure!(
-        output.status.success() && printed == VALUE,
-        "{} ended with {} and printed {printed:?}",
-        written(&get),
-        output.status
-    );
+    output_of(dynamo(&["put", "--replace", "--strict", "-w", "3"]).arg(VALUE))?;
+    let (printed, _) = output_of(&mut dynamo(&["get", "--strict", "-r", "3"]))?;
+    ensure!(printed == VALUE, "`dynamo get` printed {printed:?} instead of {VALUE:?}");
     Ok(())
 }
 
@@ -128,10 +120,4 @@ fn program(root: &Path, name: &str) -> Command {
     program.args(["--pdeathsig", "KILL"]).arg(root.join("usr/bin").join(name));
     program.env_clear().current_dir(root).stdin(Stdio::null());
     program
-}
-
-/// Sockets on free ports, for QUIC and for HTTP.
-fn free_ports() -> io::Result<(UdpSocket, TcpListener)> {
-    let any = (Ipv4Addr::LOCALHOST, 0);
-    Ok((UdpSocket::bind(any)?, TcpListener::bind(any)?))
 }
