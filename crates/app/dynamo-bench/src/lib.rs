@@ -18,6 +18,7 @@
 //! - `recorder`: histograms and errors. `process_cpu`: CPU time of the nodes. [`report`]: the
 //!   result.
 //! - `disk_use`: the size of a data directory.
+//! - `process`, behind the feature of that name: a child process with a log.
 //! - `trials`, behind the feature of that name: starts Dynamo and etcd, and compares or fills them.
 //!
 //! # What it does not do
@@ -29,6 +30,8 @@ mod clock;
 mod disk_use;
 mod http;
 mod load;
+#[cfg(feature = "process")]
+pub mod process;
 mod process_cpu;
 mod recorder;
 pub mod report;

@@ -90,7 +90,7 @@ mod tests {
     }
 
     #[test]
-    fn this_process_can_be_read() {
+    fn proc_reports_the_cpu_time_of_this_process() {
         assert!(own().is_some());
     }
 

@@ -2,7 +2,7 @@
 //!
 //! # Map, in reading order
 //! - `options`: the command line. `scratch`: the directory, and the guards of disk and memory.
-//! - `process`: one server and what it uses. `nodes`, `etcd`: how each kind of cluster starts.
+//! - `server`: one server and what it uses. `nodes`, `etcd`: how each kind of cluster starts.
 //!   `store`: a running cluster of either kind.
 //! - `driver`: one operation, over any interface. `grpc`: etcd's interface. `callers`: the load.
 //! - `fill`: takes one store through phases. `compare`: measures stores by turns. `summary`: the
@@ -16,8 +16,8 @@ mod fill;
 mod grpc;
 mod nodes;
 mod options;
-mod process;
 mod scratch;
+mod server;
 mod store;
 mod summary;
 

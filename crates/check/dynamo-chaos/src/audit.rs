@@ -9,22 +9,20 @@ use std::time::Duration;
 use anyhow::ensure;
 use bytes::Bytes;
 use dynamo_checker::evidence::KnownOfCluster;
-use dynamo_checker::history::{HostIndex, KeyIndex, Outcome, WriteId, WriteKind};
+use dynamo_checker::history::{HostIndex, KeyIndex, Outcome, Read, WriteId, WriteKind};
 use dynamo_simulator::random::Stream;
 use dynamo_types::Instant;
 
 use crate::bridge;
 use crate::clock;
-use crate::cluster::{Cluster, HttpAddresses, REPLICATION};
-use crate::http::{Answer, Change, Explained, HttpClient, NoAnswer, Query};
-use crate::observations::{AnsweredRead, Recorder, SentWrite};
+use crate::cluster::{Cluster, REPLICATION};
+use crate::http::{Answer, Change, Explained, HttpClient, NoAnswer, Query, SeenMember};
+use crate::observations::{Recorder, SentWrite};
 use crate::workload::Workload;
 
 /// How long nodes may take to become ready again, and replicas to converge. A healthy cluster needs
 /// far less, so a run that waits this long has found something.
 const SETTLE_WITHIN: Duration = Duration::from_secs(60);
-/// How long the audit waits for one answer.
-const PATIENCE: Duration = Duration::from_secs(10);
 /// How many rounds of reads the cluster gets until one causes no write. After that, it has failed
 /// to fall silent.
 const ROUNDS_MAX: u32 = 12;
@@ -64,7 +62,6 @@ pub enum AuditError {
 pub struct Auditor<'a> {
     cluster: &'a mut Cluster,
     http: HttpClient,
-    addresses: HttpAddresses,
     workload: &'a Workload,
     recorder: &'a Recorder,
     random: Stream,
@@ -81,10 +78,9 @@ impl<'a> Auditor<'a> {
         recorder: &'a Recorder,
         seed: u64,
     ) -> Self {
-        let addresses = cluster.http();
         let random = Stream::new(seed, "audit");
         let (http, audit) = (HttpClient::default(), bridge::Audit::default());
-        Self { cluster, http, addresses, workload, recorder, random, audit, settled: None }
+        Self { cluster, http, workload, recorder, random, audit, settled: None }
     }
 
     /// When all replicas first held the same versions, with no hint left; none if this has not
@@ -101,8 +97,7 @@ impl<'a> Auditor<'a> {
     }
 
     fn address(&self, host: HostIndex) -> Result<SocketAddr, AuditError> {
-        let missing = || AuditError::NodeGone(format!("{host} never listened"));
-        self.addresses.get(host).ok_or_else(missing)
+        self.cluster.address(host).map_err(|error| AuditError::NodeGone(error.to_string()))
     }
 
     fn draw_host(&mut self) -> HostIndex {
@@ -174,9 +169,8 @@ impl<'a> Auditor<'a> {
 
     async fn known_of_cluster(&mut self, host: HostIndex) -> Result<KnownOfCluster, AuditError> {
         let address = self.address(host)?;
-        let known = self.http.cluster(address, PATIENCE).await;
-        let (members, buckets) =
-            known.map_err(|error| AuditError::Unknown(format!("{host}: {error}")))?;
+        let members = self.http.members(address).await.map_err(unanswered(host))?;
+        let buckets = self.http.buckets(address).await.map_err(unanswered(host))?;
         let ids = self.cluster.secrets().nodes;
         let mut mistakes = Vec::new();
         for other in self.cluster.members() {
@@ -193,7 +187,7 @@ impl<'a> Auditor<'a> {
                 Some(_) => {}
             }
         }
-        let details: Vec<&str> = members.iter().map(|member| member.details.as_str()).collect();
+        let details: Vec<String> = members.iter().map(SeenMember::details).collect();
         let members = digest(&details.join("\n"));
         let buckets = digest(&buckets);
         Ok(KnownOfCluster { members, buckets, mistakes, ..KnownOfCluster::default() })
@@ -202,8 +196,7 @@ impl<'a> Auditor<'a> {
     async fn explain(&mut self, key: KeyIndex) -> Result<Explained, AuditError> {
         let host = self.draw_host();
         let address = self.address(host)?;
-        let explained = self.http.explain(address, self.workload.name(key), PATIENCE).await;
-        explained.map_err(|error| AuditError::Unknown(format!("{host}: {error}")))
+        self.http.explain(address, self.workload.name(key)).await.map_err(unanswered(host))
     }
 
     /// Asks for an explanation of each key until all keys are settled, and keeps each key's last
@@ -276,10 +269,10 @@ impl<'a> Auditor<'a> {
             timeout_ms: Some(5_000),
             ..Query::default()
         };
-        let address = self.addresses.get(host).ok_or(NoAnswer::NotSent)?;
+        let address = self.cluster.address(host).map_err(|_| NoAnswer::NotSent)?;
         let name = self.workload.name(key);
-        let invoked = self.recorder.now();
-        let answer = self.http.get(address, name, query, PATIENCE).await?;
+        let begun = self.recorder.begin_read(key, AUDITOR, REPLICATION);
+        let answer = self.http.get(address, name, query).await?;
         let Answer::Object(values, context) = answer else {
             if counts {
                 let failure = format!("{host} answers a get of {name} with {answer:?}");
@@ -293,17 +286,8 @@ impl<'a> Auditor<'a> {
             }
             Err(error) => self.recorder.odd(error),
         }
-        self.recorder.read(AnsweredRead {
-            key,
-            client: AUDITOR,
-            host,
-            r: REPLICATION,
-            strict: true,
-            invoked,
-            values,
-            context,
-            after_convergence: counts,
-        });
+        let begun = Read { strict: true, after_convergence: counts, ..begun };
+        self.recorder.read(begun, host, (values, context));
         Ok(())
     }
 
@@ -338,10 +322,8 @@ impl<'a> Auditor<'a> {
         let mut sum = 0;
         for host in self.cluster.members() {
             let address = self.address(host)?;
-            let count = self.http.counter(address, REPLICA_WRITES, PATIENCE).await;
-            sum += count.ok_or_else(|| {
-                AuditError::Unknown(format!("{host} does not report {REPLICA_WRITES}"))
-            })?;
+            let metrics = self.http.metrics(address).await.map_err(unanswered(host))?;
+            sum += metrics.total(REPLICA_WRITES).map_err(unanswered(host))? as u64;
         }
         Ok(sum)
     }
@@ -354,13 +336,9 @@ impl<'a> Auditor<'a> {
         for (id, sent) in chosen {
             let host = self.draw_host();
             let address = self.address(host)?;
-            let (key, name) = {
-                let observations = self.recorder.lock();
-                let key = observations.history.write(id).key;
-                (key, observations.history.key(key).name.clone())
-            };
+            let key = self.recorder.lock().history.write(id).key;
             let change = Change {
-                name: &name,
+                name: self.workload.name(key),
                 value: sent.value,
                 contexts: &sent.contexts,
                 idempotency_key: Some(&sent.idempotency_key),
@@ -369,7 +347,7 @@ impl<'a> Auditor<'a> {
             let asked = self.recorder.now();
             self.recorder.attempt(id, host);
             self.audit.requests += 1;
-            match self.http.change(address, &change, PATIENCE).await {
+            match self.http.change(address, &change).await {
                 Ok(Answer::Stored(context, _)) => self.note_retry(id, key, asked, &context),
                 // The node may remember only a second version, minted during the faults, replaced
                 // and forgotten since. Then it cannot confirm the write.
@@ -453,48 +431,36 @@ impl<'a> Auditor<'a> {
         for key in keys {
             let host = self.draw_host();
             self.audit.requests += 3;
-            if let Err(failure) = self.write_over(key, host).await? {
-                self.audit.failures.push(failure);
+            if let Err(failure) = self.write_over(key, self.address(host)?).await {
+                self.audit.failures.push(format!("{host} after healing: {failure:#}"));
             }
         }
         Ok(())
     }
 
-    async fn write_over(
-        &mut self,
-        key: KeyIndex,
-        host: HostIndex,
-    ) -> Result<Result<(), String>, AuditError> {
-        let address = self.address(host)?;
+    async fn write_over(&self, key: KeyIndex, address: SocketAddr) -> anyhow::Result<()> {
         let name = self.workload.name(key);
-        let get = || self.http.get(address, name, Query::default(), PATIENCE);
-        let before = get().await;
-        let Ok(Answer::Object(_, context)) = before else {
-            return Ok(Err(format!("{host} answers a get of {name} with {before:?}")));
-        };
+        let get = || self.http.must_get(address, name, Query::default());
+        let contexts = &[get().await?.1];
         let value = Bytes::from(format!("after healing {}", key.0));
         // Only replicas may count: otherwise a faster fallback could store the value, and the read
         // would miss it.
-        let change = Change {
-            name,
-            value: Some(value.clone()),
-            contexts: &[context],
-            idempotency_key: None,
-            query: Query { strict: true, ..Query::default() },
-        };
-        let stored = self.http.change(address, &change, PATIENCE).await;
+        let query = Query { strict: true, ..Query::default() };
+        let change = Change { contexts, query, ..Change::new(name, Some(value.clone())) };
+        self.http.must_store(address, &change).await?;
         let after = get().await;
-        let is_stored = matches!(stored, Ok(Answer::Stored(..)));
-        let reads_back = matches!(&after, Ok(Answer::Object(values, _))
-            if values.iter().map(|shown| &shown.bytes).eq([&value]));
         // With r + w <= N, a read may come from a replica that does not have the write yet.
         let settings = self.workload.bucket_of(key).settings;
-        let overlap = settings.r + settings.w > REPLICATION;
-        if is_stored && (!overlap || reads_back) {
-            return Ok(Ok(()));
+        if settings.r + settings.w > REPLICATION {
+            let (values, _) = after?;
+            ensure!(values == [value], "a get of {name} returns {values:?} after the put");
         }
-        Ok(Err(format!("{host}, {name} after healing: {stored:?}, then {after:?}")))
+        Ok(())
     }
+}
+
+fn unanswered(host: HostIndex) -> impl Fn(anyhow::Error) -> AuditError {
+    move |error| AuditError::Unknown(format!("{host}: {error:#}"))
 }
 
 fn digest(text: &str) -> u128 {

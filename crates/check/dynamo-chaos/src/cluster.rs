@@ -1,7 +1,6 @@
 //! Real nodes: their files, processes and addresses.
 
 mod files;
-mod process;
 mod releases;
 
 use std::collections::BTreeMap;
@@ -10,22 +9,22 @@ use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, bail};
+use anyhow::{Context as _, Result, bail, ensure};
+use dynamo_bench::process::{Process, Signal, log_end};
 use dynamo_checker::history::HostIndex;
 use dynamo_client::{ClientConfig, Identity, Trust};
 use dynamo_types::{ClusterId, NodeId};
 use dynamo_versioning::ContextKey;
-use nix::sys::signal::Signal;
 use tokio::time::Instant;
 
 use crate::clock;
+use crate::http::HttpClient;
 use crate::proxy::Proxy;
 
 pub use files::NodeKnobs;
 pub use releases::NodeProgram;
 
 use files::Files;
-use process::Process;
 
 /// How many nodes a scenario has.
 pub const NODES: u8 = 5;
@@ -44,8 +43,6 @@ const PORTS_PER_SLOT: u16 = 100;
 /// How long a node may take from its start until it listens. It reads its database log first, and
 /// even a slow machine needs far less than this.
 const START_WITHIN: Duration = Duration::from_secs(60);
-/// How many lines to show from the end of a node's log.
-const LOG_LINES_SHOWN: usize = 15;
 
 /// All nodes of a scenario, in order.
 pub fn nodes() -> impl Iterator<Item = HostIndex> + Clone {
@@ -131,18 +128,9 @@ impl Cluster {
     }
 
     /// Creates the files of `total` nodes that have the default settings and reach each other
-    /// directly. The first `members` are in the genesis file; the others may join.
+    /// directly. The first `members` are in the genesis file; the others may join. A process
+    /// with several clusters gives each its own `slot` of ports.
     pub(crate) fn create_direct(
-        program: &NodeProgram,
-        directory: &Path,
-        (members, total): (u8, u8),
-        partitions: u32,
-    ) -> Result<Self> {
-        Self::create_in_slot(program, directory, (members, total), partitions, 0)
-    }
-
-    /// Like [`Self::create_direct`], for a process with several clusters: each needs its own slot.
-    pub(crate) fn create_in_slot(
         program: &NodeProgram,
         directory: &Path,
         (members, total): (u8, u8),
@@ -255,10 +243,7 @@ impl Cluster {
     /// # Errors
     /// If the client's certificate cannot be read.
     pub fn client_config(&self) -> Result<ClientConfig> {
-        let read = |path: &str| {
-            let path = self.files.directory.join(path);
-            std::fs::read(&path).with_context(|| format!("cannot read {}", path.display()))
-        };
+        let read = |path: &str| fs_err::read(self.files.directory.join(path));
         let (certificate, key) =
             (read("client/identity/certificate.pem")?, read("client/identity/key.pem")?);
         let identity = Identity::from_pem(&certificate, &key).context("the client's identity")?;
@@ -320,32 +305,20 @@ impl Cluster {
                 dying.push(process);
             }
         }
-        for process in dying {
-            process.child().wait().context("a killed node does not end")?;
-        }
+        // Dropping a process waits for its end.
+        drop(dying);
         Ok(())
     }
 
-    /// Pauses a node with SIGSTOP.
+    /// Pauses a node with SIGSTOP, or resumes it with SIGCONT.
     ///
     /// # Errors
-    /// If the process cannot be paused.
-    pub fn pause(&mut self, node: HostIndex) -> Result<()> {
+    /// If the signal cannot be sent.
+    pub fn set_paused(&mut self, node: HostIndex, paused: bool) -> Result<()> {
         if let Some(process) = &self.processes[node.index()] {
-            process.signal(Signal::SIGSTOP).with_context(|| format!("cannot pause {node}"))?;
-            self.paused[node.index()] = true;
-        }
-        Ok(())
-    }
-
-    /// Resumes a paused node with SIGCONT.
-    ///
-    /// # Errors
-    /// If the process cannot be resumed.
-    pub fn resume(&mut self, node: HostIndex) -> Result<()> {
-        if let Some(process) = &self.processes[node.index()] {
-            process.signal(Signal::SIGCONT).with_context(|| format!("cannot resume {node}"))?;
-            self.paused[node.index()] = false;
+            let signal = if paused { Signal::SIGSTOP } else { Signal::SIGCONT };
+            process.signal(signal).with_context(|| format!("cannot pause or resume {node}"))?;
+            self.paused[node.index()] = paused;
         }
         Ok(())
     }
@@ -355,7 +328,7 @@ impl Cluster {
     /// # Errors
     /// If the directory cannot be removed.
     pub fn wipe(&mut self, node: HostIndex) -> Result<()> {
-        self.files.wipe(node)
+        Ok(fs_err::remove_dir_all(self.files.data(node))?)
     }
 
     /// Whether the node's process was started and not killed since.
@@ -377,9 +350,7 @@ impl Cluster {
     pub fn check_running(&self) -> Result<()> {
         for node in self.all() {
             let Some(process) = &self.processes[node.index()] else { continue };
-            if let Some(status) = process.ended()? {
-                bail!("{node} ended by itself, with {status}\n{}", self.log_end(node));
-            }
+            process.check_running().with_context(|| format!("{node} ended by itself"))?;
         }
         Ok(())
     }
@@ -420,17 +391,31 @@ impl Cluster {
         Ok(())
     }
 
+    /// Waits until these nodes report that they are ready.
+    pub(crate) async fn wait_ready(&self, which: &[HostIndex], within: Duration) -> Result<()> {
+        let http = HttpClient::default();
+        let is_ready = async |address| http.members_if_ready(address).await.map(drop);
+        self.wait_for_each(which, within, is_ready).await
+    }
+
+    /// Fails if a node has ended by itself, if `outcome` is an error, or if a node has panicked.
+    /// A node that has ended comes first, because it explains any other failure.
+    pub(crate) fn conclude(&self, outcome: Result<()>) -> Result<()> {
+        self.check_running().and(outcome)?;
+        let panics = self.panics()?;
+        ensure!(panics.is_empty(), "{}", panics.join("\n"));
+        Ok(())
+    }
+
     pub(crate) fn log(&self, node: HostIndex) -> Result<String> {
-        let path = self.files.log(node);
-        let text =
-            std::fs::read(&path).with_context(|| format!("cannot read {}", path.display()))?;
+        let text = fs_err::read(self.files.log(node))?;
         Ok(String::from_utf8_lossy(&text).into_owned())
     }
 
     /// The last lines of a node's log.
     #[must_use]
     pub fn log_end(&self, node: HostIndex) -> String {
-        end_of(&self.files.log(node))
+        log_end(&self.files.log(node))
     }
 
     /// The lines in all logs that report a panic.
@@ -445,20 +430,5 @@ impl Cluster {
             found.extend(lines.map(|line| format!("{node}: {line}")));
         }
         Ok(found)
-    }
-}
-
-/// The last lines of a log.
-fn end_of(path: &Path) -> String {
-    let text = std::fs::read_to_string(path).unwrap_or_default();
-    let lines: Vec<&str> = text.lines().collect();
-    let shown = &lines[lines.len().saturating_sub(LOG_LINES_SHOWN)..];
-    format!("the end of {}:\n  {}", path.display(), shown.join("\n  "))
-}
-
-impl Drop for Cluster {
-    fn drop(&mut self) {
-        // If this fails, the kernel kills the nodes when this process ends.
-        drop(self.kill(&self.running()));
     }
 }

@@ -14,7 +14,7 @@ mod outages;
 use std::path::Path;
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, bail, ensure};
+use anyhow::{Context as _, Result, ensure};
 use bytes::Bytes;
 use dynamo_checker::history::HostIndex;
 use dynamo_types::{Bucket, Key, ObjectName};
@@ -23,7 +23,7 @@ use serde_json::{Value, json};
 
 use crate::clock;
 use crate::cluster::{Cluster, NodeProgram, name};
-use crate::http::{Answer, Change, Explained, HttpClient, Plan, Query};
+use crate::http::{Change, Explained, HttpClient, Plan, Query};
 
 pub use options::DrillOptions;
 
@@ -51,8 +51,10 @@ pub async fn run(options: &DrillOptions, directory: &Path) -> Result<()> {
     let mut program = NodeProgram::new(options.binaries.join("dynamo-node"));
     // Variables let an operator measure the effect of a setting.
     program.environment.extend(std::env::vars_os());
-    let cluster = Cluster::create_direct(&program, directory, options.nodes(), options.partitions)?;
-    let mut drill = Drill { options, program, cluster, http: HttpClient::default(), unmet: 0 };
+    let cluster =
+        Cluster::create_direct(&program, directory, options.nodes(), options.partitions, 0)?;
+    let http = HttpClient::with_patience(PATIENCE);
+    let mut drill = Drill { options, program, cluster, http, unmet: 0 };
     let members = drill.cluster.members();
     drill.cluster.start(&members).await?;
     drill.wait_ready(&members).await?;
@@ -66,10 +68,7 @@ pub async fn run(options: &DrillOptions, directory: &Path) -> Result<()> {
         Kind::Latency => latency::at_part_load(&mut drill).await,
         Kind::Clocks => clocks::run(&mut drill).await,
     };
-    // A node that has ended explains any other failure.
-    drill.cluster.check_running().and(outcome)?;
-    let panics = drill.cluster.panics()?;
-    ensure!(panics.is_empty(), "{}", panics.join("\n"));
+    drill.cluster.conclude(outcome)?;
     ensure!(drill.unmet == 0, "unmet demands: {}", drill.unmet);
     say!("every demand was met");
     Ok(())
@@ -118,8 +117,7 @@ impl Drill<'_> {
     }
 
     async fn wait_ready(&self, nodes: &[HostIndex]) -> Result<()> {
-        let is_ready = async |address| self.http.members_if_ready(address).await.map(drop);
-        self.cluster.wait_for_each(nodes, Duration::from_secs(60), is_ready).await
+        self.cluster.wait_ready(nodes, Duration::from_secs(60)).await
     }
 
     /// A metric's sum over these nodes.
@@ -148,24 +146,16 @@ impl Drill<'_> {
         object: &ObjectName,
         query: Query,
     ) -> Result<(Vec<Bytes>, String)> {
-        match self.http.get(self.cluster.address(node)?, object, query, PATIENCE).await {
-            Ok(Answer::Object(values, context)) => {
-                Ok((values.into_iter().map(|value| value.bytes).collect(), context))
-            }
-            other => bail!("{} answers a get of {object} with {other:?}", name(node)),
-        }
+        self.http.must_get(self.cluster.address(node)?, object, query).await.context(name(node))
     }
 
     async fn write(&self, node: HostIndex, change: Change<'_>) -> Result<()> {
-        match self.http.change(self.cluster.address(node)?, &change, PATIENCE).await {
-            Ok(Answer::Stored(..)) => Ok(()),
-            other => bail!("{} answers a write to {} with {other:?}", name(node), change.name),
-        }
+        let stored = self.http.must_store(self.cluster.address(node)?, &change).await;
+        stored.map(drop).context(name(node))
     }
 
     async fn explain(&self, object: &ObjectName) -> Result<Explained> {
-        let explained = self.http.explain(self.cluster.address(FIRST)?, object, PATIENCE).await;
-        explained.map_err(anyhow::Error::msg)
+        self.http.explain(self.cluster.address(FIRST)?, object).await
     }
 
     /// Waits until all replicas of these objects agree, and no node keeps a hint of them.
@@ -197,8 +187,8 @@ impl Drill<'_> {
 
     /// Fails unless node `at` sees these nodes in this state.
     async fn check_state(&self, at: HostIndex, nodes: &[HostIndex], state: &str) -> Result<()> {
-        let view: Value = self.http.get_json(self.cluster.address(at)?, "/v1/cluster").await?;
-        let members = view["members"].as_array().context("/v1/cluster lists no members")?;
+        let address = self.cluster.address(at)?;
+        let members: Vec<Value> = self.http.get_field(address, "/v1/cluster", "members").await?;
         for node in nodes.iter().copied().map(name) {
             let found =
                 members.iter().any(|member| member["name"] == node && member["state"] == state);
@@ -242,8 +232,7 @@ fn object(bucket: &'static str, key: impl ToString) -> ObjectName {
 
 /// A put without a context, or a delete if there is no value.
 fn blind(name: &ObjectName, value: Option<Bytes>) -> Change<'_> {
-    let query = Query { w: Some(2), ..Query::default() };
-    Change { name, value, contexts: &[], idempotency_key: None, query }
+    Change { query: Query { w: Some(2), ..Query::default() }, ..Change::new(name, value) }
 }
 
 /// Does some work for each object and its index, several at a time, up to the first failure. The

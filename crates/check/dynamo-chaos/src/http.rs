@@ -4,14 +4,17 @@ mod explain;
 mod members;
 mod operator;
 
+use std::fmt::Display;
 use std::net::SocketAddr;
+use std::str::FromStr;
 use std::time::Duration;
 
+use anyhow::bail;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use dynamo_messages::Receipt;
-use dynamo_types::{ActorId, Bucket, BucketSettings, ObjectName, Profile, WallTime};
+use dynamo_types::{ActorId, Bucket, ObjectName, WallTime};
 use dynamo_versioning::Dot;
 use http_body_util::{BodyExt as _, Full};
 use hyper::header::{CONTENT_TYPE, HeaderMap};
@@ -19,13 +22,16 @@ use hyper::{Method, Request, StatusCode};
 use hyper_util::client::legacy::Client;
 use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::TokioExecutor;
-use serde::Deserialize;
+use serde::de::Error as _;
+use serde::{Deserialize, Deserializer};
 use tokio::time::timeout;
 
 pub use explain::{Explained, ExplainedReplica, ExplainedSibling};
 pub use members::SeenMember;
 pub(crate) use operator::Plan;
 
+/// How long a client waits for one answer, unless it is told otherwise.
+const PATIENCE: Duration = Duration::from_secs(10);
 const CONTEXT: &str = "dynamo-context";
 const RECEIPT: &str = "dynamo-receipt";
 const IDEMPOTENCY_KEY: &str = "idempotency-key";
@@ -34,14 +40,18 @@ const IDEMPOTENCY_KEY: &str = "idempotency-key";
 #[derive(Debug, Clone)]
 pub struct HttpClient {
     client: Client<HttpConnector, Full<Bytes>>,
+    /// How long to wait for one answer.
+    pub(crate) patience: Duration,
 }
 
 /// Why a request got no answer.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum NoAnswer {
     /// There was no connection, so the request was certainly not sent.
+    #[error("no connection")]
     NotSent,
     /// The connection broke or the answer took too long, and the request may have been sent.
+    #[error("no answer")]
     Lost,
 }
 
@@ -108,6 +118,13 @@ pub struct Change<'a> {
     pub query: Query,
 }
 
+impl<'a> Change<'a> {
+    /// A put, or a delete if there is no value, without contexts, idempotency key and options.
+    pub(crate) fn new(name: &'a ObjectName, value: Option<Bytes>) -> Self {
+        Self { name, value, contexts: &[], idempotency_key: None, query: Query::default() }
+    }
+}
+
 impl Default for HttpClient {
     fn default() -> Self {
         let mut connector = HttpConnector::new();
@@ -117,13 +134,8 @@ impl Default for HttpClient {
             // attempts.
             .retry_canceled_requests(false)
             .build(connector);
-        Self { client }
+        Self { client, patience: PATIENCE }
     }
-}
-
-#[derive(Deserialize)]
-struct Buckets {
-    buckets: Vec<serde_json::Value>,
 }
 
 struct RawAnswer {
@@ -133,11 +145,11 @@ struct RawAnswer {
 }
 
 impl HttpClient {
-    async fn ask(
-        &self,
-        request: Request<Full<Bytes>>,
-        patience: Duration,
-    ) -> Result<RawAnswer, NoAnswer> {
+    pub(crate) fn with_patience(patience: Duration) -> Self {
+        Self { patience, ..Self::default() }
+    }
+
+    async fn ask(&self, request: Request<Full<Bytes>>) -> Result<RawAnswer, NoAnswer> {
         let asking = async {
             let answer = self.client.request(request).await;
             let answer = answer
@@ -146,18 +158,13 @@ impl HttpClient {
             let body = body.collect().await.map_err(|_| NoAnswer::Lost)?.to_bytes();
             Ok(RawAnswer { status: head.status, headers: head.headers, body })
         };
-        timeout(patience, asking).await.unwrap_or(Err(NoAnswer::Lost))
+        timeout(self.patience, asking).await.unwrap_or(Err(NoAnswer::Lost))
     }
 
-    async fn get_path(
-        &self,
-        address: SocketAddr,
-        path: &str,
-        patience: Duration,
-    ) -> Result<RawAnswer, NoAnswer> {
+    async fn get_path(&self, address: SocketAddr, path: &str) -> Result<RawAnswer, NoAnswer> {
         let request = Request::get(format!("http://{address}{path}"));
         let request = request.body(Full::default()).expect("the paths of a run are sound");
-        self.ask(request, patience).await
+        self.ask(request).await
     }
 
     /// Reads an object.
@@ -169,10 +176,9 @@ impl HttpClient {
         address: SocketAddr,
         name: &ObjectName,
         query: Query,
-        patience: Duration,
     ) -> Result<Answer, NoAnswer> {
         let path = format!("{}{}", object_path(name), query.text());
-        Ok(object_answer(&self.get_path(address, &path, patience).await?))
+        Ok(object_answer(&self.get_path(address, &path).await?))
     }
 
     /// Sends a put or a delete.
@@ -183,7 +189,6 @@ impl HttpClient {
         &self,
         address: SocketAddr,
         change: &Change<'_>,
-        patience: Duration,
     ) -> Result<Answer, NoAnswer> {
         let method = if change.value.is_some() { Method::PUT } else { Method::DELETE };
         let path = format!("{}{}", object_path(change.name), change.query.text());
@@ -200,132 +205,48 @@ impl HttpClient {
         let Ok(request) = request else {
             return Ok(Answer::Odd("a context that no header can carry".to_owned()));
         };
-        Ok(stored_answer(&self.ask(request, patience).await?))
+        Ok(stored_answer(&self.ask(request).await?))
     }
 
     /// Lists a bucket's first keys.
     ///
     /// # Errors
     /// If there is no answer in time.
-    pub async fn list(
-        &self,
-        address: SocketAddr,
-        bucket: &Bucket,
-        patience: Duration,
-    ) -> Result<Answer, NoAnswer> {
+    pub async fn list(&self, address: SocketAddr, bucket: &Bucket) -> Result<Answer, NoAnswer> {
         let path = format!("/v1/kv/{bucket}?limit=100");
-        Ok(page_answer(&self.get_path(address, &path, patience).await?))
+        Ok(page_answer(&self.get_path(address, &path).await?))
     }
 
-    /// Puts a bucket's settings. Returns whether the node stored them.
-    ///
-    /// # Errors
-    /// If there is no answer in time.
-    pub async fn put_settings(
-        &self,
-        address: SocketAddr,
-        bucket: &Bucket,
-        settings: &BucketSettings,
-        patience: Duration,
-    ) -> Result<bool, NoAnswer> {
-        let body = serde_json::json!({
-            "profile": settings.profile.name(),
-            "reconciliation": settings.reconciliation.name(),
-            "r": settings.r,
-            "w": settings.w,
-            "durability": settings.durability.name(),
-            "expiry_ms": settings.expiry.map(|expiry| expiry.as_millis()),
-        });
-        let request = Request::put(format!("http://{address}/v1/buckets/{bucket}"))
-            .body(Full::new(Bytes::from(body.to_string())))
-            .expect("the paths of a run are sound");
-        Ok(self.ask(request, patience).await?.status == StatusCode::OK)
-    }
-
-    /// A bucket's profile, r and w, as a node knows them.
-    ///
-    /// # Errors
-    /// If there is no answer in time.
-    pub async fn settings(
-        &self,
-        address: SocketAddr,
-        bucket: &Bucket,
-        patience: Duration,
-    ) -> Result<Option<(Profile, u8, u8)>, NoAnswer> {
-        #[derive(Deserialize)]
-        struct Body {
-            profile: String,
-            r: u8,
-            w: u8,
-        }
-        let answer = self.get_path(address, &format!("/v1/buckets/{bucket}"), patience).await?;
-        let body: Option<Body> = serde_json::from_slice(&answer.body).ok();
-        Ok(body.and_then(|body| Some((Profile::from_name(&body.profile)?, body.r, body.w))))
-    }
-
-    /// Whether a node reports that it is ready.
-    pub async fn is_ready(&self, address: SocketAddr, patience: Duration) -> bool {
-        let answer = self.get_path(address, "/readyz", patience).await;
-        answer.is_ok_and(|answer| answer.status == StatusCode::OK)
-    }
-
-    /// One counter of a node; none if the node does not report it.
-    pub async fn counter(
-        &self,
-        address: SocketAddr,
-        name: &str,
-        patience: Duration,
-    ) -> Option<u64> {
-        let answer = self.get_path(address, "/metrics", patience).await.ok()?;
-        let text = String::from_utf8_lossy(&answer.body).into_owned();
-        text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' ')?.parse().ok())
-    }
-
-    /// The members and all buckets' settings, as a node knows them. The settings are text that is
-    /// equal if and only if the settings are equal.
-    ///
-    /// # Errors
-    /// If the node does not answer with them.
-    pub async fn cluster(
-        &self,
-        address: SocketAddr,
-        patience: Duration,
-    ) -> Result<(Vec<SeenMember>, String), String> {
-        let mut bodies = Vec::new();
-        for path in ["/v1/cluster", "/v1/buckets"] {
-            let answer = self.get_path(address, path, patience).await;
-            let answer = answer.map_err(|error| format!("{path}: {error:?}"))?;
-            if answer.status != StatusCode::OK {
-                return Err(format!("{path}: {}", answer.status));
-            }
-            bodies.push(answer.body);
-        }
-        let members = members::parse(&bodies[0])?;
-        let mut buckets: Buckets =
-            serde_json::from_slice(&bodies[1]).map_err(|error| format!("buckets: {error}"))?;
-        buckets.buckets.sort_by_key(ToString::to_string);
-        Ok((members, format!("{:?}", buckets.buckets)))
-    }
-
-    /// What each replica of an object holds.
-    ///
-    /// # Errors
-    /// If the node does not answer with an explanation.
-    pub async fn explain(
+    /// The values and the context of an object. Every other answer is an error.
+    pub(crate) async fn must_get(
         &self,
         address: SocketAddr,
         name: &ObjectName,
-        patience: Duration,
-    ) -> Result<Explained, String> {
-        let path = format!("/v1/explain/{}/{}", name.bucket, name.key);
-        let answer = self.get_path(address, &path, patience).await;
-        let answer = answer.map_err(|error| format!("{name} is not explained: {error:?}"))?;
-        if answer.status != StatusCode::OK {
-            let body = String::from_utf8_lossy(&answer.body).into_owned();
-            return Err(format!("{name} is not explained: {} {body}", answer.status));
+        query: Query,
+    ) -> anyhow::Result<(Vec<Bytes>, String)> {
+        match self.get(address, name, query).await {
+            Ok(Answer::Object(values, context)) => {
+                Ok((values.into_iter().map(|value| value.bytes).collect(), context))
+            }
+            other => bail!("{address} answers a get of {name} with {other:?}"),
         }
-        Explained::parse(&answer.body)
-            .map_err(|error| format!("the explanation of {name}: {error}"))
+    }
+
+    /// The context of a stored put or delete. Every other answer is an error.
+    pub(crate) async fn must_store(
+        &self,
+        address: SocketAddr,
+        change: &Change<'_>,
+    ) -> anyhow::Result<String> {
+        match self.change(address, change).await {
+            Ok(Answer::Stored(context, _)) => Ok(context),
+            other => bail!("{address} answers a write to {} with {other:?}", change.name),
+        }
+    }
+
+    /// Whether a node reports that it is ready.
+    pub async fn is_ready(&self, address: SocketAddr) -> bool {
+        self.get_path(address, "/readyz").await.is_ok_and(|answer| answer.status == StatusCode::OK)
     }
 }
 
@@ -360,15 +281,15 @@ fn siblings(body: &[u8]) -> Result<Vec<ShownValue>, String> {
     #[derive(Deserialize)]
     struct Sibling {
         value: String,
-        dot: String,
-        written_at: String,
+        #[serde(deserialize_with = "dot")]
+        dot: Dot,
+        #[serde(deserialize_with = "time")]
+        written_at: WallTime,
     }
     let body: Body = serde_json::from_slice(body).map_err(|error| format!("siblings: {error}"))?;
     let shown = body.siblings.into_iter().map(|sibling| {
         let bytes = STANDARD.decode(&sibling.value).map_err(|e| format!("a sibling: {e}"))?;
-        let dot = parse_dot(&sibling.dot)?;
-        let written_at = parse_time(&sibling.written_at)?;
-        Ok(ShownValue { bytes: bytes.into(), version: Some((dot, written_at)) })
+        Ok(ShownValue { bytes: bytes.into(), version: Some((sibling.dot, sibling.written_at)) })
     });
     shown.collect()
 }
@@ -433,19 +354,24 @@ fn parse_receipt(text: &str) -> Option<Receipt> {
     Some(receipt)
 }
 
-fn parse_dot(text: &str) -> Result<Dot, String> {
+/// Reads an id from its text in JSON.
+fn parsed<'de, D: Deserializer<'de>, T: FromStr<Err: Display>>(json: D) -> Result<T, D::Error> {
+    String::deserialize(json)?.parse().map_err(D::Error::custom)
+}
+
+fn dot<'de, D: Deserializer<'de>>(json: D) -> Result<Dot, D::Error> {
+    let text = String::deserialize(json)?;
     let dot = text.split_once(':').and_then(|(actor, counter)| {
         let actor: ActorId = actor.parse().ok()?;
         Some(Dot { actor, counter: counter.parse().ok()? })
     });
-    dot.ok_or_else(|| format!("`{text}` is not a dot"))
+    dot.ok_or_else(|| D::Error::custom(format!("`{text}` is not a dot")))
 }
 
-fn parse_time(text: &str) -> Result<WallTime, String> {
-    let time = humantime::parse_rfc3339(text).map_err(|error| format!("`{text}`: {error}"))?;
-    let since_1970 = time.duration_since(std::time::UNIX_EPOCH);
-    let micros = since_1970.ok().and_then(|since| u64::try_from(since.as_micros()).ok());
-    micros.map(WallTime).ok_or_else(|| format!("`{text}` is before 1970"))
+fn time<'de, D: Deserializer<'de>>(json: D) -> Result<WallTime, D::Error> {
+    let time = humantime::parse_rfc3339(&String::deserialize(json)?).map_err(D::Error::custom)?;
+    let since_1970 = time.duration_since(std::time::UNIX_EPOCH).map_err(D::Error::custom)?;
+    u64::try_from(since_1970.as_micros()).map(WallTime).map_err(D::Error::custom)
 }
 
 #[cfg(test)]

@@ -21,6 +21,9 @@ use crate::http::ShownValue;
 /// itself and does not report it.
 pub const NATIVE: HostIndex = HostIndex(u8::MAX);
 
+/// The values and the context of a read.
+pub type Shown = (Vec<ShownValue>, String);
+
 /// Everything that clients saw.
 #[derive(Debug, Default)]
 pub struct Observations {
@@ -62,29 +65,6 @@ pub struct Recorder {
     observations: Arc<Mutex<Observations>>,
     clock: RunClock,
     secrets: Arc<Secrets>,
-}
-
-/// A read that was answered.
-#[derive(Debug)]
-pub struct AnsweredRead {
-    /// The key.
-    pub key: KeyIndex,
-    /// The client's number.
-    pub client: u16,
-    /// The node that the client asked.
-    pub host: HostIndex,
-    /// How many replicas had to answer.
-    pub r: u8,
-    /// Whether only replicas could answer, and no fallbacks with hints.
-    pub strict: bool,
-    /// When the client sent the request.
-    pub invoked: Instant,
-    /// The values in the answer.
-    pub values: Vec<ShownValue>,
-    /// The context in the answer.
-    pub context: String,
-    /// Whether the client asked after all replicas had converged.
-    pub after_convergence: bool,
 }
 
 /// A write that is about to be sent.
@@ -252,20 +232,18 @@ impl Recorder {
         self.lock().counts[usize::from(!answered)] += 1;
     }
 
-    /// Records a read, and returns what its client knows from now on.
-    pub fn read(&self, answered: AnsweredRead) -> Known {
-        let ended = self.now();
-        let AnsweredRead {
-            key,
-            client,
-            host,
-            r,
-            strict,
-            invoked,
-            values,
-            context,
-            after_convergence,
-        } = answered;
+    /// A read that a client sends now, and that `r` replicas or fallbacks must answer.
+    /// [`Self::read`] adds the node and its answer.
+    #[must_use]
+    pub fn begin_read(&self, key: KeyIndex, client: u16, r: u8) -> Read {
+        let (invoked, host, values) = (self.now(), NATIVE, Vec::new());
+        let (strict, after_convergence) = (false, false);
+        Read { key, client, host, r, strict, invoked, ended: invoked, values, after_convergence }
+    }
+
+    /// Records the answer to a read, and returns what its client knows from now on.
+    pub fn read(&self, begun: Read, host: HostIndex, (values, context): Shown) -> Known {
+        let (key, ended) = (begun.key, self.now());
         let mut observations = self.lock();
         let mut seen = Vec::with_capacity(values.len());
         for shown in &values {
@@ -275,8 +253,7 @@ impl Recorder {
             }
             seen.push(value);
         }
-        let read =
-            Read { key, client, host, r, strict, invoked, ended, values: seen, after_convergence };
+        let read = Read { host, ended, values: seen, ..begun };
         let parents = read.writes().collect();
         observations.history.reads.push(read);
         observations.counts[0] += 1;

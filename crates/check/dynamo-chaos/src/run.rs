@@ -12,6 +12,7 @@ use dynamo_client::Client;
 use dynamo_simulator::random::Stream;
 use dynamo_types::{Bucket, BucketSettings};
 use dynamo_versioning::Dot;
+use serde_json::Value;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
@@ -39,8 +40,6 @@ const NATIVE_CLIENTS: u16 = 2;
 pub const HISTORIES: &str = "histories";
 /// The file in a run's directory that says which promise was broken.
 pub const VERDICT: &str = "verdict";
-/// How long the preparations wait for an answer.
-const PATIENCE: Duration = Duration::from_secs(10);
 /// How long nodes may take to learn of new settings.
 const SETTINGS_WITHIN: Duration = Duration::from_secs(30);
 
@@ -170,7 +169,7 @@ pub async fn run(options: &RunOptions) -> Result<RunReport> {
     };
     if report.judgement.verdict != Verdict::Held {
         // Keep the verdict beside the logs for a later analysis, when the console output is gone.
-        write(&options.directory, VERDICT, &report.judgement.verdict.to_string())?;
+        fs_err::write(options.directory.join(VERDICT), report.judgement.verdict.to_string())?;
     }
     report.network = cluster.proxy().counters();
     report.journal = journal.lines();
@@ -210,8 +209,7 @@ pub(crate) async fn prepare(
     let http = HttpClient::default();
     let first = cluster.address(HostIndex(0))?;
     for key in workload.key_indices() {
-        let explained = http.explain(first, workload.name(key), PATIENCE).await;
-        let explained = explained.map_err(anyhow::Error::msg)?;
+        let explained = http.explain(first, workload.name(key)).await?;
         let facts = workload.facts(key, replicas_of(cluster, &explained)?);
         recorder.lock().history.keys.push(facts);
     }
@@ -228,12 +226,13 @@ pub(crate) async fn declare_bucket(
     settings: &BucketSettings,
 ) -> Result<()> {
     let http = HttpClient::default();
-    let put = http.put_settings(cluster.address(HostIndex(0))?, bucket, settings, PATIENCE).await;
-    ensure!(put == Ok(true), "cannot put the settings of {bucket}: {put:?}");
+    http.put_settings(cluster.address(HostIndex(0))?, bucket, settings).await?;
     let has_them = async |address| {
-        let known = http.settings(address, bucket, PATIENCE).await;
-        let expected = (settings.profile, settings.r, settings.w);
-        ensure!(known == Ok(Some(expected)), "its settings of {bucket} are {known:?}");
+        let known: Value = http.get_json(address, &format!("/v1/buckets/{bucket}")).await?;
+        let are_equal = known["profile"] == settings.profile.name()
+            && known["r"] == settings.r
+            && known["w"] == settings.w;
+        ensure!(are_equal, "its settings of {bucket} are {known}");
         Ok(())
     };
     cluster.wait_for_each(&cluster.running(), SETTINGS_WITHIN, has_them).await
@@ -293,7 +292,7 @@ async fn cause_faults(
 async fn heal(cluster: &mut Cluster) -> Result<()> {
     cluster.proxy().heal();
     for node in nodes().filter(|node| cluster.is_paused(*node)).collect::<Vec<_>>() {
-        cluster.resume(node)?;
+        cluster.set_paused(node, false)?;
     }
     let dead: Vec<HostIndex> =
         cluster.members().into_iter().filter(|node| !cluster.is_up(*node)).collect();
@@ -377,10 +376,5 @@ fn write_histories(directory: &Path, evidence: &Evidence) -> Result<()> {
             text.push_str(&format!("  {id} is {dots:?}\n"));
         }
     }
-    write(directory, HISTORIES, &text)
-}
-
-fn write(directory: &Path, name: &str, text: &str) -> Result<()> {
-    let path = directory.join(name);
-    std::fs::write(&path, text).with_context(|| format!("cannot write {}", path.display()))
+    Ok(fs_err::write(directory.join(HISTORIES), text)?)
 }

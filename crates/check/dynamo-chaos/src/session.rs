@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use dynamo_checker::history::{HostIndex, KeyIndex, WriteId, WriteKind};
+use dynamo_checker::history::{HostIndex, KeyIndex, Read, WriteId, WriteKind};
 use dynamo_client::Client;
 use dynamo_messages::Receipt;
 use dynamo_simulator::random::Stream;
@@ -20,8 +20,8 @@ use tokio::sync::watch;
 
 use crate::clock;
 use crate::cluster::{HttpAddresses, REPLICATION};
-use crate::http::{HttpClient, Query, ShownValue};
-use crate::observations::{AnsweredRead, BegunWrite, Recorder};
+use crate::http::{HttpClient, Query};
+use crate::observations::{BegunWrite, Recorder, Shown};
 use crate::workload::{Workload, sees_unseen_deletes, uses_any_quorum};
 
 /// The longest pause between two operations of a client.
@@ -81,12 +81,15 @@ impl Session {
     pub fn new(
         number: u16,
         seed: u64,
-        way: Way,
+        mut way: Way,
         workload: Arc<Workload>,
         recorder: Recorder,
     ) -> Self {
         let mut random = Stream::new(seed, &format!("client {number}"));
         let patience = random.duration_by_magnitude(PATIENCE.0, PATIENCE.1);
+        if let Way::Http(http, _) = &mut way {
+            http.patience = patience;
+        }
         Self {
             number,
             random,
@@ -154,21 +157,10 @@ impl Session {
         // More strict reads, because the checks judge them most strictly.
         query.strict |= self.random.chance(300);
         self.change_favourite();
-        let invoked = self.recorder.now();
-        let Some((values, context)) = self.get(key, query).await else {
-            return self.recorder.count(false);
-        };
-        let known = self.recorder.read(AnsweredRead {
-            key,
-            client: self.number,
-            host: self.host(),
-            r: query.r.unwrap_or(self.workload.bucket_of(key).settings.r),
-            strict: query.strict,
-            invoked,
-            values,
-            context,
-            after_convergence: false,
-        });
+        let r = query.r.unwrap_or(self.workload.bucket_of(key).settings.r);
+        let begun = Read { strict: query.strict, ..self.recorder.begin_read(key, self.number, r) };
+        let Some(shown) = self.get(key, query).await else { return self.recorder.count(false) };
+        let known = self.recorder.read(begun, self.host(), shown);
         self.memory.entry(key).or_default().remember(known.clone());
         match then {
             Then::Nothing => {}
@@ -214,6 +206,3 @@ impl Session {
         *self.random.pick(&nodes)
     }
 }
-
-/// The values and the context of a read.
-type Shown = (Vec<ShownValue>, String);

@@ -37,8 +37,7 @@ use report::Samples;
 pub async fn run(options: &SoakOptions, directory: &Path) -> Result<()> {
     let program = options.binaries.join("dynamo-node");
     let is_this_release = is_this_release(&program)?;
-    std::fs::create_dir_all(directory)
-        .with_context(|| format!("cannot make {}", directory.display()))?;
+    fs_err::create_dir_all(directory)?;
     let lives = options.lives();
     say!("{} for {}", program.display(), humantime::format_duration(options.time));
     let running = lives.iter().map(async |life| {

@@ -6,7 +6,7 @@ use std::path::Path;
 use anyhow::{Context as _, Result};
 
 use super::options::Options;
-use super::process::{HOST, Launch, free_ports};
+use super::server::{HOST, Launch, free_ports};
 
 /// etcd refuses puts once its file reaches the quota, 2 GiB by default, and it keeps every replaced
 /// version. This quota is out of reach; the trial itself guards the disk.

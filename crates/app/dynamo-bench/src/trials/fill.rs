@@ -11,8 +11,8 @@ use tokio::time::{sleep, timeout};
 use super::callers::{Callers, Extent, Failures};
 use super::driver::Action;
 use super::options::{Options, Phase};
-use super::process::Usage;
 use super::scratch::size;
+use super::server::Usage;
 use super::store::Store;
 use crate::clock;
 

@@ -7,7 +7,7 @@ use anyhow::{Context as _, Result, ensure};
 use dynamo_client::{Bucket, BucketSettings, Client, ClientConfig, Identity, Profile, Trust};
 
 use super::options::Options;
-use super::process::{HOST, Launch, free_ports};
+use super::server::{HOST, Launch, free_ports};
 
 /// What a native client needs to reach a cluster.
 #[derive(Debug)]

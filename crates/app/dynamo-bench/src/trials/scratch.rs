@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Error, Result, bail, ensure};
 
-use super::process::field;
+use crate::process::field;
 
 /// A trial ends when less disk space or memory is free, so that the machine stays usable.
 const DISK_BYTES_MIN: u64 = 1 << 30;

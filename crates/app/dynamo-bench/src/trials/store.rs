@@ -12,10 +12,11 @@ use tokio::time::{sleep, timeout};
 use super::driver::Driver;
 use super::grpc::Grpc;
 use super::options::{Options, Program};
-use super::process::{Launch, Process, Usage};
+use super::server::{Launch, Usage};
 use super::{etcd, nodes, scratch};
 use crate::clock;
 use crate::http::HttpTarget;
+use crate::process::{Process, log_end};
 
 /// A start may replay much data, and a trial should report that time rather than give up.
 const START_WITHIN: Duration = Duration::from_secs(600);
@@ -70,14 +71,14 @@ impl Store {
     pub(super) async fn restart(&mut self) -> Result<Duration> {
         self.processes.clear();
         let began = clock::now();
-        self.processes = self.launches.iter().map(Process::start).collect::<Result<_>>()?;
+        self.processes = self.launches.iter().map(Launch::start).collect::<Result<_>>()?;
         let path = if self.is_etcd() { "/health" } else { "/readyz" };
         let http = self.http();
         for server in 0..self.processes.len() {
             while timeout(PROBE_TIMEOUT, http.is_ok(server as u64, path)).await != Ok(true) {
-                self.processes.iter_mut().try_for_each(Process::check_running)?;
+                self.processes.iter().try_for_each(Process::check_running)?;
                 if clock::now() - began > START_WITHIN {
-                    let log = self.processes[server].log_end();
+                    let log = log_end(&self.launches[server].log);
                     bail!("a server of {} is not ready after {START_WITHIN:?}; {log}", self.name);
                 }
                 sleep(READY_INTERVAL).await;
@@ -113,9 +114,9 @@ impl Store {
     /// The sum over all servers. Fails if a server has ended.
     pub(super) fn usage(&mut self) -> Result<Usage> {
         let mut total = Usage::default();
-        for process in &mut self.processes {
-            process
-                .add_usage(&mut total)
+        for (launch, process) in self.launches.iter().zip(&self.processes) {
+            launch
+                .add_usage(process, &mut total)
                 .with_context(|| format!("cannot measure {}", self.name))?;
         }
         Ok(total)

@@ -7,12 +7,11 @@
 use std::io;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, ExitStatus, Output, Stdio};
+use std::process::{Command, ExitStatus, Output, Stdio};
 use std::sync::atomic::{AtomicU16, Ordering};
 use std::time::{Duration, Instant};
 
-use nix::sys::signal::{Signal, kill};
-use nix::unistd::Pid;
+use dynamo_bench::process::{Process, Signal};
 use tempfile::TempDir;
 
 use crate::http_client::{Connection, Response};
@@ -30,7 +29,7 @@ pub(crate) struct Cluster {
     directory: TempDir,
     host: String,
     http_base: u16,
-    nodes: Vec<Option<Child>>,
+    nodes: Vec<Option<Process>>,
 }
 
 /// The program under test.
@@ -50,6 +49,12 @@ pub(crate) fn errors(output: &Output) -> String {
     String::from_utf8_lossy(&output.stderr).into_owned()
 }
 
+/// Runs a subcommand that makes files in a directory. Spaces separate the words of `line`.
+fn make(line: &str, directory: &Path) {
+    let made = program().args(line.split(' ')).arg("--dir").arg(directory).output().unwrap();
+    assert!(made.status.success(), "{}", errors(&made));
+}
+
 impl Cluster {
     /// Chooses addresses for a cluster that has no files yet.
     fn plan(nodes: usize) -> Self {
@@ -66,16 +71,12 @@ impl Cluster {
     pub(crate) fn create(nodes: usize) -> Self {
         let cluster = Self::plan(nodes);
         let quic_base = cluster.http_base - HTTP_ABOVE_QUIC;
-        let made = program()
-            .args(["init", "--partitions", "16", "--host", &cluster.host])
-            .args(["--nodes", &nodes.to_string()])
-            .args(["--quic-base", &quic_base.to_string()])
-            .args(["--http-base", &cluster.http_base.to_string()])
-            .arg("--dir")
-            .arg(cluster.directory.path())
-            .output()
-            .unwrap();
-        assert!(made.status.success(), "{}", errors(&made));
+        let Self { host, http_base, directory, .. } = &cluster;
+        let ports = format!("--quic-base {quic_base} --http-base {http_base}");
+        make(
+            &format!("init --partitions 16 --host {host} --nodes {nodes} {ports}"),
+            directory.path(),
+        );
         cluster
     }
 
@@ -84,13 +85,8 @@ impl Cluster {
     pub(crate) fn create_on_machines(nodes: usize) -> Self {
         let cluster = Self::plan(nodes);
         let made = cluster.path("made");
-        let mut init = program();
-        init.args(["init", "--partitions", "16", "--data", "data", "--dir"]).arg(&made);
-        for number in 1..=nodes {
-            init.arg("--node").arg(cluster.machine(number));
-        }
-        let output = init.output().unwrap();
-        assert!(output.status.success(), "{}", errors(&output));
+        let machines: Vec<String> = (1..=nodes).map(|number| cluster.machine(number)).collect();
+        make(&format!("init --partitions 16 --data data {}", machines.join(" ")), &made);
         for directory in (1..=nodes).map(|number| format!("node-{number}")) {
             std::fs::rename(made.join(&directory), cluster.path(&directory)).unwrap();
         }
@@ -99,10 +95,10 @@ impl Cluster {
         cluster
     }
 
-    /// A node as `--node` takes it.
+    /// The option of `init` that names a node and its machine.
     fn machine(&self, number: usize) -> String {
         let (quic, http) = (self.quic(number).port(), self.http(number).port());
-        format!("node-{number}={},quic={quic},http={http}", self.host)
+        format!("--node node-{number}={},quic={quic},http={http}", self.host)
     }
 
     /// A cluster whose nodes are all ready.
@@ -116,15 +112,9 @@ impl Cluster {
     /// Makes the files of one more node, which does not run yet. Returns its number.
     pub(crate) fn add(&mut self) -> usize {
         let number = self.nodes.len() + 1;
-        let made = program()
-            .args(["add-node", "--name", &format!("node-{number}")])
-            .args(["--address", &self.quic(number).to_string()])
-            .args(["--http-address", &self.http(number).to_string()])
-            .arg("--dir")
-            .arg(self.directory.path())
-            .output()
-            .unwrap();
-        assert!(made.status.success(), "{}", errors(&made));
+        let addresses =
+            format!("--address {} --http-address {}", self.quic(number), self.http(number));
+        make(&format!("add-node --name node-{number} {addresses}"), self.directory.path());
         self.nodes.push(None);
         number
     }
@@ -169,13 +159,8 @@ impl Cluster {
 
     /// Starts a node by this command, without waiting for it.
     pub(crate) fn run_command(&mut self, number: usize, mut command: Command) {
-        let log = std::fs::File::options()
-            .create(true)
-            .append(true)
-            .open(self.path(&format!("node-{number}/log")))
-            .unwrap();
-        let child = command.stdout(Stdio::null()).stderr(log).spawn().unwrap();
-        self.nodes[number - 1] = Some(child);
+        let log = self.path(&format!("node-{number}/log"));
+        self.nodes[number - 1] = Some(Process::start(command.stdout(Stdio::null()), &log).unwrap());
     }
 
     /// Waits until a node is ready; panics with its log if it ends before.
@@ -187,10 +172,7 @@ impl Cluster {
     pub(crate) fn wait(&mut self, number: usize, what: &str, wanted: impl Fn(&Response) -> bool) {
         let address = self.http(number);
         until(&format!("node {number} is {what}"), || {
-            let child = self.nodes[number - 1].as_mut().unwrap();
-            if let Some(status) = child.try_wait().unwrap() {
-                panic!("node {number} ended with {status}:\n{}", self.log(number));
-            }
+            self.nodes[number - 1].as_ref().unwrap().check_running().unwrap();
             try_get(address, "/readyz").is_ok_and(|response| wanted(&response))
         });
     }
@@ -217,8 +199,7 @@ impl Cluster {
     pub(crate) fn reload(&self, number: usize, expected: &str) {
         let count = || self.log(number).matches(expected).count();
         let before = count();
-        let process = self.nodes[number - 1].as_ref().unwrap().id();
-        kill(Pid::from_raw(i32::try_from(process).unwrap()), Signal::SIGHUP).unwrap();
+        self.nodes[number - 1].as_ref().unwrap().signal(Signal::SIGHUP).unwrap();
         until(expected, || count() > before);
     }
 
@@ -234,30 +215,23 @@ impl Cluster {
         run(&["config", "--check", "--config", config.to_str().unwrap()])
     }
 
-    /// SIGKILL.
+    /// Sends SIGKILL to a node if it runs, and waits until it has ended.
     pub(crate) fn kill(&mut self, number: usize) {
-        if let Some(mut child) = self.nodes[number - 1].take() {
-            child.kill().unwrap();
-            child.wait().unwrap();
-        }
+        self.nodes[number - 1] = None;
     }
 
-    /// SIGTERM, and how the node ended.
+    /// Sends SIGTERM, and returns how the node ended.
     pub(crate) fn terminate(&mut self, number: usize) -> ExitStatus {
-        let mut child = self.nodes[number - 1].take().unwrap();
-        let process = Pid::from_raw(i32::try_from(child.id()).unwrap());
-        kill(process, Signal::SIGTERM).unwrap();
-        child.wait().unwrap()
+        let process = self.nodes[number - 1].take().unwrap();
+        process.signal(Signal::SIGTERM).unwrap();
+        process.child().wait().unwrap()
     }
 }
 
 impl Drop for Cluster {
     fn drop(&mut self) {
-        for child in self.nodes.iter_mut().flatten() {
-            // The node may have ended by itself.
-            drop(child.kill());
-            drop(child.wait());
-        }
+        // The nodes must end before their directory is removed.
+        self.nodes.fill_with(|| None);
         if std::thread::panicking() {
             for number in 1..=self.nodes.len() {
                 eprintln!("log of node {number}:\n{}", self.log(number));
@@ -271,15 +245,12 @@ pub(crate) fn try_get(address: SocketAddr, target: &str) -> io::Result<Response>
     Connection::try_open(address)?.try_request("GET", target, &[], None)
 }
 
-/// Waits for a condition, but not for ever.
+/// Waits for a condition, and fails after [`DEADLINE`].
+#[expect(clippy::disallowed_methods, reason = "a wait with a deadline needs a clock and pauses")]
 pub(crate) fn until(what: &str, mut condition: impl FnMut() -> bool) {
-    #[expect(clippy::disallowed_methods, reason = "a deadline needs a clock")]
     let deadline = Instant::now() + DEADLINE;
     while !condition() {
-        #[expect(clippy::disallowed_methods, reason = "a deadline needs a clock")]
-        let now = Instant::now();
-        assert!(now < deadline, "gave up waiting: {what}");
-        #[expect(clippy::disallowed_methods, reason = "between two looks at the condition")]
+        assert!(Instant::now() < deadline, "gave up waiting: {what}");
         std::thread::sleep(Duration::from_millis(10));
     }
 }

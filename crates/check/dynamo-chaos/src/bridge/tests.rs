@@ -1,6 +1,6 @@
 //! Hand-made histories: sound ones, and broken ones that the checks must find.
 
-use dynamo_checker::history::{Outcome, Seen};
+use dynamo_checker::history::{Outcome, Read, Seen};
 use dynamo_messages::Receipt;
 use dynamo_simulator::workload::Known;
 use dynamo_types::{
@@ -12,7 +12,7 @@ use super::*;
 use crate::clock::RunClock;
 use crate::cluster::Secrets;
 use crate::http::{ExplainedReplica, ExplainedSibling, ShownValue};
-use crate::observations::{AnsweredRead, BegunWrite, Recorder};
+use crate::observations::{BegunWrite, Recorder};
 use crate::verdict::{Verdict, judge};
 
 const KEY: KeyIndex = KeyIndex(0);
@@ -102,17 +102,10 @@ impl Story {
             bytes: self.value(*id),
             version: several.then_some((*dot, WallTime(5))),
         };
-        self.recorder.read(AnsweredRead {
-            key: KEY,
-            client: 1,
-            host: HostIndex(0),
-            r: 2,
-            strict: true,
-            invoked: self.recorder.now(),
-            values: shown.iter().map(value).collect(),
-            context: seal(&set(covered), 9),
-            after_convergence: late,
-        })
+        let begun =
+            Read { strict: true, after_convergence: late, ..self.recorder.begin_read(KEY, 1, 2) };
+        let answer = (shown.iter().map(value).collect(), seal(&set(covered), 9));
+        self.recorder.read(begun, HostIndex(0), answer)
     }
 
     fn value(&self, id: WriteId) -> bytes::Bytes {

@@ -11,6 +11,7 @@ use dynamo_checker::history::HostIndex;
 use dynamo_simulator::random::Stream;
 use dynamo_types::{ClusterId, NodeId};
 use dynamo_versioning::ContextKey;
+use fs_err::write;
 use toml::{Table, Value};
 
 use super::{REPLICATION, Secrets, host, name, nodes};
@@ -62,7 +63,7 @@ impl Files {
     pub(super) fn set_ready_file(&self, node: HostIndex) -> Result<()> {
         let mut config = read_table(&self.config(node))?;
         config.insert("ready_file".to_owned(), "ready".into());
-        write(&self.config(node), &config.to_string())
+        Ok(write(self.config(node), config.to_string())?)
     }
 
     fn node_directory(&self, node: HostIndex) -> PathBuf {
@@ -109,7 +110,7 @@ impl Files {
     /// listen elsewhere.
     pub(super) fn redirect(&self, fronts: &[SocketAddr], knobs: &[NodeKnobs]) -> Result<()> {
         for (node, knobs) in nodes().zip(knobs) {
-            write(&self.config(node), &config_text(host(node), *knobs))?;
+            write(self.config(node), config_text(host(node), *knobs))?;
         }
         let path = self.directory.join("genesis.toml");
         let mut genesis = read_table(&path)?;
@@ -122,7 +123,7 @@ impl Files {
             let member = member.as_table_mut().context("a member is a table")?;
             member.insert("address".to_owned(), Value::String(front.to_string()));
         }
-        write(&path, &toml::to_string(&genesis).context("the genesis cannot be written")?)
+        Ok(write(&path, toml::to_string(&genesis).context("the genesis cannot be written")?)?)
     }
 
     /// Moves the last member of the genesis file, which must be `node`, to its own configuration.
@@ -139,20 +140,18 @@ impl Files {
             table.retain(|field, _| fields.contains(&field));
             config.insert(section.to_owned(), Value::Table(table));
         }
-        write(&self.config(node), &config.to_string())?;
-        write(&path, &genesis.to_string())
+        write(self.config(node), config.to_string())?;
+        Ok(write(&path, genesis.to_string())?)
     }
 
     /// The QUIC and HTTP addresses that a node wrote to its ready file when it began to listen;
     /// none before that.
     pub(super) fn addresses(&self, node: HostIndex) -> Result<Option<(SocketAddr, SocketAddr)>> {
         let path = self.ready_file(node);
-        let text = match std::fs::read_to_string(&path) {
+        let text = match fs_err::read_to_string(&path) {
             Ok(text) => text,
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-            Err(error) => {
-                return Err(error).with_context(|| format!("cannot read {}", path.display()));
-            }
+            Err(error) => return Err(error.into()),
         };
         let table: Table = text.parse().context("a ready file is TOML")?;
         let address = |name: &str| {
@@ -164,18 +163,10 @@ impl Files {
     }
 
     pub(super) fn forget_addresses(&self, node: HostIndex) -> Result<()> {
-        let path = self.ready_file(node);
-        match std::fs::remove_file(&path) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => {
-                Err(error).with_context(|| format!("cannot remove {}", path.display()))
-            }
+        match fs_err::remove_file(self.ready_file(node)) {
+            Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error.into()),
             Ok(()) | Err(_) => Ok(()),
         }
-    }
-
-    pub(super) fn wipe(&self, node: HostIndex) -> Result<()> {
-        let data = self.data(node);
-        std::fs::remove_dir_all(&data).with_context(|| format!("cannot wipe {}", data.display()))
     }
 }
 
@@ -206,19 +197,13 @@ fn read_secrets(directory: &Path) -> Result<Secrets> {
     });
     let nodes = nodes.collect::<Result<Vec<_>>>()?;
     let path = directory.join("node-1/identity/cluster-secret");
-    let secret = std::fs::read_to_string(&path)
-        .with_context(|| format!("cannot read {}", path.display()))?;
+    let secret = fs_err::read_to_string(&path)?;
     let secret = blake3::Hash::from_hex(secret.trim()).ok();
     let secret = *secret.context("the cluster's secret is malformed")?.as_bytes();
     Ok(Secrets { cluster, secret, context_key: ContextKey::derive(&secret), nodes })
 }
 
 fn read_table(path: &Path) -> Result<Table> {
-    let text =
-        std::fs::read_to_string(path).with_context(|| format!("cannot read {}", path.display()))?;
+    let text = fs_err::read_to_string(path)?;
     text.parse().with_context(|| format!("{} is not TOML", path.display()))
-}
-
-fn write(path: &Path, text: &str) -> Result<()> {
-    std::fs::write(path, text).with_context(|| format!("cannot write {}", path.display()))
 }

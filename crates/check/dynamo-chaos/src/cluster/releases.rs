@@ -1,16 +1,15 @@
 //! Nodes that change their program, and commands of another release.
 
-use std::ffi::{OsStr, OsString};
+use std::ffi::OsString;
 use std::path::{Path, PathBuf};
-use std::process::Stdio;
+use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
+use dynamo_bench::process::{Process, Signal, confined, log_end};
 use dynamo_checker::history::HostIndex;
-use nix::sys::signal::Signal;
 
-use super::process::Process;
-use super::{Cluster, end_of};
+use super::Cluster;
 
 /// How long a node may take to end after SIGTERM. It lets requests finish for up to 5 s.
 const STOP_WITHIN: Duration = Duration::from_secs(30);
@@ -37,12 +36,16 @@ impl NodeProgram {
     }
 
     pub(super) fn start(&self, config: &Path, log: &Path) -> Result<Process> {
-        let mut arguments: Vec<&OsStr> = vec!["run".as_ref(), "--config".as_ref(), config.as_ref()];
-        for setting in &self.settings {
-            arguments.extend(["--set".as_ref(), OsStr::new(setting)]);
-        }
-        Process::start(&self.path, &arguments, &self.environment, Stdio::null(), log)
+        let mut run = command(&self.path);
+        run.args(["run", "--config"]).arg(config).envs(self.environment.iter().cloned());
+        Process::start(run.args(self.settings.iter().flat_map(|setting| ["--set", setting])), log)
     }
+}
+
+fn command(program: &Path) -> Command {
+    let mut command = confined(program);
+    command.env("RUST_BACKTRACE", "1");
+    command
 }
 
 impl Cluster {
@@ -59,8 +62,7 @@ impl Cluster {
         let Some(process) = self.processes[node.index()].take() else { return Ok(()) };
         process.signal(Signal::SIGTERM)?;
         let status = process.end_within(STOP_WITHIN).await;
-        let log = || format!("{node} does not stop after SIGTERM\n{}", self.log_end(node));
-        let status = status.with_context(log)?;
+        let status = status.with_context(|| format!("{node} does not stop after SIGTERM"))?;
         ensure!(status.success(), "{node} stopped with {status}\n{}", self.log_end(node));
         Ok(())
     }
@@ -79,9 +81,9 @@ impl Cluster {
     pub async fn refusal(&self, node: HostIndex, program: &NodeProgram) -> Result<String> {
         let log = self.files.other_log(node);
         let process = program.start(&self.files.config(node), &log)?;
-        let status = process.end_within(END_WITHIN).await.with_context(|| end_of(&log))?;
-        ensure!(!status.success(), "the program ended without a failure\n{}", end_of(&log));
-        std::fs::read_to_string(&log).with_context(|| format!("cannot read {}", log.display()))
+        let status = process.end_within(END_WITHIN).await?;
+        ensure!(!status.success(), "the program ended without a failure\n{}", log_end(&log));
+        Ok(fs_err::read_to_string(&log)?)
     }
 
     /// Runs the `dynamo` command of any release, which finds the cluster through one node. Returns
@@ -91,20 +93,20 @@ impl Cluster {
     /// If the command fails, or does not end in time.
     pub async fn run_command(
         &self,
-        command: &Path,
+        program: &Path,
         node: HostIndex,
         arguments: &[&str],
         within: Duration,
     ) -> Result<String> {
         let config = self.files.write_client(node, self.advertised(node))?;
         let log = self.files.other_log(node);
-        let mut all: Vec<&OsStr> = vec!["--config".as_ref(), config.as_ref()];
-        all.extend(arguments.iter().map(OsStr::new));
-        let process = Process::start(command, &all, &[], Stdio::piped(), &log)?;
+        let mut dynamo = command(program);
+        dynamo.arg("--config").arg(config).args(arguments).stdout(Stdio::piped());
+        let process = Process::start(&mut dynamo, &log)?;
         let status = process.end_within(within).await;
         let failed = || format!("`dynamo {}`, asking {node}, fails", arguments.join(" "));
         let status = status.with_context(failed)?;
-        ensure!(status.success(), "{} with {status}\n{}", failed(), end_of(&log));
+        ensure!(status.success(), "{} with {status}\n{}", failed(), log_end(&log));
         let output = process.child().stdout.take().expect("the output is piped");
         std::io::read_to_string(output).with_context(failed)
     }

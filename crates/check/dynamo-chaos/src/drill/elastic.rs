@@ -11,11 +11,10 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use dynamo_checker::history::HostIndex;
 use dynamo_simulator::random::Stream;
-use serde::Deserialize;
 use tokio::time::Instant;
 
 use super::console::table;
-use super::{BYTES_SENT, Drill, DrillOptions, FIRST, PATIENCE, Step, say};
+use super::{BYTES_SENT, Drill, DrillOptions, FIRST, Step, say};
 use crate::clock::{self, seconds_since};
 use crate::cluster::name;
 use crate::http::Plan;
@@ -179,7 +178,7 @@ impl Elastic<'_, '_> {
     }
 
     async fn is_ready(&self, node: HostIndex) -> Result<bool> {
-        Ok(self.drill.http.is_ready(self.drill.cluster.address(node)?, PATIENCE).await)
+        Ok(self.drill.http.is_ready(self.drill.cluster.address(node)?).await)
     }
 
     /// Kills a sender, a receiver and the node that committed the plan, in random order.
@@ -233,15 +232,12 @@ impl Elastic<'_, '_> {
 
     /// By how many percent the worst member's share differs from the ideal one, in any member's view.
     async fn imbalance(&self) -> Result<f64> {
-        #[derive(Deserialize)]
-        struct Ring {
-            partitions: Vec<Vec<String>>,
-        }
         let Drill { cluster, http, .. } = &*self.drill;
         let (members, ids, mut worst) = (cluster.members(), cluster.secrets().nodes, 0.0_f64);
         for at in &members {
-            let ring: Ring = http.get_json(cluster.address(*at)?, "/v1/ring").await?;
-            let holders = ring.partitions.concat();
+            let ring = http.get_field(cluster.address(*at)?, "/v1/ring", "partitions");
+            let ring: Vec<Vec<String>> = ring.await?;
+            let holders = ring.concat();
             let ideal = holders.len() as f64 / members.len() as f64;
             for id in members.iter().map(|member| ids[member.index()].to_string()) {
                 let held = holders.iter().filter(|holder| **holder == id).count();

@@ -4,27 +4,31 @@ use std::collections::BTreeSet;
 
 use dynamo_types::{NodeId, PartitionId, RequestId, WallTime};
 use dynamo_versioning::Dot;
-use serde::Deserialize;
+use serde::de::IgnoredAny;
+use serde::{Deserialize, Deserializer};
 
-use super::{parse_dot, parse_time};
+use super::{dot, parsed, time};
 
 /// The replicas of an object, and what each of them holds.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 pub struct Explained {
     /// The object's partition.
+    #[serde(deserialize_with = "partition")]
     pub partition: PartitionId,
     /// All nodes in the object's replica set, and no others.
     pub replicas: Vec<ExplainedReplica>,
     /// How many hints any node keeps for the object.
+    #[serde(deserialize_with = "count")]
     pub hints: usize,
     /// Whether every replica answered and all of them hold the same versions.
     pub agree: bool,
 }
 
 /// What one replica holds.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 pub struct ExplainedReplica {
     /// The replica's id.
+    #[serde(deserialize_with = "parsed")]
     pub node: NodeId,
     /// `present`, `missing`, or why the replica's state is unknown.
     pub state: String,
@@ -33,17 +37,20 @@ pub struct ExplainedReplica {
 }
 
 /// One version.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 pub struct ExplainedSibling {
     /// Its dot.
+    #[serde(deserialize_with = "dot")]
     pub dot: Dot,
     /// Whether the version is a tombstone.
     pub tombstone: bool,
     /// The length of the value in bytes.
     pub bytes: u64,
     /// When it was written.
+    #[serde(deserialize_with = "time")]
     pub written_at: WallTime,
     /// The request that made it.
+    #[serde(rename = "request_id", deserialize_with = "parsed")]
     pub request: RequestId,
 }
 
@@ -88,56 +95,14 @@ impl Explained {
         self.siblings().all(is_known)
             && (winning_delete.is_some() || values(self) == values(earlier))
     }
+}
 
-    /// Parses the body of an answer.
-    pub(super) fn parse(body: &[u8]) -> Result<Self, String> {
-        #[derive(Deserialize)]
-        struct Body {
-            partition: u16,
-            replicas: Vec<Replica>,
-            hints: Vec<serde_json::Value>,
-            agree: bool,
-        }
-        #[derive(Deserialize)]
-        struct Replica {
-            node: String,
-            state: String,
-            siblings: Vec<Sibling>,
-        }
-        #[derive(Deserialize)]
-        struct Sibling {
-            dot: String,
-            tombstone: bool,
-            bytes: u64,
-            written_at: String,
-            request_id: String,
-        }
-        let body: Body = serde_json::from_slice(body).map_err(|error| error.to_string())?;
-        let sibling = |sibling: Sibling| {
-            let request = sibling.request_id.parse();
-            Ok(ExplainedSibling {
-                dot: parse_dot(&sibling.dot)?,
-                tombstone: sibling.tombstone,
-                bytes: sibling.bytes,
-                written_at: parse_time(&sibling.written_at)?,
-                request: request.map_err(|_| format!("request id `{}`", sibling.request_id))?,
-            })
-        };
-        let replica = |replica: Replica| {
-            let siblings = replica.siblings.into_iter().map(sibling);
-            Ok(ExplainedReplica {
-                node: replica.node.parse().map_err(|_| format!("node id `{}`", replica.node))?,
-                state: replica.state,
-                siblings: siblings.collect::<Result<_, String>>()?,
-            })
-        };
-        Ok(Self {
-            partition: PartitionId(body.partition),
-            replicas: body.replicas.into_iter().map(replica).collect::<Result<_, String>>()?,
-            hints: body.hints.len(),
-            agree: body.agree,
-        })
-    }
+fn partition<'de, D: Deserializer<'de>>(json: D) -> Result<PartitionId, D::Error> {
+    u16::deserialize(json).map(PartitionId)
+}
+
+fn count<'de, D: Deserializer<'de>>(json: D) -> Result<usize, D::Error> {
+    Ok(Vec::<IgnoredAny>::deserialize(json)?.len())
 }
 
 #[cfg(test)]
@@ -201,7 +166,7 @@ mod tests {
             hints: 0,
             agree: false,
         };
-        assert_eq!(Explained::parse(body), Ok(expected));
-        assert!(Explained::parse(b"{}").is_err());
+        assert_eq!(serde_json::from_slice::<Explained>(body).unwrap(), expected);
+        assert!(serde_json::from_slice::<Explained>(b"{}").is_err());
     }
 }

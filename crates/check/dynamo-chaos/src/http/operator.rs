@@ -1,20 +1,18 @@
-//! An operator's requests: changes of the members, their progress, and metrics.
+//! An operator's requests: members and their changes, bucket settings, explanations and metrics.
 
 use std::net::SocketAddr;
-use std::time::Duration;
 
-use anyhow::{Context as _, Result, anyhow, bail, ensure};
+use anyhow::{Context as _, Result, bail, ensure};
 use bytes::Bytes;
+use dynamo_types::{Bucket, BucketSettings, ObjectName};
 use http_body_util::Full;
 use hyper::{Method, Request, StatusCode};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
-use super::{HttpClient, RawAnswer, SeenMember};
+use super::{Explained, HttpClient, RawAnswer, SeenMember};
 
-/// How long an operator waits for an answer.
-const PATIENCE: Duration = Duration::from_secs(10);
 /// How often a change is planned if the cluster keeps changing between plan and commit.
 const PLANS_MAX: usize = 5;
 
@@ -74,6 +72,11 @@ impl Metrics {
         }
         Ok(sum)
     }
+
+    /// Like [`Self::sum`], for a metric that must have a sample.
+    pub(crate) fn total(&self, name: &str) -> Result<f64> {
+        self.sum(name)?.with_context(|| format!("{name} has no value"))
+    }
 }
 
 impl RawAnswer {
@@ -124,7 +127,53 @@ impl HttpClient {
     /// The members as a node knows them. Fails unless the node is ready.
     pub(crate) async fn members_if_ready(&self, address: SocketAddr) -> Result<Vec<SeenMember>> {
         self.get_json::<Value>(address, "/readyz").await?;
-        Ok(self.cluster(address, PATIENCE).await.map_err(anyhow::Error::msg)?.0)
+        self.members(address).await
+    }
+
+    /// The members as a node knows them, in the order of their ids.
+    pub(crate) async fn members(&self, address: SocketAddr) -> Result<Vec<SeenMember>> {
+        let mut members: Vec<SeenMember> =
+            self.get_field(address, "/v1/cluster", "members").await?;
+        members.sort_by_key(|member| member.node);
+        Ok(members)
+    }
+
+    /// All buckets' settings as a node knows them. Equal settings give equal text.
+    pub(crate) async fn buckets(&self, address: SocketAddr) -> Result<String> {
+        let mut buckets: Vec<Value> = self.get_field(address, "/v1/buckets", "buckets").await?;
+        buckets.sort_by_key(ToString::to_string);
+        Ok(format!("{buckets:?}"))
+    }
+
+    pub(crate) async fn put_settings(
+        &self,
+        address: SocketAddr,
+        bucket: &Bucket,
+        settings: &BucketSettings,
+    ) -> Result<()> {
+        let body = json!({
+            "profile": settings.profile.name(),
+            "reconciliation": settings.reconciliation.name(),
+            "r": settings.r,
+            "w": settings.w,
+            "durability": settings.durability.name(),
+            "expiry_ms": settings.expiry.map(|expiry| expiry.as_millis()),
+        });
+        let answer =
+            self.call(address, Method::PUT, &format!("/v1/buckets/{bucket}"), Some(body)).await?;
+        answer
+            .successful()
+            .map(drop)
+            .with_context(|| format!("cannot put the settings of {bucket}"))
+    }
+
+    /// What each replica of an object holds.
+    pub(crate) async fn explain(
+        &self,
+        address: SocketAddr,
+        name: &ObjectName,
+    ) -> Result<Explained> {
+        self.get_json(address, &format!("/v1/explain/{}/{}", name.bucket, name.key)).await
     }
 
     pub(crate) async fn metrics(&self, address: SocketAddr) -> Result<Metrics> {
@@ -140,6 +189,16 @@ impl HttpClient {
         self.call(address, Method::GET, path, None).await?.json().with_context(|| path.to_owned())
     }
 
+    pub(crate) async fn get_field<T: DeserializeOwned>(
+        &self,
+        address: SocketAddr,
+        path: &str,
+        field: &str,
+    ) -> Result<T> {
+        let body: Value = self.get_json(address, path).await?;
+        T::deserialize(&body[field]).with_context(|| format!("`{field}` of {path}"))
+    }
+
     async fn call(
         &self,
         address: SocketAddr,
@@ -149,8 +208,8 @@ impl HttpClient {
     ) -> Result<RawAnswer> {
         let body = body.map(|body| Bytes::from(body.to_string())).unwrap_or_default();
         let request = Request::builder().method(method).uri(format!("http://{address}{path}"));
-        let answer = self.ask(request.body(Full::new(body))?, PATIENCE).await;
-        answer.map_err(|error| anyhow!("no answer from http://{address}{path}: {error:?}"))
+        let answer = self.ask(request.body(Full::new(body))?).await;
+        answer.with_context(|| format!("http://{address}{path}"))
     }
 }
 

@@ -114,12 +114,12 @@ impl<'a> ProcessNemesis<'a> {
         let time = self.random.duration_by_magnitude(PAUSE.0, PAUSE.1);
         self.journal.fault("pause", &format!("{which:?} paused for {time:?}"));
         for node in &which {
-            self.cluster.pause(*node)?;
+            self.cluster.set_paused(*node, true)?;
         }
         last(time, until).await;
         if clock::now() < until {
             for node in &which {
-                self.cluster.resume(*node)?;
+                self.cluster.set_paused(*node, false)?;
             }
             self.journal.note(&format!("{which:?} resumed"));
         }

@@ -25,7 +25,7 @@ use dynamo_types::{Bucket, Format, Key, ObjectName};
 use super::{Journal, draw_nodes};
 use crate::clock;
 use crate::cluster::{Cluster, NODES, NodeProgram, REPLICATION, nodes};
-use crate::http::{Answer, Change, HttpClient, Query};
+use crate::http::{Change, HttpClient, Query};
 use crate::observations::Recorder;
 
 use data_files::DataFiles;
@@ -44,8 +44,6 @@ const FORMAT_WITHIN: Duration = Duration::from_secs(60);
 const CALM_WITHIN: Duration = Duration::from_secs(60);
 /// How long a command may take to connect and get its answer.
 const COMMAND_WITHIN: Duration = Duration::from_secs(30);
-/// How long to wait for one answer.
-const PATIENCE: Duration = Duration::from_secs(10);
 /// The bucket of the requests that must not fail. The other clients do not use it.
 const BUCKET: &str = "upgrade";
 /// What release 0.1.1 reports about data of a format that it does not know.
@@ -154,8 +152,8 @@ impl<'a> UpgradeNemesis<'a> {
                 let is_up = member.reachable && member.liveness == "up";
                 ensure!(is_up, "it cannot reach {}, or considers it down", member.node);
             }
-            let bytes = self.http.counter(address, "dynamo_hint_space_bytes", PATIENCE).await;
-            ensure!(bytes == Some(0), "it keeps {bytes:?} bytes of hints");
+            let bytes = self.http.metrics(address).await?.total("dynamo_hint_space_bytes")?;
+            ensure!(bytes == 0.0, "it keeps {bytes} bytes of hints");
             Ok(())
         };
         self.cluster.wait_for_each(&self.cluster.members(), CALM_WITHIN, is_calm).await
@@ -174,26 +172,15 @@ impl<'a> UpgradeNemesis<'a> {
             let address = |node| self.cluster.address(node);
             let value = Bytes::from(key);
             let query = Query { strict: true, timeout_ms: Some(5_000), ..Query::default() };
-            let change = Change {
-                name,
-                value: Some(value.clone()),
-                contexts: &[],
-                idempotency_key: None,
-                query: Query { w: Some(REPLICATION), ..query },
-            };
-            let stored = self.http.change(address(node)?, &change, PATIENCE).await;
-            ensure!(
-                matches!(stored, Ok(Answer::Stored(..))),
-                "all nodes are up, but {node} answers a put of {name} with {stored:?}"
-            );
-            let query = Query { r: Some(REPLICATION), ..query };
-            let got = self.http.get(address(next)?, name, query, PATIENCE).await;
-            let is_value = matches!(&got, Ok(Answer::Object(values, _))
-                if values.iter().map(|shown| &shown.bytes).eq([&value]));
-            ensure!(
-                is_value,
-                "{next} answers a get of {name}, which was put through {node}, with {got:?}"
-            );
+            let put = Change::new(name, Some(value.clone()));
+            let put = Change { query: Query { w: Some(REPLICATION), ..query }, ..put };
+            let failed =
+                || format!("all nodes are up, but a put at {node} or a get at {next} fails");
+            self.http.must_store(address(node)?, &put).await.with_context(failed)?;
+            let get =
+                self.http.must_get(address(next)?, name, Query { r: Some(REPLICATION), ..query });
+            let (values, _) = get.await.with_context(failed)?;
+            ensure!(values == [value], "{next} returns {values:?} for {name}, put through {node}");
         }
         Ok(())
     }
@@ -211,12 +198,8 @@ impl<'a> UpgradeNemesis<'a> {
 
     async fn wait_for_new_format(&self) -> Result<()> {
         let has_begun = async |address| {
-            let view: serde_json::Value = self.http.get_json(address, "/v1/cluster").await?;
-            let format = &view["format"];
-            ensure!(
-                *format == NEW_FORMAT,
-                "no node runs release 0.1.1, but its format is {format}"
-            );
+            let format: u16 = self.http.get_field(address, "/v1/cluster", "format").await?;
+            ensure!(format == NEW_FORMAT, "no node runs release 0.1.1, but its format is {format}");
             Ok(())
         };
         self.cluster.wait_for_each(&self.cluster.members(), FORMAT_WITHIN, has_begun).await?;

@@ -1,12 +1,9 @@
 //! A session's requests over HTTP. Sessions of the client library pass theirs on from here.
 
-use std::time::Duration;
-
 use dynamo_checker::history::{HostIndex, KeyIndex};
 
 use super::{ATTEMPTS_MAX, Sent, Session, Shown, Way, Writing};
-use crate::cluster::HttpAddresses;
-use crate::http::{Answer, Change, HttpClient, NoAnswer, Query};
+use crate::http::{Answer, Change, NoAnswer, Query};
 use crate::observations::NATIVE;
 use crate::workload::sees_unseen_deletes;
 
@@ -30,7 +27,7 @@ impl Session {
         };
         let address = addresses.get(self.favourite)?;
         let name = self.workload.name(key);
-        let answer = http.get(address, name, query, self.patience).await;
+        let answer = http.get(address, name, query).await;
         match answer {
             Ok(Answer::Object(values, context)) => return Some((values, context)),
             Err(NoAnswer::NotSent | NoAnswer::Lost) => {}
@@ -53,7 +50,7 @@ impl Session {
         };
         let Some(address) = addresses.get(self.favourite) else { return };
         let host = self.favourite;
-        let answer = http.list(address, bucket, self.patience).await;
+        let answer = http.list(address, bucket).await;
         self.recorder.count(matches!(answer, Ok(Answer::Page(_))));
         match answer {
             Ok(Answer::Page(keys)) => {
@@ -88,24 +85,28 @@ impl Session {
         let attempts_max = if with_key { self.random.between(1, ATTEMPTS_MAX) } else { 1 };
         let doubles = with_key && self.random.chance(30);
         let workload = self.workload.clone();
-        let sender = HttpSender {
-            http,
-            addresses,
+        let change = Change {
             name: workload.name(writing.key),
-            writing,
+            value: writing.value.clone(),
+            contexts: &writing.contexts,
             idempotency_key: idempotency_key.as_deref(),
-            patience: self.patience,
+            query: writing.query,
+        };
+        let recorder = self.recorder.clone();
+        let attempt = async |host| {
+            recorder.attempt(writing.id, host);
+            let Some(address) = addresses.get(host) else { return (host, Err(NoAnswer::NotSent)) };
+            (host, http.change(address, &change).await)
         };
         let mut certainly_failed = true;
         for _ in 0..attempts_max {
-            let host = self.favourite;
-            self.recorder.attempt(writing.id, host);
             let sent = if doubles {
-                let other = self.draw_host();
-                self.recorder.attempt(writing.id, other);
-                sender.to_two(host, other).await
+                // An impatient client asks two nodes at once. The answer that proves more counts.
+                let (one, other) = (self.favourite, self.draw_host());
+                let (first, second) = tokio::join!(attempt(one), attempt(other));
+                if weight(&second.1) > weight(&first.1) { second } else { first }
             } else {
-                sender.to_one(host).await
+                attempt(self.favourite).await
             };
             match self.judge(sent) {
                 Sent::Failed => {}
@@ -152,48 +153,14 @@ fn weight(answer: &Result<Answer, NoAnswer>) -> u8 {
     }
 }
 
-/// Sends one write over HTTP.
-struct HttpSender<'a> {
-    http: HttpClient,
-    addresses: HttpAddresses,
-    name: &'a dynamo_types::ObjectName,
-    writing: &'a Writing,
-    idempotency_key: Option<&'a str>,
-    patience: Duration,
-}
-
-impl HttpSender<'_> {
-    async fn to_one(&self, host: HostIndex) -> (HostIndex, Result<Answer, NoAnswer>) {
-        let Some(address) = self.addresses.get(host) else { return (host, Err(NoAnswer::NotSent)) };
-        let change = Change {
-            name: self.name,
-            value: self.writing.value.clone(),
-            contexts: &self.writing.contexts,
-            idempotency_key: self.idempotency_key,
-            query: self.writing.query,
-        };
-        (host, self.http.change(address, &change, self.patience).await)
-    }
-
-    /// Sends the write to two nodes at once, as an impatient client does. Returns the answer that
-    /// proves more.
-    async fn to_two(
-        &self,
-        one: HostIndex,
-        other: HostIndex,
-    ) -> (HostIndex, Result<Answer, NoAnswer>) {
-        let (first, second) = tokio::join!(self.to_one(one), self.to_one(other));
-        if weight(&second.1) > weight(&first.1) { second } else { first }
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use std::sync::Arc;
 
     use super::*;
     use crate::clock::RunClock;
-    use crate::cluster::Secrets;
+    use crate::cluster::{HttpAddresses, Secrets};
+    use crate::http::HttpClient;
     use crate::observations::Recorder;
     use crate::workload::Workload;
     use dynamo_messages::Receipt;
@@ -217,7 +184,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_certainly_did_nothing_counts_as_failed() {
+    fn a_write_counts_as_failed_only_if_it_certainly_had_no_effect() {
         let session = session();
         let failed = |answer| matches!(session.judge((HostIndex(0), answer)), Sent::Failed);
         let unknown = |answer| matches!(session.judge((HostIndex(0), answer)), Sent::Unknown);
@@ -241,7 +208,7 @@ mod tests {
     }
 
     #[test]
-    fn of_two_answers_the_one_that_says_more_counts() {
+    fn answers_are_ranked_by_what_they_prove() {
         let receipt = Receipt { copies: 2, synced: 2, nodes: 2, zones: 2, hints: 0 };
         let order = [
             problem("overloaded"),

@@ -4,13 +4,13 @@ use std::collections::{BTreeMap, VecDeque};
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use anyhow::{Result, bail, ensure};
+use anyhow::{Result, ensure};
 use bytes::Bytes;
 use dynamo_types::{Bucket, BucketSettings, Key, ObjectName, Profile, Replication};
 
 use super::life::Life;
 use crate::cluster::REPLICATION;
-use crate::http::{Answer, Change, HttpClient, Query};
+use crate::http::{Change, HttpClient, Query};
 
 /// Longer than the nodes' own timeout, so that their answer explains a failure.
 const PATIENCE: Duration = Duration::from_secs(30);
@@ -44,7 +44,7 @@ impl Load {
     pub(super) fn new(life: Life) -> Self {
         Self {
             life,
-            http: HttpClient::default(),
+            http: HttpClient::with_patience(PATIENCE),
             bucket: Bucket::new(life.name()).expect("the name of a life is a valid bucket"),
             steps: 0,
             written: BTreeMap::new(),
@@ -61,8 +61,7 @@ impl Load {
         let mut settings = BucketSettings::of_profile(profile, Replication::new(REPLICATION)?);
         settings.expiry = (self.life == Life::Sessions).then_some(SESSION_LIFETIME);
         for node in nodes {
-            let stored = self.http.put_settings(*node, &self.bucket, &settings, PATIENCE).await;
-            ensure!(stored == Ok(true), "{node} does not store the bucket's settings: {stored:?}");
+            self.http.put_settings(*node, &self.bucket, &settings).await?;
         }
         if self.life == Life::Idle {
             for _ in 0..FEW_KEYS {
@@ -119,7 +118,7 @@ impl Load {
 
     /// Closes all connections. One to a node that has ended would fail the next request.
     pub(super) fn reconnect(&mut self) {
-        self.http = HttpClient::default();
+        self.http = HttpClient::with_patience(PATIENCE);
     }
 
     /// How many keys were created, in the lives that keep creating keys.
@@ -134,14 +133,10 @@ impl Load {
 
     async fn read(&mut self, node: SocketAddr, key: u64) -> Result<String> {
         let name = self.name(key);
-        match self.http.get(node, &name, Query::default(), PATIENCE).await {
-            Ok(Answer::Object(values, context)) => {
-                let is_last = values.iter().map(|value| &value.bytes).eq(self.written.get(&key));
-                ensure!(is_last, "{node} returns {} values of {name}, not the last", values.len());
-                Ok(self.note(context))
-            }
-            other => bail!("{node} answers a get of {name} with {other:?}"),
-        }
+        let (values, context) = self.http.must_get(node, &name, Query::default()).await?;
+        let is_last = values.iter().eq(self.written.get(&key));
+        ensure!(is_last, "{node} returns {} values of {name}, not the last", values.len());
+        Ok(self.note(context))
     }
 
     async fn write(
@@ -151,12 +146,10 @@ impl Load {
         value: Option<Bytes>,
         contexts: &[String],
     ) -> Result<String> {
-        let (name, query) = (&self.name(key), Query::default());
-        let change = Change { name, value, contexts, idempotency_key: None, query };
-        match self.http.change(node, &change, PATIENCE).await {
-            Ok(Answer::Stored(context, _)) => Ok(self.note(context)),
-            other => bail!("{node} answers a write to {name} with {other:?}"),
-        }
+        let name = self.name(key);
+        let change = Change { contexts, ..Change::new(&name, value) };
+        let context = self.http.must_store(node, &change).await?;
+        Ok(self.note(context))
     }
 
     fn name(&self, key: u64) -> ObjectName {

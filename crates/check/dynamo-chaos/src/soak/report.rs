@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use anyhow::{Context as _, Result};
+use anyhow::Result;
 
 use super::growth;
 use super::life::Life;
@@ -75,7 +75,7 @@ impl Samples {
             format!("{},{}\n", quantity.name(), samples.join(","))
         };
         let text: String = self.series.iter().map(line).collect();
-        std::fs::write(path, text).with_context(|| format!("cannot write {}", path.display()))
+        Ok(fs_err::write(path, text)?)
     }
 }
 

@@ -56,16 +56,12 @@ pub(super) async fn run(
     program.environment = life.environment(options.pace);
     let count = NODES.len() as u8;
     let cluster =
-        Cluster::create_in_slot(&program, directory, (count, count), PARTITIONS, life as u8)?;
+        Cluster::create_direct(&program, directory, (count, count), PARTITIONS, life as u8)?;
     let (http, load) = (HttpClient::default(), Load::new(life));
     let mut run = Run { life, options, is_this_release, cluster, http, load, samples };
     let outcome = Box::pin(run.live()).await;
     run.samples.requests = run.load.requests;
-    // A node that has ended explains any other failure.
-    run.cluster.check_running().and(outcome)?;
-    let panics = run.cluster.panics()?;
-    ensure!(panics.is_empty(), "{}", panics.join("\n"));
-    Ok(())
+    run.cluster.conclude(outcome)
 }
 
 struct Run<'a> {
@@ -83,7 +79,7 @@ impl Run<'_> {
         let time = self.options.time.mul_f64(ROUNDS_SHARE);
         let end = clock::now() + time;
         self.cluster.start(&NODES).await?;
-        self.wait_ready().await?;
+        self.cluster.wait_ready(&NODES, READY_WITHIN).await?;
         self.load.prepare(&self.addresses()?).await?;
         let empty_bytes = self.disk_use()?;
         let mut early_start = None;
@@ -150,14 +146,13 @@ impl Run<'_> {
     /// Samples the counters of the first node.
     async fn sample_metrics(&mut self) -> Result<()> {
         let metrics = self.http.metrics(self.cluster.address(STEADY[0])?).await?;
-        let total = |name| metrics.sum(name)?.with_context(|| format!("{name} has no value"));
-        self.samples.checkpoints = total("dynamo_checkpoints_total")?;
+        self.samples.checkpoints = metrics.total("dynamo_checkpoints_total")?;
         if let Some(created) = self.load.keys_created() {
-            let collected = total("dynamo_records_collected_total")?;
+            let collected = metrics.total("dynamo_records_collected_total")?;
             self.samples.push(Quantity::Records, created as f64 - collected);
         }
         if self.is_this_release || metrics.has(OVERLAPPING) {
-            self.samples.push(Quantity::OverlappingDeletes, total(OVERLAPPING)?);
+            self.samples.push(Quantity::OverlappingDeletes, metrics.total(OVERLAPPING)?);
         }
         Ok(())
     }
@@ -195,13 +190,8 @@ impl Run<'_> {
         let usage = self.usage(node).context("during a start")?;
         self.http = HttpClient::default();
         self.load.reconnect();
-        self.wait_ready().await?;
+        self.cluster.wait_ready(&NODES, READY_WITHIN).await?;
         Ok(usage)
-    }
-
-    async fn wait_ready(&self) -> Result<()> {
-        let is_ready = async |address| self.http.members_if_ready(address).await.map(drop);
-        self.cluster.wait_for_each(&NODES, READY_WITHIN, is_ready).await
     }
 
     fn addresses(&self) -> Result<Vec<SocketAddr>> {

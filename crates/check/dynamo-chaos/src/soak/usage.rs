@@ -4,6 +4,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
+use dynamo_bench::process::field;
 use nix::time::clock_getcpuclockid;
 use nix::unistd::Pid;
 
@@ -23,28 +24,20 @@ pub(super) struct Usage {
 
 impl Usage {
     pub(super) fn of(process: u32) -> Result<Self> {
-        let read = |name: &str| {
-            let path = format!("/proc/{process}/{name}");
-            std::fs::read_to_string(&path).with_context(|| format!("cannot read {path}"))
-        };
+        let read = |name: &str| fs_err::read_to_string(format!("/proc/{process}/{name}"));
         let status = read("status")?;
+        let bytes = |name| anyhow::Ok(field(&status, name)? as f64 * 1024.0);
         let files = std::fs::read_dir(format!("/proc/{process}/fd"));
         let clock = clock_getcpuclockid(Pid::from_raw(process.try_into()?));
         let cpu = clock.and_then(|clock| clock.now()).context("cannot read a processor time")?;
         Ok(Self {
-            memory: field(&status, "RssAnon:")? * 1024.0,
-            memory_peak: (field(&status, "VmHWM:")? - field(&status, "RssFile:")?) * 1024.0,
+            memory: bytes("RssAnon")?,
+            memory_peak: bytes("VmHWM")? - bytes("RssFile")?,
             open_files: files.context("cannot list the open files")?.count() as f64,
-            written: field(&read("io")?, "wchar:")?,
+            written: field(&read("io")?, "wchar")? as f64,
             cpu: Duration::from(cpu).as_secs_f64(),
         })
     }
-}
-
-fn field(text: &str, name: &str) -> Result<f64> {
-    let rest = text.lines().find_map(|line| line.strip_prefix(name));
-    let number = rest.and_then(|rest| rest.split_whitespace().next()?.parse().ok());
-    number.with_context(|| format!("the system reports no {name} for the process"))
 }
 
 /// The lengths of all files below a directory.

@@ -87,7 +87,7 @@ struct RunDirectory {
 
 impl RunDirectory {
     fn new(dir: &Path, name: &str, seed: u64, keep: bool) -> Result<Self> {
-        std::fs::create_dir_all(dir).with_context(|| format!("cannot make {}", dir.display()))?;
+        fs_err::create_dir_all(dir)?;
         let dir = dir.canonicalize().with_context(|| format!("cannot find {}", dir.display()))?;
         let name = format!("{name}-{seed}-{}", std::process::id());
         Ok(Self { path: dir.join(name), keep })

@@ -23,7 +23,7 @@ use crate::cluster::{HttpAddresses, name};
 use crate::drill::console::table;
 use crate::drill::{Drill, DrillOptions, PATIENCE, percentile, say};
 use crate::http::{Answer, Change, HttpClient, NoAnswer, Query};
-use crate::observations::{AnsweredRead, BegunWrite, Recorder};
+use crate::observations::{BegunWrite, Recorder};
 use crate::run;
 use crate::workload::Workload;
 
@@ -98,7 +98,7 @@ impl Clients {
                 number,
                 options: (*options).clone(),
                 random: Stream::new(options.seed, &format!("client {number}")),
-                http: HttpClient::default(),
+                http: HttpClient::with_patience(PATIENCE),
                 addresses: cluster.http(),
                 load: load.clone(),
             };
@@ -214,23 +214,14 @@ impl Client {
 
     async fn read(&mut self, group: &Group, key: KeyIndex, due: Instant) -> Option<Known> {
         let Group { workload, recorder } = group;
-        let (http, object, invoked) = (self.http.clone(), workload.name(key), recorder.now());
-        let get = |_, address| http.get(address, object, Query::default(), PATIENCE);
+        let begun = recorder.begin_read(key, self.number, workload.bucket_of(key).settings.r);
+        let (http, object) = (self.http.clone(), workload.name(key));
+        let get = |_, address| http.get(address, object, Query::default());
         let (host, Answer::Object(values, context)) = self.send(("get", object), due, get).await?
         else {
             return None;
         };
-        Some(recorder.read(AnsweredRead {
-            key,
-            client: self.number,
-            host,
-            r: workload.bucket_of(key).settings.r,
-            strict: false,
-            invoked,
-            values,
-            context,
-            after_convergence: false,
-        }))
+        Some(recorder.read(begun, host, (values, context)))
     }
 
     async fn write(
@@ -260,7 +251,7 @@ impl Client {
         let change = Change { name, value, contexts, idempotency_key, query: Query::default() };
         let attempt = |host, address| {
             recorder.attempt(id, host);
-            http.change(address, &change, PATIENCE)
+            http.change(address, &change)
         };
         if let Some((host, Answer::Stored(context, receipt))) =
             self.send(("write", name), due, attempt).await

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context as _, Result};
+use anyhow::Result;
 
 /// Every start of a node may touch this file.
 const LOCK: &str = "STAMP.lock";
@@ -17,14 +17,12 @@ impl DataFiles {
         let mut files = BTreeMap::new();
         let mut directories = vec![directory.to_owned()];
         while let Some(next) = directories.pop() {
-            let failed = || format!("cannot read {}", next.display());
-            for entry in next.read_dir().with_context(failed)? {
-                let path = entry.with_context(failed)?.path();
+            for entry in fs_err::read_dir(next)? {
+                let path = entry?.path();
                 if path.is_dir() {
                     directories.push(path);
                 } else if !path.ends_with(LOCK) {
-                    let bytes = std::fs::read(&path)
-                        .with_context(|| format!("cannot read {}", path.display()))?;
+                    let bytes = fs_err::read(&path)?;
                     files.insert(path, blake3::hash(&bytes));
                 }
             }
