@@ -3,28 +3,27 @@
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{Read as _, Write as _};
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
 use std::sync::{Arc, Mutex};
 
 use dynamo_messages::{
-    ClientFrame, ClusterChange, ClusterView, Explanation, Failure, HintView, Invalid, LeftOverView,
-    LinkView, ListPage, MemberView, Mutation, ObjectReply, PlanView, PlannedNodeView, Receipt,
-    ReplicaState, ReplicaView, Reply, Request, RingView, SiblingReply, SiblingView, TransferView,
-    TransfersView, decode_client, encode_client,
+    ClusterChange, ClusterView, Explanation, Failure, HintView, Invalid, LeftOverView, LinkView,
+    ListPage, MemberView, Mutation, ObjectReply, PlanView, PlannedNodeView, Receipt, ReplicaState,
+    ReplicaView, Reply, Request, RingView, SiblingReply, SiblingView, TransferView, TransfersView,
 };
 use dynamo_transport::certificates::Authority;
-use dynamo_transport::{
-    Endpoint, EndpointConfig, Event, HelloConfig, Lane, Limits, PeerName, Role,
-};
+use dynamo_transport::{PeerName, Role};
 use dynamo_types::{
-    ActorId, Bucket, BucketSettings, ClusterId, Format, Key, NodeId, ObjectName, PartitionId,
-    Profile, Replication, RequestId, WallTime,
+    ActorId, Bucket, BucketSettings, ClusterId, Key, NodeId, ObjectName, PartitionId, Profile,
+    Replication, RequestId, WallTime,
 };
 use dynamo_versioning::{Content, Dot, VersionsDigest};
 use nix::pty::openpty;
 use tokio::runtime::Runtime;
+
+use crate::fake_node::{self, Behaviour};
 
 /// The nodes' tasks end when the store is dropped.
 pub(crate) struct FakeStore {
@@ -72,9 +71,15 @@ impl FakeStore {
             .unwrap();
         let authority = Authority::create("fake").unwrap();
         let store = Arc::new(Mutex::new(Store::default()));
-        let members =
-            (1..=nodes).map(|n| start_node(&runtime, &authority, &store, NodeId(n))).collect();
-        store.lock().unwrap().members = members;
+        let _inside = runtime.enter();
+        for node in (1..=nodes).map(NodeId) {
+            let shared = store.clone();
+            let answer =
+                move |request| Behaviour::Answer(shared.lock().unwrap().answer(node, request));
+            let listen = (Ipv4Addr::LOCALHOST, 0).into();
+            let (address, _) = fake_node::start(&authority, node, listen, answer);
+            store.lock().unwrap().members.push(fake_node::member(node, address));
+        }
         let folder = tempfile::tempdir().unwrap();
         let fake = Self { folder, store, _runtime: runtime };
         fake.write_client_files(&authority);
@@ -147,12 +152,12 @@ impl FakeStore {
         (child.wait().unwrap().code(), text(&shown).replace("\r\n", "\n"))
     }
 
-    /// How many puts were taken so far.
+    /// How many puts the nodes have accepted.
     pub(crate) fn puts(&self) -> u64 {
         self.store.lock().unwrap().puts
     }
 
-    /// Puts a value beside what is there.
+    /// Adds a value to an object, as a sibling of its present values.
     pub(crate) fn add(&self, bucket: &str, key: &[u8], value: &'static str, content_type: &str) {
         let name = object_name(bucket, key);
         let mut store = self.store.lock().unwrap();
@@ -249,56 +254,6 @@ pub(crate) fn assert_says(output: &Output, code: i32, words: &str) {
 /// The path as an argument.
 pub(crate) fn argument(path: &Path) -> &str {
     path.to_str().unwrap()
-}
-
-fn start_node(
-    runtime: &Runtime,
-    authority: &Authority,
-    store: &Arc<Mutex<Store>>,
-    node: NodeId,
-) -> MemberView {
-    let issued = authority.issue(Role::Node, &PeerName::new(&node.to_string()).unwrap()).unwrap();
-    let _inside = runtime.enter();
-    let (endpoint, mut events) = Endpoint::bind(EndpointConfig {
-        listen: SocketAddr::from((Ipv4Addr::LOCALHOST, 0)),
-        identity: issued.identity().unwrap(),
-        trust: authority.trust().unwrap(),
-        hello: HelloConfig {
-            version_min: Format::FIRST.0,
-            version_max: Format::NEWEST.0,
-            fingerprint: b"fake".to_vec(),
-        },
-        limits: Limits::default(),
-    })
-    .unwrap();
-    let address = endpoint.local_address().unwrap().to_string();
-    let store = store.clone();
-    runtime.spawn(async move {
-        while let Some(event) = events.next().await {
-            let Event::Frames { link, frames, .. } = event else { continue };
-            let Some(sender) = endpoint.link(link) else { continue };
-            for frame in frames {
-                let Ok(ClientFrame::Request { id, request }) = decode_client(frame) else {
-                    panic!("a client sends requests");
-                };
-                let reply = store.lock().unwrap().answer(node, request);
-                let frame = encode_client(&ClientFrame::Reply { id, reply });
-                sender.send(Lane::Foreground(0), frame).unwrap();
-            }
-        }
-    });
-    MemberView {
-        node,
-        name: format!("node-{}", node.0),
-        state: "member".into(),
-        reachable: true,
-        liveness: "up".into(),
-        weight: 1,
-        zone: "z".into(),
-        address,
-        http_address: "127.0.0.1:1".into(),
-        replicas_held: 4,
-    }
 }
 
 impl Store {

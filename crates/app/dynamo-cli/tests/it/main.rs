@@ -4,6 +4,9 @@
 
 mod backups;
 mod changes;
+#[path = "../../../dynamo-client/tests/it/fake_node.rs"]
+#[expect(dead_code, reason = "the fake store answers every request")]
+mod fake_node;
 mod fake_store;
 mod files;
 mod health;

@@ -7,7 +7,7 @@ use dynamo_client::{
 use dynamo_messages::{Failure, Reply, Request};
 use dynamo_types::NodeId;
 
-use crate::fake_node::{Behaviour, FakeCluster};
+use crate::fake_cluster::{Behaviour, FakeCluster, connected, failed, in_turn};
 
 const PLAN: u128 = 0xfeed_0000_0000_0000_0000_0000_0000_beef;
 
@@ -26,17 +26,13 @@ fn plan(committed: bool) -> Behaviour {
     Behaviour::Answer(Reply::Plan(PlanView { plan: PLAN, committed, ..PlanView::default() }))
 }
 
-fn failed(failure: Failure) -> Behaviour {
-    Behaviour::Answer(Reply::Failed(failure))
-}
-
 #[tokio::test]
 async fn a_change_is_planned_and_committed_under_the_plans_id() {
-    let cluster = FakeCluster::start(3, |_, request| match request {
+    let (cluster, client) = connected(3, |_, request| match request {
         Request::PlanChange { .. } => plan(false),
         _ => plan(true),
-    });
-    let client = cluster.client().await;
+    })
+    .await;
     let planned = client.plan_change(join()).await.unwrap();
     let committed = client.commit_change(&planned).await.unwrap();
     assert_eq!((planned.view.committed, committed.committed), (false, true));
@@ -54,8 +50,7 @@ async fn a_commit_without_answer_is_not_repeated() {
     for silent in
         [|| Behaviour::HangUp, || failed(Failure::OutcomeUnknown { reached: 1, needed: 2 })]
     {
-        let cluster = FakeCluster::start(3, move |_, _| silent());
-        let client = cluster.client().await;
+        let (cluster, client) = connected(3, move |_, _| silent()).await;
         let error = client.commit_change(&planned(&client)).await.unwrap_err();
         assert_eq!(error, ChangeError::OutcomeUnknown);
         assert_eq!(cluster.asked().len(), 1);
@@ -76,15 +71,9 @@ async fn a_commit_may_take_longer_than_an_attempt_at_a_put() {
 
 #[tokio::test]
 async fn a_change_that_certainly_failed_is_retried_at_another_node() {
-    let mut first = true;
-    let cluster = FakeCluster::start(3, move |_, _| {
-        if std::mem::take(&mut first) {
-            failed(Failure::Overloaded { retry_after_ms: 1 })
-        } else {
-            Behaviour::Answer(Reply::Cancelled { moves: 7 })
-        }
-    });
-    let client = cluster.client().await;
+    let overloaded = failed(Failure::Overloaded { retry_after_ms: 1 });
+    let turns = vec![overloaded, Behaviour::Answer(Reply::Cancelled { moves: 7 })];
+    let (cluster, client) = connected(3, in_turn(turns)).await;
     assert_eq!(client.cancel_moves().await, Ok(7));
     let asked = cluster.asked();
     assert_eq!(asked.len(), 2);
@@ -96,8 +85,7 @@ async fn a_refused_change_says_why() {
     let detail = "planned for another cluster".to_owned();
     let reason = Invalid::Change;
     let refused = Failure::Invalid { reason, detail: detail.clone() };
-    let cluster = FakeCluster::start(2, move |_, _| failed(refused.clone()));
-    let client = cluster.client().await;
+    let (cluster, client) = connected(2, move |_, _| failed(refused.clone())).await;
     let error = client.commit_change(&planned(&client)).await.unwrap_err();
     assert_eq!(error, ChangeError::Invalid { reason, detail: detail.clone() });
     let error = client.plan_change(join()).await.unwrap_err();
@@ -107,8 +95,7 @@ async fn a_refused_change_says_why() {
 
 #[tokio::test]
 async fn more_changes_than_a_request_holds_are_refused_before_they_are_sent() {
-    let cluster = FakeCluster::start(1, |_, _| plan(false));
-    let client = cluster.client().await;
+    let (cluster, client) = connected(1, |_, _| plan(false)).await;
     let many = vec![join().remove(0); CHANGES_MAX + 1];
     let error = client.plan_change(many).await.unwrap_err();
     assert!(matches!(error, DescribeError::Invalid { reason: Invalid::Change, .. }), "{error:?}");

@@ -3,6 +3,7 @@
 #![expect(clippy::unwrap_used, reason = "a failed test is meant to panic")]
 
 mod changes;
+mod fake_cluster;
 mod fake_node;
 mod large;
 mod outcomes;

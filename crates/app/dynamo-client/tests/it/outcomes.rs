@@ -3,22 +3,10 @@
 use std::time::Duration;
 
 use dynamo_client::{DeleteError, GetError, Invalid, PutError};
-use dynamo_messages::{Failure, Mutation, Reply, Request};
+use dynamo_messages::{Failure, Mutation, Request};
 use dynamo_types::NodeId;
 
-use crate::fake_node::{Behaviour, FakeCluster, default_reply, object};
-
-/// Answers each request with the next of these turns, and all further ones with success.
-fn in_turn(
-    turns: Vec<fn() -> Behaviour>,
-) -> impl FnMut(NodeId, &Request) -> Behaviour + Send + 'static {
-    let mut turns = turns.into_iter();
-    move |_, request| turns.next().map_or_else(|| default_reply(request), |turn| turn())
-}
-
-fn failed(failure: Failure) -> Behaviour {
-    Behaviour::Answer(Reply::Failed(failure))
-}
+use crate::fake_cluster::{Behaviour, FakeCluster, connected, failed, healthy, in_turn, object};
 
 fn mutations(cluster: &FakeCluster) -> Vec<(NodeId, Mutation)> {
     let mutation = |(node, request)| match request {
@@ -30,8 +18,7 @@ fn mutations(cluster: &FakeCluster) -> Vec<(NodeId, Mutation)> {
 
 #[tokio::test]
 async fn a_retry_repeats_the_request_id_at_the_same_coordinator_and_says_that_it_is_one() {
-    let cluster = FakeCluster::start(3, in_turn(vec![|| Behaviour::Silence]));
-    let client = cluster.client().await;
+    let (cluster, client) = connected(3, in_turn(vec![Behaviour::Silence])).await;
     let (bucket, key) = object(1);
     client.put(&bucket, &key, "v").await.unwrap();
     let attempts = mutations(&cluster);
@@ -47,9 +34,8 @@ async fn a_retry_repeats_the_request_id_at_the_same_coordinator_and_says_that_it
 
 #[tokio::test]
 async fn a_coordinator_that_stays_silent_is_passed_over() {
-    let cluster =
-        FakeCluster::start(3, in_turn(vec![|| Behaviour::Silence, || Behaviour::Silence]));
-    let client = cluster.client().await;
+    let (cluster, client) =
+        connected(3, in_turn(vec![Behaviour::Silence, Behaviour::Silence])).await;
     let (bucket, key) = object(1);
     client.put(&bucket, &key, "v").await.unwrap();
     let nodes: Vec<NodeId> = mutations(&cluster).into_iter().map(|(node, _)| node).collect();
@@ -60,8 +46,7 @@ async fn a_coordinator_that_stays_silent_is_passed_over() {
 
 #[tokio::test]
 async fn two_puts_have_different_request_ids() {
-    let cluster = FakeCluster::start(2, |_, request| default_reply(request));
-    let client = cluster.client().await;
+    let (cluster, client) = connected(2, healthy).await;
     let (bucket, key) = object(1);
     client.put(&bucket, &key, "v").await.unwrap();
     client.put(&bucket, &key, "v").await.unwrap();
@@ -71,9 +56,8 @@ async fn two_puts_have_different_request_ids() {
 
 #[tokio::test]
 async fn a_put_is_reported_as_not_applied_if_every_attempt_certainly_failed() {
-    let cluster =
-        FakeCluster::start(3, |_, _| failed(Failure::NotEnoughReplicas { reached: 1, needed: 2 }));
-    let client = cluster.client().await;
+    let (cluster, client) =
+        connected(3, |_, _| failed(Failure::NotEnoughReplicas { reached: 1, needed: 2 })).await;
     let (bucket, key) = object(1);
     let error = client.put(&bucket, &key, "v").await.unwrap_err();
     assert_eq!(error, PutError::NotEnoughReplicas { reached: 1, needed: 2 });
@@ -84,9 +68,8 @@ async fn a_put_is_reported_as_not_applied_if_every_attempt_certainly_failed() {
 #[tokio::test]
 async fn one_attempt_without_answer_makes_the_outcome_unknown_whatever_follows() {
     let refused = || failed(Failure::NotEnoughReplicas { reached: 0, needed: 2 });
-    let silence = || Behaviour::Silence;
-    let cluster = FakeCluster::start(3, in_turn(vec![silence, refused, refused, refused, refused]));
-    let client = cluster.client().await;
+    let turns = vec![Behaviour::Silence, refused(), refused(), refused(), refused()];
+    let (cluster, client) = connected(3, in_turn(turns)).await;
     let (bucket, key) = object(1);
     let error = client.put(&bucket, &key, "v").await.unwrap_err();
     assert!(!error.is_not_applied(), "{error}");
@@ -96,8 +79,7 @@ async fn one_attempt_without_answer_makes_the_outcome_unknown_whatever_follows()
 
 #[tokio::test]
 async fn a_put_is_retried_when_its_connection_breaks() {
-    let cluster = FakeCluster::start(3, in_turn(vec![|| Behaviour::HangUp]));
-    let client = cluster.client().await;
+    let (cluster, client) = connected(3, in_turn(vec![Behaviour::HangUp])).await;
     let (bucket, key) = object(1);
     client.put(&bucket, &key, "v").await.unwrap();
     let attempts = mutations(&cluster);
@@ -108,10 +90,10 @@ async fn a_put_is_retried_when_its_connection_breaks() {
 
 #[tokio::test]
 async fn an_invalid_request_is_not_retried() {
-    let cluster = FakeCluster::start(3, |_, _| {
+    let (cluster, client) = connected(3, |_, _| {
         failed(Failure::Invalid { reason: Invalid::Context, detail: "foreign".into() })
-    });
-    let client = cluster.client().await;
+    })
+    .await;
     let (bucket, key) = object(1);
     let error = client.put(&bucket, &key, "v").await.unwrap_err();
     assert!(matches!(error, PutError::Invalid { reason: Invalid::Context, .. }), "{error:?}");
@@ -120,8 +102,7 @@ async fn an_invalid_request_is_not_retried() {
 
 #[tokio::test]
 async fn a_request_that_no_node_could_decode_is_not_sent() {
-    let cluster = FakeCluster::start(2, |_, request| default_reply(request));
-    let client = cluster.client().await;
+    let (cluster, client) = connected(2, healthy).await;
     let (bucket, key) = object(1);
     let long = "x".repeat(300);
     let error = client.put(&bucket, &key, "v").content_type(long).await.unwrap_err();
@@ -131,9 +112,8 @@ async fn a_request_that_no_node_could_decode_is_not_sent() {
 
 #[tokio::test]
 async fn an_overloaded_node_is_passed_over() {
-    let overloaded = || failed(Failure::Overloaded { retry_after_ms: 1 });
-    let cluster = FakeCluster::start(3, in_turn(vec![overloaded]));
-    let client = cluster.client().await;
+    let overloaded = failed(Failure::Overloaded { retry_after_ms: 1 });
+    let (cluster, client) = connected(3, in_turn(vec![overloaded])).await;
     let (bucket, key) = object(1);
     client.get(&bucket, &key).await.unwrap();
     let asked = cluster.asked();
@@ -143,9 +123,8 @@ async fn an_overloaded_node_is_passed_over() {
 
 #[tokio::test]
 async fn a_delete_whose_read_fails_has_applied_nothing() {
-    let cluster =
-        FakeCluster::start(2, |_, _| failed(Failure::NotEnoughReplicas { reached: 1, needed: 2 }));
-    let client = cluster.client().await;
+    let (cluster, client) =
+        connected(2, |_, _| failed(Failure::NotEnoughReplicas { reached: 1, needed: 2 })).await;
     let (bucket, key) = object(1);
     let error = client.delete(&bucket, &key).await.unwrap_err();
     let expected = GetError::NotEnoughReplicas { reached: 1, needed: 2 };
@@ -155,8 +134,7 @@ async fn a_delete_whose_read_fails_has_applied_nothing() {
 
 #[tokio::test]
 async fn retries_stop_when_their_budget_is_spent() {
-    let cluster = FakeCluster::start(2, |_, _| failed(Failure::StorageFailed));
-    let client = cluster.client().await;
+    let (cluster, client) = connected(2, |_, _| failed(Failure::StorageFailed)).await;
     let (bucket, key) = object(1);
     let requests = 60;
     for _ in 0..requests {
@@ -167,9 +145,8 @@ async fn retries_stop_when_their_budget_is_spent() {
 }
 
 #[tokio::test]
-async fn a_client_without_any_node_says_so_in_time() {
-    let mut cluster = FakeCluster::start(1, |_, request| default_reply(request));
-    let client = cluster.client().await;
+async fn a_get_fails_in_time_when_no_node_runs() {
+    let (mut cluster, client) = connected(1, healthy).await;
     cluster.stop(NodeId(1)).await;
     let (bucket, key) = object(1);
     let error = client.get(&bucket, &key).timeout(Duration::from_millis(300)).await.unwrap_err();

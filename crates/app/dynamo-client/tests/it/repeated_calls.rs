@@ -2,15 +2,11 @@
 //! marks an attempt as a retry (history 41).
 
 use dynamo_client::{DeleteError, Invalid, PutError, RequestId};
-use dynamo_messages::{Failure, Reply, Request};
+use dynamo_messages::{Failure, Request};
 
-use crate::fake_node::{Behaviour, FakeCluster, default_reply, object};
+use crate::fake_cluster::{Behaviour, FakeCluster, connected, failed, healthy, in_turn, object};
 
 const EARLIER: RequestId = RequestId(7);
-
-fn failed(failure: Failure) -> Behaviour {
-    Behaviour::Answer(Reply::Failed(failure))
-}
 
 fn retry_marks(cluster: &FakeCluster) -> Vec<bool> {
     let mark = |(_, request)| match request {
@@ -22,8 +18,7 @@ fn retry_marks(cluster: &FakeCluster) -> Vec<bool> {
 
 #[tokio::test]
 async fn history_41_a_repeated_put_that_is_refused_has_an_unknown_outcome() {
-    let cluster = FakeCluster::start(3, |_, _| failed(Failure::StorageFailed));
-    let client = cluster.client().await;
+    let (cluster, client) = connected(3, |_, _| failed(Failure::StorageFailed)).await;
     let (bucket, key) = object(1);
     let error = client.put(&bucket, &key, "v").again_as(EARLIER).await.unwrap_err();
     let unknown = PutError::OutcomeUnknown { reached: 0, needed: 0, request: EARLIER };
@@ -39,36 +34,27 @@ async fn history_41_a_repeated_delete_that_reads_has_an_unknown_outcome() {
     let unknown = PutError::OutcomeUnknown { reached: 0, needed: 0, request: EARLIER };
     let (bucket, key) = object(1);
 
-    let cluster = FakeCluster::start(3, |_, _| failed(Failure::StorageFailed));
-    let client = cluster.client().await;
+    let (_cluster, client) = connected(3, |_, _| failed(Failure::StorageFailed)).await;
     let error = client.delete(&bucket, &key).again_as(EARLIER).await.unwrap_err();
     assert_eq!(error, DeleteError::Write(unknown.clone()), "it cannot read");
 
     // The earlier call was applied with the context of its own read, so the nodes take this one for
     // another delete.
-    let cluster = FakeCluster::start(3, |_, request| match request {
-        Request::Get { .. } => default_reply(request),
+    let (_cluster, client) = connected(3, |node, request| match request {
+        Request::Get { .. } => healthy(node, request),
         _ => {
             let detail = "used for another put".to_owned();
             failed(Failure::Invalid { reason: Invalid::RequestIdReused, detail })
         }
-    });
-    let client = cluster.client().await;
+    })
+    .await;
     let error = client.delete(&bucket, &key).again_as(EARLIER).await.unwrap_err();
     assert_eq!(error, DeleteError::Write(unknown));
 }
 
 #[tokio::test]
 async fn an_attempt_after_a_certain_failure_is_no_retry() {
-    let mut first = true;
-    let cluster = FakeCluster::start(3, move |_, request| {
-        if std::mem::take(&mut first) {
-            failed(Failure::StorageFull)
-        } else {
-            default_reply(request)
-        }
-    });
-    let client = cluster.client().await;
+    let (cluster, client) = connected(3, in_turn(vec![failed(Failure::StorageFull)])).await;
     let (bucket, key) = object(1);
     client.put(&bucket, &key, "v").await.unwrap();
     assert_eq!(retry_marks(&cluster), [false, false]);
@@ -78,16 +64,9 @@ async fn an_attempt_after_a_certain_failure_is_no_retry() {
 /// same one again.
 #[tokio::test]
 async fn a_node_that_cannot_judge_a_retry_is_asked_once() {
-    let mut attempts = 0;
-    let cluster = FakeCluster::start(4, move |_, request| {
-        attempts += 1;
-        match attempts {
-            1 | 2 => Behaviour::Silence,
-            3 => failed(Failure::OutcomeUnknown { reached: 0, needed: 2 }),
-            _ => default_reply(request),
-        }
-    });
-    let client = cluster.client().await;
+    let unknown = failed(Failure::OutcomeUnknown { reached: 0, needed: 2 });
+    let turns = vec![Behaviour::Silence, Behaviour::Silence, unknown];
+    let (cluster, client) = connected(4, in_turn(turns)).await;
     let (bucket, key) = object(1);
     client.put(&bucket, &key, "v").await.unwrap();
     let asked: Vec<_> = cluster.asked().into_iter().map(|(node, _)| node).collect();

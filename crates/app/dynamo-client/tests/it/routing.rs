@@ -6,12 +6,11 @@ use dynamo_client::{Client, ConnectError};
 use dynamo_messages::Request;
 use dynamo_types::NodeId;
 
-use crate::fake_node::{Behaviour, FakeCluster, default_reply, object, until};
+use crate::fake_cluster::{Behaviour, FakeCluster, connected, healthy, object, until};
 
 #[tokio::test]
 async fn requests_go_to_a_replica_of_their_key() {
-    let cluster = FakeCluster::start(4, |_, request| default_reply(request));
-    let client = cluster.client().await;
+    let (cluster, client) = connected(4, healthy).await;
     for number in 0..40 {
         let (bucket, key) = object(number);
         let before = cluster.asked().len();
@@ -26,8 +25,7 @@ async fn requests_go_to_a_replica_of_their_key() {
 
 #[tokio::test]
 async fn a_put_goes_to_the_replica_that_answered_the_get_and_carries_its_context() {
-    let cluster = FakeCluster::start(3, |_, request| default_reply(request));
-    let client = cluster.client().await;
+    let (cluster, client) = connected(3, healthy).await;
     for number in 0..20 {
         let (bucket, key) = object(number);
         let seen = client.get(&bucket, &key).await.unwrap();
@@ -44,8 +42,7 @@ async fn a_put_goes_to_the_replica_that_answered_the_get_and_carries_its_context
 
 #[tokio::test]
 async fn a_delete_without_context_reads_first_and_covers_what_it_saw() {
-    let cluster = FakeCluster::start(3, |_, request| default_reply(request));
-    let client = cluster.client().await;
+    let (cluster, client) = connected(3, healthy).await;
     let (bucket, key) = object(1);
     client.delete(&bucket, &key).await.unwrap();
     let asked = cluster.asked();
@@ -58,8 +55,7 @@ async fn a_delete_without_context_reads_first_and_covers_what_it_saw() {
 
 #[tokio::test]
 async fn a_request_for_one_node_only_goes_there() {
-    let cluster = FakeCluster::start(4, |_, request| default_reply(request));
-    let client = cluster.client().await;
+    let (cluster, client) = connected(4, healthy).await;
     let (bucket, key) = object(1);
     for number in 1..=4 {
         client.get(&bucket, &key).only_at(NodeId(number)).await.unwrap();
@@ -69,8 +65,7 @@ async fn a_request_for_one_node_only_goes_there() {
 
 #[tokio::test]
 async fn the_client_keeps_working_while_a_node_is_down_and_reconnects_later() {
-    let mut cluster = FakeCluster::start(3, |_, request| default_reply(request));
-    let client = cluster.client().await;
+    let (mut cluster, client) = connected(3, healthy).await;
     let down = NodeId(2);
     cluster.stop(down).await;
     until("the lost node is noticed", || !client.connected_nodes().contains(&down)).await;
@@ -88,13 +83,13 @@ async fn the_client_keeps_working_while_a_node_is_down_and_reconnects_later() {
 async fn listing_asks_for_pages_until_there_are_no_more() {
     use dynamo_client::Key;
     use dynamo_messages::{ListPage, Reply};
-    let cluster = FakeCluster::start(2, |_, request| {
-        let Request::List { after, .. } = request else { return default_reply(request) };
+    let (_cluster, client) = connected(2, |node, request| {
+        let Request::List { after, .. } = request else { return healthy(node, request) };
         let from = after.as_ref().map_or(0, |key| key.as_bytes()[0] + 1);
         let keys = (from..from + 3).map(|byte| Key::new(vec![byte]).unwrap()).collect();
         Behaviour::Answer(Reply::Page(ListPage { keys, more: from < 6 }))
-    });
-    let client = cluster.client().await;
+    })
+    .await;
     let (bucket, _) = object(1);
     let mut list = client.list(&bucket).page_size(3);
     let mut bytes = Vec::new();
@@ -111,7 +106,7 @@ async fn a_client_reaches_nodes_over_ipv4_and_ipv6() {
         println!("not checked: this machine has no IPv6");
         return;
     }
-    let mut cluster = FakeCluster::start(2, |_, request| default_reply(request));
+    let mut cluster = FakeCluster::start(2, healthy);
     cluster.add(NodeId(3), listen);
     let client = cluster.client().await;
     until("all nodes are connected", || client.connected_nodes().len() == 3).await;
@@ -119,7 +114,7 @@ async fn a_client_reaches_nodes_over_ipv4_and_ipv6() {
 
 #[tokio::test]
 async fn one_seed_that_answers_is_enough_and_names_the_others() {
-    let mut cluster = FakeCluster::start(3, |_, request| default_reply(request));
+    let mut cluster = FakeCluster::start(3, healthy);
     cluster.stop(NodeId(1)).await;
     let client = cluster.client().await;
     let (bucket, key) = object(1);
@@ -132,8 +127,8 @@ async fn one_seed_that_answers_is_enough_and_names_the_others() {
 }
 
 #[tokio::test]
-async fn a_client_that_no_seed_answers_says_so() {
-    let cluster = FakeCluster::start(1, |_, request| default_reply(request));
+async fn connecting_fails_if_no_seed_answers() {
+    let cluster = FakeCluster::start(1, healthy);
     let mut config = cluster.config();
     config.seeds = vec!["127.0.0.1:1".to_owned()];
     config.connect_timeout = Duration::from_millis(300);

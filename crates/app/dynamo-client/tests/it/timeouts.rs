@@ -5,7 +5,7 @@ use std::time::Duration;
 use dynamo_client::{Client, GetError, PutError};
 use dynamo_messages::Request;
 
-use crate::fake_node::{Behaviour, FakeCluster, default_reply, object, until};
+use crate::fake_cluster::{Behaviour, FakeCluster, healthy, object, until};
 
 #[tokio::test]
 async fn a_request_that_never_gets_its_turn_reports_overload() {
@@ -28,7 +28,7 @@ async fn a_request_that_never_gets_its_turn_reports_overload() {
 
 #[tokio::test]
 async fn the_timeout_includes_the_transit_of_the_reply() {
-    let cluster = FakeCluster::start(1, |_, request| default_reply(request));
+    let cluster = FakeCluster::start(1, healthy);
     let mut config = cluster.config();
     config.attempt_timeout = Duration::MAX;
     let client = Client::connect(config).await.unwrap();
@@ -49,7 +49,7 @@ async fn a_write_that_no_node_answers_counts_no_copies() {
 
 #[tokio::test]
 async fn a_client_with_the_largest_limits_connects_and_reconnects() {
-    let mut cluster = FakeCluster::start(1, |_, request| default_reply(request));
+    let mut cluster = FakeCluster::start(1, healthy);
     let mut config = cluster.config();
     (config.connect_timeout, config.refresh_interval) = (Duration::MAX, Duration::MAX);
     config.in_flight_max = usize::MAX;

@@ -18,9 +18,7 @@ use dynamo_storage::{
 const DEADLINE: Duration = Duration::from_secs(30);
 
 fn put(key: impl Into<Bytes>, value: impl Into<Bytes>) -> Batch {
-    let mut batch = Batch::new();
-    batch.put(ROWS, key, value);
-    batch
+    crate::row(ROWS, key, value)
 }
 
 /// An engine that announces each write and then waits for permission, so that a test decides which

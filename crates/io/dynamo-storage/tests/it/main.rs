@@ -7,3 +7,13 @@ mod disk;
 mod group_commit;
 mod memory;
 mod read_pool;
+
+use bytes::Bytes;
+use dynamo_storage::{Batch, Column};
+
+/// A batch that puts one row.
+fn row(column: Column, key: impl Into<Bytes>, value: impl Into<Bytes>) -> Batch {
+    let mut batch = Batch::new();
+    batch.put(column, key, value);
+    batch
+}

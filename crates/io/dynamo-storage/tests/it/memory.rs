@@ -35,9 +35,7 @@ fn memory_keeps_the_contract() {
 }
 
 fn put(key: &'static str) -> [Batch; 1] {
-    let mut batch = Batch::new();
-    batch.put(ROWS, key, "value");
-    [batch]
+    [crate::row(ROWS, key, "value")]
 }
 
 fn has(engine: &MemoryEngine, key: &str) -> bool {

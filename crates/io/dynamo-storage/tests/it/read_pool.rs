@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use dynamo_storage::conformance::{COLUMNS, ROWS};
 use dynamo_storage::{
-    Batch, Durability, MemoryEngine, QueueFull, ReadPool, ReadPoolLimits, StorageEngine,
+    Durability, MemoryEngine, QueueFull, ReadPool, ReadPoolLimits, StorageEngine,
 };
 
 /// Long enough for any machine; reached only by a test that fails.
@@ -14,9 +14,7 @@ const DEADLINE: Duration = Duration::from_secs(30);
 
 fn engine() -> Arc<dyn StorageEngine> {
     let engine = MemoryEngine::new(&COLUMNS);
-    let mut batch = Batch::new();
-    batch.put(ROWS, "key", "value");
-    engine.write(&[batch], Durability::Synced).unwrap();
+    engine.write(&[crate::row(ROWS, "key", "value")], Durability::Synced).unwrap();
     Arc::new(engine)
 }
 

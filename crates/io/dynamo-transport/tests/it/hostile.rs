@@ -8,7 +8,7 @@ use rand_core::{Rng, SeedableRng};
 use rand_xoshiro::Xoshiro256PlusPlus;
 
 use crate::raw;
-use crate::world::{Peer, World, name};
+use crate::world::{World, name};
 
 #[tokio::test]
 async fn garbage_at_the_port_does_not_disturb_a_link() {
@@ -150,10 +150,10 @@ async fn frames_sent_before_the_hello_wait_for_it() {
 async fn new_peers_prove_their_address_or_are_refused_during_many_handshakes() {
     let world = World::new();
     let node = |before_retry, max| {
-        let mut config = world.config(&world.issue(Role::Node, "a"));
-        config.limits.handshakes_before_retry = before_retry;
-        config.limits.handshakes_max = max;
-        Peer::bind(config)
+        world.peer(Role::Node, "a", |config| {
+            config.limits.handshakes_before_retry = before_retry;
+            config.limits.handshakes_max = max;
+        })
     };
     let client = world.client("app");
     let careful = node(0, 10);

@@ -1,10 +1,13 @@
 //! How links begin, are replaced and end.
 
-use std::sync::mpsc;
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use bytes::Bytes;
-use dynamo_transport::{CloseCode, DialError, DisconnectReason, Lane, Role};
+use dynamo_transport::{
+    CloseCode, DialError, DisconnectReason, EndpointConfig, Lane, Limits, Role,
+};
+use tokio::runtime::{Builder, Runtime};
 
 use crate::world::{Peer, World, limits, name, until, within};
 
@@ -28,7 +31,7 @@ async fn a_peer_that_restarts_on_its_port_is_linked_anew() {
         let address = goes.address;
         let issued = world.issue(Role::Node, restarted);
         drop(goes);
-        let config = dynamo_transport::EndpointConfig { listen: address, ..world.config(&issued) };
+        let config = EndpointConfig { listen: address, ..world.config(&issued) };
         let again = rebind(config).await;
         again.add(stays);
         stays.disconnected().await;
@@ -39,7 +42,7 @@ async fn a_peer_that_restarts_on_its_port_is_linked_anew() {
 
 /// Waits for the port first, because the system may take a moment to free it after its socket was
 /// dropped.
-async fn rebind(config: dynamo_transport::EndpointConfig) -> Peer {
+async fn rebind(config: EndpointConfig) -> Peer {
     let listen = config.listen;
     until("the port to be free", || std::net::UdpSocket::bind(listen).is_ok()).await;
     Peer::bind(config)
@@ -49,30 +52,15 @@ async fn rebind(config: dynamo_transport::EndpointConfig) -> Peer {
 async fn a_stateless_reset_reveals_a_restart_long_before_the_idle_timeout() {
     let world = World::new();
     let (mut a, b) = (world.node("a"), world.issue(Role::Node, "b"));
-    // The peer runs in a thread whose runtime stops without closing any connection, as after
-    // SIGKILL.
-    let (address_out, address_in) = mpsc::channel();
-    let (kill_out, kill_in) = tokio::sync::oneshot::channel::<()>();
-    let config = world.config(&b);
-    let thread = std::thread::spawn(move || {
-        let runtime = runtime();
-        let peer = runtime.block_on(async {
-            let peer = Peer::bind(config);
-            address_out.send(peer.address).unwrap();
-            kill_in.await.ok();
-            peer
-        });
-        // Drop the runtime and its socket first, so that no task is left to close the connection.
-        drop(runtime);
-        drop(peer);
-    });
-    let address = address_in.recv().unwrap();
+    let (address, pause) = start_pausable(world.config(&b));
     a.endpoint.add_peer(&name("b"), address);
     let first = a.connected().await;
-    kill_out.send(()).unwrap();
-    thread.join().unwrap();
+    // Drop the runtime and its socket first, so that no task is left to close the connection, as
+    // after SIGKILL.
+    let (runtime, peer) = pause();
+    std::thread::spawn(move || drop((runtime, peer))).join().unwrap();
 
-    let config = dynamo_transport::EndpointConfig { listen: address, ..world.config(&b) };
+    let config = EndpointConfig { listen: address, ..world.config(&b) };
     let mut again = rebind(config).await;
     // The new process receives this packet and does not know its connection.
     first.sender.send(Lane::Bulk, Bytes::from_static(b"anyone?")).unwrap();
@@ -81,63 +69,52 @@ async fn a_stateless_reset_reveals_a_restart_long_before_the_idle_timeout() {
     again.connected().await;
 }
 
-fn runtime() -> tokio::runtime::Runtime {
-    tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap()
+/// Starts a peer on a runtime of its own. The returned function pauses the peer: its socket stays
+/// open, but none of its tasks run.
+fn start_pausable(config: EndpointConfig) -> (SocketAddr, impl FnOnce() -> (Runtime, Peer)) {
+    let runtime = Builder::new_current_thread().enable_all().build().unwrap();
+    let peer = {
+        let _inside = runtime.enter();
+        Peer::bind(config)
+    };
+    let (address, (running, paused)) = (peer.address, tokio::sync::oneshot::channel::<()>());
+    let thread = std::thread::spawn(move || {
+        runtime.block_on(paused).unwrap();
+        (runtime, peer)
+    });
+    (address, move || {
+        running.send(()).unwrap();
+        thread.join().unwrap()
+    })
 }
 
 #[tokio::test]
 async fn a_peer_that_stops_running_is_noticed() {
     let world = World::new();
-    let quick = dynamo_transport::Limits {
+    let quick = Limits {
         idle_timeout: Duration::from_secs(1),
         keep_alive: Duration::from_millis(250),
         ..limits()
     };
-    let issued = [world.issue(Role::Node, "a"), world.issue(Role::Node, "b")];
-    let [config, other] = issued.map(|issued| dynamo_transport::EndpointConfig {
-        limits: quick.clone(),
-        ..world.config(&issued)
-    });
-    let mut a = Peer::bind(config);
-    let (address_out, address_in) = mpsc::channel();
-    let (pause_out, pause_in) = tokio::sync::oneshot::channel::<()>();
-    let (end_out, end_in) = mpsc::channel::<()>();
-    let thread = std::thread::spawn(move || {
-        let runtime = runtime();
-        let _peer = runtime.block_on(async {
-            let peer = Peer::bind(other);
-            address_out.send(peer.address).unwrap();
-            pause_in.await.ok();
-            peer
-        });
-        // The peer is paused: its socket is open, but none of its tasks run.
-        end_in.recv().ok();
-        drop(runtime);
-    });
-    a.endpoint.add_peer(&name("b"), address_in.recv().unwrap());
+    let mut a = world.peer(Role::Node, "a", |config| config.limits = quick.clone());
+    let config = EndpointConfig { limits: quick, ..world.config(&world.issue(Role::Node, "b")) };
+    let (address, pause) = start_pausable(config);
+    a.endpoint.add_peer(&name("b"), address);
     let link = a.connected().await;
-    pause_out.send(()).unwrap();
+    let (runtime, _peer) = pause();
     assert_eq!(a.disconnected().await, (link.id, DisconnectReason::TimedOut));
-    end_out.send(()).unwrap();
-    thread.join().unwrap();
+    runtime.shutdown_background();
 }
 
 #[tokio::test]
 async fn an_idle_link_is_kept_alive() {
     let world = World::new();
-    let quick = dynamo_transport::Limits {
+    let quick = Limits {
         idle_timeout: Duration::from_secs(3),
         keep_alive: Duration::from_millis(100),
         ..limits()
     };
-    let [mut a, mut b] = ["a", "b"].map(|text| {
-        let issued = world.issue(Role::Node, text);
-        let config = world.config(&issued);
-        Peer::bind(dynamo_transport::EndpointConfig { limits: quick.clone(), ..config })
-    });
-    a.add(&b);
-    let link = a.connected().await;
-    let back = b.connected().await;
+    let ((mut a, link), (_b, back)) = world.linked_nodes_with(&quick).await;
     // Without keep-alives, there would be no packets, and no link after the idle timeout.
     let sent = link.sender.statistics().sent_packets;
     until("keep-alives", || link.sender.statistics().sent_packets > sent + 40).await;
@@ -178,10 +155,7 @@ async fn a_peer_whose_address_was_wrong_is_reached_once_it_is_right() {
 async fn a_node_dials_if_its_peer_has_an_outdated_address() {
     let world = World::new();
     let mut a = world.node("a");
-    let issued = world.issue(Role::Node, "b");
-    let mut config = world.config(&issued);
-    config.limits.dial_patience = Duration::ZERO;
-    let b = Peer::bind(config);
+    let b = world.peer(Role::Node, "b", |config| config.limits.dial_patience = Duration::ZERO);
     // Node a would usually dial, but there is no node at the address that it has for b.
     let nobody = std::net::UdpSocket::bind("127.0.0.1:0").unwrap();
     a.endpoint.add_peer(&name("b"), nobody.local_addr().unwrap());
@@ -253,12 +227,12 @@ async fn links_of_one_client_certificate_live_side_by_side() {
 #[tokio::test]
 async fn clients_beyond_the_limit_are_refused() {
     let world = World::new();
-    let mut config = world.config(&world.issue(Role::Node, "a"));
-    config.limits.client_links_max = 1;
-    let (node, client) = (Peer::bind(config), world.client("app"));
+    let (node, mut client) = (
+        world.peer(Role::Node, "a", |config| config.limits.client_links_max = 1),
+        world.client("app"),
+    );
     client.endpoint.dial(node.address, None).await.unwrap();
     // The client may consider itself connected before it learns of the refusal.
-    let mut client = client;
     client.connected().await;
     match client.endpoint.dial(node.address, None).await {
         Err(DialError::HelloRefused { by_peer: true, code, .. }) => {
@@ -277,9 +251,9 @@ async fn clients_beyond_the_limit_are_refused() {
 #[tokio::test]
 async fn a_dial_to_a_silent_address_times_out() {
     let world = World::new();
-    let mut config = world.config(&world.issue(Role::Client, "app"));
-    config.limits.handshake_timeout = Duration::from_millis(200);
-    let client = Peer::bind(config);
+    let client = world.peer(Role::Client, "app", |config| {
+        config.limits.handshake_timeout = Duration::from_millis(200)
+    });
     // Keep the port bound, so that nothing else can answer there.
     let silent = std::net::UdpSocket::bind("127.0.0.1:0").unwrap();
     let dial = client.endpoint.dial(silent.local_addr().unwrap(), None);
@@ -291,9 +265,7 @@ async fn a_dial_to_a_silent_address_times_out() {
 async fn once_nodes_need_a_newer_version_older_ones_are_cut_off_and_clients_are_not() {
     let world = World::new();
     let mut node = world.node("a");
-    let mut old = world.config(&world.issue(Role::Node, "b"));
-    old.hello.version_max = 1;
-    let mut old = Peer::bind(old);
+    let mut old = world.peer(Role::Node, "b", |config| config.hello.version_max = 1);
     let link = old.endpoint.dial_node(node.address, None).await.unwrap();
     assert_eq!((link.version, node.connected().await.version), (1, 1));
     old.connected().await;
@@ -303,9 +275,7 @@ async fn once_nodes_need_a_newer_version_older_ones_are_cut_off_and_clients_are_
     assert_eq!(old.disconnected().await.1, DisconnectReason::Peer(CloseCode::VersionMismatch));
     old.endpoint.dial_node(node.address, None).await.unwrap_err();
 
-    let mut client = world.config(&world.issue(Role::Client, "app"));
-    client.hello.version_max = 1;
-    let client = Peer::bind(client);
+    let client = world.peer(Role::Client, "app", |config| config.hello.version_max = 1);
     assert_eq!(client.endpoint.dial(node.address, None).await.unwrap().version, 1);
     let new = world.node("c");
     assert_eq!(new.endpoint.dial_node(node.address, None).await.unwrap().version, 2);

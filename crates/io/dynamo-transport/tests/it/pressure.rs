@@ -1,7 +1,7 @@
 //! Bounds under pressure.
 
 use bytes::Bytes;
-use dynamo_transport::{EndpointConfig, Event, Lane, Limits, Role, SendError};
+use dynamo_transport::{Event, Lane, Limits, SendError};
 
 use crate::world::{Peer, World, limits, until};
 
@@ -16,13 +16,7 @@ fn small() -> Limits {
 
 /// Two linked nodes with small bounds.
 async fn pair(world: &World) -> (Peer, dynamo_transport::LinkSender, Peer) {
-    let [mut a, mut b] = ["a", "b"].map(|text| {
-        let issued = world.issue(Role::Node, text);
-        Peer::bind(EndpointConfig { limits: small(), ..world.config(&issued) })
-    });
-    a.add(&b);
-    let link = a.connected().await;
-    b.connected().await;
+    let ((a, link), (b, _)) = world.linked_nodes_with(&small()).await;
     (a, link.sender, b)
 }
 

@@ -47,6 +47,16 @@ impl Server {
         }
     }
 
+    /// A new server, after it has closed a connection with this code. The peer has a valid
+    /// certificate for the node `peer`.
+    async fn closes(peer: &str, alpn: &[u8], hello: &[u8], code: CloseCode) -> Self {
+        let server = Self::new();
+        let issued = server.world.issue(Role::Node, peer);
+        let error = server.connect_and_send(Some(&issued), alpn, hello).await;
+        assert_eq!(raw::code(&error), code as u64);
+        server
+    }
+
     /// Waits until the counter is one, and checks that there was no event.
     async fn refused(&mut self, counter: impl Fn(&Counters) -> u64) {
         until("the refusal to be counted", || counter(&self.node.endpoint.counters()) == 1).await;
@@ -123,10 +133,7 @@ async fn a_client_that_uses_the_node_protocol_is_refused() {
 
 #[tokio::test]
 async fn a_node_that_uses_the_client_protocol_is_refused() {
-    let mut server = Server::new();
-    let issued = server.world.issue(Role::Node, "b");
-    let error = server.connect_and_send(Some(&issued), raw::CLIENT, &good_hello()).await;
-    assert_eq!(raw::code(&error), CloseCode::RoleRefused as u64);
+    let mut server = Server::closes("b", raw::CLIENT, &good_hello(), CloseCode::RoleRefused).await;
     server.refused(|counters| counters.refused_role).await;
 }
 
@@ -141,43 +148,32 @@ async fn an_unknown_protocol_is_refused() {
 
 #[tokio::test]
 async fn a_name_that_differs_from_the_certificate_is_refused() {
-    let mut server = Server::new();
-    let issued = server.world.issue(Role::Node, "b");
     let hello = raw::hello(1, 1, "c", b"cluster");
-    let error = server.connect_and_send(Some(&issued), raw::NODE, &hello).await;
-    assert_eq!(raw::code(&error), CloseCode::NameMismatch as u64);
+    let mut server = Server::closes("b", raw::NODE, &hello, CloseCode::NameMismatch).await;
     server.refused(|counters| counters.refused_name).await;
 }
 
 #[tokio::test]
 async fn a_peer_with_the_nodes_own_name_is_refused() {
-    let mut server = Server::new();
-    let issued = server.world.issue(Role::Node, "a");
     let hello = raw::hello(1, 1, "a", b"cluster");
-    let error = server.connect_and_send(Some(&issued), raw::NODE, &hello).await;
-    assert_eq!(raw::code(&error), CloseCode::NameMismatch as u64);
+    let mut server = Server::closes("a", raw::NODE, &hello, CloseCode::NameMismatch).await;
     server.refused(|counters| counters.refused_name).await;
 }
 
 #[tokio::test]
 async fn a_fingerprint_of_another_cluster_is_refused() {
     for fingerprint in [&b"another"[..], &b""[..]] {
-        let mut server = Server::new();
-        let issued = server.world.issue(Role::Node, "b");
         let hello = raw::hello(1, 1, "b", fingerprint);
-        let error = server.connect_and_send(Some(&issued), raw::NODE, &hello).await;
-        assert_eq!(raw::code(&error), CloseCode::FingerprintMismatch as u64);
+        let mut server =
+            Server::closes("b", raw::NODE, &hello, CloseCode::FingerprintMismatch).await;
         server.refused(|counters| counters.refused_fingerprint).await;
     }
 }
 
 #[tokio::test]
 async fn an_unsupported_version_is_refused() {
-    let mut server = Server::new();
-    let issued = server.world.issue(Role::Node, "b");
     let hello = raw::hello(3, 9, "b", b"cluster");
-    let error = server.connect_and_send(Some(&issued), raw::NODE, &hello).await;
-    assert_eq!(raw::code(&error), CloseCode::VersionMismatch as u64);
+    let mut server = Server::closes("b", raw::NODE, &hello, CloseCode::VersionMismatch).await;
     server.refused(|counters| counters.refused_version).await;
 }
 
@@ -190,10 +186,7 @@ async fn a_malformed_hello_is_refused() {
     let long = [&[0xff; 7][..], &[0; 600]].concat();
     let other_format = [&good_hello()[..2], &[2], &good_hello()[3..]].concat();
     for hello in [flipped, short, long, other_format, b"GET / HTTP/1.1\r\n\r\n".to_vec()] {
-        let mut server = Server::new();
-        let issued = server.world.issue(Role::Node, "b");
-        let error = server.connect_and_send(Some(&issued), raw::NODE, &hello).await;
-        assert_eq!(raw::code(&error), CloseCode::HelloMalformed as u64);
+        let mut server = Server::closes("b", raw::NODE, &hello, CloseCode::HelloMalformed).await;
         server.refused(|counters| counters.refused_hello).await;
     }
 }
@@ -201,9 +194,9 @@ async fn a_malformed_hello_is_refused() {
 #[tokio::test]
 async fn a_silent_peer_times_out() {
     let world = World::new();
-    let mut config = world.config(&world.issue(Role::Node, "a"));
-    config.limits.handshake_timeout = Duration::from_millis(300);
-    let mut node = Peer::bind(config);
+    let mut node = world.peer(Role::Node, "a", |config| {
+        config.limits.handshake_timeout = Duration::from_millis(300)
+    });
     let issued = world.issue(Role::Node, "b");
     // On a busy machine, the handshake itself may be too slow.
     if let Ok(silent) = raw::connect(node.address, Some(&issued), raw::NODE).await {
@@ -240,10 +233,10 @@ async fn a_server_of_another_name_is_refused_by_the_client() {
 async fn a_dialler_learns_why_it_was_refused() {
     let world = World::new();
     let node = world.node("a");
-    let mut config = world.config(&world.issue(Role::Client, "app"));
-    config.hello.version_min = 7;
-    config.hello.version_max = 9;
-    let client = Peer::bind(config);
+    let client = world.peer(Role::Client, "app", |config| {
+        config.hello.version_min = 7;
+        config.hello.version_max = 9;
+    });
     match client.endpoint.dial(node.address, None).await.unwrap_err() {
         DialError::HelloRefused { by_peer: true, code, reason, .. } => {
             assert_eq!(code, Some(CloseCode::VersionMismatch));
@@ -257,9 +250,7 @@ async fn a_dialler_learns_why_it_was_refused() {
 async fn a_client_may_leave_the_fingerprint_out_and_learns_the_nodes() {
     let world = World::new();
     let node = world.node("a");
-    let mut config = world.config(&world.issue(Role::Admin, "root"));
-    config.hello.fingerprint.clear();
-    let admin = Peer::bind(config);
+    let admin = world.peer(Role::Admin, "root", |config| config.hello.fingerprint.clear());
     let link = admin.endpoint.dial(node.address, None).await.unwrap();
     assert_eq!(link.fingerprint, Bytes::from_static(b"cluster"));
 }

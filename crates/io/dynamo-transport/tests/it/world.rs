@@ -60,17 +60,34 @@ impl World {
         }
     }
 
+    /// An endpoint whose configuration the test adjusts.
+    pub(crate) fn peer(
+        &self,
+        role: Role,
+        text: &str,
+        adjust: impl FnOnce(&mut EndpointConfig),
+    ) -> Peer {
+        let mut config = self.config(&self.issue(role, text));
+        adjust(&mut config);
+        Peer::bind(config)
+    }
+
     pub(crate) fn node(&self, text: &str) -> Peer {
-        Peer::bind(self.config(&self.issue(Role::Node, text)))
+        self.peer(Role::Node, text, |_| {})
     }
 
     pub(crate) fn client(&self, text: &str) -> Peer {
-        Peer::bind(self.config(&self.issue(Role::Client, text)))
+        self.peer(Role::Client, text, |_| {})
     }
 
     /// Two nodes with a link between them: each endpoint with its end of the link.
     pub(crate) async fn linked_nodes(&self) -> ((Peer, Link), (Peer, Link)) {
-        let (mut a, mut b) = (self.node("a"), self.node("b"));
+        self.linked_nodes_with(&limits()).await
+    }
+
+    pub(crate) async fn linked_nodes_with(&self, limits: &Limits) -> ((Peer, Link), (Peer, Link)) {
+        let node = |text| self.peer(Role::Node, text, |config| config.limits = limits.clone());
+        let (mut a, mut b) = (node("a"), node("b"));
         a.add(&b);
         b.add(&a);
         let (to_b, to_a) = (a.connected().await, b.connected().await);

@@ -18,9 +18,7 @@ fn a_checkpoint_opens_as_the_state_it_was_taken_of() {
     engine.write(&[before], Durability::Buffered).unwrap();
     let target = place.path().join("checkpoint");
     engine.checkpoint(&target).unwrap();
-    let mut after = Batch::new();
-    after.put(ROWS, "row", "after");
-    engine.write(&[after], Durability::Synced).unwrap();
+    engine.write(&[crate::row(ROWS, "row", "after")], Durability::Synced).unwrap();
     assert!(matches!(engine.checkpoint(&target), Err(CheckpointError::Io { .. })), "it exists");
 
     let copy = OpenOptions { directory: target, ..options(&place) };

@@ -81,9 +81,7 @@ fn a_read_from_disk_leaves_the_row_in_memory_large_ones_too() {
 fn statistics_include_blob_files() {
     let place = tempfile::tempdir().unwrap();
     let engine = RocksDbEngine::open(&options(&place)).unwrap();
-    let mut batch = Batch::new();
-    batch.put(OBJECTS, "large", noise(1, 100_000));
-    engine.write(&[batch], Durability::Synced).unwrap();
+    engine.write(&[crate::row(OBJECTS, "large", noise(1, 100_000))], Durability::Synced).unwrap();
     drop(engine);
     let engine = RocksDbEngine::open(&options(&place)).unwrap();
     let statistics = engine.statistics().unwrap();

@@ -7,8 +7,8 @@ use std::thread;
 
 use dynamo_storage::conformance::{COLUMNS, CREATED, OBJECTS, ROWS};
 use dynamo_storage::{
-    Batch, CachedRead, Column, ColumnSpec, CreateColumnError, Durability, OpenError, OpenOptions,
-    Purpose, Recovery, RocksDbEngine, StorageEngine, WriteError,
+    CachedRead, Column, ColumnSpec, CreateColumnError, Durability, OpenError, OpenOptions, Purpose,
+    Recovery, RocksDbEngine, StorageEngine, WriteError,
 };
 use tempfile::TempDir;
 
@@ -24,9 +24,9 @@ fn open(place: &TempDir, columns: &[ColumnSpec]) -> Result<RocksDbEngine, OpenEr
 }
 
 fn put(engine: &RocksDbEngine, column: Column, key: u32) {
-    let mut batch = Batch::new();
-    batch.put(column, key.to_be_bytes().to_vec(), "value");
-    engine.write(&[batch], Durability::Synced).unwrap();
+    engine
+        .write(&[crate::row(column, key.to_be_bytes().to_vec(), "value")], Durability::Synced)
+        .unwrap();
 }
 
 fn has(engine: &RocksDbEngine, column: Column, key: u32) -> bool {

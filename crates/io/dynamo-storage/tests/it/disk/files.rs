@@ -14,6 +14,7 @@ use dynamo_storage::{
 };
 use tempfile::TempDir;
 
+use super::log::change;
 use super::{copied, options};
 
 type Model = BTreeMap<(Column, Vec<u8>), Vec<u8>>;
@@ -56,7 +57,28 @@ fn on_disk() -> (TempDir, Model) {
     (place, model)
 }
 
-fn files(place: &TempDir, extension: &str) -> Vec<PathBuf> {
+/// Like [`on_disk`], with one flipped bit in a data block of the largest table.
+fn with_damaged_block() -> (TempDir, Model) {
+    let (place, model) = on_disk();
+    let table = files(&place, "sst").into_iter().max_by_key(|file| file.metadata().unwrap().len());
+    change(&table.unwrap(), |content| {
+        let third = content.len() / 3;
+        content[third] ^= 1;
+    });
+    (place, model)
+}
+
+/// How many of these rows the engine has lost. The others must be intact.
+fn count_lost(engine: &RocksDbEngine, rows: &Model) -> usize {
+    let lost = rows.iter().filter(|((column, key), value)| {
+        let found = engine.get(*column, key).unwrap();
+        assert!(found.as_ref().is_none_or(|found| found == *value), "a wrong row");
+        found.is_none()
+    });
+    lost.count()
+}
+
+pub(super) fn files(place: &TempDir, extension: &str) -> Vec<PathBuf> {
     let entries = fs::read_dir(place.path().join("rows")).unwrap();
     let mut files: Vec<_> = entries
         .map(|entry| entry.unwrap().path())
@@ -133,9 +155,7 @@ fn flip_bits(extension: &str, count: usize) -> (usize, usize) {
             let context = format!("byte {at} of {bytes} of {extension} file {number}");
             let place = copied(&image);
             let damaged = place.path().join("rows").join(file.file_name().unwrap());
-            let mut content = fs::read(&damaged).unwrap();
-            content[at.min(bytes - 1)] ^= 1 << (at % 8);
-            fs::write(&damaged, content).unwrap();
+            change(&damaged, |content| content[at.min(bytes - 1)] ^= 1 << (at % 8));
             match RocksDbEngine::open(&options(&place)) {
                 Ok(engine) => {
                     let (in_gets, in_scans) = check_honest(&engine, &model, &context);
@@ -166,14 +186,7 @@ fn no_flipped_bit_of_a_blob_file_is_served_or_hides_a_row() {
 
 #[test]
 fn a_scan_loses_about_a_block_to_a_damaged_block() {
-    let (place, model) = on_disk();
-    let largest =
-        files(&place, "sst").into_iter().max_by_key(|file| file.metadata().unwrap().len());
-    let file = largest.unwrap();
-    let mut content = fs::read(&file).unwrap();
-    let middle = content.len() / 3;
-    content[middle] ^= 1;
-    fs::write(&file, content).unwrap();
+    let (place, model) = with_damaged_block();
     let engine = RocksDbEngine::open(&options(&place)).unwrap();
     let (gets, scans) = check_honest(&engine, &model, "one block");
     assert!((1..120).contains(&gets), "{gets} reads met damage");
@@ -198,14 +211,7 @@ fn the_rows_of_a_missing_blob_file_are_damaged() {
 
 #[test]
 fn damage_found_by_compaction_stops_writes_and_the_next_start_rebuilds() {
-    let (place, model) = on_disk();
-    let file = files(&place, "sst").into_iter().max_by_key(|file| file.metadata().unwrap().len());
-    let file = file.unwrap();
-    let mut content = fs::read(&file).unwrap();
-    let middle = content.len() / 3;
-    content[middle] ^= 1;
-    fs::write(&file, content).unwrap();
-
+    let (place, model) = with_damaged_block();
     let engine = RocksDbEngine::open(&options(&place)).unwrap();
     let mut later = Model::new();
     // Write far more than it takes to start a compaction of the first files. Then repeat the last
@@ -215,9 +221,7 @@ fn damage_found_by_compaction_stops_writes_and_the_next_start_rebuilds() {
     let mut stopped = None;
     while stopped.is_none() && (row < 4_000 || now() < patience) {
         let (key, value) = (noise(row + 10_000, 12), noise(row, 3_000));
-        let mut batch = Batch::new();
-        batch.put(ROWS, key.clone(), value.clone());
-        match engine.write(&[batch], Durability::Buffered) {
+        match engine.write(&[crate::row(ROWS, key.clone(), value.clone())], Durability::Buffered) {
             Ok(()) => {
                 later.insert((ROWS, key), value);
             }
@@ -237,24 +241,12 @@ fn damage_found_by_compaction_stops_writes_and_the_next_start_rebuilds() {
 
     let engine = RocksDbEngine::open(&options(&place)).unwrap();
     assert_eq!(engine.recovery(), Recovery::Shortened);
-    let lost = model.iter().filter(|((column, key), value)| {
-        let found = engine.get(*column, key).unwrap();
-        assert!(found.as_ref().is_none_or(|found| found == *value), "a wrong row");
-        found.is_none()
-    });
-    let lost = lost.count();
+    let lost = count_lost(&engine, &model);
     assert!((1..120).contains(&lost), "{lost} rows were lost to one block");
     // A damaged block also hides the rows that other files hold between its first and last keys.
-    let hidden = later.iter().filter(|((column, key), value)| {
-        let found = engine.get(*column, key).unwrap();
-        assert!(found.as_ref().is_none_or(|found| found == *value), "a wrong row");
-        found.is_none()
-    });
-    let hidden = hidden.count();
+    let hidden = count_lost(&engine, &later);
     assert!(hidden < later.len() / 5, "{hidden} of {} later rows were lost", later.len());
-    let mut batch = Batch::new();
-    batch.put(ROWS, "after", "the rebuild");
-    engine.write(&[batch], Durability::Synced).unwrap();
+    engine.write(&[crate::row(ROWS, "after", "the rebuild")], Durability::Synced).unwrap();
     engine.acknowledge_recovery().unwrap();
     drop(engine);
     assert_eq!(RocksDbEngine::open(&options(&place)).unwrap().recovery(), Recovery::Clean);

@@ -5,9 +5,10 @@ use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
 
 use dynamo_storage::conformance::ROWS;
-use dynamo_storage::{Batch, Durability, Recovery, RocksDbEngine, ScanItem, StorageEngine, range};
+use dynamo_storage::{Durability, Recovery, RocksDbEngine, ScanItem, StorageEngine, range};
 use tempfile::TempDir;
 
+use super::files::files;
 use super::garbage::wait_until;
 use super::{copied, options};
 
@@ -18,21 +19,30 @@ pub(super) fn killed() -> TempDir {
     let live = tempfile::tempdir().unwrap();
     let engine = RocksDbEngine::open(&options(&live)).unwrap();
     for row in 0..ROW_COUNT {
-        let mut batch = Batch::new();
-        batch.put(ROWS, row.to_be_bytes().to_vec(), format!("value {row}"));
-        engine.write(&[batch], Durability::Synced).unwrap();
+        engine
+            .write(
+                &[crate::row(ROWS, row.to_be_bytes().to_vec(), format!("value {row}"))],
+                Durability::Synced,
+            )
+            .unwrap();
     }
     copied(&live)
 }
 
+/// Like [`killed`], with one flipped bit in the middle of the log.
+fn with_damaged_log() -> TempDir {
+    let place = killed();
+    change(&log_file(&place), |log| {
+        let middle = log.len() / 2;
+        log[middle] ^= 1;
+    });
+    place
+}
+
 /// The log files that have content.
 fn log_files(place: &TempDir) -> Vec<PathBuf> {
-    let logs = fs::read_dir(place.path().join("rows")).unwrap().map(|entry| entry.unwrap().path());
-    let full = logs.filter(|path| {
-        path.extension().is_some_and(|extension| extension == "log")
-            && path.metadata().is_ok_and(|file| file.len() > 0)
-    });
-    full.collect()
+    let has_content = |path: &PathBuf| path.metadata().is_ok_and(|file| file.len() > 0);
+    files(place, "log").into_iter().filter(has_content).collect()
 }
 
 /// The one log file that has content.
@@ -113,11 +123,7 @@ fn no_flipped_bit_of_a_log_makes_a_synced_row_vanish_in_silence() {
 
 #[test]
 fn a_shortened_log_is_reported_until_it_is_acknowledged() {
-    let place = killed();
-    change(&log_file(&place), |log| {
-        let middle = log.len() / 2;
-        log[middle] ^= 1;
-    });
+    let place = with_damaged_log();
     for _ in 0..2 {
         assert_eq!(open(&place).recovery(), Recovery::Shortened);
     }
@@ -130,15 +136,9 @@ fn a_shortened_log_is_reported_until_it_is_acknowledged() {
 
 #[test]
 fn an_unfinished_write_does_not_hide_an_unacknowledged_shortening() {
-    let place = killed();
-    change(&log_file(&place), |log| {
-        let middle = log.len() / 2;
-        log[middle] ^= 1;
-    });
+    let place = with_damaged_log();
     let engine = open(&place);
-    let mut batch = Batch::new();
-    batch.put(ROWS, "later", "value");
-    engine.write(&[batch], Durability::Synced).unwrap();
+    engine.write(&[crate::row(ROWS, "later", "value")], Durability::Synced).unwrap();
     wait_until("RocksDB has removed the damaged log", || log_files(&place).len() == 1);
     let place = copied(&place);
     change(&log_file(&place), |log| log.truncate(log.len() - 1));

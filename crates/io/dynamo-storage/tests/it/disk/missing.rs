@@ -3,7 +3,7 @@
 use std::fs;
 
 use dynamo_storage::conformance::ROWS;
-use dynamo_storage::{Batch, Durability, OpenOptions, Recovery, RocksDbEngine, StorageEngine};
+use dynamo_storage::{Durability, OpenOptions, Recovery, RocksDbEngine, StorageEngine};
 use tempfile::TempDir;
 
 use super::{copied, options};
@@ -13,9 +13,7 @@ fn open(place: &TempDir, used_before: bool) -> RocksDbEngine {
 }
 
 fn put(engine: &RocksDbEngine) {
-    let mut batch = Batch::new();
-    batch.put(ROWS, "key", "value");
-    engine.write(&[batch], Durability::Synced).unwrap();
+    engine.write(&[crate::row(ROWS, "key", "value")], Durability::Synced).unwrap();
 }
 
 #[test]

@@ -19,9 +19,7 @@ fn put(key: u32) -> [Batch; 1] {
 }
 
 fn put_into(column: Column, key: u32) -> [Batch; 1] {
-    let mut batch = Batch::new();
-    batch.put(column, key.to_be_bytes().to_vec(), value(key, 20_000));
-    [batch]
+    [crate::row(column, key.to_be_bytes().to_vec(), value(key, 20_000))]
 }
 
 #[test]
@@ -178,9 +176,9 @@ fn tombstones_use_the_reserve_and_free_the_space_of_their_values() {
     let ballast = vec![1; usize::try_from(free - (15 << 20)).unwrap()];
     std::fs::write(disk.path().join("ballast"), ballast).unwrap();
     for key in 0..count {
-        let mut tombstone = Batch::new();
-        tombstone.put(OBJECTS, key.to_be_bytes().to_vec(), "");
-        engine.write(&[tombstone], Durability::Synced).unwrap();
+        engine
+            .write(&[crate::row(OBJECTS, key.to_be_bytes().to_vec(), "")], Durability::Synced)
+            .unwrap();
     }
     wait_for_writes(&engine);
 }
