@@ -1,7 +1,7 @@
 //! `cargo xtask examples`: runs the programs of docs/use/clients.md against a cluster of their own.
 //!
-//! One of the three nodes is dead, and every program asks that one first: so each of them shows that
-//! it goes on with another node.
+//! One of the three nodes is dead, and every program asks that one first: so each must fail over
+//! to another node.
 
 use std::env;
 use std::net::{Ipv4Addr, TcpListener};

@@ -15,14 +15,14 @@ use fs_err::os::unix::fs::symlink;
 /// More units compile side by side and take less memory each; fewer read the headers less often.
 /// At six, each compiler needs 2 GB.
 pub(super) const UNITS: usize = 6;
-/// What the names of the units begin with; so do the names of what the compiler makes of them.
+/// The start of the units' names, and of the names of their object files.
 pub(super) const UNIT_PREFIX: &str = "large-unit-";
 
 /// The binding's list of sources, one a line, relative to [`SOURCES`].
 const LIST: &str = "rocksdb_lib_sources.txt";
 /// The binding's folder of RocksDB's own tree.
 const SOURCES: &str = "rocksdb";
-/// How the names of the sources begin that are not compiled. The binding has its own copy of the first.
+/// Name prefixes of the sources that are not compiled. The binding has its own copy of the first.
 /// The others are features that Dynamo never calls, an eighth of RocksDB. If the linker misses a
 /// function of one, remove its line here and the archive from `~/.cache/dynamo`.
 const LEFT_OUT: [&str; 17] = [
@@ -75,7 +75,7 @@ pub(super) fn prepare(original: &Path, copy: &Path) -> Result<()> {
     Ok(fs::write(copy.join(LIST), names)?)
 }
 
-/// Links the folders of a directory into another one and copies its files. What is there stays.
+/// Links the folders of a directory into another one and copies its files. Existing ones stay.
 fn mirror(from: &Path, to: &Path) -> Result<()> {
     for entry in fs::read_dir(from)? {
         let entry = entry?;

@@ -118,7 +118,7 @@ fn refusal(detail: &str) -> Value {
     json!({ "type": "urn:dynamo:problem:change-refused", "detail": detail })
 }
 
-/// All nodes; who leaves is gone the next time that someone looks, unless it is busy.
+/// All nodes. A leaving node is removed by the next request, unless it is busy.
 fn members(cluster: &Path) -> Result<Value, Box<dyn Error>> {
     let mut members = Vec::new();
     for entry in fs::read_dir(cluster)? {

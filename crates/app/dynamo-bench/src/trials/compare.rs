@@ -120,8 +120,8 @@ async fn take_turn(
 }
 
 /// The CPU time of the store that is not measured.
-fn resting_cpu(sides: &mut [Side], measured: usize) -> Result<Duration> {
-    let resting = sides.iter_mut().enumerate().filter(|(index, _)| *index != measured);
+fn resting_cpu(sides: &[Side], measured: usize) -> Result<Duration> {
+    let resting = sides.iter().enumerate().filter(|(index, _)| *index != measured);
     resting.map(|(_, side)| Ok(side.store.usage()?.cpu)).sum()
 }
 

@@ -112,7 +112,7 @@ impl Store {
     }
 
     /// The sum over all servers. Fails if a server has ended.
-    pub(super) fn usage(&mut self) -> Result<Usage> {
+    pub(super) fn usage(&self) -> Result<Usage> {
         let mut total = Usage::default();
         for (launch, process) in self.launches.iter().zip(&self.processes) {
             launch

@@ -38,7 +38,7 @@ fn an_export_that_fails_or_is_interrupted_leaves_only_the_earlier_backup() {
     assert_eq!(backups(&store), ["earlier"]);
 
     // The note about these settings shows that the export has begun.
-    assert_says(&store.dynamo(&["bucket", "set", "b", "-r", "1"]), 0, "");
+    store.must(&["bucket", "set", "b", "-r", "1"]);
     let mut export =
         store.command(&["export", "b", &backup]).stderr(Stdio::piped()).spawn().unwrap();
     let mut said = BufReader::new(export.stderr.take().unwrap()).lines();
@@ -79,12 +79,12 @@ fn an_export_follows_links_keeps_permissions_and_writes_to_pipes() {
 #[test]
 fn settings_are_exported_on_request_and_then_restored_and_verified() {
     let (store, backup) = store_with_backup();
-    assert_says(&store.dynamo(&["bucket", "set", "b", "--expiry-seconds", "60"]), 0, "");
+    store.must(&["bucket", "set", "b", "--expiry-seconds", "60"]);
     assert_eq!(text(&store.dynamo(&["export", "b"]).stdout), EXPORT);
-    assert_says(&store.dynamo(&["export", "b", &backup, "--settings"]), 0, "");
+    store.must(&["export", "b", &backup, "--settings"]);
     assert_says(&store.dynamo(&["import", "copy", &backup]), 0, "the settings of the file");
-    assert_says(&store.dynamo(&["verify", "copy", &backup]), 0, "");
-    assert_says(&store.dynamo(&["bucket", "set", "copy", "--expiry-seconds", "0"]), 0, "");
+    store.must(&["verify", "copy", &backup]);
+    store.must(&["bucket", "set", "copy", "--expiry-seconds", "0"]);
     let verify = store.dynamo(&["verify", "copy", &backup]);
     assert!(!verify.status.success() && text(&verify.stdout).contains("settings differ"));
 }
@@ -109,6 +109,6 @@ fn scattered_siblings_are_all_kept_and_a_repeated_key_verifies() {
     store.lose(1, "n");
     assert_says(&run("verify"), 1, "line 4: n is absent");
 
-    assert_says(&store.dynamo(&["bucket", "set", "b", "--profile", "timestamp"]), 0, "");
+    store.must(&["bucket", "set", "b", "--profile", "timestamp"]);
     assert_says(&run("import"), 0, "1 objects have siblings, but a get in b returns only one");
 }

@@ -21,8 +21,7 @@ fn join(node: &str) -> ClusterChange {
 #[test]
 fn a_plan_is_shown_and_nothing_is_done() {
     let store = FakeStore::start(2);
-    let plan = store.dynamo(&["cluster", "plan", "--join", "node-3", "--weight", "node-1=2"]);
-    assert!(plan.status.success(), "{}", text(&plan.stderr));
+    let plan = store.must(&["cluster", "plan", "--join", "node-3", "--weight", "node-1=2"]);
     let id = format!("feed{:028x}", 2);
     assert_eq!(
         lines(&plan.stdout),
@@ -43,7 +42,7 @@ fn a_plan_is_shown_and_nothing_is_done() {
     );
     assert_eq!(store.changes(), []);
 
-    let plan = json(&store.dynamo(&["cluster", "plan", "--join", "node-3", "--json"]).stdout);
+    let plan = store.json(&["cluster", "plan", "--join", "node-3", "--json"]);
     assert_eq!(plan["plan"], format!("feed{:028x}", 1));
     assert_eq!((&plan["committed"], &plan["links"][0]["copies"]), (&false.into(), &3.into()));
     assert_eq!(plan["nodes"][0]["node"], "0000000000000001");
@@ -73,10 +72,10 @@ fn a_commit_asks_first_and_anything_but_a_yes_is_a_no() {
 #[test]
 fn an_unchanged_plan_is_committed_by_its_id_without_asking() {
     let store = FakeStore::start(2);
-    let plan = json(&store.dynamo(&["cluster", "plan", "--join", "node-3", "--json"]).stdout);
+    let plan = store.json(&["cluster", "plan", "--join", "node-3", "--json"]);
     let id = plan["plan"].as_str().unwrap().to_owned();
     let commit = ["cluster", "commit", "--join", "node-3", "--plan", &id];
-    assert!(store.dynamo(&commit).status.success());
+    store.must(&commit);
     // The cluster has changed since the plan.
     let refused = store.dynamo(&commit);
     assert_eq!(refused.status.code(), Some(1));
@@ -116,7 +115,7 @@ fn a_node_that_is_replaced_leaves_if_it_can_and_is_removed_if_it_is_down() {
     let shown = store.dynamo(&["cluster", "plan", "--replace", "node-2=node-4"]);
     let warning = "no node that is up has a copy of 1 partitions";
     assert!(text(&shown.stdout).contains(warning), "{}", text(&shown.stdout));
-    assert!(store.dynamo(&replace).status.success());
+    store.must(&replace);
     assert_eq!(
         store.changes()[2..],
         [ClusterChange::Remove { node: "node-2".into() }, join("node-4")]
@@ -224,8 +223,7 @@ fn transfers_are_shown_until_all_are_done() {
             "1 fenced node-1 node-2 node-2<>node-1 12",
         ]
     );
-    let watched = store.dynamo(&["transfers", "--watch"]);
-    assert!(watched.status.success(), "{}", text(&watched.stderr));
+    let watched = store.must(&["transfers", "--watch"]);
     assert_eq!(text(&watched.stdout), "nothing moves\n");
     assert!(
         text(&watched.stderr).contains("7 of 8 partitions settled"),

@@ -126,6 +126,20 @@ impl FakeStore {
         self.dynamo_with_input(arguments, b"")
     }
 
+    /// Runs the command, which must succeed.
+    #[track_caller]
+    pub(crate) fn must(&self, arguments: &[&str]) -> Output {
+        let output = self.dynamo(arguments);
+        assert_says(&output, 0, "");
+        output
+    }
+
+    /// Runs the command, and returns the JSON that it prints.
+    #[track_caller]
+    pub(crate) fn json(&self, arguments: &[&str]) -> serde_json::Value {
+        serde_json::from_slice(&self.dynamo(arguments).stdout).unwrap()
+    }
+
     /// Runs the command with this on stdin.
     pub(crate) fn dynamo_with_input(&self, arguments: &[&str], input: &[u8]) -> Output {
         let mut child = self

@@ -1,6 +1,6 @@
 //! `import`, `export` and `verify`.
 
-use crate::fake_store::{FakeStore, argument, text};
+use crate::fake_store::{FakeStore, argument, assert_says, text};
 
 fn records(count: u32) -> String {
     (0..count)
@@ -15,30 +15,28 @@ fn records(count: u32) -> String {
 }
 
 #[test]
-fn what_is_imported_is_exported_and_imported_again_without_a_change() {
+fn objects_survive_import_export_and_import_unchanged() {
     let store = FakeStore::start(2);
     let (file, out, again) = (store.path("in"), store.path("out"), store.path("again"));
     std::fs::write(&file, records(2500)).unwrap();
-    let import = store.dynamo(&["import", "b", argument(&file)]);
-    assert!(import.status.success(), "{}", text(&import.stderr));
+    let import = store.must(&["import", "b", argument(&file)]);
     assert!(text(&import.stderr).contains("2500 objects written"), "{}", text(&import.stderr));
     assert_eq!(store.puts(), 2500);
 
-    let repeated = store.dynamo(&["import", "b", argument(&file)]);
-    assert!(repeated.status.success());
+    let repeated = store.must(&["import", "b", argument(&file)]);
     assert!(text(&repeated.stderr).contains("2500 unchanged"), "{}", text(&repeated.stderr));
     assert_eq!(store.puts(), 2500, "importing twice writes nothing");
 
-    assert!(store.dynamo(&["export", "b", argument(&out)]).status.success());
-    assert!(store.dynamo(&["import", "copy", argument(&out)]).status.success());
-    assert!(store.dynamo(&["export", "copy", argument(&again)]).status.success());
+    store.must(&["export", "b", argument(&out)]);
+    store.must(&["import", "copy", argument(&out)]);
+    store.must(&["export", "copy", argument(&again)]);
     let exported = std::fs::read_to_string(&out).unwrap();
     assert_eq!(exported.lines().count(), 2500);
     assert_eq!(exported, std::fs::read_to_string(&again).unwrap());
 }
 
 #[test]
-fn an_import_replaces_what_was_there_instead_of_standing_beside_it() {
+fn an_import_replaces_the_existing_versions() {
     let store = FakeStore::start(1);
     store.add("b", b"k", "old", "text/plain");
     store.add("b", b"k", "older", "text/plain");
@@ -66,8 +64,7 @@ fn a_bad_line_is_named_and_the_others_are_imported() {
     let store = FakeStore::start(1);
     let lines = b"{\"key\":\"a\",\"value\":1}\n{\"key\":2}\n{\"key\":\"c\",\"value\":3}\n";
     let import = store.dynamo_with_input(&["import", "b", "-"], lines);
-    assert_eq!(import.status.code(), Some(1));
-    assert!(text(&import.stderr).contains("line 2: "), "{}", text(&import.stderr));
+    assert_says(&import, 1, "line 2: ");
     assert!(text(&import.stderr).contains("2 objects written, 0 unchanged, 1 lines failed"));
     assert_eq!(store.puts(), 2);
 }
@@ -77,9 +74,8 @@ fn verify_finds_the_node_that_lost_an_object() {
     let store = FakeStore::start(3);
     let file = store.path("in");
     std::fs::write(&file, records(50)).unwrap();
-    assert!(store.dynamo(&["import", "b", argument(&file)]).status.success());
-    let sound = store.dynamo(&["verify", "b", argument(&file)]);
-    assert!(sound.status.success(), "{}", text(&sound.stderr));
+    store.must(&["import", "b", argument(&file)]);
+    let sound = store.must(&["verify", "b", argument(&file)]);
     assert!(text(&sound.stdout).contains("50 objects compared at 3 nodes: 0 differences"));
 
     store.lose(2, "k00007");
@@ -102,8 +98,7 @@ fn the_sample_of_the_manual_is_imported_and_verified() {
     let store = FakeStore::start(1);
     let sample = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../docs/catalogue.ndjson");
     for command in ["import", "verify"] {
-        let done = store.dynamo(&[command, "catalogue", sample]);
-        assert!(done.status.success(), "{}", text(&done.stderr));
+        store.must(&[command, "catalogue", sample]);
     }
     assert!(text(&store.dynamo(&["get", "catalogue", "milk"]).stdout).contains("Whole milk"));
 }

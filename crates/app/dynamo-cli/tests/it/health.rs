@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use crate::fake_store::{FakeStore, text};
+use crate::fake_store::{FakeStore, assert_says, text};
 
 fn overview(level: &str, pending: &[&str], age_ms: u64) -> Value {
     let commands = [json!({"purpose": "Mend it", "command": "mend"})];
@@ -36,8 +36,7 @@ fn wait_ignores_an_overview_from_before_its_start() {
     let store = FakeStore::start(1);
     let restarting = overview("look", &["node-2 is not up"], 0);
     store.give_overviews(&[overview("ok", &[], 3_600_000), restarting, overview("ok", &[], 0)]);
-    let wait = store.dynamo(&["cluster", "wait"]);
-    assert!(wait.status.success());
+    let wait = store.must(&["cluster", "wait"]);
     assert!(text(&wait.stderr).starts_with("waiting: node-2 is not up\n"));
 }
 
@@ -46,6 +45,5 @@ fn wait_fails_at_its_timeout() {
     let store = FakeStore::start(1);
     store.give_overviews(&[overview("look", &["node-2 is not up"], 0)]);
     let wait = store.dynamo(&["cluster", "wait", "--timeout", "100ms"]);
-    assert_eq!(wait.status.code(), Some(1));
-    assert!(text(&wait.stderr).contains("has not settled in 100ms"));
+    assert_says(&wait, 1, "has not settled in 100ms");
 }

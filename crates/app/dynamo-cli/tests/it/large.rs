@@ -24,5 +24,5 @@ fn a_longer_timeout_lets_a_slow_read_succeed() {
     store.need_for_reads(10_000);
     assert_eq!(store.dynamo(&["get", "b", "k"]).status.code(), Some(1));
     assert_eq!(text(&store.dynamo(&["get", "b", "k", "--timeout", "1m"]).stdout), "large");
-    assert!(store.dynamo(&["delete", "b", "k", "--timeout", "1m"]).status.success());
+    store.must(&["delete", "b", "k", "--timeout", "1m"]);
 }

@@ -3,25 +3,23 @@
 use crate::fake_store::{FakeStore, argument, assert_says, text};
 
 #[test]
-fn a_value_comes_back_to_the_byte() {
+fn a_get_returns_exactly_the_bytes_of_the_put() {
     let store = FakeStore::start(2);
     let value: Vec<u8> = (0..=255).collect();
     let put = store.dynamo_with_input(&["put", "carts", "a/b c"], &value);
     assert!(put.status.success(), "{}", text(&put.stderr));
     assert!(text(&put.stdout).contains("context: "), "{}", text(&put.stdout));
-    let get = store.dynamo(&["get", "carts", "a/b c"]);
-    assert!(get.status.success());
+    let get = store.must(&["get", "carts", "a/b c"]);
     assert_eq!(get.stdout, value);
 
     let file = store.path("value");
     std::fs::write(&file, "from a file").unwrap();
-    let put = store.dynamo(&["put", "carts", "f", &format!("@{}", argument(&file))]);
-    assert!(put.status.success());
+    store.must(&["put", "carts", "f", &format!("@{}", argument(&file))]);
     assert_eq!(text(&store.dynamo(&["get", "carts", "f"]).stdout), "from a file");
 }
 
 #[test]
-fn what_is_absent_ends_with_4_and_siblings_with_3() {
+fn a_get_exits_with_4_for_an_absent_key_and_with_3_for_siblings() {
     let store = FakeStore::start(1);
     let absent = store.dynamo(&["get", "carts", "k"]);
     assert_eq!(absent.status.code(), Some(4));
@@ -38,8 +36,7 @@ fn what_is_absent_ends_with_4_and_siblings_with_3() {
     assert_eq!(json["siblings"][0]["written_at"], "2007-11-28T00:00:00.000000Z");
 
     let context = json["context"].as_str().unwrap();
-    let put = store.dynamo(&["put", "carts", "k", "both", "--context", context]);
-    assert!(put.status.success());
+    store.must(&["put", "carts", "k", "both", "--context", context]);
     assert_eq!(text(&store.dynamo(&["get", "carts", "k"]).stdout), "both");
 }
 
@@ -116,15 +113,13 @@ fn a_terminal_shows_a_value_as_text_and_describes_a_binary_one() {
 fn a_put_replaces_the_versions_that_it_reads_and_no_others() {
     let store = FakeStore::start(1);
     for put in [&["carts", "k", "x"][..], &["carts", "k", "y"], &["--replace", "carts", "k", "z"]] {
-        let put = store.dynamo(&[&["put"], put].concat());
-        assert!(put.status.success(), "{}", text(&put.stderr));
+        store.must(&[&["put"], put].concat());
     }
     assert_eq!(text(&store.dynamo(&["get", "carts", "k"]).stdout), "z");
 
     store.add_after_next_read("carts", "k", "rival");
-    assert!(store.dynamo(&["put", "--replace", "carts", "k", "last"]).status.success());
-    let both = store.dynamo(&["get", "carts", "k"]);
-    let json: serde_json::Value = serde_json::from_slice(&both.stdout).unwrap();
+    store.must(&["put", "--replace", "carts", "k", "last"]);
+    let json = store.json(&["get", "carts", "k"]);
     assert_eq!(json["siblings"].as_array().unwrap().len(), 2);
 
     let unclear = store.dynamo(&["put", "--replace", "--context", "1", "carts", "k", "v"]);
@@ -135,7 +130,7 @@ fn a_put_replaces_the_versions_that_it_reads_and_no_others() {
 fn a_delete_leaves_nothing() {
     let store = FakeStore::start(1);
     store.add("carts", b"k", "milk", "text/plain");
-    assert!(store.dynamo(&["delete", "carts", "k"]).status.success());
+    store.must(&["delete", "carts", "k"]);
     assert_eq!(store.dynamo(&["get", "carts", "k"]).status.code(), Some(4));
 }
 
@@ -161,11 +156,9 @@ fn keys_are_listed_up_to_the_limit() {
 #[test]
 fn bucket_settings_without_an_option_stay_unchanged() {
     let store = FakeStore::start(1);
-    let set = store.dynamo(&["bucket", "set", "s", "--profile", "timestamp"]);
-    assert!(set.status.success(), "{}", text(&set.stderr));
-    assert!(store.dynamo(&["bucket", "set", "s", "--expiry-seconds", "60"]).status.success());
-    let shown = store.dynamo(&["bucket", "show", "s", "--json"]);
-    let json: serde_json::Value = serde_json::from_slice(&shown.stdout).unwrap();
+    store.must(&["bucket", "set", "s", "--profile", "timestamp"]);
+    store.must(&["bucket", "set", "s", "--expiry-seconds", "60"]);
+    let json = store.json(&["bucket", "show", "s", "--json"]);
     assert_eq!(json["profile"], "timestamp");
     assert_eq!(json["expiry_ms"], 60_000);
     assert_eq!(json["version"], 2);
@@ -178,30 +171,26 @@ fn members_and_table_are_shown() {
     let cluster = store.dynamo(&["cluster"]);
     let shown = text(&cluster.stdout);
     assert!(shown.contains("node-2") && shown.contains("liveness"), "{shown}");
-    let ring = store.dynamo(&["ring", "--json"]);
-    let json: serde_json::Value = serde_json::from_slice(&ring.stdout).unwrap();
+    let json = store.json(&["ring", "--json"]);
     assert_eq!(json["partitions"].as_array().unwrap().len(), 8);
-    let members = store.dynamo(&["cluster", "--json"]);
-    let members: serde_json::Value = serde_json::from_slice(&members.stdout).unwrap();
+    let members = store.json(&["cluster", "--json"]);
     for document in [json, members] {
         assert!(document["n"].is_u64() && document["n"] == document["replication"], "{document}");
     }
 }
 
 #[test]
-fn a_refusal_says_why_and_ends_with_1() {
+fn a_refused_put_prints_the_reason_and_exits_with_1() {
     let store = FakeStore::start(1);
     let put = store.dynamo(&["put", "carts", "k", "v", "--context", "garbled"]);
-    assert_eq!(put.status.code(), Some(1));
-    assert!(text(&put.stderr).contains("not a context of this store"), "{}", text(&put.stderr));
+    assert_says(&put, 1, "not a context of this store");
 }
 
 #[test]
 fn an_explanation_shows_the_stale_replicas() {
     let store = FakeStore::start(3);
     store.add("carts", b"k", "milk", "text/plain");
-    let all = store.dynamo(&["explain", "carts", "k"]);
-    assert!(all.status.success(), "{}", text(&all.stderr));
+    let all = store.must(&["explain", "carts", "k"]);
     assert!(text(&all.stdout).ends_with("all replicas agree\n"), "{}", text(&all.stdout));
 
     store.lose(2, "k");
@@ -214,8 +203,7 @@ fn an_explanation_shows_the_stale_replicas() {
     assert_eq!(lines[3][..3], ["node-2", "missing", "-"]);
     assert_eq!(lines[5].join(" "), "behind: node-2");
 
-    let json = store.dynamo(&["explain", "carts", "k", "--json"]);
-    let json: serde_json::Value = serde_json::from_slice(&json.stdout).unwrap();
+    let json = store.json(&["explain", "carts", "k", "--json"]);
     assert_eq!((&json["key"], &json["agree"]), (&"k".into(), &false.into()));
     assert_eq!(json["behind"], serde_json::json!(["node-2"]));
     assert_eq!(json["replicas"][1]["digest"], serde_json::Value::Null);
@@ -226,8 +214,7 @@ fn an_explanation_shows_the_stale_replicas() {
 fn an_explanation_has_a_line_for_each_hint() {
     let store = FakeStore::start(3);
     store.add("carts", b"k", "milk", "text/plain");
-    let json = |output: &[u8]| serde_json::from_slice::<serde_json::Value>(output).unwrap();
-    let without = json(&store.dynamo(&["explain", "carts", "k", "--json"]).stdout);
+    let without = store.json(&["explain", "carts", "k", "--json"]);
     assert_eq!(without["hints"], serde_json::json!([]));
     assert_eq!(without["verified_until"], serde_json::Value::Null);
 
@@ -240,7 +227,7 @@ fn an_explanation_has_a_line_for_each_hint() {
     assert_eq!(lines[6].join(" "), "all replicas agree");
     assert!(lines[7].join(" ").starts_with("the partition's replicas were last found equal at 20"));
 
-    let with = json(&store.dynamo(&["explain", "carts", "k", "--json"]).stdout);
+    let with = store.json(&["explain", "carts", "k", "--json"]);
     assert_eq!(with["hints"][0]["name"], "node-2");
     assert_eq!(with["hints"][0]["digest"], format!("cafe{}", "0".repeat(28)));
     assert_eq!(with["hints"][0]["siblings"], with["replicas"][1]["siblings"]);
@@ -288,7 +275,7 @@ fn the_timeout_covers_connecting() {
 }
 
 #[test]
-fn settings_without_a_majority_say_so() {
+fn bucket_set_reports_a_missing_majority() {
     let store = FakeStore::start(1);
     store.forget_outcomes();
     let set = store.dynamo(&["bucket", "set", "b", "-r", "1"]);

@@ -109,7 +109,7 @@ fn the_client_file_and_its_certificates_work_in_every_encoding() {
             dynamo_cli::client_file::load(&store.path("client.toml")).unwrap();
         }
     }
-    assert_says(&store.dynamo(&["cluster"]), 0, "");
+    store.must(&["cluster"]);
 }
 
 #[test]
