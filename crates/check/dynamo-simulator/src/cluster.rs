@@ -10,6 +10,7 @@ mod clients;
 mod faults;
 mod formats;
 mod genesis;
+mod lockstep;
 mod media;
 mod membership;
 mod quorums;
@@ -41,6 +42,7 @@ use crate::wall_clock::WallClock;
 use crate::workload::{Client, WorkloadBucket};
 
 pub use faults::FaultEnd;
+pub use lockstep::{Faults, Seen};
 
 /// A run with more steps than this is in an endless loop. Usual runs stay far below it.
 const STEPS_MAX: u64 = 5_000_000;
@@ -170,7 +172,7 @@ struct Attempt {
 /// One machine of the cluster.
 #[derive(Debug)]
 pub(crate) struct Host {
-    id: NodeId,
+    pub(crate) id: NodeId,
     pub(crate) machine: Option<Node>,
     process: u64,
     inbox: VecDeque<Event>,
@@ -188,11 +190,11 @@ pub(crate) struct Host {
     monotonic_base: u64,
     dies_mid_turn: bool,
     /// Whether the shell knows that the disk was lost and the node has not recorded it yet.
-    disk_lost: bool,
+    pub(crate) disk_lost: bool,
     /// Until this time, a node that lost its disk may still lack the buckets' settings.
     settings_unknown_until: Instant,
     /// How often the node came up with another address.
-    address_changes: u32,
+    pub(crate) address_changes: u32,
     /// The members' addresses, as the state machine told the shell.
     addresses: BTreeMap<NodeId, String>,
     /// The newest format that the node's program knows.
@@ -223,12 +225,13 @@ pub struct OperationCounts {
 /// A cluster with its models of everything around it.
 #[derive(Debug)]
 pub struct Cluster {
-    options: SeedOptions,
+    pub(crate) options: SeedOptions,
     pub(crate) now: Instant,
     pub(crate) queue: EventQueue<Happening>,
     pub(crate) hosts: Vec<Host>,
     pub(crate) config: NodeConfig,
     pub(crate) network: Network,
+    pub(crate) lockstep: lockstep::Lockstep,
     /// Empty between turns, and kept only for their capacity.
     turn_buffers: (Vec<Event>, Vec<Effect>),
     clients: Vec<Client>,
@@ -314,6 +317,7 @@ impl Cluster {
     }
 
     fn schedule(&mut self, after: Duration, happening: Happening) {
+        let after = if self.options.lockstep { Duration::ZERO } else { after };
         self.queue.push(self.now + after, happening);
     }
 

@@ -287,6 +287,12 @@ impl Disk {
         self.vanished.clear();
     }
 
+    /// Writes a row without the node's knowledge.
+    pub fn plant(&mut self, column: Column, key: Bytes, value: Bytes) {
+        self.durable.insert((column, key.clone()), value.clone());
+        self.visible.insert((column, key), value);
+    }
+
     /// Makes a row unreadable; false if there is no such row.
     pub fn damage(&mut self, column: Column, key: Bytes) -> bool {
         let row = (column, key);

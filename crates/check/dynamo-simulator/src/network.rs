@@ -43,7 +43,8 @@ const HELD_MAX: usize = 10_000;
 pub struct NetworkKnobs {
     /// The shortest delay of a message.
     pub delay_min: Duration,
-    /// The longest delay of a message that does not straggle.
+    /// The longest delay of a message that does not straggle. If it is zero, connections also
+    /// break and come back at once.
     pub delay_max: Duration,
     /// How many messages in a thousand take up to half a second longer.
     pub straggling_per_mille: u32,
@@ -496,7 +497,7 @@ impl Network {
                 let hears = self.passable(peer, host);
                 let patience = if hears { IDLE_TIMEOUT * 2 } else { IDLE_TIMEOUT };
                 let event = NetworkEvent::IdleTimeout { host, peer, change };
-                queue.push(now + patience, Happening::Network(event));
+                queue.push(now + self.unless_instant(patience), Happening::Network(event));
             }
             return;
         }
@@ -510,8 +511,18 @@ impl Network {
         } else {
             let wait = self.random.duration(Duration::from_millis(1), RECONNECT_MAX);
             let event = NetworkEvent::Reconnect { host: a, peer: b, change };
-            queue.push(now + wait, Happening::Network(event));
+            queue.push(now + self.unless_instant(wait), Happening::Network(event));
         }
+    }
+
+    fn unless_instant(&self, wait: Duration) -> Duration {
+        if self.knobs.delay_max.is_zero() { Duration::ZERO } else { wait }
+    }
+
+    /// When all lanes will have written what they were given; none if they have.
+    #[must_use]
+    pub fn writes_until(&self, now: Instant) -> Option<Instant> {
+        self.links.iter().flat_map(|link| link.written_at).max().filter(|until| *until > now)
     }
 
     /// Handles an event of the network, and returns the resulting events of nodes.

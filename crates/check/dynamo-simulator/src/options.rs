@@ -187,6 +187,8 @@ pub struct SeedOptions {
     pub fault_pause_max: Duration,
     /// Whether the shell takes effects after every event, and not once per turn.
     pub drain_each_event: bool,
+    /// Whether turns, disks, clients and restarts take no time. Only scripts run in lockstep.
+    pub lockstep: bool,
     /// Whether every message is encoded and decoded on its way.
     pub check_encoding: bool,
     /// The largest error of a wall clock at the start.
@@ -275,6 +277,7 @@ impl SeedOptions {
             faults,
             fault_pause_max: milliseconds(random.magnitude(400, 6_400)),
             drain_each_event: random.chance(500),
+            lockstep: false,
             check_encoding: random.chance(100),
             clock_offset_max: *random.pick(&[
                 Duration::ZERO,

@@ -1,8 +1,13 @@
 //! A calm cluster that a test drives by hand, for histories that are worth replaying step by step.
+//!
+//! [`Script::new`] has the delays of a healthy network and disk, and each request waits for its
+//! answer. [`Script::lockstep`] has no delays, so a test can hold single messages, loads and stores
+//! and look at the nodes in between.
 
 mod changes;
 mod faults;
 mod inspection;
+mod lockstep;
 mod requests;
 mod setup;
 
@@ -13,7 +18,10 @@ use dynamo_types::{Bucket, Instant, Key, ObjectName};
 use crate::cluster::Cluster;
 
 pub use changes::{join, leave, remove, reweight};
+pub use lockstep::Asked;
 pub use requests::Shown;
+
+pub use crate::cluster::{Faults, Seen};
 
 /// A cluster that a test drives step by step. Nothing fails in it except what the script causes.
 ///
@@ -61,6 +69,14 @@ impl Script {
     /// Lets time pass.
     pub fn wait(&mut self, time: Duration) {
         self.cluster.advance_to(self.cluster.now() + time);
+        self.finish_step();
+    }
+
+    /// In lockstep, runs everything that follows from a step.
+    fn finish_step(&mut self) {
+        if self.cluster.options.lockstep {
+            self.cluster.run_until_idle();
+        }
     }
 }
 
@@ -74,7 +90,12 @@ impl Drop for Script {
     }
 }
 
-fn name(key: &str) -> ObjectName {
+/// The name of a key. All keys of a script are in one bucket.
+///
+/// # Panics
+/// If the key is empty or too long.
+#[must_use]
+pub fn name(key: &str) -> ObjectName {
     ObjectName {
         bucket: Bucket::new("plain").expect("a good name"),
         key: Key::new(key.to_owned()).expect("a short key"),

@@ -30,17 +30,28 @@ const GET_TIMEOUT_MS: u32 = 5_000;
 const AUDITOR: usize = 999;
 
 impl Cluster {
+    /// Sends a request of an operator, a script or the audit. Returns the number of the attempt.
+    pub(crate) fn send_request(&mut self, host: HostIndex, request: Request) -> u64 {
+        self.attempt_counter += 1;
+        let attempt = self.attempt_counter;
+        self.attempts.insert(attempt, Attempt { client: None, host, process: None });
+        let request = Box::new(request);
+        self.schedule(Duration::ZERO, Happening::RequestArrives { attempt, request });
+        attempt
+    }
+
+    /// The reply to an attempt of [`Cluster::send_request`], if it has arrived.
+    pub(crate) fn reply_to(&self, attempt: u64) -> Option<&Reply> {
+        match self.audit_answers.get(&attempt)? {
+            Answer::Reply(reply) => Some(reply),
+            Answer::Refused | Answer::Broken => None,
+        }
+    }
+
     /// Sends requests to nodes, all at the same time, and runs the cluster until all have answered.
     pub(super) fn ask(&mut self, questions: Vec<(HostIndex, Request)>) -> Vec<Option<Reply>> {
-        let mut attempts = Vec::new();
-        for (host, request) in questions {
-            self.attempt_counter += 1;
-            let attempt = self.attempt_counter;
-            self.attempts.insert(attempt, Attempt { client: None, host, process: None });
-            let request = Box::new(request);
-            self.schedule(Duration::ZERO, Happening::RequestArrives { attempt, request });
-            attempts.push(attempt);
-        }
+        let sent = questions.into_iter().map(|(host, request)| self.send_request(host, request));
+        let attempts: Vec<u64> = sent.collect();
         let until = self.now + ANSWER_WITHIN;
         while !attempts.iter().all(|attempt| self.audit_answers.contains_key(attempt))
             && self.queue.next_at().is_some_and(|at| at <= until)

@@ -11,7 +11,7 @@ use dynamo_register::{AcceptorState, Epoch};
 use dynamo_ring::ReplicaSet;
 use dynamo_types::PartitionId;
 
-use super::{Answer, Attempt, Cluster, Happening};
+use super::{Answer, Cluster, Happening};
 use crate::markers::Marker;
 
 /// How long transfers may take after healing.
@@ -45,13 +45,12 @@ impl Cluster {
     pub(super) fn operator_changes_members(&mut self, host: HostIndex) {
         if self.fault_random.chance(120) {
             self.markers.hit(Marker::MovesCancelled);
-            self.send_operator_request(host, Request::CancelMoves);
+            self.send_request(host, Request::CancelMoves);
             return;
         }
         let Some(change) = self.draw_change(host) else { return };
         let changes = Vec::from([change]);
-        let attempt =
-            self.send_operator_request(host, Request::PlanChange { changes: changes.clone() });
+        let attempt = self.send_request(host, Request::PlanChange { changes: changes.clone() });
         let (low, high) = (Duration::from_millis(10), Duration::from_millis(1_000));
         let thinks = self.fault_random.duration_by_magnitude(low, high);
         self.schedule(thinks, Happening::OperatorCommits { attempt, host, changes });
@@ -71,18 +70,8 @@ impl Cluster {
             };
             self.departures += u8::from(changes.iter().any(is_departure));
             self.trace.line(self.now, || format!("OPERATOR commits {changes:?} at {host}"));
-            self.send_operator_request(host, Request::CommitChange { changes, plan: view.plan });
+            self.send_request(host, Request::CommitChange { changes, plan: view.plan });
         }
-    }
-
-    /// Sends an operator's request to a node. No client gets the answer.
-    pub(super) fn send_operator_request(&mut self, host: HostIndex, request: Request) -> u64 {
-        self.attempt_counter += 1;
-        let attempt = self.attempt_counter;
-        self.attempts.insert(attempt, Attempt { client: None, host, process: None });
-        let request = Box::new(request);
-        self.schedule(Duration::ZERO, Happening::RequestArrives { attempt, request });
-        attempt
     }
 
     fn draw_change(&mut self, host: HostIndex) -> Option<ClusterChange> {

@@ -312,7 +312,7 @@ impl Cluster {
         self.start(host);
     }
 
-    pub(super) fn start(&mut self, host: HostIndex) {
+    pub(crate) fn start(&mut self, host: HostIndex) {
         let seed = self.random.bits();
         self.start_with_seed(host, seed);
     }

@@ -12,6 +12,7 @@ use dynamo_ring::Zone;
 use dynamo_types::{ClusterId, Format, Key, NodeId, ObjectName, Position};
 use dynamo_versioning::ContextKey;
 
+use super::lockstep::Lockstep;
 use super::{Cluster, Host, OperationCounts};
 use crate::disk::Disk;
 use crate::markers::{Marker, Markers};
@@ -30,7 +31,8 @@ impl Cluster {
     pub fn new(options: SeedOptions, readable: bool) -> Self {
         let seed = options.seed;
         let mut random = Stream::new(seed, "cluster");
-        let nodes: Vec<NodeId> = (0..options.nodes).map(|_| NodeId(random.bits())).collect();
+        let id = |index: u8| if options.lockstep { u64::from(index) + 1 } else { random.bits() };
+        let nodes: Vec<NodeId> = (0..options.nodes).map(id).map(NodeId).collect();
         let (config, genesis, spares) = configure(&options, &nodes, &mut random);
         let mut buckets = buckets(options.replication, &mut random);
         let retry_window = Some(options.timing.retry_window);
@@ -60,6 +62,7 @@ impl Cluster {
             queue: EventQueue::default(),
             hosts,
             network: Network::new(options.network.clone(), Stream::new(seed, "network"), nodes),
+            lockstep: Lockstep::default(),
             clients,
             key_of_row: key_of_row.collect(),
             buckets,
@@ -143,7 +146,9 @@ fn configure(
     nodes: &[NodeId],
     random: &mut Stream,
 ) -> (NodeConfig, Genesis, Vec<MemberInfo>) {
-    let drawn = random.between(1, u64::from(options.nodes));
+    // In lockstep, all nodes have the same weight and a zone of their own.
+    let (zones_min, weight_max) = if options.lockstep { (options.nodes, 1) } else { (1, 3) };
+    let drawn = random.between(zones_min.into(), options.nodes.into());
     let zone_count = options.zones.map_or(drawn, u64::from);
     let mut genesis_members: Vec<GenesisMember> = (0u64..)
         .zip(nodes)
@@ -152,7 +157,7 @@ fn configure(
             name: format!("n{index}"),
             address: format!("n{index}:7100"),
             http_address: format!("n{index}:8100"),
-            weight: u32::try_from(random.between(1, 3)).expect("small"),
+            weight: u32::try_from(random.between(1, weight_max)).expect("small"),
             zone: Zone::new(format!("z{}", index % zone_count)),
         })
         .collect();

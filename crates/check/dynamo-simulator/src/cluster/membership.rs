@@ -64,7 +64,7 @@ impl Cluster {
         let most = u64::from(n.get());
         settings.w = u8::try_from(self.fault_random.between(1, most)).expect("at most n");
         let bucket = Bucket::new(format!("spare.{number}")).expect("a good name");
-        self.send_operator_request(host, Request::PutBucket { bucket, settings });
+        self.send_request(host, Request::PutBucket { bucket, settings });
     }
 
     /// Records the address of a member, as a node told its shell.

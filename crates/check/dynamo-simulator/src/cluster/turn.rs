@@ -111,7 +111,9 @@ impl Cluster {
             }
         }
         for effect in effects.drain(..) {
-            self.do_effect(host, effect, at_once);
+            if let Some(effect) = self.intercept(host, effect) {
+                self.do_effect(host, effect, at_once);
+            }
             if self.host(host).machine.is_none() {
                 return false;
             }
@@ -124,7 +126,7 @@ impl Cluster {
         !dies
     }
 
-    fn do_effect(&mut self, host: HostIndex, effect: Effect, at_once: &mut Vec<Event>) {
+    pub(super) fn do_effect(&mut self, host: HostIndex, effect: Effect, at_once: &mut Vec<Event>) {
         self.trace.note_effect(self.now, host, &effect);
         let process = self.host(host).process;
         match effect {

@@ -26,7 +26,7 @@ impl Script {
     /// # Panics
     /// If the node does not answer.
     pub fn plan(&mut self, at: HostIndex, changes: &[ClusterChange]) -> Reply {
-        self.operate(at, Request::PlanChange { changes: changes.to_vec() })
+        self.request(at, Request::PlanChange { changes: changes.to_vec() })
     }
 
     /// Commits a planned change.
@@ -35,7 +35,7 @@ impl Script {
     /// If the node does not answer.
     pub fn commit(&mut self, at: HostIndex, changes: &[ClusterChange], plan: u128) -> Reply {
         self.cancelled = false;
-        self.operate(at, Request::CommitChange { changes: changes.to_vec(), plan })
+        self.request(at, Request::CommitChange { changes: changes.to_vec(), plan })
     }
 
     /// Cancels all transfers that are not decided yet.
@@ -44,7 +44,7 @@ impl Script {
     /// If the node does not answer.
     pub fn cancel(&mut self, at: HostIndex) -> Reply {
         self.cancelled = true;
-        self.operate(at, Request::CancelMoves)
+        self.request(at, Request::CancelMoves)
     }
 
     /// Forces the transfers through without the nodes that are given up.
@@ -54,7 +54,7 @@ impl Script {
     pub fn force(&mut self, at: HostIndex, given_up: &[HostIndex]) -> Reply {
         self.cancelled = false;
         let given_up = given_up.iter().map(|host| node_name(*host)).collect();
-        self.operate(at, Request::ForceMoves { given_up, commit: true })
+        self.request(at, Request::ForceMoves { given_up, commit: true })
     }
 
     /// The transfers under way, as a node knows them.
@@ -62,14 +62,10 @@ impl Script {
     /// # Panics
     /// If the node does not answer with its transfers.
     pub fn transfers(&mut self, at: HostIndex) -> TransfersView {
-        match self.operate(at, Request::Transfers) {
+        match self.request(at, Request::Transfers) {
             Reply::Transfers(view) => view,
             other => panic!("{at} answers {other:?}"),
         }
-    }
-
-    fn operate(&mut self, at: HostIndex, request: Request) -> Reply {
-        self.cluster.ask_one(at, request).expect("a live node answers")
     }
 
     /// Waits until all nodes that are not paused know of no unfinished transfer. Nodes that died

@@ -1,7 +1,11 @@
 //! The faults that a script can cause in links, processes, disks and clocks.
 
+use core::time::Duration;
+
+use bytes::Bytes;
 use dynamo_checker::history::HostIndex;
 use dynamo_protocol::{Column, rows};
+use dynamo_types::ObjectName;
 
 use super::{Script, name};
 use crate::disk::Crash;
@@ -9,26 +13,29 @@ use crate::disk::Crash;
 impl Script {
     /// Cuts a node off from all others (`true`), or connects it again.
     pub fn isolate(&mut self, host: HostIndex, cut: bool) {
-        for other in self.hosts().into_iter().filter(|other| *other != host) {
-            self.cut(host, other, cut);
-        }
+        self.split(&[host], cut);
     }
 
     /// Cuts two nodes off from each other (`true`), or connects them again.
     pub fn cut(&mut self, one: HostIndex, other: HostIndex, cut: bool) {
-        let cluster = &mut self.cluster;
-        for link in [(one, other), (other, one)] {
-            cluster.network.set_cut(cluster.now, link, cut, &mut cluster.queue);
-        }
+        self.cut_between(&[one], &[other], cut);
     }
 
     /// Cuts a group of nodes off from all others (`true`), or connects it again.
     pub fn split(&mut self, group: &[HostIndex], cut: bool) {
-        for other in self.hosts().into_iter().filter(|other| !group.contains(other)) {
-            for host in group {
-                self.cut(*host, other, cut);
+        let mut others = self.hosts();
+        others.retain(|other| !group.contains(other));
+        self.cut_between(group, &others, cut);
+    }
+
+    fn cut_between(&mut self, group: &[HostIndex], others: &[HostIndex], cut: bool) {
+        let cluster = &mut self.cluster;
+        for other in others {
+            for link in group.iter().flat_map(|host| [(*host, *other), (*other, *host)]) {
+                cluster.network.set_cut(cluster.now, link, cut, &mut cluster.queue);
             }
         }
+        self.finish_step();
     }
 
     /// Pauses a node: it handles nothing, and sends and receives nothing.
@@ -49,6 +56,42 @@ impl Script {
         self.cluster.crash(host, crash);
     }
 
+    /// Kills a process and starts it again at once.
+    pub fn restart(&mut self, host: HostIndex) {
+        self.crash(host, Crash::Process);
+        self.start(host);
+    }
+
+    /// Restarts a node under the address `m<site>.<its first address>`.
+    pub fn restart_elsewhere(&mut self, host: HostIndex, site: u32) {
+        self.cluster.host(host).address_changes = site;
+        self.restart(host);
+    }
+
+    /// Restarts a node, whose shell reports at every start that the disk has lost writes, until the
+    /// node records that.
+    pub fn restart_after_loss(&mut self, host: HostIndex) {
+        self.cluster.host(host).disk_lost = true;
+        self.restart(host);
+    }
+
+    /// Copies the synced rows of a node's disk, for [`Script::restore`].
+    pub fn back_up(&mut self, host: HostIndex) {
+        self.cluster.host(host).disk.put_aside();
+    }
+
+    /// Restarts a node with the copy of its disk. Its shell does not know of the loss.
+    pub fn restore(&mut self, host: HostIndex) {
+        self.crash(host, Crash::Process);
+        self.cluster.host(host).disk.roll_back();
+        self.start(host);
+    }
+
+    fn start(&mut self, host: HostIndex) {
+        self.cluster.start(host);
+        self.finish_step();
+    }
+
     /// Cuts the power of all nodes at once. They start again within seconds.
     pub fn power_cut(&mut self) {
         for host in self.cluster.host_indices() {
@@ -58,8 +101,17 @@ impl Script {
 
     /// Makes a node's row of a key unreadable; returns false if the node has no such row.
     pub fn damage(&mut self, host: HostIndex, key: &str) -> bool {
-        let row = rows::object_key(&name(key));
-        self.cluster.host(host).disk.damage(Column::Objects, row)
+        self.damage_row(host, Column::Objects, rows::object_key(&name(key)))
+    }
+
+    /// Makes any row unreadable; returns false if the node has no such row.
+    pub fn damage_row(&mut self, host: HostIndex, column: Column, row: Bytes) -> bool {
+        self.cluster.host(host).disk.damage(column, row)
+    }
+
+    /// Puts bytes onto a node's disk as the row of an object.
+    pub fn plant_row(&mut self, host: HostIndex, name: &ObjectName, value: Bytes) {
+        self.cluster.host(host).disk.plant(Column::Objects, rows::object_key(name), value);
     }
 
     /// Ends a process and empties its disk. It starts again within seconds, and its shell knows of
@@ -95,9 +147,19 @@ impl Script {
         self.cluster.host(host).wall.offset_microseconds += seconds * 1_000_000;
     }
 
+    /// Sets a node's wall clock this far ahead of the right time.
+    ///
+    /// # Panics
+    /// If that is more than some hundred thousand years.
+    pub fn set_clock_ahead(&mut self, host: HostIndex, ahead: Duration) {
+        let ahead = i64::try_from(ahead.as_micros()).expect("63 bits of microseconds");
+        self.cluster.host(host).wall.offset_microseconds = ahead;
+    }
+
     /// Restarts a node, and takes a snapshot of its machine with the memory of the new process.
     pub fn take_snapshot(&mut self, host: HostIndex) {
         self.cluster.take_snapshot(host);
+        self.finish_step();
     }
 
     /// Sets a node's disk and memory back to its snapshot.
@@ -106,5 +168,6 @@ impl Script {
     /// If no snapshot was taken.
     pub fn revert_to_snapshot(&mut self, host: HostIndex) {
         self.cluster.revert_to_snapshot(host);
+        self.finish_step();
     }
 }

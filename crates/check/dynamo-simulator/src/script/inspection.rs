@@ -7,14 +7,32 @@ use dynamo_protocol::{AntiEntropyCounters, Column, Counters, MemberInfo, Node, r
 use dynamo_register::Register;
 use dynamo_ring::{RingMember, Zone, preference_list};
 use dynamo_types::{NodeId, PartitionId, Position};
+use dynamo_versioning::{Record, StoredRecord};
 
 use super::{Script, name};
+use crate::disk::Disk;
+use crate::markers::Marker;
 
 impl Script {
     /// All nodes.
     #[must_use]
     pub fn hosts(&self) -> Vec<HostIndex> {
         self.cluster.host_indices().collect()
+    }
+
+    /// The id of a node.
+    #[must_use]
+    pub fn id(&self, host: HostIndex) -> NodeId {
+        self.cluster.hosts[host.index()].id
+    }
+
+    /// The state machine of a node.
+    ///
+    /// # Panics
+    /// If the node does not run.
+    #[must_use]
+    pub fn node(&self, host: HostIndex) -> &Node {
+        self.machine(host).expect("the node runs")
     }
 
     /// The node with this id.
@@ -52,6 +70,13 @@ impl Script {
         hosts
     }
 
+    /// The replicas of a key at genesis, and all other nodes.
+    #[must_use]
+    pub fn replicas_of(&self, key: &str) -> (Vec<HostIndex>, Vec<HostIndex>) {
+        let set = self.cluster.config.layout.replica_set(self.partition_of(key));
+        self.cluster.host_indices().partition(|host| set.contains(self.id(*host)))
+    }
+
     /// All nodes in the order in which they are asked to hold a key at genesis, if copies count by
     /// member: the replicas, then the fallbacks.
     #[must_use]
@@ -73,7 +98,7 @@ impl Script {
     /// If the node does not run.
     #[must_use]
     pub fn register(&self, at: HostIndex, partition: PartitionId) -> Register {
-        self.machine(at).expect("the node runs").register_version(partition)
+        self.node(at).register_version(partition)
     }
 
     /// The replica set of a partition, as far as a node knows it to be decided.
@@ -132,7 +157,7 @@ impl Script {
     /// If the node does not run.
     #[must_use]
     pub fn is_retiring(&self, host: HostIndex) -> bool {
-        self.machine(host).expect("the node runs").is_retiring()
+        self.node(host).is_retiring()
     }
 
     /// How many of a node's copies of partitions are incomplete.
@@ -141,8 +166,7 @@ impl Script {
     /// If the node does not run.
     #[must_use]
     pub fn incomplete_partitions(&self, host: HostIndex) -> usize {
-        let machine = self.cluster.hosts[host.index()].machine.as_ref();
-        machine.expect("the node runs").incomplete_partitions()
+        self.node(host).incomplete_partitions()
     }
 
     /// The counters of a node's current process.
@@ -151,8 +175,7 @@ impl Script {
     /// If the node does not run.
     #[must_use]
     pub fn counters(&self, host: HostIndex) -> Counters {
-        let machine = self.cluster.hosts[host.index()].machine.as_ref();
-        *machine.expect("the node runs").counters()
+        *self.node(host).counters()
     }
 
     /// How often the running processes have noticed that their disk was set back.
@@ -168,7 +191,7 @@ impl Script {
     /// If the node does not run.
     #[must_use]
     pub fn exchanges_of(&self, host: HostIndex) -> AntiEntropyCounters {
-        self.machine(host).expect("it runs").anti_entropy()
+        self.node(host).anti_entropy()
     }
 
     /// How many records all nodes have sent in exchanges, including processes that
@@ -183,7 +206,35 @@ impl Script {
     #[must_use]
     pub fn has_row(&self, host: HostIndex, key: &str) -> bool {
         let row = rows::object_key(&name(key));
-        self.cluster.hosts[host.index()].disk.has(Column::Objects, &row)
+        self.disk(host).has(Column::Objects, &row)
+    }
+
+    /// The record that a node's disk holds of a key. It is empty if there is no readable row.
+    ///
+    /// # Panics
+    /// If the row does not decode.
+    #[must_use]
+    pub fn record(&self, host: HostIndex, key: &str) -> Record {
+        let row = self.disk(host).peek(Column::Objects, &rows::object_key(&name(key)));
+        row.map_or_else(Record::new, |row| StoredRecord::decode(row).expect("a sound row").record)
+    }
+
+    /// A node's disk.
+    #[must_use]
+    pub fn disk(&self, host: HostIndex) -> &Disk {
+        &self.cluster.hosts[host.index()].disk
+    }
+
+    /// Whether a node has yet to record the loss of writes that its shell reports.
+    #[must_use]
+    pub fn has_unrecorded_loss(&self, host: HostIndex) -> bool {
+        self.cluster.hosts[host.index()].disk_lost
+    }
+
+    /// How many messages were lost because the queue of their lane was full.
+    #[must_use]
+    pub fn lane_overflows(&self) -> u64 {
+        self.cluster.markers.count(Marker::LaneFull)
     }
 
     /// The nodes whose disks have a readable row of a key.
@@ -195,13 +246,13 @@ impl Script {
     /// How many object rows a node's disk has.
     #[must_use]
     pub fn object_rows(&self, host: HostIndex) -> usize {
-        self.cluster.hosts[host.index()].disk.rows(Column::Objects).count()
+        self.disk(host).rows(Column::Objects).count()
     }
 
     /// How many bytes a node's object rows have, with their keys.
     #[must_use]
     pub fn object_bytes(&self, host: HostIndex) -> usize {
-        let rows = self.cluster.hosts[host.index()].disk.rows(Column::Objects);
+        let rows = self.disk(host).rows(Column::Objects);
         rows.map(|(key, value)| key.len() + value.map_or(0, Bytes::len)).sum()
     }
 
@@ -214,13 +265,13 @@ impl Script {
     /// How many hints a node's disk keeps.
     #[must_use]
     pub fn hints(&self, host: HostIndex) -> usize {
-        self.cluster.hosts[host.index()].disk.rows(Column::Hints).count()
+        self.disk(host).rows(Column::Hints).count()
     }
 
     /// The targets of a node's hints for a key.
     #[must_use]
     pub fn hints_of(&self, host: HostIndex, key: &str) -> Vec<HostIndex> {
-        let rows = self.cluster.hosts[host.index()].disk.rows(Column::Hints);
+        let rows = self.disk(host).rows(Column::Hints);
         let targets = rows.filter_map(|(row, _)| rows::parse_hint_key(row));
         let targets = targets.filter(|(.., of)| *of == name(key));
         targets.filter_map(|(target, ..)| self.cluster.index_of(target)).collect()

@@ -37,9 +37,39 @@ impl Script {
         contexts: &[&str],
         options: Options,
     ) -> Reply {
+        let mutation = self.mutation(key, value, contexts);
+        self.request(at, Request::Mutate(Mutation { options, ..mutation }))
+    }
+
+    /// Puts a value, which must succeed. Returns the context for the next put.
+    ///
+    /// # Panics
+    /// If the put fails.
+    pub fn write(&mut self, at: HostIndex, key: &str, value: &str, contexts: &[&str]) -> String {
+        match self.put(at, key, value, contexts) {
+            Reply::Stored { context, .. } => context,
+            other => panic!("{at} answers a put with {other:?}"),
+        }
+    }
+
+    /// Deletes the versions that the contexts cover, or without contexts all versions.
+    ///
+    /// # Panics
+    /// If the delete fails.
+    pub fn delete(&mut self, at: HostIndex, key: &str, contexts: &[&str]) {
+        let reply = self.mutate(at, key, None, contexts, Options::default());
+        assert!(matches!(reply, Reply::Stored { .. }), "{at} answers a delete with {reply:?}");
+    }
+
+    /// Builds a put of a value, or of a tombstone if there is none, under a new request id.
+    pub fn mutation(&mut self, key: &str, value: Option<&str>, contexts: &[&str]) -> Mutation {
         self.requests += 1;
-        let request = RequestId(self.requests);
-        self.attempt(at, key, value, contexts, options, (request, false))
+        let content = value.map_or(Content::Tombstone, |value| Content::Value {
+            bytes: Bytes::copy_from_slice(value.as_bytes()),
+            content_type: "text/plain".into(),
+        });
+        let contexts = contexts.iter().map(|context| (*context).to_owned()).collect();
+        Mutation { contexts, ..Mutation::new(name(key), content, self.last_request()) }
     }
 
     /// The request id of the last write.
@@ -57,26 +87,20 @@ impl Script {
         contexts: &[&str],
         request: RequestId,
     ) -> Reply {
-        self.attempt(at, key, Some(value), contexts, Options::default(), (request, true))
+        let mutation = self.mutation(key, Some(value), contexts);
+        self.request(at, Request::Mutate(Mutation { request, retry: true, ..mutation }))
     }
 
-    fn attempt(
-        &mut self,
-        at: HostIndex,
-        key: &str,
-        value: Option<&str>,
-        contexts: &[&str],
-        options: Options,
-        (request, retry): (RequestId, bool),
-    ) -> Reply {
-        let content = value.map_or(Content::Tombstone, |value| Content::Value {
-            bytes: Bytes::copy_from_slice(value.as_bytes()),
-            content_type: "text/plain".into(),
-        });
-        let contexts = contexts.iter().map(|context| (*context).to_owned()).collect();
-        let mutation =
-            Mutation { contexts, retry, options, ..Mutation::new(name(key), content, request) };
-        self.cluster.ask_one(at, Request::Mutate(mutation)).expect("a live node answers")
+    /// Sends any request and returns the reply.
+    ///
+    /// # Panics
+    /// If the node does not answer in time. In lockstep, it must answer at once.
+    pub fn request(&mut self, at: HostIndex, request: Request) -> Reply {
+        if !self.cluster.options.lockstep {
+            return self.cluster.ask_one(at, request).expect("a live node answers");
+        }
+        let asked = self.ask(at, request);
+        self.answer(asked).expect("the node answers at once").clone()
     }
 
     /// Reads a key and returns the reply. Without `r`, the bucket's r applies.
@@ -88,12 +112,8 @@ impl Script {
     }
 
     /// Reads a key with these options, and returns the reply.
-    ///
-    /// # Panics
-    /// If the node does not answer in time.
     pub fn get_with(&mut self, at: HostIndex, key: &str, options: Options) -> Reply {
-        let request = Request::Get { name: name(key), options };
-        self.cluster.ask_one(at, request).expect("a live node answers")
+        self.request(at, Request::Get { name: name(key), options })
     }
 
     /// Reads a key, which must succeed.
@@ -144,10 +164,16 @@ impl Script {
         self.set_bucket(BucketSettings { expiry: Some(time_to_live), ..settings });
     }
 
-    fn set_bucket(&mut self, settings: BucketSettings) {
+    /// Gives the bucket of all keys these settings, and waits until all nodes have them.
+    ///
+    /// # Panics
+    /// If the node does not accept the settings.
+    pub fn set_bucket(&mut self, settings: BucketSettings) {
         let bucket = name("any").bucket;
-        let reply = self.cluster.ask_one(HostIndex(0), Request::PutBucket { bucket, settings });
-        assert!(matches!(reply, Some(Reply::Bucket { .. })), "{reply:?}");
-        self.wait(Duration::from_secs(2));
+        let reply = self.request(HostIndex(0), Request::PutBucket { bucket, settings });
+        assert!(matches!(reply, Reply::Bucket { .. }), "{reply:?}");
+        if !self.cluster.options.lockstep {
+            self.wait(Duration::from_secs(2));
+        }
     }
 }

@@ -3,7 +3,7 @@
 use core::time::Duration;
 
 use dynamo_checker::history::HostIndex;
-use dynamo_protocol::{BudgetConfig, Timing};
+use dynamo_protocol::{BudgetConfig, NodeConfig, Timing};
 use dynamo_types::limits::VALUE_BYTES_CEILING;
 use dynamo_types::{Instant, Limits, PartitionCount, Replication};
 
@@ -12,6 +12,7 @@ use crate::cluster::Cluster;
 use crate::disk::DiskKnobs;
 use crate::network::NetworkKnobs;
 use crate::options::{Programs, SeedOptions, WorkloadKnobs};
+use crate::wall_clock::WallClock;
 
 impl Script {
     /// A running cluster of this many nodes, with N = 3.
@@ -92,12 +93,53 @@ impl Script {
         Self::of(options)
     }
 
+    /// A cluster in lockstep with N = `n`: messages, disks, connections and restarts take no time,
+    /// and all clocks are right. The limits are small, so that a few requests reach them.
+    #[must_use]
+    pub fn lockstep(nodes: u8, n: u8) -> Self {
+        Self::lockstep_with(nodes, n, |_| {})
+    }
+
+    /// Like [`Script::lockstep`], after a change of its options.
+    ///
+    /// # Panics
+    /// If `n` is not from 1 to 7.
+    #[must_use]
+    pub fn lockstep_with(nodes: u8, n: u8, change: impl FnOnce(&mut SeedOptions)) -> Self {
+        let mut options = SeedOptions {
+            lockstep: true,
+            replication: Replication::new(n).expect("from 1 to 7"),
+            timing: Timing::default(),
+            limits: Limits { value_bytes_max: 1024, siblings_max: 4 },
+            requests_max: 64,
+            hint_bytes_max: 64 << 10,
+            ..calm(nodes)
+        };
+        (options.network.delay_min, options.network.delay_max) = (Duration::ZERO, Duration::ZERO);
+        change(&mut options);
+        let mut cluster = Cluster::new(options, false);
+        cluster.config.bytes_in_flight_max = 64 << 10;
+        cluster.config.retries_remembered_max = 1000;
+        cluster.hosts.iter_mut().for_each(|host| host.wall = WallClock::default());
+        Self::running(cluster, Instant::ZERO)
+    }
+
+    /// The configuration that nodes use from their next start on.
+    pub fn config(&mut self) -> &mut NodeConfig {
+        &mut self.cluster.config
+    }
+
     fn of(options: SeedOptions) -> Self {
         assert!(options.nodes >= 3, "N is 3");
-        let mut cluster = Cluster::new(options, false);
+        Self::running(Cluster::new(options, false), Instant(2_000_000_000))
+    }
+
+    fn running(mut cluster: Cluster, until: Instant) -> Self {
         cluster.start_all();
-        cluster.advance_to(Instant(2_000_000_000));
-        Self { cluster, requests: 0, sent_before: 0, cancelled: false }
+        cluster.advance_to(until);
+        let mut script = Self { cluster, requests: 0, sent_before: 0, cancelled: false };
+        script.finish_step();
+        script
     }
 
     fn knows(&self, observer: HostIndex, subject: HostIndex) -> bool {
@@ -154,6 +196,7 @@ fn calm(nodes: u8) -> SeedOptions {
         faults: Vec::new(),
         fault_pause_max: Duration::ZERO,
         drain_each_event: false,
+        lockstep: false,
         check_encoding: true,
         clock_offset_max: Duration::ZERO,
         programs: Programs::New,

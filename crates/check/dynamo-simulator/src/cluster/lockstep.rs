@@ -1,0 +1,190 @@
+//! A cluster in lockstep: messages, disks, connections and restarts take no time. A script decides
+//! the order of events instead, by holding or refusing single effects of the nodes.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use dynamo_checker::history::HostIndex;
+use dynamo_membership::Member;
+use dynamo_messages::PeerMessage;
+use dynamo_protocol::{Effect, Event, LoadedRow, Node, StoreResult};
+use dynamo_types::{NodeId, Now};
+
+use super::Cluster;
+use crate::disk::Crash;
+
+/// The longest datagram that fits a QUIC packet on every path.
+const DATAGRAM_BYTES_MAX: usize = 1100;
+
+/// The faults that a script has switched on. A link is a sender and a receiver.
+#[derive(Debug, Default)]
+pub struct Faults {
+    /// Links that lose every message and datagram, although their connection stays open.
+    pub silent_links: BTreeSet<(HostIndex, HostIndex)>,
+    /// Links whose clock reports wait.
+    pub held_reports: BTreeSet<(HostIndex, HostIndex)>,
+    /// Nodes whose stores wait.
+    pub held_disks: BTreeSet<HostIndex>,
+    /// Nodes whose reads of single rows wait.
+    pub held_loads: BTreeSet<HostIndex>,
+    /// Nodes whose reads of single rows fail.
+    pub failing_loads: BTreeSet<HostIndex>,
+    /// Nodes whose write queue has no room.
+    pub full_queues: BTreeSet<HostIndex>,
+    /// Nodes whose disks refuse every store.
+    pub full_disks: BTreeSet<HostIndex>,
+    /// Nodes whose stores fail, so that the node cannot tell whether they are on disk.
+    pub failing_disks: BTreeSet<HostIndex>,
+    /// A node that is killed after this many more effects.
+    pub dies_after: Option<(HostIndex, u32)>,
+}
+
+/// What the nodes have asked of their shells. A script may clear any part. The lists are bounded by
+/// the steps of a run.
+#[derive(Debug, Default)]
+pub struct Seen {
+    /// All messages with their senders and receivers, including lost and held ones.
+    pub sent: Vec<(HostIndex, HostIndex, PeerMessage)>,
+    /// What each node last told its shell about each member.
+    pub told: BTreeMap<(HostIndex, NodeId), Member>,
+    /// For each read of a single row, whether it served background work.
+    pub loads_in_background: Vec<bool>,
+}
+
+/// A script's faults, and what they have held back.
+#[derive(Debug, Default)]
+pub(crate) struct Lockstep {
+    pub(crate) faults: Faults,
+    pub(crate) seen: Seen,
+    /// Effects that wait, in order, each with its node and that node's process.
+    held: Vec<(HostIndex, u64, Effect)>,
+}
+
+impl Cluster {
+    /// Runs until all remaining events lie in the future. Only limited lanes make time pass here: a
+    /// few microseconds for a large message.
+    pub(crate) fn run_until_idle(&mut self) {
+        self.advance_to(self.now);
+        while let Some(written) = self.network.writes_until(self.now) {
+            self.advance_to(written);
+        }
+    }
+
+    /// Carries out the held effects whose fault has ended.
+    pub(crate) fn release_held(&mut self) {
+        for (host, process, effect) in core::mem::take(&mut self.lockstep.held) {
+            if self.is_current(host, process)
+                && let Some(effect) = self.apply_faults(host, effect)
+            {
+                let mut loaded = Vec::new();
+                self.do_effect(host, effect, &mut loaded);
+                loaded.into_iter().for_each(|event| self.deliver(host, event));
+            }
+        }
+        self.run_until_idle();
+    }
+
+    /// Shows an effect to the script. Returns it unless a fault has taken it.
+    pub(super) fn intercept(&mut self, host: HostIndex, effect: Effect) -> Option<Effect> {
+        if !self.options.lockstep {
+            return Some(effect);
+        }
+        let dies_after = &mut self.lockstep.faults.dies_after;
+        match dies_after.as_mut().filter(|(dying, _)| *dying == host) {
+            Some((_, 0)) => {
+                *dies_after = None;
+                self.crash(host, Crash::Process);
+                return None;
+            }
+            Some((_, left)) => *left -= 1,
+            None => {}
+        }
+        self.see(host, &effect);
+        self.apply_faults(host, effect)
+    }
+
+    fn see(&mut self, host: HostIndex, effect: &Effect) {
+        let state = &self.hosts[host.index()];
+        match effect {
+            Effect::Send { to, envelope, .. } => {
+                let sent = self.index_of(*to).map(|to| (host, to, envelope.message.clone()));
+                self.lockstep.seen.sent.extend(sent);
+            }
+            Effect::MemberChanged { node, member } => {
+                self.lockstep.seen.told.insert((host, *node), member.clone());
+            }
+            Effect::Load { load, .. } => {
+                let machine = state.machine.as_ref().expect("only a running node has effects");
+                self.lockstep.seen.loads_in_background.push(machine.loads_for_background(*load));
+            }
+            Effect::Datagram { bytes, .. } => assert!(bytes.len() <= DATAGRAM_BYTES_MAX),
+            Effect::IncompletenessRecorded => assert!(state.disk_lost, "{host} has lost nothing"),
+            Effect::FormatRaised { format } => panic!("no node knows {format}"),
+            Effect::LivenessChanged { .. }
+            | Effect::Reply { .. }
+            | Effect::Store { .. }
+            | Effect::Scan { .. }
+            | Effect::EndProcess => {}
+        }
+    }
+
+    fn apply_faults(&mut self, host: HostIndex, effect: Effect) -> Option<Effect> {
+        let faults = &self.lockstep.faults;
+        let has_link = |links: &BTreeSet<_>, to| {
+            self.index_of(to).is_some_and(|to| links.contains(&(host, to)))
+        };
+        let is_held = match effect {
+            Effect::Send { to, .. } | Effect::Datagram { to, .. }
+                if has_link(&faults.silent_links, to) =>
+            {
+                return None;
+            }
+            Effect::Send { to, ref envelope, .. } => {
+                matches!(envelope.message, PeerMessage::ClockReports { .. })
+                    && has_link(&faults.held_reports, to)
+            }
+            Effect::Load { load, .. } if faults.failing_loads.contains(&host) => {
+                self.deliver(host, Event::Loaded { load, row: LoadedRow::Failed });
+                return None;
+            }
+            Effect::Load { .. } => faults.held_loads.contains(&host),
+            Effect::Store { store, .. } if faults.full_queues.contains(&host) => {
+                self.call(host, |machine, now| machine.handle_full_queue(now, store));
+                return None;
+            }
+            Effect::Store { store, .. } if faults.full_disks.contains(&host) => {
+                self.deliver(host, Event::Stored { store, result: StoreResult::Refused });
+                return None;
+            }
+            Effect::Store { store, .. } if faults.failing_disks.contains(&host) => {
+                self.deliver(host, Event::Stored { store, result: StoreResult::Failed });
+                return None;
+            }
+            Effect::Store { .. } => faults.held_disks.contains(&host),
+            Effect::Datagram { .. }
+            | Effect::MemberChanged { .. }
+            | Effect::LivenessChanged { .. }
+            | Effect::Reply { .. }
+            | Effect::Scan { .. }
+            | Effect::FormatRaised { .. }
+            | Effect::IncompletenessRecorded
+            | Effect::EndProcess => false,
+        };
+        if !is_held {
+            return Some(effect);
+        }
+        self.lockstep.held.push((host, self.hosts[host.index()].process, effect));
+        None
+    }
+
+    /// Calls a method of a node's state machine. Its effects follow in the node's next turn.
+    pub(crate) fn call<T>(
+        &mut self,
+        host: HostIndex,
+        method: impl FnOnce(&mut Node, Now) -> T,
+    ) -> T {
+        self.schedule_turn(host);
+        let state = &mut self.hosts[host.index()];
+        let now = state.now(self.now);
+        method(state.machine.as_mut().expect("the node runs"), now)
+    }
+}
