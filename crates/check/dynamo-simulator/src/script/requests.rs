@@ -61,14 +61,16 @@ impl Script {
         assert!(matches!(reply, Reply::Stored { .. }), "{at} answers a delete with {reply:?}");
     }
 
-    /// Builds a put of a value, or of a tombstone if there is none, under a new request id.
+    /// Builds a put of a value, or of a tombstone if there is none, under a new request id. An
+    /// empty context stands for none.
     pub fn mutation(&mut self, key: &str, value: Option<&str>, contexts: &[&str]) -> Mutation {
         self.requests += 1;
         let content = value.map_or(Content::Tombstone, |value| Content::Value {
             bytes: Bytes::copy_from_slice(value.as_bytes()),
             content_type: "text/plain".into(),
         });
-        let contexts = contexts.iter().map(|context| (*context).to_owned()).collect();
+        let contexts = contexts.iter().filter(|context| !context.is_empty());
+        let contexts = contexts.map(|context| (*context).to_owned()).collect();
         Mutation { contexts, ..Mutation::new(name(key), content, self.last_request()) }
     }
 

@@ -108,6 +108,7 @@ impl Script {
     pub fn lockstep_with(nodes: u8, n: u8, change: impl FnOnce(&mut SeedOptions)) -> Self {
         let mut options = SeedOptions {
             lockstep: true,
+            check_encoding: false,
             replication: Replication::new(n).expect("from 1 to 7"),
             timing: Timing::default(),
             limits: Limits { value_bytes_max: 1024, siblings_max: 4 },
@@ -116,6 +117,7 @@ impl Script {
             ..calm(nodes)
         };
         (options.network.delay_min, options.network.delay_max) = (Duration::ZERO, Duration::ZERO);
+        options.disk.cached_per_mille = 1000;
         change(&mut options);
         let mut cluster = Cluster::new(options, false);
         cluster.config.bytes_in_flight_max = 64 << 10;

@@ -8,10 +8,11 @@
 use core::time::Duration;
 
 use dynamo_checker::history::HostIndex;
-use dynamo_messages::{Options, Reply};
+use dynamo_messages::Reply;
 use dynamo_simulator::disk::Crash;
-use dynamo_simulator::script::Script;
+use dynamo_simulator::script::{Script, name};
 
+use crate::lockstep::replica_write;
 use crate::steps::{COLLECTED, SETTLED, all_are_there, keys_beside, put_all, stored};
 
 const KEY: &str = "cart";
@@ -31,10 +32,6 @@ fn put_with_hint(
     script.wait(Duration::from_secs(1));
     let keeper = hosts.iter().copied().find(|host| script.hints(*host) > 0);
     (context, keeper.expect("somebody keeps a hint"))
-}
-
-fn delete(script: &mut Script, at: HostIndex, context: &str) {
-    stored(&script.mutate(at, KEY, None, &[context], Options::default()));
 }
 
 /// Checks that a read of this many replicas shows no value.
@@ -61,7 +58,7 @@ pub(crate) fn a_hint_is_not_shown_after_its_delete_was_collected() -> Result<(),
     script.isolate(hosts[1], false);
     script.wait(COLLECTED);
     assert!(script.has_row(hosts[1], KEY), "anti-entropy brought it");
-    delete(&mut script, hosts[0], &context);
+    script.delete(hosts[0], KEY, &[&context]);
     script.wait(COLLECTED);
     assert_eq!(holders(&script, replicas), 0, "the tombstone was collected");
     script.isolate(hosts[1], true);
@@ -80,7 +77,7 @@ pub(crate) fn a_tombstone_stays_while_what_it_replaced_is_on_its_way() -> Result
     script.isolate(hosts[2], false);
     script.wait(SETTLED);
     assert!(!script.has_row(hosts[2], KEY), "only the hint would bring it");
-    delete(&mut script, hosts[0], &context);
+    script.delete(hosts[0], KEY, &[&context]);
     script.wait(COLLECTED);
     script.resume(keeper);
     script.wait(COLLECTED);
@@ -101,7 +98,7 @@ pub(crate) fn a_delete_that_one_replica_may_lose_is_not_collected() -> Result<()
     // Wait until just after a checkpoint, ten seconds before the next one.
     script.wait_until(Duration::from_millis(50_500));
     assert_eq!(holders(&script, &hosts[..3]), 3);
-    delete(&mut script, hosts[0], &context);
+    script.delete(hosts[0], KEY, &[&context]);
     script.wait(Duration::from_millis(50));
     // After a restart, the other replicas have no clock to report yet. A report would make the
     // loser sync.
@@ -135,7 +132,7 @@ pub(crate) fn a_collected_value_stays_deleted_though_all_copies_are_damaged() ->
     script.pause(keeper);
     script.isolate(hosts[1], false);
     script.wait(COLLECTED);
-    delete(&mut script, hosts[0], &context);
+    script.delete(hosts[0], KEY, &[&context]);
     script.wait(COLLECTED);
     assert_eq!(holders(&script, replicas), 0, "the tombstone was collected");
     for (replica, other) in replicas.iter().zip(&others) {
@@ -155,6 +152,42 @@ pub(crate) fn a_collected_value_stays_deleted_though_all_copies_are_damaged() ->
     assert_eq!(script.hints(keeper), 0, "it was handed over");
     all_are_there(&mut script, &others);
     shows_nothing(&mut script, hosts[0], 3)
+}
+
+/// An incomplete copy has no clock by which to refuse a late write. The write arrives at each moment
+/// of the copy's last exchange, and just after it.
+#[test]
+fn an_incomplete_member_judges_delayed_writes_once_it_is_complete() {
+    const STEP: Duration = Duration::from_micros(250);
+    for steps in 0.. {
+        let mut script = Script::new(3);
+        let [first, second, damaged] = script.hosts()[..] else { panic!("three nodes") };
+        let other = keys_beside(&script, KEY, 1);
+        put_all(&mut script, &[first], &other);
+        let context = script.write(first, KEY, DELETED, &[]);
+        script.wait(SETTLED);
+        let late = script.record(first, KEY);
+        script.delete(first, KEY, &[&context]);
+        assert!(script.wait_for(COLLECTED, SETTLED, |script| script.holders(KEY).is_empty()));
+        script.cut(second, damaged, true);
+        assert!(script.damage(damaged, &other[0]));
+        script.get(damaged, &other[0], None);
+        script.wait(SETTLED);
+        assert_eq!(script.incomplete_partitions(damaged), 1);
+        script.cut(second, damaged, false);
+        let is_connected = |script: &Script| script.node(damaged).unreachable_members().is_empty();
+        assert!(script.wait_for(SETTLED, STEP, is_connected));
+        script.wait(steps * STEP);
+        let was_complete = script.incomplete_partitions(damaged) == 0;
+        script.receive(damaged, first, replica_write(name(KEY), &late, None));
+        script.wait(COLLECTED);
+        assert_eq!(script.incomplete_partitions(damaged), 0);
+        assert_eq!(script.holders(KEY), [], "the write arrived after {steps} steps");
+        if was_complete {
+            return assert!(steps > 1, "no write arrived during the exchange");
+        }
+        assert!(steps < 100, "the exchange takes longer than a few round trips");
+    }
 }
 
 #[test]

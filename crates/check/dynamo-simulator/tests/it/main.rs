@@ -5,6 +5,8 @@ mod garbage_collection;
 mod hints;
 mod join_speed;
 mod large;
+#[expect(clippy::unwrap_used, reason = "a test may panic")]
+mod lockstep;
 mod machine_faults;
 mod member_changes;
 #[cfg(planted_bugs)]

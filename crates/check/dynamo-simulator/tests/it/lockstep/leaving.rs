@@ -1,0 +1,109 @@
+//! A leaving node hands its hints to other fallbacks, and stays until they have room. Afterwards
+//! it decides nothing.
+
+use core::time::Duration;
+
+use dynamo_checker::history::HostIndex;
+use dynamo_membership::MemberStatus;
+use dynamo_messages::{Failure, Invalid, Reply, Request};
+use dynamo_simulator::script::{Script, reweight};
+
+use super::{in_zones, leave, node, put_with_w};
+use crate::steps::stored;
+
+const KEY: &str = "k";
+
+/// Six nodes. One replica is away, and a fallback keeps its hint. Returns the node that is away,
+/// the fallback, and the two nodes that could take the hint over.
+fn with_a_hint() -> (Script, HostIndex, HostIndex, [HostIndex; 2]) {
+    with_a_hint_in(Script::lockstep(6, 3))
+}
+
+fn with_a_hint_in(mut script: Script) -> (Script, HostIndex, HostIndex, [HostIndex; 2]) {
+    let (replicas, mut others) = script.replicas_of(KEY);
+    script.isolate(replicas[0], true);
+    stored(&put_with_w(&mut script, replicas[1], KEY, "kept", 3));
+    let keeper = keepers(&script)[0];
+    others.retain(|node| *node != keeper);
+    (script, replicas[0], keeper, others.try_into().unwrap())
+}
+
+/// The nodes whose disks have hints.
+fn keepers(script: &Script) -> Vec<HostIndex> {
+    (1..=6).map(node).filter(|at| script.hints(*at) > 0).collect()
+}
+
+/// Restarts a node with this much space for hints.
+fn give_room(script: &mut Script, at: HostIndex, bytes: u64) {
+    script.config().hint_bytes_max = bytes;
+    script.restart(at);
+}
+
+fn status(script: &Script, of: HostIndex) -> MemberStatus {
+    script.node(of).members().get(script.id(of)).unwrap().status
+}
+
+#[test]
+fn a_leaving_node_looks_for_a_fallback_that_has_room() {
+    for full in [0, 1] {
+        let (mut script, away, leaver, others) = with_a_hint();
+        give_room(&mut script, others[full], 0);
+        leave(&mut script, leaver);
+        script.wait(Duration::from_secs(30));
+        assert_eq!(keepers(&script), [others[1 - full]]);
+        script.isolate(away, false);
+        script.wait(Duration::from_secs(60));
+        assert!(script.has_row(away, KEY));
+        assert_eq!(keepers(&script), []);
+        assert_eq!(status(&script, leaver), MemberStatus::Removed);
+    }
+}
+
+#[test]
+fn a_leaving_node_keeps_a_hint_that_no_fallback_has_room_for() {
+    let (mut script, _, leaver, others) = with_a_hint();
+    for other in others {
+        give_room(&mut script, other, 0);
+    }
+    leave(&mut script, leaver);
+    script.wait(Duration::from_secs(60));
+    assert_eq!(keepers(&script), [leaver]);
+    assert_eq!(status(&script, leaver), MemberStatus::Leaving);
+    give_room(&mut script, others[0], 64 << 10);
+    script.wait(Duration::from_secs(30));
+    assert_eq!(keepers(&script), [others[0]]);
+}
+
+/// In another zone, the hint would lie beside a copy that acknowledged the same write.
+#[test]
+fn where_copies_count_by_zone_a_leaving_node_keeps_its_hint_in_the_zone() {
+    let (mut script, away, leaver, _) = with_a_hint_in(in_zones(6, 3));
+    leave(&mut script, leaver);
+    script.wait(Duration::from_secs(30));
+    assert_eq!(keepers(&script), [leaver]);
+    script.isolate(away, false);
+    script.wait(Duration::from_secs(60));
+    assert_eq!(status(&script, leaver), MemberStatus::Removed);
+}
+
+/// Seed 75511.
+#[test]
+pub(crate) fn a_removed_node_refuses_changes_of_the_members() {
+    let mut script = Script::lockstep(4, 3);
+    leave(&mut script, node(4));
+    script.wait(Duration::from_secs(60));
+    assert_eq!(status(&script, node(4)), MemberStatus::Removed);
+    let changes = vec![reweight(node(1), 2)];
+    for request in [
+        Request::PlanChange { changes: changes.clone() },
+        Request::CommitChange { changes, plan: 0 },
+        Request::CancelMoves,
+        Request::ForceMoves { given_up: Vec::new(), commit: true },
+    ] {
+        let reply = script.request(node(4), request);
+        let Reply::Failed(Failure::Invalid { reason: Invalid::Change, detail }) = reply else {
+            panic!("{reply:?}")
+        };
+        assert!(detail.contains("this node was removed"), "{detail}");
+    }
+}
