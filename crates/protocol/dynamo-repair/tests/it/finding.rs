@@ -215,7 +215,7 @@ fn a_record_that_changes_during_the_pause_is_exchanged_under_its_name() {
 }
 
 #[test]
-fn what_is_gone_after_the_pause_is_no_difference_and_what_took_its_place_is() {
+fn a_record_that_one_side_removes_during_the_pause_is_reported_as_held_by_the_other() {
     let (mut here, mut there) = (replica(1, [(1, 1), (2, 1)]), replica(1, [(1, 1), (2, 2)]));
     let report = compare(&mut here, &mut there, FindingConfig::default(), 7, |now, here, _, _| {
         if now >= Instant(2_600_000_000) {
@@ -264,7 +264,7 @@ fn an_empty_replica_is_told_everything() {
 }
 
 #[test]
-fn symbols_that_do_not_add_up_lead_to_the_list() {
+fn a_session_asks_for_the_list_of_a_leaf_whose_symbols_are_corrupt() {
     for damage in 0..5 {
         let (mut here, mut there) =
             (replica(1, (0..3000).map(|n| (n, 1))), replica(1, (2..3002).map(|n| (n, 1))));

@@ -1,82 +1,78 @@
-//! Random histories, judged by which write had seen which.
+//! Random histories of two members, with writes, collection and faults.
 
-#[cfg(not(planted_bugs))]
-use dynamo_repair::anti_entropy::AntiEntropyCounters;
+use dynamo_repair::anti_entropy::{AntiEntropyCounters, AntiEntropyEvent};
+use dynamo_versioning::testing::value;
+use dynamo_versioning::{Content, DotSet, Record};
 
-use crate::world::{Mood, World};
+use crate::pair::{Faults, Pair};
 
-/// The settings of a seed's history.
-fn mood_of(seed: u64) -> Mood {
-    let calm = Mood {
-        members: 2 + usize::from(!seed.is_multiple_of(3)),
-        partitions: 1 + u16::try_from(seed / 3 % 3).expect("small"),
-        keys: 3 + usize::try_from(seed / 9 % 8).expect("small"),
-        steps: 60,
-        lost: 0,
-        doubled: 0,
-        refused: 0,
-        breaks: false,
+/// Plays the history of a seed, then lets the members settle.
+pub(crate) fn play(seed: u64) -> Result<Pair, String> {
+    let keys = 3 + usize::try_from(seed / 9 % 8).unwrap();
+    let mut pair = Pair::new(seed, 1 + u16::try_from(seed / 3 % 3).unwrap(), keys);
+    let (lost, doubled, refused, breaks) = match seed % 5 {
+        0 => (0, 0, 0, false),
+        1 => (0, 0, 100, false),
+        2 => (30, 50, 0, false),
+        3 => (0, 0, 0, true),
+        _ => (20, 50, 50, true),
     };
-    match seed % 5 {
-        0 => calm,
-        1 => Mood { refused: 100, ..calm },
-        2 => Mood { lost: 30, doubled: 50, ..calm },
-        3 => Mood { breaks: true, ..calm },
-        _ => Mood { lost: 20, doubled: 50, refused: 50, breaks: true, ..calm },
-    }
-}
-
-/// Plays the histories of these seeds until one breaks a law. Returns that failure and the number
-/// of histories played.
-#[cfg(planted_bugs)]
-pub(crate) fn first_failure(seeds: std::ops::Range<u64>) -> (Option<String>, u64) {
-    play_all(seeds, |_| {})
-}
-
-fn play_all(seeds: std::ops::Range<u64>, mut done: impl FnMut(&World)) -> (Option<String>, u64) {
-    let mut played = 0;
-    for seed in seeds {
-        played += 1;
-        match World::new(seed, mood_of(seed)).play() {
-            Ok(world) => done(&world),
-            Err(violation) => return (Some(format!("seed {seed}: {violation}")), played),
+    pair.faults = Faults { lost, doubled, refused };
+    // Members collect by the clocks that were last reported, which may be out of date.
+    let mut reported = vec![DotSet::new(); pair.partitions.len()];
+    for _ in 0..60 {
+        let (key, side) = (pair.below(keys), pair.below(2));
+        let partition = pair.partition_of(key);
+        let reported = &mut reported[usize::from(partition.0)];
+        // Losses come one at a time: two incomplete copies may agree on what both have lost.
+        let may_lose = !pair.copy(1 - side, partition).incomplete;
+        let content = if pair.below(3) == 0 { Content::Tombstone } else { value("v") };
+        match pair.below(if breaks { 100 } else { 80 }) {
+            0..10 => pair.write_over(key, side, content, &Record::new()),
+            10..20 => pair.write_over(key, side, content, &pair.record(key, 1 - side)),
+            20..35 => pair.write(key, side, content),
+            35..55 => pair.write_to_both(key, side, content),
+            55..62 => *reported = pair.stable_set(partition),
+            62..70 => pair.collect_within(side, partition, reported),
+            70..76 => pair.collect(side),
+            76..80 => {
+                let share = [0, 10, 50, 100][pair.below(4)];
+                pair.tell(side, AntiEntropyEvent::Budget(share));
+            }
+            80..84 => pair.disconnect(),
+            84..90 => pair.connect(),
+            90..92 => pair.restart(side),
+            92..95 => pair.copy_mut(side, partition).back_up(),
+            95..98 if may_lose => pair.roll_back(side, partition),
+            98.. if may_lose => pair.lose(key, side),
+            _ => {}
         }
+        let most = if pair.below(8) == 0 { 6_000 } else { 300 };
+        let pause = pair.millis(most);
+        pair.try_run(pause)?;
     }
-    (None, played)
+    pair.settle()?;
+    Ok(pair)
 }
 
-#[cfg(not(planted_bugs))]
 #[test]
 fn members_come_to_hold_the_same_and_no_clock_ever_claims_too_much() {
     let seeds = std::env::var("PROPTEST_CASES").ok().and_then(|cases| cases.parse().ok());
-    let seeds = seeds.unwrap_or(0).max(300);
-    let mut total = AntiEntropyCounters::default();
-    let outcome = play_all(0..seeds, |world| {
-        for counters in world.counters() {
-            total.exchanges += counters.exchanges;
-            total.sessions_failed += counters.sessions_failed;
-            total.sessions_refused += counters.sessions_refused;
-            total.records_sent += counters.records_sent;
-            total.pieces_refused += counters.pieces_refused;
-            total.leaves_unresolved += counters.leaves_unresolved;
-            total.versions_dropped += counters.versions_dropped;
-            total.messages_ignored += counters.messages_ignored;
-            total.roots_equal += counters.roots_equal;
-        }
-    });
-    assert_eq!(outcome, (None, seeds));
-    println!("{total:?}");
-    // The histories must cause every event that they are meant to test.
-    let met = [
-        total.exchanges,
-        total.sessions_failed,
-        total.sessions_refused,
-        total.records_sent,
-        total.pieces_refused,
-        total.leaves_unresolved,
-        total.versions_dropped,
-        total.messages_ignored,
-        total.roots_equal,
+    let events: [fn(AntiEntropyCounters) -> u64; 9] = [
+        |counters| counters.exchanges,
+        |counters| counters.sessions_failed,
+        |counters| counters.sessions_refused,
+        |counters| counters.records_sent,
+        |counters| counters.pieces_refused,
+        |counters| counters.leaves_unresolved,
+        |counters| counters.versions_dropped,
+        |counters| counters.messages_ignored,
+        |counters| counters.roots_equal,
     ];
-    assert!(met.iter().all(|count| *count > 0), "{total:?}");
+    let mut totals = [0; 9];
+    for seed in 0..seeds.unwrap_or(0).max(300) {
+        let pair = play(seed).unwrap_or_else(|violation| panic!("seed {seed}: {violation}"));
+        totals.iter_mut().zip(events).for_each(|(total, event)| *total += pair.total(event));
+    }
+    assert!(!totals.contains(&0), "the histories must cause each of these events: {totals:?}");
 }

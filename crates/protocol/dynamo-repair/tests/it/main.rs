@@ -1,5 +1,5 @@
-//! Runs anti-entropy between replicas in memory: first only the search for differences between two
-//! of them, then whole members with writes, faults and garbage collection.
+//! Runs anti-entropy between two replicas in memory: first only the search for differences, then
+//! whole machines with writes, faults and garbage collection.
 
 #![expect(clippy::unwrap_used, reason = "a failed test is meant to panic")]
 #![cfg_attr(planted_bugs, expect(dead_code, reason = "only random histories are played there"))]
@@ -8,11 +8,8 @@
 mod finding;
 mod histories;
 #[cfg(not(planted_bugs))]
-mod lanes;
-#[cfg(not(planted_bugs))]
 mod members;
+mod pair;
 #[cfg(planted_bugs)]
 mod planted_bugs;
-#[cfg(not(planted_bugs))]
 mod two_replicas;
-mod world;

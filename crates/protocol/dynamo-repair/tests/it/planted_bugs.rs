@@ -2,17 +2,17 @@
 
 use dynamo_types::planted::{PlantedBug, plant};
 
-use crate::histories::first_failure;
+use crate::histories::play;
 
-/// One test for all, because a planted bug is on for the whole process.
+/// This is one test because a planted bug is on for the whole process.
 #[test]
 fn the_laws_catch_every_planted_bug_and_nothing_else() {
     let bug = PlantedBug::PartialExchangeJoinsClocks;
     plant(Some(bug));
-    let (failure, played) = first_failure(0..200);
+    let failure = (0..200).find_map(|seed| Some((seed, play(seed).err()?)));
     plant(None);
-    let failure = failure.unwrap_or_else(|| panic!("{} was not caught", bug.name()));
-    println!("{} caught in history {played}: {failure}", bug.name());
-    assert!(failure.ends_with("V4"), "{failure}");
-    assert_eq!(first_failure(0..50), (None, 50));
+    let (seed, failure) = failure.unwrap_or_else(|| panic!("{} was not caught", bug.name()));
+    println!("{} caught by seed {seed}: {failure}", bug.name());
+    assert!(failure.starts_with("the clock of member"), "{failure}");
+    assert_eq!((0..50).find_map(|seed| play(seed).err()), None);
 }

@@ -15,7 +15,7 @@ use dynamo_types::{Bucket, Instant, Key, ObjectName, PartitionCount, PartitionId
 /// How long a message travels.
 pub(crate) const DELAY: Duration = Duration::from_millis(500);
 
-static KEY: LazyLock<TreeKey> = LazyLock::new(|| TreeKey::derive(&[5; 32]));
+pub(crate) static KEY: LazyLock<TreeKey> = LazyLock::new(|| TreeKey::derive(&[5; 32]));
 
 /// The records and the tree of one node.
 #[derive(Clone)]
