@@ -323,13 +323,13 @@ impl Registers {
     }
 
     /// Digests of all groups.
-    pub(crate) fn groups(&self) -> &[u128] {
-        &self.groups.0
+    pub(crate) fn groups(&self) -> &GroupDigests {
+        &self.groups
     }
 
     /// A digest of all configurations.
     pub(crate) fn fingerprint(&self) -> u128 {
-        let places = (0u128..).zip(self.groups());
+        let places = (0u128..).zip(&self.groups.0);
         places.fold(0, |sum, (place, group)| sum.wrapping_add(group.wrapping_mul(2 * place + 1)))
     }
 

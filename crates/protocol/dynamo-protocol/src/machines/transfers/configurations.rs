@@ -269,19 +269,17 @@ impl Transfers<'_> {
 
     /// Lets a node find out which of the two knows later configurations, or a later target layout.
     pub(crate) fn send_register_groups(&mut self, to: NodeId) {
-        let groups = self.registers.groups().to_vec();
+        let groups = self.registers.groups().0.to_vec();
         self.base.send(to, Lane::Background, PeerMessage::RegisterGroups { groups });
         self.send_target_layout(to);
     }
 
     pub(crate) fn register_groups_received(&mut self, from: NodeId, groups: &[u128]) {
-        let own = self.registers.groups();
-        if groups.len() != own.len() {
+        let Ok(groups) = groups.try_into() else {
             self.base.counters.messages_refused += 1;
             return;
-        }
-        let differ = own.iter().zip(groups).enumerate().filter(|(_, (own, theirs))| own != theirs);
-        let groups = differ.fold(0, |set, (place, _)| set | 1 << place);
+        };
+        let groups = self.registers.groups().differing(groups);
         self.send_target_layout(from);
         if groups != 0 {
             self.send_registers_in(from, groups);
