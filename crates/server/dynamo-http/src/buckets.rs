@@ -103,8 +103,7 @@ pub(crate) async fn get(
 ) -> Result<Response<Body>, Problem> {
     let bucket = target::bucket(uri.path(), "/v1/buckets/")?;
     Query::parse(uri.query())?.finish()?;
-    let reply = state.node.ask(StoreRequest::GetBucket { bucket }).await;
-    bucket_response(&state, reply.map_err(|error| Problem::of_ask(error, false))?)
+    bucket_response(&state, state.ask(StoreRequest::GetBucket { bucket }).await?)
 }
 
 /// `PUT /v1/buckets/{bucket}`.
@@ -117,8 +116,7 @@ pub(crate) async fn put(
     let bytes = body::receive(&state, request, SETTINGS_BYTES_MAX).await?;
     let settings = parse_settings(&bytes, &bucket, &state.facts)
         .map_err(|detail| Problem::new(ProblemKind::InvalidSettings, detail))?;
-    let reply = state.node.ask(StoreRequest::PutBucket { bucket, settings }).await;
-    bucket_response(&state, reply.map_err(|error| Problem::of_ask(error, true))?)
+    bucket_response(&state, state.ask(StoreRequest::PutBucket { bucket, settings }).await?)
 }
 
 fn parse_settings(
@@ -170,8 +168,7 @@ pub(crate) async fn list(
     uri: Uri,
 ) -> Result<Response<Body>, Problem> {
     Query::parse(uri.query())?.finish()?;
-    let reply = state.node.ask(StoreRequest::ListBuckets).await;
-    match reply.map_err(|error| Problem::of_ask(error, false))? {
+    match state.ask(StoreRequest::ListBuckets).await? {
         Reply::Buckets(buckets) => {
             let bodies = buckets.iter().map(|(bucket, settings, version)| {
                 BucketBody::new(&state.facts, bucket, settings, *version)

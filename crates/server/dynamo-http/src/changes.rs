@@ -90,7 +90,7 @@ pub(crate) async fn plan(
     let bytes = receive(&state, request).await?;
     let PlanRequestBody { changes } = parse(&bytes)?;
     let changes = convert(changes)?;
-    plan_response(ask(&state, StoreRequest::PlanChange { changes }, false).await?)
+    plan_response(state.ask(StoreRequest::PlanChange { changes }).await?)
 }
 
 /// `POST /v1/cluster/commit`.
@@ -102,7 +102,7 @@ pub(crate) async fn commit(
     let CommitRequestBody { changes, plan } = parse(&bytes)?;
     let changes = convert(changes)?;
     let plan = parse_plan(&plan)?;
-    plan_response(ask(&state, StoreRequest::CommitChange { changes, plan }, true).await?)
+    plan_response(state.ask(StoreRequest::CommitChange { changes, plan }).await?)
 }
 
 /// `POST /v1/cluster/cancel`.
@@ -114,7 +114,7 @@ pub(crate) async fn cancel(
     if !bytes.trim_ascii().is_empty() {
         let CancelRequestBody {} = parse(&bytes)?;
     }
-    match ask(&state, StoreRequest::CancelMoves, true).await? {
+    match state.ask(StoreRequest::CancelMoves).await? {
         Reply::Cancelled { moves } => Ok(json(&dynamo_json::cancelled(moves))),
         other => Err(unexpected(other)),
     }
@@ -130,7 +130,7 @@ pub(crate) async fn force(
     if given_up.len() > CHANGES_MAX {
         return Err(malformed(format!("`given_up` may name at most {CHANGES_MAX} nodes")));
     }
-    plan_response(ask(&state, StoreRequest::ForceMoves { given_up, commit }, commit).await?)
+    plan_response(state.ask(StoreRequest::ForceMoves { given_up, commit }).await?)
 }
 
 /// `GET /v1/transfers`.
@@ -139,7 +139,7 @@ pub(crate) async fn transfers(
     uri: Uri,
 ) -> Result<Response<Body>, Problem> {
     Query::parse(uri.query())?.finish()?;
-    match ask(&state, StoreRequest::Transfers, false).await? {
+    match state.ask(StoreRequest::Transfers).await? {
         Reply::Transfers(view) => Ok(json(&dynamo_json::transfers(&view))),
         other => Err(unexpected(other)),
     }
@@ -148,10 +148,6 @@ pub(crate) async fn transfers(
 async fn receive(state: &HttpState, request: Request<Body>) -> Result<Bytes, Problem> {
     Query::parse(request.uri().query())?.finish()?;
     body::receive(state, request, CHANGES_BYTES_MAX).await
-}
-
-async fn ask(state: &HttpState, request: StoreRequest, changes: bool) -> Result<Reply, Problem> {
-    state.node.ask(request).await.map_err(|error| Problem::of_ask(error, changes))
 }
 
 fn plan_response(reply: Reply) -> Result<Response<Body>, Problem> {

@@ -56,10 +56,9 @@ async fn ask(
     question: StoreRequest,
 ) -> Result<Response<Body>, Problem> {
     Query::parse(uri.query())?.finish()?;
-    match state.node.ask(question).await.map_err(|error| Problem::of_ask(error, false))? {
+    match state.ask(question).await? {
         Reply::Cluster(view) => {
-            let status = state.node.status().await;
-            let status = status.map_err(|error| Problem::of_ask(error, false))?;
+            let status = state.status().await?;
             Ok(json(&ClusterBody {
                 cluster: dynamo_json::cluster(&view),
                 format: status.format,

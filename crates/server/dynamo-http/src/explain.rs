@@ -22,7 +22,7 @@ pub(crate) async fn explain(
     let timeout_ms = query.timeout_ms()?;
     query.finish()?;
     let asked = StoreRequest::Explain { name: name.clone(), timeout_ms };
-    match state.node.ask(asked).await.map_err(|error| Problem::of_ask(error, false))? {
+    match state.ask(asked).await? {
         Reply::Explanation(explanation) => {
             let now = state.clock.now().wall;
             Ok(json(&dynamo_json::explanation(&name, &explanation, |id| state.name_of(id), now)))

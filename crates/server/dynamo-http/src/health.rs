@@ -52,7 +52,7 @@ pub(crate) async fn readiness(state: &HttpState) -> Result<Response<Body>, Probl
     if state.is_stopping() {
         return Err(Problem::new(ProblemKind::NotReady, "the node is stopping"));
     }
-    let status = state.node.status().await.map_err(|error| Problem::of_ask(error, false))?;
+    let status = state.status().await?;
     if status.own_status == Some(MemberStatus::Removed) {
         let detail = "this node was removed from the cluster and can be stopped for good";
         return Err(Problem::new(ProblemKind::NotReady, detail));
@@ -106,17 +106,17 @@ fn disk_state(state: &HttpState, report: &DiskReport) -> &'static str {
 pub(crate) async fn metrics(
     State(state): State<Arc<HttpState>>,
 ) -> Result<Response<Body>, Problem> {
-    let status = state.node.status().await.map_err(|error| Problem::of_ask(error, false))?;
+    let status = state.status().await?;
     let hints = status.hints.iter().map(|(node, count)| (state.name_of(*node), *count));
     let figures = metrics::Figures {
         hints: hints.collect(),
         status: &status,
         hint_bytes_max: state.settings.hint_bytes_max,
         free_bytes_min: free_bytes_min(&state),
-        requests: &state.node.metrics,
+        requests: state.door.metrics(),
     };
     let mut page = metrics::render(&state.sources, &figures);
-    state.metrics.render(&mut page, state.in_flight.requests());
+    state.metrics.render(&mut page, state.places.taken());
     let mut response = Response::new(Body::from(page.into_text()));
     response
         .headers_mut()

@@ -3,7 +3,7 @@
 //! - Start with `router`, which lists the routes. `objects`, `buckets`, `cluster`, `changes`, `explain`
 //!   and `health` serve them. `page` serves the page for people.
 //! - `problem` defines all errors and their bodies. `target` parses paths and queries, `body`
-//!   receives request bodies, and `limits` bounds how much is in progress at once.
+//!   receives request bodies, and `limits` answers those that find no room.
 //! - `browsers` keeps foreign web pages out, `write_headers` refuses headers that a write cannot
 //!   honour, and `pace` gives up on slow clients.
 //! - `server` accepts connections. `watched` adds a problem body to the refusals that the HTTP

@@ -41,8 +41,7 @@ pub(crate) async fn get(
     let mut query = Query::parse(uri.query())?;
     let options = query.options(state.facts.replication)?;
     query.finish()?;
-    let reply = state.node.ask(StoreRequest::Get { name, options }).await;
-    match reply.map_err(|error| Problem::of_ask(error, false))? {
+    match state.ask(StoreRequest::Get { name, options }).await? {
         Reply::Object(object) => object_response(&state, object),
         other => Err(unexpected(other)),
     }
@@ -60,14 +59,14 @@ fn object_response(state: &HttpState, mut object: ObjectReply) -> Result<Respons
             let sibling = object.siblings.remove(0);
             let content_type = HeaderValue::from_bytes(&sibling.content_type).ok();
             let content_type = content_type.filter(|value| !value.is_empty());
-            let memory = state.in_flight.response(sibling.value.len())?;
+            let memory = state.door.reserve_reply(sibling.value.len())?;
             let mut response = Response::new(Body::from(memory.tie_to(sibling.value)));
             let content_type = content_type.unwrap_or(DEFAULT_CONTENT_TYPE);
             response.headers_mut().insert(CONTENT_TYPE, content_type);
             response
         }
         _ => {
-            let body = SiblingsBody::new(&object, &state.in_flight)?;
+            let body = SiblingsBody::new(&object, &state.door)?;
             let mut response = json_response(Body::new(body));
             *response.status_mut() = StatusCode::MULTIPLE_CHOICES;
             response
@@ -105,7 +104,7 @@ async fn put_object(state: &HttpState, request: Request<Body>) -> Result<Respons
     }
     let content_type = Bytes::copy_from_slice(content_type);
     let bytes_max = state.facts.limits.value_bytes_max;
-    let memory = state.in_flight.body(body::expected_bytes(request.body(), bytes_max))?;
+    let memory = state.door.reserve_body(body::expected_bytes(request.body(), bytes_max))?;
     let bytes = body::receive(state, request, bytes_max).await?;
     // A large value may outlive its request: it may wait for its turn, or for a slow replica.
     let bytes = if bytes.len() > SMALL_BYTES_MAX { memory.tie_to(bytes) } else { bytes };
@@ -154,8 +153,7 @@ async fn mutate(
 ) -> Result<Response<Body>, Problem> {
     let MutationTarget { name, contexts, request, retry, options } = target;
     let mutation = Mutation { contexts, retry, options, ..Mutation::new(name, content, request) };
-    let reply = state.node.ask(StoreRequest::Mutate(mutation)).await;
-    match reply.map_err(|error| Problem::of_ask(error, true))? {
+    match state.ask(StoreRequest::Mutate(mutation)).await? {
         Reply::Stored { context, receipt } => {
             let mut response = Response::new(Body::empty());
             *response.status_mut() = StatusCode::NO_CONTENT;
@@ -246,10 +244,10 @@ pub(crate) async fn list(
     let options = query.options(state.facts.replication)?;
     query.finish()?;
     let asked = StoreRequest::List { bucket, after, prefix, limit, options };
-    match state.node.ask(asked).await.map_err(|error| Problem::of_ask(error, false))? {
+    match state.ask(asked).await? {
         Reply::Page(page) => {
             let body = page_body(&page);
-            Ok(json_response(state.in_flight.response(body.len())?.tie_to(body).into()))
+            Ok(json_response(state.door.reserve_reply(body.len())?.tie_to(body).into()))
         }
         other => Err(unexpected(other)),
     }

@@ -9,9 +9,8 @@ use axum::extract::Request as AxumRequest;
 use axum::routing::{get, post};
 use dynamo_config::access::{Access, Permission};
 use dynamo_messages::Reply;
-use dynamo_service::metrics::{Protocol, Route};
-use dynamo_service::permissions;
-use dynamo_service::quota::Share;
+use dynamo_service::metrics::Route;
+use dynamo_service::{Caller, Ticket, permissions};
 use http::header::{AUTHORIZATION, CONTENT_TYPE, X_CONTENT_TYPE_OPTIONS};
 use http::{HeaderValue, Request, Response};
 use hyper::body::Incoming;
@@ -91,29 +90,27 @@ pub(crate) async fn serve(
     admission: Admission,
     request: Request<Incoming>,
 ) -> Result<Response<Body>, Infallible> {
-    let begun = state.clock.monotonic();
     let route = route_of(request.method(), request.uri().path());
-    let mut response = match admit(&state, admission, route, &request) {
+    let mut ticket = Ticket::new(route, state.clock.monotonic());
+    let mut response = match admit(&state, admission, &mut ticket, &request) {
         Err(problem) => problem.into_response(),
-        Ok(_place) => TowerToHyperService::new(router).call(request).await?,
+        Ok(()) => TowerToHyperService::new(router).call(request).await?,
     };
     response.headers_mut().insert(X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
-    let took = state.clock.monotonic().saturating_since(begun);
     let problem = response.extensions().get::<ProblemKind>().copied();
+    let took = state.door.finish(ticket, problem);
     state.metrics.record(route, response.status(), took, problem.map(ProblemKind::slug));
-    state.node.metrics.record(route, Protocol::Http, problem, took);
     Ok(response)
 }
 
-/// Runs the checks that precede every handler. Returns the request's place among
-/// `http.requests_max`.
+/// Runs the checks that precede every handler, and gives the request its place.
 fn admit(
     state: &HttpState,
     admission: Admission,
-    route: Route,
+    ticket: &mut Ticket,
     request: &Request<Incoming>,
-) -> Result<Share, Problem> {
-    let is_health = route == Route::Health;
+) -> Result<(), Problem> {
+    let is_health = ticket.route() == Route::Health;
     if admission == Admission::HealthOnly && !is_health {
         return Err(too_many_connections());
     }
@@ -131,7 +128,7 @@ fn admit(
         write_headers::check(request.headers())?;
     }
     // Monitoring matters most when the node is overloaded.
-    if is_health { Ok(Share::default()) } else { state.in_flight.request() }
+    if is_health { Ok(()) } else { Ok(ticket.take_place(&state.places)?) }
 }
 
 fn authorize(
@@ -141,7 +138,7 @@ fn authorize(
 ) -> Result<(), Problem> {
     let path = request.uri().path();
     let bearer = request.headers().get(AUTHORIZATION).map(HeaderValue::as_bytes);
-    match state.access.decide(bearer.and_then(bearer_token), needed) {
+    match state.door.authorize(Caller::Token(bearer.and_then(bearer_token)), needed) {
         Access::Granted => Ok(()),
         Access::Unknown => {
             let detail = "the token is missing or unknown; send `Authorization: Bearer TOKEN`";

@@ -13,11 +13,11 @@ use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use dynamo_json::timestamp;
 use dynamo_messages::ObjectReply;
+use dynamo_service::Door;
 use dynamo_service::quota::Share;
 use hyper::body::{Body, Frame, SizeHint};
 use serde_json::json;
 
-use crate::limits::InFlight;
 use crate::problem::Problem;
 
 /// A chunk ends once it has this length, and a value is encoded in slices of it. A multiple of
@@ -34,7 +34,7 @@ pub(crate) struct SiblingsBody {
 
 impl SiblingsBody {
     /// Fails if the responses in progress leave no room for this one.
-    pub(crate) fn new(object: &ObjectReply, in_flight: &InFlight) -> Result<Self, Problem> {
+    pub(crate) fn new(object: &ObjectReply, door: &Door) -> Result<Self, Problem> {
         let mut text = format!(r#"{{"context":{},"siblings":["#, json!(object.context));
         let mut parts = VecDeque::with_capacity(object.siblings.len() + 1);
         for sibling in &object.siblings {
@@ -55,7 +55,7 @@ impl SiblingsBody {
         // Base64 turns three bytes into four.
         let bytes =
             parts.iter().map(|(text, value)| text.len() + value.len().div_ceil(3) * 4).sum();
-        Ok(Self { parts, bytes_left: bytes, _memory: in_flight.response(bytes)? })
+        Ok(Self { parts, bytes_left: bytes, _memory: door.reserve_reply(bytes)? })
     }
 
     fn next_chunk(&mut self) -> Option<Bytes> {
@@ -97,6 +97,9 @@ impl Body for SiblingsBody {
 #[cfg(test)]
 mod tests {
     use dynamo_messages::SiblingReply;
+    use dynamo_service::clock::Clock;
+    use dynamo_service::input::NodeHandle;
+    use dynamo_service::metrics::Protocol;
     use dynamo_types::{ActorId, WallTime};
     use dynamo_versioning::Dot;
     use proptest::prelude::*;
@@ -118,7 +121,8 @@ mod tests {
                 expires_at: expiry.map(WallTime),
             });
             let object = ObjectReply { siblings: siblings.into(), context: "AA".into() };
-            let mut body = SiblingsBody::new(&object, &InFlight::new(1, 1)).unwrap();
+            let door = Door::new(&NodeHandle::channel(1).0, Protocol::Http, Clock::start(), 1);
+            let mut body = SiblingsBody::new(&object, &door).unwrap();
             let stated = body.size_hint().exact();
             let chunks: Vec<_> = std::iter::from_fn(|| body.next_chunk()).collect();
             assert!(chunks.iter().all(|chunk| chunk.len() < 3 * CHUNK_BYTES));

@@ -3,17 +3,19 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use dynamo_config::access::{AccessTable, Credential, LastTokenRemoved};
+use dynamo_config::access::{AccessTable, Credential, LastTokenRemoved, Permission};
 use dynamo_config::identity_files::ClusterSecret;
 use dynamo_config::settings::Settings;
-use dynamo_service::MemberNames;
+use dynamo_messages::{Reply, Request};
 use dynamo_service::clock::Clock;
-use dynamo_service::input::NodeHandle;
-use dynamo_service::metrics::NodeSources;
+use dynamo_service::input::{NodeHandle, NodeStatus};
+use dynamo_service::metrics::{NodeSources, Protocol};
+use dynamo_service::quota::Quota;
+use dynamo_service::{Door, MemberNames, permissions};
 use dynamo_types::{Limits, NodeId, Replication};
 
-use crate::limits::InFlight;
 use crate::metrics::HttpMetrics;
+use crate::problem::Problem;
 
 /// What the HTTP interface knows of the cluster.
 #[derive(Debug, Clone)]
@@ -37,7 +39,9 @@ pub struct HttpState {
     pub(crate) clock: Clock,
     pub(crate) facts: HttpFacts,
     pub(crate) access: AccessTable,
-    pub(crate) in_flight: InFlight,
+    pub(crate) door: Door,
+    /// The places of `http.requests_max`, which all connections share.
+    pub(crate) places: Quota,
     pub(crate) settings: Settings,
     pub(crate) metrics: HttpMetrics,
     pub(crate) sources: NodeSources,
@@ -56,11 +60,14 @@ impl HttpState {
         settings: &Settings,
         sources: NodeSources,
     ) -> Arc<Self> {
+        let access = AccessTable::new(settings.http.credentials.clone());
+        let door = Door::new(&node, Protocol::Http, clock, settings.bytes_in_flight_max);
         Arc::new(Self {
             node,
             clock,
-            access: AccessTable::new(settings.http.credentials.clone()),
-            in_flight: InFlight::new(settings.http.requests_max, settings.bytes_in_flight_max),
+            door: door.with_tokens(access.clone()),
+            access,
+            places: Quota::new(settings.http.requests_max),
             metrics: HttpMetrics::default(),
             sources,
             facts,
@@ -84,6 +91,20 @@ impl HttpState {
     /// From now on `/readyz` says 503.
     pub fn begin_stopping(&self) {
         self.stopping.store(true, Ordering::Relaxed);
+    }
+
+    /// Asks the node. If it stops before it answers, the outcome of a change is unknown.
+    pub(crate) async fn ask(&self, request: Request) -> Result<Reply, Problem> {
+        let only_plans = matches!(
+            request,
+            Request::PlanChange { .. } | Request::ForceMoves { commit: false, .. }
+        );
+        let mutates = !only_plans && permissions::for_request(&request) != Permission::Read;
+        self.node.ask(request).await.map_err(|error| Problem::of_ask(error, mutates))
+    }
+
+    pub(crate) async fn status(&self) -> Result<NodeStatus, Problem> {
+        self.node.status().await.map_err(|error| Problem::of_ask(error, false))
     }
 
     /// A member's name for people; its id if it is unknown.

@@ -101,7 +101,7 @@ impl EffectExecutor {
             large_gets: LargeGets::new(settings.timing.request_timeout),
             peer_writes: PeerWrites::new(settings.bytes_in_flight_max),
             native,
-            links: Links::new(settings.bytes_in_flight_max),
+            links: Links::new(settings.bytes_in_flight_max, settings.native_requests_max),
             peers,
             waiters: Waiters::default(),
             format,
@@ -434,7 +434,7 @@ mod tests {
 
     use dynamo_service::MemberNames;
     use dynamo_service::clock::Clock;
-    use dynamo_service::metrics::RequestMetrics;
+    use dynamo_service::input::NodeHandle;
     use dynamo_storage::DirectoryStamp;
     use dynamo_types::{Format, NodeId};
 
@@ -464,7 +464,7 @@ mod tests {
         let owner = DirectoryStamp { cluster: "c".into(), node: "n".into() };
         let claimed = owner.claim(&place.path().join("claimed")).unwrap();
         let format = DataFormat::begin(claimed, Format::FIRST).unwrap();
-        let native = NativeServer::new(&settings, Clock::start(), RequestMetrics::default());
+        let native = NativeServer::new(&NodeHandle::channel(1).0, &settings, Clock::start());
         let disk = Disk { engine, acknowledge_recovery, format };
         let (mut executor, _results) =
             EffectExecutor::start(disk, &settings, native, peers).unwrap();

@@ -56,7 +56,7 @@ const SLOW_DISK_RETRY_MS: u32 = 200;
 
 /// Where the loop's inputs come from.
 pub(crate) struct Sources {
-    /// Requests over HTTP, queries of the node's state, and the order to stop.
+    /// Requests of the listeners, queries of the node's state, and the order to stop.
     pub(crate) inputs: mpsc::Receiver<Input>,
     /// Results of the storage threads.
     pub(crate) results: mpsc::Receiver<Vec<Event>>,

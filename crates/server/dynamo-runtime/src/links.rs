@@ -18,8 +18,8 @@ const SENDING_BYTES_MIN: usize = 8 * dynamo_types::limits::OBJECT_BYTES_MAX;
 pub(crate) struct ClientLink {
     pub(crate) sender: LinkSender,
     pub(crate) role: Role,
-    /// Requests in progress.
-    pub(crate) in_flight: usize,
+    /// The places of `native.requests_max`, for this client alone.
+    pub(crate) places: Quota,
 }
 
 /// What kind of peer is at the other end of a link.
@@ -41,16 +41,18 @@ pub(crate) struct Links {
     /// The large frames on their way to nodes. The bounds of the lanes alone would grow with the
     /// cluster.
     sending: Quota,
+    client_requests_max: usize,
     pub(crate) counters: LinkCounters,
 }
 
 impl Links {
-    pub(crate) fn new(sending_bytes_max: usize) -> Self {
+    pub(crate) fn new(sending_bytes_max: usize, client_requests_max: usize) -> Self {
         Self {
             peers: BTreeMap::new(),
             nodes: BTreeMap::new(),
             clients: BTreeMap::new(),
             sending: Quota::new(sending_bytes_max.max(SENDING_BYTES_MIN)),
+            client_requests_max,
             counters: LinkCounters::default(),
         }
     }
@@ -63,8 +65,8 @@ impl Links {
                 Peer::Node(node)
             }
             None => {
-                let role = link.peer.role;
-                let client = ClientLink { sender: link.sender, role, in_flight: 0 };
+                let (role, places) = (link.peer.role, Quota::new(self.client_requests_max));
+                let client = ClientLink { sender: link.sender, role, places };
                 self.clients.insert(link.id, client);
                 Peer::Client
             }
@@ -99,8 +101,8 @@ impl Links {
         self.peers.get(&link).copied()
     }
 
-    pub(crate) fn client(&mut self, link: LinkId) -> Option<&mut ClientLink> {
-        self.clients.get_mut(&link)
+    pub(crate) fn client(&self, link: LinkId) -> Option<&ClientLink> {
+        self.clients.get(&link)
     }
 
     pub(crate) fn client_count(&self) -> usize {

@@ -5,14 +5,15 @@
 //! client that sends an undecodable frame.
 
 use bytes::Bytes;
+use dynamo_config::access::Access;
 use dynamo_config::settings::Settings;
 use dynamo_messages::encoding::{ClientFrame, decode_client, encode_client};
 use dynamo_messages::{Failure, Invalid, Reply, Request};
 use dynamo_service::clock::Clock;
-use dynamo_service::metrics::{Protocol, RequestMetrics, Route};
-use dynamo_service::permissions;
+use dynamo_service::input::NodeHandle;
+use dynamo_service::metrics::{Protocol, Route};
 use dynamo_service::problem::ProblemKind;
-use dynamo_service::quota::Quota;
+use dynamo_service::{Caller, Door, Ticket, permissions};
 use dynamo_transport::{Lane, LinkId, SendError};
 use dynamo_types::Instant;
 
@@ -31,13 +32,7 @@ const RETRY_AFTER_MS: u32 = 20;
 /// Admits and answers the requests of all native clients.
 #[derive(Debug)]
 pub(crate) struct NativeServer {
-    clock: Clock,
-    pub(crate) metrics: RequestMetrics,
-    /// Most requests of one client in progress at once.
-    requests_max: usize,
-    request_bytes: Quota,
-    /// Separate from `request_bytes`, so that slow readers cannot block writes.
-    reply_bytes: Quota,
+    pub(crate) door: Door,
 }
 
 /// A request that awaits its reply.
@@ -47,19 +42,12 @@ pub(crate) struct Call {
     link: LinkId,
     /// The client's own id for the request.
     id: u64,
-    route: Route,
-    begun: Instant,
+    ticket: Ticket,
 }
 
 impl NativeServer {
-    pub(crate) fn new(settings: &Settings, clock: Clock, metrics: RequestMetrics) -> Self {
-        Self {
-            clock,
-            metrics,
-            requests_max: settings.native_requests_max,
-            request_bytes: Quota::new(settings.bytes_in_flight_max),
-            reply_bytes: Quota::new(settings.bytes_in_flight_max),
-        }
+    pub(crate) fn new(node: &NodeHandle, settings: &Settings, clock: Clock) -> Self {
+        Self { door: Door::new(node, Protocol::Native, clock, settings.bytes_in_flight_max) }
     }
 
     /// Decodes a client's frame. Returns the request if it is for the state machine, and answers it
@@ -71,8 +59,8 @@ impl NativeServer {
         frame: Bytes,
         now: Instant,
     ) -> Option<(Call, Request)> {
-        let memory = self.request_bytes.take_for_buffer(frame.len());
-        let has_room = memory.is_some();
+        let memory = self.door.reserve_frame(frame.len());
+        let has_room = memory.is_ok();
         // The share stays with the value, which may wait for a slow replica after the reply.
         let frame = memory.unwrap_or_default().tie_to(frame);
         let (id, request) = match decode_client(frame) {
@@ -86,13 +74,14 @@ impl NativeServer {
                 return None;
             }
         };
-        let call = Call { link, id, route: Route::of_native(&request), begun: now };
+        let mut call = Call { link, id, ticket: Ticket::new(Route::of_native(&request), now) };
         let client = links.client(link)?;
-        client.in_flight += 1;
-        let refusal = if client.in_flight > self.requests_max {
+        let (caller, needed) =
+            (Caller::Certificate(client.role), permissions::for_request(&request));
+        let refusal = if call.ticket.take_place(&client.places).is_err() {
             links.counters.client_requests_over_cap += 1;
             overloaded()
-        } else if !permissions::is_held_by(permissions::for_request(&request), client.role) {
+        } else if self.door.authorize(caller, needed) != Access::Granted {
             forbidden(&request)
         } else if !has_room {
             overloaded()
@@ -116,11 +105,11 @@ impl NativeServer {
             encode_client(&ClientFrame::Reply { id: call.id, reply })
         };
         let mut frame = encode(reply);
-        if matches!(call.route, Route::Get | Route::List) {
-            frame = self.reply_bytes.hold(frame).unwrap_or_else(|| encode(overloaded()));
+        if matches!(call.ticket.route(), Route::Get | Route::List) {
+            let memory = self.door.reserve_reply(frame.len());
+            frame = memory.map_or_else(|_| encode(overloaded()), |memory| memory.tie_to(frame));
         }
         let sent = links.client(call.link).map(|client| {
-            client.in_flight = client.in_flight.saturating_sub(1);
             let error = match client.sender.send(REPLY_LANE, frame.clone()) {
                 Err(error @ (SendError::TooLong { .. } | SendError::QueueFull)) => error,
                 sent => return sent,
@@ -132,8 +121,7 @@ impl NativeServer {
         if !matches!(sent, Some(Ok(()))) {
             links.counters.replies_lost += 1;
         }
-        let took = self.clock.monotonic().saturating_since(call.begun);
-        self.metrics.record(call.route, Protocol::Native, problem, took);
+        self.door.finish(call.ticket, problem);
     }
 }
 

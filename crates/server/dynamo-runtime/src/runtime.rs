@@ -66,7 +66,7 @@ impl Runtime {
         let names = MemberNames::default();
         let peers = Peers::new(own, Arc::downgrade(endpoint), names.clone());
         let (handle, inputs) = NodeHandle::channel(INPUTS_MAX);
-        let native = NativeServer::new(settings, clock, handle.metrics.clone());
+        let native = NativeServer::new(&handle, settings, clock);
         let survey = Survey::new(own, Arc::clone(&disk.engine), settings);
         let (executor, results) = EffectExecutor::start(disk, settings, native, peers)?;
         let event_loop = EventLoop::new(machine, clock, executor, survey);

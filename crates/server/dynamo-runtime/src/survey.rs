@@ -236,7 +236,7 @@ impl Shell<'_> {
     /// All requests since the start. A client's own mistake does not count as a failure.
     fn totals(&self) -> Traffic {
         let mut all = Traffic::default();
-        for (series, histogram) in self.native.metrics.each() {
+        for (series, histogram) in self.native.door.metrics().each() {
             let buckets = histogram.buckets().map(|(bound, n)| (bound.as_micros() as u64, n));
             let mut faster = 0;
             for (bound, within) in buckets.chain([(UNBOUNDED, histogram.count())]) {

@@ -57,7 +57,7 @@ pub enum AskError {
 pub struct NodeHandle {
     inputs: mpsc::Sender<Input>,
     /// Shared by all listeners, which each count their own clients.
-    pub metrics: RequestMetrics,
+    pub(crate) metrics: RequestMetrics,
 }
 
 impl NodeHandle {

@@ -1,6 +1,31 @@
-//! The seam between the listeners and the runtime.
+//! The seam between the listeners and the runtime, which never name each other.
+//!
+//! # What a new listener needs
+//!
+//! A listener parses, passes the door, asks the node, and encodes the reply. `serve` in the
+//! `router.rs` of `dynamo-http` is the example to follow.
+//!
+//! Once:
+//!
+//! 1. A crate in `crates/server/`, with a row in `xtask/src/tidy/layers.rs` and a place in `APART`.
+//! 2. Its address and limits in the settings table of `dynamo-config`.
+//! 3. A variant of [`metrics::Protocol`], also in `Protocol::ALL`.
+//! 4. A start and a stop in the `run.rs` of `dynamo-node`, which hands it an [`input::NodeHandle`],
+//!    the [`clock::Clock`] and the settings. From these it makes its [`Door`]. If it accepts tokens,
+//!    `reload.rs` must replace them.
+//!
+//! For each request:
+//!
+//! 1. [`Ticket::new`] notes its arrival.
+//! 2. [`Door::authorize`] checks the permission that [`permissions`] names.
+//! 3. [`Ticket::take_place`] and [`Door::reserve_body`] reserve room, before the body is read.
+//! 4. [`input::NodeHandle::ask`] turns a `Request` into a `Reply`. A new operation is a new variant
+//!    of both, with a row in [`permissions`].
+//! 5. [`Door::reserve_reply`] reserves room for a reply that holds values.
+//! 6. [`Door::finish`] counts the request, with the [`problem::ProblemKind`] of a refusal or failure.
 
 pub mod clock;
+mod door;
 pub mod input;
 mod member_names;
 pub mod metrics;
@@ -8,4 +33,5 @@ pub mod permissions;
 pub mod problem;
 pub mod quota;
 
+pub use door::{Caller, Door, NoRoom, Ticket};
 pub use member_names::MemberNames;

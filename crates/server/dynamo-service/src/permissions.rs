@@ -2,7 +2,6 @@
 
 use dynamo_config::access::Permission;
 use dynamo_messages::Request;
-use dynamo_transport::Role;
 use http::Method;
 
 /// Paths that need no token, because they tell nothing about the data or check a cookie instead.
@@ -40,9 +39,4 @@ permissions! {
     Admin: _, "/v1/cluster/",
         Request::PlanChange { .. } | Request::CommitChange { .. }
         | Request::CancelMoves | Request::ForceMoves { .. },
-}
-
-/// Whether a native client with a certificate of this role has the permission.
-pub fn is_held_by(permission: Permission, role: Role) -> bool {
-    permission != Permission::Admin || role == Role::Admin
 }

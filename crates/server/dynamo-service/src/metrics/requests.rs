@@ -23,6 +23,8 @@ pub enum Protocol {
 }
 
 impl Protocol {
+    const ALL: [Self; 2] = [Self::Http, Self::Native];
+
     fn name(self) -> &'static str {
         match self {
             Self::Http => "http",
@@ -85,7 +87,7 @@ pub struct RequestMetrics(Arc<Mutex<Histograms>>);
 
 impl RequestMetrics {
     /// Counts an answered request, if it reads or writes objects.
-    pub fn record(
+    pub(crate) fn record(
         &self,
         route: Route,
         protocol: Protocol,
@@ -116,7 +118,7 @@ impl RequestMetrics {
             for outcome in
                 [Outcome::Ok, Outcome::Invalid, Outcome::Failed].into_iter().chain(unknown)
             {
-                for protocol in [Protocol::Http, Protocol::Native] {
+                for protocol in Protocol::ALL {
                     by_outcome
                         .insert((route.name(), protocol.name(), outcome), Histogram::default());
                 }

@@ -1,0 +1,171 @@
+//! What every listener does with a request besides parsing it: permission, room and counting.
+
+use std::time::Duration;
+
+use dynamo_config::access::{Access, AccessTable, Permission};
+use dynamo_transport::Role;
+use dynamo_types::Instant;
+
+use crate::clock::Clock;
+use crate::input::NodeHandle;
+use crate::metrics::{Protocol, RequestMetrics, Route};
+use crate::problem::ProblemKind;
+use crate::quota::{Quota, Share};
+
+/// Admits and counts the requests of one listener.
+///
+/// Each check is a method of its own, so that a listener can put its protocol's checks between them.
+#[derive(Debug)]
+pub struct Door {
+    protocol: Protocol,
+    clock: Clock,
+    metrics: RequestMetrics,
+    /// `None` if the listener accepts no tokens.
+    tokens: Option<AccessTable>,
+    request_bytes: Quota,
+    /// Separate from `request_bytes`, so that slow readers cannot block writes.
+    reply_bytes: Quota,
+}
+
+/// How a client identifies itself.
+#[derive(Clone, Copy)]
+#[expect(missing_debug_implementations, reason = "no log line may show a token")]
+pub enum Caller<'a> {
+    /// By a token, if the client has sent one.
+    Token(Option<&'a [u8]>),
+    /// By a certificate with this role, which TLS has verified.
+    Certificate(Role),
+}
+
+/// The bound that a request has reached. The client may try again soon.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum NoRoom {
+    /// The number of requests in progress.
+    Requests,
+    /// The bytes of the requests in progress.
+    RequestBytes,
+    /// The bytes of the replies that clients have not read yet.
+    ReplyBytes,
+}
+
+/// One request, from its arrival until [`Door::finish`].
+#[derive(Debug)]
+#[must_use = "the metrics count a request only at `Door::finish`"]
+pub struct Ticket {
+    route: Route,
+    arrived: Instant,
+    place: Share,
+}
+
+impl Door {
+    /// Requests may hold `bytes_max` of memory, and replies as much again.
+    pub fn new(node: &NodeHandle, protocol: Protocol, clock: Clock, bytes_max: usize) -> Self {
+        let (request_bytes, reply_bytes) = (Quota::new(bytes_max), Quota::new(bytes_max));
+        let metrics = node.metrics.clone();
+        Self { protocol, clock, metrics, tokens: None, request_bytes, reply_bytes }
+    }
+
+    /// Accepts the tokens of this table. Without a table, every [`Caller::Token`] is unknown.
+    #[must_use]
+    pub fn with_tokens(self, tokens: AccessTable) -> Self {
+        Self { tokens: Some(tokens), ..self }
+    }
+
+    /// Decides whether the caller has the permission. Only the role `admin` has [`Permission::Admin`].
+    #[must_use]
+    pub fn authorize(&self, caller: Caller<'_>, needed: Permission) -> Access {
+        match caller {
+            Caller::Token(token) => {
+                self.tokens.as_ref().map_or(Access::Unknown, |tokens| tokens.decide(token, needed))
+            }
+            Caller::Certificate(role) if needed == Permission::Admin && role != Role::Admin => {
+                Access::Forbidden { principal: format!("*{}", role.suffix()) }
+            }
+            Caller::Certificate(_) => Access::Granted,
+        }
+    }
+
+    /// Reserves memory for a body, before the listener reads it.
+    pub fn reserve_body(&self, bytes: usize) -> Result<Share, NoRoom> {
+        self.request_bytes.take(bytes).ok_or(NoRoom::RequestBytes)
+    }
+
+    /// Reserves memory for a frame that has arrived whole. A small frame always has room.
+    pub fn reserve_frame(&self, bytes: usize) -> Result<Share, NoRoom> {
+        self.request_bytes.take_for_buffer(bytes).ok_or(NoRoom::RequestBytes)
+    }
+
+    /// Reserves memory for a reply. A small reply always has room.
+    pub fn reserve_reply(&self, bytes: usize) -> Result<Share, NoRoom> {
+        self.reply_bytes.take_for_buffer(bytes).ok_or(NoRoom::ReplyBytes)
+    }
+
+    /// Counts a request, served or refused, and frees its place. Returns how long it took.
+    pub fn finish(&self, ticket: Ticket, problem: Option<ProblemKind>) -> Duration {
+        let took = self.clock.monotonic().saturating_since(ticket.arrived);
+        self.metrics.record(ticket.route, self.protocol, problem, took);
+        took
+    }
+
+    /// What all doors of this node have counted.
+    #[must_use]
+    pub fn metrics(&self) -> &RequestMetrics {
+        &self.metrics
+    }
+}
+
+impl Ticket {
+    /// A request that has no place yet.
+    pub fn new(route: Route, arrived: Instant) -> Self {
+        Self { route, arrived, place: Share::default() }
+    }
+
+    /// The kind of the request.
+    #[must_use]
+    pub fn route(&self) -> Route {
+        self.route
+    }
+
+    /// Takes one of the places for requests in progress. A listener may have one quota of places for
+    /// all its clients, or one for each.
+    pub fn take_place(&mut self, places: &Quota) -> Result<(), NoRoom> {
+        self.place = places.take(1).ok_or(NoRoom::Requests)?;
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::quota::SMALL_BYTES_MAX;
+
+    fn door() -> Door {
+        Door::new(&NodeHandle::channel(1).0, Protocol::Http, Clock::start(), 100)
+    }
+
+    #[test]
+    fn finishing_a_request_counts_it_and_frees_its_place() {
+        let (door, places) = (door(), Quota::new(1));
+        let [mut first, mut second] = [Route::Get; 2].map(|get| Ticket::new(get, Instant::ZERO));
+        first.take_place(&places).unwrap();
+        assert_eq!(second.take_place(&places), Err(NoRoom::Requests));
+        door.finish(first, None);
+        assert_eq!(second.take_place(&places), Ok(()));
+        assert_eq!(door.metrics().each().map(|(_, counted)| counted.count()).sum::<u64>(), 1);
+    }
+
+    #[test]
+    fn a_body_above_the_bound_is_alone_and_blocks_neither_replies_nor_small_frames() {
+        let door = door();
+        let alone = door.reserve_body(1000).unwrap();
+        assert!(door.reserve_body(1).is_err() && door.reserve_frame(SMALL_BYTES_MAX + 1).is_err());
+        assert!(door.reserve_frame(1).is_ok() && door.reserve_reply(SMALL_BYTES_MAX + 1).is_ok());
+        drop(alone);
+        assert!(door.reserve_body(100).is_ok());
+    }
+
+    #[test]
+    fn a_door_without_a_table_accepts_no_token() {
+        assert_eq!(door().authorize(Caller::Token(None), Permission::Read), Access::Unknown);
+    }
+}
