@@ -27,6 +27,7 @@ mod machines;
 mod metrics;
 mod native_clients;
 mod overview;
+mod paths;
 mod released_data;
 mod reloading;
 mod replication;
