@@ -54,6 +54,8 @@ fn split_target(directive: &str) -> (&str, &str) {
 fn moved_targets(target: &str) -> impl Iterator<Item = String> {
     MOVED.iter().filter_map(move |(old, new)| match target.strip_prefix(old) {
         Some(below) => Some(format!("{new}{below}")),
+        // A target without `::` names whole crates, and the rows of whole crates cover it.
+        None if new.contains("::") && !target.contains("::") => None,
         None => (old.starts_with(target) && !new.starts_with(target)).then(|| (*new).to_owned()),
     })
 }
