@@ -68,7 +68,7 @@ or `token_file`, and `permissions`, some of \"read\", \"write\", \"admin\".";
 const HEAD: &str = r#"# Configure a node
 
 A node reads one TOML file: the one that `dynamo-node run --config FILE` names, or `/etc/dynamo/dynamo.toml`.
-`dynamo-node init` and `dynamo-node add-node` write one for each node ([docs/operate/deploy.md](docs/operate/deploy.md)). Every setting has a
+`dynamo-node init` and `dynamo-node add-node` write one for each node ([deploy.md](deploy.md)). Every setting has a
 default, so the file holds only what differs:
 
 ```toml
@@ -84,7 +84,7 @@ cache_bytes = "1GiB"
 | print all settings in a terminal | `dynamo-node config --explain` |
 | override a setting for one start | `dynamo-node run --config FILE --set storage.cache_bytes=1GiB` |
 | apply changed tokens, certificates or `log.filter` | [reload](#reload) the node |
-| apply any other setting | restart the nodes, [one at a time](docs/operate/deploy.md#restart-and-upgrade) |
+| apply any other setting | restart the nodes, [one at a time](deploy.md#restart-and-upgrade) |
 
 ## Where a value comes from
 
