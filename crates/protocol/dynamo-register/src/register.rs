@@ -6,10 +6,9 @@
 //!                +----------+   a higher ballot, until one is decided
 //! ```
 //!
-//! *Cleaned*, the last stage of protocol rule 8, is the *stable* configuration of the next epoch,
-//! because both ask the same of requests. The next reconfiguration may also begin at *committed*:
-//! if a member of the new set dies, it must be replaceable while a leaving node still waits for it
-//! (history 24).
+//! A reconfiguration ends as the *stable* configuration of the next epoch ([`Register::cleaned`]).
+//! The next one may already begin at *committed*: if a member of the new set dies, it must be
+//! replaceable while a leaving node still waits for it (history 24).
 
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
