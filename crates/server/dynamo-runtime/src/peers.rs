@@ -1,4 +1,4 @@
-//! What the shell knows of the members: which nodes to accept, which addresses to dial, and their
+//! What the runtime knows of the members: which nodes to accept, which addresses to dial, and their
 //! names.
 //!
 //! The state machine reports the members: first those of the genesis, then

@@ -13,14 +13,14 @@ pub struct Clock {
 impl Clock {
     /// A clock whose monotonic time begins now.
     #[must_use]
-    #[expect(clippy::disallowed_methods, reason = "this is the shell's clock")]
+    #[expect(clippy::disallowed_methods, reason = "this is the server's clock")]
     pub fn start() -> Self {
         Self { zero: std::time::Instant::now() }
     }
 
     /// Monotonic time since the start.
     #[must_use]
-    #[expect(clippy::disallowed_methods, reason = "this is the shell's clock")]
+    #[expect(clippy::disallowed_methods, reason = "this is the server's clock")]
     pub fn monotonic(&self) -> Instant {
         let since = std::time::Instant::now().saturating_duration_since(self.zero);
         Instant::ZERO + since
@@ -28,7 +28,7 @@ impl Clock {
 
     /// Monotonic and wall time, in the form that the state machines take.
     #[must_use]
-    #[expect(clippy::disallowed_methods, reason = "this is the shell's clock")]
+    #[expect(clippy::disallowed_methods, reason = "this is the server's clock")]
     pub fn now(&self) -> Now {
         let since_1970 = std::time::SystemTime::now()
             .duration_since(std::time::UNIX_EPOCH)

@@ -36,7 +36,7 @@ impl Quota {
     }
 
     /// Takes the share for a buffer, which is empty up to [`SMALL_BYTES_MAX`].
-    pub fn take_for_buffer(&self, bytes: usize) -> Option<Share> {
+    pub(crate) fn take_for_buffer(&self, bytes: usize) -> Option<Share> {
         if bytes <= SMALL_BYTES_MAX { Some(Share::default()) } else { self.take(bytes) }
     }
 
