@@ -26,7 +26,10 @@ pub use crate::cluster::{Faults, Seen};
 /// A cluster that a test drives step by step. Nothing fails in it except what the script causes.
 ///
 /// # Panics
-/// When it is dropped, if the simulator has seen an anomaly, such as a request answered twice.
+/// A method panics if a node that it names does not run, or does not answer its request. Clusters with
+/// delays need at least three nodes.
+///
+/// A script panics when it is dropped, if the simulator has seen an anomaly, such as a request answered twice.
 #[derive(Debug)]
 pub struct Script {
     cluster: Cluster,

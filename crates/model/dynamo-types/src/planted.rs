@@ -16,7 +16,7 @@ pub enum Finder {
     RepairTests,
     /// The model of dynamo-versioning, within 20,000 histories.
     Model,
-    /// A test of dynamo-protocol that delays single messages or replaces a disk.
+    /// A script of the simulator in lockstep, which delays single messages or replaces a disk.
     MachineTests,
     /// A scripted history of the simulator. The bug needs a coincidence that random runs do not
     /// meet.

@@ -11,9 +11,6 @@ use super::Script;
 impl Script {
     /// Plans a change at a node and commits it there. Returns the reply to the commit, or that to
     /// the plan if planning failed.
-    ///
-    /// # Panics
-    /// If the node does not answer.
     pub fn change(&mut self, at: HostIndex, changes: &[ClusterChange]) -> Reply {
         match self.plan(at, changes) {
             Reply::Plan(view) => self.commit(at, changes, view.plan),
@@ -22,35 +19,23 @@ impl Script {
     }
 
     /// Plans a change without committing it.
-    ///
-    /// # Panics
-    /// If the node does not answer.
     pub fn plan(&mut self, at: HostIndex, changes: &[ClusterChange]) -> Reply {
         self.request(at, Request::PlanChange { changes: changes.to_vec() })
     }
 
     /// Commits a planned change.
-    ///
-    /// # Panics
-    /// If the node does not answer.
     pub fn commit(&mut self, at: HostIndex, changes: &[ClusterChange], plan: u128) -> Reply {
         self.cancelled = false;
         self.request(at, Request::CommitChange { changes: changes.to_vec(), plan })
     }
 
     /// Cancels all transfers that are not decided yet.
-    ///
-    /// # Panics
-    /// If the node does not answer.
     pub fn cancel(&mut self, at: HostIndex) -> Reply {
         self.cancelled = true;
         self.request(at, Request::CancelMoves)
     }
 
     /// Forces the transfers through without the nodes that are given up.
-    ///
-    /// # Panics
-    /// If the node does not answer.
     pub fn force(&mut self, at: HostIndex, given_up: &[HostIndex]) -> Reply {
         self.cancelled = false;
         let given_up = given_up.iter().map(|host| node_name(*host)).collect();

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use dynamo_checker::history::HostIndex;
 use dynamo_membership::{Liveness, MemberStatus};
-use dynamo_protocol::{AntiEntropyCounters, Column, Counters, MemberInfo, Node, rows};
+use dynamo_protocol::{Column, Counters, MemberInfo, Node, rows};
 use dynamo_register::Register;
 use dynamo_ring::{RingMember, Zone, preference_list};
 use dynamo_types::{NodeId, PartitionId, Position};
@@ -93,9 +93,6 @@ impl Script {
     }
 
     /// A partition's configuration, as a node knows it.
-    ///
-    /// # Panics
-    /// If the node does not run.
     #[must_use]
     pub fn register(&self, at: HostIndex, partition: PartitionId) -> Register {
         self.node(at).register_version(partition)
@@ -151,28 +148,13 @@ impl Script {
         self.cluster.liveness(observer, subject).expect("the observer runs")
     }
 
-    /// Whether a node has handed over its data and only serves the clients that it still has.
-    ///
-    /// # Panics
-    /// If the node does not run.
-    #[must_use]
-    pub fn is_retiring(&self, host: HostIndex) -> bool {
-        self.node(host).is_retiring()
-    }
-
     /// How many of a node's copies of partitions are incomplete.
-    ///
-    /// # Panics
-    /// If the node does not run.
     #[must_use]
     pub fn incomplete_partitions(&self, host: HostIndex) -> usize {
         self.node(host).incomplete_partitions()
     }
 
     /// The counters of a node's current process.
-    ///
-    /// # Panics
-    /// If the node does not run.
     #[must_use]
     pub fn counters(&self, host: HostIndex) -> Counters {
         *self.node(host).counters()
@@ -183,15 +165,6 @@ impl Script {
     pub fn rollbacks_noticed(&self) -> u64 {
         let machines = self.cluster.hosts.iter().filter_map(|host| host.machine.as_ref());
         machines.map(|machine| machine.counters().rollbacks_noticed).sum()
-    }
-
-    /// The anti-entropy counters of a node's current process.
-    ///
-    /// # Panics
-    /// If the node does not run.
-    #[must_use]
-    pub fn exchanges_of(&self, host: HostIndex) -> AntiEntropyCounters {
-        self.node(host).anti_entropy()
     }
 
     /// How many records all nodes have sent in exchanges, including processes that

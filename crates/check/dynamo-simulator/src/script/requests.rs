@@ -26,9 +26,6 @@ impl Script {
     }
 
     /// Puts a value, or a tombstone if there is none, with these options. Returns the reply.
-    ///
-    /// # Panics
-    /// If the node does not answer in time.
     pub fn mutate(
         &mut self,
         at: HostIndex,
@@ -106,9 +103,6 @@ impl Script {
     }
 
     /// Reads a key and returns the reply. Without `r`, the bucket's r applies.
-    ///
-    /// # Panics
-    /// If the node does not answer in time.
     pub fn get(&mut self, at: HostIndex, key: &str, r: Option<u8>) -> Reply {
         self.get_with(at, key, Options { r, ..Options::default() })
     }
@@ -137,9 +131,6 @@ impl Script {
 
     /// Makes the bucket of all keys `buffered`: one replica syncs each write, and the others
     /// acknowledge it from memory.
-    ///
-    /// # Panics
-    /// If the node does not accept the settings.
     pub fn buffer_writes(&mut self) {
         let n = self.cluster.config.layout.replication();
         let mut settings = BucketSettings::of_profile(Profile::BusinessLogic, n);
@@ -148,18 +139,12 @@ impl Script {
     }
 
     /// Gives the bucket of all keys the settings of this profile.
-    ///
-    /// # Panics
-    /// If the node does not accept the settings.
     pub fn set_profile(&mut self, profile: Profile) {
         let n = self.cluster.config.layout.replication();
         self.set_bucket(BucketSettings::of_profile(profile, n));
     }
 
     /// Gives all later puts this time to live.
-    ///
-    /// # Panics
-    /// If the node does not accept the settings.
     pub fn expire_after(&mut self, time_to_live: Duration) {
         let n = self.cluster.config.layout.replication();
         let settings = BucketSettings::of_profile(Profile::BusinessLogic, n);

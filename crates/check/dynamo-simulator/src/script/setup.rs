@@ -16,18 +16,12 @@ use crate::wall_clock::WallClock;
 
 impl Script {
     /// A running cluster of this many nodes, with N = 3.
-    ///
-    /// # Panics
-    /// If there are fewer than three nodes.
     #[must_use]
     pub fn new(nodes: u8) -> Self {
         Self::of(calm(nodes))
     }
 
     /// Like [`Script::new`], but without anti-entropy: only requests and hints repair replicas.
-    ///
-    /// # Panics
-    /// If there are fewer than three nodes.
     #[must_use]
     pub fn without_anti_entropy(nodes: u8) -> Self {
         let mut options = calm(nodes);
@@ -37,9 +31,6 @@ impl Script {
 
     /// Like [`Script::new`], but with few failure zones, by which copies count. The nodes are dealt
     /// out to the zones in turn.
-    ///
-    /// # Panics
-    /// If there are fewer than three nodes.
     #[must_use]
     pub fn in_zones(nodes: u8, zones: u8) -> Self {
         Self::of(SeedOptions { zones: Some(zones), ..calm(nodes) })
@@ -47,9 +38,6 @@ impl Script {
 
     /// Like [`Script::new`], but with values up to the largest configurable size, and with lanes that
     /// lose what exceeds their queues.
-    ///
-    /// # Panics
-    /// If there are fewer than three nodes.
     #[must_use]
     pub fn with_limited_lanes(nodes: u8) -> Self {
         let mut options = calm(nodes);

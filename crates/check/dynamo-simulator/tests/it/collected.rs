@@ -13,7 +13,7 @@ use dynamo_simulator::disk::Crash;
 use dynamo_simulator::script::{Script, name};
 
 use crate::lockstep::replica_write;
-use crate::steps::{COLLECTED, SETTLED, all_are_there, keys_beside, put_all, stored};
+use crate::steps::{COLLECTED, SETTLED, all_are_there, keys_beside, put_all};
 
 const KEY: &str = "cart";
 /// The first value, which is deleted.
@@ -28,7 +28,7 @@ fn put_with_hint(
 ) -> (String, HostIndex) {
     script.isolate(missing, true);
     script.wait(SETTLED);
-    let context = stored(&script.put(hosts[0], KEY, DELETED, &[]));
+    let context = script.write(hosts[0], KEY, DELETED, &[]);
     script.wait(Duration::from_secs(1));
     let keeper = hosts.iter().copied().find(|host| script.hints(*host) > 0);
     (context, keeper.expect("somebody keeps a hint"))
@@ -46,10 +46,12 @@ fn holders(script: &Script, replicas: &[HostIndex]) -> usize {
     replicas.iter().filter(|host| script.has_row(**host, KEY)).count()
 }
 
-/// History 13: a fallback keeps a hint whose data the target already got from anti-entropy. By the
+/// A fallback keeps a hint whose data the target already got from anti-entropy. By the
 /// time the fallback wakes up, only the replicas' horizons remember the delete. Then the target is
 /// unreachable again, and a read asks the fallback in its place.
-pub(crate) fn a_hint_is_not_shown_after_its_delete_was_collected() -> Result<(), String> {
+#[test]
+pub(crate) fn history_13_a_hint_is_not_shown_after_its_delete_was_collected() -> Result<(), String>
+{
     let mut script = Script::new(5);
     let hosts = script.replicas_first(KEY);
     let replicas = &hosts[..3];
@@ -68,8 +70,10 @@ pub(crate) fn a_hint_is_not_shown_after_its_delete_was_collected() -> Result<(),
     shows_nothing(&mut script, hosts[0], 3)
 }
 
-/// History 2: a replica gets a delete, but not yet the value that the delete replaced.
-pub(crate) fn a_tombstone_stays_while_what_it_replaced_is_on_its_way() -> Result<(), String> {
+/// A replica gets a delete, but not yet the value that the delete replaced.
+#[test]
+pub(crate) fn history_2_a_tombstone_stays_while_what_it_replaced_is_on_its_way()
+-> Result<(), String> {
     let mut script = Script::without_anti_entropy(5);
     let hosts = script.replicas_first(KEY);
     let (context, keeper) = put_with_hint(&mut script, &hosts, hosts[2]);
@@ -85,16 +89,18 @@ pub(crate) fn a_tombstone_stays_while_what_it_replaced_is_on_its_way() -> Result
     shows_nothing(&mut script, hosts[2], 1)
 }
 
-/// History 12: a replica incorporates a delete into its clock, and loses it before syncing it. Had
+/// A replica incorporates a delete into its clock, and loses it before syncing it. Had
 /// the replica reported that clock earlier, the others would have collected the delete.
-pub(crate) fn a_delete_that_one_replica_may_lose_is_not_collected() -> Result<(), String> {
+#[test]
+pub(crate) fn history_12_a_delete_that_one_replica_may_lose_is_not_collected() -> Result<(), String>
+{
     let mut script = Script::new(4);
     script.buffer_writes();
     let hosts = script.replicas_first(KEY);
     // The third replica syncs the puts that the first one coordinates, so the loser only buffers
     // them.
     let (loser, others) = (hosts[1], [hosts[0], hosts[2]]);
-    let context = stored(&script.put(hosts[0], KEY, DELETED, &[]));
+    let context = script.write(hosts[0], KEY, DELETED, &[]);
     // Wait until just after a checkpoint, ten seconds before the next one.
     script.wait_until(Duration::from_millis(50_500));
     assert_eq!(holders(&script, &hosts[..3]), 3);
@@ -121,8 +127,8 @@ pub(crate) fn a_delete_that_one_replica_may_lose_is_not_collected() -> Result<()
 
 /// All replicas lose a row of another key at once, and therefore forget their clocks. Only their
 /// horizons still know what they had collected, and a fallback still keeps an older hint.
-pub(crate) fn a_collected_value_stays_deleted_though_all_copies_are_damaged() -> Result<(), String>
-{
+#[test]
+pub(crate) fn damage_to_all_copies_at_once_brings_no_collected_value_back() -> Result<(), String> {
     let mut script = Script::new(5);
     let hosts = script.replicas_first(KEY);
     let replicas = &hosts[..3];
@@ -188,28 +194,4 @@ fn an_incomplete_member_judges_delayed_writes_once_it_is_complete() {
         }
         assert!(steps < 100, "the exchange takes longer than a few round trips");
     }
-}
-
-#[test]
-#[cfg(not(planted_bugs))]
-fn damage_to_all_copies_at_once_brings_no_collected_value_back() {
-    assert_eq!(a_collected_value_stays_deleted_though_all_copies_are_damaged(), Ok(()));
-}
-
-#[test]
-#[cfg(not(planted_bugs))]
-fn history_13_a_hint_is_not_shown_after_its_delete_was_collected() {
-    assert_eq!(a_hint_is_not_shown_after_its_delete_was_collected(), Ok(()));
-}
-
-#[test]
-#[cfg(not(planted_bugs))]
-fn history_2_a_tombstone_stays_while_what_it_replaced_is_on_its_way() {
-    assert_eq!(a_tombstone_stays_while_what_it_replaced_is_on_its_way(), Ok(()));
-}
-
-#[test]
-#[cfg(not(planted_bugs))]
-fn history_12_a_delete_that_one_replica_may_lose_is_not_collected() {
-    assert_eq!(a_delete_that_one_replica_may_lose_is_not_collected(), Ok(()));
 }

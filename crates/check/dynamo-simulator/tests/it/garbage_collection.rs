@@ -43,7 +43,7 @@ pub(crate) fn history_47_a_tombstone_over_what_a_fallback_replaced_is_collected(
 #[cfg_attr(not(planted_bugs), test)]
 pub(crate) fn history_47_a_tombstone_over_a_hint_that_came_late_is_collected() {
     let (mut script, member, fallback, first) = put_at_a_lone_fallback();
-    stored(&script.put(member, KEY, "second", &[&first]));
+    script.write(member, KEY, "second", &[&first]);
     script.isolate(fallback, false);
     the_second_value_is_deleted_for_good(script, member);
 }
@@ -79,7 +79,7 @@ pub(crate) fn history_42_a_value_that_lost_against_a_delete_is_collected() {
     let mut script = Script::new(3);
     script.set_profile(Profile::Timestamp);
     let [one, other, _] = script.hosts()[..] else { panic!("three nodes") };
-    let seen = stored(&script.put(one, KEY, "logged in", &[]));
+    let seen = script.write(one, KEY, "logged in", &[]);
     script.isolate(one, true);
     script.wait(SETTLED);
     stored(&script.mutate(one, KEY, Some("refreshed"), &[&seen], one_copy()));

@@ -4,37 +4,45 @@ use core::time::Duration;
 
 use dynamo_checker::history::HostIndex;
 use dynamo_messages::Reply;
+use dynamo_simulator::disk::Crash;
 use dynamo_simulator::script::{Script, join};
 
-use crate::steps::{AT_REST, committed, keys, milliseconds, put_all, rows_are_where_they_belong};
+use crate::steps::{
+    AT_REST, COLLECTED, Chains, SETTLED, all_are_there, committed, keys, milliseconds, put_all,
+    rows_are_where_they_belong, shown, stored, strict,
+};
 
 const MEMBERS: [HostIndex; 3] = [HostIndex(0), HostIndex(1), HostIndex(2)];
 const NEW: HostIndex = HostIndex(3);
 
 /// The new node gets 600 records. At the minimum share, they alone would take six seconds.
+#[test]
 pub(crate) fn a_transfer_keeps_its_minimum_rate() -> Result<(), String> {
     joins_within(&mut Script::overloaded(8), 800, milliseconds(1_000))
 }
 
+#[test]
 pub(crate) fn an_empty_copy_is_filled_from_one_leaf() -> Result<(), String> {
     let mut script = Script::overloaded(8);
     joins_within(&mut script, 800, AT_REST)?;
-    match script.exchanges_of(NEW).leaves {
+    match script.node(NEW).anti_entropy().leaves {
         6 => Ok(()),
         leaves => Err(format!("{leaves} leaves were compared for 6 partitions")),
     }
 }
 
 /// The slow member refuses exchanges until it has stored each new configuration.
+#[test]
 pub(crate) fn a_refused_transfer_asks_again_soon() -> Result<(), String> {
     let mut script = Script::overloaded(128);
     script.slow_disk(MEMBERS[1], 20);
     joins_within(&mut script, 100, milliseconds(2_500))?;
-    assert!(script.exchanges_of(MEMBERS[1]).sessions_refused > 0, "nothing was refused");
+    assert!(script.node(MEMBERS[1]).anti_entropy().sessions_refused > 0, "nothing was refused");
     Ok(())
 }
 
 /// Repairs get one session at a time. Transfers need several, so that they share the slow syncs.
+#[test]
 pub(crate) fn transfers_have_sessions_of_their_own() -> Result<(), String> {
     let mut script = Script::overloaded(128);
     script.slow_disk(NEW, 50);
@@ -68,58 +76,42 @@ fn joins_within(script: &mut Script, records: usize, limit: Duration) -> Result<
     Ok(())
 }
 
-#[cfg(not(planted_bugs))]
-mod tests {
-    use dynamo_simulator::disk::Crash;
-
-    use super::*;
-    use crate::steps::{COLLECTED, Chains, SETTLED, all_are_there, shown, stored, strict};
-
-    #[test]
-    fn a_join_is_fast_at_the_smallest_background_share() {
-        assert_eq!(a_transfer_keeps_its_minimum_rate(), Ok(()));
-        assert_eq!(an_empty_copy_is_filled_from_one_leaf(), Ok(()));
-        assert_eq!(a_refused_transfer_asks_again_soon(), Ok(()));
-        assert_eq!(transfers_have_sessions_of_their_own(), Ok(()));
-    }
-
-    /// Each node in turn loses power half way. Keys that have already arrived are deleted then.
-    #[test]
-    fn a_kill_half_way_loses_no_write_and_undoes_no_delete() {
-        for killed in MEMBERS.into_iter().chain([NEW]) {
-            let mut script = Script::overloaded(8);
-            let at = MEMBERS[usize::from(killed == MEMBERS[0])];
-            let mut chains = Chains::begin(&mut script, at, &keys("chain", 16), strict());
-            let keys = keys("key", 400);
-            put_all(&mut script, &MEMBERS, &keys);
-            committed(&script.change(at, &[join(NEW)]));
-            assert!(script.wait_for(AT_REST, milliseconds(1), |s| s.object_rows(NEW) >= 60));
-            let (arrived, kept): (Vec<_>, Vec<_>) =
-                keys.into_iter().partition(|key| script.has_row(NEW, key));
-            assert!(arrived.len() < 200, "{killed} is killed too late");
-            script.crash(killed, Crash::Power);
-            script.isolate(killed, true);
-            script.wait(SETTLED);
+/// Each node in turn loses power half way. Keys that have already arrived are deleted then.
+#[test]
+fn a_kill_half_way_loses_no_write_and_undoes_no_delete() {
+    for killed in MEMBERS.into_iter().chain([NEW]) {
+        let mut script = Script::overloaded(8);
+        let at = MEMBERS[usize::from(killed == MEMBERS[0])];
+        let mut chains = Chains::begin(&mut script, at, &keys("chain", 16), strict());
+        let keys = keys("key", 400);
+        put_all(&mut script, &MEMBERS, &keys);
+        committed(&script.change(at, &[join(NEW)]));
+        assert!(script.wait_for(AT_REST, milliseconds(1), |s| s.object_rows(NEW) >= 60));
+        let (arrived, kept): (Vec<_>, Vec<_>) =
+            keys.into_iter().partition(|key| script.has_row(NEW, key));
+        assert!(arrived.len() < 200, "{killed} is killed too late");
+        script.crash(killed, Crash::Power);
+        script.isolate(killed, true);
+        script.wait(SETTLED);
+        for key in &arrived {
+            let context = script.read(at, key).context;
+            stored(&script.mutate(at, key, None, &[&context], strict()));
+        }
+        script.isolate(killed, false);
+        while let Some(unrest) = script.unrest(&script.hosts()) {
+            assert!(script.elapsed() < AT_REST, "{unrest}");
+            chains.put(&mut script, at);
+            let (key, _) = chains.last();
+            let read = script.get_with(at, &key, strict());
+            chains.judge(&key, &shown(&read).expect("two replicas answer"));
+            script.wait(milliseconds(20));
+        }
+        script.wait(COLLECTED);
+        chains.all_are_there(&mut script);
+        all_are_there(&mut script, &kept);
+        for by in script.serving() {
             for key in &arrived {
-                let context = script.read(at, key).context;
-                stored(&script.mutate(at, key, None, &[&context], strict()));
-            }
-            script.isolate(killed, false);
-            while let Some(unrest) = script.unrest(&script.hosts()) {
-                assert!(script.elapsed() < AT_REST, "{unrest}");
-                chains.put(&mut script, at);
-                let (key, _) = chains.last();
-                let read = script.get_with(at, &key, strict());
-                chains.judge(&key, &shown(&read).expect("two replicas answer"));
-                script.wait(milliseconds(20));
-            }
-            script.wait(COLLECTED);
-            chains.all_are_there(&mut script);
-            all_are_there(&mut script, &kept);
-            for by in script.serving() {
-                for key in &arrived {
-                    assert!(script.read(by, key).values.is_empty(), "{key} is back at {by}");
-                }
+                assert!(script.read(by, key).values.is_empty(), "{key} is back at {by}");
             }
         }
     }

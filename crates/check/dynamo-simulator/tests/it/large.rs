@@ -18,7 +18,9 @@ const REPAIRED: Duration = Duration::from_secs(60);
 /// Each of three replicas takes a value of the largest size while it is alone. Afterwards every node
 /// returns all three values, also those that hold none and get 48 MiB over one lane. A delete
 /// removes them all.
-pub(crate) fn an_object_larger_than_a_lane_is_read_and_deleted_everywhere() -> Result<(), String> {
+#[test]
+pub(crate) fn history_30_an_object_larger_than_a_lane_is_read_and_deleted_everywhere()
+-> Result<(), String> {
     let mut script = Script::with_limited_lanes(5);
     let hosts = script.replicas_first(KEY);
     let replicas = &hosts[..3];
@@ -58,10 +60,4 @@ fn sizes(reply: &Reply) -> Result<Vec<usize>, String> {
         Reply::Object(object) => Ok(object.siblings.iter().map(|s| s.value.len()).collect()),
         failed => Err(format!("the get fails: {failed:?}")),
     }
-}
-
-#[test]
-#[cfg(not(planted_bugs))]
-fn history_30_an_object_larger_than_a_lane_is_read_and_deleted_everywhere() {
-    assert_eq!(an_object_larger_than_a_lane_is_read_and_deleted_everywhere(), Ok(()));
 }

@@ -13,11 +13,11 @@ pub(crate) fn history_31_a_reverted_machine_loses_no_later_write() {
     let reverted = script.hosts()[0];
     script.take_snapshot(reverted);
     script.wait(SETTLED);
-    stored(&script.put(reverted, KEY, "first", &[]));
+    script.write(reverted, KEY, "first", &[]);
     script.wait(COLLECTED);
     script.revert_to_snapshot(reverted);
     script.wait(COLLECTED);
-    stored(&script.put(reverted, KEY, "second", &[]));
+    script.write(reverted, KEY, "second", &[]);
     script.wait(SETTLED);
     for at in script.hosts() {
         assert_eq!(script.read(at, KEY).values, ["first", "second"], "at {at}");

@@ -107,10 +107,10 @@ fn data_of_given_up_nodes_is_accepted_though_the_horizon_of_a_damaged_survivor_s
     let hosts = script.replicas_first(KEY);
     let (given_up, survivor, other) = ([hosts[0], hosts[2]], hosts[1], hosts[3]);
     let beside = keys_beside(&script, KEY, 1);
-    let context = stored(&script.put(hosts[0], KEY, "first", &[]));
+    let context = script.write(hosts[0], KEY, "first", &[]);
     put_all(&mut script, &hosts[..1], &beside);
     // This put's context spans all counters up to its own, including that of the value beside it.
-    let context = stored(&script.put(hosts[0], KEY, "second", &[&context]));
+    let context = script.write(hosts[0], KEY, "second", &[&context]);
     stored(&script.mutate(hosts[0], KEY, None, &[&context], strict()));
     script.wait(COLLECTED);
     assert_eq!(script.holders(KEY), [], "the tombstone was collected");
@@ -137,18 +137,13 @@ fn data_of_given_up_nodes_is_accepted_though_the_horizon_of_a_damaged_survivor_s
 /// decide the transfer. After a force, the joining nodes hold the partition alone. They still know
 /// what was deleted, and refuse it from a removed node that was paused all the time.
 #[test]
-#[cfg(not(planted_bugs))]
-fn deletes_that_joining_nodes_copied_outlive_a_force() {
-    assert_eq!(joiners_know_what_was_deleted_after_a_force(), Ok(()));
-}
-
-pub(crate) fn joiners_know_what_was_deleted_after_a_force() -> Result<(), String> {
+pub(crate) fn deletes_that_joining_nodes_copied_outlive_a_force() -> Result<(), String> {
     let mut script = Script::with_spares(3, 4);
     let hosts = script.replicas_first(KEY);
     let (asleep, successor, new) = (hosts[2], hosts[3], &hosts[4..]);
     let old = [hosts[0], hosts[1], successor];
     let partition = script.partition_of(KEY);
-    let context = stored(&script.put(old[0], KEY, "deleted", &[]));
+    let context = script.write(old[0], KEY, "deleted", &[]);
     script.wait(SETTLED);
     assert!(script.has_row(asleep, KEY));
     script.pause(asleep);

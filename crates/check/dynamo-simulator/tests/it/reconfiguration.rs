@@ -29,7 +29,7 @@ fn history_16_duelling_plans_on_both_sides_of_a_split() {
         let (a, x, y) = (hosts[0], hosts[3], hosts[4]);
         script.slow_disk(j, 20);
         script.slow_disk(k, 20);
-        let mut context = stored(&script.put(a, KEY, "first", &[]));
+        let mut context = script.write(a, KEY, "first", &[]);
         let mut expected = "first".to_owned();
         // This side admits a node that it will still reach after the split, and drops a member that
         // it will not.
@@ -148,7 +148,7 @@ fn history_18_puts_succeed_by_hints_during_a_transfer() {
         assert_eq!(script.replica_set(by, partition), old);
     };
     // The joining nodes are dead: hints for them complete the w copies in the new set.
-    stored(&script.put(old[0], of_it[0], "two", &[]));
+    script.write(old[0], of_it[0], "two", &[]);
     // The old set is unreachable too: one copy at a fallback is enough.
     for member in &old {
         script.isolate(*member, true);
@@ -198,7 +198,7 @@ fn history_19_a_stale_coordinator_learns_of_the_transfer() {
         // The unaware node is a member, so it coordinates the requests that it gets.
         let (informed, unaware, reader) = (hosts[1], hosts[2], hosts[3]);
         let partition = script.partition_of(KEY);
-        let first = stored(&script.put(hosts[0], KEY, "first", &[]));
+        let first = script.write(hosts[0], KEY, "first", &[]);
         // The unaware node reaches one other member, which forwards nothing while the first member
         // is up.
         for other in script.hosts().into_iter().filter(|other| ![unaware, informed].contains(other))
@@ -282,7 +282,7 @@ fn history_20_cancel_collect_replan() {
         let keys = keys_beside(&script, KEY, 200);
         let mut contexts = Vec::new();
         for key in &keys {
-            contexts.push(stored(&script.put(hosts[0], key, &value_of(key), &[])));
+            contexts.push(script.write(hosts[0], key, &value_of(key), &[]));
         }
         let (deleted, kept) = keys.split_at(100);
         script.slow_disk(new, 30);
@@ -299,7 +299,7 @@ fn history_20_cancel_collect_replan() {
         script.cancel(hosts[2]);
         script.await_rest_of(&hosts[..3], AT_REST);
         for (key, context) in deleted.iter().zip(&contexts) {
-            stored(&script.mutate(at, key, None, &[context], Options::default()));
+            script.delete(at, key, &[context]);
         }
         script.wait(COLLECTED * 2);
         for key in deleted {

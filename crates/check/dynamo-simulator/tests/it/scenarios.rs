@@ -4,7 +4,7 @@ use core::time::Duration;
 
 use dynamo_checker::history::HostIndex;
 use dynamo_membership::Liveness;
-use dynamo_messages::{Failure, Options, Reply};
+use dynamo_messages::{Options, Reply};
 use dynamo_simulator::disk::Crash;
 use dynamo_simulator::script::Script;
 use dynamo_types::{Profile, RequestId};
@@ -14,23 +14,10 @@ use crate::steps::{SETTLED, stored};
 const KEY: &str = "cart";
 
 #[test]
-fn timeout_is_unknown_not_failed() {
-    let mut script = Script::new(3);
-    let hosts = script.replicas_first(KEY);
-    script.isolate(hosts[0], true);
-    // The connections still seem to work: the coordinator sends, and no replica receives.
-    let reply = script.put(hosts[0], KEY, "milk", &[]);
-    assert!(matches!(reply, Reply::Failed(Failure::OutcomeUnknown { .. })), "{reply:?}");
-    script.isolate(hosts[0], false);
-    script.wait(Duration::from_secs(5));
-    assert_eq!(script.read(hosts[0], KEY).values, ["milk"], "it was applied after all");
-}
-
-#[test]
-fn no_writes_on_read() {
+fn gets_of_equal_replicas_write_nothing() {
     let mut script = Script::new(5);
     let hosts = script.replicas_first(KEY);
-    stored(&script.put(hosts[0], KEY, "milk", &[]));
+    script.write(hosts[0], KEY, "milk", &[]);
     script.wait(Duration::from_secs(1));
     let before = script.object_rows_written();
     assert!(before >= 3, "all replicas have it");
@@ -44,18 +31,18 @@ fn no_writes_on_read() {
 }
 
 #[test]
-fn blind_put_and_stale_context() {
+fn blind_and_stale_puts_make_siblings_until_a_put_merges_them() {
     let mut script = Script::new(4);
     let hosts = script.replicas_first(KEY);
-    let first = stored(&script.put(hosts[0], KEY, "a", &[]));
-    stored(&script.put(hosts[1], KEY, "b", &[&first]));
+    let first = script.write(hosts[0], KEY, "a", &[]);
+    script.write(hosts[1], KEY, "b", &[&first]);
     assert_eq!(script.read(hosts[3], KEY).values, ["b"]);
-    stored(&script.put(hosts[2], KEY, "blind", &[]));
+    script.write(hosts[2], KEY, "blind", &[]);
     assert_eq!(script.read(hosts[3], KEY).values, ["b", "blind"]);
-    stored(&script.put(hosts[0], KEY, "stale", &[&first]));
+    script.write(hosts[0], KEY, "stale", &[&first]);
     let all = script.read(hosts[3], KEY);
     assert_eq!(all.values, ["b", "blind", "stale"]);
-    stored(&script.put(hosts[3], KEY, "merged", &[&all.context]));
+    script.write(hosts[3], KEY, "merged", &[&all.context]);
     assert_eq!(script.read(hosts[1], KEY).values, ["merged"]);
 }
 
@@ -65,7 +52,7 @@ fn a_delete_with_the_context_of_an_empty_reply_deletes_nothing() {
     let hosts = script.replicas_first(KEY);
     let nothing = script.read(hosts[0], KEY);
     assert!(nothing.values.is_empty());
-    stored(&script.put(hosts[0], KEY, "unseen", &[]));
+    script.write(hosts[0], KEY, "unseen", &[]);
     let delete = script.mutate(hosts[1], KEY, None, &[&nothing.context], Options::default());
     stored(&delete);
     assert_eq!(script.read(hosts[2], KEY).values, ["unseen"]);
@@ -75,32 +62,17 @@ fn a_delete_with_the_context_of_an_empty_reply_deletes_nothing() {
 fn a_delete_without_context_deletes_what_is_there() {
     let mut script = Script::new(4);
     let hosts = script.replicas_first(KEY);
-    stored(&script.put(hosts[0], KEY, "a", &[]));
-    stored(&script.put(hosts[1], KEY, "b", &[]));
-    stored(&script.mutate(hosts[3], KEY, None, &[], Options::default()));
+    script.write(hosts[0], KEY, "a", &[]);
+    script.write(hosts[1], KEY, "b", &[]);
+    script.delete(hosts[3], KEY, &[]);
     assert!(script.read(hosts[2], KEY).values.is_empty());
 }
 
 #[test]
-fn sibling_no_explosion() {
-    let mut script = Script::new(3);
-    let hosts = script.replicas_first(KEY);
-    let mut contexts = [script.read(hosts[0], KEY).context, script.read(hosts[1], KEY).context];
-    for round in 0..30 {
-        for client in 0..2 {
-            let value = format!("{client}-{round}");
-            let reply = script.put(hosts[client], KEY, &value, &[&contexts[client]]);
-            contexts[client] = stored(&reply);
-        }
-        assert!(script.read(hosts[2], KEY).values.len() <= 2, "in round {round}");
-    }
-}
-
-#[test]
-fn notfound_needs_a_replica() {
+fn a_get_fails_while_all_replicas_are_paused() {
     let mut script = Script::new(5);
     let hosts = script.replicas_first(KEY);
-    stored(&script.put(hosts[3], KEY, "milk", &[]));
+    script.write(hosts[3], KEY, "milk", &[]);
     for host in &hosts[..3] {
         script.pause(*host);
     }
@@ -126,7 +98,7 @@ fn watch(script: &mut Script, paused: HostIndex, seconds: u32) {
 }
 
 #[test]
-fn slow_node_not_poisoning() {
+fn a_paused_node_gets_no_other_node_judged_down() {
     let mut script = Script::new(5);
     let hosts = script.hosts();
     let paused = hosts[2];
@@ -149,14 +121,14 @@ fn slow_node_not_poisoning() {
 }
 
 #[test]
-fn put_forwarded_in_handoff_coordinated_once() {
+fn a_put_that_is_forwarded_past_a_paused_replica_makes_one_version() {
     for silent in 0..3 {
         let mut script = Script::new(5);
         let hosts = script.replicas_first(KEY);
         // The paused replica may get the put first. The forwarding node then tries the next one,
         // and the paused replica later wakes up to an old request.
         script.pause(hosts[silent]);
-        stored(&script.put(hosts[3], KEY, "milk", &[]));
+        script.write(hosts[3], KEY, "milk", &[]);
         script.resume(hosts[silent]);
         script.wait(Duration::from_secs(2));
         assert_eq!(script.read(hosts[4], KEY).values, ["milk"]);
@@ -167,10 +139,10 @@ fn put_forwarded_in_handoff_coordinated_once() {
 fn a_retry_after_its_version_was_deleted_does_not_bring_it_back() {
     let mut script = Script::new(4);
     let hosts = script.replicas_first(KEY);
-    stored(&script.put(hosts[0], KEY, "milk", &[]));
+    script.write(hosts[0], KEY, "milk", &[]);
     let request = script.last_request();
     let seen = script.read(hosts[3], KEY);
-    stored(&script.mutate(hosts[2], KEY, None, &[&seen.context], Options::default()));
+    script.delete(hosts[2], KEY, &[&seen.context]);
     stored(&script.retry(hosts[1], KEY, "milk", &[], request));
     assert!(script.read(hosts[3], KEY).values.is_empty());
 }
@@ -210,9 +182,9 @@ fn a_retry_is_not_minted_again_while_the_replicas_that_know_it_stall() {
     let (know, missed) = hosts.split_at(2);
     script.split(know, true);
     script.wait(SETTLED);
-    stored(&script.put(know[0], KEY, "milk", &[]));
+    script.write(know[0], KEY, "milk", &[]);
     let (request, seen) = (script.last_request(), script.read(know[0], KEY));
-    stored(&script.mutate(know[0], KEY, None, &[&seen.context], Options::default()));
+    script.delete(know[0], KEY, &[&seen.context]);
     script.split(know, false);
     script.wait(SETTLED);
     for host in know {
@@ -228,28 +200,12 @@ fn a_retry_is_not_minted_again_while_the_replicas_that_know_it_stall() {
 }
 
 #[test]
-fn read_repair_on_notfound_first() {
-    let mut script = Script::without_anti_entropy(3);
-    let hosts = script.replicas_first(KEY);
-    script.isolate(hosts[2], true);
-    script.wait(Duration::from_secs(8));
-    stored(&script.put(hosts[0], KEY, "milk", &[]));
-    script.isolate(hosts[2], false);
-    script.wait(Duration::from_secs(5));
-    assert!(!script.has_row(hosts[2], KEY), "nobody told it yet");
-    assert_eq!(script.read(hosts[2], KEY).values, ["milk"], "its own absence is no answer");
-    script.get(hosts[2], KEY, Some(3));
-    script.wait(Duration::from_secs(2));
-    assert!(script.has_row(hosts[2], KEY), "the read repaired it");
-}
-
-#[test]
-fn power_loss_all() {
+fn acknowledged_writes_survive_a_power_cut_of_all_nodes() {
     let mut script = Script::new(4);
     let hosts = script.replicas_first(KEY);
     let keys: Vec<String> = (0..20).map(|number| format!("key-{number}")).collect();
     for key in &keys {
-        stored(&script.put(hosts[0], key, key, &[]));
+        script.write(hosts[0], key, key, &[]);
     }
     script.power_cut();
     script.wait(Duration::from_secs(10));
@@ -262,29 +218,13 @@ fn power_loss_all() {
 fn a_coordinator_that_lost_its_own_put_does_not_cover_it() {
     let mut script = Script::new(3);
     let hosts = script.replicas_first(KEY);
-    let first = stored(&script.put(hosts[0], KEY, "first", &[]));
-    stored(&script.put(hosts[0], KEY, "second", &[]));
+    let first = script.write(hosts[0], KEY, "first", &[]);
+    script.write(hosts[0], KEY, "second", &[]);
     // The two other replicas keep their copies. The coordinator restarts and gets an old context.
     script.crash(hosts[0], Crash::Power);
     script.wait(Duration::from_secs(10));
-    stored(&script.put(hosts[0], KEY, "third", &[&first]));
+    script.write(hosts[0], KEY, "third", &[&first]);
     assert_eq!(script.read(hosts[1], KEY).values, ["second", "third"]);
-}
-
-/// A replica soon gets what it missed while it was cut off, even if no client reads it.
-#[test]
-fn replicas_heal_without_anyone_asking() {
-    let mut script = Script::new(3);
-    let hosts = script.replicas_first(KEY);
-    script.isolate(hosts[2], true);
-    script.wait(Duration::from_secs(8));
-    stored(&script.put(hosts[0], KEY, "milk", &[]));
-    script.isolate(hosts[2], false);
-    script.wait(Duration::from_secs(30));
-    assert!(script.has_row(hosts[2], KEY));
-    let written = script.object_rows_written();
-    script.wait(Duration::from_secs(60));
-    assert_eq!(script.object_rows_written(), written, "and then falls silent");
 }
 
 /// Keys with the same replicas as the first one.
@@ -302,12 +242,12 @@ fn strict_get(script: &mut Script, at: HostIndex, key: &str) -> Reply {
 /// A node with an empty disk does not answer for what it should have, and does not report it as
 /// missing either.
 #[test]
-fn wiped_node_same_id() {
+fn an_empty_disk_counts_for_no_quorum_until_it_is_filled() {
     let mut script = Script::new(5);
     let keys = keys_of_one_set(&script, 20);
     let hosts = script.replicas_first(&keys[0]);
     for key in &keys {
-        stored(&script.put(hosts[0], key, key, &[]));
+        script.write(hosts[0], key, key, &[]);
     }
     script.lose_disk(hosts[0]);
     // Another replica is unreachable, so the node cannot tell whether its copy is complete.
@@ -340,7 +280,7 @@ fn a_wiped_node_learns_of_its_loss_from_the_other_replicas() {
     let keys = keys_of_one_set(&script, 20);
     let hosts = script.replicas_first(&keys[0]);
     for key in &keys {
-        stored(&script.put(hosts[0], key, key, &[]));
+        script.write(hosts[0], key, key, &[]);
     }
     // Wait until the others have the reports of the node's clock.
     script.wait(Duration::from_secs(30));
@@ -359,7 +299,7 @@ fn a_wiped_node_learns_of_its_loss_from_the_other_replicas() {
 /// A node with a slow disk comes back while all others keep many hints for it. Meanwhile it still
 /// serves clients in time.
 #[test]
-fn hint_flood_on_return() {
+fn a_returning_node_serves_clients_while_it_takes_many_hints() {
     let mut script = Script::without_anti_entropy(7);
     let keys = keys_of_one_set(&script, 400);
     let hosts = script.replicas_first(&keys[0]);
@@ -405,12 +345,12 @@ fn hint_flood_on_return() {
 
 /// A node comes back with an empty disk. The others fill it, and it does not count until then.
 #[test]
-fn wiped_node_is_refilled_by_anti_entropy_alone() {
+fn a_wiped_node_is_refilled_by_anti_entropy_alone() {
     let mut script = Script::new(5);
     let hosts = script.replicas_first(KEY);
     let keys: Vec<String> = (0..50).map(|number| format!("key-{number}")).collect();
     for key in &keys {
-        stored(&script.put(hosts[0], key, key, &[]));
+        script.write(hosts[0], key, key, &[]);
     }
     script.lose_disk(hosts[0]);
     script.wait(Duration::from_secs(60));
@@ -428,7 +368,7 @@ fn wiped_node_is_refilled_by_anti_entropy_alone() {
 fn tombstones_go_when_every_replica_has_them_and_not_before() {
     let mut script = Script::new(3);
     let hosts = script.replicas_first(KEY);
-    let put = stored(&script.put(hosts[0], KEY, "milk", &[]));
+    let put = script.write(hosts[0], KEY, "milk", &[]);
     script.isolate(hosts[2], true);
     script.wait(Duration::from_secs(8));
     let options = Options::default();

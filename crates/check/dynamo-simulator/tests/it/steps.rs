@@ -68,7 +68,7 @@ pub(crate) fn value_of(key: &str) -> String {
 /// Puts each key's value, through each node in turn.
 pub(crate) fn put_all(script: &mut Script, hosts: &[HostIndex], keys: &[String]) {
     for (key, at) in keys.iter().zip(hosts.iter().cycle()) {
-        stored(&script.put(*at, key, &value_of(key), &[]));
+        script.write(*at, key, &value_of(key), &[]);
     }
 }
 

@@ -5,7 +5,7 @@ use core::time::Duration;
 
 use dynamo_checker::history::HostIndex;
 use dynamo_membership::MemberStatus;
-use dynamo_messages::{Options, Reply};
+use dynamo_messages::Reply;
 use dynamo_register::Stage;
 use dynamo_simulator::disk::Crash;
 use dynamo_simulator::script::{Script, join, leave, remove};
@@ -19,7 +19,7 @@ const KEY: &str = "cart";
 
 /// Known bug: a put is lost because its only copy is a hint for a leaving node.
 #[test]
-fn hint_for_leaving_replica() {
+fn a_hint_for_a_leaving_replica_reaches_the_new_set() {
     for delay in [0, 30, 100, 300, 1_000, 3_000, 20_000] {
         let mut script = Script::with_spares(4, 1);
         let hosts = script.replicas_first(KEY);
@@ -58,7 +58,7 @@ fn hint_for_leaving_replica() {
 /// Known bug: a node drops its copy of a partition before all new replicas have one, or the
 /// transfer is cancelled and only partial copies remain.
 #[test]
-fn handoff_source_not_dropped_early() {
+fn a_source_keeps_its_copy_until_the_transfer_is_done() {
     let mut dropped = 0;
     for cancel_after in [None, Some(10), Some(60), Some(300)] {
         let mut script = Script::with_spares(4, 1);
@@ -102,7 +102,7 @@ fn handoff_source_not_dropped_early() {
 /// The source, the receiver or the driver of a transfer is killed during it. Records that arrived
 /// before are not sent again, except those that were in flight.
 #[test]
-fn kill_mid_stream() {
+fn a_transfer_resumes_after_a_node_is_killed() {
     for crash in [Crash::Process, Crash::Power] {
         let (mut script, [driver, at, source, new], keys, before) = stream(STREAMED);
         let mut parts = [STREAMED / 4, STREAMED / 2, STREAMED * 3 / 4].into_iter();
@@ -136,7 +136,7 @@ fn kill_mid_stream() {
 /// The link between source and receiver is cut twenty times during one transfer. Each cut costs at
 /// most the records in flight.
 #[test]
-fn link_cut_mid_stream() {
+fn a_transfer_resumes_after_its_link_is_cut() {
     const CUTS: usize = 20;
     let (mut script, [driver, at, source, new], keys, before) = stream(LONG_STREAM);
     for cut in 1..=CUTS {
@@ -168,7 +168,7 @@ fn link_cut_mid_stream() {
 /// All nodes restart after a partition's new set was committed, and before the leaving node has
 /// compared its copy with anyone. It still hands over what it has, and gets no newer writes.
 #[test]
-fn leaver_restarts_after_the_commit() {
+fn a_leaving_node_hands_over_after_all_nodes_restart() {
     for crash in [Crash::Process, Crash::Power] {
         let mut script = Script::with_spares(3, 1);
         let hosts = script.replicas_first(KEY);
@@ -185,7 +185,7 @@ fn leaver_restarts_after_the_commit() {
         assert!(script.wait_for(AT_REST, Duration::from_micros(50), is_committed));
         script.isolate(leaver, true);
         for key in &keys {
-            stored(&script.put(at, key, "later", &[]));
+            script.write(at, key, "later", &[]);
         }
         for host in &hosts {
             script.crash(*host, crash);
@@ -200,7 +200,7 @@ fn leaver_restarts_after_the_commit() {
             }
         }
         assert_eq!(
-            script.exchanges_of(leaver).pieces_stored,
+            script.node(leaver).anti_entropy().pieces_stored,
             0,
             "{crash:?}: nothing is sent to it"
         );
@@ -228,7 +228,7 @@ fn stream(records: usize) -> (Script, [HostIndex; 4], Vec<String>, u64) {
     let [driver, at, _, new] = hosts;
     let keys = keys_beside(&script, KEY, records);
     for key in &keys {
-        stored(&script.put(at, key, &streamed(key), &[]));
+        script.write(at, key, &streamed(key), &[]);
     }
     script.cut(new, driver, true);
     script.cut(new, at, true);
@@ -248,7 +248,7 @@ const WINDOW: usize = ((256 + 32) << 10) / STREAMED_BYTES;
 
 /// Known bug: an unreadable row stops a transfer, or is lost in it.
 #[test]
-fn handoff_hits_unreadable_object() {
+fn a_corrupt_row_holds_up_no_transfer() {
     for damaged in 0..3 {
         let mut script = Script::with_spares(4, 1);
         let hosts = script.replicas_first(KEY);
@@ -271,7 +271,7 @@ fn handoff_hits_unreadable_object() {
 /// Known bug: a node leaves before all others have heard of it, and tells them that keys are
 /// missing.
 #[test]
-fn leaving_node_waits_for_convergence() {
+fn a_leaving_node_waits_until_all_nodes_know_of_it() {
     let mut script = Script::with_spares(4, 2);
     let hosts = script.replicas_first(KEY);
     // The unaware node holds no partitions, so it must not delay the leave.
@@ -316,14 +316,14 @@ fn leaving_node_waits_for_convergence() {
 
 /// Known bug: a replaced node starts again, takes part, and brings back what was deleted since.
 #[test]
-fn replaced_node_stays_out() {
+fn a_replaced_node_that_returns_takes_no_part() {
     let mut script = Script::with_spares(4, 1);
     let hosts = script.replicas_first(KEY);
     let (replaced, others, new) = (hosts[2], [hosts[0], hosts[1], hosts[3]], HostIndex(4));
     let deleted = keys_beside(&script, KEY, 10);
     let mut seen = Vec::new();
     for key in &deleted {
-        seen.push(stored(&script.put(hosts[0], key, "old", &[])));
+        seen.push(script.write(hosts[0], key, "old", &[]));
     }
     script.wait(Duration::from_secs(2));
     assert!(deleted.iter().all(|key| script.has_row(replaced, key)));
@@ -336,7 +336,7 @@ fn replaced_node_stays_out() {
     let staying = [others[0], others[1], others[2], new];
     script.await_rest_of(&staying, AT_REST);
     for (key, context) in deleted.iter().zip(&seen) {
-        stored(&script.mutate(others[1], key, None, &[context], Options::default()));
+        script.delete(others[1], key, &[context]);
     }
     script.wait(COLLECTED * 2);
     for key in &deleted {

@@ -5,12 +5,8 @@
 use dynamo_checker::history::HostIndex;
 use dynamo_messages::{Options, Reply};
 use dynamo_register::Stage;
-#[cfg(not(planted_bugs))]
-use dynamo_simulator::script::remove;
-use dynamo_simulator::script::{Script, join, leave};
-#[cfg(not(planted_bugs))]
-use dynamo_types::PartitionId;
-use dynamo_types::{Profile, RequestId};
+use dynamo_simulator::script::{Script, join, leave, remove};
+use dynamo_types::{PartitionId, Profile, RequestId};
 
 use crate::steps::{
     AT_REST, COLLECTED, SETTLED, committed, keys_beside, milliseconds, one_copy, shown, stored,
@@ -45,7 +41,7 @@ fn replace_two_of_three(phase: u64, leavers: [usize; 2]) -> (Script, Vec<HostInd
     let mut script = Script::with_spares(3, 2);
     let hosts = script.replicas_first(KEY);
     let stale = hosts[2];
-    let context = stored(&script.put(hosts[0], KEY, "first", &[]));
+    let context = script.write(hosts[0], KEY, "first", &[]);
     for other in [hosts[0], hosts[3], hosts[4]] {
         script.cut(stale, other, true);
     }
@@ -61,6 +57,7 @@ fn replace_two_of_three(phase: u64, leavers: [usize; 2]) -> (Script, Vec<HostInd
 
 /// A stale coordinator and a member of the old set that knows of the transfer are no quorum for a
 /// put.
+#[test]
 pub(crate) fn a_put_of_a_stale_coordinator_needs_both_sets() -> Result<(), String> {
     let mut stale = 0;
     for phase in 0..PHASES {
@@ -82,6 +79,7 @@ pub(crate) fn a_put_of_a_stale_coordinator_needs_both_sets() -> Result<(), Strin
 }
 
 /// A stale coordinator and a leaving member are no quorum for a get.
+#[test]
 pub(crate) fn a_leaving_node_answers_no_get_of_a_stale_coordinator() -> Result<(), String> {
     let mut stale = 0;
     for phase in 0..PHASES {
@@ -101,6 +99,7 @@ pub(crate) fn a_leaving_node_answers_no_get_of_a_stale_coordinator() -> Result<(
 
 /// A joining node must copy from a majority, because one member may have missed acknowledged
 /// writes.
+#[test]
 pub(crate) fn a_joiner_is_filled_by_a_majority() -> Result<(), String> {
     let mut script = Script::with_spares(3, 1);
     let hosts = script.replicas_first(KEY);
@@ -129,6 +128,7 @@ pub(crate) fn a_joiner_is_filled_by_a_majority() -> Result<(), String> {
 
 /// A write reached only one replica, which leaves. The other replicas have another version of the
 /// key.
+#[test]
 pub(crate) fn a_sibling_that_only_a_leaving_node_has_is_kept() -> Result<(), String> {
     let mut script = Script::without_anti_entropy(4);
     let hosts = script.replicas_first(KEY);
@@ -136,7 +136,7 @@ pub(crate) fn a_sibling_that_only_a_leaving_node_has_is_kept() -> Result<(), Str
     script.isolate(leaver, true);
     script.wait(SETTLED);
     stored(&script.mutate(leaver, KEY, Some("alone"), &[], one_copy()));
-    stored(&script.put(at, KEY, "together", &[]));
+    script.write(at, KEY, "together", &[]);
     script.isolate(leaver, false);
     // Only the other two replicas fill the new node.
     script.cut(new, leaver, true);
@@ -157,6 +157,7 @@ pub(crate) fn a_sibling_that_only_a_leaving_node_has_is_kept() -> Result<(), Str
 /// Three members, one of them dead, and a joining node: no node is left that could be a fallback.
 /// The joining node's own copy stands in for the dead member. It stays until that member has the
 /// value, although the transfer is cancelled.
+#[test]
 pub(crate) fn a_copy_stands_in_where_no_fallback_is_left() -> Result<(), String> {
     let mut script = Script::with_spares(3, 1);
     let hosts = script.replicas_first(KEY);
@@ -201,7 +202,6 @@ pub(crate) fn a_copy_stands_in_where_no_fallback_is_left() -> Result<(), String>
 /// A joining node's copy stands in for a member that is later removed. The copy stays until the
 /// removed member's successor has joined and has the value.
 #[test]
-#[cfg(not(planted_bugs))]
 fn a_copy_that_stood_in_waits_for_the_successor_of_a_removed_member() {
     let mut script = Script::with_spares(3, 2);
     let hosts = script.replicas_first(KEY);
@@ -242,36 +242,7 @@ fn a_copy_that_stood_in_waits_for_the_successor_of_a_removed_member() {
     assert_eq!(copies(&script), sorted([at, third, successor]));
 }
 
-#[cfg(not(planted_bugs))]
 fn sorted<const N: usize>(mut hosts: [HostIndex; N]) -> [HostIndex; N] {
     hosts.sort_unstable();
     hosts
-}
-
-#[cfg(not(planted_bugs))]
-mod tests {
-    #[test]
-    fn a_put_of_a_stale_coordinator_needs_both_sets() {
-        assert_eq!(super::a_put_of_a_stale_coordinator_needs_both_sets(), Ok(()));
-    }
-
-    #[test]
-    fn a_leaving_node_answers_no_get_of_a_stale_coordinator() {
-        assert_eq!(super::a_leaving_node_answers_no_get_of_a_stale_coordinator(), Ok(()));
-    }
-
-    #[test]
-    fn a_joiner_is_filled_by_a_majority() {
-        assert_eq!(super::a_joiner_is_filled_by_a_majority(), Ok(()));
-    }
-
-    #[test]
-    fn a_sibling_that_only_a_leaving_node_has_is_kept() {
-        assert_eq!(super::a_sibling_that_only_a_leaving_node_has_is_kept(), Ok(()));
-    }
-
-    #[test]
-    fn a_copy_stands_in_where_no_fallback_is_left() {
-        assert_eq!(super::a_copy_stands_in_where_no_fallback_is_left(), Ok(()));
-    }
 }

@@ -35,7 +35,7 @@ fn rebalance_keeps_every_key() {
 
 /// Known bug: two nodes join and two leave under load, and recently acknowledged puts are lost.
 #[test]
-fn acked_put_in_heavy_handoff() {
+fn acknowledged_puts_survive_many_transfers() {
     let mut script = Script::with_spares(4, 2);
     let hosts = script.hosts();
     let mut chains = Chains::begin(&mut script, hosts[0], &keys("chain", 40), Options::default());
@@ -58,7 +58,7 @@ fn acked_put_in_heavy_handoff() {
 
 /// Known bug: requests follow the new ring before the data arrives, so existing keys are not found.
 #[test]
-fn no_read_from_target_before_data() {
+fn a_joining_node_answers_no_get_before_it_has_the_data() {
     let mut script = Script::with_spares(4, 1);
     let (hosts, new) = (script.hosts(), HostIndex(4));
     let keys = keys("key", 120);
@@ -86,7 +86,7 @@ fn no_read_from_target_before_data() {
 
 /// Known bug: a quorum of the old ring and one of the new ring have no node in common.
 #[test]
-fn read_after_write_over_ring_change() {
+fn a_get_sees_the_last_write_throughout_a_transfer() {
     for slow in [1, 30] {
         let mut script = Script::with_spares(4, 2);
         let hosts = script.hosts();
@@ -123,7 +123,7 @@ fn read_after_write_over_ring_change() {
 
 /// Known bug: overlapping reconfigurations lose writes.
 #[test]
-fn reconfigure_fast() {
+fn changes_in_quick_succession_lose_nothing() {
     for pause in [0, 10, 40, 150, 700] {
         let mut script = Script::with_spares(4, 2);
         let hosts = script.hosts();
@@ -169,7 +169,7 @@ fn commit_with_retries(script: &mut Script, at: HostIndex, changes: &[ClusterCha
 /// Known bug: a put that is forwarded during a transfer is coordinated twice, and becomes its own
 /// sibling.
 #[test]
-fn put_forwarded_in_handoff_coordinated_once() {
+fn a_put_that_is_forwarded_during_a_transfer_makes_one_version() {
     let mut during = 0;
     for delay in [0, 5, 15, 40, 120, 400] {
         for silent in 0..3 {
@@ -177,7 +177,7 @@ fn put_forwarded_in_handoff_coordinated_once() {
             let hosts = script.replicas_first(KEY);
             let (leaver, outsider) = (hosts[0], hosts[3]);
             script.slow_disk(HostIndex(5), 20);
-            let first = stored(&script.put(outsider, KEY, "bread", &[]));
+            let first = script.write(outsider, KEY, "bread", &[]);
             committed(&script.change(outsider, &[join(HostIndex(5)), leave(leaver)]));
             script.wait(milliseconds(delay));
             let stage = script.register(outsider, script.partition_of(KEY)).stage();
@@ -185,7 +185,7 @@ fn put_forwarded_in_handoff_coordinated_once() {
             // The paused replica may get the put first. The forwarding node then tries the next
             // one, and the paused replica later wakes up to an old request.
             script.pause(hosts[silent]);
-            stored(&script.put(outsider, KEY, "milk", &[&first]));
+            script.write(outsider, KEY, "milk", &[&first]);
             script.resume(hosts[silent]);
             script.await_rest(AT_REST);
             for at in script.serving() {
@@ -199,19 +199,19 @@ fn put_forwarded_in_handoff_coordinated_once() {
 /// Known bug: only one side collects a delete that was made during a transfer. The value returns,
 /// and is repaired for ever.
 #[test]
-fn delete_during_handoff_reaped_both() {
+fn a_delete_during_a_transfer_is_collected_in_both_sets() {
     let mut during = 0;
     for delay in [0, 3, 10, 30, 80, 200, 600] {
         let mut script = Script::with_spares(4, 1);
         let hosts = script.replicas_first(KEY);
         let (leaver, new) = (hosts[0], HostIndex(4));
         script.slow_disk(new, 20);
-        let seen = stored(&script.put(hosts[1], KEY, "milk", &[]));
+        let seen = script.write(hosts[1], KEY, "milk", &[]);
         committed(&script.change(hosts[1], &[join(new), leave(leaver)]));
         script.wait(milliseconds(delay));
         let stage = script.register(hosts[1], script.partition_of(KEY)).stage();
         during += usize::from(stage.is_some());
-        stored(&script.mutate(hosts[2], KEY, None, &[&seen], Options::default()));
+        script.delete(hosts[2], KEY, &[&seen]);
         script.await_rest(AT_REST);
         script.wait(COLLECTED * 2);
         assert_eq!(script.holders(KEY), [], "after {delay} ms the tombstone was not collected");
@@ -290,11 +290,11 @@ fn a_leaving_node_serves_until_clients_had_time_to_go() {
     let hosts = script.hosts();
     let (leaver, other) = (hosts[0], hosts[1]);
     committed(&script.change(other, &[leave(leaver)]));
-    assert!(script.wait_for(AT_REST, milliseconds(10), |script| script.is_retiring(leaver)));
+    assert!(script.wait_for(AT_REST, milliseconds(10), |script| script.node(leaver).is_retiring()));
     let (told, mut context) = (script.elapsed(), String::new());
     while script.status(leaver, leaver) == MemberStatus::Leaving {
         let seen = (!context.is_empty()).then_some(context.as_str());
-        context = stored(&script.put(leaver, KEY, "milk", seen.as_slice()));
+        context = script.write(leaver, KEY, "milk", seen.as_slice());
     }
     let served = script.elapsed() - told;
     // Twice the request timeout, minus a small delay of the observation.
@@ -323,7 +323,7 @@ fn a_plan_states_the_bytes_that_partitions_have() {
         assert!(planned.abs_diff(held) * 20 <= held, "{planned} bytes planned, {held} held");
     };
     for key in &keys {
-        let context = stored(&script.put(hosts[0], key, &"x".repeat(900), &[]));
+        let context = script.write(hosts[0], key, &"x".repeat(900), &[]);
         match key.as_bytes()[key.len() - 1] % 3 {
             0 => stored(&script.put(hosts[0], key, "x", &[&context])),
             1 => stored(&script.mutate(hosts[0], key, None, &[&context], Options::default())),

@@ -5,7 +5,7 @@ use dynamo_checker::history::HostIndex;
 use dynamo_messages::Reply;
 use dynamo_simulator::script::Script;
 
-use crate::steps::{COLLECTED, SETTLED, shown, stored};
+use crate::steps::{COLLECTED, SETTLED, shown};
 
 const KEY: &str = "cart";
 const VALUE: &str = "milk";
@@ -24,9 +24,10 @@ fn beside(script: &Script, fallback: HostIndex, zones: u8) -> (Vec<HostIndex>, V
     replicas.partition(|replica| replica.0 % zones == fallback.0 % zones)
 }
 
-/// History 39: one replica is down, another misses the write, and the machine of the third is lost.
+/// One replica is down, another misses the write, and the machine of the third is lost.
 /// By the usual order, the fallback would run on that machine too.
-pub(crate) fn a_lost_zone_takes_no_acknowledged_write() -> Result<(), String> {
+#[test]
+pub(crate) fn history_39_a_lost_machine_takes_no_acknowledged_write() -> Result<(), String> {
     let mut script = Script::in_zones(6, 3);
     let fallback = script.preference_list(KEY)[3];
     let (on_its_machine, others) = beside(&script, fallback, 3);
@@ -34,7 +35,7 @@ pub(crate) fn a_lost_zone_takes_no_acknowledged_write() -> Result<(), String> {
     script.isolate(down, true);
     script.wait(SETTLED);
     script.pause(late);
-    stored(&script.put(coordinator, KEY, VALUE, &[]));
+    script.write(coordinator, KEY, VALUE, &[]);
     script.lose_disks(&[coordinator, fallback]);
     // Connections to the paused node break meanwhile, with what was sent over them.
     script.wait(SETTLED);
@@ -44,9 +45,10 @@ pub(crate) fn a_lost_zone_takes_no_acknowledged_write() -> Result<(), String> {
     is_there(&mut script, late)
 }
 
-/// History 40: a fallback in another zone hands its hint over to the zone of the other copy, and
+/// A fallback in another zone hands its hint over to the zone of the other copy, and
 /// that zone is lost.
-pub(crate) fn a_lost_zone_takes_no_write_whose_hint_went_there() -> Result<(), String> {
+#[test]
+pub(crate) fn history_40_a_hint_counts_in_the_zone_that_it_goes_to() -> Result<(), String> {
     let mut script = Script::in_zones(4, 2);
     // The only fallback shares its zone with one replica, and the other two share theirs.
     let fallback = script.preference_list(KEY)[3];
@@ -66,16 +68,4 @@ pub(crate) fn a_lost_zone_takes_no_write_whose_hint_went_there() -> Result<(), S
     script.wait(COLLECTED);
     // Only an acknowledged write must have survived.
     if matches!(reply, Reply::Stored { .. }) { is_there(&mut script, late) } else { Ok(()) }
-}
-
-#[test]
-#[cfg(not(planted_bugs))]
-fn history_39_a_lost_machine_takes_no_acknowledged_write() {
-    assert_eq!(a_lost_zone_takes_no_acknowledged_write(), Ok(()));
-}
-
-#[test]
-#[cfg(not(planted_bugs))]
-fn history_40_a_hint_counts_in_the_zone_that_it_goes_to() {
-    assert_eq!(a_lost_zone_takes_no_write_whose_hint_went_there(), Ok(()));
 }

@@ -47,6 +47,7 @@ fn a_get_repairs_a_coordinator_that_lacks_the_key() {
     script.isolate(node(3), true);
     script.write(node(1), "k", "v", &[]);
     script.isolate(node(3), false);
+    assert!(!script.has_row(node(3), "k"));
     assert_eq!(
         script.read(node(3), "k").values,
         ["v"],

@@ -34,23 +34,15 @@ fn blind_put_and_stale_context_make_siblings_and_never_overwrite() {
 }
 
 #[test]
-fn a_put_with_the_merged_context_leaves_one_version() {
-    let mut script = Script::lockstep(3, 3);
-    script.write(node(1), "k", "one", &[]);
-    script.write(node(2), "k", "two", &[]);
-    let context = script.read(node(1), "k").context;
-    script.write(node(2), "k", "both", &[&context]);
-    assert_eq!(script.read(node(3), "k").values, ["both"]);
-}
-
-#[test]
 fn two_interleaved_writers_never_make_more_than_two_siblings() {
-    let mut script = Script::lockstep(3, 3);
-    let (mut a, mut b) = (String::new(), String::new());
-    for _ in 0..50 {
-        a = script.write(node(1), "k", "a", &[&a]);
-        b = script.write(node(1), "k", "b", &[&b]);
-        assert!(script.read(node(2), "k").values.len() <= 2, "never more siblings than writers");
+    for coordinator_of_b in [node(1), node(3)] {
+        let mut script = Script::lockstep(3, 3);
+        let (mut a, mut b) = (String::new(), String::new());
+        for _ in 0..50 {
+            a = script.write(node(1), "k", "a", &[&a]);
+            b = script.write(coordinator_of_b, "k", "b", &[&b]);
+            assert!(script.read(node(2), "k").values.len() <= 2);
+        }
     }
 }
 
@@ -84,6 +76,8 @@ fn a_put_that_times_out_has_an_unknown_outcome() {
     script.wait(Duration::from_secs(3));
     let unknown = Reply::Failed(Failure::OutcomeUnknown { reached: 1, needed: 2 });
     assert_eq!(script.answer(client), Some(&unknown));
+    script.faults().silent_links.clear();
+    assert_eq!(script.read(node(1), "k").values, ["v"], "it was applied after all");
 }
 
 #[test]

@@ -55,7 +55,7 @@ pub(crate) fn history_11_a_disk_that_was_set_back_is_noticed_and_filled_again() 
         assert_eq!(script.record(node(at), "kept").siblings().len(), 1);
     }
     assert_eq!(script.incomplete_partitions(node(3)), 0);
-    assert!(script.exchanges_of(node(3)).versions_dropped > 0);
+    assert!(script.node(node(3)).anti_entropy().versions_dropped > 0);
 }
 
 /// A restart is no rollback, however often it happens.
