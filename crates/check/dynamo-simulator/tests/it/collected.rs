@@ -163,7 +163,7 @@ pub(crate) fn damage_to_all_copies_at_once_brings_no_collected_value_back() -> R
 /// An incomplete copy has no clock by which to refuse a late write. The write arrives at each moment
 /// of the copy's last exchange, and just after it.
 #[test]
-fn an_incomplete_member_judges_delayed_writes_once_it_is_complete() {
+fn a_late_write_at_an_incomplete_member_brings_no_collected_value_back() {
     const STEP: Duration = Duration::from_micros(250);
     for steps in 0.. {
         let mut script = Script::new(3);
@@ -186,6 +186,10 @@ fn an_incomplete_member_judges_delayed_writes_once_it_is_complete() {
         script.wait(steps * STEP);
         let was_complete = script.incomplete_partitions(damaged) == 0;
         script.receive(damaged, first, replica_write(name(KEY), &late, None));
+        let is_back = |script: &Script| {
+            script.incomplete_partitions(damaged) == 0 && script.has_row(damaged, KEY)
+        };
+        assert!(!script.wait_for(400 * STEP, STEP, is_back), "a complete copy has the value");
         script.wait(COLLECTED);
         assert_eq!(script.incomplete_partitions(damaged), 0);
         assert_eq!(script.holders(KEY), [], "the write arrived after {steps} steps");
