@@ -1,7 +1,7 @@
 //! The format: one number for everything that leaves a process, to other nodes and to disk.
 //!
 //! A program reads all formats up to its newest. It writes only the format that its cluster uses,
-//! so a node can return to the previous release. `docs/operate/upgrade.md` says how a format changes.
+//! so a node can return to the previous release. `docs/internals/changing-formats.md` says how a format changes.
 
 use core::fmt;
 
