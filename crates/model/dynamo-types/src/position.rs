@@ -62,7 +62,7 @@ impl fmt::Debug for Position {
 }
 
 /// One of the Q equal arcs of the ring, numbered from 0.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct PartitionId(pub u16);
 
 impl fmt::Display for PartitionId {

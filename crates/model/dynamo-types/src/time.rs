@@ -5,7 +5,7 @@ use core::time::Duration;
 
 /// Monotonic time of one process, in nanoseconds since a moment that only this process knows. The
 /// instants of two processes cannot be compared, so deadlines travel as remaining time.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Instant(pub u64);
 
 impl Instant {

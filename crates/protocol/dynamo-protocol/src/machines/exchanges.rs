@@ -357,23 +357,13 @@ impl Exchanges<'_> {
         }
         let event = match row {
             LoadedRow::Absent => AntiEntropyEvent::RecordRead { read, record: None },
-            LoadedRow::Found(bytes) => match StoredRecord::decode(bytes) {
-                Ok(stored) => {
-                    // A record that differs may be dead here and already collected there. After a
-                    // start, only the scrub would find it otherwise, and much later.
-                    self.base.replica.note_if_collectable(
-                        &name,
-                        &stored.record,
-                        self.base.now.wall,
-                    );
-                    AntiEntropyEvent::RecordRead { read, record: Some(stored.record) }
-                }
-                Err(_) => {
-                    self.base.replica.found_corrupt_row(&name, &mut self.base.counters);
-                    AntiEntropyEvent::RecordUnreadable { read }
-                }
-            },
-            LoadedRow::Damaged => {
+            LoadedRow::Found(bytes) if let Ok(stored) = StoredRecord::decode(bytes) => {
+                // A record that differs may be dead here and already collected there. After a start,
+                // only the scrub would find it otherwise, and much later.
+                self.base.replica.note_if_collectable(&name, &stored.record, self.base.now.wall);
+                AntiEntropyEvent::RecordRead { read, record: Some(stored.record) }
+            }
+            LoadedRow::Found(_) | LoadedRow::Damaged => {
                 self.base.replica.found_corrupt_row(&name, &mut self.base.counters);
                 AntiEntropyEvent::RecordUnreadable { read }
             }

@@ -55,7 +55,6 @@ pub(crate) struct HandoffState {
     deliveries: BTreeMap<DeliveryId, Delivery>,
     /// The delivery that each piece under way belongs to.
     pieces: BTreeMap<OperationId, DeliveryId>,
-
     /// The replaced versions of hints that were read and not sent yet, by intended node and row.
     replaced: BTreeMap<(NodeId, Bytes), DotSet>,
     /// When to next offer the hints for unreachable nodes to other nodes.
@@ -94,7 +93,6 @@ impl HandoffState {
             machine: HintedHandoff::new(HandoffConfig::default()),
             deliveries: BTreeMap::new(),
             pieces: BTreeMap::new(),
-
             replaced: BTreeMap::new(),
             reroute_at: Instant::ZERO,
             refused_by_fallbacks: 0,

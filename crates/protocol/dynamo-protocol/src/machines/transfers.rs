@@ -49,7 +49,7 @@ use progress::Handover;
 
 pub(crate) use plans::Commit;
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct TransfersState {
     /// Whether the shell still waits for [`Effect::IncompletenessRecorded`].
     loss_is_unconfirmed: bool,
@@ -123,26 +123,9 @@ impl TransfersState {
         Self {
             loss_is_unconfirmed: recovered.incomplete,
             needs_review: true,
-            draining_since: None,
-            target_is_unsaved: false,
-            target_stores: 0,
-            commits: Vec::new(),
-            drivers: BTreeMap::new(),
-            changed: BTreeSet::new(),
-            reshare: BTreeSet::new(),
-            unsaved: BTreeSet::new(),
-            caught_up_with: BTreeMap::new(),
-            handed_to: BTreeMap::new(),
-            handovers: BTreeMap::new(),
-            handed_over: BTreeSet::new(),
-            offer: None,
-            orphans_taken: BTreeMap::new(),
-            offered_last: PartitionId(0),
-            changed_at: BTreeMap::new(),
-            progressed_at: BTreeMap::new(),
             started: now,
             at: now + config.timing.move_interval,
-            resume_at: None,
+            ..Self::default()
         }
     }
 

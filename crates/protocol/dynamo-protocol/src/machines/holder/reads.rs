@@ -113,14 +113,11 @@ impl Holder<'_> {
         let hints = read.hints.as_mut()?;
         match row {
             LoadedRow::Absent => {}
-            LoadedRow::Found(bytes) => match rows::decode_hint(bytes) {
-                Some((_, stored)) => {
-                    hints.found.merge(&stored.record);
-                    hints.any = true;
-                }
-                None => self.base.counters.rows_damaged += 1,
-            },
-            LoadedRow::Damaged => self.base.counters.rows_damaged += 1,
+            LoadedRow::Found(bytes) if let Some((_, stored)) = rows::decode_hint(bytes) => {
+                hints.found.merge(&stored.record);
+                hints.any = true;
+            }
+            LoadedRow::Found(_) | LoadedRow::Damaged => self.base.counters.rows_damaged += 1,
             LoadedRow::Failed => {
                 self.base.counters.loads_failed += 1;
                 return self.answer_read(read, vec![ReadOutcome::Overloaded]);
@@ -169,16 +166,10 @@ impl Holder<'_> {
                 vec![ReadOutcome::Unsure]
             }
             LoadedRow::Absent => vec![ReadOutcome::Missing],
-            LoadedRow::Found(bytes) => match StoredRecord::decode(&bytes) {
-                Ok(stored) => pieces(stored.record, read.question.value_bytes_max),
-                Err(_) => {
-                    self.base
-                        .replica
-                        .found_corrupt_row(&read.question.name, &mut self.base.counters);
-                    vec![ReadOutcome::Unsure]
-                }
-            },
-            LoadedRow::Damaged => {
+            LoadedRow::Found(bytes) if let Ok(stored) = StoredRecord::decode(&bytes) => {
+                pieces(stored.record, read.question.value_bytes_max)
+            }
+            LoadedRow::Found(_) | LoadedRow::Damaged => {
                 self.base.replica.found_corrupt_row(&read.question.name, &mut self.base.counters);
                 vec![ReadOutcome::Unsure]
             }

@@ -114,7 +114,6 @@ impl Preference<'_> {
     pub(crate) fn available_holders(&mut self, position: Position, strict: bool) -> Vec<NodeId> {
         let (partition, mut holders) = self.reachable_replicas(position);
         let n = usize::from(self.registers.replication().get());
-
         if !strict && holders.len() < n {
             holders.extend(self.stand_ins(partition));
         }

@@ -56,29 +56,26 @@ impl Transfers<'_> {
         id: PartitionId,
         bytes: &[u8],
     ) {
-        let request = Request::decode(bytes).ok().filter(|request| {
-            let (Request::Promise(shown) | Request::Accept(shown) | Request::Learn(shown)) =
-                request;
-            self.registers.is_plausible(id, shown)
-        });
-        let Some(request) = request else {
-            self.base.counters.messages_refused += 1;
-            return;
-        };
-        self.register_requested(from, id, request);
+        let request = Request::decode(bytes).ok();
+        match request.filter(|request| self.registers.is_plausible(id, &shown_in(request))) {
+            Some(request) => self.register_requested(from, id, request),
+            None => self.base.counters.messages_refused += 1,
+        }
     }
 
-    pub(super) fn register_requested(&mut self, from: NodeId, id: PartitionId, request: Request) {
+    pub(super) fn register_requested(
+        &mut self,
+        from: NodeId,
+        id: PartitionId,
+        mut request: Request,
+    ) {
         let votes = !matches!(request, Request::Learn(_));
         if votes && !self.may_vote(id) {
             // This node's disk may have been set back. The other members will soon say by which
             // checkpoints they know it. Until then the node must not vote, but it may learn.
-            let (Request::Promise(shown) | Request::Accept(shown) | Request::Learn(shown)) =
-                request;
-            self.registers.acceptor(id).handle(from, Request::Learn(shown));
-        } else {
-            self.registers.acceptor(id).handle(from, request);
+            request = Request::Learn(shown_in(&request));
         }
+        self.registers.acceptor(id).handle(from, request);
         self.drive_acceptor(id);
     }
 
@@ -233,16 +230,17 @@ impl Transfers<'_> {
 
     /// Asks all other nodes of a partition for its configuration.
     fn ask_registers_of(&mut self, id: PartitionId) {
-        let here = self.base.here;
         let register = *self.registers.register(id);
-        let request = Request::Learn(register).encode();
-        for node in register.everyone().into_iter().filter(|node| *node != here) {
-            if self.base.is_reachable(node) {
-                let bytes = request.clone();
-                let message = PeerMessage::RegisterRequest { partition: id, bytes };
-                self.base.send(node, Lane::Background, message);
+        for node in register.everyone() {
+            if node != self.base.here && self.base.is_reachable(node) {
+                self.send_register_request(node, id, &Request::Learn(register));
             }
         }
+    }
+
+    pub(super) fn send_register_request(&mut self, to: NodeId, id: PartitionId, request: &Request) {
+        let message = PeerMessage::RegisterRequest { partition: id, bytes: request.encode() };
+        self.base.send(to, Lane::Background, message);
     }
 
     /// Tells anti-entropy which partitions this node shares with which nodes, where that has
@@ -332,4 +330,9 @@ impl Transfers<'_> {
         !register.current.contains(self.base.here)
             || self.base.replica.rollback_checks(id, &others) >= needed
     }
+}
+
+fn shown_in(request: &Request) -> Register {
+    let (Request::Promise(shown) | Request::Accept(shown) | Request::Learn(shown)) = request;
+    *shown
 }

@@ -2,13 +2,12 @@
 
 use core::time::Duration;
 
-use dynamo_messages::PeerMessage;
 use dynamo_register::{Answer, Driver, DriverEffect, Goal, Stage};
 use dynamo_repair::budget::Work;
 use dynamo_types::{Instant, NodeId, PartitionId};
 
 use super::{TransferFacts, Transfers};
-use crate::effect::Lane;
+
 use crate::machines::base::RECONFIGURATION_UNITS;
 
 /// Reconfigurations that this node drives at once. Each joining node needs one or two exchanges,
@@ -157,11 +156,7 @@ impl Transfers<'_> {
                 DriverEffect::Send { to, request } if to == self.base.here => {
                     self.register_requested(to, id, request);
                 }
-                DriverEffect::Send { to, request } => {
-                    let bytes = request.encode();
-                    let message = PeerMessage::RegisterRequest { partition: id, bytes };
-                    self.base.send(to, Lane::Background, message);
-                }
+                DriverEffect::Send { to, request } => self.send_register_request(to, id, &request),
                 DriverEffect::Entered(register) => {
                     self.learn_register(id, &register);
                     self.tell_own_progress(id);

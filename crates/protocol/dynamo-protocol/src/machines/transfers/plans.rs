@@ -9,14 +9,14 @@ use dynamo_membership::{
     find_member, plan_change,
 };
 use dynamo_messages::{
-    ClusterChange, Failure, Invalid, LinkView, PeerMessage, PlanView, PlannedNodeView, Reply,
+    ClusterChange, Failure, Invalid, LinkView, PlanView, PlannedNodeView, Reply,
 };
 use dynamo_register::{Register, Request, Stage};
 use dynamo_ring::{Layout, Preview, ReplicaSet, RingMember, rebalance};
 use dynamo_types::{NodeId, PartitionId};
 
 use super::{TransferFacts, Transfers};
-use crate::effect::Lane;
+
 use crate::machines::base::invalid;
 use crate::machines::membership::removed;
 
@@ -245,11 +245,8 @@ impl Transfers<'_> {
         };
         self.base.counters.moves_forced += 1;
         self.learn_register(id, &forced.register);
-        let bytes = Request::Learn(forced.register).encode();
         for node in self.membership.connected(self.base) {
-            let bytes = bytes.clone();
-            let message = PeerMessage::RegisterRequest { partition: id, bytes };
-            self.base.send(node, Lane::Background, message);
+            self.send_register_request(node, id, &Request::Learn(forced.register));
         }
     }
 
