@@ -7,17 +7,18 @@
 //!
 //! Once:
 //!
-//! 1. A crate in `crates/server/`, with a row in `xtask/src/tidy/layers.rs` and a place in `APART`.
-//! 2. Its address and limits in the settings table of `dynamo-config`.
+//! 1. A crate in `crates/server/`, listed in the code map of the architecture. In
+//!    `xtask/src/tidy/layers.rs` it needs a row, and a place in `WIRED` and `APART`.
+//! 2. Its address and limits in `settings/table.rs` of `dynamo-config`, which generates the manual.
 //! 3. A variant of [`metrics::Protocol`], also in `Protocol::ALL`.
 //! 4. A start and a stop in the `run.rs` of `dynamo-node`, which hands it an [`input::NodeHandle`],
 //!    the [`clock::Clock`] and the settings. From these it makes its [`Door`]. If it accepts tokens,
-//!    `reload.rs` must replace them.
+//!    `reload.rs` must replace them. Beyond loopback, refuse to start without tokens, as HTTP does.
 //!
 //! For each request:
 //!
 //! 1. [`Ticket::new`] notes its arrival.
-//! 2. [`Door::authorize`] checks the permission that [`permissions`] names.
+//! 2. [`Door::authorize`] checks the permission that [`permissions::for_request`] names.
 //! 3. [`Ticket::take_place`] and [`Door::reserve_body`] reserve room, before the body is read.
 //! 4. [`input::NodeHandle::ask`] turns a `Request` into a `Reply`. A new operation is a new variant
 //!    of both, with a row in [`permissions`].
