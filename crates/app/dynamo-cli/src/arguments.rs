@@ -10,6 +10,8 @@ use clap_complete::Shell;
 use dynamo_bench::BenchArguments;
 use dynamo_client::{Bucket, Durability, Key, Profile, Reconciliation};
 
+use crate::import_file::formats::Format;
+
 /// Reads and writes objects of a Dynamo cluster, and manages its members.
 #[derive(Debug, Parser)]
 #[command(name = "dynamo", version, arg_required_else_help = true)]
@@ -57,7 +59,7 @@ pub enum Command {
     Ring(JsonArguments),
     /// Shows which versions each replica of an object holds, and which replicas are stale.
     Explain(ExplainArguments),
-    /// Writes newline-delimited JSON into a bucket.
+    /// Writes a file into a bucket: an export, a table, or the data of another store.
     ///
     /// Each object of the file ends up with the values of the file and no others: versions with other
     /// values are replaced. An object that holds these values already is not written, so an import
@@ -395,6 +397,9 @@ pub struct ImportArguments {
     pub bucket: Bucket,
     /// The file, or `-` for stdin.
     pub file: PathBuf,
+    /// The format of the file.
+    #[command(flatten)]
+    pub format: FormatArguments,
     /// Writes without reading first: faster, but versions that are there already stay beside the new
     /// ones.
     #[arg(long)]
@@ -402,6 +407,18 @@ pub struct ImportArguments {
     /// Objects to write at once.
     #[arg(long, value_name = "COUNT", default_value_t = 64, value_parser = clap::value_parser!(u16).range(1..=1024))]
     pub concurrency: u16,
+}
+
+/// The options of `import` and `verify` for the files of other programs.
+#[derive(Debug, Args)]
+pub struct FormatArguments {
+    /// The format of the file, unless it is that of `dynamo export`. The whole file is checked first.
+    #[arg(long, value_name = "FORMAT", ignore_case = true)]
+    pub from: Option<Format>,
+    /// The column or field that holds the key; `_id` by default for mongodb. If it is repeated, the
+    /// key is the values of all these fields, joined by `:`.
+    #[arg(long, value_name = "FIELD", requires = "from")]
+    pub key: Vec<String>,
 }
 
 /// `dynamo export`.
@@ -432,6 +449,9 @@ pub struct VerifyArguments {
     pub bucket: Bucket,
     /// The file that was imported, or `-` for stdin.
     pub file: PathBuf,
+    /// The format of the file.
+    #[command(flatten)]
+    pub format: FormatArguments,
     /// Objects to read at once, each from every node.
     #[arg(long, value_name = "COUNT", default_value_t = 64, value_parser = clap::value_parser!(u16).range(1..=256))]
     pub concurrency: u16,

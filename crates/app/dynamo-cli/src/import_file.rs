@@ -1,10 +1,13 @@
 //! Reads an import file of any size as a stream of objects.
 //!
-//! `dynamo-text` decodes the text, `records` cuts it into JSON objects, [`ndjson`] parses each of
-//! them, and `siblings` gathers the versions of each key.
+//! `text` decodes the text, `records` cuts it into JSON objects, [`ndjson`] parses each of
+//! them, and `siblings` gathers the versions of each key. [`formats`] reads the files of other
+//! programs.
 
+pub mod formats;
 mod records;
 mod siblings;
+mod text;
 
 use std::io::Read;
 
@@ -14,6 +17,7 @@ use dynamo_client::{BucketSettings, Key};
 use crate::ndjson::{self, LineError, SettingsLine, Value};
 use records::{RECORD_BYTES_MAX, Records};
 use siblings::Siblings;
+pub(crate) use text::GZIP_SIGNATURE;
 
 /// A file that begins with this many unusable records has another format: no preamble is as long.
 const BAD_AT_START_MAX: usize = 1000;
@@ -57,11 +61,12 @@ pub fn read(
     file: impl Read,
     mut take: impl FnMut(Entry) -> anyhow::Result<()>,
 ) -> anyhow::Result<()> {
-    let mut records = Records::new(dynamo_text::Decoder::new(file));
+    let mut records = Records::new(text::open(file)?);
     let mut siblings = Siblings::new(siblings::HELD_BYTES_MAX);
     // Entries wait here until one record is usable, so that a file of another format causes one
     // message instead of one per line.
     let (mut entries, mut is_recognised) = (Vec::new(), false);
+    let mut suggestion = None;
     while is_recognised || entries.len() < BAD_AT_START_MAX {
         let (line, text) = match records.next() {
             Ok(Some(record)) => record,
@@ -73,6 +78,7 @@ pub fn read(
                 return held.into_iter().try_for_each(take).and(Err(error));
             }
         };
+        suggestion.get_or_insert_with(|| formats::suggestion(&text));
         let bad = |cause: &str| Entry::Bad(format!("line {line}: {cause}"));
         if text.len() > RECORD_BYTES_MAX {
             entries
@@ -101,23 +107,18 @@ pub fn read(
             entries.drain(..).try_for_each(&mut take)?;
         }
     }
-    if let Some(Entry::Bad(first)) = entries.first() {
-        bail!("found no usable record; {first}");
+    if let (Some(Entry::Bad(first)), Some(suggestion)) = (entries.first(), suggestion) {
+        bail!("found no usable record; {first}; {suggestion}");
     }
     siblings.finish(&mut entries);
     entries.into_iter().try_for_each(take)
 }
 
-/// Why a record is unusable, with the remedy for the usual mistakes.
+/// Why a record is unusable.
 fn cause(text: &[u8], error: LineError) -> String {
     const EXAMPLE: &str = r#"{"key":"k","value":"v"}"#;
     if !text.starts_with(b"{") {
-        let is_row = text.iter().any(|byte| b",;\t|".contains(byte)) && !text.ends_with(b"}");
-        return if is_row {
-            format!("looks like a row of a table (CSV); convert each row to JSON such as {EXAMPLE}")
-        } else {
-            format!("not a JSON object such as {EXAMPLE}")
-        };
+        return format!("not a JSON object such as {EXAMPLE}");
     }
     if str::from_utf8(text).is_err() {
         return "not UTF-8; save the file as UTF-8, or convert it with iconv".to_owned();
@@ -128,10 +129,6 @@ fn cause(text: &[u8], error: LineError) -> String {
         "the JSON object is cut off".to_owned()
     } else if error.is_syntax() {
         format!("not valid JSON: {message}")
-    } else if message.starts_with("unknown field") {
-        format!(
-            "{message}; for the rows of a table, try jq -c '{{key: (.id | tostring), value: .}}'"
-        )
     } else {
         message
     }

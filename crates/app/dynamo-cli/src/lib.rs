@@ -5,6 +5,7 @@
 //! - [`commands`] has a module for each kind of command.
 //! - [`ndjson`] is the format of `import`, `export` and `verify`. [`import_file`] reads such a
 //!   file, and `export_file` replaces one safely.
+//! - [`import_source`] opens what `import` and `verify` read, and checks the files of other stores.
 //! - [`help`] writes shell completions and man pages.
 //! - [`output`] prints results and messages. [`progress`] shows the progress of long commands.
 //!
@@ -17,6 +18,7 @@ pub mod commands;
 mod export_file;
 pub mod help;
 pub mod import_file;
+pub mod import_source;
 pub mod ndjson;
 pub mod output;
 pub mod progress;

@@ -12,6 +12,7 @@ use super::bucket;
 use super::job::{self, Jobs, same_values};
 use crate::arguments::ImportArguments;
 use crate::import_file::Object;
+use crate::import_source::Source;
 use crate::output;
 use crate::progress::Progress;
 
@@ -45,12 +46,13 @@ pub(super) async fn import(
     client: &Client,
     arguments: ImportArguments,
 ) -> anyhow::Result<ExitCode> {
-    let ImportArguments { bucket, file, blind, concurrency } = arguments;
+    let ImportArguments { bucket, file, format, blind, concurrency } = arguments;
+    let source = Source::open(&file, format).await?;
     let mut import = Import {
         client: client.clone(),
         bucket,
         blind,
-        progress: Progress::new("objects", job::count_lines(&file)),
+        progress: Progress::new("objects", source.count()),
         hasher: RandomState::new(),
         key_hashes: BTreeSet::new(),
         repeated: 0,
@@ -58,7 +60,7 @@ pub(super) async fn import(
         unchanged: 0,
         failed: 0,
     };
-    let read = job::run(&file, concurrency, &mut import).await;
+    let read = job::run(source, concurrency, &mut import).await;
     let Import { bucket, progress, repeated, with_siblings, unchanged, failed, .. } = import;
     progress.finish();
     let written = progress.done() - unchanged;

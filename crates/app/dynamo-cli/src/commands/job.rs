@@ -3,17 +3,14 @@
 //! A thread of its own reads the file ahead, so that a slow file never delays the connections.
 
 use std::collections::BTreeSet;
-use std::fs::File;
-use std::io::{self, Read};
-use std::path::Path;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 
-use anyhow::Context as _;
 use dynamo_client::{BucketSettings, Key};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
-use crate::import_file::{self, Entry, Object};
+use crate::import_file::{Entry, Object};
+use crate::import_source::Source;
 use crate::ndjson::Value;
 
 /// Bound on the objects that are read ahead: enough to keep all workers busy.
@@ -33,17 +30,16 @@ pub(super) trait Jobs {
     fn ended(&mut self, object: &Object, outcome: Self::Outcome);
 }
 
-/// Reads a file, or stdin for `-`, and runs its jobs. Jobs of one key run in the order of the file.
-pub(super) async fn run(path: &Path, concurrency: u16, jobs: &mut impl Jobs) -> anyhow::Result<()> {
-    let file: Box<dyn Read + Send> = if path == Path::new("-") {
-        Box::new(io::stdin())
-    } else {
-        Box::new(File::open(path).with_context(|| format!("cannot read {}", path.display()))?)
-    };
+/// Reads a source and runs its jobs. Jobs of one key run in the order of the source.
+pub(super) async fn run(
+    source: Source,
+    concurrency: u16,
+    jobs: &mut impl Jobs,
+) -> anyhow::Result<()> {
     let (sender, mut entries) = mpsc::channel(READ_AHEAD_MAX);
     let reading = tokio::task::spawn_blocking(move || {
         let memory = Arc::new(Memory::default());
-        import_file::read(file, |entry| {
+        source.read(|entry| {
             let bytes = if let Entry::Object(object) = &entry { object.value_bytes() } else { 0 };
             Ok(sender.blocking_send((entry, memory.share(bytes)))?)
         })
@@ -73,7 +69,7 @@ pub(super) async fn run(path: &Path, concurrency: u16, jobs: &mut impl Jobs) -> 
             else => break,
         }
     }
-    reading.await?.with_context(|| format!("cannot use {}", path.display()))
+    reading.await?
 }
 
 /// Counts the bytes of the objects that are read and not finished.
@@ -109,21 +105,6 @@ impl Drop for Share {
     fn drop(&mut self) {
         *self.memory.lock() -= self.bytes;
         self.memory.freed.notify_one();
-    }
-}
-
-/// Counts the lines of a file, or returns `None` if it is not a regular file.
-pub(super) fn count_lines(path: &Path) -> Option<u64> {
-    // Opening and closing a named pipe would end its writer.
-    let mut file = path.is_file().then(|| File::open(path))?.ok()?;
-    let (mut count, mut buffer) = (0u64, vec![0; 1 << 16]);
-    loop {
-        let read = file.read(&mut buffer).ok()?;
-        if read == 0 {
-            return Some(count);
-        }
-        let ends = buffer[..read].iter().filter(|byte| **byte == b'\n').count();
-        count += u64::try_from(ends).ok()?;
     }
 }
 

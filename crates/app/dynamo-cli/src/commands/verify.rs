@@ -9,6 +9,7 @@ use dynamo_client::{Bucket, BucketSettings, Client, GetError, Key, NodeId};
 use super::job::{self, Jobs, same_values};
 use crate::arguments::VerifyArguments;
 use crate::import_file::Object;
+use crate::import_source::Source;
 use crate::output;
 use crate::progress::Progress;
 
@@ -37,7 +38,8 @@ pub(super) async fn verify(
     client: &Client,
     arguments: VerifyArguments,
 ) -> anyhow::Result<ExitCode> {
-    let VerifyArguments { bucket, file, concurrency, reachable } = arguments;
+    let VerifyArguments { bucket, file, format, concurrency, reachable } = arguments;
+    let source = Source::open(&file, format).await?;
     let view = client.cluster().await?;
     // Joining and leaving nodes count while they hold data.
     let present = view.members.into_iter().filter(|member| {
@@ -57,7 +59,7 @@ pub(super) async fn verify(
     let mut verification = Verification {
         client: client.clone(),
         bucket,
-        progress: Progress::new("objects", job::count_lines(&file)),
+        progress: Progress::new("objects", source.count()),
         names,
         pending: BTreeMap::new(),
         pending_bytes: 0,
@@ -66,7 +68,7 @@ pub(super) async fn verify(
         settings_differ: false,
         bad_lines: 0,
     };
-    job::run(&file, concurrency, &mut verification).await?;
+    job::run(source, concurrency, &mut verification).await?;
     verification.count_pending();
     verification.report()
 }

@@ -2,9 +2,13 @@
 //!
 //! A JSON parser cannot do this: it neither bounds the size of a record nor goes on after an error.
 
+mod envelopes;
+
 use std::io::{self, BufRead};
 
 use anyhow::{bail, ensure};
+
+pub(super) use envelopes::Part;
 
 /// The longest record. The largest value fits in it with its key, even as a string of control
 /// characters, which take six bytes each.
@@ -37,9 +41,9 @@ impl<R: BufRead> Records<R> {
     /// that is too long is cut off one byte after [`RECORD_BYTES_MAX`].
     pub(super) fn next(&mut self) -> anyhow::Result<Option<(u64, Vec<u8>)>> {
         loop {
-            self.read_while(0, |byte| byte.is_ascii_whitespace() || byte == b',')?;
+            let next = self.peek()?;
             let line = self.line;
-            let record = match (self.text.fill_buf()?.first().copied(), self.place) {
+            let record = match (next, self.place) {
                 (None, Place::InArray) => bail!("line {line}: the JSON array is cut off"),
                 (None, _) => return Ok(None),
                 (Some(bracket @ b'['), Place::Start) | (Some(bracket @ b']'), Place::InArray) => {
@@ -61,6 +65,12 @@ impl<R: BufRead> Records<R> {
             }
             return Ok(Some((line, record)));
         }
+    }
+
+    /// Skips white space and commas, and returns the next byte without consuming it.
+    fn peek(&mut self) -> io::Result<Option<u8>> {
+        self.read_while(0, |byte| byte.is_ascii_whitespace() || byte == b',')?;
+        Ok(self.text.fill_buf()?.first().copied())
     }
 
     /// Reads up to the closing brace. A broken object must not swallow the next one, so it also ends

@@ -9,6 +9,7 @@ mod changes;
 mod fake_node;
 mod fake_store;
 mod files;
+mod formats;
 mod health;
 mod help;
 mod large;

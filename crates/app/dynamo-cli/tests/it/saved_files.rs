@@ -11,7 +11,7 @@ const FIRST: &str = r#"{"key":"é","value":{"a":[{"b":"}\"\\"}]}}"#;
 const SECOND: &str = r#"{"key":"🛒","value":"x"}"#;
 
 /// The text with each kind of line end, in each encoding.
-fn as_saved(text: &str) -> Vec<Vec<u8>> {
+pub(crate) fn as_saved(text: &str) -> Vec<Vec<u8>> {
     let encoded = |end| {
         let text = text.replace('\n', end);
         let marked = format!("\u{feff}{text}");

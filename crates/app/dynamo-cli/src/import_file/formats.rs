@@ -1,0 +1,162 @@
+//! Reads the files of spreadsheets and of other stores, which `--from` names.
+
+mod csv;
+mod csv_rows;
+mod document;
+mod dynamodb;
+mod key_values;
+mod mongodb;
+
+use std::io::{BufRead, Read};
+
+use anyhow::{Context as _, ensure};
+use clap::ValueEnum;
+use dynamo_client::Key;
+use dynamo_types::limits::VALUE_BYTES_CEILING;
+
+use super::records::Records;
+use super::{Entry, Object, text};
+use crate::ndjson::Value;
+
+/// Stands between the fields of a compound key.
+const KEY_SEPARATOR: &str = ":";
+/// Bytes at the start of a record in which [`suggestion`] looks for a format's own fields.
+const SAMPLE_BYTES_MAX: usize = 4096;
+/// Names of fields that a message lists, and the characters of each.
+const NAMES_SHOWN_MAX: usize = 20;
+const NAME_CHARS_MAX: usize = 40;
+
+/// A format other than that of `dynamo export`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+#[non_exhaustive]
+pub enum Format {
+    /// A table with a header, separated by commas, semicolons, tabs or bars.
+    Csv,
+    /// JSON objects, one after another or in an array.
+    Json,
+    /// The output of `mongoexport`.
+    Mongodb,
+    /// A full export to S3 in DynamoDB JSON, or the output of `aws dynamodb scan`.
+    Dynamodb,
+    /// The output of `etcdctl get -w json`.
+    Etcd,
+    /// The output of `consul kv export`.
+    Consul,
+}
+
+/// Reads files of one format.
+#[derive(Debug)]
+pub struct Reader {
+    format: Format,
+    key_fields: Vec<String>,
+}
+
+/// What a row or a document becomes.
+struct Record {
+    key: Vec<u8>,
+    value: Vec<u8>,
+    content_type: &'static str,
+}
+
+/// Takes the line of each record, and the record or the reason why it is unusable.
+type Take<'a> = &'a mut dyn FnMut(u64, anyhow::Result<Record>) -> anyhow::Result<()>;
+
+impl Reader {
+    /// The values of `key_fields` form the key of each record.
+    ///
+    /// # Errors
+    /// The format has no fields to choose from.
+    pub fn new(format: Format, mut key_fields: Vec<String>) -> anyhow::Result<Self> {
+        ensure!(
+            key_fields.is_empty() || !matches!(format, Format::Etcd | Format::Consul),
+            "the files of etcd and Consul name their keys; leave out --key"
+        );
+        if format == Format::Mongodb && key_fields.is_empty() {
+            key_fields.push("_id".to_owned());
+        }
+        Ok(Self { format, key_fields })
+    }
+
+    /// Passes each entry of a file to `take`, and returns warnings about what the objects lack.
+    ///
+    /// # Errors
+    /// The file has another format, the rest of it cannot be read, or `take` fails.
+    pub fn read(
+        &self,
+        file: impl Read,
+        mut take: impl FnMut(Entry) -> anyhow::Result<()>,
+    ) -> anyhow::Result<Vec<String>> {
+        let (text, keys) = (text::open(file)?, &self.key_fields[..]);
+        let take: Take<'_> = &mut |line, record| {
+            take(match record.and_then(|record| record.into_object(line)) {
+                Ok(object) => Entry::Object(object),
+                Err(error) => Entry::Bad(format!("line {line}: {error:#}")),
+            })
+        };
+        match self.format {
+            Format::Csv => csv::read(text, keys, take),
+            Format::Json => each(text, take, |json| document::record(json, keys)).map(|()| vec![]),
+            Format::Mongodb => {
+                each(text, take, |json| mongodb::record(json, keys)).map(|()| vec![])
+            }
+            Format::Dynamodb => dynamodb::read(text, keys, take),
+            Format::Etcd => key_values::read_etcd(text, take),
+            Format::Consul => key_values::read_consul(text, take),
+        }
+    }
+}
+
+impl Record {
+    fn into_object(self, line: u64) -> anyhow::Result<Object> {
+        let Self { key, value, content_type } = self;
+        ensure!(
+            value.len() <= VALUE_BYTES_CEILING,
+            "the value exceeds {} MiB",
+            VALUE_BYTES_CEILING >> 20
+        );
+        let value = Value { bytes: value.into(), content_type: content_type.into() };
+        Ok(Object { line, key: Key::new(key).context("unusable key")?, values: vec![value] })
+    }
+}
+
+/// Names the option for a file that begins with this record.
+pub(super) fn suggestion(record: &[u8]) -> &'static str {
+    let start = record.iter().take(SAMPLE_BYTES_MAX).filter(|byte| !byte.is_ascii_whitespace());
+    let start: String = start.copied().map(char::from).collect();
+    if !start.starts_with('{') {
+        "for a table (CSV), add --from csv --key COLUMN"
+    } else if start.starts_with(r#"{"Item":{"#) || start.contains(r#""Items":["#) {
+        "for a file of DynamoDB, add --from dynamodb --key ATTRIBUTE"
+    } else if start.contains(r#""kvs":["#) || start.contains(r#""header":{"cluster_id":"#) {
+        "for a file of etcd, add --from etcd"
+    } else if start.contains(r#""_id":"#) {
+        "for a file of MongoDB, add --from mongodb"
+    } else if start.contains(r#""key":"#) && start.contains(r#""flags":"#) {
+        "for a file of Consul, add --from consul"
+    } else {
+        "for other JSON documents, add --from json --key FIELD"
+    }
+}
+
+/// Converts each JSON object of a text.
+fn each(
+    text: impl BufRead,
+    take: Take<'_>,
+    mut convert: impl FnMut(&[u8]) -> anyhow::Result<Record>,
+) -> anyhow::Result<()> {
+    let mut records = Records::new(text);
+    while let Some((line, json)) = records.next()? {
+        take(line, convert(&json))?;
+    }
+    Ok(())
+}
+
+/// The names of fields, for a message.
+fn listed<'a>(names: impl IntoIterator<Item = &'a String>) -> String {
+    let mut names = names.into_iter().map(|name| {
+        format!("`{}`", name.chars().take(NAME_CHARS_MAX).collect::<String>().escape_debug())
+    });
+    let mut shown: Vec<String> = names.by_ref().take(NAMES_SHOWN_MAX).collect();
+    shown.extend(names.next().map(|_| "…".to_owned()));
+    if shown.is_empty() { "none".to_owned() } else { shown.join(", ") }
+}

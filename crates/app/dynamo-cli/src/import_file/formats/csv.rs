@@ -1,0 +1,198 @@
+//! Reads a table: each row becomes a JSON object of strings, named by the header in lower case.
+//!
+//! The key's column identifies both the header and the separator: only the right separator makes
+//! its name a whole cell. Rows above the header are titles.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::{BufRead, Cursor, Read as _};
+
+use anyhow::{bail, ensure};
+
+use super::csv_rows::{Cell, Row, Rows, width};
+use super::{KEY_SEPARATOR, Record, Take, listed};
+use crate::ndjson::JSON;
+
+const SEPARATORS: [u8; 4] = *b",;\t|";
+/// The header is among this many rows and bytes at the start. No title is as long.
+const START_ROWS_MAX: usize = 100;
+const START_BYTES_MAX: u64 = 1 << 20;
+/// What spreadsheets write into the first cell of a row of sums.
+const TOTAL_LABELS: [&str; 5] = ["total", "totals", "grand total", "subtotal", "sum"];
+
+pub(super) fn read(
+    mut text: impl BufRead,
+    key_fields: &[String],
+    take: Take<'_>,
+) -> anyhow::Result<Vec<String>> {
+    let mut start = Vec::new();
+    text.by_ref().take(START_BYTES_MAX).read_to_end(&mut start)?;
+    if start.trim_ascii().is_empty() && text.fill_buf()?.is_empty() {
+        return Ok(Vec::new());
+    }
+    let header = Header::find(&start, key_fields)?;
+    let mut rows = Rows::new(Cursor::new(start).chain(text), header.separator);
+    let (mut titles, mut total_line) = (0, None);
+    while let Some(Row { line, cells }) = rows.next()? {
+        if line < header.line {
+            titles += 1;
+        } else if !cells.as_ref().is_ok_and(|cells| header.is_repeated_by(cells)) {
+            total_line = cells.as_ref().is_ok_and(|cells| header.is_total(cells)).then_some(line);
+            take(line, cells.and_then(|cells| header.record(&cells)))?;
+        }
+    }
+    if let Some(line) = total_line {
+        bail!("line {line}: the last row looks like a total; remove it, or put its key in quotes");
+    }
+    let skipped = format!("skipped {titles} rows above the header in line {}", header.line);
+    Ok((titles > 0).then_some(skipped).into_iter().collect())
+}
+
+struct Header {
+    line: u64,
+    separator: u8,
+    names: Vec<String>,
+    key_columns: Vec<usize>,
+}
+
+impl Header {
+    fn find(start: &[u8], key_fields: &[String]) -> anyhow::Result<Self> {
+        let tables = SEPARATORS.map(|separator| (separator, first_rows(start, separator)));
+        let mut found: Vec<Self> = (tables.iter())
+            .filter_map(|(separator, rows)| Self::among(rows, *separator, key_fields))
+            .collect();
+        found.sort_by_key(|header| std::cmp::Reverse(header.names.len()));
+        let mut found = found.into_iter();
+        let Some(header) = found.next() else {
+            return Err(missing_header(tables.into_iter().flat_map(|(_, rows)| rows), key_fields));
+        };
+        let (line, columns) = (header.line, header.names.len());
+        if let Some(other) = found.find(|other| columns > 1 && other.names.len() == columns) {
+            let [one, other] = [header.separator, other.separator].map(char::from);
+            bail!(
+                "line {line}: the separator may be {one:?} or {other:?}; put the names in quotes"
+            );
+        }
+        let mut seen = BTreeSet::new();
+        if let Some(name) = header.names.iter().find(|name| !seen.insert(*name)) {
+            bail!("line {line}: two columns are named {}; rename one", listed([name]));
+        }
+        Ok(header)
+    }
+
+    /// The first row that names the key's columns. A title may name them too, so a wider row takes
+    /// its place if the row below the title is not of the title's width.
+    fn among(rows: &[Row], separator: u8, key_fields: &[String]) -> Option<Self> {
+        let mut candidates = rows.iter().enumerate().filter_map(|(index, row)| {
+            let names = names(row.cells.as_ref().ok()?);
+            let column = |field: &String| names.iter().position(|other| *other == name(field));
+            let key_columns: Vec<usize> = key_fields.iter().map(column).collect::<Option<_>>()?;
+            let header = Self { line: row.line, separator, names, key_columns };
+            let below = rows.get(index + 1).and_then(|row| row.cells.as_ref().ok());
+            let fits = below.is_none_or(|cells| header.fits(cells));
+            (!key_fields.is_empty()).then_some((header, fits))
+        });
+        let (first, fits) = candidates.next()?;
+        let wider = candidates.find(|(other, fits)| *fits && other.names.len() > first.names.len());
+        Some(wider.filter(|_| !fits).map_or(first, |(wider, _)| wider))
+    }
+
+    fn fits(&self, cells: &[Cell]) -> bool {
+        (width(cells)..=cells.len()).contains(&self.names.len())
+    }
+
+    /// Whether a row is the header, which files that were joined have several times.
+    fn is_repeated_by(&self, cells: &[Cell]) -> bool {
+        let is_name = |&column: &usize| {
+            cells.get(column).is_some_and(|cell| name(&cell.text) == self.names[column])
+        };
+        self.key_columns.iter().all(is_name) && names(cells) == self.names
+    }
+
+    fn is_total(&self, cells: &[Cell]) -> bool {
+        self.key_columns.iter().filter_map(|column| cells.get(*column)).any(|cell| {
+            let label = cell.text.trim_end_matches(':');
+            !cell.is_quoted && TOTAL_LABELS.iter().any(|total| label.eq_ignore_ascii_case(total))
+        })
+    }
+
+    fn record(&self, cells: &[Cell]) -> anyhow::Result<Record> {
+        ensure!(
+            self.fits(cells),
+            "{} cells, but the header in line {} has {}; give each column one cell, in quotes if \
+             it contains {:?}",
+            cells.len(),
+            self.line,
+            self.names.len(),
+            char::from(self.separator),
+        );
+        let mut key = Vec::new();
+        for &column in &self.key_columns {
+            let (name, cell) = (&self.names[column], &cells[column]);
+            ensure!(!content(cell).is_empty(), "the key `{name}` is empty; fill or remove the row");
+            ensure!(
+                cell.is_quoted || !is_rounded(&cell.text),
+                "a spreadsheet seems to have rounded the key to {}; export the column as text, or \
+                 put the key in quotes if it is right",
+                cell.text
+            );
+            key.push(content(cell));
+        }
+        let row: BTreeMap<&String, &str> =
+            self.names.iter().zip(cells.iter().map(content)).collect();
+        let (key, value) = (key.join(KEY_SEPARATOR).into(), serde_json::to_vec(&row)?);
+        Ok(Record { key, value, content_type: JSON })
+    }
+}
+
+fn first_rows(start: &[u8], separator: u8) -> Vec<Row> {
+    let mut rows = Rows::new(start, separator);
+    // A row past the limits ends the search. The separator may just be the wrong one.
+    std::iter::from_fn(|| rows.next().ok().flatten()).take(START_ROWS_MAX).collect()
+}
+
+/// The error for a table without the key's columns. It shows the row that looks most like a header.
+fn missing_header(rows: impl Iterator<Item = Row>, key_fields: &[String]) -> anyhow::Error {
+    let problem = match key_fields {
+        [] => "name the key with --key COLUMN".to_owned(),
+        fields => format!("found no header with {} for --key", listed(fields)),
+    };
+    let rows: Vec<Row> = rows.collect();
+    let readable = rows.iter().filter_map(|row| Some((row.line, row.cells.as_ref().ok()?)));
+    let widest = readable.min_by_key(|(line, cells)| (std::cmp::Reverse(width(cells)), *line));
+    // The header itself may be unreadable. It is then so with every separator.
+    let is_unreadable = |line| rows.iter().all(|row| row.line != line || row.cells.is_err());
+    let above = |row: &&Row| widest.is_none_or(|(line, _)| row.line < line);
+    match (rows.iter().filter(above).find(|row| is_unreadable(row.line)), widest) {
+        (Some(Row { line, cells: Err(error) }), _) => anyhow::anyhow!("line {line}: {error}"),
+        (_, Some((line, cells))) => {
+            anyhow::anyhow!("{problem}; line {line} has the columns {}", listed(&names(cells)))
+        }
+        (_, None) => anyhow::anyhow!(problem),
+    }
+}
+
+/// The names that a row gives its columns. A column without one is named by its number.
+fn names(cells: &[Cell]) -> Vec<String> {
+    let named = |(number, cell): (usize, &Cell)| match name(&cell.text) {
+        name if name.is_empty() => format!("column_{number}"),
+        name => name,
+    };
+    (1..).zip(&cells[..width(cells)]).map(named).collect()
+}
+
+fn name(text: &str) -> String {
+    // A file that was appended may bring a byte order mark, which also hides a quote from the parser.
+    let text = text.strip_prefix('\u{feff}').map_or(text, |rest| rest.trim_matches('"'));
+    text.trim().to_lowercase()
+}
+
+/// A cell's text. Programs write `="007"` to keep a spreadsheet from dropping the zeros.
+fn content(cell: &Cell) -> &str {
+    let inner = cell.text.strip_prefix("=\"").and_then(|rest| rest.strip_suffix('"'));
+    inner.filter(|inner| !inner.contains('"')).unwrap_or(&cell.text)
+}
+
+/// Whether a text is like `1.23457E+18`, which is how spreadsheets save a long id.
+fn is_rounded(text: &str) -> bool {
+    text.contains("E+") && text.replace(',', ".").parse::<f64>().is_ok()
+}

@@ -1,0 +1,182 @@
+//! Where the objects of `import` and `verify` come from.
+//!
+//! A file of another store is read twice. The first pass only checks it, so that a mistake in the
+//! file or in `--key` leaves the bucket as it was.
+
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::hash::{BuildHasher as _, RandomState};
+use std::io::{self, Read, Seek as _};
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context as _, bail, ensure};
+
+use crate::arguments::FormatArguments;
+use crate::import_file::formats::Reader;
+use crate::import_file::{self, Entry, Object};
+use crate::output;
+
+/// Keys that the check remembers to find repetitions, at about 50 bytes each.
+const KEYS_REMEMBERED_MAX: usize = 1_000_000;
+/// Unusable records after which the check stops: enough to show a pattern.
+const PROBLEMS_MAX: usize = 10;
+
+/// An opened source of objects.
+#[derive(Debug)]
+pub struct Source {
+    path: PathBuf,
+    kind: Kind,
+}
+
+#[derive(Debug)]
+enum Kind {
+    /// The format of `dynamo export`, from a file or else from stdin.
+    Export(Option<File>),
+    /// A file of another format that passed the check.
+    Checked { file: File, reader: Reader, objects: u64 },
+}
+
+impl Source {
+    /// Opens a file, or stdin for `-`. With `--from`, reads all of it and prints its warnings.
+    ///
+    /// # Errors
+    /// The file cannot be read, the options do not fit its format, or the check finds a problem.
+    pub async fn open(path: &Path, format: FormatArguments) -> anyhow::Result<Self> {
+        let reader = format.from.map(|from| Reader::new(from, format.key)).transpose()?;
+        let owned = path.to_owned();
+        let kind = tokio::task::spawn_blocking(move || Kind::open(&owned, reader)).await??;
+        Ok(Self { path: path.to_owned(), kind })
+    }
+
+    /// About how many objects there are, if that is known.
+    #[must_use]
+    pub fn count(&self) -> Option<u64> {
+        match &self.kind {
+            Kind::Export(_) => count_lines(&self.path),
+            Kind::Checked { objects, .. } => Some(*objects),
+        }
+    }
+
+    /// Passes each entry to `take`. Blocks the thread.
+    ///
+    /// # Errors
+    /// The rest of the source cannot be read, or `take` fails.
+    pub fn read(self, take: impl FnMut(Entry) -> anyhow::Result<()>) -> anyhow::Result<()> {
+        match self.kind {
+            Kind::Export(Some(file)) => import_file::read(file, take),
+            Kind::Export(None) => import_file::read(io::stdin(), take),
+            Kind::Checked { file, reader, .. } => reader.read(file, take).map(drop),
+        }
+        .with_context(|| format!("cannot use {}", self.path.display()))
+    }
+}
+
+impl Kind {
+    fn open(path: &Path, reader: Option<Reader>) -> anyhow::Result<Self> {
+        let name = path.display();
+        ensure!(
+            !path.is_dir(),
+            "{name} is a directory; pipe its files in with `cat`, and name `-`"
+        );
+        let file = (path != Path::new("-")).then(|| File::open(path)).transpose();
+        let file = file.with_context(|| format!("cannot read {name}"))?;
+        let Some(reader) = reader else { return Ok(Self::Export(file)) };
+        let mut file = match file {
+            Some(file) if file.metadata()?.is_file() => file,
+            Some(pipe) => spool(pipe)?,
+            None => spool(io::stdin())?,
+        };
+        let objects = check(&reader, &file)
+            .with_context(|| format!("cannot use {name}, so nothing was changed"))?;
+        file.rewind()?;
+        Ok(Self::Checked { file, reader, objects })
+    }
+}
+
+/// Copies a pipe, which can be read only once, into a file that vanishes with the process.
+fn spool(mut pipe: impl Read) -> anyhow::Result<File> {
+    let copied = tempfile::tempfile().and_then(|mut file| {
+        io::copy(&mut pipe, &mut file)?;
+        file.rewind()?;
+        Ok(file)
+    });
+    copied.with_context(|| {
+        let directory = std::env::temp_dir();
+        format!("cannot copy the input to {}; name a file, or set TMPDIR", directory.display())
+    })
+}
+
+/// Reads a whole file, and returns the number of its objects if all records are usable.
+fn check(reader: &Reader, file: &File) -> anyhow::Result<u64> {
+    let (mut objects, mut problems, mut keys) = (0, Vec::new(), SeenKeys::default());
+    let read = reader.read(file, |entry| {
+        match entry {
+            Entry::Object(object) => {
+                objects += 1;
+                problems.extend(keys.conflict(&object));
+            }
+            Entry::Bad(problem) => problems.push(problem),
+            Entry::Settings(_) => {}
+        }
+        ensure!(problems.len() < PROBLEMS_MAX, "the check stopped after {PROBLEMS_MAX} problems");
+        Ok(())
+    });
+    match read {
+        Ok(warnings) if problems.is_empty() => {
+            warnings.iter().for_each(|warning| output::note(&format!("warning: {warning}")));
+            return Ok(objects);
+        }
+        Ok(_) => {}
+        Err(error) => problems.push(format!("{error:#}")),
+    }
+    if objects == 0 {
+        // The format or the key is wrong, so every record has the same problem.
+        problems.truncate(1);
+    }
+    bail!("{}", problems.join("\n"))
+}
+
+/// The first line and the hash of the value, by the hash of each key.
+#[derive(Default)]
+struct SeenKeys {
+    hasher: RandomState,
+    seen: BTreeMap<u64, (u64, u64)>,
+}
+
+impl SeenKeys {
+    /// The problem, if an earlier record has the object's key and another value.
+    fn conflict(&mut self, object: &Object) -> Option<String> {
+        let Object { line, key, values } = object;
+        let (key_hash, value) = (self.hasher.hash_one(key), self.hasher.hash_one(&values[0].bytes));
+        if let Some((first, first_value)) = self.seen.get(&key_hash) {
+            return (*first_value != value).then(|| {
+                format!(
+                    "line {line}: the key `{key}` has another value in line {first}; remove one of \
+                     them, or repeat --key for each field of a compound key"
+                )
+            });
+        }
+        if self.seen.len() < KEYS_REMEMBERED_MAX {
+            self.seen.insert(key_hash, (*line, value));
+        }
+        None
+    }
+}
+
+/// Counts the lines of a file, or returns `None` if it is compressed or not a regular file.
+fn count_lines(path: &Path) -> Option<u64> {
+    // Opening and closing a named pipe would end its writer.
+    let mut file = path.is_file().then(|| File::open(path))?.ok()?;
+    let (mut count, mut buffer) = (0u64, vec![0; 1 << 16]);
+    loop {
+        let read = file.read(&mut buffer).ok()?;
+        if read == 0 {
+            return Some(count);
+        }
+        if count == 0 && buffer.starts_with(import_file::GZIP_SIGNATURE) {
+            return None;
+        }
+        let ends = buffer[..read].iter().filter(|byte| **byte == b'\n').count();
+        count += u64::try_from(ends).ok()?;
+    }
+}
