@@ -65,6 +65,10 @@ pub(crate) async fn receive(
 pub(crate) fn parse_json<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, String> {
     let text =
         dynamo_text::decode(bytes).map_err(|error| format!("cannot read the body: {error}"))?;
+    // Serde would read a list as the fields in their order, and an empty one as all defaults.
+    if text.trim_start().starts_with('[') {
+        return Err("the body is a list; send a JSON object".to_owned());
+    }
     serde_json::from_str(&text).map_err(|error| error.to_string())
 }
 

@@ -6,8 +6,9 @@ use std::time::Duration;
 
 use axum::body::Body;
 use axum::extract::State;
+use dynamo_json::fields;
 use dynamo_messages::{Reply, Request as StoreRequest};
-use dynamo_types::{Bucket, BucketSettings, Durability, Profile, Quorum, Reconciliation};
+use dynamo_types::{Bucket, BucketSettings, Quorum};
 use http::{Request, Response, Uri};
 use serde::{Deserialize, Serialize};
 
@@ -57,18 +58,27 @@ struct BucketsBody<'a> {
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields, expecting = "an object with bucket settings")]
 struct ChangeBody {
+    #[serde(default, deserialize_with = "fields::profile")]
     profile: Option<String>,
+    #[serde(default, deserialize_with = "fields::reconciliation")]
     reconciliation: Option<String>,
+    #[serde(default, deserialize_with = "fields::r")]
     r: Option<u8>,
+    #[serde(default, deserialize_with = "fields::w")]
     w: Option<u8>,
+    #[serde(default, deserialize_with = "fields::durability")]
     durability: Option<String>,
+    #[serde(default, deserialize_with = "fields::expiry_ms")]
     expiry_ms: Option<u64>,
     // A client may send back the body of a GET, which also has the fields below.
+    #[serde(default, deserialize_with = "fields::bucket")]
     bucket: Option<String>,
+    #[serde(default, deserialize_with = "fields::n")]
     n: Option<u8>,
+    #[serde(default, deserialize_with = "fields::limits")]
     limits: Option<LimitsBody>,
     /// The cluster numbers the versions, so that saved settings can be restored at any time.
-    #[serde(rename = "version")]
+    #[serde(rename = "version", default, deserialize_with = "fields::version")]
     _version: Option<u64>,
 }
 
@@ -126,22 +136,13 @@ fn parse_settings(
 ) -> Result<BucketSettings, String> {
     let body: ChangeBody = body::parse_json(bytes)?;
     body.check_fixed_fields(bucket, facts)?;
-    fn named<T>(
-        what: &str,
-        name: Option<String>,
-        find: fn(&str) -> Option<T>,
-    ) -> Result<Option<T>, String> {
-        let known =
-            |name: String| find(&name).ok_or_else(|| format!("there is no {what} `{name}`"));
-        name.map(known).transpose()
+    let profile = body.profile.map(|name| fields::PROFILE.find(&name)).transpose()?;
+    let mut settings = BucketSettings::of_profile(profile.unwrap_or_default(), facts.replication);
+    if let Some(name) = body.reconciliation {
+        settings.reconciliation = fields::RECONCILIATION.find(&name)?;
     }
-    let profile = named("profile", body.profile, Profile::from_name)?.unwrap_or_default();
-    let mut settings = BucketSettings::of_profile(profile, facts.replication);
-    if let Some(chosen) = named("reconciliation", body.reconciliation, Reconciliation::from_name)? {
-        settings.reconciliation = chosen;
-    }
-    if let Some(chosen) = named("durability", body.durability, Durability::from_name)? {
-        settings.durability = chosen;
+    if let Some(name) = body.durability {
+        settings.durability = fields::DURABILITY.find(&name)?;
     }
     let (r, w) = (body.r.unwrap_or(settings.r), body.w.unwrap_or(settings.w));
     let quorum = Quorum::new(facts.replication, r, w).map_err(|error| error.to_string())?;
@@ -183,7 +184,7 @@ pub(crate) async fn list(
 mod tests {
     use dynamo_config::identity_files::ClusterSecret;
     use dynamo_service::MemberNames;
-    use dynamo_types::{Limits, NodeId, Replication};
+    use dynamo_types::{Durability, Limits, NodeId, Profile, Replication};
 
     use super::*;
 
@@ -221,7 +222,7 @@ mod tests {
     fn invalid_settings_are_refused_with_the_reason() {
         for (body, expected) in [
             ("", "EOF"),
-            ("[]", "invalid"),
+            ("[]", "send a JSON object"),
             (r#"{"n":5}"#, "cannot change `n` from 3 to 5"),
             (r#"{"bucket":"c"}"#, "cannot change `bucket` from b to c"),
             (r#"{"limits":{"value_bytes_max":1,"siblings_max":100}}"#, "`limits.value_bytes_max`"),
@@ -229,9 +230,15 @@ mod tests {
             (r#"{"expiry":1}"#, "unknown field `expiry`"),
             (r#"{"r":0}"#, "r is from 1 to n=3"),
             (r#"{"w":4}"#, "w is from 1 to n=3"),
-            (r#"{"w":-1}"#, "invalid value"),
-            (r#"{"profile":"fast"}"#, "no profile `fast`"),
-            (r#"{"durability":"maybe"}"#, "no durability `maybe`"),
+            (r#"{"w":-1}"#, "`w` must be a whole number from 1 to n, not -1"),
+            (r#"{"r":"2"}"#, r#"`r` must be a whole number from 1 to n, not "2""#),
+            (r#"{"r":300}"#, "`r` must be a whole number from 1 to n, not 300"),
+            (r#"{"expiry_ms":"1h"}"#, "`expiry_ms` must be a whole number of milliseconds"),
+            (r#"{"limits":{}}"#, "`limits` must be the cluster's `value_bytes_max` and"),
+            (r#"{"profile":"fast"}"#, "`fast`; use one of business-logic, timestamp, read-engine"),
+            (r#"{"profile":[1]}"#, "`profile` must be one of business-logic, timestamp"),
+            (r#"{"reconciliation":"lww"}"#, "`lww`; use one of siblings, last-write-wins"),
+            (r#"{"durability":"maybe"}"#, "no durability `maybe`; use one of synced, buffered"),
             (r#"{"expiry_ms":0}"#, "expiry_ms must be at least 1, or null"),
             (r#"{"r":1} x"#, "trailing characters"),
         ] {

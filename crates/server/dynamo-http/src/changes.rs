@@ -5,6 +5,7 @@ use std::sync::Arc;
 use axum::body::Body;
 use axum::extract::State;
 use bytes::Bytes;
+use dynamo_json::fields;
 use dynamo_messages::{CHANGES_MAX, ClusterChange, Reply, Request as StoreRequest};
 use http::{Request, Response, Uri};
 use serde::Deserialize;
@@ -32,14 +33,18 @@ enum ChangeBody {
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct ReweightBody {
+    #[serde(deserialize_with = "fields::node")]
     node: String,
+    #[serde(deserialize_with = "fields::weight")]
     weight: u32,
 }
 
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct RezoneBody {
+    #[serde(deserialize_with = "fields::node")]
     node: String,
+    #[serde(deserialize_with = "fields::zone")]
     zone: String,
 }
 
@@ -65,15 +70,17 @@ struct PlanRequestBody {
 #[serde(deny_unknown_fields)]
 struct CommitRequestBody {
     changes: Vec<ChangeBody>,
+    #[serde(deserialize_with = "fields::plan")]
     plan: String,
 }
 
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct ForceRequestBody {
+    #[serde(deserialize_with = "fields::given_up")]
     given_up: Vec<String>,
     /// If false, the node only answers with the plan and changes nothing.
-    #[serde(default)]
+    #[serde(default, deserialize_with = "fields::commit")]
     commit: bool,
 }
 
@@ -207,7 +214,7 @@ mod tests {
             (r#"{"changes":[{"rename":"a"}]}"#, "unknown variant `rename`"),
             (r#"{"changes":[{"join":"a","leave":"b"}]}"#, "expected"),
             (r#"{"changes":[{"reweight":{"node":"a"}}]}"#, "missing field `weight`"),
-            (r#"{"changes":[{"reweight":{"node":"a","weight":-1}}]}"#, "invalid value"),
+            (r#"{"changes":[{"reweight":{"node":"a","weight":-1}}]}"#, "`weight` must be a whole"),
             (r#"{"changes":[{"rezone":{"node":"a","zone":"b","x":1}}]}"#, "unknown field `x`"),
             (r#"{"changes":[],"plan":"0"}"#, "unknown field `plan`"),
         ] {

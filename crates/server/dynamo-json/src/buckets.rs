@@ -2,8 +2,10 @@
 
 use std::time::Duration;
 
-use dynamo_types::{Bucket, BucketSettings, Durability, Profile, Reconciliation};
+use dynamo_types::{Bucket, BucketSettings};
 use serde::{Deserialize, Serialize};
+
+use crate::fields;
 
 /// A bucket with its settings.
 #[derive(Debug, Serialize)]
@@ -25,11 +27,17 @@ impl<'a> BucketBody<'a> {
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct SettingsBody {
+    #[serde(deserialize_with = "fields::profile")]
     profile: String,
+    #[serde(deserialize_with = "fields::reconciliation")]
     reconciliation: String,
+    #[serde(deserialize_with = "fields::r")]
     r: u8,
+    #[serde(deserialize_with = "fields::w")]
     w: u8,
+    #[serde(deserialize_with = "fields::durability")]
     durability: String,
+    #[serde(default, deserialize_with = "fields::expiry_ms")]
     expiry_ms: Option<u64>,
 }
 
@@ -47,16 +55,15 @@ impl From<BucketSettings> for SettingsBody {
 }
 
 impl TryFrom<SettingsBody> for BucketSettings {
-    type Error = &'static str;
+    type Error = String;
 
     fn try_from(body: SettingsBody) -> Result<Self, Self::Error> {
         Ok(Self {
-            profile: Profile::from_name(&body.profile).ok_or("unknown `profile`")?,
-            reconciliation: Reconciliation::from_name(&body.reconciliation)
-                .ok_or("unknown `reconciliation`")?,
+            profile: fields::PROFILE.find(&body.profile)?,
+            reconciliation: fields::RECONCILIATION.find(&body.reconciliation)?,
             r: body.r,
             w: body.w,
-            durability: Durability::from_name(&body.durability).ok_or("unknown `durability`")?,
+            durability: fields::DURABILITY.find(&body.durability)?,
             expiry: body.expiry_ms.map(Duration::from_millis),
         })
     }

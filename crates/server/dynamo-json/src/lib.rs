@@ -7,6 +7,7 @@
 
 mod buckets;
 mod documents;
+pub mod fields;
 mod values;
 
 pub use buckets::{BucketBody, SettingsBody};

@@ -1,0 +1,90 @@
+//! Reads fields of JSON bodies so that an error names the field and the values that it takes.
+//!
+//! Serde's own errors name a Rust type and no field. Each function here suits
+//! `#[serde(deserialize_with = "…")]`; an optional field also needs `default`.
+
+use dynamo_types::{Durability, Profile, Reconciliation};
+use serde::de::{DeserializeOwned, Error as _};
+use serde::{Deserialize, Deserializer};
+use serde_json::Value;
+
+/// A field that takes one of a few names.
+#[derive(Debug)]
+pub struct Choice<T: 'static> {
+    field: &'static str,
+    all: &'static [T],
+    name: fn(T) -> &'static str,
+}
+
+/// The profile of a bucket.
+pub const PROFILE: Choice<Profile> =
+    Choice { field: "profile", all: &Profile::ALL, name: Profile::name };
+
+/// What clients see of concurrent versions.
+pub const RECONCILIATION: Choice<Reconciliation> = Choice {
+    field: "reconciliation",
+    all: &[Reconciliation::Siblings, Reconciliation::LastWriteWins],
+    name: Reconciliation::name,
+};
+
+/// When a copy counts as stored.
+pub const DURABILITY: Choice<Durability> = Choice {
+    field: "durability",
+    all: &[Durability::Synced, Durability::Buffered],
+    name: Durability::name,
+};
+
+impl<T: Copy> Choice<T> {
+    /// The value with this name. An error lists all names.
+    pub fn find(&self, given: &str) -> Result<T, String> {
+        let found = self.all.iter().copied().find(|value| (self.name)(*value) == given);
+        let field = self.field;
+        found.ok_or_else(|| format!("there is no {field} `{given}`; use {}", self.names()))
+    }
+
+    fn names(&self) -> String {
+        let names: Vec<_> = self.all.iter().map(|value| (self.name)(*value)).collect();
+        format!("one of {}", names.join(", "))
+    }
+}
+
+macro_rules! fields {
+    ($($field:ident: $takes:expr,)*) => {$(
+        #[doc = concat!("Reads the field `", stringify!($field), "`.")]
+        pub fn $field<'de, D: Deserializer<'de>, T: DeserializeOwned>(json: D) -> Result<T, D::Error> {
+            let given = Value::deserialize(json)?;
+            T::deserialize(&given).map_err(|_| {
+                let (field, takes) = (stringify!($field), $takes);
+                D::Error::custom(format!("`{field}` must be {takes}, not {}", describe(&given)))
+            })
+        }
+    )*};
+}
+
+fields! {
+    profile: PROFILE.names(),
+    reconciliation: RECONCILIATION.names(),
+    durability: DURABILITY.names(),
+    r: "a whole number from 1 to n",
+    w: "a whole number from 1 to n",
+    expiry_ms: "a whole number of milliseconds from 1, or null",
+    bucket: "the name of the bucket",
+    n: "the cluster's number of replicas",
+    limits: "the cluster's `value_bytes_max` and `siblings_max`, as a GET shows them",
+    version: "a whole number",
+    node: "the name or id of a node",
+    zone: "the name of a zone",
+    weight: "a whole number from 1",
+    plan: "the id of a plan",
+    given_up: "a list of the names or ids of nodes",
+    commit: "true or false",
+}
+
+/// A value for an error message. Lists and objects may be long, so it only names their kind.
+fn describe(value: &Value) -> String {
+    match value {
+        Value::Array(_) => "this list".to_owned(),
+        Value::Object(_) => "this object".to_owned(),
+        scalar => scalar.to_string(),
+    }
+}
