@@ -130,6 +130,12 @@ pub struct PutArguments {
     /// The media type of the value.
     #[arg(long, default_value = "application/octet-stream")]
     pub content_type: String,
+    /// Lets the value expire after this time, such as 90s or 30days, instead of the bucket's expiry.
+    #[arg(long, value_name = "DURATION", value_parser = humantime::parse_duration)]
+    pub expiry: Option<Duration>,
+    /// Lets the value expire at this time in UTC, such as 2030-01-31T12:00:00Z, or `never`.
+    #[arg(long, value_name = "TIME", value_parser = dynamo_json::parse_expires_at, conflicts_with = "expiry")]
+    pub expires_at: Option<dynamo_client::Expiry>,
     /// Copies to store before the answer, instead of the bucket's w.
     #[arg(long, short = 'w')]
     pub w: Option<u8>,

@@ -1,6 +1,7 @@
 //! The client: connecting, and all operations on a cluster.
 
 mod attempts;
+mod buckets;
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -10,7 +11,7 @@ use dynamo_messages::{
     Request, RingView, TransfersView,
 };
 use dynamo_transport::{Endpoint, EndpointConfig, HelloConfig, Limits};
-use dynamo_types::{Bucket, BucketSettings, Format, Key, NodeId, ObjectName, RequestId};
+use dynamo_types::{Bucket, Format, Key, NodeId, ObjectName};
 use tokio::sync::Semaphore;
 use tokio::task::AbortHandle;
 use tokio::time::{Instant, timeout_at};
@@ -18,8 +19,8 @@ use tokio::time::{Instant, timeout_at};
 use crate::clock;
 use crate::config::ClientConfig;
 use crate::connections::Connections;
-use crate::error::{ChangeError, ConnectError, DescribeError, SettingsError};
-use crate::operation::{BucketInfo, Delete, Get, List, PlannedChange, Put};
+use crate::error::{ChangeError, ConnectError, DescribeError};
+use crate::operation::{Delete, Get, List, PlannedChange, Put};
 use crate::outcome::{AttemptError, Failed};
 use crate::retry::RetryBudget;
 use crate::upkeep::{Cluster, Upkeep};
@@ -137,56 +138,6 @@ impl Client {
     #[must_use]
     pub fn list(&self, bucket: &Bucket) -> List {
         List::new(self, bucket.clone())
-    }
-
-    /// Returns the settings of a bucket, or the defaults if nobody has changed them.
-    ///
-    /// # Errors
-    /// See [`DescribeError`].
-    pub async fn bucket(&self, bucket: &Bucket) -> Result<BucketInfo, DescribeError> {
-        let request = Request::GetBucket { bucket: bucket.clone() };
-        match self.describe(request, None).await? {
-            Reply::Bucket { bucket, settings, version } => {
-                Ok(BucketInfo { bucket, settings, version })
-            }
-            _ => Err(DescribeError::Unexpected),
-        }
-    }
-
-    /// Changes a bucket's settings. Returns once a majority of the members has stored them.
-    ///
-    /// # Errors
-    /// See [`SettingsError`]. Repeating the call does no harm.
-    pub async fn set_bucket(
-        &self,
-        bucket: &Bucket,
-        settings: BucketSettings,
-    ) -> Result<BucketInfo, SettingsError> {
-        let request = Request::PutBucket { bucket: bucket.clone(), settings };
-        // This request cannot tell the node how long to try. Half the timeout lets the node report
-        // its own failure, and leaves time for a second attempt.
-        let attempt_timeout = Some(self.inner.attempt_timeout.max(self.inner.timeout / 2));
-        let options = CallOptions { attempt_timeout, changes: true, ..CallOptions::default() };
-        let id = RequestId(0);
-        match self.call(options, |_| request.clone()).await {
-            Ok((_, Reply::Bucket { bucket, settings, version })) => {
-                Ok(BucketInfo { bucket, settings, version })
-            }
-            Ok(_) => Err(SettingsError::OutcomeUnknown { reached: 0, needed: 0, request: id }),
-            Err(failed) => Err(SettingsError::of(failed, id)),
-        }
-    }
-
-    /// Returns all buckets whose settings were ever changed.
-    ///
-    /// # Errors
-    /// See [`DescribeError`].
-    pub async fn buckets(&self) -> Result<Vec<BucketInfo>, DescribeError> {
-        let Reply::Buckets(buckets) = self.describe(Request::ListBuckets, None).await? else {
-            return Err(DescribeError::Unexpected);
-        };
-        let info = |(bucket, settings, version)| BucketInfo { bucket, settings, version };
-        Ok(buckets.into_iter().map(info).collect())
     }
 
     /// Returns the members, as the answering node sees them.

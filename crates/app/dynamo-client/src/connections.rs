@@ -5,7 +5,9 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
-use dynamo_messages::{ClientFrame, Reply, Request, decode_client, encode_client};
+use dynamo_messages::{
+    ClientFrame, EXTRAS_FROM, Failure, Invalid, Reply, Request, decode_client, encode_client,
+};
 use dynamo_transport::{Event, Events, Lane, Link, LinkId, LinkSender, PeerName, Role, SendError};
 use dynamo_types::{Format, NodeId};
 use dynamo_versioning::Content;
@@ -72,6 +74,7 @@ impl NodeLink {
         request: Request,
         wait: Duration,
     ) -> Result<Reply, AttemptError> {
+        let request = self.readable(request)?;
         let lane = lane_of(&request);
         let asked_at = clock::now();
         let (answer, answered) = oneshot::channel();
@@ -102,6 +105,23 @@ impl NodeLink {
         result
     }
 
+    /// The request in a form that the node can read. An older node would close the link on a form
+    /// that it does not know.
+    fn readable(&self, request: Request) -> Result<Request, AttemptError> {
+        if self.format >= EXTRAS_FROM {
+            return Ok(request);
+        }
+        let (request, extras) = request.into_parts();
+        if extras.suit_older_formats() && !matches!(request, Request::RemoveBucket { .. }) {
+            return Ok(request);
+        }
+        let detail = format!(
+            "the request needs {EXTRAS_FROM}, and node {} knows only {}; upgrade all nodes",
+            self.node, self.format
+        );
+        Err(AttemptError::Refused(Failure::Invalid { reason: Invalid::Unsupported, detail }))
+    }
+
     fn answer(&self, id: u64, reply: Reply) {
         let waiting = self.state().waiting.remove(&id);
         if waiting.is_none_or(|waiting| waiting.send(reply).is_err()) {
@@ -130,6 +150,7 @@ impl Drop for WaitingGuard<'_> {
 
 fn lane_of(request: &Request) -> Lane {
     let large = match request {
+        Request::Extended { request, .. } => return lane_of(request),
         Request::Mutate(mutation) => match &mutation.content {
             Content::Value { bytes, .. } => bytes.len() >= LARGE_VALUE_BYTES,
             Content::Tombstone => false,
@@ -138,6 +159,7 @@ fn lane_of(request: &Request) -> Lane {
         | Request::List { .. }
         | Request::GetBucket { .. }
         | Request::PutBucket { .. }
+        | Request::RemoveBucket { .. }
         | Request::ListBuckets
         | Request::Cluster
         | Request::Ring

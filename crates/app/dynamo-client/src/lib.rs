@@ -51,7 +51,9 @@ pub use error::{
     ChangeError, ConnectError, DeleteError, DescribeError, GetError, ListError, PutError,
     SettingsError,
 };
-pub use operation::{BucketInfo, Context, Delete, Get, List, Object, PlannedChange, Put, Stored};
+pub use operation::{
+    BucketDetails, BucketInfo, Context, Delete, Get, List, Object, PlannedChange, Put, Stored,
+};
 
 pub use dynamo_messages::{
     CHANGES_MAX, ClusterChange, ClusterView, Explanation, HintView, Invalid, LeftOverView,
@@ -64,9 +66,10 @@ pub use dynamo_transport::{
     PeerNameError, Role, Trust, causes,
 };
 pub use dynamo_types::{
-    ActorId, Bucket, BucketError, BucketSettings, Bytes, ClusterId, Durability, Key, KeyError,
-    NodeId, ParseIdError, PartitionId, Profile, Quorum, QuorumError, Reconciliation, Replication,
-    ReplicationError, RequestId, WallTime,
+    ActorId, Bucket, BucketError, BucketPolicy, BucketSettings, Bytes, ClusterId, Degraded,
+    Durability, Expiry, Key, KeyError, NodeId, ParseIdError, PartitionId, Profile, Quorum,
+    QuorumError, QuorumMet, QuorumScope, Reconciliation, Replication, ReplicationError, RequestId,
+    WallTime,
 };
 pub use dynamo_versioning::{Dot, VersionsDigest};
 

@@ -6,7 +6,7 @@ mod list;
 mod put;
 
 use dynamo_messages::{ClusterChange, PlanView, Receipt, SiblingReply};
-use dynamo_types::{Bucket, BucketSettings, NodeId};
+use dynamo_types::{Bucket, BucketPolicy, BucketSettings, NodeId};
 use std::fmt;
 
 pub use get::Get;
@@ -72,6 +72,26 @@ pub struct BucketInfo {
     pub settings: BucketSettings,
     /// Counts the changes of the settings; 0 if there was none.
     pub version: u64,
+}
+
+/// A bucket with its settings and its policy.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct BucketDetails {
+    /// The bucket's name.
+    pub bucket: Bucket,
+    /// The settings in force.
+    pub settings: BucketSettings,
+    /// The policy in force.
+    pub policy: BucketPolicy,
+    /// Rises with each change of the settings or the policy; 0 if the bucket has the defaults.
+    pub version: u64,
+}
+
+impl From<BucketDetails> for BucketInfo {
+    fn from(BucketDetails { bucket, settings, version, .. }: BucketDetails) -> Self {
+        Self { bucket, settings, version }
+    }
 }
 
 /// A plan for a change of the members, to pass to

@@ -59,6 +59,7 @@ impl Workload {
     pub(crate) fn of_profiles(numbers: impl ExactSizeIterator<Item = usize>) -> Self {
         let n = Replication::new(REPLICATION).expect("N is between 1 and 7");
         let buckets = Profile::ALL.map(|profile| WorkloadBucket {
+            put_expiry: None,
             bucket: Bucket::new(profile.name()).expect("a profile's name suits a bucket"),
             settings: BucketSettings::of_profile(profile, n),
             declared: true,

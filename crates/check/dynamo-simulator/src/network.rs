@@ -293,7 +293,10 @@ impl Network {
         }
         let doubled = self.storm
             && self.random.chance(self.knobs.duplicate_per_mille)
-            && !matches!(frame.envelope.message, PeerMessage::Forward { .. });
+            && !matches!(
+                frame.envelope.message,
+                PeerMessage::Forward { .. } | PeerMessage::ForwardExtended { .. }
+            );
         if doubled {
             markers.hit(Marker::MessageDoubled);
             let delay = self.draw_delay();

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use dynamo_checker::history::{HostIndex, KeyIndex, WriteId};
-use dynamo_types::{Bucket, BucketSettings, Durability, Instant, Profile, Replication};
+use dynamo_types::{Bucket, BucketSettings, Durability, Expiry, Instant, Profile, Replication};
 
 use crate::options::ExpiryKnobs;
 use crate::random::Stream;
@@ -18,6 +18,8 @@ pub struct WorkloadBucket {
     pub bucket: Bucket,
     /// Its settings.
     pub settings: BucketSettings,
+    /// The expiry that every put names, in place of the bucket's.
+    pub put_expiry: Option<Expiry>,
     /// Whether the run puts these settings; otherwise the bucket has the defaults.
     pub declared: bool,
     /// How many operations in a hundred use this bucket.
@@ -46,17 +48,25 @@ pub fn buckets(n: Replication, random: &mut Stream) -> Vec<WorkloadBucket> {
                 settings.w = u8::try_from(random.between(1, most)).expect("at most n");
             }
             let bucket = Bucket::new(name).expect("names above are good");
-            WorkloadBucket { bucket, settings, declared, share }
+            WorkloadBucket { bucket, settings, put_expiry: None, declared, share }
         })
         .collect()
 }
 
 /// Lets the values of all declared buckets expire: soon in those with the suffix `.b`, and after
-/// the run in the others.
-pub fn expire(buckets: &mut [WorkloadBucket], knobs: &ExpiryKnobs) {
+/// the run in the others. In half of the buckets, each put names that expiry itself, and the
+/// bucket has a misleading one or none.
+pub fn expire(buckets: &mut [WorkloadBucket], knobs: &ExpiryKnobs, random: &mut Stream) {
     for of in buckets.iter_mut().filter(|of| of.declared) {
         let is_short = of.bucket.as_bytes().ends_with(b".b");
-        of.settings.expiry = Some(if is_short { knobs.short } else { knobs.long });
+        let (right, wrong) =
+            if is_short { (knobs.short, knobs.long) } else { (knobs.long, knobs.short) };
+        of.settings.expiry = Some(right);
+        if random.chance(500) {
+            of.settings.expiry = random.chance(500).then_some(wrong);
+            let is_endless = !is_short && random.chance(500);
+            of.put_expiry = Some(if is_endless { Expiry::Never } else { Expiry::After(right) });
+        }
     }
 }
 

@@ -2,7 +2,9 @@
 
 mod change;
 mod explanation;
+mod extras;
 
+use alloc::boxed::Box;
 use alloc::string::String;
 use alloc::vec::Vec;
 
@@ -17,6 +19,7 @@ pub use change::{
     TransferView, TransfersView, WAITING_PER_TRANSFER,
 };
 pub use explanation::{Explanation, HintView, ReplicaState, ReplicaView, SiblingView};
+pub use extras::{EXTRAS_FROM, ReplyExtras, RequestExtras};
 
 /// Options by which one request departs from its bucket's settings.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -110,6 +113,20 @@ pub enum Request {
         /// How long the client waits, in milliseconds. The default is 2,000.
         timeout_ms: Option<u32>,
     },
+    /// Removes a bucket's settings and policy, so that it has the defaults again. Its objects stay.
+    /// Only links of format 3 or later carry this request.
+    RemoveBucket {
+        /// The bucket, which need not have settings.
+        bucket: Bucket,
+    },
+    /// Another request with further options; [`Request::with`] makes one. Only links of format 3 or
+    /// later carry it.
+    Extended {
+        /// The plain request.
+        request: Box<Request>,
+        /// The further options.
+        extras: RequestExtras,
+    },
 }
 
 /// A put or a delete. [`Mutation::new`] makes one without a context and with the default options.
@@ -188,6 +205,14 @@ pub enum Reply {
     Explanation(Explanation),
     /// The node did not do what the request asked.
     Failed(Failure),
+    /// Another reply with further facts; [`Reply::into_parts`] unwraps it. It occurs only with a
+    /// bucket policy or [`Request::Extended`], and only on links of format 3 or later.
+    Extended {
+        /// The plain reply.
+        reply: Box<Reply>,
+        /// The further facts.
+        extras: ReplyExtras,
+    },
 }
 
 /// An object as a get found it.

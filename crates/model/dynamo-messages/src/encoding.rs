@@ -28,6 +28,7 @@ mod bounds;
 mod codec;
 mod compact;
 mod error;
+mod extras;
 mod frame;
 mod layouts;
 mod repair;

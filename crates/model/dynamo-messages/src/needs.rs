@@ -2,6 +2,7 @@
 
 use dynamo_types::Format;
 
+use crate::client::{EXTRAS_FROM, Reply};
 use crate::peer::PeerMessage;
 
 /// The nodes that must know a format before a node may send a message of that format.
@@ -30,6 +31,15 @@ impl PeerMessage {
     #[must_use]
     pub fn needs(&self) -> Needs {
         match self {
+            Self::ForwardExtended { .. }
+            | Self::ForwardReply { reply: Reply::Extended { .. }, .. }
+            | Self::RemovalsForgotten { .. } => Needs::Cluster(EXTRAS_FROM),
+            // The first byte of a bucket's entry is the format that introduced its layout.
+            Self::Buckets { entries, .. }
+                if entries.iter().any(|(_, entry)| entry.starts_with(&[3])) =>
+            {
+                Needs::Cluster(Format(3))
+            }
             Self::AskFigures { .. } | Self::Figures { .. } => Needs::Link(Format(2)),
             Self::Write(_)
             | Self::WriteReply(_)

@@ -10,7 +10,7 @@ use dynamo_types::{
 };
 use dynamo_versioning::{BodyDigest, Dot, DotSet, Hlc, Record};
 
-use crate::client::{Mutation, Reply};
+use crate::client::{Mutation, Reply, RequestExtras};
 use crate::repair::RepairMessage;
 
 /// The largest number of partition configurations in one [`PeerMessage::Registers`]. Each takes
@@ -51,6 +51,17 @@ pub enum PeerMessage {
         remaining_ms: u32,
         /// The put, as the client sent it.
         mutation: Mutation,
+    },
+    /// Like `Forward`, for a put with extras.
+    ForwardExtended {
+        /// The forwarding node's name for the request.
+        operation: OperationId,
+        /// How long the client will still wait, in milliseconds.
+        remaining_ms: u32,
+        /// The put, as the client sent it.
+        mutation: Mutation,
+        /// The put's further options.
+        extras: RequestExtras,
     },
     /// Answers a forwarded put.
     ForwardReply {
@@ -104,6 +115,12 @@ pub enum PeerMessage {
     AskBucketGroups {
         /// One bit for each group; bit i stands for group i.
         groups: u64,
+    },
+    /// Says that all members know the removals of bucket settings up to a version, so that no node
+    /// needs to remember them.
+    RemovalsForgotten {
+        /// The greatest such version.
+        up_to: u64,
     },
     /// Asks which versions the receiver has garbage-collected. The receiver answers with
     /// `Collected`, or with a new `ReadReply` if it has meanwhile stored one of the versions or

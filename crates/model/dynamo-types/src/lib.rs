@@ -8,7 +8,8 @@
 //! share.
 //!
 //! Reading order: [`identity`], [`checkpoint_name`], [`register_tag`], [`name`], [`position`],
-//! [`time`], [`quorum`], [`settings`], [`limits`], [`format`](mod@format), [`group_digests`].
+//! [`time`], [`quorum`], [`settings`], [`policy`], [`expiry`], [`limits`], [`format`](mod@format),
+//! [`group_digests`].
 #![no_std]
 
 extern crate alloc;
@@ -19,6 +20,7 @@ pub mod checkpoint_name;
 pub mod checksummed;
 mod counters;
 pub mod cursor;
+pub mod expiry;
 pub mod format;
 #[cfg(feature = "testing")]
 pub mod golden;
@@ -27,6 +29,7 @@ pub mod identity;
 pub mod limits;
 pub mod name;
 pub mod planted;
+pub mod policy;
 pub mod position;
 pub mod quorum;
 pub mod register_tag;
@@ -36,10 +39,12 @@ pub mod varint;
 
 pub use bytes::Bytes;
 pub use checkpoint_name::CheckpointName;
+pub use expiry::Expiry;
 pub use format::Format;
 pub use identity::{ActorId, ClusterId, NodeId, ParseIdError, RequestId};
 pub use limits::Limits;
 pub use name::{Bucket, BucketError, Key, KeyError, ObjectName};
+pub use policy::{BucketPolicy, Degraded, QuorumMet, QuorumScope};
 pub use position::{PartitionCount, PartitionCountError, PartitionId, Position};
 pub use quorum::{Quorum, QuorumError, Replication, ReplicationError};
 pub use register_tag::RegisterTag;

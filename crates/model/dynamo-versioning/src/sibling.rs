@@ -4,7 +4,7 @@ use alloc::vec::Vec;
 use core::fmt;
 
 use bytes::Bytes;
-use dynamo_types::{RequestId, WallTime};
+use dynamo_types::{Expiry, RequestId, WallTime};
 
 use crate::dot::Dot;
 use crate::dot_set::DotSet;
@@ -36,6 +36,13 @@ impl BodyDigest {
     /// its own clock differs between attempts, so every retry would look like another put.
     #[must_use]
     pub fn of(content: &Content, expires_at: Option<WallTime>, put_context: &DotSet) -> Self {
+        Self::of_put(content, expires_at.map(Expiry::At), put_context)
+    }
+
+    /// Like [`of`](Self::of), for any expiry that a client can name. A duration counts as such, so
+    /// all attempts have one digest, whenever they arrive.
+    #[must_use]
+    pub fn of_put(content: &Content, expiry: Option<Expiry>, put_context: &DotSet) -> Self {
         let mut hasher = blake3::Hasher::new();
         match content {
             Content::Tombstone => {
@@ -49,9 +56,14 @@ impl BodyDigest {
                 hasher.update(bytes);
             }
         }
-        match expires_at {
+        match expiry {
             None => hasher.update(&[0]),
-            Some(at) => hasher.update(&[1]).update(&at.0.to_be_bytes()),
+            Some(Expiry::At(at)) => hasher.update(&[1]).update(&at.0.to_be_bytes()),
+            Some(Expiry::After(duration)) => {
+                let milliseconds = u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
+                hasher.update(&[2]).update(&milliseconds.to_be_bytes())
+            }
+            Some(Expiry::Never) => hasher.update(&[3]),
         };
         let mut context = Vec::with_capacity(put_context.encoded_len());
         put_context.encode(&mut context);

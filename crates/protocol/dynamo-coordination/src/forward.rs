@@ -186,6 +186,7 @@ impl Forward {
             // applied the put.
             Reply::Failed(Failure::Invalid { .. } | Failure::OutcomeUnknown { .. })
             | Reply::Stored { .. }
+            | Reply::Extended { .. }
             | Reply::Object(_)
             | Reply::Page(_)
             | Reply::Plan(_)

@@ -6,7 +6,7 @@
 use dynamo_types::Bucket;
 use dynamo_types::group_digests::{GROUPS, GroupDigests};
 
-use crate::bucket_entry::BucketEntry;
+use crate::bucket_row::BucketRow;
 
 /// The number of groups into which buckets fall, by a hash of their name. In a full table, a group
 /// has some 160 entries.
@@ -26,11 +26,11 @@ pub(crate) fn number_of(bucket: &Bucket) -> usize {
     blake3::hash(bucket.as_bytes()).as_bytes()[0].into()
 }
 
-pub(crate) fn digest(bucket: &Bucket, entry: &BucketEntry) -> u128 {
+pub(crate) fn digest(bucket: &Bucket, row: &BucketRow) -> u128 {
     let mut hasher = blake3::Hasher::new();
     hasher.update(b"dynamo bucket 1");
-    // An entry has a fixed length, so the name's start is unambiguous.
-    hasher.update(&entry.encode());
+    // A row's first byte fixes its length, so the name's start is unambiguous.
+    hasher.update(&row.encode());
     hasher.update(bucket.as_bytes());
     first_128_bits(&hasher)
 }

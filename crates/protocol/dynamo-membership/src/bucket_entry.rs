@@ -6,6 +6,8 @@ use bytes::Bytes;
 use dynamo_types::{BucketSettings, Durability, Profile, Reconciliation, Replication};
 use thiserror::Error;
 
+use crate::bucket_row::BucketRow;
+
 /// The settings of a bucket, and how often they were set.
 ///
 /// Entries of one bucket are totally ordered, and merging keeps the greatest. The order is
@@ -43,19 +45,15 @@ pub enum DecodeBucketEntryError {
 }
 
 /// The first byte of an entry, by which later program versions can tell its format.
-const FORMAT: u8 = 1;
+pub(crate) const PLAIN_LAYOUT: u8 = 1;
 /// Format, version, profile, reconciliation, r, w, durability, expiry in milliseconds.
-const LENGTH: usize = 1 + 8 + 5 + 8;
+pub(crate) const LENGTH: usize = 1 + 8 + 5 + 8;
 
 impl BucketEntry {
     /// Whether merging prefers this entry to the other one.
     #[must_use]
     pub fn supersedes(&self, other: &Self) -> bool {
-        let rank = |entry: &Self| {
-            let hash = *blake3::hash(&entry.bytes()).as_bytes();
-            (entry.version, entry.settings.w, hash)
-        };
-        rank(self) > rank(other)
+        BucketRow::from(*self).supersedes(&BucketRow::from(*other))
     }
 
     /// The canonical bytes: equal entries have equal ones, on disk and on the wire.
@@ -67,7 +65,7 @@ impl BucketEntry {
     fn bytes(&self) -> [u8; LENGTH] {
         let settings = &self.settings;
         let mut bytes = [0; LENGTH];
-        bytes[0] = FORMAT;
+        bytes[0] = PLAIN_LAYOUT;
         bytes[1..9].copy_from_slice(&self.version.to_be_bytes());
         bytes[9] = match settings.profile {
             Profile::BusinessLogic => 0,
@@ -98,7 +96,7 @@ impl BucketEntry {
     /// beyond the largest N.
     pub fn decode(bytes: &[u8]) -> Result<Self, DecodeBucketEntryError> {
         let format = *bytes.first().ok_or(DecodeBucketEntryError::Length(0))?;
-        if format != FORMAT {
+        if format != PLAIN_LAYOUT {
             return Err(DecodeBucketEntryError::Format(format));
         }
         let bytes: &[u8; LENGTH] =

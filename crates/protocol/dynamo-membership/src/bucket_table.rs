@@ -4,20 +4,33 @@
 //! same data (protocol rule 2). Each reply carries the version of the settings that it was made
 //! under, so a coordinator with outdated settings notices.
 
+mod removals;
+
 use alloc::collections::BTreeMap;
 
 use dynamo_types::group_digests::{GroupDigests, is_in_groups};
-use dynamo_types::{Bucket, BucketSettings, Profile, Quorum, QuorumError, Replication};
+use dynamo_types::{
+    Bucket, BucketPolicy, BucketSettings, Profile, Quorum, QuorumError, Replication,
+};
 use thiserror::Error;
 
 use crate::bucket_digests::{BUCKET_GROUPS, digest, fingerprint_of, number_of};
 use crate::bucket_entry::{BucketEntry, expiry_ms};
+use crate::bucket_row::BucketRow;
+
+pub use removals::TooManyRemovals;
 
 /// The settings of all buckets of a cluster with N replicas.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct BucketTable {
     n: Replication,
-    entries: BTreeMap<Bucket, BucketEntry>,
+    rows: BTreeMap<Bucket, BucketRow>,
+    /// How many of the rows are removals.
+    removals: usize,
+    /// The table holds no removal up to this version.
+    forgotten_up_to: u64,
+    /// The greatest version that any bucket has had.
+    greatest_version: u64,
     digests: GroupDigests,
     /// The digest of `digests`. It is read for each peer every second, and seldom changes.
     fingerprint: u128,
@@ -55,44 +68,60 @@ impl BucketTable {
     #[must_use]
     pub fn new(n: Replication) -> Self {
         let digests = GroupDigests::EMPTY;
-        Self { n, entries: BTreeMap::new(), fingerprint: fingerprint_of(&digests), digests }
+        Self {
+            n,
+            rows: BTreeMap::new(),
+            removals: 0,
+            forgotten_up_to: 0,
+            greatest_version: 0,
+            fingerprint: fingerprint_of(&digests),
+            digests,
+        }
     }
 
-    /// The settings of a bucket. If it was never set, these are those of the business-logic
-    /// profile, at version 0.
+    /// The settings of a bucket. If it has none, these are those of the business-logic profile, at
+    /// version 0 or at the version of their removal.
     #[must_use]
     pub fn get(&self, bucket: &Bucket) -> BucketEntry {
-        self.entries.get(bucket).copied().unwrap_or_else(|| BucketEntry {
-            settings: BucketSettings::of_profile(Profile::BusinessLogic, self.n),
-            version: 0,
-        })
+        self.row(bucket).entry
     }
 
-    /// Whether the bucket's settings were ever set.
+    /// Like [`get`](Self::get), with the bucket's policy.
+    #[must_use]
+    pub fn row(&self, bucket: &Bucket) -> BucketRow {
+        self.rows.get(bucket).copied().unwrap_or_else(|| self.defaults(0))
+    }
+
+    /// Whether the bucket has settings of its own.
     #[must_use]
     pub fn contains(&self, bucket: &Bucket) -> bool {
-        self.entries.contains_key(bucket)
+        self.rows.get(bucket).is_some_and(|row| !row.is_removal)
     }
 
-    /// All entries, in the order of their buckets' names.
+    /// The entries of all buckets that have settings, in the order of their names.
     pub fn entries(&self) -> impl Iterator<Item = (&Bucket, &BucketEntry)> {
-        self.entries.iter()
+        self.rows().filter(|(_, row)| !row.is_removal).map(|(bucket, row)| (bucket, &row.entry))
+    }
+
+    /// All rows, removals included, in the order of their buckets' names.
+    pub fn rows(&self) -> impl Iterator<Item = (&Bucket, &BucketRow)> {
+        self.rows.iter()
     }
 
     /// How many buckets have settings.
     #[must_use]
     pub fn len(&self) -> usize {
-        self.entries.len()
+        self.rows.len() - self.removals
     }
 
     /// Whether no bucket has settings.
     #[must_use]
     pub fn is_empty(&self) -> bool {
-        self.entries.is_empty()
+        self.len() == 0
     }
 
-    /// Sets a bucket's settings for an operator, at the next version. Rounds an expiry up to whole
-    /// milliseconds. Returns the entry to store and send.
+    /// Sets a bucket's settings for an operator, at the next version, and keeps its policy. Rounds
+    /// an expiry up to whole milliseconds. Returns the new entry.
     ///
     /// # Errors
     /// Refuses r or w beyond N, an expiry of zero, and a new bucket beyond
@@ -102,28 +131,58 @@ impl BucketTable {
         bucket: &Bucket,
         settings: BucketSettings,
     ) -> Result<BucketEntry, BucketTableError> {
-        let expiry = settings.expiry.map(|e| core::time::Duration::from_millis(expiry_ms(e)));
-        let settings = BucketSettings { expiry, ..settings };
-        self.check(bucket, &settings, Self::BUCKETS_MAX)?;
-        let entry = BucketEntry { settings, version: self.get(bucket).version.saturating_add(1) };
-        self.insert(bucket.clone(), entry);
-        Ok(entry)
+        self.set_with_policy(bucket, settings, self.row(bucket).policy).map(|row| row.entry)
     }
 
-    /// Adopts an entry if it supersedes the known one. Returns whether it did.
+    /// Like [`set`](Self::set), with a new policy. Returns the row to store and send.
     ///
-    /// Ignores entries that no node of this cluster can have set: version 0, a version far ahead of
-    /// the known one, r or w beyond N, or a new bucket beyond
-    /// [`MERGED_BUCKETS_MAX`](Self::MERGED_BUCKETS_MAX).
+    /// # Errors
+    /// See [`set`](Self::set).
+    pub fn set_with_policy(
+        &mut self,
+        bucket: &Bucket,
+        settings: BucketSettings,
+        policy: BucketPolicy,
+    ) -> Result<BucketRow, BucketTableError> {
+        let expiry = settings.expiry.map(|e| core::time::Duration::from_millis(expiry_ms(e)));
+        let settings = BucketSettings { expiry, ..settings };
+        self.check(&settings)?;
+        if !self.contains(bucket) && self.len() >= Self::BUCKETS_MAX {
+            return Err(BucketTableError::TooManyBuckets(self.len()));
+        }
+        // Another node may still hold a removal that this table has forgotten.
+        let version = self.get(bucket).version.max(self.forgotten_up_to).saturating_add(1);
+        let row = BucketRow { policy, ..BucketEntry { settings, version }.into() };
+        self.replace(bucket, Some(row));
+        Ok(row)
+    }
+
+    /// Like [`merge_row`](Self::merge_row), for an entry with the default policy.
+    #[expect(clippy::needless_pass_by_value, reason = "the signature is released")]
     pub fn merge_entry(&mut self, bucket: Bucket, entry: BucketEntry) -> bool {
-        let version_max = self.get(&bucket).version.saturating_add(VERSION_JUMP_MAX);
-        let fits = (1..=version_max).contains(&entry.version)
-            && self.check(&bucket, &entry.settings, Self::MERGED_BUCKETS_MAX).is_ok();
-        if !fits || !entry.supersedes(&self.get(&bucket)) {
+        self.merge_row(&bucket, entry.into())
+    }
+
+    /// Adopts a row if it supersedes the known one. Returns whether the table changed.
+    ///
+    /// Ignores rows that no node of this cluster can have made: version 0, a version far ahead of
+    /// the known one, r or w beyond N, a new bucket beyond
+    /// [`MERGED_BUCKETS_MAX`](Self::MERGED_BUCKETS_MAX), or as many removals.
+    pub fn merge_row(&mut self, bucket: &Bucket, row: BucketRow) -> bool {
+        let known = self.row(bucket);
+        let has_room = if row.is_removal {
+            known.is_removal || self.removals < 2 * Self::REMOVALS_MAX
+        } else {
+            self.contains(bucket) || self.len() < Self::MERGED_BUCKETS_MAX
+        };
+        let version_max = known.entry.version.saturating_add(VERSION_JUMP_MAX);
+        let fits = (1..=version_max).contains(&row.entry.version)
+            && self.check(&row.entry.settings).is_ok();
+        if !has_room || !fits || !row.supersedes(&known) {
             return false;
         }
-        self.insert(bucket, entry);
-        true
+        self.replace(bucket, Some(row).filter(|row| !self.has_forgotten(row)));
+        self.row(bucket) != known
     }
 
     /// The digest of all entries: equal tables have equal fingerprints.
@@ -149,25 +208,34 @@ impl BucketTable {
         self.entries().filter(move |(bucket, _)| is_in_groups(number_of(bucket), groups))
     }
 
-    fn insert(&mut self, bucket: Bucket, entry: BucketEntry) {
-        let before = self.entries.get(&bucket).map_or(0, |before| digest(&bucket, before));
-        self.digests.replace(number_of(&bucket), before, digest(&bucket, &entry));
-        self.fingerprint = fingerprint_of(&self.digests);
-        self.entries.insert(bucket, entry);
+    /// The rows of the groups whose bits are set, removals included.
+    pub fn rows_in(&self, groups: u64) -> impl Iterator<Item = (&Bucket, &BucketRow)> {
+        self.rows().filter(move |(bucket, _)| is_in_groups(number_of(bucket), groups))
     }
 
-    fn check(
-        &self,
-        bucket: &Bucket,
-        settings: &BucketSettings,
-        buckets_max: usize,
-    ) -> Result<(), BucketTableError> {
+    fn defaults(&self, version: u64) -> BucketRow {
+        let settings = BucketSettings::of_profile(Profile::BusinessLogic, self.n);
+        BucketEntry { settings, version }.into()
+    }
+
+    /// Stores or drops a bucket's row, and updates the counts and digests.
+    fn replace(&mut self, bucket: &Bucket, row: Option<BucketRow>) {
+        let before = match row {
+            Some(row) => self.rows.insert(bucket.clone(), row),
+            None => self.rows.remove(bucket),
+        };
+        let removals = |row: Option<BucketRow>| usize::from(row.is_some_and(|row| row.is_removal));
+        self.removals = self.removals + removals(row) - removals(before);
+        self.greatest_version = self.greatest_version.max(row.map_or(0, |row| row.entry.version));
+        let digest = |row: Option<BucketRow>| row.map_or(0, |row| digest(bucket, &row));
+        self.digests.replace(number_of(bucket), digest(before), digest(row));
+        self.fingerprint = fingerprint_of(&self.digests);
+    }
+
+    fn check(&self, settings: &BucketSettings) -> Result<(), BucketTableError> {
         Quorum::new(self.n, settings.r, settings.w)?;
         if settings.expiry.is_some_and(|expiry| expiry.is_zero()) {
             return Err(BucketTableError::ZeroExpiry);
-        }
-        if !self.contains(bucket) && self.entries.len() >= buckets_max {
-            return Err(BucketTableError::TooManyBuckets(self.entries.len()));
         }
         Ok(())
     }

@@ -19,9 +19,9 @@
 //!
 //! Members travel by [`Gossip`], settings by comparing the digests of their [`BucketTable`]s.
 //!
-//! Reading order: [`genesis`], [`members`], [`gossip`], [`bucket_entry`], [`bucket_table`],
-//! [`wanted_layout`], [`cluster_change`], [`peer_health`], [`latency_tracker`], [`swim`],
-//! [`cluster_clock`], [`format_upgrade`].
+//! Reading order: [`genesis`], [`members`], [`gossip`], [`bucket_entry`], [`bucket_row`],
+//! [`bucket_table`], [`wanted_layout`], [`cluster_change`], [`peer_health`], [`latency_tracker`],
+//! [`swim`], [`cluster_clock`], [`format_upgrade`].
 //!
 //! **Not here:** sending any of this (the protocol crate), the text of a genesis file (the node),
 //! and the partition configurations by which a partition is transferred (`dynamo-register`).
@@ -33,6 +33,7 @@ extern crate std;
 
 mod bucket_digests;
 pub mod bucket_entry;
+pub mod bucket_row;
 pub mod bucket_table;
 pub mod cluster_change;
 pub mod cluster_clock;
@@ -47,7 +48,8 @@ pub mod wanted_layout;
 
 pub use bucket_digests::BUCKET_GROUPS;
 pub use bucket_entry::{BucketEntry, DecodeBucketEntryError};
-pub use bucket_table::{BucketTable, BucketTableError};
+pub use bucket_row::BucketRow;
+pub use bucket_table::{BucketTable, BucketTableError, TooManyRemovals};
 pub use cluster_change::{
     ChangeError, ClusterState, PlannedChange, counted_on, find_member, plan_change,
 };
@@ -68,8 +70,8 @@ pub use dynamo_ring::{
     Layout, LayoutError, Plan, RebalanceError, ReplicaSet, ReplicaSetError, RingMember, Zone,
 };
 pub use dynamo_types::{
-    Bucket, BucketError, BucketSettings, Bytes, ClusterId, Durability, Format, Instant, Key,
-    KeyError, NodeId, Now, ObjectName, ParseIdError, PartitionCount, PartitionCountError,
-    PartitionId, Position, Profile, Quorum, QuorumError, Reconciliation, Replication,
-    ReplicationError, WallTime,
+    Bucket, BucketError, BucketPolicy, BucketSettings, Bytes, ClusterId, Degraded, Durability,
+    Format, Instant, Key, KeyError, NodeId, Now, ObjectName, ParseIdError, PartitionCount,
+    PartitionCountError, PartitionId, Position, Profile, Quorum, QuorumError, QuorumScope,
+    Reconciliation, Replication, ReplicationError, WallTime,
 };

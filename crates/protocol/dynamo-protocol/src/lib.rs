@@ -47,11 +47,13 @@ pub use dynamo_membership::{
     Formats, Genesis, GenesisError, GenesisMember, Liveness, Member, Zone,
 };
 pub use dynamo_messages::{
-    Envelope, Failure, Mutation, Options, Reply, Request, decode_peer, encode_peer,
+    Envelope, Failure, Mutation, Options, Reply, ReplyExtras, Request, RequestExtras, decode_peer,
+    encode_peer,
 };
 pub use dynamo_types::{
-    Bucket, Bytes, CheckpointName, ClusterId, Durability, Format, Instant, Key, Limits, NodeId,
-    Now, ObjectName, PartitionCount, RegisterTag, Replication, RequestId, WallTime,
+    Bucket, BucketPolicy, Bytes, CheckpointName, ClusterId, Degraded, Durability, Expiry, Format,
+    Instant, Key, Limits, NodeId, Now, ObjectName, PartitionCount, QuorumMet, QuorumScope,
+    RegisterTag, Replication, RequestId, WallTime,
 };
 pub use dynamo_versioning::Content;
 

@@ -295,8 +295,8 @@ impl Node {
     }
 
     fn time(&mut self) -> Time<'_> {
-        let Self { time: state, base, membership, registers, placement, buckets, .. } = self;
-        Time { state, base, membership, registers, placement, buckets }
+        let Self { time: state, base, membership, registers, placement, .. } = self;
+        Time { state, base, membership, registers, placement }
     }
 
     fn holder(&mut self) -> Holder<'_> {

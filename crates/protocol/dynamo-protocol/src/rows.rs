@@ -42,6 +42,8 @@ pub const LEFTOVER: u8 = b'l';
 pub const WANTED_LAYOUT: u8 = b'w';
 /// The only byte in the key of the row with the cluster's time.
 pub const TIME: u8 = b't';
+/// The only byte in the key of the row that says which removals of bucket settings are forgotten.
+pub const FORGOTTEN_REMOVALS: u8 = b'F';
 
 mod checkpoint;
 mod checkpoint_names;

@@ -155,7 +155,7 @@ fn parse_settings(
 }
 
 fn bucket_response(state: &HttpState, reply: Reply) -> Result<Response<Body>, Problem> {
-    match reply {
+    match reply.into_parts().0 {
         Reply::Bucket { bucket, settings, version } => {
             Ok(json(&BucketBody::new(&state.facts, &bucket, &settings, version)))
         }
@@ -169,7 +169,7 @@ pub(crate) async fn list(
     uri: Uri,
 ) -> Result<Response<Body>, Problem> {
     Query::parse(uri.query())?.finish()?;
-    match state.ask(StoreRequest::ListBuckets).await? {
+    match state.ask(StoreRequest::ListBuckets).await?.into_parts().0 {
         Reply::Buckets(buckets) => {
             let bodies = buckets.iter().map(|(bucket, settings, version)| {
                 BucketBody::new(&state.facts, bucket, settings, *version)

@@ -5,8 +5,10 @@ use std::sync::Arc;
 use axum::body::Body;
 use axum::extract::State;
 use bytes::Bytes;
-use dynamo_json::KeyBody;
-use dynamo_messages::{ListPage, Mutation, ObjectReply, Receipt, Reply, Request as StoreRequest};
+use dynamo_json::{KeyBody, timestamp};
+use dynamo_messages::{
+    ListPage, Mutation, ObjectReply, Receipt, Reply, Request as StoreRequest, RequestExtras,
+};
 use dynamo_service::quota::SMALL_BYTES_MAX;
 use dynamo_types::limits::{CONTENT_TYPE_BYTES_MAX, CONTEXT_TEXT_BYTES_MAX, CONTEXTS_PER_PUT_MAX};
 use dynamo_types::{Key, ObjectName, RequestId};
@@ -25,6 +27,7 @@ use crate::{body, browsers};
 const CONTEXT: HeaderName = HeaderName::from_static("dynamo-context");
 const SIBLINGS: HeaderName = HeaderName::from_static("dynamo-siblings");
 const RECEIPT: HeaderName = HeaderName::from_static("dynamo-receipt");
+const EXPIRES_AT: HeaderName = HeaderName::from_static("dynamo-expires-at");
 const IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempotency-key");
 
 /// A longer idempotency key is a mistake: a UUID has 36 characters.
@@ -63,6 +66,10 @@ fn object_response(state: &HttpState, mut object: ObjectReply) -> Result<Respons
             let mut response = Response::new(Body::from(memory.tie_to(sibling.value)));
             let content_type = content_type.unwrap_or(DEFAULT_CONTENT_TYPE);
             response.headers_mut().insert(CONTENT_TYPE, content_type);
+            if let Some(moment) = sibling.expires_at {
+                let moment = HeaderValue::try_from(timestamp(moment)).expect("a time is ASCII");
+                response.headers_mut().insert(EXPIRES_AT, moment);
+            }
             response
         }
         _ => {
@@ -132,6 +139,7 @@ struct MutationTarget {
     request: RequestId,
     retry: bool,
     options: dynamo_messages::Options,
+    extras: RequestExtras,
 }
 
 impl MutationTarget {
@@ -139,10 +147,12 @@ impl MutationTarget {
         let name = target::object(uri.path(), target::OBJECTS)?;
         let mut query = Query::parse(uri.query())?;
         let options = query.options(state.facts.replication)?;
+        let mut extras = RequestExtras::default();
+        extras.expiry = query.expiry()?;
         query.finish()?;
         let contexts = contexts(headers)?;
         let (request, retry) = request_id(state, &name, headers)?;
-        Ok(Self { name, contexts, request, retry, options })
+        Ok(Self { name, contexts, request, retry, options, extras })
     }
 }
 
@@ -151,9 +161,9 @@ async fn mutate(
     target: MutationTarget,
     content: Content,
 ) -> Result<Response<Body>, Problem> {
-    let MutationTarget { name, contexts, request, retry, options } = target;
+    let MutationTarget { name, contexts, request, retry, options, extras } = target;
     let mutation = Mutation { contexts, retry, options, ..Mutation::new(name, content, request) };
-    match state.ask(StoreRequest::Mutate(mutation)).await? {
+    match state.ask(StoreRequest::Mutate(mutation).with(extras)).await? {
         Reply::Stored { context, receipt } => {
             let mut response = Response::new(Body::empty());
             *response.status_mut() = StatusCode::NO_CONTENT;

@@ -4,11 +4,14 @@
 //! encoded slash in it equals a plain one.
 
 use std::collections::BTreeMap;
+use std::fmt::Display;
+use std::str::FromStr;
+use std::time::Duration;
 
 use bytes::Bytes;
 use dynamo_messages::Options;
 use dynamo_types::limits::{KEY_BYTES_MAX, LIST_LIMIT_MAX, TIMEOUT_MS_MAX};
-use dynamo_types::{Bucket, Key, ObjectName, Replication};
+use dynamo_types::{Bucket, Expiry, Key, ObjectName, Replication};
 
 use crate::problem::{Problem, ProblemKind};
 
@@ -90,12 +93,15 @@ impl Query {
         self.parameters.remove(name)
     }
 
-    fn number(&mut self, name: &str, from: u32, to: u32) -> Result<Option<u32>, Problem> {
+    fn number<N>(&mut self, name: &str, from: N, to: N) -> Result<Option<N>, Problem>
+    where
+        N: Copy + Display + FromStr + PartialOrd,
+    {
         let Some(value) = self.take(name) else { return Ok(None) };
         let digits = str::from_utf8(&value).ok();
         let digits =
             digits.filter(|text| !text.is_empty() && text.bytes().all(|b| b.is_ascii_digit()));
-        let number = digits.and_then(|text| text.parse::<u32>().ok());
+        let number = digits.and_then(|text| text.parse().ok());
         match number {
             Some(number) if (from..=to).contains(&number) => Ok(Some(number)),
             _ => Err(invalid(format!("`{name}` must be a whole number from {from} to {to}"))),
@@ -115,6 +121,17 @@ impl Query {
         };
         let timeout_ms = self.timeout_ms()?;
         Ok(Options { r, w, strict, timeout_ms })
+    }
+
+    /// Takes a put's own expiry: `expiry_ms`, or `expires_at` with a time or `never`.
+    pub(crate) fn expiry(&mut self) -> Result<Option<Expiry>, Problem> {
+        let duration = self.number("expiry_ms", 1, u64::MAX)?.map(Duration::from_millis);
+        let Some(moment) = self.take("expires_at") else { return Ok(duration.map(Expiry::After)) };
+        if duration.is_some() {
+            return Err(invalid("give either `expiry_ms` or `expires_at`, not both".to_owned()));
+        }
+        let expiry = dynamo_json::parse_expires_at(&String::from_utf8_lossy(&moment));
+        expiry.map(Some).map_err(|expected| invalid(format!("`expires_at` {expected}")))
     }
 
     /// How long the client waits.
@@ -185,6 +202,31 @@ mod tests {
         }
         let long = format!("/v1/kv/b/{}", "k".repeat(1025));
         assert_eq!(object(&long, OBJECTS).unwrap_err().kind, ProblemKind::InvalidKey);
+    }
+
+    #[test]
+    fn an_expiry_is_a_duration_a_moment_or_never() {
+        let expiry = |query| Query::parse(Some(query)).unwrap().expiry().ok();
+        assert_eq!(expiry(""), Some(None));
+        let year = Expiry::After(Duration::from_secs(365 * 24 * 3600));
+        assert_eq!(expiry("expiry_ms=31536000000"), Some(Some(year)));
+        let moment = Expiry::At(dynamo_types::WallTime(1_000_002));
+        assert_eq!(expiry("expires_at=1970-01-01T00:00:01.000002Z"), Some(Some(moment)));
+        assert_eq!(expiry("expires_at=never"), Some(Some(Expiry::Never)));
+        for query in [
+            "expiry_ms=0",
+            "expiry_ms=-1",
+            "expiry_ms=1s",
+            "expiry_ms=18446744073709551616",
+            "expires_at=",
+            "expires_at=1700000000",
+            "expires_at=2030-01-01T00:00:00",
+            "expires_at=2030-01-01T00:00:00%2B02:00",
+            "expires_at=2030-01-01T00:00:0%C3%A9Z",
+            "expiry_ms=1&expires_at=never",
+        ] {
+            assert_eq!(expiry(query), None, "{query}");
+        }
     }
 
     #[test]

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use dynamo_types::{Bucket, BucketSettings};
+use dynamo_types::{Bucket, BucketPolicy, BucketSettings};
 use serde::{Deserialize, Serialize};
 
 use crate::fields;
@@ -39,6 +39,28 @@ pub struct SettingsBody {
     durability: String,
     #[serde(default, deserialize_with = "fields::expiry_ms")]
     expiry_ms: Option<u64>,
+    // The default policy is left out, so that release 0.1.1 can read the body.
+    #[serde(default, deserialize_with = "fields::quorum")]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    quorum: Option<String>,
+    #[serde(default, deserialize_with = "fields::degraded")]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    degraded: Option<String>,
+}
+
+impl SettingsBody {
+    /// The whole settings of a bucket.
+    pub fn new(settings: BucketSettings, policy: BucketPolicy) -> Self {
+        let named = |name: &str| (policy != BucketPolicy::default()).then(|| name.to_owned());
+        let (quorum, degraded) = (named(policy.quorum.name()), named(policy.degraded.name()));
+        Self { quorum, degraded, ..settings.into() }
+    }
+
+    /// The settings and the policy. An error names the field with an unknown value.
+    pub fn parse(self) -> Result<(BucketSettings, BucketPolicy), String> {
+        let policy = fields::policy(self.quorum.as_deref(), self.degraded.as_deref())?;
+        Ok((self.try_into()?, policy))
+    }
 }
 
 impl From<BucketSettings> for SettingsBody {
@@ -50,6 +72,8 @@ impl From<BucketSettings> for SettingsBody {
             w: settings.w,
             durability: settings.durability.name().to_owned(),
             expiry_ms: settings.expiry.map(|e| u64::try_from(e.as_millis()).unwrap_or(u64::MAX)),
+            quorum: None,
+            degraded: None,
         }
     }
 }

@@ -3,7 +3,7 @@
 //! Serde's own errors name a Rust type and no field. Each function here suits
 //! `#[serde(deserialize_with = "…")]`; an optional field also needs `default`.
 
-use dynamo_types::{Durability, Profile, Reconciliation};
+use dynamo_types::{BucketPolicy, Degraded, Durability, Profile, QuorumScope, Reconciliation};
 use serde::de::{DeserializeOwned, Error as _};
 use serde::{Deserialize, Deserializer};
 use serde_json::Value;
@@ -33,6 +33,25 @@ pub const DURABILITY: Choice<Durability> = Choice {
     all: &[Durability::Synced, Durability::Buffered],
     name: Durability::name,
 };
+
+const QUORUM: Choice<QuorumScope> = Choice {
+    field: "quorum",
+    all: &[QuorumScope::Any, QuorumScope::Local],
+    name: QuorumScope::name,
+};
+
+const DEGRADED: Choice<Degraded> = Choice {
+    field: "degraded mode",
+    all: &[Degraded::Refuse, Degraded::Serve],
+    name: Degraded::name,
+};
+
+/// The policy with these names. A field that is left out has its default.
+pub fn policy(quorum: Option<&str>, degraded: Option<&str>) -> Result<BucketPolicy, String> {
+    let quorum = quorum.map(|name| QUORUM.find(name)).transpose()?.unwrap_or_default();
+    let degraded = degraded.map(|name| DEGRADED.find(name)).transpose()?.unwrap_or_default();
+    Ok(BucketPolicy::default().with_quorum(quorum).with_degraded(degraded))
+}
 
 impl<T: Copy> Choice<T> {
     /// The value with this name. An error lists all names.
@@ -65,6 +84,8 @@ fields! {
     profile: PROFILE.names(),
     reconciliation: RECONCILIATION.names(),
     durability: DURABILITY.names(),
+    quorum: QUORUM.names(),
+    degraded: DEGRADED.names(),
     r: "a whole number from 1 to n",
     w: "a whole number from 1 to n",
     expiry_ms: "a whole number of milliseconds from 1, or null",

@@ -12,4 +12,4 @@ mod values;
 
 pub use buckets::{BucketBody, SettingsBody};
 pub use documents::{cancelled, cluster, explanation, plan, ring, transfers};
-pub use values::{KeyBody, parse_plan_id, share, timestamp, verified_until};
+pub use values::{KeyBody, parse_expires_at, parse_plan_id, share, timestamp, verified_until};

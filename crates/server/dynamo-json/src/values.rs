@@ -5,7 +5,7 @@ use std::time::{Duration, UNIX_EPOCH};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use dynamo_messages::{ClusterView, Explanation, MemberView};
-use dynamo_types::{Key, WallTime};
+use dynamo_types::{Expiry, Key, WallTime};
 use serde::Serialize;
 
 /// A key in JSON: a string if the key is UTF-8, else an object with its base64, so that the two
@@ -38,6 +38,18 @@ pub fn timestamp(at: WallTime) -> String {
     const LAST: Duration = Duration::from_secs(253_402_300_799);
     let since_1970 = Duration::from_micros(at.0).min(LAST);
     humantime::format_rfc3339_micros(UNIX_EPOCH + since_1970).to_string()
+}
+
+/// Reads a [`timestamp`] or `never`. An error says what the text must be.
+pub fn parse_expires_at(text: &str) -> Result<Expiry, &'static str> {
+    if text == "never" {
+        return Ok(Expiry::Never);
+    }
+    let since_1970 =
+        humantime::parse_rfc3339(text).ok().and_then(|at| at.duration_since(UNIX_EPOCH).ok());
+    let micros = since_1970.and_then(|duration| u64::try_from(duration.as_micros()).ok());
+    let expected = "must be a time in UTC, such as 2030-01-31T12:00:00Z, or `never`";
+    micros.map(|micros| Expiry::At(WallTime(micros))).ok_or(expected)
 }
 
 /// When all replicas of the key's partition were last found equal, by the clock that shows `now`.

@@ -182,7 +182,7 @@ impl EffectExecutor {
         let Some((waiter, reading)) = self.waiters.take(client) else {
             return tracing::error!(?client, "no client waits for this reply");
         };
-        if let (Some(reading), Reply::Object(object)) = (reading, &reply) {
+        if let (Some(reading), Reply::Object(object)) = (reading, reply.plain()) {
             let bytes = object.siblings.iter().map(|sibling| sibling.value.len()).sum();
             self.large_gets.note_size(&reading.get.name, bytes);
         }

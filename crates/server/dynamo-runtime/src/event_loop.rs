@@ -395,7 +395,8 @@ impl<'a> Turn<'a> {
         let admission = read_memory.decode(frame).and_then(|envelope| match large {
             Some(frame) => {
                 if let PeerMessage::Write(ReplicaWrite { name, .. })
-                | PeerMessage::Forward { mutation: Mutation { name, .. }, .. } =
+                | PeerMessage::Forward { mutation: Mutation { name, .. }, .. }
+                | PeerMessage::ForwardExtended { mutation: Mutation { name, .. }, .. } =
                     &envelope.message
                 {
                     large_gets.note_write(name, frame.len());
@@ -446,20 +447,26 @@ impl<'a> Turn<'a> {
     fn request(&mut self, waiter: Waiter, request: Request) {
         let now = self.now.monotonic;
         let executor = &mut self.event_loop.executor;
+        let (request, extras) = request.into_parts();
         if let Request::Get { name, options } = &request {
-            let get =
-                Get { name: name.clone(), options: *options, arrived: now, was_refused: false };
-            return self.get(waiter, get, request);
+            let get = Get {
+                name: name.clone(),
+                options: *options,
+                extras,
+                arrived: now,
+                was_refused: false,
+            };
+            return self.get(waiter, get, request.with(extras));
         }
         let client = executor.waiters.add(waiter, None);
         match request {
             Request::Mutate(put) if LargePuts::applies_to(&put) => {
                 executor.large_gets.note_write(&put.name, large_puts::value_bytes(&put));
-                executor.large_puts.push(now, client, put);
+                executor.large_puts.push(now, client, (put, extras));
                 self.start_large_puts();
             }
-            Request::Mutate(put) => self.start_put(client, put),
-            request => self.handle(Event::Requested { client, request }),
+            Request::Mutate(put) => self.start_put(client, (put, extras)),
+            request => self.handle(Event::Requested { client, request: request.with(extras) }),
         }
     }
 
@@ -478,14 +485,14 @@ impl<'a> Turn<'a> {
     }
 
     /// Starts a put, or refuses it before any work if the disks could not store it in time.
-    fn start_put(&mut self, client: ClientId, put: Mutation) {
+    fn start_put(&mut self, client: ClientId, (put, extras): large_puts::Put) {
         let EventLoop { node, executor, .. } = &mut *self.event_loop;
         if node.are_disks_too_slow_for(self.now, &put) {
             executor.disk.refused_put(self.now.monotonic);
             let retry_after_ms = SLOW_DISK_RETRY_MS;
             return executor.reply(client, Reply::Failed(Failure::Overloaded { retry_after_ms }));
         }
-        self.handle(Event::Requested { client, request: Request::Mutate(put) });
+        self.handle(Event::Requested { client, request: Request::Mutate(put).with(extras) });
     }
 
     /// Starts or refuses the large puts whose wait has ended. Returns whether any has started.
@@ -514,8 +521,8 @@ impl<'a> Turn<'a> {
             let executor = &mut self.event_loop.executor;
             let is_unanswered = |client| executor.waiters.contains(client);
             match executor.large_gets.poll(self.now.monotonic, is_unanswered) {
-                Some(Verdict::Start(client, Get { name, options, .. })) => {
-                    let request = Request::Get { name, options };
+                Some(Verdict::Start(client, Get { name, options, extras, .. })) => {
+                    let request = Request::Get { name, options }.with(extras);
                     self.handle(Event::Requested { client, request });
                     has_started = true;
                 }

@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use dynamo_messages::Options;
+use dynamo_messages::{Options, RequestExtras};
 use dynamo_protocol::ClientId;
 use dynamo_types::limits::OBJECT_BYTES_MAX;
 use dynamo_types::{Bucket, Instant, Key, ObjectName};
@@ -31,6 +31,7 @@ const WAITING_MAX: usize = 256;
 pub(crate) struct Get {
     pub(crate) name: ObjectName,
     pub(crate) options: Options,
+    pub(crate) extras: RequestExtras,
     pub(crate) arrived: Instant,
     /// Whether an attempt has found no memory.
     pub(crate) was_refused: bool,
@@ -125,7 +126,8 @@ mod tests {
 
     fn get() -> Get {
         let name = ObjectName { bucket: Bucket::new("b").unwrap(), key: Key::new("k").unwrap() };
-        Get { name, options: Options::default(), arrived: at(0), was_refused: false }
+        let (options, extras) = Default::default();
+        Get { name, options, extras, arrived: at(0), was_refused: false }
     }
 
     /// The clients whose wait ends, and whether their gets start.

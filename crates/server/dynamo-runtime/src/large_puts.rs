@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use dynamo_messages::{Mutation, Options};
+use dynamo_messages::{Mutation, Options, RequestExtras};
 use dynamo_protocol::ClientId;
 use dynamo_service::quota::SMALL_BYTES_MAX;
 use dynamo_types::Instant;
@@ -16,11 +16,14 @@ use crate::large_requests::{LargeRequests, Timed, Verdict, has_valid_timeout};
 
 /// The large puts of this node's clients. The memory for uploads and for native requests bounds them.
 #[derive(Debug)]
-pub(crate) struct LargePuts(LargeRequests<Mutation>);
+pub(crate) struct LargePuts(LargeRequests<Put>);
 
-impl Timed for Mutation {
+/// A client's put with its extras.
+pub(crate) type Put = (Mutation, RequestExtras);
+
+impl Timed for Put {
     fn options(&mut self) -> &mut Options {
-        &mut self.options
+        &mut self.0.options
     }
 }
 
@@ -34,7 +37,7 @@ impl LargePuts {
         value_bytes(put) > SMALL_BYTES_MAX && has_valid_timeout(&put.options)
     }
 
-    pub(crate) fn push(&mut self, now: Instant, client: ClientId, put: Mutation) {
+    pub(crate) fn push(&mut self, now: Instant, client: ClientId, put: Put) {
         self.0.push(now, client, put);
     }
 
@@ -43,8 +46,8 @@ impl LargePuts {
         &mut self,
         now: Instant,
         is_unanswered: impl Fn(ClientId) -> bool,
-    ) -> Option<Verdict<Mutation>> {
-        self.0.poll(now, value_bytes, is_unanswered)
+    ) -> Option<Verdict<Put>> {
+        self.0.poll(now, |(put, _)| value_bytes(put), is_unanswered)
     }
 
     /// When [`poll`](Self::poll) is due even if no put is answered.
@@ -82,7 +85,7 @@ mod tests {
     fn verdicts(puts: &mut LargePuts, ms: u64, answered: &[u64]) -> Vec<(u64, Option<u32>)> {
         std::iter::from_fn(|| puts.poll(at(ms), |client| !answered.contains(&client.0)))
             .map(|verdict| match verdict {
-                Verdict::Start(client, put) => (client.0, put.options.timeout_ms),
+                Verdict::Start(client, (put, _)) => (client.0, put.options.timeout_ms),
                 Verdict::Refuse(client) => (client.0, None),
             })
             .collect()
@@ -92,7 +95,11 @@ mod tests {
     fn a_put_waits_until_another_is_answered_or_overdue_but_only_for_half_its_timeout() {
         let mut puts = LargePuts::new(Duration::from_secs(20));
         for (client, timeout_ms) in (0..).zip([None, None, None, None, Some(600)]) {
-            puts.push(at(0), ClientId(client), put(STARTED_BYTES_MAX / 2, timeout_ms));
+            puts.push(
+                at(0),
+                ClientId(client),
+                (put(STARTED_BYTES_MAX / 2, timeout_ms), RequestExtras::default()),
+            );
         }
         assert_eq!(verdicts(&mut puts, 0, &[]), [(0, Some(20_000)), (1, Some(20_000))]);
         assert_eq!(verdicts(&mut puts, 100, &[1]), [(2, Some(19_900))]);

@@ -18,6 +18,8 @@ const SENDING_BYTES_MIN: usize = 8 * dynamo_types::limits::OBJECT_BYTES_MAX;
 pub(crate) struct ClientLink {
     pub(crate) sender: LinkSender,
     pub(crate) role: Role,
+    /// The newest format that both ends know.
+    pub(crate) format: Format,
     /// The places of `native.requests_max`, for this client alone.
     pub(crate) places: Quota,
 }
@@ -66,7 +68,8 @@ impl Links {
             }
             None => {
                 let (role, places) = (link.peer.role, Quota::new(self.client_requests_max));
-                let client = ClientLink { sender: link.sender, role, places };
+                let format = Format(link.version);
+                let client = ClientLink { sender: link.sender, role, format, places };
                 self.clients.insert(link.id, client);
                 Peer::Client
             }

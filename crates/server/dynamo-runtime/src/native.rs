@@ -8,7 +8,7 @@ use bytes::Bytes;
 use dynamo_config::access::Access;
 use dynamo_config::settings::Settings;
 use dynamo_messages::encoding::{ClientFrame, decode_client, encode_client};
-use dynamo_messages::{Failure, Invalid, Reply, Request};
+use dynamo_messages::{EXTRAS_FROM, Failure, Invalid, Reply, Request};
 use dynamo_service::clock::Clock;
 use dynamo_service::input::NodeHandle;
 use dynamo_service::metrics::{Protocol, Route};
@@ -94,8 +94,14 @@ impl NativeServer {
 
     /// Sends a reply. If there is no room for an object in memory, in a frame or on the lane, the
     /// client learns why it gets none.
-    pub(crate) fn reply(&self, links: &mut Links, call: Call, reply: Reply) {
-        let is_object = matches!(reply, Reply::Object(_));
+    pub(crate) fn reply(&self, links: &mut Links, call: Call, mut reply: Reply) {
+        if matches!(reply, Reply::Extended { .. })
+            && links.client(call.link).is_some_and(|client| client.format < EXTRAS_FROM)
+        {
+            // A client of an older release cannot read extras.
+            (reply, _) = reply.into_parts();
+        }
+        let is_object = matches!(reply.plain(), Reply::Object(_));
         let mut problem = None;
         // The metrics count the reply that was encoded last.
         let mut encode = |reply: Reply| {
@@ -154,11 +160,12 @@ pub(crate) fn overloaded() -> Reply {
 
 /// The answer to a client that lacks the role `admin`.
 fn forbidden(request: &Request) -> Reply {
-    let (reason, what) = if matches!(request, Request::PutBucket { .. }) {
-        (Invalid::Settings, "changing bucket settings")
-    } else {
-        (Invalid::Change, "a membership change")
-    };
+    let (reason, what) =
+        if matches!(request.plain(), Request::PutBucket { .. } | Request::RemoveBucket { .. }) {
+            (Invalid::Settings, "changing bucket settings")
+        } else {
+            (Invalid::Change, "a membership change")
+        };
     let detail = format!("{what} needs a certificate of role admin");
     Reply::Failed(Failure::Invalid { reason, detail })
 }

@@ -51,7 +51,7 @@ pub enum Route {
 impl Route {
     /// Of native requests, metrics distinguish only those that read or write objects.
     pub fn of_native(request: &Request) -> Self {
-        match request {
+        match request.plain() {
             Request::Get { .. } => Self::Get,
             Request::Mutate(Mutation { content: Content::Tombstone, .. }) => Self::Delete,
             Request::Mutate(_) => Self::Put,

@@ -20,7 +20,10 @@ macro_rules! permissions {
 
         /// The permission that a decoded request needs.
         pub fn for_request(request: &Request) -> Permission {
-            match request { $($requests => Permission::$permission,)* }
+            match request {
+                Request::Extended { request, .. } => for_request(request),
+                $($requests => Permission::$permission,)*
+            }
         }
     };
 }
@@ -35,7 +38,7 @@ permissions! {
     Write: _, "/v1/kv/",
         Request::Mutate(_),
     Admin: _, "/v1/buckets/",
-        Request::PutBucket { .. },
+        Request::PutBucket { .. } | Request::RemoveBucket { .. },
     Admin: _, "/v1/cluster/",
         Request::PlanChange { .. } | Request::CommitChange { .. }
         | Request::CancelMoves | Request::ForceMoves { .. },

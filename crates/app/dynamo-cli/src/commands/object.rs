@@ -9,7 +9,7 @@ use std::time::Duration;
 use anyhow::{Context as _, ensure};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use dynamo_client::{Client, Context, Get, Object, Stored};
+use dynamo_client::{Client, Context, Expiry, Get, Object, Stored};
 use dynamo_json::timestamp;
 use dynamo_types::limits::VALUE_BYTES_CEILING;
 use serde_json::json;
@@ -39,6 +39,9 @@ pub(super) async fn put(client: &Client, arguments: PutArguments) -> anyhow::Res
     }
     for context in arguments.context {
         put = put.context(Context::from(context));
+    }
+    if let Some(expiry) = arguments.expiry.map(Expiry::After).or(arguments.expires_at) {
+        put = put.expiry(expiry);
     }
     if let Some(w) = arguments.w {
         put = put.w(w);
@@ -121,6 +124,9 @@ pub(super) async fn get(
         )),
         [one] if !as_json && is_shown_as_is(&one.value) => {
             output::bytes(&one.value, !arguments.raw)?;
+            if let Some(moment) = one.expires_at.filter(|_| for_a_person && !arguments.raw) {
+                output::note(&format!("expires at {}", timestamp(moment)));
+            }
         }
         siblings if for_a_person => {
             let shown = versions::for_a_person(config, &arguments.object, siblings);

@@ -33,7 +33,8 @@ pub(super) fn for_a_person(
     for (sibling, number) in oldest_first.into_iter().zip(1..) {
         let value = text(&sibling.value).map_or_else(|| described(sibling), str::to_owned);
         let value = value.strip_suffix('\n').unwrap_or(&value);
-        let time = timestamp(sibling.written_at);
+        let mut time = timestamp(sibling.written_at);
+        time.extend(sibling.expires_at.map(|moment| format!(", expires {}", timestamp(moment))));
         shown.push_str(&format!("\n--- {number}, written {time}\n{value}\n"));
     }
     shown

@@ -331,6 +331,11 @@ impl Store {
                 self.buckets.insert(bucket.clone(), (settings, version));
                 Reply::Bucket { bucket, settings, version }
             }
+            Request::RemoveBucket { bucket } => {
+                self.buckets.remove(&bucket);
+                self.answer(node, Request::GetBucket { bucket })
+            }
+            Request::Extended { request, .. } => self.answer(node, *request),
             Request::ListBuckets => Reply::Buckets(
                 self.buckets.iter().map(|(b, (s, version))| (b.clone(), *s, *version)).collect(),
             ),

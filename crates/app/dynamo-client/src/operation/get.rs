@@ -62,7 +62,7 @@ impl Get {
             options: Options { timeout_ms: Some(attempt.timeout_ms), ..options },
         };
         let (node, reply) = client.call(call, request).await?;
-        let Reply::Object(ObjectReply { siblings, context }) = reply else {
+        let (Reply::Object(ObjectReply { siblings, context }), _) = reply.into_parts() else {
             return Err(unexpected().into());
         };
         let context = Context { text: context, answered_by: Some(node) };

@@ -5,11 +5,11 @@ use std::pin::Pin;
 use std::time::Duration;
 
 use bytes::Bytes;
-use dynamo_messages::{Invalid, Mutation, Options, Reply, Request};
+use dynamo_messages::{Invalid, Mutation, Options, Reply, Request, RequestExtras};
 use dynamo_types::limits::{
     CONTENT_TYPE_BYTES_MAX, CONTEXT_TEXT_BYTES_MAX, CONTEXTS_PER_PUT_MAX, VALUE_BYTES_CEILING,
 };
-use dynamo_types::{NodeId, ObjectName, RequestId};
+use dynamo_types::{Expiry, NodeId, ObjectName, RequestId};
 use dynamo_versioning::Content;
 
 use super::{Context, Get, Stored};
@@ -27,6 +27,7 @@ struct Change {
     request: RequestId,
     repeats: bool,
     options: Options,
+    extras: RequestExtras,
     call: CallOptions,
 }
 
@@ -54,6 +55,7 @@ impl Change {
             request: RequestId(rand::random()),
             repeats: false,
             options: Options::default(),
+            extras: RequestExtras::default(),
             call: CallOptions { name: Some(name.clone()), changes: true, ..CallOptions::default() },
             name,
         }
@@ -95,7 +97,7 @@ impl Change {
 
     async fn try_send(self, content: Content) -> Result<Stored, Failed> {
         self.check(&content)?;
-        let Self { client, name, contexts, request: id, repeats, options, call } = self;
+        let Self { client, name, contexts, request: id, repeats, options, extras, call } = self;
         let request = |attempt: Attempt| {
             Request::Mutate(Mutation {
                 contexts: contexts.clone(),
@@ -103,9 +105,12 @@ impl Change {
                 options: Options { timeout_ms: Some(attempt.timeout_ms), ..options },
                 ..Mutation::new(name.clone(), content.clone(), id)
             })
+            .with(extras)
         };
         let (node, reply) = client.call(call, request).await?;
-        let Reply::Stored { context, receipt } = reply else { return Err(unexpected()) };
+        let (Reply::Stored { context, receipt }, _) = reply.into_parts() else {
+            return Err(unexpected());
+        };
         Ok(Stored { context: Context { text: context, answered_by: Some(node) }, receipt })
     }
 }
@@ -174,6 +179,14 @@ impl Put {
     /// Sets the content type. The default is `application/octet-stream`.
     pub fn content_type(mut self, content_type: impl Into<Bytes>) -> Self {
         self.content_type = content_type.into();
+        self
+    }
+
+    /// Sets when the value expires, instead of the bucket's expiry. Gets show the moment in
+    /// [`SiblingReply::expires_at`](crate::SiblingReply::expires_at). The put is refused as
+    /// [`Invalid::Unsupported`] until the cluster uses format 3.
+    pub fn expiry(mut self, expiry: Expiry) -> Self {
+        self.change.extras.expiry = Some(expiry);
         self
     }
 

@@ -5,6 +5,7 @@
 
 mod backups;
 mod cluster;
+mod expiry;
 mod fake_node;
 mod http_client;
 

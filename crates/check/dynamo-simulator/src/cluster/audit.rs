@@ -283,7 +283,7 @@ impl Cluster {
                 options: strict,
                 ..Mutation::new(name, content, request)
             };
-            let stored = self.ask_one(host, Request::Mutate(mutation));
+            let stored = self.ask_one(host, self.with_expiry(Request::Mutate(mutation)));
             let after = self.ask_one(host, get);
             self.evidence.requests_after_healing += 3;
             let stored_fine = matches!(stored, Some(Reply::Stored { .. }));

@@ -7,7 +7,9 @@ use dynamo_checker::history::{
     HostIndex, KeyIndex, Outcome, Read, Seen, Write, WriteId, WriteKind, seconds,
 };
 use dynamo_checker::value::{self, Provenance};
-use dynamo_messages::{Failure, Invalid, Mutation, ObjectReply, Options, Reply, Request};
+use dynamo_messages::{
+    Failure, Invalid, Mutation, ObjectReply, Options, Reply, Request, RequestExtras,
+};
 use dynamo_protocol::{ClientId, Event};
 use dynamo_types::{Bucket, Instant, NodeId, ObjectName};
 use dynamo_versioning::{ClientContext, Content};
@@ -259,6 +261,7 @@ impl Cluster {
         if let Goal::Write(id) = operation.goal {
             self.observer.asked(now, id, host);
         }
+        let request = self.with_expiry(request);
         let waiting = Attempt { client: Some((client, serial)), host, process: None };
         self.attempts.insert(attempt, waiting);
         self.trace
@@ -268,6 +271,18 @@ impl Cluster {
         self.schedule(latency, Happening::RequestArrives { attempt, request });
         let patience = self.options.workload.patience;
         self.schedule(patience, Happening::AttemptTimesOut { attempt });
+    }
+
+    /// Adds to a put the expiry that all puts of its bucket name.
+    pub(super) fn with_expiry(&self, request: Request) -> Request {
+        let mut extras = RequestExtras::default();
+        if let Request::Mutate(put) = &request
+            && put.content != Content::Tombstone
+        {
+            let of = self.buckets.iter().find(|of| of.bucket == put.name.bucket);
+            extras.expiry = of.and_then(|of| of.put_expiry);
+        }
+        request.with(extras)
     }
 
     pub(super) fn request_arrives(&mut self, attempt: u64, request: Request) {

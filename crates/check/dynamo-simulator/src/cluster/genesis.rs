@@ -9,7 +9,7 @@ use dynamo_messages::{Reply, Request};
 use dynamo_protocol::rows::object_key;
 use dynamo_protocol::{MemberInfo, NodeConfig};
 use dynamo_ring::Zone;
-use dynamo_types::{ClusterId, Format, Key, NodeId, ObjectName, Position};
+use dynamo_types::{ClusterId, Expiry, Format, Key, NodeId, ObjectName, Position};
 use dynamo_versioning::ContextKey;
 
 use super::lockstep::Lockstep;
@@ -39,12 +39,16 @@ impl Cluster {
         let mut evidence = Evidence { retry_window, ..Evidence::default() };
         let mut markers = Markers::default();
         if let Some(knobs) = &options.expiry {
-            expire(&mut buckets, knobs);
+            expire(&mut buckets, knobs, &mut Stream::new(seed, "expiry of puts"));
             markers.hit(Marker::WrongClock);
         }
         let keys = name_keys(&options, &buckets);
         for (index, (_, bucket, _)) in (0u16..).zip(&keys) {
-            let time_to_live = buckets[*bucket].settings.expiry;
+            let time_to_live = match buckets[*bucket].put_expiry {
+                Some(Expiry::After(duration)) => Some(duration),
+                Some(Expiry::At(_) | Expiry::Never) => None,
+                None => buckets[*bucket].settings.expiry,
+            };
             let short = options.expiry.map(|knobs| knobs.short);
             evidence.times_to_live.extend(
                 time_to_live.filter(|_| time_to_live == short).map(|l| (KeyIndex(index), l)),

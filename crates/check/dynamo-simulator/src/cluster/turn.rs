@@ -180,7 +180,8 @@ impl Cluster {
                 self.observer.see(self.now, (partition, key), piece, host);
             }
         }
-        if let PeerMessage::Forward { mutation, .. } = &envelope.message
+        if let PeerMessage::Forward { mutation, .. } | PeerMessage::ForwardExtended { mutation, .. } =
+            &envelope.message
             && let Some(write) = WriteId::of_request(mutation.request)
             && let Some(coordinator) = self.index_of(to)
         {

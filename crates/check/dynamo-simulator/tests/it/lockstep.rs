@@ -1,6 +1,7 @@
 //! Histories in lockstep: no time passes unless a test waits, so it can hold single messages, loads
 //! and stores. Begin with [`cart`].
 
+mod bucket_removals;
 mod buckets;
 mod cart;
 pub(crate) mod clock_histories;
@@ -14,6 +15,7 @@ mod known_requests;
 mod large;
 pub(crate) mod leaving;
 mod membership;
+mod object_expiry;
 mod outcomes;
 mod puts;
 pub(crate) mod reports;

@@ -6,13 +6,14 @@ use bytes::Bytes;
 use dynamo_versioning::Hlc;
 
 use super::error::DecodeError;
+use super::extras::{decode_reply, decode_request};
 use super::layouts::{FIRST_REPLY, FORWARD_REPLY};
 use super::repair;
 use crate::client::{Reply, Request};
 use crate::peer::{Envelope, OperationId, PeerMessage};
 
 /// The length of kind and number.
-const HEAD_BYTES: usize = 9;
+pub(super) const HEAD_BYTES: usize = 9;
 
 /// A message between a client and a node.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -54,7 +55,7 @@ pub fn decode_peer(frame: Bytes) -> Result<Envelope, DecodeError> {
             let (&[operation @ .., kind], body) =
                 body.split_first_chunk::<HEAD_BYTES>().ok_or(truncated)?;
             let operation = OperationId(u64::from_le_bytes(operation));
-            PeerMessage::ForwardReply { operation, reply: Reply::decode(kind, body, &frame)? }
+            PeerMessage::ForwardReply { operation, reply: decode_reply(kind, body, &frame)? }
         }
         _ if repair::is_repair(kind) => PeerMessage::Repair(repair::decode(kind, body, &frame)?),
         _ => PeerMessage::decode(kind, body, &frame)?,
@@ -80,10 +81,10 @@ pub fn encode_client(frame: &ClientFrame) -> Bytes {
 pub fn decode_client(frame: Bytes) -> Result<ClientFrame, DecodeError> {
     let (kind, id, body) = split_head(&frame)?;
     if kind >= FIRST_REPLY {
-        let reply = Reply::decode(kind, body, &frame)?;
+        let reply = decode_reply(kind, body, &frame)?;
         return Ok(ClientFrame::Reply { id, reply });
     }
-    let request = Request::decode(kind, body, &frame)?;
+    let request = decode_request(kind, body, &frame)?;
     Ok(ClientFrame::Request { id, request })
 }
 
@@ -95,17 +96,18 @@ pub(super) trait Message: Sized {
 }
 
 /// What a frame holds besides the kind and the archive.
-#[derive(Clone, Copy)]
 pub(super) struct Head {
     number: u64,
     /// Present if the frame carries a client's reply back to the node that forwarded the request.
     forwarded: Option<OperationId>,
+    /// The kind of the wrapper and the archive of its extras, if the message has extras.
+    extras: Option<(u8, Bytes)>,
 }
 
 impl Head {
     #[inline]
     pub(super) fn new(number: u64) -> Self {
-        Self { number, forwarded: None }
+        Self { number, forwarded: None, extras: None }
     }
 
     #[inline]
@@ -113,17 +115,31 @@ impl Head {
         Self { forwarded: Some(operation), ..self }
     }
 
+    pub(super) fn extended(self, kind: u8, archive: Bytes) -> Self {
+        Self { extras: Some((kind, archive)), ..self }
+    }
+
     /// Writes the head into a new buffer with room for the archive.
     pub(super) fn begin(self, kind: u8, archive_bytes: usize) -> Vec<u8> {
+        let (message_kind, extras_bytes) = match &self.extras {
+            None => (kind, 0),
+            Some((wrapper, extras)) => (*wrapper, size_of::<u32>() + extras.len() + 1),
+        };
         let (outer_kind, head_bytes) = match self.forwarded {
-            None => (kind, HEAD_BYTES),
+            None => (message_kind, HEAD_BYTES),
             Some(_) => (FORWARD_REPLY, 2 * HEAD_BYTES),
         };
-        let mut buffer = Vec::with_capacity(head_bytes + archive_bytes);
+        let mut buffer = Vec::with_capacity(head_bytes + extras_bytes + archive_bytes);
         buffer.push(outer_kind);
         buffer.extend_from_slice(&self.number.to_le_bytes());
         if let Some(operation) = self.forwarded {
             buffer.extend_from_slice(&operation.0.to_le_bytes());
+            buffer.push(message_kind);
+        }
+        if let Some((_, extras)) = self.extras {
+            let length = u32::try_from(extras.len()).expect("an archive is below 2 GiB");
+            buffer.extend_from_slice(&length.to_le_bytes());
+            buffer.extend_from_slice(&extras);
             buffer.push(kind);
         }
         buffer

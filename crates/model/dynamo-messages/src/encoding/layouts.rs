@@ -24,6 +24,7 @@ use super::archive::{self, Unpack};
 use super::bounds::*;
 use super::codec::{Bounded, Codec, Field, First, List, Read, Text};
 use super::error::{DecodeError, FieldError};
+use super::extras::{encode_reply, encode_request};
 use super::frame::{Head, Message};
 use super::repair;
 use super::tables::{codec, messages, read_fields, structures, tuples};
@@ -94,6 +95,13 @@ messages! {
         47 "ask figures" => AskFigures { round: u64 },
         // Figures and the overview are JSON, so a release can add a figure without a new format.
         48 "figures" => Figures { round: u64, json: Text<FIGURES_BYTES_MAX> },
+        55 "extended forward" => ForwardExtended {
+            operation: OperationId,
+            remaining_ms: u32,
+            mutation: Mutation,
+            extras: RequestExtras,
+        },
+        56 "removals forgotten" => RemovalsForgotten { up_to: u64 },
     } else |head| {
         Self::ForwardReply { operation, reply } => reply.encode(head.forwarded(*operation)),
         Self::Repair(message) => repair::encode(head, message),
@@ -167,7 +175,7 @@ tuples! {
     Checkpoints(checkpoints: List<CheckpointName, { KnownBy::CHECKPOINTS_MAX }>)
 }
 
-// From a client.
+// From a client. The wrapper for extras has the kind 90.
 messages! {
     Request {
         64 "get" => Get { name: ObjectName, options: Options },
@@ -197,6 +205,9 @@ messages! {
         },
         77 "transfers" => Transfers,
         79 "overview" => Overview,
+        91 "remove bucket" => RemoveBucket { bucket: Bucket },
+    } else |head| {
+        Self::Extended { request, extras } => encode_request(head, request, extras),
     }
 }
 
@@ -220,7 +231,7 @@ structures! {
     }
 }
 
-// To a client.
+// To a client. The wrapper for extras has the kind 150.
 messages! {
     Reply {
         128 "object" => Object(object: ObjectReply),
@@ -236,6 +247,8 @@ messages! {
         138 "cancelled" => Cancelled { moves: u32 },
         139 "transfers" => Transfers(transfers: TransfersView),
         141 "overview" => Overview(json: Text<OVERVIEW_BYTES_MAX>),
+    } else |head| {
+        Self::Extended { reply, extras } => encode_reply(head, reply, extras),
     }
 }
 

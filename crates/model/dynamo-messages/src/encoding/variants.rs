@@ -3,7 +3,7 @@
 
 use bytes::Bytes;
 use dynamo_types::limits::CONTENT_TYPE_BYTES_MAX;
-use dynamo_types::{Durability, NodeId, Profile, Reconciliation};
+use dynamo_types::{Degraded, Durability, NodeId, Profile, QuorumMet, QuorumScope, Reconciliation};
 use dynamo_versioning::{Content, Record};
 use rkyv::Archived;
 
@@ -41,6 +41,9 @@ numbered! {
     Profile { 1 => BusinessLogic, 2 => Timestamp, 3 => ReadEngine }
     Reconciliation { 1 => Siblings, 2 => LastWriteWins }
     Durability { 1 => Buffered, 2 => Synced }
+    QuorumScope { 1 => Any, 2 => Local }
+    QuorumMet { 1 => Regular, 2 => Local, 3 => Degraded }
+    Degraded { 1 => Refuse, 2 => Serve }
     Invalid {
         1 => Option, 2 => Context, 3 => ValueTooLarge, 4 => RequestIdReused, 5 => TooManySiblings,
         6 => Settings, 7 => Unsupported, 8 => Change,

@@ -6,6 +6,7 @@
 mod any_message;
 mod change_messages;
 mod clock_messages;
+mod extended_messages;
 mod golden;
 mod junk;
 mod register_messages;

@@ -8,7 +8,9 @@ use dynamo_messages::*;
 use dynamo_types::*;
 use dynamo_versioning::{BodyDigest, Content, Dot, DotSet, Hlc, Record, Sibling, VersionsDigest};
 
-use crate::{change_messages, clock_messages, register_messages, repair_messages};
+use crate::{
+    change_messages, clock_messages, extended_messages, register_messages, repair_messages,
+};
 
 pub(crate) fn name() -> ObjectName {
     ObjectName { bucket: Bucket::new("carts").unwrap(), key: Key::new("customer/42").unwrap() }
@@ -18,7 +20,7 @@ fn options() -> Options {
     Options { r: Some(1), w: None, strict: true, timeout_ms: Some(1500) }
 }
 
-fn settings() -> BucketSettings {
+pub(crate) fn settings() -> BucketSettings {
     BucketSettings {
         profile: Profile::Timestamp,
         reconciliation: Reconciliation::LastWriteWins,
@@ -55,7 +57,7 @@ pub(crate) fn record() -> Record {
     Record::from_parts(context, Hlc(0x1111), vec![sibling]).unwrap()
 }
 
-fn mutation() -> Mutation {
+pub(crate) fn mutation() -> Mutation {
     let content = Content::Value { bytes: "bread".into(), content_type: "text/plain".into() };
     Mutation {
         contexts: vec!["abc".into(), "def".into()],
@@ -204,6 +206,7 @@ pub(crate) fn peer() -> Vec<(&'static str, PeerMessage)> {
     messages.extend(clock_messages::samples());
     messages.extend(register_messages::samples());
     messages.extend(repair_messages::samples());
+    messages.extend(extended_messages::peer());
     messages
 }
 
@@ -231,6 +234,7 @@ pub(crate) fn requests() -> Vec<(&'static str, Request)> {
         ("request_explain", Request::Explain { name: name(), timeout_ms: Some(1200) }),
     ];
     requests.extend(change_messages::requests());
+    requests.extend(extended_messages::requests());
     requests
 }
 
@@ -308,6 +312,7 @@ pub(crate) fn replies() -> Vec<(&'static str, Reply)> {
         ("reply_explanation", Reply::Explanation(explanation())),
     ];
     replies.extend(change_messages::replies());
+    replies.extend(extended_messages::replies());
     replies
 }
 

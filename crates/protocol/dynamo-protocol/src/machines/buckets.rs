@@ -4,20 +4,23 @@
 //! A change is sent to all members at once. Each round of gossip also compares digests, and the two
 //! nodes exchange what differs.
 
+mod removals;
+
 use alloc::string::ToString;
 use alloc::vec::Vec;
 
 use bytes::Bytes;
-use dynamo_membership::{BucketEntry, BucketTable};
-use dynamo_messages::{Failure, Invalid, OperationId, Options, PeerMessage, Reply};
+use dynamo_membership::{BucketEntry, BucketRow, BucketTable};
+use dynamo_messages::{Failure, Invalid, OperationId, Options, PeerMessage, Reply, ReplyExtras};
 use dynamo_types::planted::{PlantedBug, planted};
-use dynamo_types::{Bucket, BucketSettings, NodeId, Quorum, Replication};
+use dynamo_types::{Bucket, BucketPolicy, BucketSettings, NodeId, Quorum, Replication};
 
 use crate::config::Recovered;
-use crate::effect::{Lane, StoreWrite};
+use crate::effect::{Column, Lane, StoreWrite};
 use crate::machines::base::{Base, invalid};
 use crate::replica::MetaTag;
 use crate::rows;
+use removals::KnownRemovals;
 
 /// Settings in one message: far below a frame.
 const ENTRIES_PER_MESSAGE: usize = 512;
@@ -28,6 +31,7 @@ pub(crate) struct BucketsState {
     replication: Replication,
     /// Whether the disk may lack some of these settings.
     is_unstored: bool,
+    known_removals: KnownRemovals,
 }
 
 pub(crate) struct Buckets<'a> {
@@ -37,7 +41,12 @@ pub(crate) struct Buckets<'a> {
 
 impl BucketsState {
     pub(crate) fn new(replication: Replication) -> Self {
-        Self { table: BucketTable::new(replication), replication, is_unstored: false }
+        Self {
+            table: BucketTable::new(replication),
+            replication,
+            is_unstored: false,
+            known_removals: KnownRemovals::default(),
+        }
     }
 
     pub(crate) fn table(&self) -> &BucketTable {
@@ -61,13 +70,14 @@ impl BucketsState {
     }
 
     pub(crate) fn bucket_reply(&self, bucket: &Bucket) -> Reply {
-        let entry = self.table.get(bucket);
-        Reply::Bucket { bucket: bucket.clone(), settings: entry.settings, version: entry.version }
+        reply_of(bucket.clone(), &self.table.row(bucket))
     }
 
     pub(crate) fn buckets_reply(&self) -> Reply {
-        let all = self.table.entries();
-        Reply::Buckets(all.map(|(b, entry)| (b.clone(), entry.settings, entry.version)).collect())
+        let all = || self.table.rows().filter(|(_, row)| !row.is_removal);
+        let buckets = all().map(|(b, row)| (b.clone(), row.entry.settings, row.entry.version));
+        let policies = ReplyExtras::of_policies(all().map(|(_, row)| row.policy));
+        Reply::Buckets(buckets.collect()).with(policies)
     }
 
     /// The disk has refused some settings.
@@ -84,15 +94,16 @@ impl Buckets<'_> {
             }
             let entry = Bucket::new(key.slice(1..))
                 .ok()
-                .zip(value.as_ref().and_then(|value| BucketEntry::decode(value).ok()));
+                .zip(value.as_ref().and_then(|value| BucketRow::decode(value).ok()));
             match entry {
                 Some((bucket, entry)) => {
-                    self.state.table.merge_entry(bucket.clone(), entry);
+                    self.state.table.merge_row(&bucket, entry);
                     self.reconciliation_known(&bucket);
                 }
                 None => self.base.counters.meta_rows_damaged += 1,
             }
         }
+        self.recover_forgotten(recovered);
     }
 
     /// Tells the replica how the bucket reconciles versions, on which garbage collection depends.
@@ -101,25 +112,30 @@ impl Buckets<'_> {
         self.base.replica.reconciles_by(bucket, settings.reconciliation);
     }
 
-    /// Changes a bucket's settings, stores them, and asks these members to store them too. Each
-    /// store is confirmed under the returned operation.
-    pub(crate) fn change(
+    /// Changes a bucket's settings in the table. Without a new policy, the bucket keeps its own.
+    pub(crate) fn set(
         &mut self,
         bucket: &Bucket,
         settings: BucketSettings,
-        members: Vec<NodeId>,
-    ) -> Result<(OperationId, BucketEntry), Failure> {
-        let entry = self.state.table.set(bucket, settings);
-        let entry = entry.map_err(|error| invalid(Invalid::Settings, error.to_string()))?;
+        policy: Option<BucketPolicy>,
+    ) -> Result<BucketRow, Failure> {
+        let policy = policy.unwrap_or(self.state.table.row(bucket).policy);
+        let set = self.state.table.set_with_policy(bucket, settings, policy);
+        set.map_err(|error| invalid(Invalid::Settings, error.to_string()))
+    }
+
+    /// Stores a row that this node has just set or removed, and asks these members to store it too.
+    /// Each store is confirmed under the returned operation.
+    pub(crate) fn spread(&mut self, bucket: &Bucket, members: Vec<NodeId>) -> OperationId {
         self.reconciliation_known(bucket);
-        let id = self.base.new_operation();
-        self.base.replica.store_meta(Vec::from([row(bucket, &entry)]), MetaTag::BucketSet(id));
+        let (id, changed) = (self.base.new_operation(), self.state.table.row(bucket));
+        self.base.replica.store_meta(Vec::from([row(bucket, &changed)]), MetaTag::BucketSet(id));
         for node in members {
-            let entries = Vec::from([(bucket.clone(), entry.encode())]);
+            let entries = Vec::from([(bucket.clone(), changed.encode())]);
             let message = PeerMessage::Buckets { acknowledge: Some(id), entries };
             self.base.send(node, Lane::Background, message);
         }
-        Ok((id, entry))
+        id
     }
 
     /// Merges and stores the settings that another node sent. Returns the buckets that changed.
@@ -138,16 +154,16 @@ impl Buckets<'_> {
         let mut writes = Vec::new();
         let mut changed = Vec::new();
         for (bucket, bytes) in entries {
-            let Ok(entry) = BucketEntry::decode(&bytes) else {
+            let Ok(entry) = BucketRow::decode(&bytes) else {
                 // A newer release may have written this entry. This node keeps nothing of it, so it
                 // must not confirm the message (history 43).
                 self.base.counters.messages_refused += 1;
                 acknowledge = None;
                 continue;
             };
-            let merged = self.state.table.merge_entry(bucket.clone(), entry);
-            let current = self.state.table.get(&bucket);
-            if entry.supersedes(&current) {
+            let merged = self.state.table.merge_row(&bucket, entry);
+            let current = self.state.table.row(&bucket);
+            if entry.supersedes(&current) && !self.state.table.has_forgotten(&entry) {
                 // The table has no room for this entry, so this node must not confirm it as stored.
                 self.base.counters.messages_refused += 1;
                 acknowledge = None;
@@ -157,6 +173,9 @@ impl Buckets<'_> {
             // confirming it.
             if merged || acknowledge.is_some() {
                 writes.push(row(&bucket, &current));
+            }
+            if merged && entry.is_removal {
+                self.state.known_removals.removal_arrived(entry.entry.version);
             }
             if merged {
                 self.reconciliation_known(&bucket);
@@ -177,14 +196,14 @@ impl Buckets<'_> {
             return;
         }
         if core::mem::take(&mut self.state.is_unstored) {
-            let writes =
-                self.state.table.entries().map(|(bucket, entry)| row(bucket, entry)).collect();
+            let rows = self.state.table.rows().map(|(bucket, entry)| row(bucket, entry));
+            let writes = rows.chain(self.forgotten_row()).collect();
             self.base.replica.store_meta(writes, MetaTag::Buckets);
         }
     }
 
     pub(crate) fn ask_bucket_received(&mut self, from: NodeId, bucket: &Bucket) {
-        let entries = Vec::from([(bucket.clone(), self.state.table.get(bucket).encode())]);
+        let entries = Vec::from([(bucket.clone(), self.state.table.row(bucket).encode())]);
         self.base.send(from, Lane::Background, PeerMessage::Buckets { acknowledge: None, entries });
     }
 
@@ -194,7 +213,8 @@ impl Buckets<'_> {
 
     /// Sends the settings of some groups of buckets, given as one bit for each group.
     pub(crate) fn send_buckets_in(&mut self, node: NodeId, groups: u64) {
-        let entries = self.state.table.entries_in(groups);
+        self.tell_forgotten(node);
+        let entries = self.state.table.rows_in(groups);
         let all: Vec<(Bucket, Bytes)> =
             entries.map(|(b, entry)| (b.clone(), entry.encode())).collect();
         for entries in all.chunks(ENTRIES_PER_MESSAGE) {
@@ -208,6 +228,10 @@ impl Buckets<'_> {
     }
 
     pub(crate) fn send_fingerprint(&mut self, to: NodeId) {
+        // The receiver would conclude that this node keeps the removals in its table.
+        if self.state.is_unstored {
+            return;
+        }
         let fingerprint = self.state.table.fingerprint();
         self.base.send(to, Lane::Background, PeerMessage::BucketsFingerprint { fingerprint });
     }
@@ -215,7 +239,9 @@ impl Buckets<'_> {
     /// Another node sent a digest of its bucket settings. If it differs from this node's, the
     /// answer has a digest for each group of buckets.
     pub(crate) fn buckets_fingerprint_received(&mut self, from: NodeId, fingerprint: u128) {
-        if fingerprint != self.state.table.fingerprint() {
+        if fingerprint == self.state.table.fingerprint() {
+            self.state.known_removals.table_equals(from, self.state.table.greatest_version());
+        } else {
             let groups = self.state.table.groups().to_vec();
             self.base.send(from, Lane::Background, PeerMessage::BucketGroups { groups });
         }
@@ -235,6 +261,18 @@ impl Buckets<'_> {
     }
 }
 
-fn row(bucket: &Bucket, entry: &BucketEntry) -> StoreWrite {
-    StoreWrite::meta(rows::bucket_key(bucket), entry.encode())
+/// Describes a bucket to a client. Removed settings look as if they had never been set.
+pub(crate) fn reply_of(bucket: Bucket, row: &BucketRow) -> Reply {
+    let version = if row.is_removal { 0 } else { row.entry.version };
+    let reply = Reply::Bucket { bucket, settings: row.entry.settings, version };
+    reply.with(ReplyExtras::of_policies([row.policy]))
+}
+
+/// Makes the disk agree with the table, in which version 0 stands for no row.
+fn row(bucket: &Bucket, row: &BucketRow) -> StoreWrite {
+    let key = rows::bucket_key(bucket);
+    if row.entry.version == 0 {
+        return StoreWrite::Delete { column: Column::Meta, key };
+    }
+    StoreWrite::meta(key, row.encode())
 }

@@ -112,7 +112,7 @@ impl MembershipState {
         self.members().iter().filter(|(_, member)| member.status != MemberStatus::Removed)
     }
 
-    fn other_members(&self) -> impl Iterator<Item = NodeId> {
+    pub(crate) fn other_members(&self) -> impl Iterator<Item = NodeId> {
         let members = self.current_members().map(|(node, _)| node);
         members.filter(|node| *node != self.here)
     }

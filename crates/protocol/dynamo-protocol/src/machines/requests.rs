@@ -8,10 +8,12 @@
 //! | explanation | `explains` |
 //! | change of a bucket's settings | `settings` |
 //!
-//! `operations` and `timers` keep the operations between two events. Puts and gets form one machine
+//! `extras` checks the further options of any request. `operations` and `timers` keep the
+//! operations between two events. Puts and gets form one machine
 //! because they call each other: a delete without a context begins a get, which mints the delete.
 
 mod explains;
+mod extras;
 mod forwarding;
 mod gets;
 mod lists;

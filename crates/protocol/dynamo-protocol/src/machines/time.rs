@@ -16,7 +16,6 @@ use crate::config::Recovered;
 use crate::counters::Counters;
 use crate::effect::{Column, Lane, StoreWrite};
 use crate::machines::base::Base;
-use crate::machines::buckets::BucketsState;
 use crate::machines::membership::MembershipState;
 use crate::machines::placement::PlacementState;
 use crate::registers::Registers;
@@ -52,7 +51,6 @@ pub(crate) struct Time<'a> {
     pub(crate) membership: &'a MembershipState,
     pub(crate) registers: &'a Registers,
     pub(crate) placement: &'a PlacementState,
-    pub(crate) buckets: &'a BucketsState,
 }
 
 impl TimeState {
@@ -163,8 +161,9 @@ impl Time<'_> {
         self.store_time();
     }
 
-    /// Keeps the cluster's time on disk while this node's clock may be behind and versions expire.
-    /// An idle node has no journal row that would tell it the time after a restart (history 46).
+    /// Keeps the cluster's time on disk while this node's clock may be behind: any put may carry an
+    /// expiry, and an idle node has no journal row that would tell it the time after a restart
+    /// (history 46).
     pub(crate) fn store_time(&mut self) {
         if !self.state.clocks.is_sure() {
             return;
@@ -174,8 +173,7 @@ impl Time<'_> {
         let latest = self.state.clocks.time(Now { wall: own, ..self.base.now }).latest;
         let is_needed = Duration::from_micros(latest.0.saturating_sub(own.0))
             > ClockOffset::TOLERATED
-            && self.membership.format() >= TimeRow::KNOWN_FROM
-            && self.buckets.table().entries().any(|(_, entry)| entry.settings.expiry.is_some());
+            && self.membership.format() >= TimeRow::KNOWN_FROM;
         let mut time = is_needed.then_some(latest);
         if planted(PlantedBug::TimeNotStored) {
             time = None;

@@ -1,11 +1,11 @@
-//! News that concerns several machines: a link, the members, the format, bucket settings or the
-//! target layout have changed. Each method lists the machines that hear of it, in order.
+//! News that concerns several machines: a link, the members, the format or the target layout
+//! have changed. Each method lists the machines that hear of it, in order.
 
 use dynamo_membership::{GossipEvent, Members, SwimEvent, WantedLayout};
 use dynamo_messages::Reply;
 use dynamo_repair::anti_entropy::AntiEntropyEvent;
 use dynamo_repair::hinted_handoff::HandoffEvent;
-use dynamo_types::{Bucket, Format, NodeId};
+use dynamo_types::{Format, NodeId};
 
 use super::Node;
 use crate::event::ClientId;
@@ -128,16 +128,6 @@ impl Node {
             self.peer_lost(node);
         }
         self.membership().tell_format_to_all();
-    }
-
-    pub(super) fn settings_changed(&mut self, buckets: &[Bucket]) {
-        if !buckets.is_empty() {
-            // The stored time matters only while the versions of some bucket expire.
-            self.time().store_time();
-        }
-        for bucket in buckets {
-            self.requests().settings_changed(bucket);
-        }
     }
 
     pub(super) fn target_layout_received(&mut self, bytes: &[u8]) {

@@ -1,7 +1,9 @@
 //! Routes clients' requests, other nodes' messages and the disk's results to the machines.
 
 use dynamo_membership::GossipEvent;
-use dynamo_messages::{Failure, Invalid, Needs, PeerMessage, ReplicaWriteReply, Reply, Request};
+use dynamo_messages::{
+    Failure, Invalid, Needs, PeerMessage, ReplicaWriteReply, Reply, Request, RequestExtras,
+};
 use dynamo_repair::anti_entropy::AntiEntropyEvent;
 use dynamo_repair::hinted_handoff::HandoffEvent;
 use dynamo_types::NodeId;
@@ -19,6 +21,7 @@ const BUSY: Failure = Failure::Overloaded { retry_after_ms: 1_000 };
 
 impl Node {
     pub(super) fn requested(&mut self, client: ClientId, request: Request) {
+        let (request, extras) = request.into_parts();
         let is_data = matches!(
             request,
             Request::Get { .. }
@@ -32,7 +35,7 @@ impl Node {
             return self.base.emit(Effect::Reply { client, reply: Reply::Failed(BUSY) });
         }
         self.base.request_began();
-        match self.begin(client, request) {
+        match self.begin(client, request, extras) {
             Ok(None) => {}
             Ok(Some(reply)) => self.base.reply(client, reply),
             Err(failure) => self.base.reply(client, Reply::Failed(failure)),
@@ -40,10 +43,16 @@ impl Node {
     }
 
     /// Returns the reply to a request, or `None` if a machine has taken the request over.
-    fn begin(&mut self, client: ClientId, request: Request) -> Result<Option<Reply>, Failure> {
+    fn begin(
+        &mut self,
+        client: ClientId,
+        request: Request,
+        extras: RequestExtras,
+    ) -> Result<Option<Reply>, Failure> {
+        let extras = self.requests().checked_extras(&request, extras)?;
         match request {
             Request::Get { name, options } => self.requests().get_requested(client, name, options),
-            Request::Mutate(mutation) => self.requests().put_requested(client, mutation),
+            Request::Mutate(mutation) => self.requests().put_requested(client, mutation, extras),
             Request::List { bucket, after, prefix, limit, options } => {
                 self.requests().list_requested(client, bucket, after, prefix, limit, options);
             }
@@ -51,9 +60,12 @@ impl Node {
                 self.requests().explain_requested(client, name, timeout_ms);
             }
             Request::PutBucket { bucket, settings } => {
-                self.requests().put_bucket_requested(client, bucket.clone(), settings)?;
-                self.settings_changed(&[bucket]);
+                self.requests().put_bucket_requested(client, bucket, settings, extras.policy)?;
             }
+            Request::RemoveBucket { bucket } => {
+                self.requests().remove_bucket_requested(client, bucket)
+            }
+            Request::Extended { .. } => unreachable!("`into_parts` removes every wrapper"),
             Request::GetBucket { bucket } => return Ok(Some(self.buckets.bucket_reply(&bucket))),
             Request::ListBuckets => return Ok(Some(self.buckets.buckets_reply())),
             Request::Cluster => return Ok(Some(Reply::Cluster(self.cluster_view()))),
@@ -117,7 +129,11 @@ impl Node {
             PeerMessage::Read(read) => self.holder().replica_read_received(from, read),
             PeerMessage::ReadReply(reply) => self.requests().read_reply_received(from, reply),
             PeerMessage::Forward { operation, remaining_ms, mutation } => {
-                self.requests().forward_received(from, operation, remaining_ms, mutation);
+                let extras = RequestExtras::default();
+                self.requests().forward_received(from, operation, remaining_ms, mutation, extras);
+            }
+            PeerMessage::ForwardExtended { operation, remaining_ms, mutation, extras } => {
+                self.requests().forward_received(from, operation, remaining_ms, mutation, extras);
             }
             PeerMessage::ForwardReply { operation, reply } => {
                 self.requests().forward_replied(operation, from, reply);
@@ -125,8 +141,12 @@ impl Node {
             PeerMessage::Scan(scan) => self.holder().replica_scan_received(from, scan),
             PeerMessage::ScanReply(reply) => self.requests().scan_answered(from, reply),
             PeerMessage::Buckets { acknowledge, entries } => {
-                let changed = self.bucket_settings().buckets_received(from, acknowledge, entries);
-                self.settings_changed(&changed);
+                for bucket in self.bucket_settings().buckets_received(from, acknowledge, entries) {
+                    self.requests().settings_changed(&bucket);
+                }
+            }
+            PeerMessage::RemovalsForgotten { up_to } => {
+                self.bucket_settings().forget_removals(up_to)
             }
             PeerMessage::BucketsStored { operation } => {
                 if !self.base.piece_answered(from, operation) {

@@ -1,12 +1,14 @@
 //! From which format on a row exists.
 
 use bytes::Bytes;
+use dynamo_membership::BucketRow;
+use dynamo_messages::EXTRAS_FROM;
 use dynamo_types::Format;
 use dynamo_versioning::StoredRecord;
 
 use super::{
-    BUCKET, CHECKPOINT, Hint, JOURNAL, LEFTOVER, MEMBERS, NAMES, REGISTER, REPORT, TIME, TimeRow,
-    WANTED_LAYOUT,
+    BUCKET, CHECKPOINT, FORGOTTEN_REMOVALS, Hint, JOURNAL, LEFTOVER, MEMBERS, NAMES, REGISTER,
+    REPORT, TIME, TimeRow, WANTED_LAYOUT,
 };
 use crate::effect::Column;
 
@@ -19,11 +21,15 @@ pub fn format_of(column: Column, key: &[u8], value: &Bytes) -> Option<Format> {
         Column::Hints if Hint::decode(value)?.minted.is_empty() => true,
         Column::Hints => return Some(Hint::MINTED_FROM),
         Column::Meta if key == [TIME] => return Some(TimeRow::KNOWN_FROM),
+        Column::Meta if key == [FORGOTTEN_REMOVALS] => return Some(EXTRAS_FROM),
+        Column::Meta if key.first() == Some(&BUCKET) => {
+            return Some(BucketRow::decode(value).map_or(Format::FIRST, |row| row.format()));
+        }
         Column::Meta => key.first().is_some_and(|kind| META_1.contains(kind)),
     };
     is_known.then_some(Format::FIRST)
 }
 
-/// The kinds of `meta` rows that format 1 has.
-const META_1: [u8; 9] =
-    [BUCKET, CHECKPOINT, REPORT, NAMES, JOURNAL, MEMBERS, REGISTER, LEFTOVER, WANTED_LAYOUT];
+/// The kinds of `meta` rows that format 1 has, besides those of buckets.
+const META_1: [u8; 8] =
+    [CHECKPOINT, REPORT, NAMES, JOURNAL, MEMBERS, REGISTER, LEFTOVER, WANTED_LAYOUT];

@@ -43,6 +43,10 @@ fn rows_values_and_digests_keep_their_released_bytes() {
         };
         assert_eq!(found, Some(formats[name]), "the format of {name} in `rows::format_of`");
     }
+    for (sample, bytes) in samples.iter().filter(|s| ["bucket", "bucket_removal"].contains(&s.0)) {
+        let found = rows::format_of(Column::Meta, &rows::bucket_key(&name().bucket), bytes);
+        assert_eq!(found, Some(formats[*sample]), "the format of {sample} in `rows::format_of`");
+    }
 }
 
 type Samples = Vec<(&'static str, Bytes)>;
@@ -260,6 +264,7 @@ fn memberships() -> Samples {
         ("gossip_summary", summary),
         ("gossip_entries", entries),
         ("bucket", bucket.encode()),
+        ("bucket_removal", table.clone().remove(&name().bucket).unwrap().encode()),
         ("bucket_groups", groups.collect()),
         ("buckets_fingerprint", number(table.fingerprint())),
     ]

@@ -6,12 +6,13 @@
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use dynamo_messages::PeerMessage;
+use dynamo_messages::{Failure, Invalid, PeerMessage};
 use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_types::{Format, Instant, NodeId};
 
 use super::{Membership, MembershipState};
 use crate::effect::{Effect, Lane};
+use crate::machines::base::invalid;
 
 /// The format that introduced [`PeerMessage::FormatInUse`].
 const TOLD_FROM: Format = Format(2);
@@ -30,6 +31,19 @@ pub struct FormatWait {
 impl MembershipState {
     pub(crate) fn format(&self) -> Format {
         self.formats.in_use()
+    }
+
+    /// Refuses a feature, named by `what`, until the cluster uses the format that introduced it.
+    pub(crate) fn require(&self, since: Format, what: &str) -> Result<(), Failure> {
+        let in_use = self.format();
+        if in_use >= since {
+            return Ok(());
+        }
+        let detail = alloc::format!(
+            "{what} needs {since}, and the cluster uses {in_use}; upgrade all nodes, and wait \
+             until the format has risen"
+        );
+        Err(invalid(Invalid::Unsupported, detail))
     }
 
     pub(crate) fn may_ask(&self, node: NodeId, since: Format) -> bool {

@@ -1,7 +1,7 @@
 //! Forwards puts to the nodes that coordinate them.
 
 use dynamo_coordination::forward::{ForwardEffect, ForwardEvent};
-use dynamo_messages::{Failure, Mutation, OperationId, PeerMessage, Reply};
+use dynamo_messages::{Failure, Mutation, OperationId, PeerMessage, Reply, RequestExtras};
 use dynamo_types::NodeId;
 
 use super::operations::{ForwardOperation, Operation};
@@ -12,7 +12,7 @@ use crate::machines::base::lane_of;
 impl Requests<'_> {
     /// Carries out the effects of a forwarded put.
     pub(super) fn drive_forward(&mut self, id: OperationId, mut forward: ForwardOperation) {
-        let (origin, deadline) = (forward.origin, forward.deadline);
+        let ForwardOperation { origin, extras, deadline, .. } = forward;
         let mut here = None;
         while let Some(effect) = forward.machine.poll_effect() {
             match effect {
@@ -24,7 +24,16 @@ impl Requests<'_> {
                     }
                     let remaining_ms = self.base.remaining_ms(deadline);
                     let lane = lane_of(&mutation.name);
-                    let message = PeerMessage::Forward { operation: id, remaining_ms, mutation };
+                    let message = if extras == RequestExtras::default() {
+                        PeerMessage::Forward { operation: id, remaining_ms, mutation }
+                    } else {
+                        PeerMessage::ForwardExtended {
+                            operation: id,
+                            remaining_ms,
+                            mutation,
+                            extras,
+                        }
+                    };
                     self.base.send(node, lane, message);
                 }
                 ForwardEffect::Reply(reply) => self.answer(origin, reply),
@@ -34,7 +43,7 @@ impl Requests<'_> {
         // Coordinate last: the put may be answered at once, and the answer looks up the operation
         // kept above.
         if let Some(mutation) = here {
-            self.coordinate(Origin::Forward(id), mutation, deadline);
+            self.coordinate(Origin::Forward(id), mutation, extras, deadline);
         }
     }
 
@@ -44,6 +53,7 @@ impl Requests<'_> {
         operation: OperationId,
         remaining_ms: u32,
         mutation: Mutation,
+        extras: RequestExtras,
     ) {
         let origin = Origin::Peer { node: from, operation };
         self.base.request_began();
@@ -53,7 +63,7 @@ impl Requests<'_> {
         }
         // A put is forwarded at most once. A node that is no replica of the key stands in for one.
         let deadline = self.base.deadline_in(remaining_ms);
-        self.coordinate(origin, mutation, deadline);
+        self.coordinate(origin, mutation, extras, deadline);
     }
 
     /// A candidate, which may be this node, answered a forwarded put.

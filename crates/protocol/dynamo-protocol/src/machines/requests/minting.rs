@@ -13,7 +13,7 @@ use dynamo_coordination::known_request::{KnownRequestCheck, KnownRequestEffect, 
 use dynamo_coordination::put::{Copy, Placement};
 use dynamo_messages::{Failure, Invalid, KnownRequest, OperationId, ReplicaRead, Reply};
 use dynamo_types::planted::{PlantedBug, planted};
-use dynamo_types::{Durability, NodeId, Position, Reconciliation, WallTime};
+use dynamo_types::{Durability, Expiry, NodeId, Position, Reconciliation};
 use dynamo_versioning::{ClientContext, Hlc, Put, Record};
 
 use super::gets::GetPurpose;
@@ -141,10 +141,8 @@ impl Requests<'_> {
             return self.refuse(&intent, failure);
         }
         let settings = self.buckets.get(&intent.name.bucket).settings;
-        let expires_at = settings.expiry.map(|expiry| {
-            let micros = u64::try_from(expiry.as_micros()).unwrap_or(u64::MAX);
-            WallTime(self.base.now.wall.0.saturating_add(micros))
-        });
+        let expiry = intent.expiry.or(settings.expiry.map(Expiry::After));
+        let expires_at = expiry.and_then(|expiry| expiry.moment(self.base.now.wall));
         let place = self.preference().own_place(position);
         let id = self.base.new_operation();
         // With `buffered`, one of the other holders syncs its copy. Only a lone holder must sync

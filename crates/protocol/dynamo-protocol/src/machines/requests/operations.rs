@@ -11,7 +11,7 @@ use dynamo_coordination::known_request::KnownRequestCheck;
 use dynamo_coordination::list::List;
 use dynamo_coordination::put::{PutAcknowledgements, PutEvent};
 use dynamo_membership::PeerHealth;
-use dynamo_messages::{Mutation, OperationId, Options};
+use dynamo_messages::{Mutation, OperationId, Options, RequestExtras};
 use dynamo_types::{Bucket, Instant, NodeId, ObjectName, PartitionId, RegisterTag};
 use dynamo_versioning::Record;
 
@@ -98,6 +98,7 @@ pub(super) struct ForwardOperation {
     pub(super) machine: Forward,
     pub(super) origin: Origin,
     pub(super) mutation: Mutation,
+    pub(super) extras: RequestExtras,
     pub(super) deadline: Instant,
 }
 

@@ -7,10 +7,10 @@ use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 
 use dynamo_coordination::forward::{Forward, ForwardPlan};
-use dynamo_messages::{Failure, Invalid, Mutation, Options};
+use dynamo_messages::{Failure, Invalid, Mutation, Options, RequestExtras};
 use dynamo_types::limits::{CONTENT_TYPE_BYTES_MAX, CONTEXTS_PER_PUT_MAX};
 use dynamo_types::planted::{PlantedBug, planted};
-use dynamo_types::{Instant, ObjectName, Position, RequestId};
+use dynamo_types::{Expiry, Instant, ObjectName, Position, RequestId};
 use dynamo_versioning::{BodyDigest, ClientContext, Content};
 
 use super::operations::ForwardOperation;
@@ -27,6 +27,8 @@ pub(super) struct PutIntent {
     pub(super) origin: Origin,
     pub(super) name: ObjectName,
     pub(super) content: Content,
+    /// The put's own expiry, which takes the place of the bucket's.
+    pub(super) expiry: Option<Expiry>,
     pub(super) request: RequestId,
     /// Digest of what the client sent. It is equal in all attempts.
     pub(super) digest: BodyDigest,
@@ -66,7 +68,12 @@ impl EarlierAttempts {
 
 impl Requests<'_> {
     /// Checks a client's put or delete, then coordinates or forwards it.
-    pub(crate) fn put_requested(&mut self, client: ClientId, mutation: Mutation) {
+    pub(crate) fn put_requested(
+        &mut self,
+        client: ClientId,
+        mutation: Mutation,
+        extras: RequestExtras,
+    ) {
         let origin = Origin::Client(client);
         let checked = self.base.deadline(&mutation.options).and_then(|deadline| {
             let context = self.check_mutation(&mutation)?;
@@ -95,7 +102,7 @@ impl Requests<'_> {
         }
         self.avoid_slow_coordinator(position, &mut candidates);
         if candidates.first() == Some(&self.base.here) {
-            return self.coordinate_checked(origin, mutation, context, needed, deadline);
+            return self.coordinate_checked(origin, mutation, extras, context, needed, deadline);
         }
         self.base.counters.puts_forwarded += 1;
         let plan = ForwardPlan {
@@ -107,7 +114,7 @@ impl Requests<'_> {
         };
         let machine = Forward::new(plan, self.base.now.monotonic);
         let id = self.base.new_operation();
-        self.drive_forward(id, ForwardOperation { machine, origin, mutation, deadline });
+        self.drive_forward(id, ForwardOperation { machine, origin, mutation, extras, deadline });
     }
 
     /// Checks what a client sent, and opens its contexts.
@@ -149,14 +156,20 @@ impl Requests<'_> {
 
     /// Coordinates a put that another node, or a forwarding operation of this node, handed over.
     /// This node is a replica of the key, or stands in for one.
-    pub(super) fn coordinate(&mut self, origin: Origin, mutation: Mutation, deadline: Instant) {
+    pub(super) fn coordinate(
+        &mut self,
+        origin: Origin,
+        mutation: Mutation,
+        extras: RequestExtras,
+        deadline: Instant,
+    ) {
         let checked = self.check_mutation(&mutation).and_then(|context| {
             let quorum = self.buckets.quorum(&mutation.name.bucket, &mutation.options)?;
             Ok((context, quorum.w()))
         });
         match checked {
             Ok((context, needed)) => {
-                self.coordinate_checked(origin, mutation, context, needed, deadline);
+                self.coordinate_checked(origin, mutation, extras, context, needed, deadline);
             }
             Err(failure) => {
                 self.base.counters.puts_coordinated += 1;
@@ -169,18 +182,20 @@ impl Requests<'_> {
         &mut self,
         origin: Origin,
         mutation: Mutation,
+        extras: RequestExtras,
         context: ClientContext,
         needed: u8,
         deadline: Instant,
     ) {
         self.base.counters.puts_coordinated += 1;
-        let digest = BodyDigest::of(&mutation.content, None, &context.dots);
+        let digest = BodyDigest::of_put(&mutation.content, extras.expiry, &context.dots);
         let covers_what_is_read =
             mutation.content == Content::Tombstone && mutation.contexts.is_empty();
         let intent = PutIntent {
             origin,
             name: mutation.name,
             content: mutation.content,
+            expiry: extras.expiry,
             request: mutation.request,
             digest,
             earlier: EarlierAttempts {

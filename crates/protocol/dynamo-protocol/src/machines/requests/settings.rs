@@ -13,17 +13,17 @@ use alloc::vec::Vec;
 
 use dynamo_coordination::get::GetEvent;
 use dynamo_coordination::put::PutEvent;
-use dynamo_membership::BucketEntry;
+use dynamo_membership::BucketRow;
 use dynamo_messages::{
-    Failure, OperationId, PeerMessage, ReplicaReadReply, ReplicaWriteReply, Reply,
+    EXTRAS_FROM, Failure, OperationId, PeerMessage, ReplicaReadReply, ReplicaWriteReply,
 };
-use dynamo_types::{Bucket, BucketSettings, Instant, NodeId};
+use dynamo_types::{Bucket, BucketPolicy, BucketSettings, Instant, NodeId};
 
 use super::operations::{Minting, Operation};
 use super::{Origin, Requests};
 use crate::effect::Lane;
 use crate::event::ClientId;
-use crate::machines::buckets::Buckets;
+use crate::machines::buckets::{Buckets, reply_of};
 
 /// Answers that may wait for newer settings. Beyond that the oldest is dropped, as if it had been
 /// lost on its way.
@@ -50,7 +50,7 @@ pub(super) enum GatedReply {
 pub(super) struct SetBucket {
     origin: Origin,
     bucket: Bucket,
-    entry: BucketEntry,
+    row: BucketRow,
     stored: BTreeSet<NodeId>,
     pub(super) deadline: Instant,
 }
@@ -62,14 +62,45 @@ impl Requests<'_> {
         client: ClientId,
         bucket: Bucket,
         settings: BucketSettings,
+        policy: Option<BucketPolicy>,
     ) -> Result<(), Failure> {
-        let members = self.membership.connected(self.base);
-        let mut buckets = Buckets { state: self.buckets, base: self.base };
-        let (id, entry) = buckets.change(&bucket, settings, members)?;
-        let deadline = self.base.now.monotonic + self.base.config.timing.request_timeout;
-        let (origin, stored) = (Origin::Client(client), BTreeSet::new());
-        self.keep(id, Operation::SetBucket(SetBucket { origin, bucket, entry, stored, deadline }));
+        let row = self.bucket_settings().set(&bucket, settings, policy)?;
+        self.await_majority(Origin::Client(client), bucket, row);
         Ok(())
+    }
+
+    pub(crate) fn remove_bucket_requested(&mut self, client: ClientId, bucket: Bucket) {
+        self.remove_settings(Origin::Client(client), bucket);
+    }
+
+    /// Removes a bucket's settings, and answers with the defaults once a majority has stored that.
+    pub(super) fn remove_settings(&mut self, origin: Origin, bucket: Bucket) {
+        if let Err(failure) = self.membership.require(EXTRAS_FROM, "removing a bucket's settings") {
+            if self.buckets.table().contains(&bucket) {
+                return self.fail(origin, failure);
+            }
+            return self.answer(origin, self.buckets.bucket_reply(&bucket));
+        }
+        let others: Vec<NodeId> = self.membership.other_members().collect();
+        match self.bucket_settings().remove(&bucket, &others) {
+            Ok(row) => self.await_majority(origin, bucket, row),
+            Err(failure) => self.fail(origin, failure),
+        }
+    }
+
+    fn bucket_settings(&mut self) -> Buckets<'_> {
+        Buckets { state: self.buckets, base: self.base }
+    }
+
+    /// Spreads a row that this node has changed, and applies it to the operations under way.
+    fn await_majority(&mut self, origin: Origin, bucket: Bucket, row: BucketRow) {
+        let members = self.membership.connected(self.base);
+        let id = self.bucket_settings().spread(&bucket, members);
+        let deadline = self.base.now.monotonic + self.base.config.timing.request_timeout;
+        let set =
+            SetBucket { origin, bucket: bucket.clone(), row, stored: BTreeSet::new(), deadline };
+        self.keep(id, Operation::SetBucket(set));
+        self.settings_changed(&bucket);
     }
 
     pub(super) fn set_bucket_timed_out(&mut self, set: SetBucket) {
@@ -93,8 +124,7 @@ impl Requests<'_> {
             return self.keep(id, Operation::SetBucket(set));
         }
         self.end(id);
-        let (settings, version) = (set.entry.settings, set.entry.version);
-        self.answer(set.origin, Reply::Bucket { bucket: set.bucket, settings, version });
+        self.answer(set.origin, reply_of(set.bucket, &set.row));
     }
 
     /// The bucket of a get or a put. `None` for all other operations.

@@ -1,0 +1,113 @@
+//! The settings and policies of buckets.
+
+use dynamo_messages::{Reply, Request, RequestExtras};
+use dynamo_types::{Bucket, BucketPolicy, BucketSettings, RequestId};
+
+use super::{CallOptions, Client};
+use crate::error::{DescribeError, SettingsError};
+use crate::operation::{BucketDetails, BucketInfo};
+
+impl Client {
+    /// Returns the settings of a bucket, or the defaults if it has none.
+    ///
+    /// # Errors
+    /// See [`DescribeError`].
+    pub async fn bucket(&self, bucket: &Bucket) -> Result<BucketInfo, DescribeError> {
+        self.bucket_details(bucket).await.map(BucketInfo::from)
+    }
+
+    /// Like [`bucket`](Self::bucket), with the bucket's policy.
+    ///
+    /// # Errors
+    /// See [`DescribeError`].
+    pub async fn bucket_details(&self, bucket: &Bucket) -> Result<BucketDetails, DescribeError> {
+        let reply = self.describe(Request::GetBucket { bucket: bucket.clone() }, None).await?;
+        details(reply).ok_or(DescribeError::Unexpected)
+    }
+
+    /// Returns all buckets that have settings of their own.
+    ///
+    /// # Errors
+    /// See [`DescribeError`].
+    pub async fn buckets(&self) -> Result<Vec<BucketInfo>, DescribeError> {
+        Ok(self.all_bucket_details().await?.into_iter().map(BucketInfo::from).collect())
+    }
+
+    /// Like [`buckets`](Self::buckets), with the buckets' policies.
+    ///
+    /// # Errors
+    /// See [`DescribeError`].
+    pub async fn all_bucket_details(&self) -> Result<Vec<BucketDetails>, DescribeError> {
+        let reply = self.describe(Request::ListBuckets, None).await?;
+        let (Reply::Buckets(buckets), extras) = reply.into_parts() else {
+            return Err(DescribeError::Unexpected);
+        };
+        let details = |(index, (bucket, settings, version))| BucketDetails {
+            bucket,
+            settings,
+            policy: extras.policy(index),
+            version,
+        };
+        Ok(buckets.into_iter().enumerate().map(details).collect())
+    }
+
+    /// Changes a bucket's settings, and keeps its policy. Returns once a majority of the members has
+    /// stored them.
+    ///
+    /// # Errors
+    /// See [`SettingsError`]. Repeating the call does no harm.
+    pub async fn set_bucket(
+        &self,
+        bucket: &Bucket,
+        settings: BucketSettings,
+    ) -> Result<BucketInfo, SettingsError> {
+        let request = Request::PutBucket { bucket: bucket.clone(), settings };
+        self.change_settings(request).await.map(BucketInfo::from)
+    }
+
+    /// Like [`set_bucket`](Self::set_bucket), and changes the policy in the same step.
+    ///
+    /// # Errors
+    /// See [`SettingsError`]. Any policy but the default is unsupported until the cluster uses
+    /// format 3.
+    pub async fn set_bucket_with_policy(
+        &self,
+        bucket: &Bucket,
+        settings: BucketSettings,
+        policy: BucketPolicy,
+    ) -> Result<BucketDetails, SettingsError> {
+        let mut extras = RequestExtras::default();
+        extras.policy = Some(policy);
+        let request = Request::PutBucket { bucket: bucket.clone(), settings };
+        self.change_settings(request.with(extras)).await
+    }
+
+    /// Removes a bucket's settings and policy, which frees its place among the buckets with
+    /// settings. Its objects stay, under the defaults. Returns once a majority of the members has
+    /// stored the removal.
+    ///
+    /// # Errors
+    /// See [`SettingsError`]. Repeating the call does no harm. Settings cannot be removed until the
+    /// cluster uses format 3.
+    pub async fn remove_bucket_settings(&self, bucket: &Bucket) -> Result<(), SettingsError> {
+        self.change_settings(Request::RemoveBucket { bucket: bucket.clone() }).await.map(drop)
+    }
+
+    async fn change_settings(&self, request: Request) -> Result<BucketDetails, SettingsError> {
+        // This request cannot tell the node how long to try. Half the timeout lets the node report
+        // its own failure, and leaves time for a second attempt.
+        let attempt_timeout = Some(self.inner.attempt_timeout.max(self.inner.timeout / 2));
+        let options = CallOptions { attempt_timeout, changes: true, ..CallOptions::default() };
+        let id = RequestId(0);
+        let answered = self.call(options, |_| request.clone()).await;
+        let (_, reply) = answered.map_err(|failed| SettingsError::of(failed, id))?;
+        details(reply).ok_or(SettingsError::OutcomeUnknown { reached: 0, needed: 0, request: id })
+    }
+}
+
+fn details(reply: Reply) -> Option<BucketDetails> {
+    let (Reply::Bucket { bucket, settings, version }, extras) = reply.into_parts() else {
+        return None;
+    };
+    Some(BucketDetails { bucket, settings, policy: extras.policy(0), version })
+}

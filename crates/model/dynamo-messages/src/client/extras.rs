@@ -1,0 +1,113 @@
+//! What requests and replies carry beyond the fields of their released variants.
+//!
+//! A message is wrapped in [`Request::Extended`] or [`Reply::Extended`] only if its extras say
+//! something. All other messages keep their released form, which older programs understand.
+
+use alloc::boxed::Box;
+use alloc::vec::Vec;
+
+use dynamo_types::{BucketPolicy, Expiry, Format, QuorumMet, QuorumScope};
+
+use super::{Reply, Request};
+
+/// The format that introduced extras, and the removal of a bucket's settings.
+pub const EXTRAS_FROM: Format = Format(3);
+
+/// Further options of a request. A node refuses an option that does not apply to the request.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+#[non_exhaustive]
+pub struct RequestExtras {
+    /// For a put: when its version expires, instead of the bucket's expiry.
+    pub expiry: Option<Expiry>,
+    /// For a get, put or delete: whose answers to wait for, instead of the bucket's `quorum`.
+    pub quorum: Option<QuorumScope>,
+    /// For [`Request::PutBucket`]: the new policy. Without one, the bucket keeps its policy.
+    pub policy: Option<BucketPolicy>,
+}
+
+impl RequestExtras {
+    /// Whether the extras ask only for what a cluster below [`EXTRAS_FROM`] does anyway.
+    #[must_use]
+    pub fn suit_older_formats(&self) -> bool {
+        let Self { expiry, quorum, policy } = *self;
+        expiry.is_none()
+            && quorum.unwrap_or_default() == QuorumScope::default()
+            && policy.unwrap_or_default() == BucketPolicy::default()
+    }
+}
+
+/// Further facts about a reply. A failure has none.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+#[non_exhaustive]
+pub struct ReplyExtras {
+    /// The quorum with which a get, put or delete has completed.
+    pub quorum: QuorumMet,
+    /// The policies of the reply's buckets, in their order. Read them with [`policy`](Self::policy).
+    pub(crate) policies: Vec<BucketPolicy>,
+}
+
+impl ReplyExtras {
+    /// The extras of the reply to a get, put or delete.
+    #[must_use]
+    pub fn of_quorum(quorum: QuorumMet) -> Self {
+        Self { quorum, ..Self::default() }
+    }
+
+    /// The extras of a reply that describes buckets with these policies.
+    #[must_use]
+    pub fn of_policies(policies: impl IntoIterator<Item = BucketPolicy>) -> Self {
+        let mut policies: Vec<BucketPolicy> = policies.into_iter().collect();
+        while policies.pop_if(|last| *last == BucketPolicy::default()).is_some() {}
+        Self { policies, ..Self::default() }
+    }
+
+    /// The policy of the reply's bucket at this index. [`Reply::Bucket`] has only the index 0.
+    #[must_use]
+    pub fn policy(&self, index: usize) -> BucketPolicy {
+        self.policies.get(index).copied().unwrap_or_default()
+    }
+}
+
+/// Gives a message the methods that wrap and unwrap it.
+macro_rules! extensible {
+    ($type:ident, $field:ident, $extras:ident) => {
+        impl $type {
+            /// This message with these extras in place of its own. Empty extras leave it plain.
+            #[must_use]
+            #[inline]
+            pub fn with(self, extras: $extras) -> Self {
+                let (plain, _) = self.into_parts();
+                if extras == $extras::default() {
+                    return plain;
+                }
+                Self::Extended { $field: Box::new(plain), extras }
+            }
+
+            /// The plain message and its extras, which are empty unless the message was wrapped.
+            #[must_use]
+            #[inline]
+            pub fn into_parts(mut self) -> (Self, $extras) {
+                let mut outermost = None;
+                while let Self::Extended { $field, extras } = self {
+                    outermost.get_or_insert(extras);
+                    self = *$field;
+                }
+                (self, outermost.unwrap_or_default())
+            }
+
+            /// The message without its extras.
+            #[must_use]
+            #[inline]
+            pub fn plain(&self) -> &Self {
+                let mut message = self;
+                while let Self::Extended { $field, .. } = message {
+                    message = $field;
+                }
+                message
+            }
+        }
+    };
+}
+
+extensible!(Request, request, RequestExtras);
+extensible!(Reply, reply, ReplyExtras);

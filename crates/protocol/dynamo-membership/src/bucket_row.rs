@@ -1,0 +1,112 @@
+//! All that the cluster knows of one bucket: its settings and policy, or that they were removed.
+
+use bytes::Bytes;
+use dynamo_types::{BucketPolicy, Degraded, Format, QuorumScope};
+
+use crate::bucket_entry::{BucketEntry, DecodeBucketEntryError, LENGTH, PLAIN_LAYOUT};
+
+/// A bucket's entry with its policy, as nodes store and exchange it.
+///
+/// Rows are ordered like their [entries](BucketEntry), and a merge keeps the greatest as a whole. A
+/// row with the default policy has the bytes of its entry, so older programs can read it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct BucketRow {
+    /// The settings and their version, which is also the version of the policy.
+    pub entry: BucketEntry,
+    /// The default, unless an operator has set another.
+    pub policy: BucketPolicy,
+    /// Whether the row is a **removal**: it holds the defaults, and keeps older settings from
+    /// returning.
+    pub is_removal: bool,
+}
+
+/// The first byte of a row that ends in a byte of flags.
+const FLAGGED_LAYOUT: u8 = 3;
+const REMOVAL: u8 = 1;
+const LOCAL_QUORUM: u8 = 2;
+const SERVES_DEGRADED: u8 = 4;
+
+impl From<BucketEntry> for BucketRow {
+    fn from(entry: BucketEntry) -> Self {
+        Self { entry, policy: BucketPolicy::default(), is_removal: false }
+    }
+}
+
+impl BucketRow {
+    /// The format that introduced this row's bytes.
+    #[must_use]
+    pub fn format(&self) -> Format {
+        if self.flags() == 0 { Format::FIRST } else { Format(FLAGGED_LAYOUT.into()) }
+    }
+
+    /// Whether merging prefers this row to the other one.
+    #[must_use]
+    pub fn supersedes(&self, other: &Self) -> bool {
+        let rank = |row: &Self| {
+            (row.entry.version, row.entry.settings.w, *blake3::hash(&row.encode()).as_bytes())
+        };
+        rank(self) > rank(other)
+    }
+
+    /// The canonical bytes: equal rows have equal ones, on disk and on the wire.
+    #[must_use]
+    pub fn encode(&self) -> Bytes {
+        match self.flags() {
+            0 => self.entry.encode(),
+            flags => [&[FLAGGED_LAYOUT], &self.entry.encode()[1..], &[flags]].concat().into(),
+        }
+    }
+
+    /// Reads canonical bytes.
+    ///
+    /// # Errors
+    /// Refuses every sequence of bytes that [`encode`](Self::encode) does not write.
+    pub fn decode(bytes: &[u8]) -> Result<Self, DecodeBucketEntryError> {
+        let [FLAGGED_LAYOUT, fields @ .., flags] = bytes else {
+            return BucketEntry::decode(bytes).map(Self::from);
+        };
+        if bytes.len() != LENGTH + 1 {
+            return Err(DecodeBucketEntryError::Length(bytes.len()));
+        }
+        let mut row = Self::from(BucketEntry::decode(&[&[PLAIN_LAYOUT], fields].concat())?);
+        row.is_removal = flags & REMOVAL != 0;
+        if flags & LOCAL_QUORUM != 0 {
+            row.policy.quorum = QuorumScope::Local;
+        }
+        if flags & SERVES_DEGRADED != 0 {
+            row.policy.degraded = Degraded::Serve;
+        }
+        if *flags == 0 || *flags != row.flags() {
+            return Err(DecodeBucketEntryError::Field { field: "flags", value: *flags });
+        }
+        Ok(row)
+    }
+
+    fn flags(&self) -> u8 {
+        let flag = |flag, is_set| if is_set { flag } else { 0 };
+        flag(REMOVAL, self.is_removal)
+            | flag(LOCAL_QUORUM, self.policy.quorum == QuorumScope::Local)
+            | flag(SERVES_DEGRADED, self.policy.degraded == Degraded::Serve)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use dynamo_types::{BucketSettings, Profile, Replication};
+
+    use super::*;
+
+    #[test]
+    fn only_known_flags_read_back_and_a_plain_row_has_the_bytes_of_its_entry() {
+        let settings = BucketSettings::of_profile(Profile::Timestamp, Replication::new(3).unwrap());
+        let plain = BucketEntry { settings, version: 7 }.encode();
+        assert_eq!(BucketRow::decode(&plain).unwrap().encode(), plain);
+        for flags in 0..=u8::MAX {
+            let bytes = [&[FLAGGED_LAYOUT], &plain[1..], &[flags]].concat();
+            let again = BucketRow::decode(&bytes).ok().map(|row| row.encode().to_vec());
+            assert_eq!(again.as_ref(), (1..8).contains(&flags).then_some(&bytes), "{flags}");
+            assert!((0..bytes.len()).all(|length| BucketRow::decode(&bytes[..length]).is_err()));
+        }
+    }
+}
