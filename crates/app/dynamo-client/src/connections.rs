@@ -157,6 +157,8 @@ fn lane_of(request: &Request) -> Lane {
         },
         Request::Get { .. }
         | Request::List { .. }
+        | Request::BucketSizes { .. }
+        | Request::DeleteKeys { .. }
         | Request::GetBucket { .. }
         | Request::PutBucket { .. }
         | Request::RemoveBucket { .. }

@@ -10,6 +10,7 @@ mod clients;
 mod faults;
 mod formats;
 mod genesis;
+mod listings;
 mod lockstep;
 mod media;
 mod membership;

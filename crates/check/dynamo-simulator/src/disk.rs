@@ -316,6 +316,12 @@ impl Disk {
         gone.filter(move |row| row.0 == column).map(|row| &row.1)
     }
 
+    /// Whether a row exists and cannot be read.
+    #[must_use]
+    pub fn is_damaged(&self, column: Column, key: &Bytes) -> bool {
+        self.damaged.contains(&(column, key.clone()))
+    }
+
     /// Whether there is a readable row with this key.
     #[must_use]
     pub fn has(&self, column: Column, key: &Bytes) -> bool {

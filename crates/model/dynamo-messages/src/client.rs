@@ -14,6 +14,8 @@ use dynamo_types::{
 };
 use dynamo_versioning::{Content, Dot};
 
+use crate::listing::BucketSize;
+
 pub use change::{
     CHANGES_MAX, ClusterChange, LeftOverView, LinkView, PlanView, PlannedNodeView, TRANSFERS_MAX,
     TransferView, TransfersView, WAITING_PER_TRANSFER,
@@ -73,6 +75,24 @@ pub enum Request {
     },
     /// Lists all buckets whose settings were ever changed.
     ListBuckets,
+    /// Lists a page of the buckets that hold values, with their sizes. Only links of format 3 or
+    /// later carry this request.
+    BucketSizes {
+        /// Only buckets whose names sort after this one.
+        after: Option<Bucket>,
+        /// The timeout, and how many replicas of each partition must answer.
+        options: Options,
+    },
+    /// Deletes the next keys of a bucket, at most 1,000. Only links of format 3 or later carry this
+    /// request.
+    DeleteKeys {
+        /// The bucket to empty.
+        bucket: Bucket,
+        /// Only keys after this one. The key itself need not exist.
+        after: Option<Key>,
+        /// Options that replace the bucket's settings.
+        options: Options,
+    },
     /// Lists the members, as the answering node sees them.
     Cluster,
     /// Reads the partition table.
@@ -173,6 +193,26 @@ pub enum Reply {
     },
     /// Answers a listing.
     Page(ListPage),
+    /// Answers a listing that ran out of time before it found a key. Only links of format 3 or later
+    /// carry this reply.
+    EmptyPage {
+        /// The `after` of the next page. It marks a place on the ring, and need not exist.
+        next: Key,
+    },
+    /// Answers a request for the sizes of buckets.
+    BucketSizes {
+        /// The buckets that hold values or may hold some, by name.
+        sizes: Vec<BucketSize>,
+        /// The `after` of the next page, if there may be one.
+        next: Option<Bucket>,
+    },
+    /// Answers a request to delete keys.
+    KeysDeleted {
+        /// How many keys were deleted.
+        deleted: u32,
+        /// The `after` of the next request, if keys may remain.
+        next: Option<Key>,
+    },
     /// Answers a question about a bucket's settings. Also answers a change of them, once a majority
     /// of the members has stored it.
     Bucket {

@@ -17,6 +17,7 @@ extern crate alloc;
 
 pub mod client;
 pub mod encoding;
+pub mod listing;
 pub mod needs;
 pub mod peer;
 pub mod repair;
@@ -33,6 +34,7 @@ pub use encoding::PROTOCOL_VERSION;
 pub use encoding::{
     ClientFrame, DecodeError, FieldError, decode_client, decode_peer, encode_client, encode_peer,
 };
+pub use listing::{BucketScan, BucketScanReply, BucketSize, CensusReply};
 pub use needs::Needs;
 pub use peer::{
     AskCollected, ClockReport, Envelope, HintFor, KnownBy, KnownRequest, OperationId, PeerMessage,

@@ -3,6 +3,7 @@
 use dynamo_types::Format;
 
 use crate::client::{EXTRAS_FROM, Reply};
+use crate::listing::LISTING_FROM;
 use crate::peer::PeerMessage;
 
 /// The nodes that must know a format before a node may send a message of that format.
@@ -41,6 +42,10 @@ impl PeerMessage {
                 Needs::Cluster(Format(3))
             }
             Self::AskFigures { .. } | Self::Figures { .. } => Needs::Link(Format(2)),
+            Self::ScanBucket(_)
+            | Self::BucketScanned(_)
+            | Self::AskCensus { .. }
+            | Self::Census(_) => Needs::Link(LISTING_FROM),
             Self::Write(_)
             | Self::WriteReply(_)
             | Self::Read(_)

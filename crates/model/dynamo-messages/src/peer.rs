@@ -11,6 +11,7 @@ use dynamo_types::{
 use dynamo_versioning::{BodyDigest, Dot, DotSet, Hlc, Record};
 
 use crate::client::{Mutation, Reply, RequestExtras};
+use crate::listing::{BucketScan, BucketScanReply, CensusReply};
 use crate::repair::RepairMessage;
 
 /// The largest number of partition configurations in one [`PeerMessage::Registers`]. Each takes
@@ -74,6 +75,21 @@ pub enum PeerMessage {
     Scan(ReplicaScan),
     /// Answers a scan.
     ScanReply(ReplicaScanReply),
+    /// Asks for the keys of a bucket in several partitions.
+    ScanBucket(BucketScan),
+    /// Answers [`ScanBucket`](Self::ScanBucket).
+    BucketScanned(BucketScanReply),
+    /// Asks which buckets the receiver has records of.
+    AskCensus {
+        /// The coordinator's name for the question.
+        operation: OperationId,
+        /// Only buckets whose names sort after this one.
+        after: Option<Bucket>,
+        /// How long the coordinator will still wait, in milliseconds.
+        remaining_ms: u32,
+    },
+    /// Answers [`AskCensus`](Self::AskCensus).
+    Census(CensusReply),
     /// Settings of buckets for the receiver to merge. `dynamo-membership` defines the bytes of an
     /// entry.
     Buckets {

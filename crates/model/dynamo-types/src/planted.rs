@@ -229,6 +229,8 @@ planted_bugs! {
     JournalTrimmedFromZero = "journal_trimmed_from_zero" by Simulator,
     /// Journal rows stay for the whole retry window, however many later puts there are.
     JournalGrowsWithRate = "journal_grows_with_rate" by MachineTests,
+    /// A deleted key leaves the index of names, and a later put does not bring it back.
+    TombstonesLeaveIndex = "tombstones_leave_index" by Simulator,
     /// A value that lost against a delete stays on the disks.
     LostValuesStay = "lost_values_stay" by Scripts,
     /// Each request postpones all exchanges, so nothing heals while clients work.

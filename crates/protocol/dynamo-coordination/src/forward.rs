@@ -189,6 +189,9 @@ impl Forward {
             | Reply::Extended { .. }
             | Reply::Object(_)
             | Reply::Page(_)
+            | Reply::EmptyPage { .. }
+            | Reply::BucketSizes { .. }
+            | Reply::KeysDeleted { .. }
             | Reply::Plan(_)
             | Reply::Cancelled { .. }
             | Reply::Transfers(_)

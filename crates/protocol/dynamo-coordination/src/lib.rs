@@ -7,7 +7,8 @@
 //! - [`forward`]: hands a put to a replica that coordinates it, and to the next one if that replica
 //!   stays silent.
 //! - [`known_request`]: asks whether an earlier attempt of a retried put has made its version.
-//! - [`list`]: walks the partitions for the keys of a bucket.
+//! - [`list`]: merges the replicas' keys of a bucket into a page.
+//! - [`census`]: adds up what the nodes hold of each bucket.
 //! - [`explain`]: asks every replica what it holds of an object.
 //! - [`hedge_budget`]: keeps hedged reads a small part of all reads.
 //!
@@ -19,6 +20,7 @@
 
 extern crate alloc;
 
+pub mod census;
 pub mod explain;
 pub mod forward;
 pub mod get;

@@ -59,6 +59,10 @@ dynamo_types::counters! {
     reports_overtaken,
     /// Rows that the scrub has read.
     rows_scrubbed,
+    /// Records that a build has added to the index of names.
+    rows_indexed,
+    /// How often the index of names lacked a record or was damaged, and so was built again.
+    index_rebuilds,
     /// Leaves of hash trees that did not match their rows and were corrected.
     leaves_corrected,
     /// Deleted or expired records that were garbage-collected.

@@ -29,7 +29,8 @@ pub enum Column {
     /// Hints for other nodes. A key is the intended node followed by the key of the object's row.
     Hints,
     /// What a node must know when it starts: clock checkpoints, journal rows, bucket settings,
-    /// members. [`Recovered`](crate::Recovered) brings all its rows.
+    /// members. [`Recovered`](crate::Recovered) brings all its rows, except those of the
+    /// [index of names](crate::rows::INDEX), of which there is one for each record.
     Meta,
 }
 

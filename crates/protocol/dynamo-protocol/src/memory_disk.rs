@@ -9,6 +9,7 @@ use crate::config::Recovered;
 use crate::effect::{Column, Effect, StoreWrite};
 use crate::event::{Event, LoadedRow, ScannedRow, StoreResult};
 use crate::node::Node;
+use crate::rows::INDEX;
 
 /// The rows of one node in a map, for tests and experiments. It answers at once, never fails, and
 /// reports every store as synced, although **the rows end with the process**.
@@ -36,6 +37,7 @@ impl MemoryDisk {
             match column {
                 Column::Objects => {}
                 Column::Hints => recovered.count_hint(key, value.len()),
+                Column::Meta if key.first() == Some(&INDEX) => {}
                 Column::Meta => recovered.meta.push((key.clone(), Some(value.clone()))),
             }
         }

@@ -10,6 +10,7 @@ mod collection;
 mod completeness;
 mod digests;
 mod hint_space;
+mod index;
 mod jobs;
 mod journal;
 mod partition;
@@ -44,6 +45,7 @@ use crate::counters::Counters;
 use crate::effect::{Column, LoadId, StoreId, StoreWrite};
 use crate::rows::{self, CheckpointNames, JournalEntry};
 use hint_space::HintSpace;
+use index::Index;
 use jobs::JOBS_PER_SLOT_MAX;
 use journal::{Journal, RowSummary};
 use partition::Partitions;
@@ -53,6 +55,7 @@ use slot::{Slot, SlotKey, State};
 use store_batch::{StoreBatch, StoreInFlight};
 
 pub use hint_space::HintCount;
+pub(crate) use index::IndexPage;
 pub(crate) use jobs::{
     CheckOrigin, CheckVerdict, IncomingWrite, Job, LocalPut, PutRefusal, ReplyTo,
 };
@@ -84,6 +87,8 @@ pub(crate) enum MetaTag {
     CopyDeleted(PartitionId, u64),
     /// The row with the cluster's time, or its deletion.
     Time,
+    /// A step of the build or the purge of the index, with its number.
+    Index(u64),
     /// Nothing.
     Nobody,
 }
@@ -197,6 +202,7 @@ pub(crate) struct Replica {
     journal: Journal,
     retries: Retries,
     scrub: Scrub,
+    index: Index,
     hints: HintSpace,
     retry_window: Duration,
     /// Whether a store was applied without a sync, and no sync has followed.
@@ -248,6 +254,7 @@ impl Replica {
             journal: Journal::new(config.retries_remembered_max),
             retries: Retries::new(config.retries_remembered_max),
             scrub: Scrub::default(),
+            index: Index::recover(config.formats.in_use, recovered),
             hints: HintSpace::new(recovered.hints.clone(), config.hint_bytes_max),
             retry_window: config.timing.retry_window,
             // The previous process may have been killed between a buffered store and its sync.

@@ -6,6 +6,7 @@
 //! | hints | intended node (8), then as the key of an object | [`Hint`] |
 //! | meta | `b`, bucket | settings of the bucket |
 //! | meta | `c`, partition (2) | [`Checkpoint`] |
+//! | meta | `i`, bucket, 0, position (16), key | empty: the object has a record |
 //! | meta | `j`, number (8) | [`JournalRow`] |
 //! | meta | `n` | [`CheckpointNames`] |
 //! | meta | `r`, partition (2), member (8) | [`Report`] |
@@ -14,6 +15,8 @@
 //! | meta | `l`, partition (2) | empty: the node may hold orphaned data of this partition |
 //! | meta | `t` | [`TimeRow`] |
 //! | meta | `w` | the target layout, as `dynamo-membership` writes it |
+//! | meta | `xb` | [`IndexBuild`] |
+//! | meta | `xp` | empty: the index may have rows of deleted copies |
 //!
 //! The key of an object begins with its position, so a partition is one range to scan, transfer or
 //! delete. The partition is the top bits of the position, so it could even be split without moving
@@ -49,6 +52,7 @@ mod checkpoint;
 mod checkpoint_names;
 mod formats;
 mod hint;
+mod index;
 mod journal;
 mod report;
 mod time;
@@ -58,6 +62,11 @@ pub use checkpoint_names::CheckpointNames;
 pub use formats::format_of;
 pub(crate) use hint::encode_hint_parts;
 pub use hint::{Hint, decode_hint, encode_hint};
+pub use index::{
+    INDEX, INDEX_FROM, INDEX_STATE, IndexBuild, index_build_key, index_key, index_purge_key,
+    parse_index_key,
+};
+pub(crate) use index::{index_end, index_key_behind, index_range};
 pub use journal::{JournalEntry, JournalRow, RecordChange};
 pub use report::Report;
 pub use time::TimeRow;

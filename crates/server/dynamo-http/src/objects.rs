@@ -247,20 +247,18 @@ pub(crate) async fn list(
     let mut query = Query::parse(uri.query())?;
     let limit = query.limit()?;
     let prefix = query.prefix()?;
-    let after = query.take("after").map(Key::new).transpose();
-    let after = after.map_err(|error| {
-        Problem::new(ProblemKind::InvalidParameter, format!("`after`: {error}"))
-    })?;
+    let after = query.after(Key::new)?;
     let options = query.options(state.facts.replication)?;
     query.finish()?;
     let asked = StoreRequest::List { bucket, after, prefix, limit, options };
-    match state.ask(asked).await? {
-        Reply::Page(page) => {
-            let body = page_body(&page);
-            Ok(json_response(state.door.reserve_reply(body.len())?.tie_to(body).into()))
+    let body = match state.ask(asked).await? {
+        Reply::Page(ListPage { keys, more }) => {
+            page_body(&keys, more, keys.last().filter(|_| more))
         }
-        other => Err(unexpected(other)),
-    }
+        Reply::EmptyPage { next } => page_body(&[], true, Some(&next)),
+        other => return Err(unexpected(other)),
+    };
+    Ok(json_response(state.door.reserve_reply(body.len())?.tie_to(body).into()))
 }
 
 #[derive(Serialize)]
@@ -272,14 +270,9 @@ struct PageBody<'a> {
     next: Option<String>,
 }
 
-fn page_body(page: &ListPage) -> Bytes {
-    let keys = page.keys.iter().map(KeyBody::of);
-    let last = page.keys.last().filter(|_| page.more);
-    let next = last.map(|key| {
-        percent_encoding::percent_encode(key.as_bytes(), percent_encoding::NON_ALPHANUMERIC)
-            .to_string()
-    });
-    let body = serde_json::to_vec(&PageBody { keys: keys.collect(), more: page.more, next });
+fn page_body(keys: &[Key], more: bool, next: Option<&Key>) -> Bytes {
+    let (keys, next) = (keys.iter().map(KeyBody::of).collect(), next.map(target::encoded));
+    let body = serde_json::to_vec(&PageBody { keys, more, next });
     // Give spare capacity back, because a response counts by its length.
     body.expect("strings can be written").into_boxed_slice().into()
 }

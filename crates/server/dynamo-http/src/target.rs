@@ -150,6 +150,14 @@ impl Query {
         Ok(prefix)
     }
 
+    /// The key or the bucket after which a page begins.
+    pub(crate) fn after<T, E: std::fmt::Display>(
+        &mut self,
+        check: fn(Bytes) -> Result<T, E>,
+    ) -> Result<Option<T>, Problem> {
+        self.take("after").map(check).transpose().map_err(|why| invalid(format!("`after`: {why}")))
+    }
+
     /// How many keys a page may have.
     pub(crate) fn limit(&mut self) -> Result<u32, Problem> {
         Ok(self.number("limit", 1, LIST_LIMIT_MAX)?.unwrap_or(LIST_LIMIT_DEFAULT))
@@ -162,6 +170,11 @@ impl Query {
             Some(name) => Err(invalid(format!("this route has no parameter `{name}`"))),
         }
     }
+}
+
+/// A key as the value of a parameter.
+pub(crate) fn encoded(key: &Key) -> String {
+    percent_encoding::percent_encode(key.as_bytes(), percent_encoding::NON_ALPHANUMERIC).to_string()
 }
 
 fn invalid(detail: String) -> Problem {

@@ -4,7 +4,7 @@ use std::ops::{Bound, ControlFlow};
 
 use bytes::Bytes;
 use dynamo_config::settings::Settings;
-use dynamo_protocol::{Column, Recovered};
+use dynamo_protocol::{Column, Recovered, rows};
 use dynamo_storage::{
     ColumnSpec, OpenError, OpenOptions, Purpose, Recovery, RocksDbEngine, ScanError, ScanItem,
     StorageEngine,
@@ -19,10 +19,11 @@ const DIRECTORY: &str = "database";
 
 /// The columns of a node's database in the order of [`storage_column`], each with the format that
 /// introduced it. Older programs cannot open a database with a column that they do not know.
-const COLUMNS: [(Format, ColumnSpec); 3] = [
+const COLUMNS: [(Format, ColumnSpec); 4] = [
     (Format::FIRST, ColumnSpec { name: "objects", purpose: Purpose::Objects }),
     (Format::FIRST, ColumnSpec { name: "meta", purpose: Purpose::Rows }),
     (Format::FIRST, ColumnSpec { name: "hints", purpose: Purpose::Objects }),
+    (rows::INDEX_FROM, ColumnSpec { name: "names", purpose: Purpose::Rows }),
 ];
 
 /// The columns of a database of this format.
@@ -38,6 +39,15 @@ pub(crate) fn storage_column(column: Column) -> dynamo_storage::Column {
         Column::Meta => 1,
         Column::Hints => 2,
     })
+}
+
+/// The storage engine's column for a row, or for a range that begins with it. The index of names
+/// has a row for each record, so it lies apart from the rows that a start reads.
+pub(crate) fn column_of_row(column: Column, key: &[u8]) -> dynamo_storage::Column {
+    match (column, key) {
+        (Column::Meta, [rows::INDEX, ..]) => dynamo_storage::Column(3),
+        _ => storage_column(column),
+    }
 }
 
 /// Opens the node's database. `has_run` says that the node has run before, so that a missing

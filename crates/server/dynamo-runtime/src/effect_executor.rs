@@ -19,7 +19,7 @@ use dynamo_storage::{
 use dynamo_types::{Durability, Instant};
 use tokio::sync::mpsc;
 
-use crate::database::storage_column;
+use crate::database::column_of_row;
 use crate::disk_watch::DiskWatch;
 use crate::formats::DataFormat;
 use crate::large_gets::LargeGets;
@@ -230,7 +230,7 @@ impl EffectExecutor {
         key: Bytes,
         memory: Option<ReadMemory>,
     ) -> Option<Event> {
-        let column = storage_column(column);
+        let column = column_of_row(column, &key);
         let found = move |row| match memory {
             Some(memory) => memory.admit(row),
             None => LoadedRow::Found(row),
@@ -340,6 +340,7 @@ struct ScanRequest {
 
 impl ScanRequest {
     fn run(self, engine: &dyn StorageEngine) -> Event {
+        let column = column_of_row(self.column, &self.from);
         let until = self.to.map_or(Bound::Unbounded, Bound::Excluded);
         let range = (Bound::Included(self.from), until);
         let mut rows: Vec<ScannedRow> = Vec::new();
@@ -366,7 +367,7 @@ impl ScanRequest {
             }
             ControlFlow::Continue(())
         };
-        let scanned = engine.scan(storage_column(self.column), &range, visit);
+        let scanned = engine.scan(column, &range, visit);
         let failed = match scanned {
             Err(error) => Some(error.to_string()),
             Ok(()) if damaged_range => Some("part of the range is damaged".to_owned()),
@@ -408,13 +409,13 @@ fn unreadable(error: &ReadError) -> LoadedRow {
 fn storage_write(write: StoreWrite) -> dynamo_storage::Write {
     match write {
         StoreWrite::Put { column, key, value } => {
-            dynamo_storage::Write::Put { column: storage_column(column), key, value }
+            dynamo_storage::Write::Put { column: column_of_row(column, &key), key, value }
         }
         StoreWrite::Delete { column, key } => {
-            dynamo_storage::Write::Delete { column: storage_column(column), key }
+            dynamo_storage::Write::Delete { column: column_of_row(column, &key), key }
         }
         StoreWrite::DeleteRange { column, from, to } => {
-            dynamo_storage::Write::DeleteRange { column: storage_column(column), from, to }
+            dynamo_storage::Write::DeleteRange { column: column_of_row(column, &from), from, to }
         }
     }
 }

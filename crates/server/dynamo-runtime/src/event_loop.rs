@@ -208,6 +208,7 @@ impl EventLoop {
             deleted_records: self.node.dead_records(),
             unsettled_partitions: self.node.unsettled_partitions(),
             leftover_partitions: self.node.leftover_partitions(),
+            index_complete: self.node.is_indexed().into(),
             own_status: self.own_status(),
             is_retiring: self.node.is_retiring(),
             format: self.node.format().0,

@@ -8,6 +8,7 @@ use bytes::Bytes;
 use dynamo_config::access::Access;
 use dynamo_config::settings::Settings;
 use dynamo_messages::encoding::{ClientFrame, decode_client, encode_client};
+use dynamo_messages::listing::LISTING_FROM;
 use dynamo_messages::{EXTRAS_FROM, Failure, Invalid, Reply, Request};
 use dynamo_service::clock::Clock;
 use dynamo_service::input::NodeHandle;
@@ -95,6 +96,12 @@ impl NativeServer {
     /// Sends a reply. If there is no room for an object in memory, in a frame or on the lane, the
     /// client learns why it gets none.
     pub(crate) fn reply(&self, links: &mut Links, call: Call, mut reply: Reply) {
+        // An older client would take a page without keys for the end of the bucket.
+        if matches!(reply, Reply::EmptyPage { .. })
+            && links.client(call.link).is_some_and(|client| client.format < LISTING_FROM)
+        {
+            reply = overloaded();
+        }
         if matches!(reply, Reply::Extended { .. })
             && links.client(call.link).is_some_and(|client| client.format < EXTRAS_FROM)
         {
@@ -163,6 +170,8 @@ fn forbidden(request: &Request) -> Reply {
     let (reason, what) =
         if matches!(request.plain(), Request::PutBucket { .. } | Request::RemoveBucket { .. }) {
             (Invalid::Settings, "changing bucket settings")
+        } else if matches!(request.plain(), Request::DeleteKeys { .. }) {
+            (Invalid::Settings, "deleting a bucket")
         } else {
             (Invalid::Change, "a membership change")
         };

@@ -1,6 +1,7 @@
 //! Decides which rows may use the disk's reserve, so that users can free a full disk.
 
 use bytes::Bytes;
+use dynamo_protocol::rows::IndexBuild;
 use dynamo_protocol::{Column, rows};
 use dynamo_storage::StorageEngine;
 use dynamo_versioning::{Record, StoredRecord};
@@ -19,6 +20,9 @@ pub(crate) fn adds_no_value(
         |row| Some(StoredRecord::decode(row).ok()?.record)
     } else if column == storage_column(Column::Hints) {
         |row| Some(rows::decode_hint(row)?.1.record)
+    } else if key == rows::index_build_key() {
+        // Each page of the build stores this row, so refusing it makes the build wait for space.
+        return !matches!(IndexBuild::decode(row), Some(IndexBuild::Before(at)) if !at.is_empty());
     } else {
         return true;
     };

@@ -33,12 +33,12 @@ macro_rules! permissions {
 permissions! {
     Read: Method::GET | Method::HEAD | Method::OPTIONS, "",
         Request::Get { .. } | Request::List { .. } | Request::Explain { .. }
-        | Request::GetBucket { .. } | Request::ListBuckets
+        | Request::GetBucket { .. } | Request::ListBuckets | Request::BucketSizes { .. }
         | Request::Cluster | Request::Ring | Request::Transfers | Request::Overview,
     Write: _, "/v1/kv/",
         Request::Mutate(_),
     Admin: _, "/v1/buckets/",
-        Request::PutBucket { .. } | Request::RemoveBucket { .. },
+        Request::PutBucket { .. } | Request::RemoveBucket { .. } | Request::DeleteKeys { .. },
     Admin: _, "/v1/cluster/",
         Request::PlanChange { .. } | Request::CommitChange { .. }
         | Request::CancelMoves | Request::ForceMoves { .. },

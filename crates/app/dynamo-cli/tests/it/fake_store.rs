@@ -304,6 +304,9 @@ impl Store {
                     reply
                 }
             },
+            Request::BucketSizes { .. } | Request::DeleteKeys { .. } => {
+                panic!("real nodes serve the tests of whole buckets")
+            }
             Request::List { .. } if self.unlistable => {
                 Reply::Failed(Failure::Overloaded { retry_after_ms: 1000 })
             }

@@ -60,6 +60,13 @@ impl List {
         self
     }
 
+    /// Sets how many replicas of each partition must answer, instead of the bucket's r.
+    #[must_use]
+    pub fn r(mut self, replicas: u8) -> Self {
+        self.options.r = Some(replicas);
+        self
+    }
+
     /// Sets how long all attempts at one page may take, instead of the client's timeout.
     #[must_use]
     pub fn timeout(mut self, timeout: Duration) -> Self {
@@ -68,31 +75,32 @@ impl List {
     }
 
     /// Returns the next page, or `None` after the last one. After an error, the next call asks for
-    /// the same page again.
+    /// the same page again. A page is never empty: while the nodes find only deleted keys or keys
+    /// with another prefix, the call goes on, and the timeout begins anew with each step.
     ///
     /// # Errors
     /// See [`ListError`].
     pub async fn next_page(&mut self) -> Result<Option<Vec<Key>>, ListError> {
-        if self.ended {
-            return Ok(None);
+        while !self.ended {
+            let request = |attempt: Attempt| Request::List {
+                bucket: self.bucket.clone(),
+                after: self.after.clone(),
+                prefix: self.prefix.clone(),
+                limit: self.limit,
+                options: Options { timeout_ms: Some(attempt.timeout_ms), ..self.options },
+            };
+            match self.client.call(self.call.clone(), request).await?.1 {
+                Reply::EmptyPage { next } => self.after = Some(next),
+                Reply::Page(ListPage { keys, more }) => {
+                    self.ended = !more || keys.is_empty();
+                    if let Some(last) = keys.last() {
+                        self.after = Some(last.clone());
+                        return Ok(Some(keys));
+                    }
+                }
+                _ => return Err(unexpected().into()),
+            }
         }
-        let request = |attempt: Attempt| Request::List {
-            bucket: self.bucket.clone(),
-            after: self.after.clone(),
-            prefix: self.prefix.clone(),
-            limit: self.limit,
-            options: Options { timeout_ms: Some(attempt.timeout_ms), ..self.options },
-        };
-        let (_, reply) = self.client.call(self.call.clone(), request).await?;
-        let Reply::Page(ListPage { keys, more }) = reply else {
-            return Err(unexpected().into());
-        };
-        // An empty page has no last key to continue from, so the listing ends there. Otherwise it
-        // would repeat for ever.
-        self.ended = !more || keys.is_empty();
-        if let Some(last) = keys.last() {
-            self.after = Some(last.clone());
-        }
-        Ok((!keys.is_empty()).then_some(keys))
+        Ok(None)
     }
 }

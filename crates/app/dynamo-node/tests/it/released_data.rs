@@ -183,6 +183,9 @@ fn opens_and_rises(release: &Release) {
         (1..=4).all(|number| cluster.metric(number, "dynamo_format") == u64::from(Format::NEWEST.0))
     };
     until("all nodes use the newest format", || is_newest(&cluster));
+    until("all nodes have built their index", || {
+        (1..=4).all(|number| cluster.metric(number, "dynamo_index_complete") == 1)
+    });
     assert_whole(&cluster, release);
 
     // With the default window, only the disks can tell the nodes this format again.
@@ -203,9 +206,18 @@ fn assert_whole(cluster: &Cluster, release: &Release) {
     }
     for number in 1..=4 {
         assert_holds(cluster, number, release, &objects);
-        for name in
-            ["rows_damaged", "meta_rows_damaged", "leaves_corrected", "partitions_incomplete"]
-        {
+        let page = get(cluster.http(number), "/v1/kv/carts?timeout_ms=20000").json();
+        let listed = page["keys"].as_array().unwrap().iter().map(|key| key.as_str().unwrap());
+        let held = objects.iter().filter(|(_, values)| !values.is_empty());
+        let carts = held.filter_map(|(name, _)| name.strip_prefix("carts/"));
+        assert_eq!(listed.collect::<BTreeSet<_>>(), carts.collect(), "node {number}");
+        for name in [
+            "rows_damaged",
+            "meta_rows_damaged",
+            "leaves_corrected",
+            "partitions_incomplete",
+            "index_rebuilds",
+        ] {
             assert_eq!(cluster.metric(number, &format!("dynamo_{name}_total")), 0, "{name}");
         }
     }

@@ -87,6 +87,7 @@ impl Cluster {
         for read in &mut self.history.reads[reads_before..] {
             read.after_convergence = true;
         }
+        self.compare_listings();
         self.inspect_disks();
         self.write_everywhere();
     }

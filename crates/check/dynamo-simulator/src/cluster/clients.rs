@@ -514,6 +514,7 @@ impl Cluster {
                 memory.put = Some(Known { context, parents });
                 self.schedule_next_operation(client);
             }
+            (Goal::List, Reply::EmptyPage { .. }) => self.schedule_next_operation(client),
             (Goal::List, Reply::Page(page)) => {
                 self.operations.ok += 1;
                 self.markers.hit(Marker::Listed);

@@ -248,6 +248,7 @@ impl Cluster {
         if let Some(delay) = next {
             self.schedule(delay, Happening::Committed { host, process });
         }
+        self.check_index(host, &applied);
         for write in applied {
             match write {
                 StoreWrite::Put {

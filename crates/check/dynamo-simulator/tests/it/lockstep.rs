@@ -14,6 +14,7 @@ pub(crate) mod journal_histories;
 mod known_requests;
 mod large;
 pub(crate) mod leaving;
+mod listings;
 mod membership;
 mod object_expiry;
 mod outcomes;

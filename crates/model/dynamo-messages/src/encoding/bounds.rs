@@ -9,6 +9,8 @@ pub(super) const SIBLINGS_MAX: usize = 1 << 16;
 /// fewer members.
 pub(super) const BUCKETS_MAX: usize = 10_000;
 pub(super) const MEMBERS_MAX: usize = 10_000;
+/// The partitions of the largest ring.
+pub(super) const PARTITIONS_MAX: usize = 1 << 16;
 /// The replicas in the largest partition table: 65,536 partitions with seven each.
 pub(super) const TABLE_MAX: usize = (1 << 16) * Replication::MAX as usize;
 /// The longest text for people, such as a name, a zone, an address or an explanation.

@@ -31,6 +31,7 @@ use super::tables::{codec, messages, read_fields, structures, tuples};
 use super::values::OptionalTag;
 use super::variants::OptionalHint;
 use crate::client::*;
+use crate::listing::*;
 use crate::peer::*;
 
 /// The kind of [`PeerMessage::ForwardReply`], whose archive is that of its reply.
@@ -95,6 +96,14 @@ messages! {
         47 "ask figures" => AskFigures { round: u64 },
         // Figures and the overview are JSON, so a release can add a figure without a new format.
         48 "figures" => Figures { round: u64, json: Text<FIGURES_BYTES_MAX> },
+        50 "scan bucket" => ScanBucket(scan: BucketScan),
+        51 "bucket scanned" => BucketScanned(reply: BucketScanReply),
+        52 "ask census" => AskCensus {
+            operation: OperationId,
+            after: Option<Bucket>,
+            remaining_ms: u32,
+        },
+        53 "census" => Census(reply: CensusReply),
         55 "extended forward" => ForwardExtended {
             operation: OperationId,
             remaining_ms: u32,
@@ -153,6 +162,28 @@ structures! {
         complete: bool,
     }
     ScannedKey { key: Key, record: Record }
+    BucketScan {
+        operation: OperationId,
+        bucket: Bucket,
+        prefix: Bounded<KEY_BYTES_MAX>,
+        after: Option<Position>,
+        partitions: List<(PartitionId, RegisterTag), SCANNED_PARTITIONS_MAX>,
+        limit: u32,
+        remaining_ms: u32,
+    }
+    BucketScanReply {
+        operation: OperationId,
+        keys: List<ScannedKey, SCANNED_KEYS_MAX>,
+        reached: Position,
+        refused: List<PartitionId, SCANNED_PARTITIONS_MAX>,
+    }
+    CensusReply {
+        operation: OperationId,
+        partitions: List<PartitionId, PARTITIONS_MAX>,
+        sizes: List<BucketSize, BUCKET_SIZES_MAX>,
+        more: bool,
+    }
+    BucketSize { bucket: Bucket, keys: u64, bytes: u64, is_exact: bool }
     AskCollected {
         operation: OperationId,
         name: ObjectName,
@@ -205,6 +236,8 @@ messages! {
         },
         77 "transfers" => Transfers,
         79 "overview" => Overview,
+        84 "bucket sizes" => BucketSizes { after: Option<Bucket>, options: Options },
+        85 "delete keys" => DeleteKeys { bucket: Bucket, after: Option<Key>, options: Options },
         91 "remove bucket" => RemoveBucket { bucket: Bucket },
     } else |head| {
         Self::Extended { request, extras } => encode_request(head, request, extras),
@@ -247,6 +280,12 @@ messages! {
         138 "cancelled" => Cancelled { moves: u32 },
         139 "transfers" => Transfers(transfers: TransfersView),
         141 "overview" => Overview(json: Text<OVERVIEW_BYTES_MAX>),
+        146 "empty page" => EmptyPage { next: Key },
+        147 "bucket sizes" => BucketSizes {
+            sizes: List<BucketSize, BUCKET_SIZES_MAX>,
+            next: Option<Bucket>,
+        },
+        148 "keys deleted" => KeysDeleted { deleted: u32, next: Option<Key> },
     } else |head| {
         Self::Extended { reply, extras } => encode_reply(head, reply, extras),
     }

@@ -9,6 +9,7 @@ mod clock_messages;
 mod extended_messages;
 mod golden;
 mod junk;
+mod listing_messages;
 mod register_messages;
 mod repair_messages;
 mod round_trip;

@@ -9,7 +9,8 @@ use dynamo_types::*;
 use dynamo_versioning::{BodyDigest, Content, Dot, DotSet, Hlc, Record, Sibling, VersionsDigest};
 
 use crate::{
-    change_messages, clock_messages, extended_messages, register_messages, repair_messages,
+    change_messages, clock_messages, extended_messages, listing_messages, register_messages,
+    repair_messages,
 };
 
 pub(crate) fn name() -> ObjectName {
@@ -204,6 +205,7 @@ pub(crate) fn peer() -> Vec<(&'static str, PeerMessage)> {
         ("format_in_use", PeerMessage::FormatInUse { format: Format(0x0203) }),
     ];
     messages.extend(clock_messages::samples());
+    messages.extend(listing_messages::peer());
     messages.extend(register_messages::samples());
     messages.extend(repair_messages::samples());
     messages.extend(extended_messages::peer());
@@ -233,6 +235,7 @@ pub(crate) fn requests() -> Vec<(&'static str, Request)> {
         ("request_ring", Request::Ring),
         ("request_explain", Request::Explain { name: name(), timeout_ms: Some(1200) }),
     ];
+    requests.extend(listing_messages::requests());
     requests.extend(change_messages::requests());
     requests.extend(extended_messages::requests());
     requests
@@ -311,6 +314,7 @@ pub(crate) fn replies() -> Vec<(&'static str, Reply)> {
         ("reply_failed_disk", Reply::Failed(Failure::StorageFailed)),
         ("reply_explanation", Reply::Explanation(explanation())),
     ];
+    replies.extend(listing_messages::replies());
     replies.extend(change_messages::replies());
     replies.extend(extended_messages::replies());
     replies

@@ -57,6 +57,8 @@ pub(crate) enum ScanOwner {
     Transfers,
     Scrub,
     Sweep,
+    /// The scan serves this step of the index's build or purge.
+    Index(u64),
 }
 
 /// What a scan has read: the fields of [`Event::Scanned`](crate::Event::Scanned).
@@ -165,13 +167,25 @@ impl Base {
     pub(crate) fn start_scan(
         &mut self,
         owner: ScanOwner,
+        range: (Bytes, Option<Bytes>),
+        rows_max: u32,
+        bytes_max: u32,
+    ) -> ScanId {
+        let is_of_hints = matches!(owner, ScanOwner::Handoff(_));
+        let column = if is_of_hints { Column::Hints } else { Column::Objects };
+        self.start_scan_of(column, owner, range, rows_max, bytes_max)
+    }
+
+    /// Asks the shell for a page of rows of any column.
+    pub(crate) fn start_scan_of(
+        &mut self,
+        column: Column,
+        owner: ScanOwner,
         (from, to): (Bytes, Option<Bytes>),
         rows_max: u32,
         bytes_max: u32,
     ) -> ScanId {
         let scan = ScanId(self.replica.next_load().0);
-        let is_of_hints = matches!(owner, ScanOwner::Handoff(_));
-        let column = if is_of_hints { Column::Hints } else { Column::Objects };
         self.scans.insert(scan, owner);
         self.effects.push_back(Effect::Scan { scan, column, from, to, rows_max, bytes_max });
         scan

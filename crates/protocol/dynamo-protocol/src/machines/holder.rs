@@ -4,32 +4,36 @@
 //! Answers to other nodes leave from here. If this node is itself the coordinator, the answer is
 //! returned instead, and the node passes it to `requests`.
 
+mod census;
 mod reads;
+mod records;
 mod scans;
+mod walks;
 mod writes;
 
 use alloc::collections::BTreeMap;
 
 use dynamo_types::NodeId;
 
-use crate::effect::{LoadId, ScanId};
+use crate::effect::LoadId;
 use crate::machines::base::Base;
 use crate::machines::buckets::BucketsState;
 use crate::machines::membership::MembershipState;
 use crate::registers::Registers;
 use reads::{PendingRead, READS_PER_QUESTION};
-use scans::PendingScan;
+use walks::Walks;
 
 pub(crate) use reads::{OwnAnswer, pieces};
+pub(crate) use walks::OwnReply;
 
-/// Reads and scans that may wait for this node's disk. Beyond that the node refuses those of its
+/// Reads that may wait for this node's disk. Beyond that the node refuses those of its
 /// peers, which then ask another replica: at 50 us each, this many are 0.2 s of work.
 const PEER_READS_MAX: usize = 4096;
 
 #[derive(Debug, Default)]
 pub(crate) struct HolderState {
     reads: BTreeMap<LoadId, PendingRead>,
-    scans: BTreeMap<ScanId, PendingScan>,
+    walks: Walks,
 }
 
 pub(crate) struct Holder<'a> {
@@ -49,7 +53,12 @@ enum Asker {
 
 impl HolderState {
     pub(crate) fn is_reading(&self, load: LoadId) -> bool {
-        self.reads.contains_key(&load)
+        self.reads.contains_key(&load) || self.is_walking(load)
+    }
+
+    /// Whether a scan or a census has asked for a load.
+    pub(crate) fn is_walking(&self, load: LoadId) -> bool {
+        self.walks.is_loading(load)
     }
 
     /// The read that waited for a load; `None` if the load is another machine's.

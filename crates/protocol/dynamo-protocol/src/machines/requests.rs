@@ -5,6 +5,8 @@
 //! | put, delete | `puts`, `slow_disks`, `forwarding`, `minting`, `replication` |
 //! | get | `gets` |
 //! | listing | `lists` |
+//! | sizes of all buckets | `censuses` |
+//! | deletion of a bucket's keys | `deletions`, `lists`, then as a delete |
 //! | explanation | `explains` |
 //! | change of a bucket's settings | `settings` |
 //!
@@ -12,6 +14,8 @@
 //! operations between two events. Puts and gets form one machine
 //! because they call each other: a delete without a context begins a get, which mints the delete.
 
+mod censuses;
+mod deletions;
 mod explains;
 mod extras;
 mod forwarding;
@@ -86,6 +90,8 @@ enum Origin {
     Peer { node: NodeId, operation: OperationId },
     /// A forwarding operation of this node, which chose the node itself as coordinator.
     Forward(OperationId),
+    /// An operation of this node that deletes a page of keys.
+    Deletion(OperationId),
 }
 
 impl RequestsState {
@@ -140,6 +146,7 @@ impl Requests<'_> {
             Origin::Client(client) => self.base.reply(client, reply),
             Origin::Peer { node, operation } => self.base.reply_to_forward(node, operation, reply),
             Origin::Forward(operation) => self.forward_replied(operation, self.base.here, reply),
+            Origin::Deletion(operation) => self.delete_answered(operation, reply),
         }
     }
 

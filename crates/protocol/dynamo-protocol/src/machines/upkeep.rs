@@ -1,6 +1,8 @@
-//! Work that no client waits for, a little at a time: checkpoints, garbage collection, the scrub and
-//! the sweep (Paper §6.5). The replica does the work; this machine says when, and reads the rows.
+//! Work that no client waits for, a little at a time: checkpoints, garbage collection, the scrub,
+//! the sweep and the index (Paper §6.5). The replica does the work; this machine says when, and reads
+//! the rows.
 
+mod indexing;
 mod sweep;
 
 use core::time::Duration;
@@ -27,6 +29,8 @@ pub(crate) struct UpkeepState {
     /// Whether a page of the scrub is being read.
     is_scrubbing: bool,
     sweep: Sweep,
+    /// No step of the index begins before this time.
+    index_at: Instant,
 }
 
 pub(crate) struct Upkeep<'a> {
@@ -46,6 +50,7 @@ impl UpkeepState {
             scrub_at: now,
             is_scrubbing: false,
             sweep: Sweep::new(now),
+            index_at: now,
         }
     }
 
@@ -74,7 +79,8 @@ impl Upkeep<'_> {
         Exchanges { state, base, membership, registers, reports }
     }
 
-    /// Collects some dead records, and reads the pages of the sweep and the scrub that are due.
+    /// Collects some dead records, and reads the pages of the sweep, the scrub and the index that are
+    /// due.
     pub(crate) fn collect_and_scrub(&mut self) {
         self.base.replica.collect_some();
         self.sweep_if_due();
@@ -84,6 +90,7 @@ impl Upkeep<'_> {
             self.state.scrub_at = now + self.base.config.timing.scrub_interval;
             self.scrub();
         }
+        self.index_if_due();
     }
 
     fn scrub(&mut self) {

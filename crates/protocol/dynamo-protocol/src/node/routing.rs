@@ -13,6 +13,7 @@ use super::Node;
 use crate::effect::{Effect, Lane, LoadId};
 use crate::event::{ClientId, LoadedRow};
 use crate::machines::base::{Page, ScanOwner, invalid};
+use crate::machines::holder::OwnReply;
 use crate::machines::transfers::{Commit, TransferFacts};
 use crate::replica::{CheckOrigin, MetaTag, ReplicaEffect, ReplyTo};
 
@@ -27,6 +28,8 @@ impl Node {
             Request::Get { .. }
                 | Request::Mutate(_)
                 | Request::List { .. }
+                | Request::BucketSizes { .. }
+                | Request::DeleteKeys { .. }
                 | Request::Explain { .. }
         );
         let is_full = self.base.requests_under_way() >= self.base.config.requests_max;
@@ -54,7 +57,13 @@ impl Node {
             Request::Get { name, options } => self.requests().get_requested(client, name, options),
             Request::Mutate(mutation) => self.requests().put_requested(client, mutation, extras),
             Request::List { bucket, after, prefix, limit, options } => {
-                self.requests().list_requested(client, bucket, after, prefix, limit, options);
+                self.requests().list_requested(client, bucket, after, prefix, limit, options)?;
+            }
+            Request::BucketSizes { after, options } => {
+                self.requests().bucket_sizes_requested(client, after, options)?;
+            }
+            Request::DeleteKeys { bucket, after, options } => {
+                self.requests().delete_keys_requested(client, bucket, after, options)?;
             }
             Request::Explain { name, timeout_ms } => {
                 self.requests().explain_requested(client, name, timeout_ms);
@@ -140,6 +149,12 @@ impl Node {
             }
             PeerMessage::Scan(scan) => self.holder().replica_scan_received(from, scan),
             PeerMessage::ScanReply(reply) => self.requests().scan_answered(from, reply),
+            PeerMessage::ScanBucket(scan) => self.holder().bucket_scan_received(from, scan),
+            PeerMessage::BucketScanned(reply) => self.requests().bucket_scan_answered(from, reply),
+            PeerMessage::AskCensus { operation, after, remaining_ms } => {
+                self.holder().census_asked(from, operation, after, remaining_ms);
+            }
+            PeerMessage::Census(reply) => self.requests().census_answered(from, reply),
             PeerMessage::Buckets { acknowledge, entries } => {
                 for bucket in self.bucket_settings().buckets_received(from, acknowledge, entries) {
                     self.requests().settings_changed(&bucket);
@@ -235,12 +250,15 @@ impl Node {
         }
     }
 
-    /// The disk has read a row for a read, an exchange or a slot of the replica.
+    /// The disk has read a row for a read, a listing, an exchange or a slot of the replica.
     pub(super) fn loaded(&mut self, load: LoadId, row: LoadedRow) {
         if let Some(read) = self.holder.take_read(load) {
             if let Some(answer) = self.holder().read_loaded(read, row) {
                 self.requests().own_read_answered(answer);
             }
+        } else if self.holder.is_walking(load) {
+            let reply = self.holder().walk_loaded(load, row);
+            self.own_walk_ended(reply);
         } else if !self.exchanges().repair_loaded(load, &row)
             && !self.base.replica.loaded(self.base.now, load, &row, &mut self.base.counters)
         {
@@ -248,19 +266,27 @@ impl Node {
         }
     }
 
-    pub(super) fn scanned(&mut self, page: Page<'_>) {
+    fn own_walk_ended(&mut self, reply: Option<OwnReply>) {
         let here = self.base.here;
+        match reply {
+            Some(OwnReply::Scan(reply)) => self.requests().bucket_scan_answered(here, reply),
+            Some(OwnReply::Census(reply)) => self.requests().census_answered(here, reply),
+            None => {}
+        }
+    }
+
+    pub(super) fn scanned(&mut self, page: Page<'_>) {
         match self.base.scan_ended(page.scan) {
             Some(ScanOwner::Holder) => {
-                if let Some(reply) = self.holder().scanned(page) {
-                    self.requests().scan_answered(here, reply);
-                }
+                let reply = self.holder().scanned(page);
+                self.own_walk_ended(reply);
             }
             Some(ScanOwner::Handoff(target)) => self.handoff().hints_scanned(target, page),
             Some(ScanOwner::Exchanges) => self.exchanges().leaf_scanned(page),
             Some(ScanOwner::Transfers) => self.transfers().orphans_scanned(page),
             Some(ScanOwner::Scrub) => self.upkeep().page_scrubbed(page),
             Some(ScanOwner::Sweep) => self.upkeep().page_swept(page),
+            Some(ScanOwner::Index(step)) => self.upkeep().index_page_read(step, page),
             None => self.base.counters.messages_refused += 1,
         }
     }
@@ -348,6 +374,7 @@ impl Node {
             MetaTag::ReportsFrom(node, number) => {
                 self.reports().reports_stored(node, number, stored)
             }
+            MetaTag::Index(step) => self.upkeep().index_step_ended(step, stored),
             MetaTag::Time => self.time.time_stored(stored),
             MetaTag::Members => self.membership.members_saved(stored),
             MetaTag::Register(id, number) => self.transfers().register_stored(id, number, stored),

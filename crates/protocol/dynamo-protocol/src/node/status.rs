@@ -189,7 +189,14 @@ impl Node {
         self.holder.is_reading(load)
     }
 
-    /// Whether a load serves anti-entropy or collection, which bound the number of their loads.
+    /// Whether the index of names covers all records. Until then, a listing reads the records of all
+    /// buckets.
+    #[must_use]
+    pub fn is_indexed(&self) -> bool {
+        self.base.replica.is_indexed()
+    }
+
+    /// Whether a load serves anti-entropy, collection or the scrub, which bound the number of their loads.
     #[must_use]
     pub fn loads_for_background(&self, load: LoadId) -> bool {
         self.exchanges.is_reading(load) || self.base.replica.loads_for_background(load)

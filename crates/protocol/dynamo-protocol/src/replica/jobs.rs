@@ -270,8 +270,11 @@ impl Replica {
         }
     }
 
-    /// Whether collection or an exchange has opened the slot that waits for this load.
+    /// Whether this load checks the index, or collection or an exchange has opened its slot.
     pub(crate) fn loads_for_background(&self, load: LoadId) -> bool {
+        if self.index.is_checking(load) {
+            return true;
+        }
         let job = self.loads.get(&load).and_then(|key| self.slots.get(key)?.queue.front());
         match job {
             Some(Job::Write(write)) => write.state_of.is_some(),

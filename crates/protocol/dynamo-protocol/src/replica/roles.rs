@@ -255,12 +255,13 @@ impl Replica {
         let to = to.unwrap_or_else(rows::behind_all_objects);
         let (column, meta) = (Column::Objects, Column::Meta);
         let (first_report, reports_end) = rows::report_range(id);
-        let writes = Vec::from([
+        let mut writes = Vec::from([
             StoreWrite::DeleteRange { column, from, to },
             StoreWrite::DeleteRange { column: meta, from: first_report, to: reports_end },
             StoreWrite::Delete { column: meta, key: rows::checkpoint_key(id) },
             StoreWrite::Delete { column: meta, key: rows::leftover_key(id) },
         ]);
+        writes.extend(self.purge_mark());
         self.store_meta(writes, MetaTag::CopyDeleted(id, revision));
     }
 
@@ -276,6 +277,7 @@ impl Replica {
         }
         self.orphaned.remove(&id);
         self.partitions.forget_copy(id);
+        self.purge_index();
     }
 
     /// Notes a complete exchange with another member, and joins the clock that this member had

@@ -6,6 +6,7 @@
 //! - A leaf of the hash tree that does not match its rows is corrected.
 //! - A record that may be collected is noted for collection.
 //! - A stored version that the clock lacks is added to the clock.
+//! - A record that the index of names lacks starts a rebuild of the index.
 //!
 //! A page counts only if no store touched its partition while the page was read. Otherwise the
 //! scrub reads it again. Incomplete copies come first. They are compared with other members only
@@ -178,6 +179,7 @@ impl Replica {
         // Rows found corrupt on this page are in no sum, so the pass need not begin again for them.
         cursor.row_losses = self.partitions.get_mut(id).row_losses;
         counters.rows_scrubbed += page.len() as u64;
+        self.check_index(id, page);
         cursor.last_read = page.last().map(|row| row.key.clone()).or(cursor.last_read.take());
         if !end {
             self.scrub.cursor = Some(cursor);

@@ -18,7 +18,7 @@ use crate::event::LoadedRow;
 use crate::rows::{self, Hint, JournalEntry};
 
 impl Replica {
-    /// Runs the jobs that waited for a row. Returns false if no slot asked for this load.
+    /// Runs the jobs that waited for a row. Returns false if the load is not the replica's.
     pub(crate) fn loaded(
         &mut self,
         now: Now,
@@ -27,7 +27,7 @@ impl Replica {
         counters: &mut Counters,
     ) -> bool {
         let Some(key) = self.loads.remove(&load) else {
-            return false;
+            return self.index_checked(load, row, counters);
         };
         let held = match row {
             LoadedRow::Absent => Some(RowContent::default()),
@@ -197,7 +197,7 @@ impl Replica {
         self.slots.insert(key.clone(), slot);
     }
 
-    /// The write that stores `after`. Also notes how it changes the hash tree or the hint space.
+    /// The write that stores `after`. Also updates the hash tree and the index, or the hint space.
     fn store_row(
         &mut self,
         at: At,
@@ -210,6 +210,7 @@ impl Replica {
             Place::Own => {
                 let change = self.record_change(at.position, &key, before, after);
                 self.batch.journal.changes.extend(change);
+                self.update_index(at.position, name, &before.stored.record, &after.stored.record);
                 after.stored.encode()
             }
             Place::Hint(intended) => {

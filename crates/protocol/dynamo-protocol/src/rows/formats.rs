@@ -7,8 +7,8 @@ use dynamo_types::Format;
 use dynamo_versioning::StoredRecord;
 
 use super::{
-    BUCKET, CHECKPOINT, FORGOTTEN_REMOVALS, Hint, JOURNAL, LEFTOVER, MEMBERS, NAMES, REGISTER,
-    REPORT, TIME, TimeRow, WANTED_LAYOUT,
+    BUCKET, CHECKPOINT, FORGOTTEN_REMOVALS, Hint, INDEX, INDEX_FROM, INDEX_STATE, JOURNAL,
+    LEFTOVER, MEMBERS, NAMES, REGISTER, REPORT, TIME, TimeRow, WANTED_LAYOUT,
 };
 use crate::effect::Column;
 
@@ -25,6 +25,7 @@ pub fn format_of(column: Column, key: &[u8], value: &Bytes) -> Option<Format> {
         Column::Meta if key.first() == Some(&BUCKET) => {
             return Some(BucketRow::decode(value).map_or(Format::FIRST, |row| row.format()));
         }
+        Column::Meta if matches!(key, [INDEX | INDEX_STATE, ..]) => return Some(INDEX_FROM),
         Column::Meta => key.first().is_some_and(|kind| META_1.contains(kind)),
     };
     is_known.then_some(Format::FIRST)

@@ -50,6 +50,8 @@ node_status! {
         unsettled_partitions: usize,
         /// Partitions that this node no longer owns and still holds records of.
         leftover_partitions: usize,
+        /// 1 if the index of names covers all records. At 0, listings read all buckets.
+        index_complete: u8,
         /// The format that this node stores and sends.
         format: u16,
     }

@@ -1,132 +1,282 @@
-//! Scans of this node's own rows, for listings.
+//! Scans of this node's records of one bucket, for listings.
+//!
+//! A scan reads the bucket's rows of the index, and loads the records that they name. Without an
+//! index that it can trust, it reads the records of all buckets. It ends at the coordinator's limit,
+//! at its own bounds, or after half of the coordinator's time, and says how far it has come.
 
+use alloc::boxed::Box;
 use alloc::vec::Vec;
 
-use bytes::{BufMut, BytesMut};
-use dynamo_messages::{PeerMessage, ReplicaScan, ReplicaScanReply, ScannedKey};
+use dynamo_messages::{
+    BucketScan, BucketScanReply, PeerMessage, ReplicaScan, ReplicaScanReply, ScannedKey,
+};
 use dynamo_register::requests;
-use dynamo_types::NodeId;
+use dynamo_types::{Instant, Key, NodeId, PartitionId, Position, RegisterTag};
+use dynamo_versioning::View;
 
-use super::{Asker, Holder, PEER_READS_MAX};
-use crate::effect::Lane;
-use crate::machines::base::{Page, ScanOwner};
+use super::records::{self, Loaded, Named, RecordLoads};
+use super::walks::{Wait, Walk};
+use super::{Asker, Holder};
+use crate::effect::{Column, Lane, LoadId};
+use crate::event::LoadedRow;
+use crate::machines::base::Page;
 use crate::rows;
 
-/// Rows that one scan may look at: a few milliseconds of disk work.
-const SCAN_ROWS_MAX: u32 = 1024;
-/// Bytes that one scan may read.
-const SCAN_BYTES_MAX: u32 = 4 << 20;
+/// Rows of one read: a few milliseconds of disk work.
+const PAGE_ROWS: u32 = 1024;
+/// Keys of an answer, deleted ones included. The coordinator merges them in one turn.
+const KEYS_MAX: usize = 4096;
+/// About the length of an answer, which shares its lane with other messages.
+const REPLY_BYTES_MAX: usize = 1 << 20;
+/// Bytes of the records that one answer may load. Their values are read although none is sent.
+const READ_BYTES_MAX: usize = 64 << 20;
+/// Configurations that a node sends after a question with outdated ones. Gossip brings the others.
+const ANNOUNCEMENTS_MAX: usize = 16;
 
-/// A scan under way, and the node that asked for it.
+/// A scan under way.
 #[derive(Debug)]
-pub(super) struct PendingScan {
+pub(super) struct ScanWalk {
     asker: Asker,
-    scan: ReplicaScan,
+    /// Whether the asker has sent a [`ReplicaScan`], and expects the matching reply.
+    is_of_one_partition: bool,
+    /// Without the partitions in `refused`.
+    question: BucketScan,
+    refused: Vec<PartitionId>,
+    stop_at: Instant,
+    uses_index: bool,
+    loads: RecordLoads,
+    /// The position at which the last page of rows ended.
+    page_end: Option<Position>,
+    /// `keys` has all keys up to this position.
+    reached: Option<Position>,
+    keys: Vec<ScannedKey>,
+    keys_with_value: u32,
+    reply_bytes: usize,
+    read_bytes: usize,
+    is_over: bool,
 }
 
 impl Holder<'_> {
-    /// Asks a replica, which may be this node, for the next keys of a partition.
-    pub(crate) fn ask_for_keys(&mut self, to: NodeId, scan: ReplicaScan) {
+    /// Asks a node, which may be this one, for keys.
+    pub(crate) fn ask_for_keys(&mut self, to: NodeId, question: BucketScan) {
         if to == self.base.here {
-            self.scan(Asker::Here, scan);
+            self.begin_scan(Asker::Here, false, question);
         } else {
-            self.base.send(to, Lane::Background, PeerMessage::Scan(scan));
+            self.base.send(to, Lane::Background, PeerMessage::ScanBucket(question));
         }
     }
 
+    pub(crate) fn bucket_scan_received(&mut self, from: NodeId, question: BucketScan) {
+        self.begin_scan(Asker::Peer(from), false, question);
+    }
+
+    /// A coordinator of an older release asks about one partition.
     pub(crate) fn replica_scan_received(&mut self, from: NodeId, scan: ReplicaScan) {
-        let count = self.registers.count();
-        let exists = count.contains(scan.partition);
-        let is_same =
-            exists && !requests::is_stale(self.registers.tag(scan.partition), scan.register);
-        if exists && !is_same {
-            self.base.send(from, Lane::Background, self.registers.announcement(scan.partition));
-        }
-        let known = is_same && self.registers.is_involved(scan.partition, self.base.here);
-        self.base.counters.messages_refused += u64::from(!known);
-        if !known || self.state.scans.len() >= PEER_READS_MAX {
-            let reply = ReplicaScanReply {
-                operation: scan.operation,
-                keys: Vec::new(),
-                reached: None,
-                complete: false,
-            };
-            return self.base.send(from, Lane::Background, PeerMessage::ScanReply(reply));
-        }
-        self.scan(Asker::Peer(from), scan);
+        let ReplicaScan { operation, bucket, prefix, limit, remaining_ms, .. } = scan;
+        let partitions = Vec::from([(scan.partition, scan.register)]);
+        let after = scan.after.map(|(position, _)| position);
+        let question =
+            BucketScan { operation, bucket, prefix, after, partitions, limit, remaining_ms };
+        self.begin_scan(Asker::Peer(from), true, question);
     }
 
-    /// Reads the next keys of a partition for a listing.
-    fn scan(&mut self, asker: Asker, scan: ReplicaScan) {
-        let (first, to) = rows::partition_range(self.registers.count(), scan.partition);
-        let from = match &scan.after {
-            // Continue behind all rows at that position, whatever their bucket: a bucket name's
-            // length follows the position, and is always below 255. `after` may name a row of
-            // another bucket. A scan that began with that row again would never get past it if the
-            // row alone reached the byte limit.
-            Some((position, _)) => {
-                let mut after = BytesMut::with_capacity(17);
-                after.put_u128(position.0);
-                after.put_u8(u8::MAX);
-                after.freeze()
-            }
-            None => first,
+    fn begin_scan(&mut self, asker: Asker, is_of_one_partition: bool, mut question: BucketScan) {
+        question.partitions.sort_unstable();
+        let mut scan = ScanWalk {
+            asker,
+            is_of_one_partition,
+            refused: Vec::new(),
+            stop_at: self.base.deadline_in(question.remaining_ms / 2),
+            uses_index: self.base.replica.is_indexed(),
+            loads: RecordLoads::default(),
+            page_end: None,
+            reached: question.after,
+            keys: Vec::new(),
+            keys_with_value: 0,
+            reply_bytes: 0,
+            read_bytes: 0,
+            is_over: false,
+            question,
         };
-        let id = self.base.start_scan(ScanOwner::Holder, (from, to), SCAN_ROWS_MAX, SCAN_BYTES_MAX);
-        self.state.scans.insert(id, PendingScan { asker, scan });
+        self.refuse_unfit(&mut scan);
+        match (self.next_page(&scan), asker) {
+            (_, Asker::Peer(_)) if self.state.walks.is_full() => _ = self.answer_scan(scan),
+            (Some(first), _) => self.begin_walk(Walk::Scan(Box::new(scan)), first),
+            (None, _) => {
+                // Nothing is left to scan. But a coordinator cannot take its own answer while it
+                // asks, so this answer follows a read too.
+                scan.uses_index = false;
+                let nothing = (rows::behind_all_objects(), None);
+                self.begin_walk(
+                    Walk::Scan(Box::new(scan)),
+                    Wait::Page(Column::Objects, nothing, 1),
+                );
+            }
+        }
     }
 
-    /// Answers a scan whose rows have arrived. Returns the answer if this node has asked itself.
-    pub(crate) fn scanned(
-        &mut self,
-        Page { scan, rows, end, failed }: Page<'_>,
-    ) -> Option<ReplicaScanReply> {
-        let PendingScan { asker, scan } = self.state.scans.remove(&scan)?;
-        let mut keys = Vec::new();
+    /// Refuses the partitions for which this node cannot say that a key is missing.
+    fn refuse_unfit(&mut self, scan: &mut ScanWalk) {
+        let count = self.registers.count();
+        let is_stale = |(id, sent): &(PartitionId, RegisterTag)| {
+            count.contains(*id) && requests::is_stale(self.registers.tag(*id), *sent)
+        };
+        if let Asker::Peer(node) = scan.asker {
+            let stale = scan.question.partitions.iter().filter(|asked| is_stale(asked));
+            for (id, _) in stale.take(ANNOUNCEMENTS_MAX) {
+                self.base.send(node, Lane::Background, self.registers.announcement(*id));
+            }
+        }
+        let unfit = scan.question.partitions.extract_if(.., |asked| {
+            !count.contains(asked.0) || is_stale(asked) || !self.can_answer_for(asked.0)
+        });
+        scan.refused.extend(unfit.map(|(id, _)| id));
+    }
+
+    /// Whether this node's copy is complete, and the node remembers its promises about it.
+    pub(super) fn can_answer_for(&self, id: PartitionId) -> bool {
+        self.registers.is_involved(id, self.base.here)
+            && self.registers.remembers_promises(id)
+            && self.base.replica.is_complete(id)
+    }
+
+    /// The rows from the next position that was asked for; `None` if there is no such position.
+    fn next_page(&self, scan: &ScanWalk) -> Option<Wait> {
+        let (count, partitions) = (self.registers.count(), &scan.question.partitions);
+        let next = Position(scan.reached.map_or(Some(0), |reached| reached.0.checked_add(1))?);
+        let ahead = partitions.partition_point(|(id, _)| *id < count.partition_of(next));
+        let from = next.max(count.first_position(partitions.get(ahead)?.0));
+        let to = count.last_position(partitions.last()?.0).0.checked_add(1).map(Position);
+        if scan.uses_index {
+            let range = rows::index_range(&scan.question.bucket, from, to);
+            return Some(Wait::Page(Column::Meta, range, PAGE_ROWS));
+        }
+        let key = |position: Position| position.0.to_be_bytes().to_vec().into();
+        Some(Wait::Page(Column::Objects, (key(from), to.map(key)), PAGE_ROWS))
+    }
+
+    pub(super) fn scan_page_read(&mut self, scan: &mut ScanWalk, page: Page<'_>) {
+        let end = page.end.then_some(Position(u128::MAX));
+        if scan.uses_index {
+            let names = records::names_of(self.base, page.rows);
+            // Rows may be missing. The records still tell the truth.
+            let Some(names) = names.filter(|_| !page.failed && self.base.replica.is_indexed())
+            else {
+                scan.uses_index = false;
+                return;
+            };
+            scan.page_end = end.or(names.last().map(|(position, _)| *position));
+            scan.loads = RecordLoads::of(names.into_iter().filter(|n| self.is_wanted(scan, n)));
+            return;
+        }
+        scan.is_over = page.failed;
         let mut last = None;
-        let mut full = false;
-        for row in rows {
-            let Some((position, name)) = rows::parse_object_key(&row.key) else {
+        for row in page.rows {
+            let Some(named) = rows::parse_object_key(&row.key) else {
                 self.base.counters.rows_damaged += 1;
                 continue;
             };
-            last = Some((position, name.key.clone()));
-            let wanted =
-                name.bucket == scan.bucket && name.key.as_bytes().starts_with(&scan.prefix);
-            if !wanted {
-                continue;
-            }
-            match row.stored() {
-                Some(stored) => {
-                    let record = stored.record.without_values();
-                    keys.push(ScannedKey { key: name.key, record });
-                }
-                // The copy becomes incomplete, so the coordinator asks another replica.
-                None => self.base.replica.found_corrupt_row(&name, &mut self.base.counters),
-            }
-            if keys.len() >= scan.limit as usize {
-                full = true;
-                break;
+            last = Some(named.0);
+            if !scan.is_over && self.is_wanted(scan, &named) {
+                let row = row.value.clone().map_or(LoadedRow::Damaged, LoadedRow::Found);
+                let loaded = records::decode(self.base, &named.1, row);
+                self.add_key(scan, named, loaded);
             }
         }
-        let reached = if end && !full { None } else { last };
-        let stuck = !end && reached.is_none();
-        let reply = ReplicaScanReply {
-            operation: scan.operation,
-            keys,
-            reached,
-            complete: !failed
-                && !stuck
-                && !requests::is_stale(self.registers.tag(scan.partition), scan.register)
-                && self.registers.remembers_promises(scan.partition)
-                && self.base.replica.is_complete(scan.partition),
+        scan.page_end = end.or(last);
+        scan.is_over |= scan.page_end.is_none();
+    }
+
+    fn is_wanted(&self, scan: &ScanWalk, (position, name): &Named) -> bool {
+        let BucketScan { bucket, prefix, partitions, .. } = &scan.question;
+        let partition = self.registers.partition_of(*position);
+        name.bucket == *bucket
+            && name.key.as_bytes().starts_with(prefix)
+            && partitions.binary_search_by_key(&partition, |(id, _)| *id).is_ok()
+    }
+
+    pub(super) fn scan_record_loaded(&mut self, scan: &mut ScanWalk, load: LoadId, row: LoadedRow) {
+        scan.loads.loaded(load, row);
+        while !scan.is_over
+            && let Some((named, loaded)) = scan.loads.pop(self.base)
+        {
+            self.add_key(scan, named, loaded);
+            scan.is_over |= self.base.now.monotonic >= scan.stop_at;
+        }
+    }
+
+    fn add_key(&self, scan: &mut ScanWalk, (position, name): Named, loaded: Loaded) {
+        let Ok((record, row_bytes)) = loaded else {
+            scan.is_over = true;
+            return;
         };
-        match asker {
-            Asker::Here => Some(reply),
-            Asker::Peer(node) => {
-                self.base.send(node, Lane::Background, PeerMessage::ScanReply(reply));
-                None
-            }
+        scan.reached = Some(position);
+        if record.is_empty() {
+            return;
         }
+        let reconciliation = self.buckets.get(&name.bucket).settings.reconciliation;
+        let view = View::of(&record, reconciliation, self.base.now.wall);
+        scan.keys_with_value += u32::from(!view.visible.is_empty());
+        scan.read_bytes += row_bytes;
+        scan.reply_bytes +=
+            name.key.as_bytes().len() + row_bytes.saturating_sub(record.value_bytes());
+        scan.keys.push(ScannedKey { key: name.key, record: record.without_values() });
+        scan.is_over = scan.keys_with_value >= scan.question.limit
+            || scan.keys.len() >= KEYS_MAX
+            || scan.reply_bytes >= REPLY_BYTES_MAX
+            || scan.read_bytes >= READ_BYTES_MAX;
+    }
+
+    /// The next read, or `None` if it is time to answer.
+    pub(super) fn next_of_scan(&mut self, scan: &mut ScanWalk) -> Option<Wait> {
+        if scan.is_over {
+            return None;
+        }
+        if !scan.loads.is_empty() {
+            return Some(Wait::Loads(scan.loads.begin(self.base)));
+        }
+        scan.reached = scan.reached.max(scan.page_end);
+        let has_progress = scan.reached > scan.question.after;
+        if has_progress && self.base.now.monotonic >= scan.stop_at {
+            return None;
+        }
+        let next = self.next_page(scan);
+        if next.is_none() {
+            scan.reached = Some(Position(u128::MAX));
+        }
+        next
+    }
+
+    /// Returns the answer if this node has asked itself.
+    pub(super) fn answer_scan(&mut self, mut scan: ScanWalk) -> Option<BucketScanReply> {
+        // A copy may have become incomplete during the scan.
+        self.refuse_unfit(&mut scan);
+        let ScanWalk { question, keys, mut refused, .. } = scan;
+        let reached = scan.reached.filter(|reached| Some(*reached) > question.after);
+        if reached.is_none() {
+            refused.extend(question.partitions.iter().map(|(id, _)| *id));
+        }
+        refused.sort_unstable();
+        let (operation, reached) = (question.operation, reached.unwrap_or(Position(0)));
+        let reply = BucketScanReply { operation, keys, reached, refused };
+        let Asker::Peer(node) = scan.asker else { return Some(reply) };
+        let message = if scan.is_of_one_partition {
+            PeerMessage::ScanReply(self.of_one_partition(&question, reply))
+        } else {
+            PeerMessage::BucketScanned(reply)
+        };
+        self.base.send(node, Lane::Background, message);
+        None
+    }
+
+    fn of_one_partition(&self, question: &BucketScan, reply: BucketScanReply) -> ReplicaScanReply {
+        let BucketScanReply { operation, keys, reached, refused } = reply;
+        let end =
+            question.partitions.first().map(|(id, _)| self.registers.count().last_position(*id));
+        // The key matters only if it is the one at that position, and then it is the last.
+        let any = || Key::new("-").expect("a short key that is not empty");
+        let key = keys.last().map_or_else(any, |last| last.key.clone());
+        let reached = (Some(reached) < end).then_some((reached, key));
+        ReplicaScanReply { operation, keys, reached, complete: refused.is_empty() }
     }
 }

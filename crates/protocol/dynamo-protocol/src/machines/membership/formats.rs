@@ -98,6 +98,7 @@ impl Membership<'_> {
         let old = self.state.formats.raise(self.base.now.monotonic, format);
         // The shell notes the format durably before it carries out any later effect.
         self.base.emit(Effect::FormatRaised { format: self.state.format() });
+        self.base.replica.format_raised(self.state.format());
         old
     }
 

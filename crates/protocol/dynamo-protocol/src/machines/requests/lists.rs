@@ -1,20 +1,53 @@
-//! Listings: the coordinator asks the replicas of each partition for their keys, and the client gets
-//! one page.
+//! Listings: the coordinator asks the replicas for their keys, and the client gets one page.
 
 use alloc::collections::BTreeMap;
+use alloc::vec::Vec;
 
 use bytes::Bytes;
-use dynamo_coordination::list::{List, ListEffect, ListPlan};
+use dynamo_coordination::list::{List, ListEffect, ListPlan, Question};
+use dynamo_messages::listing::LISTING_FROM;
 use dynamo_messages::{
-    Failure, Invalid, ListPage, OperationId, Options, ReplicaScan, ReplicaScanReply, Reply,
+    BucketScan, BucketScanReply, Failure, Invalid, ListPage, OperationId, Options, PeerMessage,
+    ReplicaScan, ReplicaScanReply, Reply, ScannedKey,
 };
 use dynamo_types::limits::LIST_LIMIT_MAX;
-use dynamo_types::{Bucket, Key, NodeId, PartitionId, Position};
+use dynamo_types::{Bucket, Instant, Key, NodeId, PartitionId, Position, Reconciliation};
 
-use super::operations::{ListOperation, Operation};
+use super::operations::Operation;
 use super::{Origin, Requests};
+use crate::effect::Lane;
 use crate::event::ClientId;
 use crate::machines::base::invalid;
+
+/// A page to list.
+#[derive(Debug)]
+pub(super) struct Listing {
+    pub(super) purpose: ListPurpose,
+    pub(super) bucket: Bucket,
+    pub(super) after: Option<Position>,
+    pub(super) prefix: Bytes,
+    pub(super) limit: u32,
+    pub(super) reconciliation: Reconciliation,
+    /// Answers needed for each partition (r).
+    pub(super) needed: u8,
+    pub(super) deadline: Instant,
+}
+
+/// What becomes of a page.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum ListPurpose {
+    Answer(ClientId),
+    /// This operation deletes the keys.
+    Delete(OperationId),
+}
+
+/// A listing under way.
+#[derive(Debug)]
+pub(super) struct ListOperation {
+    pub(super) machine: List,
+    listing: Listing,
+    questions: BTreeMap<OperationId, Question>,
+}
 
 impl Requests<'_> {
     pub(crate) fn list_requested(
@@ -25,103 +58,182 @@ impl Requests<'_> {
         prefix: Bytes,
         limit: u32,
         options: Options,
-    ) {
-        let origin = Origin::Client(client);
+    ) -> Result<(), Failure> {
         if !(1..=LIST_LIMIT_MAX).contains(&limit) {
             let detail = alloc::format!("limit is from 1 to {LIST_LIMIT_MAX}, not {limit}");
-            return self.fail(origin, invalid(Invalid::Option, detail));
+            return Err(invalid(Invalid::Option, detail));
         }
-        let checked = self.base.deadline(&options).and_then(|deadline| {
-            let quorum = self.buckets.quorum(&bucket, &options)?;
-            Ok((deadline, quorum.r()))
-        });
-        let (deadline, needed) = match checked {
-            Ok(checked) => checked,
-            Err(failure) => return self.fail(origin, failure),
-        };
-        self.base.counters.lists_coordinated += 1;
-        let after = after.map(|key| (Position::of(&bucket, &key), key));
-        let count = self.registers.count();
-        let first = after.as_ref().map_or(PartitionId(0), |(at, _)| count.partition_of(*at));
-        let partitions = count.partitions().filter(|partition| *partition >= first);
-        let partitions = partitions
-            .map(|partition| {
-                (partition, self.base.ranked(self.registers.read_set(partition).iter()))
-            })
-            .collect();
-        let machine = List::new(ListPlan {
-            reconciliation: self.buckets.get(&bucket).settings.reconciliation,
-            bucket: bucket.clone(),
-            after,
-            partitions,
-            needed,
+        self.begin_list(Listing {
+            purpose: ListPurpose::Answer(client),
+            after: after.map(|key| Position::of(&bucket, &key)),
+            prefix,
             limit,
+            reconciliation: self.buckets.get(&bucket).settings.reconciliation,
+            deadline: self.base.deadline(&options)?,
+            needed: self.buckets.quorum(&bucket, &options)?.r(),
+            bucket,
+        });
+        Ok(())
+    }
+
+    pub(super) fn begin_list(&mut self, listing: Listing) {
+        self.base.counters.lists_coordinated += 1;
+        let count = self.registers.count();
+        let first = listing.after.map_or(PartitionId(0), |after| count.partition_of(after));
+        let ranked = self.base.ranked(self.membership.members().iter().map(|(node, _)| node));
+        let ranks: BTreeMap<NodeId, usize> = ranked.iter().copied().zip(0..).collect();
+        let with_replicas = |partition| {
+            let set = self.registers.read_set(partition);
+            let mut replicas: Vec<NodeId> = set.iter().filter(|n| ranks.contains_key(n)).collect();
+            replicas.sort_by_key(|node| ranks[node]);
+            (partition, replicas)
+        };
+        let machine = List::new(ListPlan {
+            bucket: listing.bucket.clone(),
+            reconciliation: listing.reconciliation,
+            after: listing.after,
+            count,
+            partitions: count.partitions().filter(|id| *id >= first).map(with_replicas).collect(),
+            older_nodes: ranked.into_iter().filter(|node| !self.knows_listing(*node)).collect(),
+            needed: listing.needed,
+            limit: listing.limit,
             wall: self.time.cluster_time().likely,
-            deadline,
+            deadline: listing.deadline,
         });
         let id = self.base.new_operation();
-        let questions = BTreeMap::new();
-        self.drive_list(
-            id,
-            ListOperation { machine, origin, bucket, prefix, limit, deadline, questions },
-        );
+        self.drive_list(id, ListOperation { machine, listing, questions: BTreeMap::new() });
+    }
+
+    /// Whether a node, which may be this one, takes the questions of `dynamo_messages::listing`.
+    pub(super) fn knows_listing(&self, node: NodeId) -> bool {
+        node == self.base.here || self.membership.may_ask(node, LISTING_FROM)
     }
 
     /// Carries out a listing's effects, and keeps the listing while it waits for answers.
     pub(super) fn drive_list(&mut self, id: OperationId, mut list: ListOperation) {
-        while let Some(effect) = list.machine.poll_effect() {
-            match effect {
-                ListEffect::Ask { node, partition, after } => {
-                    let question = self.base.new_operation();
-                    list.questions.insert(question, (node, partition));
-                    let deadline = list.deadline;
-                    self.keep(question, Operation::ListQuestion { list: id, deadline });
-                    let scan = ReplicaScan {
-                        operation: question,
-                        partition,
-                        register: self.registers.tag(partition),
-                        bucket: list.bucket.clone(),
-                        prefix: list.prefix.clone(),
-                        after,
-                        limit: list.limit,
-                        remaining_ms: self.base.remaining_ms(deadline),
-                    };
-                    self.holder().ask_for_keys(node, scan);
+        let outcome = loop {
+            match list.machine.poll_effect() {
+                None => return self.keep(id, Operation::List(list)),
+                Some(ListEffect::Ask(question)) => {
+                    let operation = self.base.new_operation();
+                    let deadline = list.listing.deadline;
+                    self.keep(operation, Operation::ListQuestion { list: id, deadline });
+                    self.ask_for_keys(operation, &list.listing, &question);
+                    list.questions.insert(operation, question);
                 }
-                ListEffect::Page { keys, more } => {
-                    let page = Reply::Page(ListPage { keys, more });
-                    self.answer(list.origin, page);
-                }
-                ListEffect::Failed { reached, needed } => {
-                    self.fail(list.origin, Failure::NotEnoughReplicas { reached, needed });
+                Some(ListEffect::Page { keys, next }) => break Ok((keys, next)),
+                Some(ListEffect::Failed { reached, needed }) => {
+                    break Err(Failure::NotEnoughReplicas { reached, needed });
                 }
             }
+        };
+        for operation in list.questions.into_keys().chain([id]) {
+            self.take(operation);
+            self.end(operation);
         }
-        if list.machine.is_done() {
-            for question in list.questions.keys() {
-                self.state.operations.remove(question);
-                self.end(*question);
+        match list.listing.purpose {
+            ListPurpose::Answer(client) => {
+                let reply = outcome.map_or_else(Reply::Failed, |(keys, next)| page(keys, next));
+                self.answer(Origin::Client(client), reply);
             }
+            ListPurpose::Delete(deletion) => self.keys_to_delete_listed(deletion, outcome),
         }
-        self.keep(id, Operation::List(list));
     }
 
-    /// A replica, which may be this node, answered a question of a listing.
+    fn ask_for_keys(&mut self, operation: OperationId, listing: &Listing, question: &Question) {
+        let &Question { node, after, limit, .. } = question;
+        let (bucket, prefix) = (listing.bucket.clone(), listing.prefix.clone());
+        let remaining_ms = self.base.remaining_ms(listing.deadline);
+        let tagged = question.partitions.iter().map(|id| (*id, self.registers.tag(*id)));
+        let partitions: Vec<_> = tagged.collect();
+        match partitions[..] {
+            [(partition, register)] if !self.knows_listing(node) => {
+                // Older nodes go on behind the position whatever the key, and trust that the
+                // position lies in the partition.
+                let after = after.filter(|at| self.registers.partition_of(*at) == partition);
+                let any = Key::new("-").expect("a short key that is not empty");
+                let scan = ReplicaScan {
+                    operation,
+                    partition,
+                    register,
+                    bucket,
+                    prefix,
+                    after: after.map(|position| (position, any)),
+                    limit,
+                    remaining_ms,
+                };
+                self.base.send(node, Lane::Background, PeerMessage::Scan(scan));
+            }
+            _ => {
+                let scan = BucketScan {
+                    operation,
+                    bucket,
+                    prefix,
+                    after,
+                    partitions,
+                    limit,
+                    remaining_ms,
+                };
+                self.holder().ask_for_keys(node, scan);
+            }
+        }
+    }
+
+    /// A node, which may be this one, answered a question of a listing.
+    pub(crate) fn bucket_scan_answered(&mut self, from: NodeId, reply: BucketScanReply) {
+        self.question_answered(from, reply.operation, |_| reply);
+    }
+
+    /// A node of an older release answered about one partition.
     pub(crate) fn scan_answered(&mut self, from: NodeId, reply: ReplicaScanReply) {
-        let question = reply.operation;
-        let Some(&Operation::ListQuestion { list: id, .. }) = self.state.operations.get(&question)
+        let ReplicaScanReply { operation, keys, reached, complete } = reply;
+        self.question_answered(from, operation, |question| BucketScanReply {
+            operation,
+            keys,
+            reached: reached.map_or(Position(u128::MAX), |(position, _)| position),
+            refused: if complete { Vec::new() } else { question.partitions.clone() },
+        });
+    }
+
+    fn question_answered(
+        &mut self,
+        from: NodeId,
+        operation: OperationId,
+        reply: impl FnOnce(&Question) -> BucketScanReply,
+    ) {
+        let Some(&Operation::ListQuestion { list: id, .. }) = self.state.operations.get(&operation)
         else {
             return;
         };
         let Some(mut list) = self.take_list(id) else { return };
-        if let Some(&(asked, partition)) = list.questions.get(&question)
-            && asked == from
+        if list.questions.get(&operation).is_some_and(|question| question.node == from)
+            && let Some(question) = list.questions.remove(&operation)
         {
-            self.take(question);
-            self.end(question);
-            list.questions.remove(&question);
-            list.machine.answered(from, partition, reply);
+            self.take(operation);
+            self.end(operation);
+            list.machine.answered(&question, reply(&question));
         }
         self.drive_list(id, list);
+    }
+
+    pub(super) fn list_lost_peer(
+        &mut self,
+        id: OperationId,
+        mut list: ListOperation,
+        node: NodeId,
+    ) {
+        list.questions.retain(|_, question| question.node != node);
+        list.machine.lost(node);
+        self.drive_list(id, list);
+    }
+}
+
+fn page(keys: Vec<ScannedKey>, next: Option<Key>) -> Reply {
+    match next {
+        Some(next) if keys.is_empty() => Reply::EmptyPage { next },
+        next => {
+            let keys = keys.into_iter().map(|listed| listed.key).collect();
+            Reply::Page(ListPage { keys, more: next.is_some() })
+        }
     }
 }

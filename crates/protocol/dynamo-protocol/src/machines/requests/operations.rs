@@ -8,14 +8,16 @@ use dynamo_coordination::explain::{Explain, ExplainEvent};
 use dynamo_coordination::forward::{Forward, ForwardEvent};
 use dynamo_coordination::get::{Get, GetEvent};
 use dynamo_coordination::known_request::KnownRequestCheck;
-use dynamo_coordination::list::List;
 use dynamo_coordination::put::{PutAcknowledgements, PutEvent};
 use dynamo_membership::PeerHealth;
 use dynamo_messages::{Mutation, OperationId, Options, RequestExtras};
-use dynamo_types::{Bucket, Instant, NodeId, ObjectName, PartitionId, RegisterTag};
+use dynamo_types::{Instant, NodeId, ObjectName, RegisterTag};
 use dynamo_versioning::Record;
 
+use super::censuses::CensusOperation;
+use super::deletions::Deletion;
 use super::gets::GetPurpose;
+use super::lists::ListOperation;
 use super::puts::PutIntent;
 use super::settings::SetBucket;
 use super::{Origin, Requests};
@@ -39,6 +41,8 @@ pub(super) enum Operation {
         list: OperationId,
         deadline: Instant,
     },
+    Census(CensusOperation),
+    Deletion(Deletion),
     SetBucket(SetBucket),
     Explain(ExplainOperation),
 }
@@ -102,19 +106,6 @@ pub(super) struct ForwardOperation {
     pub(super) deadline: Instant,
 }
 
-/// A listing under way.
-#[derive(Debug)]
-pub(super) struct ListOperation {
-    pub(super) machine: List,
-    pub(super) origin: Origin,
-    pub(super) bucket: Bucket,
-    pub(super) prefix: bytes::Bytes,
-    pub(super) limit: u32,
-    pub(super) deadline: Instant,
-    /// The node that each question was sent to, and the partition it is about.
-    pub(super) questions: BTreeMap<OperationId, (NodeId, PartitionId)>,
-}
-
 /// An explanation under way: it asks what each replica has of an object.
 #[derive(Debug)]
 pub(super) struct ExplainOperation {
@@ -148,6 +139,8 @@ impl Requests<'_> {
             Operation::Forward(forward) => forward.machine.poll_timeout(),
             Operation::List(list) => list.machine.poll_timeout(),
             Operation::ListQuestion { deadline, .. } => Some(*deadline),
+            Operation::Census(census) => Some(census.deadline),
+            Operation::Deletion(deletion) => Some(deletion.deadline),
             Operation::SetBucket(set) => Some(set.deadline),
             Operation::Explain(explain) => explain.machine.poll_timeout(),
         };
@@ -169,6 +162,8 @@ impl Requests<'_> {
         take_put: Put(PutOperation),
         take_forward: Forward(ForwardOperation),
         take_list: List(ListOperation),
+        take_census: Census(CensusOperation),
+        take_deletion: Deletion(Deletion),
         take_set_bucket: SetBucket(SetBucket),
     }
 
@@ -202,6 +197,8 @@ impl Requests<'_> {
                 self.drive_list(id, list);
             }
             Some(Operation::ListQuestion { .. }) | None => {}
+            Some(Operation::Census(census)) => self.finish_census(census),
+            Some(Operation::Deletion(deletion)) => self.finish_deletion(deletion),
             Some(Operation::SetBucket(set)) => self.set_bucket_timed_out(set),
             Some(Operation::Explain(mut explain)) => {
                 explain.machine.handle_timeout(now);
@@ -239,17 +236,15 @@ impl Requests<'_> {
                 forward.machine.handle(now, ForwardEvent::Lost { node });
                 self.drive_forward(id, forward);
             }
-            Some(Operation::List(mut list)) => {
-                list.questions.retain(|_, (asked, _)| *asked != node);
-                list.machine.lost(node);
-                self.drive_list(id, list);
-            }
+            Some(Operation::List(list)) => self.list_lost_peer(id, list, node),
+            Some(Operation::Census(census)) => self.census_lost_peer(id, census, node),
             Some(Operation::Explain(explain)) => {
                 self.explain_event(id, explain, ExplainEvent::Lost { node });
             }
             Some(
                 other @ (Operation::Minting(_)
                 | Operation::ListQuestion { .. }
+                | Operation::Deletion(_)
                 | Operation::SetBucket(_)),
             ) => self.keep(id, other),
             None => {}

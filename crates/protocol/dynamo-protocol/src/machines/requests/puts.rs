@@ -74,7 +74,10 @@ impl Requests<'_> {
         mutation: Mutation,
         extras: RequestExtras,
     ) {
-        let origin = Origin::Client(client);
+        self.begin_put(Origin::Client(client), mutation, extras);
+    }
+
+    pub(super) fn begin_put(&mut self, origin: Origin, mutation: Mutation, extras: RequestExtras) {
         let checked = self.base.deadline(&mutation.options).and_then(|deadline| {
             let context = self.check_mutation(&mutation)?;
             let quorum = self.buckets.quorum(&mutation.name.bucket, &mutation.options)?;
@@ -259,7 +262,9 @@ fn refusal_of_retry(failure: Failure, needed: u8, origin: Origin) -> Failure {
         | Failure::Overloaded { .. }
         | Failure::StorageFull
         | Failure::StorageFailed => match origin {
-            Origin::Client(_) => Failure::OutcomeUnknown { reached: 0, needed },
+            Origin::Client(_) | Origin::Deletion(_) => {
+                Failure::OutcomeUnknown { reached: 0, needed }
+            }
             // The node that forwarded the put tries the next coordinator, which may reach the
             // replica that knows. If none does, that node answers that the outcome is unknown.
             Origin::Peer { .. } | Origin::Forward(_) => {

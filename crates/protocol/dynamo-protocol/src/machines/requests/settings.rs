@@ -138,6 +138,8 @@ impl Requests<'_> {
             Operation::Forward(_)
             | Operation::List(_)
             | Operation::ListQuestion { .. }
+            | Operation::Census(_)
+            | Operation::Deletion(_)
             | Operation::SetBucket(_)
             | Operation::Explain(_) => None,
         }

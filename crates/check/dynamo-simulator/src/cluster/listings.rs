@@ -1,0 +1,120 @@
+//! Checks the index of names, and the listings that rest on it, against the records.
+
+use std::collections::BTreeSet;
+
+use bytes::Bytes;
+use dynamo_checker::history::HostIndex;
+use dynamo_messages::{Options, Reply, Request};
+use dynamo_protocol::rows::{self, IndexBuild};
+use dynamo_protocol::{Column, StoreWrite};
+use dynamo_types::{Bucket, Key, Position};
+use dynamo_versioning::{Record, Sibling, StoredRecord};
+
+use super::Cluster;
+
+/// Few enough keys that a listing takes several pages.
+const PAGE_KEYS: u32 = 3;
+/// How long a node may take for a page.
+const TIMEOUT_MS: u32 = 5_000;
+
+impl Cluster {
+    /// Reports a record among these writes that an index lacks although it counts as complete. The
+    /// scrub would mend that, so the audit alone might not see it.
+    pub(super) fn check_index(&mut self, host: HostIndex, applied: &[StoreWrite]) {
+        let disk = &self.hosts[host.index()].disk;
+        let build = disk.peek(Column::Meta, &rows::index_build_key());
+        if build.and_then(IndexBuild::decode) != Some(IndexBuild::Complete) {
+            return;
+        }
+        let mut written = Vec::new();
+        for write in applied {
+            match write {
+                StoreWrite::Put { column: Column::Objects, key, .. } => written.push(key),
+                StoreWrite::Put { key, .. } if *key == rows::index_build_key() => {
+                    written.extend(disk.rows(Column::Objects).map(|(row, _)| row));
+                }
+                _ => {}
+            }
+        }
+        let held = written.into_iter().filter(|row| disk.has(Column::Objects, row));
+        let unnamed = held.filter_map(rows::parse_object_key).find(|(position, name)| {
+            let row = rows::index_key(&name.bucket, *position, &name.key);
+            disk.peek(Column::Meta, &row).is_none() && !disk.is_damaged(Column::Meta, &row)
+        });
+        if let Some((_, name)) = unnamed {
+            self.report_anomaly(format!("the index of {host} lacks {name}"));
+        }
+    }
+
+    /// Lists every bucket of a cluster at rest, and compares the keys with the records on the disks.
+    pub(super) fn compare_listings(&mut self) {
+        let buckets: Vec<Bucket> = self.buckets.iter().map(|of| of.bucket.clone()).collect();
+        for (bucket, host) in buckets.iter().zip(self.serving_hosts().into_iter().cycle()) {
+            let failure = match self.list_all(host, bucket) {
+                Ok(listed) => self.wrong_listing(bucket, &listed),
+                Err(reply) => Some(format!("the answer is {reply:?}")),
+            };
+            let failure = failure.map(|why| format!("{host} lists {bucket}, but {why}"));
+            self.evidence.failures_after_healing.extend(failure);
+        }
+    }
+
+    fn list_all(
+        &mut self,
+        host: HostIndex,
+        bucket: &Bucket,
+    ) -> Result<Vec<Key>, Box<Option<Reply>>> {
+        let r = Some(self.options.replication.get());
+        let options = Options { r, timeout_ms: Some(TIMEOUT_MS), ..Options::default() };
+        let (mut listed, mut after) = (Vec::new(), None);
+        loop {
+            let (bucket, prefix) = (bucket.clone(), Bytes::new());
+            let request = Request::List { bucket, after, prefix, limit: PAGE_KEYS, options };
+            self.evidence.requests_after_healing += 1;
+            match self.ask_one(host, request) {
+                Some(Reply::EmptyPage { next }) => after = Some(next),
+                Some(Reply::Page(page)) => {
+                    after = page.keys.last().cloned();
+                    listed.extend(page.keys);
+                    if !page.more {
+                        return Ok(listed);
+                    }
+                }
+                other => return Err(Box::new(other)),
+            }
+        }
+    }
+
+    fn wrong_listing(&self, bucket: &Bucket, listed: &[Key]) -> Option<String> {
+        if !listed.is_sorted_by(|a, b| Position::of(bucket, a) < Position::of(bucket, b)) {
+            return Some(format!("{listed:?} are not in ring order"));
+        }
+        let listed: BTreeSet<&Key> = listed.iter().collect();
+        let of_bucket = self.history.key_indices().filter_map(|key| {
+            let (name, ..) = &self.keys[usize::from(key.0)];
+            (name.bucket == *bucket).then_some((name, self.history.key(key)))
+        });
+        for (name, facts) in of_bucket {
+            let mut record = Record::new();
+            for host in &facts.replicas {
+                let row =
+                    self.hosts[host.index()].disk.peek(Column::Objects, &rows::object_key(name));
+                if let Some(Ok(stored)) = row.map(StoredRecord::decode) {
+                    record.merge(&stored.record);
+                }
+            }
+            let counts = |s: &&Sibling| !facts.last_write_wins || record.newest() == Some(*s);
+            let mut values = record.siblings().iter().filter(counts).filter(|s| !s.is_tombstone());
+            // A value that expires may have done so, or been collected, since the listing.
+            let is_wrong = if listed.contains(&name.key) {
+                self.options.expiry.is_none() && values.next().is_none()
+            } else {
+                values.any(|value| value.expires_at.is_none())
+            };
+            if is_wrong {
+                return Some(format!("{listed:?} is wrong about {name}: {record:?}"));
+            }
+        }
+        None
+    }
+}

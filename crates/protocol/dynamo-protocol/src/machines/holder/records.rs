@@ -1,0 +1,116 @@
+//! Loads the records that rows of the index name: several at a time, handed on in order.
+
+use alloc::collections::VecDeque;
+use alloc::vec::Vec;
+
+use dynamo_types::{ObjectName, Position};
+use dynamo_versioning::{Record, StoredRecord};
+
+use crate::effect::{Column, Effect, LoadId};
+use crate::event::{LoadedRow, ScannedRow};
+use crate::machines::base::Base;
+use crate::rows;
+
+/// Loads under way: enough to keep a disk busy, and a small part of the shell's queue for reads.
+const LOADS_MAX: usize = 16;
+/// Fewer records are loaded at a time if they would take more bytes than this.
+const LOADING_BYTES_MAX: usize = 4 << 20;
+
+/// An object's position and name.
+pub(super) type Named = (Position, ObjectName);
+
+/// The names of a page of the index. `None` if a row is damaged, which starts a rebuild.
+pub(super) fn names_of(base: &mut Base, page: &[ScannedRow]) -> Option<Vec<Named>> {
+    let name = |row: &ScannedRow| {
+        let name = rows::parse_index_key(&row.key).filter(|_| row.value.is_some());
+        if name.is_none() {
+            base.replica.found_damaged_name(row.key.clone(), &mut base.counters);
+        }
+        name
+    };
+    page.iter().map(name).collect()
+}
+
+/// The row of a record cannot be read now.
+pub(super) struct Unreadable;
+
+/// A record, and the length of its row. An empty record stands for a row that is missing or corrupt.
+pub(super) type Loaded = Result<(Record, usize), Unreadable>;
+
+/// Decodes the row of a record. A corrupt row makes its copy incomplete.
+pub(super) fn decode(base: &mut Base, name: &ObjectName, row: LoadedRow) -> Loaded {
+    let decoded = match row {
+        LoadedRow::Found(bytes) => {
+            StoredRecord::decode(&bytes).ok().map(|s| (s.record, bytes.len()))
+        }
+        LoadedRow::Damaged => None,
+        LoadedRow::Absent => {
+            base.replica.found_stale_name(name);
+            Some((Record::new(), 0))
+        }
+        LoadedRow::Failed => {
+            base.counters.loads_failed += 1;
+            return Err(Unreadable);
+        }
+    };
+    if decoded.is_none() {
+        base.replica.found_corrupt_row(name, &mut base.counters);
+    }
+    Ok(decoded.unwrap_or_default())
+}
+
+#[derive(Debug, Default)]
+pub(super) struct RecordLoads {
+    /// At most one page of the index.
+    waiting: VecDeque<Named>,
+    loading: VecDeque<(LoadId, Named, Option<LoadedRow>)>,
+    /// The length of the longest row so far.
+    longest: Option<usize>,
+}
+
+impl RecordLoads {
+    pub(super) fn of(names: impl Iterator<Item = Named>) -> Self {
+        Self { waiting: names.collect(), ..Self::default() }
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.waiting.is_empty() && self.loading.is_empty()
+    }
+
+    /// Begins as many loads as there is room for, and returns their ids.
+    pub(super) fn begin(&mut self, base: &mut Base) -> Vec<LoadId> {
+        let room = self.longest.map_or(1, |bytes| LOADING_BYTES_MAX / bytes.max(1));
+        let mut begun = Vec::new();
+        while self.loading.len() < room.clamp(1, LOADS_MAX)
+            && let Some((position, name)) = self.waiting.pop_front()
+        {
+            let load = base.replica.next_load();
+            let key = rows::object_key_at(position, &name.bucket, &name.key);
+            base.emit(Effect::Load { load, column: Column::Objects, key });
+            self.loading.push_back((load, (position, name), None));
+            begun.push(load);
+        }
+        begun
+    }
+
+    /// Drops the names whose loads have not begun.
+    pub(super) fn begin_no_more(&mut self) {
+        self.waiting.clear();
+    }
+
+    pub(super) fn loaded(&mut self, load: LoadId, row: LoadedRow) {
+        let length = if let LoadedRow::Found(bytes) = &row { bytes.len() } else { 0 };
+        self.longest = self.longest.max(Some(length));
+        if let Some((.., place)) = self.loading.iter_mut().find(|(id, ..)| *id == load) {
+            *place = Some(row);
+        }
+    }
+
+    /// The next record in the order of the names, if it has arrived.
+    pub(super) fn pop(&mut self, base: &mut Base) -> Option<(Named, Loaded)> {
+        let row = self.loading.front_mut()?.2.take()?;
+        let (_, named, _) = self.loading.pop_front()?;
+        let loaded = decode(base, &named.1, row);
+        Some((named, loaded))
+    }
+}

@@ -1,0 +1,120 @@
+//! Questions that take several reads of the disk: scans of a bucket, and censuses of all buckets.
+
+use alloc::boxed::Box;
+use alloc::collections::BTreeMap;
+use alloc::vec::Vec;
+
+use bytes::Bytes;
+use dynamo_messages::{BucketScanReply, CensusReply};
+
+use super::Holder;
+use super::census::CensusWalk;
+use super::scans::ScanWalk;
+use crate::effect::{Column, LoadId, ScanId};
+use crate::event::LoadedRow;
+use crate::machines::base::{Page, ScanOwner};
+
+/// Beyond this many walks, the node refuses those of its peers, which then ask another replica. Each
+/// walk has a read in the shell's queue, which holds as many.
+const WALKS_MAX: usize = 1024;
+/// Bytes that one read of a range may bring.
+const PAGE_BYTES_MAX: u32 = 4 << 20;
+
+#[derive(Debug)]
+pub(super) enum Walk {
+    Scan(Box<ScanWalk>),
+    Census(Box<CensusWalk>),
+}
+
+/// What a walk waits for.
+pub(super) enum Wait {
+    /// At most this many rows of a range.
+    Page(Column, (Bytes, Option<Bytes>), u32),
+    /// These new loads, and the earlier ones.
+    Loads(Vec<LoadId>),
+}
+
+/// The answer to a question that this node has asked of itself.
+pub(crate) enum OwnReply {
+    Scan(BucketScanReply),
+    Census(CensusReply),
+}
+
+/// The walks under way, by number, and the reads that they wait for.
+#[derive(Debug, Default)]
+pub(super) struct Walks {
+    walks: BTreeMap<u64, Walk>,
+    next: u64,
+    scans: BTreeMap<ScanId, u64>,
+    /// A load may outlive its walk.
+    loads: BTreeMap<LoadId, u64>,
+}
+
+impl Walks {
+    pub(super) fn is_full(&self) -> bool {
+        self.walks.len() >= WALKS_MAX
+    }
+
+    pub(super) fn is_loading(&self, load: LoadId) -> bool {
+        self.loads.contains_key(&load)
+    }
+}
+
+impl Holder<'_> {
+    /// Begins a walk. Its first step is always a read, so the answer comes with a later event.
+    pub(super) fn begin_walk(&mut self, walk: Walk, first: Wait) {
+        self.state.walks.next += 1;
+        self.wait(self.state.walks.next, walk, first);
+    }
+
+    /// Takes in the rows of a range.
+    pub(crate) fn scanned(&mut self, page: Page<'_>) -> Option<OwnReply> {
+        let number = self.state.walks.scans.remove(&page.scan)?;
+        let mut walk = self.state.walks.walks.remove(&number)?;
+        self.base.counters.loads_failed += u64::from(page.failed);
+        match &mut walk {
+            Walk::Scan(scan) => self.scan_page_read(scan, page),
+            Walk::Census(census) => self.census_page_read(census, page),
+        }
+        self.continue_walk(number, walk)
+    }
+
+    /// Takes in a record.
+    pub(crate) fn walk_loaded(&mut self, load: LoadId, row: LoadedRow) -> Option<OwnReply> {
+        let number = self.state.walks.loads.remove(&load)?;
+        let mut walk = self.state.walks.walks.remove(&number)?;
+        match &mut walk {
+            Walk::Scan(scan) => self.scan_record_loaded(scan, load, row),
+            Walk::Census(census) => self.census_record_loaded(census, load, row),
+        }
+        self.continue_walk(number, walk)
+    }
+
+    fn continue_walk(&mut self, number: u64, mut walk: Walk) -> Option<OwnReply> {
+        let next = match &mut walk {
+            Walk::Scan(scan) => self.next_of_scan(scan),
+            Walk::Census(census) => self.next_of_census(census),
+        };
+        match (next, walk) {
+            (Some(wait), walk) => self.wait(number, walk, wait),
+            (None, Walk::Scan(scan)) => return self.answer_scan(*scan).map(OwnReply::Scan),
+            (None, Walk::Census(census)) => {
+                return self.answer_census(*census).map(OwnReply::Census);
+            }
+        }
+        None
+    }
+
+    fn wait(&mut self, number: u64, walk: Walk, wait: Wait) {
+        let walks = &mut self.state.walks;
+        match wait {
+            Wait::Page(column, range, rows) => {
+                let owner = ScanOwner::Holder;
+                let scan = self.base.start_scan_of(column, owner, range, rows, PAGE_BYTES_MAX);
+                walks.scans.insert(scan, number);
+            }
+            Wait::Loads(loads) => walks.loads.extend(loads.into_iter().map(|load| (load, number))),
+        }
+        walks.walks.insert(number, walk);
+    }
+}

@@ -1,0 +1,114 @@
+//! The sizes of all buckets: the coordinator asks every healthy member once, and adds the answers up.
+
+use alloc::collections::BTreeSet;
+
+use dynamo_coordination::census::Census;
+use dynamo_messages::{CensusReply, Failure, Invalid, OperationId, Options, PeerMessage, Reply};
+use dynamo_types::{Bucket, BucketSettings, Instant, NodeId, Profile, Quorum};
+
+use super::operations::Operation;
+use super::{Origin, Requests};
+use crate::effect::Lane;
+use crate::event::ClientId;
+use crate::machines::base::invalid;
+
+/// A census under way.
+#[derive(Debug)]
+pub(super) struct CensusOperation {
+    client: ClientId,
+    census: Census,
+    awaited: BTreeSet<NodeId>,
+    /// Answers needed for each partition (r).
+    needed: u8,
+    /// Whether a member runs a release that cannot answer.
+    has_older_nodes: bool,
+    pub(super) deadline: Instant,
+}
+
+impl Requests<'_> {
+    pub(crate) fn bucket_sizes_requested(
+        &mut self,
+        client: ClientId,
+        after: Option<Bucket>,
+        options: Options,
+    ) -> Result<(), Failure> {
+        let n = self.registers.replication();
+        let defaults = BucketSettings::of_profile(Profile::default(), n);
+        let quorum = Quorum::new(n, options.r.unwrap_or(defaults.r), defaults.w);
+        let needed =
+            quorum.map_err(|error| invalid(Invalid::Option, alloc::format!("{error}")))?.r();
+        let deadline = self.base.deadline(&options)?;
+        let members = self.membership.current_members().map(|(node, _)| node);
+        let healthy = members.filter(|node| self.base.is_healthy(*node));
+        let (awaited, older): (BTreeSet<_>, BTreeSet<_>) =
+            healthy.partition(|node| self.knows_listing(*node));
+        let operation = self.base.new_operation();
+        let remaining_ms = self.base.remaining_ms(deadline);
+        for &node in &awaited {
+            let after = after.clone();
+            if node == self.base.here {
+                self.holder().census_asked(node, operation, after, remaining_ms);
+            } else {
+                let question = PeerMessage::AskCensus { operation, after, remaining_ms };
+                self.base.send(node, Lane::Background, question);
+            }
+        }
+        let (census, has_older_nodes) = (Census::new(self.registers.count()), !older.is_empty());
+        let census = CensusOperation { client, census, awaited, needed, has_older_nodes, deadline };
+        self.drive_census(operation, census);
+        Ok(())
+    }
+
+    /// A node, which may be this one, has counted its partitions.
+    pub(crate) fn census_answered(&mut self, from: NodeId, mut reply: CensusReply) {
+        let id = reply.operation;
+        let Some(mut census) = self.take_census(id) else { return };
+        if census.awaited.remove(&from) {
+            let count = self.registers.count();
+            reply.partitions.retain(|partition| {
+                count.contains(*partition) && self.registers.read_set(*partition).contains(from)
+            });
+            census.census.add(reply);
+        }
+        self.drive_census(id, census);
+    }
+
+    pub(super) fn census_lost_peer(
+        &mut self,
+        id: OperationId,
+        mut census: CensusOperation,
+        node: NodeId,
+    ) {
+        census.awaited.remove(&node);
+        self.drive_census(id, census);
+    }
+
+    fn drive_census(&mut self, id: OperationId, census: CensusOperation) {
+        if census.awaited.is_empty() {
+            self.end(id);
+            self.finish_census(census);
+        } else {
+            self.keep(id, Operation::Census(census));
+        }
+    }
+
+    /// Answers with what has arrived, if that covers every partition r times.
+    pub(super) fn finish_census(&mut self, operation: CensusOperation) {
+        let CensusOperation { client, census, needed, has_older_nodes, deadline, .. } = operation;
+        let reached = census.fewest_copies();
+        let reply = if reached >= needed {
+            let (sizes, next) = census.page();
+            Reply::BucketSizes { sizes, next }
+        } else if has_older_nodes {
+            let detail = "cannot find all buckets: some members run an older release; upgrade them";
+            Reply::Failed(invalid(Invalid::Unsupported, detail.into()))
+        } else if !self.base.replica.is_indexed() && self.base.remaining_ms(deadline) <= 1 {
+            let detail = "cannot find all buckets in time: the index of names is not built yet; \
+                          allow more time, or wait until the metric dynamo_index_complete is 1";
+            Reply::Failed(invalid(Invalid::Unsupported, detail.into()))
+        } else {
+            Reply::Failed(Failure::NotEnoughReplicas { reached, needed })
+        };
+        self.answer(Origin::Client(client), reply);
+    }
+}

@@ -1,0 +1,162 @@
+//! Empties a bucket, a page at a time: lists keys, and deletes the versions that the listing found.
+//!
+//! Each delete is an ordinary one, so a concurrent put survives. A mark on the bucket would be
+//! faster, but a coordinator that had not heard of it would acknowledge puts that nobody can see.
+
+use alloc::collections::VecDeque;
+use alloc::vec::Vec;
+
+use bytes::Bytes;
+use dynamo_messages::{Failure, Mutation, OperationId, Options, Reply, RequestExtras, ScannedKey};
+use dynamo_types::limits::LIST_LIMIT_MAX;
+use dynamo_types::{Bucket, Instant, Key, ObjectName, Position, Reconciliation, RequestId};
+use dynamo_versioning::{ClientContext, Content};
+
+use super::lists::{ListPurpose, Listing};
+use super::operations::Operation;
+use super::{Origin, Requests};
+use crate::event::ClientId;
+
+/// Deletes of one request that are under way: enough to share syncs and hide round trips, and a
+/// small part of the requests that a node admits.
+const DELETES_MAX: usize = 128;
+
+/// A page that is being deleted.
+#[derive(Debug)]
+pub(super) struct Deletion {
+    client: ClientId,
+    bucket: Bucket,
+    options: Options,
+    /// Copies needed (w).
+    needed: u8,
+    /// At most one page.
+    waiting: VecDeque<ScannedKey>,
+    under_way: usize,
+    deleted: u32,
+    /// Where the next page begins, once `waiting` is deleted.
+    next: Option<Key>,
+    /// The last key whose delete has begun.
+    last_begun: Option<Key>,
+    failure: Option<Failure>,
+    /// No delete begins after this time, so that all end before the deadline.
+    stop_at: Instant,
+    pub(super) deadline: Instant,
+}
+
+impl Requests<'_> {
+    pub(crate) fn delete_keys_requested(
+        &mut self,
+        client: ClientId,
+        bucket: Bucket,
+        after: Option<Key>,
+        options: Options,
+    ) -> Result<(), Failure> {
+        let deadline = self.base.deadline(&options)?;
+        let quorum = self.buckets.quorum(&bucket, &options)?;
+        let now = self.base.now.monotonic;
+        let halfway = now + deadline.saturating_since(now) / 2;
+        let id = self.base.new_operation();
+        let listing = Listing {
+            purpose: ListPurpose::Delete(id),
+            bucket: bucket.clone(),
+            after: after.map(|key| Position::of(&bucket, &key)),
+            prefix: Bytes::new(),
+            limit: LIST_LIMIT_MAX,
+            // A value that lost against a delete would show again without the bucket's settings.
+            reconciliation: Reconciliation::Siblings,
+            needed: quorum.r(),
+            deadline: halfway,
+        };
+        let deletion = Deletion {
+            client,
+            bucket,
+            options,
+            needed: quorum.w(),
+            waiting: VecDeque::new(),
+            under_way: 0,
+            deleted: 0,
+            next: None,
+            last_begun: None,
+            failure: None,
+            stop_at: halfway,
+            deadline,
+        };
+        self.keep(id, Operation::Deletion(deletion));
+        self.begin_list(listing);
+        Ok(())
+    }
+
+    pub(super) fn keys_to_delete_listed(
+        &mut self,
+        id: OperationId,
+        page: Result<(Vec<ScannedKey>, Option<Key>), Failure>,
+    ) {
+        let Some(mut deletion) = self.take_deletion(id) else { return };
+        match page {
+            Ok((keys, next)) => (deletion.waiting, deletion.next) = (keys.into(), next),
+            Err(failure) => deletion.failure = Some(failure),
+        }
+        // The first deletes begin however long the listing took, so that every request gains ground.
+        self.drive_deletion(id, deletion);
+    }
+
+    pub(super) fn delete_answered(&mut self, id: OperationId, reply: Reply) {
+        let Some(mut deletion) = self.take_deletion(id) else { return };
+        deletion.under_way -= 1;
+        match reply {
+            Reply::Failed(failure @ Failure::OutcomeUnknown { .. }) => {
+                deletion.failure = Some(failure);
+            }
+            Reply::Failed(failure) => _ = deletion.failure.get_or_insert(failure),
+            _ => deletion.deleted += 1,
+        }
+        if self.base.now.monotonic >= deletion.stop_at && !deletion.waiting.is_empty() {
+            deletion.waiting.clear();
+            deletion.next = deletion.last_begun.take();
+        }
+        self.drive_deletion(id, deletion);
+    }
+
+    fn drive_deletion(&mut self, id: OperationId, mut deletion: Deletion) {
+        if deletion.failure.is_some() {
+            deletion.waiting.clear();
+        }
+        let room = DELETES_MAX - deletion.under_way;
+        let keys: Vec<_> = deletion.waiting.drain(..room.min(deletion.waiting.len())).collect();
+        deletion.under_way += keys.len();
+        if deletion.under_way == 0 {
+            self.end(id);
+            return self.finish_deletion(deletion);
+        }
+        if let Some(last) = keys.last() {
+            deletion.last_begun = Some(last.key.clone());
+        }
+        let timeout_ms = Some(self.base.remaining_ms(deletion.deadline));
+        let (bucket, options) =
+            (deletion.bucket.clone(), Options { timeout_ms, ..deletion.options });
+        // A delete may be refused at once, and its answer looks for the operation.
+        self.keep(id, Operation::Deletion(deletion));
+        for ScannedKey { key, record } in keys {
+            let name = ObjectName { bucket: bucket.clone(), key };
+            let contexts = Vec::from([self.seal(&ClientContext::of_view(&record, None), &name)]);
+            // Operation ids begin at a random number in each process, and never repeat in it.
+            let unique =
+                u128::from(self.base.here.0) << 64 | u128::from(self.base.new_operation().0);
+            let delete = Mutation::new(name, Content::Tombstone, RequestId(unique));
+            let delete = Mutation { contexts, options, ..delete };
+            self.begin_put(Origin::Deletion(id), delete, RequestExtras::default());
+        }
+    }
+
+    /// Answers the client. At the deadline, some deletes may still be under way.
+    pub(super) fn finish_deletion(&mut self, deletion: Deletion) {
+        let Deletion { client, deleted, needed, next, under_way, .. } = deletion;
+        let reply = match deletion.failure {
+            None if under_way == 0 => Reply::KeysDeleted { deleted, next },
+            // The other failures promise that nothing was applied.
+            Some(failure) if under_way == 0 && deleted == 0 => Reply::Failed(failure),
+            None | Some(_) => Reply::Failed(Failure::OutcomeUnknown { reached: 0, needed }),
+        };
+        self.answer(Origin::Client(client), reply);
+    }
+}

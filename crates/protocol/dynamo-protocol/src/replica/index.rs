@@ -1,0 +1,304 @@
+//! The index of names: one empty row for each record, sorted by bucket, so that a listing reads only
+//! its own bucket.
+//!
+//! A complete index names every record. It may also name records that are gone; readers skip those.
+//!
+//! | work | when |
+//! |---|---|
+//! | a row is written or deleted | in the batch in which its record appears or disappears |
+//! | the *build* adds a row for every record | when the format rises, and after damage |
+//! | the *purge* deletes the rows of partitions that left this node | after a copy is deleted |
+//! | the *check* looks up some records in the index | with each page of the scrub |
+//!
+//! `machines::upkeep` reads the pages of the build and the purge, one at a time.
+
+use alloc::collections::BTreeMap;
+use alloc::vec::Vec;
+
+use bytes::Bytes;
+use dynamo_types::planted::{PlantedBug, planted};
+use dynamo_types::{Format, ObjectName, PartitionId, Position};
+use dynamo_versioning::{Record, Sibling};
+
+use super::{Job, MetaTag, Place, Replica, ReplicaEffect};
+use crate::config::Recovered;
+use crate::counters::Counters;
+use crate::effect::{Column, LoadId, StoreWrite};
+use crate::event::{LoadedRow, ScannedRow};
+use crate::rows::{self, IndexBuild};
+
+/// Records of a page of the scrub that are looked up. A lost block of the index holds a hundred
+/// rows, so one pass of the scrub will probably notice it.
+const CHECKS_MAX: usize = 16;
+
+#[derive(Debug, Default)]
+pub(super) struct Index {
+    /// Whether the format in use has the index.
+    is_kept: bool,
+    /// `None` until the start of a build is stored. Stores are applied in order, so the build then
+    /// sees every record that was written without its row.
+    build: Option<IndexBuild>,
+    /// The key at which the purge goes on, if one is under way.
+    purge: Option<Bytes>,
+    /// Whether a copy was deleted since the purge began.
+    purge_again: bool,
+    /// The step that is being read or stored. Starting over drops it.
+    step: Option<Step>,
+    /// Numbers the steps, so that the result of a dropped step is ignored.
+    step_number: u64,
+    /// Lookups under way, with the partition's `revision` at which their records existed.
+    checks: BTreeMap<LoadId, (PartitionId, u64)>,
+    /// Varies the records that are looked up.
+    pages_checked: usize,
+}
+
+/// What holds once the step is stored.
+#[derive(Debug)]
+enum Step {
+    Build(IndexBuild),
+    Purge(Option<Bytes>),
+}
+
+/// Rows that the next step needs.
+#[derive(Debug)]
+pub(crate) struct IndexPage {
+    pub(crate) step: u64,
+    pub(crate) column: Column,
+    pub(crate) range: (Bytes, Option<Bytes>),
+}
+
+impl Index {
+    pub(super) fn recover(format: Format, recovered: &Recovered) -> Self {
+        let row = |key: Bytes| recovered.meta.iter().find(|(found, _)| *found == key);
+        let build = row(rows::index_build_key()).and_then(|(_, value)| value.as_ref());
+        Self {
+            is_kept: format >= rows::INDEX_FROM,
+            // A database that has lost rows may have lost some of the index.
+            build: build.and_then(IndexBuild::decode).filter(|_| !recovered.incomplete),
+            purge: row(rows::index_purge_key()).map(|_| rows::index_key_behind(None)),
+            ..Self::default()
+        }
+    }
+
+    pub(super) fn is_checking(&self, load: LoadId) -> bool {
+        self.checks.contains_key(&load)
+    }
+}
+
+impl Replica {
+    /// Whether the index names every record.
+    pub(crate) fn is_indexed(&self) -> bool {
+        self.index.build == Some(IndexBuild::Complete)
+    }
+
+    /// The node uses this format from now on.
+    pub(crate) fn format_raised(&mut self, format: Format) {
+        self.index.is_kept = format >= rows::INDEX_FROM;
+    }
+
+    /// Adds or deletes an object's row of the index, if its record appears or disappears.
+    pub(super) fn update_index(
+        &mut self,
+        position: Position,
+        name: &ObjectName,
+        before: &Record,
+        after: &Record,
+    ) {
+        let mut is_gone = after.is_empty();
+        if planted(PlantedBug::TombstonesLeaveIndex) {
+            is_gone |= after.siblings().iter().all(Sibling::is_tombstone);
+        }
+        if !self.index.is_kept || !(is_gone || before.is_empty()) {
+            return;
+        }
+        let key = rows::index_key(&name.bucket, position, &name.key);
+        self.batch.writes.push(if is_gone { delete(key) } else { mark(key) });
+    }
+
+    /// Removes a row of the index whose record was not found. The key's slot looks again, because a
+    /// put may be creating the record.
+    pub(crate) fn found_stale_name(&mut self, name: &ObjectName) {
+        self.submit(name, Place::Own, Job::DropCorrupt);
+    }
+
+    /// Deletes a damaged row of the index. Its key may be what is damaged, so the index is rebuilt.
+    pub(crate) fn found_damaged_name(&mut self, key: Bytes, counters: &mut Counters) {
+        counters.rows_damaged += 1;
+        self.rebuild_index(Some(key), counters);
+    }
+
+    fn rebuild_index(&mut self, damaged: Option<Bytes>, counters: &mut Counters) {
+        if self.is_indexed() {
+            counters.index_rebuilds += 1;
+            self.index.build = None;
+            self.begin_build(damaged);
+        }
+    }
+
+    fn begin_build(&mut self, damaged: Option<Bytes>) {
+        let start = IndexBuild::Before(Bytes::new());
+        let writes = damaged.map(delete).into_iter().chain([build_row(&start)]).collect();
+        self.index.step_number += 1;
+        self.store_step(Step::Build(start), writes);
+    }
+
+    /// The write that schedules a purge, for the batch that deletes a copy.
+    pub(super) fn purge_mark(&self) -> Option<StoreWrite> {
+        self.index.is_kept.then(|| mark(rows::index_purge_key()))
+    }
+
+    /// Schedules a purge, because a copy is deleted.
+    pub(super) fn purge_index(&mut self) {
+        if self.index.is_kept {
+            self.index.purge_again = self.index.purge.is_some();
+            self.index.purge.get_or_insert_with(|| rows::index_key_behind(None));
+        }
+    }
+
+    /// Whether the build or the purge has a step to begin.
+    pub(crate) fn has_index_work(&self) -> bool {
+        let Index { is_kept, step, purge, .. } = &self.index;
+        *is_kept && !self.stopped && step.is_none() && (!self.is_indexed() || purge.is_some())
+    }
+
+    /// Begins the next step, if [`has_index_work`](Self::has_index_work). Returns the rows to read
+    /// for it, if it needs any.
+    pub(crate) fn begin_index_step(&mut self) -> Option<IndexPage> {
+        let (unchanged, column, range) = match self.index.build.clone() {
+            None => {
+                self.begin_build(None);
+                return None;
+            }
+            Some(IndexBuild::Before(from)) => {
+                (Step::Build(IndexBuild::Before(from.clone())), Column::Objects, (from, None))
+            }
+            Some(IndexBuild::Complete) => {
+                let from = self.index.purge.clone()?;
+                (Step::Purge(Some(from.clone())), Column::Meta, (from, Some(rows::index_end())))
+            }
+        };
+        self.index.step_number += 1;
+        self.index.step = Some(unchanged);
+        Some(IndexPage { step: self.index.step_number, column, range })
+    }
+
+    /// Stores what follows from the rows of a step.
+    pub(crate) fn index_page_read(
+        &mut self,
+        step: u64,
+        page: &[ScannedRow],
+        end: bool,
+        counters: &mut Counters,
+    ) {
+        if step != self.index.step_number {
+            return;
+        }
+        let next = page.last().filter(|_| !end).map(|last| rows::behind(&last.key));
+        match self.index.step.take() {
+            Some(Step::Build(_)) => {
+                let names = page.iter().filter_map(|row| rows::parse_object_key(&row.key));
+                let keys = names.map(|(at, name)| rows::index_key(&name.bucket, at, &name.key));
+                let build = next.map_or(IndexBuild::Complete, IndexBuild::Before);
+                let writes = keys.map(mark).chain([build_row(&build)]).collect();
+                counters.rows_indexed += page.len() as u64;
+                self.store_step(Step::Build(build), writes);
+            }
+            Some(Step::Purge(_)) => self.purge_page(page, next),
+            None => {}
+        }
+    }
+
+    fn purge_page(&mut self, page: &[ScannedRow], mut next: Option<Bytes>) {
+        // Such a partition has no records. If the node takes it again, later batches add its rows.
+        let has_left = |row: &&ScannedRow| {
+            rows::parse_index_key(&row.key).is_some_and(|(position, _)| {
+                let id = self.partitions.count.partition_of(position);
+                !self.own_partitions.contains(&id) && !self.orphaned.contains(&id)
+            })
+        };
+        let mut writes: Vec<_> =
+            page.iter().filter(has_left).map(|row| delete(row.key.clone())).collect();
+        if next.is_none() && core::mem::take(&mut self.index.purge_again) {
+            next = Some(rows::index_key_behind(None));
+        }
+        // A copy that is still orphaned may be in the middle of its deletion, which needs the mark.
+        if next.is_none() && self.orphaned.is_empty() {
+            writes.push(delete(rows::index_purge_key()));
+        }
+        if writes.is_empty() {
+            self.index.purge = next;
+        } else {
+            self.store_step(Step::Purge(next), writes);
+        }
+    }
+
+    fn store_step(&mut self, step: Step, writes: Vec<StoreWrite>) {
+        self.index.step = Some(step);
+        self.store_meta(writes, MetaTag::Index(self.index.step_number));
+    }
+
+    /// Ends a step. One that could not be read or stored is repeated.
+    pub(crate) fn end_index_step(&mut self, step: u64, is_stored: bool) {
+        let is_current = step == self.index.step_number;
+        match self.index.step.take_if(|_| is_current) {
+            Some(Step::Build(build)) if is_stored => self.index.build = Some(build),
+            Some(Step::Purge(next)) if is_stored => {
+                self.index.purge = next;
+                if self.index.purge.is_none() && self.index.purge_again {
+                    self.purge_index();
+                }
+            }
+            // The step may have been the one that starts the purge over.
+            Some(Step::Purge(_)) => self.index.purge_again = true,
+            Some(Step::Build(_)) | None => {}
+        }
+    }
+
+    /// Looks up some records of a page that the scrub has read while its partition was at rest.
+    pub(super) fn check_index(&mut self, id: PartitionId, page: &[ScannedRow]) {
+        if !self.is_indexed() || !self.index.checks.is_empty() {
+            return;
+        }
+        let revision = self.partitions.get_mut(id).revision;
+        let stride = page.len().div_ceil(CHECKS_MAX).max(1);
+        self.index.pages_checked = self.index.pages_checked.wrapping_add(1);
+        let first = self.index.pages_checked % stride;
+        let sample = page.iter().skip(first).step_by(stride).filter(|row| row.value.is_some());
+        for (position, name) in sample.filter_map(|row| rows::parse_object_key(&row.key)) {
+            let (load, key) =
+                (self.next_load(), rows::index_key(&name.bucket, position, &name.key));
+            self.index.checks.insert(load, (id, revision));
+            self.effects.push_back(ReplicaEffect::Load { load, column: Column::Meta, key });
+        }
+    }
+
+    /// Takes the result of a lookup. Returns false if the load is not one.
+    pub(super) fn index_checked(
+        &mut self,
+        load: LoadId,
+        row: &LoadedRow,
+        counters: &mut Counters,
+    ) -> bool {
+        let Some((id, revision)) = self.index.checks.remove(&load) else { return false };
+        match row {
+            LoadedRow::Found(_) => {}
+            LoadedRow::Failed => counters.loads_failed += 1,
+            // After a store, the record may be gone too.
+            LoadedRow::Absent if self.partitions.get_mut(id).revision != revision => {}
+            LoadedRow::Absent | LoadedRow::Damaged => self.rebuild_index(None, counters),
+        }
+        true
+    }
+}
+
+fn build_row(build: &IndexBuild) -> StoreWrite {
+    StoreWrite::meta(rows::index_build_key(), build.encode())
+}
+
+fn mark(key: Bytes) -> StoreWrite {
+    StoreWrite::meta(key, Bytes::new())
+}
+
+fn delete(key: Bytes) -> StoreWrite {
+    StoreWrite::Delete { column: Column::Meta, key }
+}
