@@ -219,8 +219,38 @@ pub enum BucketCommand {
     },
     /// Changes a bucket's settings; those without an option stay as they are.
     Set(BucketSetArguments),
-    /// Lists the buckets whose settings were changed at least once.
-    List(JsonArguments),
+    /// Lists the buckets whose settings were changed at least once; with --all, every bucket.
+    List(BucketListArguments),
+    /// Deletes all objects of a bucket, and its settings.
+    Delete(BucketDeleteArguments),
+}
+
+/// `dynamo bucket list`.
+#[derive(Debug, Args)]
+pub struct BucketListArguments {
+    /// Lists every bucket that holds data or has settings, with its keys and bytes.
+    #[arg(long)]
+    pub all: bool,
+    /// Replicas of each partition that must answer, instead of a majority.
+    #[arg(long, short = 'r', requires = "all")]
+    pub r: Option<u8>,
+    /// Prints JSON.
+    #[arg(long)]
+    pub json: bool,
+}
+
+/// `dynamo bucket delete`.
+#[derive(Debug, Args)]
+pub struct BucketDeleteArguments {
+    /// The bucket.
+    #[arg(value_parser = bucket)]
+    pub bucket: Bucket,
+    /// Deletes without asking.
+    #[arg(long)]
+    pub yes: bool,
+    /// Prints JSON.
+    #[arg(long)]
+    pub json: bool,
 }
 
 /// `dynamo bucket set`.

@@ -20,7 +20,7 @@ use crate::clock;
 use crate::config::ClientConfig;
 use crate::connections::Connections;
 use crate::error::{ChangeError, ConnectError, DescribeError};
-use crate::operation::{Delete, Get, List, PlannedChange, Put};
+use crate::operation::{AllBuckets, Delete, DeleteBucket, Get, List, PlannedChange, Put};
 use crate::outcome::{AttemptError, Failed};
 use crate::retry::RetryBudget;
 use crate::upkeep::{Cluster, Upkeep};
@@ -138,6 +138,16 @@ impl Client {
     #[must_use]
     pub fn list(&self, bucket: &Bucket) -> List {
         List::new(self, bucket.clone())
+    }
+
+    /// Finds all buckets that hold values or have settings, with their sizes.
+    pub fn all_buckets(&self) -> AllBuckets {
+        AllBuckets::new(self)
+    }
+
+    /// Deletes all objects of a bucket, and then its settings. This needs the role `admin`.
+    pub fn delete_bucket(&self, bucket: &Bucket) -> DeleteBucket {
+        DeleteBucket::new(self, bucket.clone())
     }
 
     /// Returns the members, as the answering node sees them.

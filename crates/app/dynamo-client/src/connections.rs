@@ -112,7 +112,14 @@ impl NodeLink {
             return Ok(request);
         }
         let (request, extras) = request.into_parts();
-        if extras.suit_older_formats() && !matches!(request, Request::RemoveBucket { .. }) {
+        if extras.suit_older_formats()
+            && !matches!(
+                request,
+                Request::RemoveBucket { .. }
+                    | Request::BucketSizes { .. }
+                    | Request::DeleteKeys { .. }
+            )
+        {
             return Ok(request);
         }
         let detail = format!(

@@ -261,6 +261,18 @@ pub enum DeleteError {
     Write(#[from] PutError),
 }
 
+/// Why the deletion of a bucket stopped. What it has deleted stays deleted.
+#[derive(Debug, Clone, PartialEq, Eq, Error)]
+#[non_exhaustive]
+pub enum DeleteBucketError {
+    /// A page of keys could not be listed or deleted.
+    #[error("cannot delete the next keys")]
+    Keys(#[source] PutError),
+    /// The objects are deleted, but the settings may remain.
+    #[error("cannot remove the settings")]
+    Settings(#[source] SettingsError),
+}
+
 /// Why a change of the members failed, or was not confirmed.
 ///
 /// Every variant except [`OutcomeUnknown`](Self::OutcomeUnknown) means that nothing was done, and

@@ -48,11 +48,12 @@ mod upkeep;
 pub use client::Client;
 pub use config::ClientConfig;
 pub use error::{
-    ChangeError, ConnectError, DeleteError, DescribeError, GetError, ListError, PutError,
-    SettingsError,
+    ChangeError, ConnectError, DeleteBucketError, DeleteError, DescribeError, GetError, ListError,
+    PutError, SettingsError,
 };
 pub use operation::{
-    BucketDetails, BucketInfo, Context, Delete, Get, List, Object, PlannedChange, Put, Stored,
+    AllBuckets, BucketDetails, BucketInfo, BucketUsage, Context, Delete, DeleteBucket, Get, List,
+    Object, PlannedChange, Put, Stored,
 };
 
 pub use dynamo_messages::{

@@ -1,6 +1,7 @@
 //! Requests under construction: [`Get`], [`Put`], [`Delete`] and [`List`]. Awaiting a get, put or
 //! delete sends it.
 
+mod contents;
 mod get;
 mod list;
 mod put;
@@ -9,6 +10,7 @@ use dynamo_messages::{ClusterChange, PlanView, Receipt, SiblingReply};
 use dynamo_types::{Bucket, BucketPolicy, BucketSettings, NodeId};
 use std::fmt;
 
+pub use contents::{AllBuckets, BucketUsage, DeleteBucket};
 pub use get::Get;
 pub use list::List;
 pub use put::{Delete, Put};

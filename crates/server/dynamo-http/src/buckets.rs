@@ -1,5 +1,7 @@
 //! Shows, lists and changes the settings of buckets.
 
+pub(crate) mod contents;
+
 use std::fmt::Display;
 use std::sync::Arc;
 use std::time::Duration;
@@ -168,7 +170,11 @@ pub(crate) async fn list(
     State(state): State<Arc<HttpState>>,
     uri: Uri,
 ) -> Result<Response<Body>, Problem> {
-    Query::parse(uri.query())?.finish()?;
+    let mut query = Query::parse(uri.query())?;
+    if query.flag("all")? {
+        return contents::list_all(&state, query).await;
+    }
+    query.finish()?;
     match state.ask(StoreRequest::ListBuckets).await?.into_parts().0 {
         Reply::Buckets(buckets) => {
             let bodies = buckets.iter().map(|(bucket, settings, version)| {

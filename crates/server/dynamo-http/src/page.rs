@@ -2,6 +2,7 @@
 //!
 //! `dynamo-page` writes the HTML, and [`session`] lets a browser sign in.
 
+mod census;
 mod session;
 
 use std::sync::Arc;
@@ -24,6 +25,8 @@ use crate::state::HttpState;
 use crate::target::Query;
 use crate::{body, health};
 use session::Sessions;
+
+pub(crate) use census::LastCensus;
 
 /// The longest sign-in form: far more than any token takes, even percent-encoded.
 const FORM_BYTES_MAX: usize = 8 << 10;
@@ -53,7 +56,14 @@ pub(crate) async fn page(
         let text = query.take("q").unwrap_or_default();
         let search = search(&state, &text).await;
         let may_sign_out = !state.access.is_open();
-        dynamo_page::cluster(&overview, &String::from_utf8_lossy(&text), &search, may_sign_out)
+        let buckets = census::buckets(&state).await;
+        dynamo_page::cluster(
+            &overview,
+            &buckets,
+            &String::from_utf8_lossy(&text),
+            &search,
+            may_sign_out,
+        )
     } else {
         signed_out(&state, false).await
     };

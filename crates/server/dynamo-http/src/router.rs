@@ -35,7 +35,10 @@ pub(crate) fn router(state: &Arc<HttpState>) -> Router {
             get(objects::get).put(objects::put).delete(objects::delete),
         )
         .route("/v1/buckets", get(buckets::list))
-        .route("/v1/buckets/{bucket}", get(buckets::get).put(buckets::put))
+        .route(
+            "/v1/buckets/{bucket}",
+            get(buckets::get).put(buckets::put).delete(buckets::contents::delete),
+        )
         .route("/v1/cluster", get(cluster::members))
         .route("/v1/cluster/plan", post(changes::plan))
         .route("/v1/cluster/commit", post(changes::commit))

@@ -15,6 +15,7 @@ use dynamo_service::{Door, MemberNames, permissions};
 use dynamo_types::{Limits, NodeId, Replication};
 
 use crate::metrics::HttpMetrics;
+use crate::page::LastCensus;
 use crate::problem::Problem;
 
 /// What the HTTP interface knows of the cluster.
@@ -45,6 +46,7 @@ pub struct HttpState {
     pub(crate) settings: Settings,
     pub(crate) metrics: HttpMetrics,
     pub(crate) sources: NodeSources,
+    pub(crate) last_census: LastCensus,
     /// Set by the first `/readyz` that found every member connected or judged down.
     pub(crate) was_ready: AtomicBool,
     stopping: AtomicBool,
@@ -70,6 +72,7 @@ impl HttpState {
             places: Quota::new(settings.http.requests_max),
             metrics: HttpMetrics::default(),
             sources,
+            last_census: LastCensus::default(),
             facts,
             settings: settings.clone(),
             was_ready: AtomicBool::new(false),

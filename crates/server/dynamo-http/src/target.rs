@@ -150,8 +150,17 @@ impl Query {
         Ok(prefix)
     }
 
+    /// A parameter that is `true` or `false`, and false if it is missing.
+    pub(crate) fn flag(&mut self, name: &str) -> Result<bool, Problem> {
+        match self.take(name).as_deref() {
+            Some(b"true") => Ok(true),
+            Some(b"false") | None => Ok(false),
+            Some(_) => Err(invalid(format!("`{name}` must be `true` or `false`"))),
+        }
+    }
+
     /// The key or the bucket after which a page begins.
-    pub(crate) fn after<T, E: std::fmt::Display>(
+    pub(crate) fn after<T, E: Display>(
         &mut self,
         check: fn(Bytes) -> Result<T, E>,
     ) -> Result<Option<T>, Problem> {

@@ -6,10 +6,12 @@
 #![allow(non_camel_case_types, reason = "`object!` names type parameters after fields")]
 
 mod buckets;
+mod contents;
 mod documents;
 pub mod fields;
 mod values;
 
 pub use buckets::{BucketBody, SettingsBody};
+pub use contents::{DeletionBody, SizeBody};
 pub use documents::{cancelled, cluster, explanation, plan, ring, transfers};
 pub use values::{KeyBody, parse_expires_at, parse_plan_id, share, timestamp, verified_until};

@@ -7,6 +7,7 @@ use dynamo_overview::summary::Totals;
 use dynamo_overview::words::{count, decimal, duration, gigabytes, list, number};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 
+use crate::buckets::{self, Buckets};
 use crate::html::{Html, all, command, html, time};
 use crate::key::FoundKey;
 use crate::{nodes, ring};
@@ -70,7 +71,13 @@ impl View {
 }
 
 /// The page of a cluster. `text` is what the reader has typed into the search field.
-pub fn cluster(overview: &Overview, text: &str, search: &Search, may_sign_out: bool) -> View {
+pub fn cluster(
+    overview: &Overview,
+    buckets: &Buckets,
+    text: &str,
+    search: &Search,
+    may_sign_out: bool,
+) -> View {
     let (result, key) = match search {
         Search::Nothing => (None, None),
         Search::Nodes => (Some(nodes::search(overview, text.trim())), None),
@@ -89,7 +96,7 @@ pub fn cluster(overview: &Overview, text: &str, search: &Search, may_sign_out: b
          placeholder='bucket/key, or a node' autocapitalize=none spellcheck=false>\
          <button>Find</button></form></div></header>\
          <main>{}{}<div class=columns><div><section class=result>{}</section>\
-         <section class=transfers>{}</section>{}</div>{}{}</div></main>{}",
+         <section class=transfers>{}</section>{}{}</div>{}{}</div></main>{}",
         overview.answered_by,
         time(overview.time),
         text,
@@ -98,6 +105,7 @@ pub fn cluster(overview: &Overview, text: &str, search: &Search, may_sign_out: b
         all(result),
         transfers(overview),
         nodes::section(overview),
+        buckets::section(buckets),
         ring::figure(overview, key),
         events(&overview.events),
         footer(overview, may_sign_out)

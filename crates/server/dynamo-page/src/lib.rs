@@ -2,8 +2,9 @@
 //!
 //! The node writes all of the page, so it works without JavaScript. The script only fetches the body
 //! again and updates it in place. Start with [`cluster`] in `layout`, which arranges the parts:
-//! `nodes`, `ring` and `key`. `html` escapes untrusted text.
+//! `nodes`, `buckets`, `ring` and `key`. `html` escapes untrusted text.
 
+mod buckets;
 mod html;
 mod key;
 mod layout;
@@ -12,5 +13,6 @@ mod ring;
 #[cfg(test)]
 mod tests;
 
+pub use buckets::Buckets;
 pub use key::FoundKey;
 pub use layout::{Search, View, cluster, signed_out};

@@ -11,7 +11,8 @@ use crate::key::FoundKey;
 use crate::layout::{self, Search};
 
 fn page(facts: Facts, text: &str, search: &Search) -> String {
-    layout::cluster(&Overview::of(facts), text, search, false).document(None)
+    let buckets = crate::Buckets::Found { sizes: Vec::new(), more: false };
+    layout::cluster(&Overview::of(facts), &buckets, text, search, false).document(None)
 }
 
 /// A key whose replicas hold these versions, and are stale or not.

@@ -1,4 +1,6 @@
-//! `bucket show`, `bucket set` and `bucket list`.
+//! `bucket show`, `bucket set`, `bucket list` and `bucket delete`.
+
+mod contents;
 
 use std::process::ExitCode;
 use std::time::Duration;
@@ -14,6 +16,10 @@ pub(super) async fn run(client: &Client, command: BucketCommand) -> anyhow::Resu
     match command {
         BucketCommand::Show { bucket, json } => print(&[client.bucket(&bucket).await?], json)?,
         BucketCommand::Set(arguments) => print(&[set(client, arguments).await?], false)?,
+        BucketCommand::Delete(arguments) => contents::delete(client, arguments).await?,
+        BucketCommand::List(arguments) if arguments.all => {
+            contents::list_all(client, &arguments).await?
+        }
         BucketCommand::List(arguments) => print(&client.buckets().await?, arguments.json)?,
     }
     Ok(ExitCode::SUCCESS)

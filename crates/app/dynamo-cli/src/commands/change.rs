@@ -129,7 +129,7 @@ fn committed(plan: &PlanView, view: &ClusterView, as_json: bool) -> anyhow::Resu
 }
 
 /// Fails unless the user answers yes.
-async fn confirm(question: &str) -> anyhow::Result<()> {
+pub(super) async fn confirm(question: &str) -> anyhow::Result<()> {
     let answer = ask(&format!("{question} [y/N]")).await?.to_ascii_lowercase();
     ensure!(answer == "y" || answer == "yes", "nothing was changed");
     Ok(())

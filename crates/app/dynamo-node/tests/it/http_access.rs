@@ -40,6 +40,7 @@ fn every_principal_has_only_its_own_permissions() {
         ("PUT", "/v1/kv/b/k", Permission::Write),
         ("DELETE", "/v1/kv/b/k", Permission::Write),
         ("PUT", "/v1/buckets/b", Permission::Admin),
+        ("DELETE", "/v1/buckets/b", Permission::Admin),
         ("GET", "/v1/transfers", Permission::Read),
         ("POST", "/v1/cluster/plan", Permission::Admin),
         ("POST", "/v1/cluster/commit", Permission::Admin),

@@ -55,7 +55,7 @@ fn every_bad_request_gets_its_problem() {
         (head(put, "idempotency-key: a\r\nidempotency-key: b\r\n"), 400, "invalid-header"),
         (head("POST /v1/kv/b/k", ""), 405, "method-not-allowed"),
         (head("PUT /v1/kv/b", ""), 405, "method-not-allowed"),
-        (head("DELETE /v1/buckets/b", ""), 405, "method-not-allowed"),
+        (head("POST /v1/buckets/b", ""), 405, "method-not-allowed"),
         (head("PUT /v1/cluster", ""), 405, "method-not-allowed"),
         (head("PUT /v1/buckets/b", "content-length: 7\r\n\r\n{\"n\":5}"), 400, "invalid-settings"),
         (head("GET /v1/cluster/plan", ""), 405, "method-not-allowed"),

@@ -4,6 +4,7 @@
 #![expect(clippy::print_stderr, reason = "a failed test shows the logs of its nodes")]
 
 mod backups;
+mod bucket_contents;
 mod cluster;
 mod expiry;
 mod fake_node;

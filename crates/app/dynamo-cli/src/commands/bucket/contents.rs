@@ -1,0 +1,84 @@
+//! `bucket list --all` and `bucket delete`.
+
+use anyhow::Context as _;
+use dynamo_client::{BucketUsage, Client};
+use dynamo_json::{BucketBody, DeletionBody, SizeBody};
+use serde::Serialize;
+
+use super::super::change::confirm;
+use crate::arguments::{BucketDeleteArguments, BucketListArguments};
+use crate::output;
+use crate::progress::Progress;
+
+#[derive(Serialize)]
+struct SizedBucketBody<'a> {
+    #[serde(flatten)]
+    bucket: BucketBody<'a>,
+    #[serde(flatten)]
+    size: SizeBody,
+}
+
+pub(super) async fn list_all(
+    client: &Client,
+    arguments: &BucketListArguments,
+) -> anyhow::Result<()> {
+    let mut request = client.all_buckets();
+    if let Some(r) = arguments.r {
+        request = request.r(r);
+    }
+    let buckets = request.await.context("cannot find the buckets")?;
+    if arguments.json {
+        for BucketUsage { info, keys, bytes, is_exact, .. } in &buckets {
+            let bucket = BucketBody::new(&info.bucket, info.settings, info.version);
+            let size = SizeBody { keys: *keys, bytes: *bytes, exact: *is_exact };
+            output::json(&SizedBucketBody { bucket, size })?;
+        }
+        return Ok(());
+    }
+    let row = |usage: &BucketUsage| {
+        vec![
+            usage.info.bucket.to_string(),
+            usage.keys.to_string(),
+            usage.bytes.to_string(),
+            if usage.is_exact { "counted" } else { "estimated" }.to_owned(),
+            usage.info.settings.profile.to_string(),
+            if usage.info.version > 0 { "own" } else { "default" }.to_owned(),
+        ]
+    };
+    let rows: Vec<Vec<String>> = buckets.iter().map(row).collect();
+    Ok(output::table(&["bucket", "keys", "bytes", "figures", "profile", "settings"], &rows)?)
+}
+
+pub(super) async fn delete(
+    client: &Client,
+    arguments: BucketDeleteArguments,
+) -> anyhow::Result<()> {
+    let BucketDeleteArguments { bucket, yes, json } = arguments;
+    if !yes {
+        let mut list = client.list(&bucket);
+        let listed = list.next_page().await.context("cannot list the keys")?.unwrap_or_default();
+        let has_more = list.next_page().await.context("cannot list the keys")?.is_some();
+        let keys = count_keys(listed.len() as u64);
+        let keys = if has_more { format!("more than {keys}") } else { keys };
+        confirm(&format!("{bucket} has {keys}. Delete all its objects and its settings for good?"))
+            .await?;
+    }
+    let (mut deletion, mut progress) = (client.delete_bucket(&bucket), Progress::new("keys", None));
+    let outcome = loop {
+        match deletion.next_batch().await {
+            Ok(Some(batch)) => progress.set(progress.done() + u64::from(batch)),
+            ended => break ended,
+        }
+    };
+    progress.finish();
+    let keys = count_keys(progress.done());
+    outcome.with_context(|| format!("stopped after {keys}; repeat the command to go on"))?;
+    if json {
+        return Ok(output::json(&DeletionBody::new(&bucket, progress.done(), None))?);
+    }
+    Ok(output::line(&format!("deleted {bucket} with {keys}"))?)
+}
+
+fn count_keys(keys: u64) -> String {
+    format!("{keys} {}", if keys == 1 { "key" } else { "keys" })
+}

@@ -1,0 +1,185 @@
+//! What buckets hold: the list of all buckets with their sizes, and the deletion of a bucket.
+
+use std::collections::BTreeMap;
+use std::future::{Future, IntoFuture};
+use std::pin::Pin;
+use std::time::Duration;
+
+use dynamo_messages::{BucketSize, Options, Reply, Request};
+use dynamo_types::{Bucket, BucketPolicy, BucketSettings, Key, Profile, Replication, RequestId};
+
+use crate::client::{Attempt, CallOptions, Client, unexpected};
+use crate::error::{DeleteBucketError, DescribeError, PutError};
+use crate::operation::BucketInfo;
+
+/// How long a node may take for a page. It has up to a thousand buckets to count or keys to delete,
+/// so the timeouts of single requests are too short.
+const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long all attempts at a page may take.
+const PAGE_TIMEOUT: Duration = Duration::from_secs(30);
+
+fn page_call() -> CallOptions {
+    let (timeout, attempt_timeout) = (Some(PAGE_TIMEOUT), Some(ATTEMPT_TIMEOUT));
+    CallOptions { timeout, attempt_timeout, ..CallOptions::default() }
+}
+
+/// A bucket with its settings and its size.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct BucketUsage {
+    /// The bucket's name and settings.
+    pub info: BucketInfo,
+    /// The bucket's policy.
+    pub policy: BucketPolicy,
+    /// Keys that have a value.
+    pub keys: u64,
+    /// Bytes of these keys and their values, without replication or compression.
+    pub bytes: u64,
+    /// Whether every key was counted. If not, the figures come from a sample, and the bucket may
+    /// hold values although `keys` is 0.
+    pub is_exact: bool,
+}
+
+impl BucketUsage {
+    fn empty(info: BucketInfo, policy: BucketPolicy) -> Self {
+        Self { info, policy, keys: 0, bytes: 0, is_exact: true }
+    }
+}
+
+/// A request for all buckets that hold values or have settings. Await it to get them, by name.
+#[derive(Debug, Clone)]
+#[must_use = "nothing is sent until it is awaited"]
+pub struct AllBuckets {
+    client: Client,
+    r: Option<u8>,
+    call: CallOptions,
+}
+
+impl AllBuckets {
+    pub(crate) fn new(client: &Client) -> Self {
+        Self { client: client.clone(), r: None, call: page_call() }
+    }
+
+    /// Sets how many replicas of each partition must answer, instead of a majority. All reachable
+    /// replicas are asked in any case.
+    pub fn r(mut self, replicas: u8) -> Self {
+        self.r = Some(replicas);
+        self
+    }
+
+    /// Sets how long all attempts at a page of 1,000 buckets may take, instead of 30 seconds.
+    pub fn timeout(mut self, timeout: Duration) -> Self {
+        self.call.timeout = Some(timeout);
+        self
+    }
+
+    async fn send(self) -> Result<Vec<BucketUsage>, DescribeError> {
+        let n: Replication = self.client.cluster().await?.replication;
+        let settings = BucketSettings::of_profile(Profile::default(), n);
+        let mut all = BTreeMap::new();
+        for details in self.client.all_bucket_details().await? {
+            let (bucket, policy) = (details.bucket.clone(), details.policy);
+            all.insert(bucket, BucketUsage::empty(details.into(), policy));
+        }
+        let mut after = None;
+        loop {
+            let request = |attempt: Attempt| {
+                let timeout_ms = Some(attempt.timeout_ms);
+                let options = Options { r: self.r, timeout_ms, ..Options::default() };
+                Request::BucketSizes { after: after.clone(), options }
+            };
+            let (_, reply) = self.client.call(self.call.clone(), request).await?;
+            let Reply::BucketSizes { sizes, next } = reply else {
+                return Err(DescribeError::Unexpected);
+            };
+            for BucketSize { bucket, keys, bytes, is_exact } in sizes {
+                let info = BucketInfo { bucket: bucket.clone(), settings, version: 0 };
+                let usage = all.entry(bucket).or_insert(BucketUsage::empty(info, <_>::default()));
+                (usage.keys, usage.bytes, usage.is_exact) = (keys, bytes, is_exact);
+            }
+            if next.is_none() {
+                return Ok(all.into_values().collect());
+            }
+            after = next;
+        }
+    }
+}
+
+impl IntoFuture for AllBuckets {
+    type Output = Result<Vec<BucketUsage>, DescribeError>;
+    type IntoFuture = Pin<Box<dyn Future<Output = Self::Output> + Send>>;
+
+    fn into_future(self) -> Self::IntoFuture {
+        Box::pin(self.send())
+    }
+}
+
+/// The deletion of a bucket: of its objects, page by page, and then of its settings. Await it to do
+/// all of that and get the number of deleted keys, or call [`next_batch`](Self::next_batch) to follow
+/// the progress.
+///
+/// Objects that are put meanwhile may survive. A deletion can be repeated.
+#[derive(Debug, Clone)]
+#[must_use = "nothing is deleted until it is awaited"]
+pub struct DeleteBucket {
+    client: Client,
+    bucket: Bucket,
+    stage: Stage,
+}
+
+#[derive(Debug, Clone)]
+enum Stage {
+    KeysAfter(Option<Key>),
+    Settings,
+    Done,
+}
+
+impl DeleteBucket {
+    pub(crate) fn new(client: &Client, bucket: Bucket) -> Self {
+        Self { client: client.clone(), bucket, stage: Stage::KeysAfter(None) }
+    }
+
+    /// Deletes up to 1,000 keys and returns how many, which may be 0. After the last keys, removes
+    /// the settings and returns `None`. After an error, the next call repeats the step.
+    ///
+    /// # Errors
+    /// See [`DeleteBucketError`].
+    pub async fn next_batch(&mut self) -> Result<Option<u32>, DeleteBucketError> {
+        let after = match &self.stage {
+            Stage::KeysAfter(after) => after,
+            Stage::Settings => {
+                let removed = self.client.remove_bucket_settings(&self.bucket).await;
+                removed.map_err(DeleteBucketError::Settings)?;
+                self.stage = Stage::Done;
+                return Ok(None);
+            }
+            Stage::Done => return Ok(None),
+        };
+        let request = |attempt: Attempt| Request::DeleteKeys {
+            bucket: self.bucket.clone(),
+            after: after.clone(),
+            options: Options { timeout_ms: Some(attempt.timeout_ms), ..Options::default() },
+        };
+        let error = |failed| DeleteBucketError::Keys(PutError::of(failed, RequestId(0)));
+        let call = CallOptions { changes: true, ..page_call() };
+        let (_, reply) = self.client.call(call, request).await.map_err(error)?;
+        let Reply::KeysDeleted { deleted, next } = reply else { return Err(error(unexpected())) };
+        self.stage = next.map_or(Stage::Settings, |next| Stage::KeysAfter(Some(next)));
+        Ok(Some(deleted))
+    }
+}
+
+impl IntoFuture for DeleteBucket {
+    type Output = Result<u64, DeleteBucketError>;
+    type IntoFuture = Pin<Box<dyn Future<Output = Self::Output> + Send>>;
+
+    fn into_future(mut self) -> Self::IntoFuture {
+        Box::pin(async move {
+            let mut deleted = 0;
+            while let Some(batch) = self.next_batch().await? {
+                deleted += u64::from(batch);
+            }
+            Ok(deleted)
+        })
+    }
+}

@@ -1,0 +1,55 @@
+//! Real nodes find all buckets and delete one, over HTTP and through the command.
+
+use serde_json::{Value, json};
+
+use crate::backups::dynamo;
+use crate::cluster::{Cluster, until};
+use crate::hints::PATIENT;
+use crate::http_client::{get, request};
+
+fn all_buckets(cluster: &Cluster) -> Vec<Value> {
+    let page = get(cluster.http(2), &format!("/v1/buckets?all=true&{PATIENT}")).json();
+    assert_eq!(page["more"], false, "{page}");
+    let brief =
+        |of: &Value| json!([of["bucket"], of["keys"], of["bytes"], of["exact"], of["version"]]);
+    page["buckets"].as_array().unwrap().iter().map(brief).collect()
+}
+
+#[test]
+fn buckets_are_found_and_deleted_with_their_settings() {
+    let cluster = Cluster::start(3);
+    until("all nodes have built their index", || {
+        (1..=3).all(|number| cluster.metric(number, "dynamo_index_complete") == 1)
+    });
+    let send = |method: &str, target: &str, body: &str| {
+        request(cluster.http(1), method, target, &[], Some(body.as_bytes()))
+    };
+    for (bucket, keys) in [("carts", 3), ("logs", 2), ("sessions", 1)] {
+        for key in 0..keys {
+            let target = format!("/v1/kv/{bucket}/k{key}?w=3&{PATIENT}");
+            assert_eq!(send("PUT", &target, "value").status, 204);
+        }
+    }
+    dynamo(&cluster, "bucket set carts -w 3".split(' '));
+    dynamo(&cluster, "bucket set unused -w 3".split(' '));
+    let sessions = json!(["sessions", 1, 7, true, 0]);
+    let (carts, logs) = (json!(["carts", 3, 21, true, 1]), json!(["logs", 2, 14, true, 0]));
+    let expected = [carts, logs, sessions.clone(), json!(["unused", 0, 0, true, 1])];
+    until("all nodes have the settings", || all_buckets(&cluster) == expected);
+    until("the page shows the buckets", || {
+        String::from_utf8_lossy(&get(cluster.http(3), "/").body)
+            .contains("<th>carts<td class=number>3<")
+    });
+    for refused in ["/v1/buckets?all=yes", "/v1/buckets?after=a", "/v1/buckets?all=true&after=%2F"]
+    {
+        assert_eq!(get(cluster.http(1), refused).status, 400, "{refused}");
+    }
+
+    let deleted = send("DELETE", &format!("/v1/buckets/carts?{PATIENT}"), "").json();
+    assert_eq!(deleted, json!({"bucket": "carts", "deleted": 3, "more": false}));
+    dynamo(&cluster, "bucket delete logs --yes".split(' '));
+    dynamo(&cluster, "bucket delete unused --yes".split(' '));
+    dynamo(&cluster, "bucket list --all".split(' '));
+    until("one bucket is left", || all_buckets(&cluster) == [sessions.clone()]);
+    assert_eq!(get(cluster.http(3), &format!("/v1/kv/carts/k0?{PATIENT}")).status, 404);
+}

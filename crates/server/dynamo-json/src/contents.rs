@@ -1,0 +1,37 @@
+//! What a bucket holds, and what its deletion has done.
+
+use dynamo_types::Bucket;
+use serde::Serialize;
+
+/// The size of a bucket.
+#[derive(Debug, Serialize)]
+pub struct SizeBody {
+    /// Keys that have a value.
+    pub keys: u64,
+    /// Bytes of these keys and their values.
+    pub bytes: u64,
+    /// Whether the keys were counted, and not estimated.
+    pub exact: bool,
+}
+
+impl SizeBody {
+    /// The size of a bucket that has only settings.
+    pub const EMPTY: Self = Self { keys: 0, bytes: 0, exact: true };
+}
+
+/// The result of deleting a bucket, or a page of it.
+#[derive(Debug, Serialize)]
+pub struct DeletionBody<'a> {
+    bucket: &'a str,
+    deleted: u64,
+    more: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    next: Option<String>,
+}
+
+impl<'a> DeletionBody<'a> {
+    /// `next` is the `after` parameter of the next call, if keys may remain.
+    pub fn new(bucket: &'a Bucket, deleted: u64, next: Option<String>) -> Self {
+        Self { bucket: bucket.as_str(), deleted, more: next.is_some(), next }
+    }
+}
