@@ -159,7 +159,7 @@ Once there is an entry, every request to `/v1/…` and `/metrics` needs the head
 |---|---|
 | `read` | GET and HEAD |
 | `write` | PUT and DELETE of objects |
-| `admin` | changes of bucket settings, and everything below `/v1/cluster/`, which changes the members |
+| `admin` | changes of bucket settings, the deletion of a bucket, and everything below `/v1/cluster/`, which changes the members |
 
 `/healthz` and `/readyz` need no token: they tell nothing about the data. Without an entry, a node on a loopback address
 serves everyone on its machine, and a node on any other address starts only with `http.insecure = true`.
