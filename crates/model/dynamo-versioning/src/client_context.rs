@@ -29,9 +29,15 @@ use crate::record::Record;
 const VERSION: u8 = 1;
 const TAG_BYTES: usize = 16;
 
-/// The most bytes that the dots may take, so that the text stays within its limit: three bytes for
-/// every four characters, minus version, timestamp, fastest replica and tag.
-const DOTS_BYTES_MAX: usize = CONTEXT_TEXT_BYTES_MAX / 4 * 3 - 1 - 8 - 9 - TAG_BYTES;
+/// The most bytes that the dots of any context may take.
+const DOTS_BYTES_MAX: usize = dots_bytes_within(CONTEXT_TEXT_BYTES_MAX);
+/// The most bytes that the dots of a new context take.
+const ISSUED_DOTS_BYTES_MAX: usize = dots_bytes_within(ClientContext::ISSUED_TEXT_BYTES_MAX);
+
+/// Three bytes for every four characters, minus version, timestamp, fastest replica and tag.
+const fn dots_bytes_within(text_bytes: usize) -> usize {
+    text_bytes / 4 * 3 - 1 - 8 - 9 - TAG_BYTES
+}
 
 /// What a client has seen of one object.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -94,6 +100,10 @@ pub enum ContextError {
 }
 
 impl ClientContext {
+    /// The longest text of a context that this crate makes for a client. With all other headers,
+    /// the head of an HTTP response then fits 4 KiB, the default buffer of common proxies.
+    pub const ISSUED_TEXT_BYTES_MAX: usize = 4096 - 768;
+
     /// The context for a client that sees this record.
     ///
     /// It covers everything that the record covers. If that does not fit, it keeps only the
@@ -202,7 +212,7 @@ impl ClientContext {
 
 /// The whole set if it fits a context, else as many of the `essential` dots as do.
 fn fitting(whole: &DotSet, essential: impl IntoIterator<Item = Dot>) -> DotSet {
-    if whole.encoded_len() <= DOTS_BYTES_MAX {
+    if whole.encoded_len() <= ISSUED_DOTS_BYTES_MAX {
         return whole.clone();
     }
     // No dot adds more than an actor, a number of intervals and two counters.
@@ -210,7 +220,7 @@ fn fitting(whole: &DotSet, essential: impl IntoIterator<Item = Dot>) -> DotSet {
     let mut kept = DotSet::new();
     for dot in essential {
         kept.insert(dot);
-        if kept.encoded_len() + DOT_BYTES_MAX > DOTS_BYTES_MAX {
+        if kept.encoded_len() + DOT_BYTES_MAX > ISSUED_DOTS_BYTES_MAX {
             break;
         }
     }

@@ -47,6 +47,32 @@ pub fn shrink(record: &mut Record, stable: &DotSet) -> bool {
     true
 }
 
+/// The dots that the reply to a put may leave out of its context. Call it before the put is
+/// applied, with the put's context and the horizon of a complete copy.
+///
+/// Otherwise a client that chains its puts would carry its whole history for ever, and would undo
+/// every [`shrink`]. The result has only whole intervals, so it never splits one of the reply.
+#[must_use]
+pub fn settled_history(record: &Record, sent: &DotSet, horizon: &DotSet) -> DotSet {
+    // The horizon also has dots that were siblings when the record was shortened. Some member may
+    // lack what has replaced them since, so the client keeps them until the next shortening.
+    let mut needed = record.context().intersection(sent);
+    // Where the last write wins, the put also replaces the siblings that its client has not seen.
+    let unseen = record.dots().filter(|dot| !sent.contains(*dot)).collect();
+    needed.union_with(&record.claims_of(&unseen));
+    let mut history = record.context().clone();
+    history.union_with(sent);
+    let mut settled = DotSet::new();
+    for (actor, lo, hi) in history.intervals() {
+        let mut interval = DotSet::new();
+        interval.insert_interval(actor, lo, hi);
+        if interval.is_subset_of(horizon) && interval.intersection(&needed).is_empty() {
+            settled.insert_interval(actor, lo, hi);
+        }
+    }
+    settled
+}
+
 /// Lets a delete replace the values that lost against it, where the last write wins. Returns the
 /// delete's new dot, or `None` if there is nothing to replace, or if not all of the record is
 /// causally stable yet.

@@ -92,7 +92,7 @@ pub mod versions_digest;
 pub mod view;
 
 pub use client_context::{ClientContext, ContextError, ContextKey, SealContextError};
-pub use collect::{collectable, replace_lost, shrink};
+pub use collect::{collectable, replace_lost, settled_history, shrink};
 pub use cursor::ReadFieldError;
 pub use dot::{Dot, DotMint};
 pub use dot_clock::{DecodeDotClockError, DotClock};

@@ -10,6 +10,7 @@ use dynamo_versioning::testing::{
 };
 use dynamo_versioning::{
     Dot, DotClock, DotSet, Hlc, HybridClock, OwnWrite, Record, StoredRecord, receive_delayed,
+    settled_history,
 };
 use proptest::collection::vec as vec_of;
 use proptest::prelude::*;
@@ -60,6 +61,27 @@ proptest! {
         let (one, other) = (merged(&left, &right), merged(&right, &left));
         prop_assert_eq!(one.versions_digest(), other.versions_digest());
         prop_assert_eq!(one.without_values().versions_digest(), one.versions_digest());
+    }
+
+    #[test]
+    fn settled_history_is_collected_holds_no_sibling_and_splits_no_interval(
+        record in any_record(), sent in any_dot_set(), mut horizon in any_dot_set(), is_old: bool,
+    ) {
+        let mut history = record.context().clone();
+        history.union_with(&sent);
+        if is_old {
+            horizon.union_with(&history);
+        }
+        let settled = settled_history(&record, &sent, &horizon);
+        prop_assert!(settled.is_subset_of(&horizon));
+        prop_assert!(record.dots().all(|dot| !settled.contains(dot)));
+        prop_assert!(settled.intersection(&sent).intersection(record.context()).is_empty());
+        let before = history.interval_count();
+        history.subtract(&settled);
+        prop_assert_eq!(history.interval_count() + settled.interval_count(), before);
+        if is_old {
+            prop_assert_eq!(settled_history(&Record::new(), &sent, &horizon), sent);
+        }
     }
 
     #[test]

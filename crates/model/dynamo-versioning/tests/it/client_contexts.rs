@@ -1,6 +1,5 @@
 //! Client contexts are bound to their object, never exceed their limit, and never cover too much.
 
-use dynamo_types::limits::CONTEXT_TEXT_BYTES_MAX;
 use dynamo_types::{ActorId, Bucket, ClusterId, Key, NodeId, ObjectName};
 use dynamo_versioning::testing::version_of;
 use dynamo_versioning::{
@@ -82,7 +81,7 @@ fn a_context_that_fits_covers_the_whole_record() {
     let context = ClientContext::of_view(&record, None);
     assert_eq!(context.dots, *record.context());
     let text = context.seal(&secret(), CLUSTER, &name("carts", "alice")).unwrap();
-    assert!(text.len() <= CONTEXT_TEXT_BYTES_MAX);
+    assert!(text.len() <= ClientContext::ISSUED_TEXT_BYTES_MAX);
 }
 
 #[test]
@@ -91,7 +90,7 @@ fn a_context_that_does_not_fit_covers_exactly_the_siblings() {
     let context = ClientContext::of_view(&record, Some(NodeId(1)));
     assert_eq!(context.dots, record.dots().collect());
     let text = context.seal(&secret(), CLUSTER, &name("carts", "alice")).unwrap();
-    assert!(text.len() <= CONTEXT_TEXT_BYTES_MAX);
+    assert!(text.len() <= ClientContext::ISSUED_TEXT_BYTES_MAX);
 }
 
 #[test]
@@ -109,4 +108,18 @@ fn a_set_that_is_too_large_is_not_sealed() {
     let too_large = ClientContext { dots, ..ClientContext::default() };
     let refused = too_large.seal(&secret(), CLUSTER, &name("carts", "alice"));
     assert!(matches!(refused, Err(SealContextError { bytes, max }) if bytes > max), "{refused:?}");
+}
+
+#[test]
+fn no_new_context_exceeds_its_bound_and_the_longer_ones_of_old_releases_still_open() {
+    let object = name("carts", "alice");
+    let seal = |context: &ClientContext| context.seal(&secret(), CLUSTER, &object).unwrap();
+    let lengths = (500..1_500).step_by(3).map(|intervals| {
+        seal(&ClientContext::of_view(&scattered(intervals, 3), Some(NodeId(1)))).len()
+    });
+    let bound = ClientContext::ISSUED_TEXT_BYTES_MAX;
+    assert!((bound - 16..=bound).contains(&lengths.max().unwrap()));
+    let old = ClientContext { dots: scattered(1_200, 0).context().clone(), ..context() };
+    assert!(seal(&old).len() > bound);
+    assert_eq!(ClientContext::open(&seal(&old), &secret(), CLUSTER, &object), Ok(old));
 }

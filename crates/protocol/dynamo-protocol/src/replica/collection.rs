@@ -7,7 +7,8 @@ use dynamo_messages::WriteOutcome;
 use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_types::{Bucket, Key, ObjectName, PartitionId, Position, Reconciliation, WallTime};
 use dynamo_versioning::{
-    Dot, DotClock, DotSet, Record, Sibling, collectable, drop_refused, replace_lost, shrink,
+    Dot, DotClock, DotSet, Record, Sibling, collectable, drop_refused, replace_lost,
+    settled_history, shrink,
 };
 
 use super::partition::{Dead, Partition};
@@ -216,6 +217,23 @@ impl Replica {
             return;
         }
         turn.collected(&before);
+    }
+
+    /// The dots that the reply to a put may leave out. Most contexts are too short to be worth the
+    /// search.
+    pub(super) fn settled_history(
+        &mut self,
+        id: PartitionId,
+        place: Place,
+        record: &Record,
+        sent: &DotSet,
+    ) -> DotSet {
+        let intervals = sent.interval_count().max(record.context().interval_count());
+        let partition = self.partitions.get_mut(id);
+        if intervals <= ANNOUNCED_INTERVALS_MIN || place != Place::Own || !partition.is_complete() {
+            return DotSet::new();
+        }
+        settled_history(record, sent, &partition.clock.horizon)
     }
 
     /// A fallback names versions that were replaced in its hint. Adds those that the stored record

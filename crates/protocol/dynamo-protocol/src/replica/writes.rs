@@ -53,6 +53,7 @@ impl Replica {
         if let Err(too_large) = check_object_size(&held.stored.record, &job.put) {
             return self.effects.push_back(refused(PutRefusal::ObjectTooLarge(too_large)));
         }
+        let settled = self.settled_history(partition, place, &held.stored.record, &job.put.context);
         let mint = &mut self.partitions.get_mut(partition).mint;
         match apply_put(
             &mut held.stored,
@@ -62,7 +63,8 @@ impl Replica {
             job.put,
             job.siblings_max,
         ) {
-            Ok(applied) => {
+            Ok(mut applied) => {
+                applied.reply_context.subtract(&settled);
                 let dot = applied.dot;
                 let until = now.monotonic + self.retry_window;
                 let known = KnownRequest { request, digest, dot };

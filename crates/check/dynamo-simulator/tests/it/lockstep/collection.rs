@@ -4,6 +4,7 @@ use bytes::Bytes;
 use dynamo_messages::{Options, Reply};
 use dynamo_protocol::{Column, rows};
 use dynamo_simulator::script::Script;
+use dynamo_versioning::ClientContext;
 
 use super::{SECOND, node};
 
@@ -134,6 +135,7 @@ fn a_restart_adds_a_few_bytes_to_clocks_and_contexts_and_the_key_stays_writable(
     let mut context = String::new();
     for _ in 0..400 {
         context = script.write(node(1), "k", "v", &[&context]);
+        assert!(context.len() <= ClientContext::ISSUED_TEXT_BYTES_MAX);
         script.restart(node(1));
     }
     assert_eq!(script.read(node(1), "k").values, ["v"]);
@@ -154,5 +156,21 @@ fn the_context_of_a_key_in_use_does_not_grow_with_restarts() {
         script.restart(node(1));
         let intervals = (1..=3).map(|at| script.record(node(at), "k").context().interval_count());
         assert!(intervals.max() <= Some(8), "after {round} restarts");
+    }
+}
+
+#[test]
+fn the_context_of_a_client_that_never_reads_does_not_grow_with_restarts() {
+    let mut script = Script::lockstep(3, 3);
+    let mut context = String::new();
+    for round in 0..40 {
+        // The second put must not get back what the reply to the first has left out.
+        for _ in 0..2 {
+            context = script.write(node(1), "k", "v", &[&context]);
+        }
+        assert!(context.len() < 200, "{} bytes after {round} restarts", context.len());
+        script.wait(25 * SECOND);
+        script.restart(node(1));
+        assert!((1..=3).all(|at| script.record(node(at), "k").siblings().len() == 1));
     }
 }

@@ -16,7 +16,7 @@ use dynamo_types::{ActorId, WallTime};
 use dynamo_versioning::testing::{put, value};
 use dynamo_versioning::{
     Content, Dot, DotClock, DotMint, DotSet, Hlc, HybridClock, Put, Received, Record, StoredRecord,
-    apply_put, collectable, receive_delayed, receive_state,
+    apply_put, collectable, receive_delayed, receive_state, settled_history,
 };
 
 use self::collection::Closing;
@@ -267,7 +267,12 @@ impl Cluster {
             ..put(content, &seen.dots, seen.hlc, self.truth.count() as u128)
         };
         let wall = self.wall(node);
-        let Node { mint, hybrid, .. } = &mut self.nodes[node];
+        let Node { mint, hybrid, clock, incomplete, .. } = &mut self.nodes[node];
+        let settled = if node < self.members && !*incomplete {
+            settled_history(&row.record, &seen.dots, &clock.horizon)
+        } else {
+            DotSet::new()
+        };
         let applied = apply_put(&mut row, mint, hybrid, wall, request, usize::MAX)
             .expect("there is no limit");
         if applied.reply_hlc <= seen.hlc {
@@ -287,8 +292,12 @@ impl Cluster {
         };
         if stores || sends {
             let new = self.truth.add(key, applied.dot, past)?;
-            let dots = applied.reply_context;
-            self.give_context(key, dots, applied.reply_hlc, past | new)?;
+            let mut dots = applied.reply_context;
+            dots.subtract(&settled);
+            // A member that has not collected a dead version yet may keep it beside the client's
+            // next one. All other writes that the reply leaves out must still count as replaced.
+            let forgotten = self.truth.collected_among(key, &settled);
+            self.give_context(key, dots, applied.reply_hlc, past & !forgotten | new)?;
         }
         if stores {
             self.store(node, (intended, key), row, true)?;

@@ -133,6 +133,12 @@ impl Truth {
         Ok(())
     }
 
+    /// The collected writes of a key among these dots.
+    pub(crate) fn collected_among(&self, key: usize, dots: &DotSet) -> Writes {
+        let among = self.of_key(key).filter(|(_, write)| dots.contains(write.dot));
+        among.fold(0, |writes, (number, _)| writes | 1 << number) & self.collected
+    }
+
     /// The writes that no read may show again.
     pub(crate) fn deleted(&self) -> Writes {
         self.deleted
