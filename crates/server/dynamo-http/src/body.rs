@@ -10,6 +10,7 @@ use http_body_util::BodyExt as _;
 use hyper::body::Body as _;
 use serde::de::DeserializeOwned;
 
+use crate::abandoned::Abandoned;
 use crate::pace::Pace;
 use crate::problem::{Problem, ProblemKind};
 use crate::state::HttpState;
@@ -33,7 +34,8 @@ pub(crate) async fn receive(
     let awaits_continue = request.headers().contains_key(EXPECT);
     let declared = declared_bytes(request.body());
     let pace = Pace::new(&state.settings.http, state.clock);
-    let mut upload = Upload { body: request.into_body(), pace };
+    let abandoned = request.extensions().get::<Abandoned>().cloned();
+    let mut upload = Upload { body: request.into_body(), pace, abandoned };
     if let Some(bytes) = declared.filter(|bytes| *bytes > bytes_max) {
         // The first read of the body would send `100 Continue`, which starts the upload.
         if awaits_continue || bytes > DISCARDED_BYTES_MAX {
@@ -75,6 +77,7 @@ pub(crate) fn parse_json<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, String>
 struct Upload {
     body: Body,
     pace: Pace,
+    abandoned: Option<Abandoned>,
 }
 
 impl Upload {
@@ -85,6 +88,12 @@ impl Upload {
                 frame = self.body.frame() => frame,
                 () = poll_fn(|cx| self.pace.poll_exhausted(cx)) => return Err(too_slow()),
             };
+            // Without its connection, a body may seem to end where it was only cut off.
+            let is_abandoned = self.abandoned.as_ref().is_some_and(Abandoned::is_set);
+            if frame.is_none() && is_abandoned && !self.body.is_end_stream() {
+                let detail = "the connection closed before the end of the body";
+                return Err(Problem::new(ProblemKind::MalformedRequest, detail));
+            }
             let Some(frame) = frame else { return Ok(None) };
             let frame = frame.map_err(|error| {
                 let detail = format!("cannot read the body: {error}");

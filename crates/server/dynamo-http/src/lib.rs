@@ -7,11 +7,12 @@
 //! - `browsers` keeps foreign web pages out, `write_headers` refuses headers that a write cannot
 //!   honour, and `pace` gives up on slow clients.
 //! - `server` accepts connections. `watched` adds a problem body to the refusals that the HTTP
-//!   library sends by itself.
+//!   library sends by itself. `abandoned` finishes the requests of clients that have given up.
 //!
 //! This crate knows nothing of replication: it converts a request to a
 //! [`dynamo_messages::Request`], and its reply to a response.
 
+mod abandoned;
 mod body;
 mod browsers;
 mod buckets;

@@ -14,9 +14,7 @@ use dynamo_messages::{Reply, Request};
 use dynamo_overview::Overview;
 use dynamo_page::{FoundKey, Search, View};
 use dynamo_types::{Bucket, Key, ObjectName};
-use http::header::{
-    CACHE_CONTROL, CONTENT_SECURITY_POLICY, CONTENT_TYPE, LOCATION, REFERRER_POLICY, SET_COOKIE,
-};
+use http::header::{CONTENT_SECURITY_POLICY, CONTENT_TYPE, LOCATION, REFERRER_POLICY, SET_COOKIE};
 use http::{HeaderMap, Response, StatusCode, Uri};
 
 use crate::problem::{Problem, ProblemKind};
@@ -138,7 +136,6 @@ fn respond(status: StatusCode, view: &View, is_refresh: bool) -> Result<Response
         .status(status)
         .header(CONTENT_TYPE, "text/html; charset=utf-8")
         .header(CONTENT_SECURITY_POLICY, policy)
-        .header(CACHE_CONTROL, "no-store")
         .header(REFERRER_POLICY, "same-origin");
     let document = view.document((!is_refresh).then_some(nonce.as_str()));
     Ok(response.body(Body::from(document)).expect("the headers are printable ASCII"))

@@ -11,13 +11,14 @@ use dynamo_config::access::{Access, Permission};
 use dynamo_messages::Reply;
 use dynamo_service::metrics::Route;
 use dynamo_service::{Caller, Ticket, permissions};
-use http::header::{AUTHORIZATION, CONTENT_TYPE, X_CONTENT_TYPE_OPTIONS};
+use http::header::{AUTHORIZATION, CACHE_CONTROL, CONTENT_TYPE, X_CONTENT_TYPE_OPTIONS};
 use http::{HeaderValue, Request, Response};
 use hyper::body::Incoming;
 use hyper::service::Service as _;
 use hyper_util::service::TowerToHyperService;
 use serde::Serialize;
 
+use crate::abandoned::{Abandoned, RunToEnd};
 use crate::limits::too_many_connections;
 use crate::metrics::route_of;
 use crate::problem::{Problem, ProblemKind};
@@ -86,20 +87,38 @@ pub(crate) enum Admission {
     HealthOnly,
 }
 
-/// Serves one request: admission, credentials, the route, and the metrics.
-pub(crate) async fn serve(
+/// Serves one request, to its end even if the client gives up before the first poll.
+pub(crate) fn serve(
     state: Arc<HttpState>,
     router: Router,
     admission: Admission,
+    mut request: Request<Incoming>,
+) -> RunToEnd<Result<Response<Body>, Infallible>> {
+    let route = route_of(request.method(), request.uri().path());
+    // Health checks take no place, so nothing would bound the abandoned ones.
+    let abandoned = (route != Route::Health).then(Abandoned::default);
+    if let Some(abandoned) = &abandoned {
+        request.extensions_mut().insert(abandoned.clone());
+    }
+    RunToEnd::new(abandoned, respond(state, router, admission, route, request))
+}
+
+/// Admission, credentials, the route, and the metrics.
+async fn respond(
+    state: Arc<HttpState>,
+    router: Router,
+    admission: Admission,
+    route: Route,
     request: Request<Incoming>,
 ) -> Result<Response<Body>, Infallible> {
-    let route = route_of(request.method(), request.uri().path());
     let mut ticket = Ticket::new(route, state.clock.monotonic());
     let mut response = match admit(&state, admission, &mut ticket, &request) {
         Err(problem) => problem.into_response(),
         Ok(()) => TowerToHyperService::new(router).call(request).await?,
     };
     response.headers_mut().insert(X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
+    // Any answer may be outdated by the next write, and browsers would keep a 300 for ever.
+    response.headers_mut().insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
     let problem = response.extensions().get::<ProblemKind>().copied();
     let took = state.door.finish(ticket, problem);
     state.metrics.record(route, response.status(), took, problem.map(ProblemKind::slug));

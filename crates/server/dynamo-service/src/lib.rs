@@ -24,6 +24,7 @@
 //!    of both, with a row in [`permissions`].
 //! 5. [`Door::reserve_reply`] reserves room for a reply that holds values.
 //! 6. [`Door::finish`] counts the request, with the [`problem::ProblemKind`] of a refusal or failure.
+//!    A listener waits for the reply and counts it even if the client has given up.
 
 pub mod clock;
 mod door;

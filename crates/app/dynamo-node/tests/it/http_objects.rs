@@ -9,8 +9,9 @@ use dynamo_messages::{
 use dynamo_node::input::NodeStatus;
 use dynamo_node::settings::Settings;
 use dynamo_types::golden::RELEASED;
+use dynamo_types::limits::CONTENT_TYPE_BYTES_MAX;
 use dynamo_types::{ActorId, Key, NodeId, RequestId, WallTime};
-use dynamo_versioning::{Content, Dot};
+use dynamo_versioning::{ClientContext, Content, Dot};
 
 use crate::fake_node::{FakeNode, settings};
 use crate::http_client::{Connection, get, request};
@@ -42,6 +43,41 @@ fn one_value_comes_as_it_was_put() {
     assert_eq!((head.status, head.header("content-length")), (200, Some("4")));
     let again = connection.request("GET", "/v1/kv/b/k", &[], None);
     assert_eq!(again.body, b"\0raw", "a HEAD has no body and the connection goes on");
+}
+
+#[test]
+fn no_answer_may_be_cached_and_the_longest_head_fits_four_kibibytes() {
+    for (count, status) in [(0, 404), (1, 200), (2, 300)] {
+        let node = FakeNode::start(move |_| {
+            let longest = SiblingReply {
+                content_type: vec![b'x'; CONTENT_TYPE_BYTES_MAX].into(),
+                expires_at: Some(WallTime(1)),
+                ..sibling(b"v", "", 1)
+            };
+            let context = "A".repeat(ClientContext::ISSUED_TEXT_BYTES_MAX);
+            Some(Reply::Object(ObjectReply { siblings: vec![longest; count], context }))
+        });
+        let response = request(node.address, "GET", "/v1/kv/b/k", &[("Connection", "close")], None);
+        assert_eq!((response.status, response.header("cache-control")), (status, Some("no-store")));
+        let lines = response.headers.iter().map(|(name, value)| name.len() + value.len() + 4);
+        let head = "HTTP/1.1 300 Multiple Choices\r\n\r\n".len() + lines.sum::<usize>();
+        assert!(head <= 4096, "{head} bytes");
+        for other in ["/healthz", "/v1/nothing"] {
+            assert_eq!(get(node.address, other).header("cache-control"), Some("no-store"));
+        }
+    }
+}
+
+#[test]
+fn dots_in_a_path_belong_to_the_key() {
+    let node = FakeNode::start(|asked| {
+        let Request::Get { name, .. } = asked else { return None };
+        let value = Bytes::copy_from_slice(name.key.as_bytes());
+        Some(object(vec![SiblingReply { value, ..sibling(b"", "", 1) }]))
+    });
+    for (path, key) in [(".", "."), ("..", ".."), ("a/../b", "a/../b"), ("a%2F..%2Fb", "a/../b")] {
+        assert_eq!(get(node.address, &format!("/v1/kv/b/{path}")).body, key.as_bytes());
+    }
 }
 
 #[test]

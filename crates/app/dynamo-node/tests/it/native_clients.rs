@@ -19,7 +19,7 @@ use dynamo_versioning::Content;
 use crate::cluster::{Cluster, try_get, until};
 use crate::hints::{PATIENT, replicas_of};
 use crate::http_client::request;
-use crate::large_keys;
+use crate::{large_keys, metrics};
 
 fn bind(cluster: &Cluster, identity: Identity, fingerprint: Vec<u8>) -> (Endpoint, Events) {
     let ca = std::fs::read(cluster.path("ca/certificate.pem")).unwrap();
@@ -318,4 +318,20 @@ async fn more_large_puts_than_may_start_at_once_are_all_stored() {
         let (id, reply) = client.reply().await.unwrap();
         assert!(matches!(reply, Reply::Stored { .. }), "put {id}: {reply:?}");
     }
+}
+
+#[tokio::test]
+async fn a_request_whose_client_has_left_is_counted() {
+    let cluster = metrics::in_outage();
+    let mut client = NativeClient::connect(&cluster, 1, operator(&cluster)).await;
+    let name = ObjectName { bucket: Bucket::new("b").unwrap(), key: Key::new("k").unwrap() };
+    let options = Options { timeout_ms: Some(3_000), ..Options::default() };
+    client.send(1, Request::Get { name, options });
+    // Frames arrive in order, so any reply shows that the node has the get.
+    client.send(2, Request::ListBuckets);
+    client.reply().await.expect("the link lives");
+    drop(client);
+    let node = cluster.http(1);
+    let is_counted = move || metrics::counted(node, "get", "native", &["failed"]) == 1;
+    tokio::task::spawn_blocking(move || until("the get is counted", is_counted)).await.unwrap();
 }
