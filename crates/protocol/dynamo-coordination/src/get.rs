@@ -11,6 +11,10 @@
 //! Differing answers are merged before the client sees them. The get names stale replicas only
 //! after it has answered, so repair never costs the client time.
 //!
+//! A long value should not cross between sites while a nearer replica is sending it. So a far node
+//! answers with its dots alone, even as a hedge. The get fetches values from it only if the other
+//! replicas lack them, fail, or have not sent them in time.
+//!
 //! One replica may show a version that another complete replica neither holds nor has replaced.
 //! Perhaps that version was deleted and the second replica has garbage-collected the delete, while
 //! an old hint or a late reply still shows the version. So the get sends the second replica a
@@ -37,6 +41,10 @@ use crate::pieces::PieceTally;
 /// Values up to this length travel with every answer. Leaving them out would save less than a
 /// second round costs when replicas differ.
 pub const INLINE_VALUE_BYTES: u32 = 4096;
+
+/// The least time that a get waits for long values before it fetches them from a far node too. A
+/// replica in the same site reads and sends the largest default value in a fraction of this.
+const FAR_VALUES_DELAY: Duration = Duration::from_millis(50);
 
 /// Which nodes a get asks, and when.
 #[derive(Debug, Clone)]
@@ -180,6 +188,12 @@ pub struct Get {
     /// Versions that a replica reported as collected before it failed, so that what replaced them
     /// is unknown. The get does not answer while one of them would be visible.
     unexplained: BTreeSet<Dot>,
+    /// Nodes that send long values only if no other node does.
+    far: Vec<NodeId>,
+    /// Until when far nodes are spared. `None` afterwards, and without far nodes.
+    far_values_at: Option<Instant>,
+    /// While far nodes are spared, the nodes that were asked for long values.
+    asked_for_values: Vec<NodeId>,
     fastest: Option<NodeId>,
     hedge_at: Option<Instant>,
     stand_in_at: Option<Instant>,
@@ -191,6 +205,13 @@ impl Get {
     /// Starts a get: asks the first replicas of the plan.
     #[must_use]
     pub fn new(plan: GetPlan, now: Instant) -> Self {
+        Self::with_far_nodes(plan, Vec::new(), now)
+    }
+
+    /// Like [`new`](Self::new), but asks these nodes for long values only as a last resort.
+    #[must_use]
+    pub fn with_far_nodes(plan: GetPlan, far: Vec<NodeId>, now: Instant) -> Self {
+        let far_values_at = (!far.is_empty()).then(|| now + plan.hedge_delay.max(FAR_VALUES_DELAY));
         let hedge_at = Some(now + plan.hedge_delay);
         let stand_in_at = Some(plan.stand_in_at);
         let at_once = plan.at_once.max(plan.needed);
@@ -205,6 +226,9 @@ impl Get {
             to_leave_out: BTreeMap::new(),
             collected: BTreeSet::new(),
             unexplained: BTreeSet::new(),
+            far,
+            far_values_at,
+            asked_for_values: Vec::new(),
             fastest: None,
             hedge_at,
             stand_in_at,
@@ -241,6 +265,9 @@ impl Get {
 
     /// Hedges, asks stand-ins, fails the get or begins read repair, whichever is due.
     pub fn handle_timeout(&mut self, now: Instant) {
+        if self.far_values_at.take_if(|at| now >= *at).is_some() {
+            self.settle(now);
+        }
         match self.phase {
             Phase::Asking if now >= self.plan.deadline => {
                 // The last of r answers may have arrived after the stand-in delay.
@@ -292,7 +319,8 @@ impl Get {
             Phase::Asking => {
                 let may_help = self.next < self.candidates() || !self.checking.is_empty();
                 let stand_in_at = self.stand_in_at.filter(|_| may_help);
-                let earlier = self.hedge_at.into_iter().chain(stand_in_at);
+                let earlier =
+                    self.hedge_at.into_iter().chain(stand_in_at).chain(self.far_values_at);
                 Some(earlier.fold(self.plan.deadline, Instant::min))
             }
             Phase::Answered { repair_at } => Some(repair_at),
@@ -325,13 +353,23 @@ impl Get {
         // asked in place of one that is slow or failed.
         let everything = self.next == 0 || self.next >= usize::from(self.plan.needed);
         self.next += 1;
-        self.ask(node, everything);
+        self.ask(node, everything && !self.is_spared(node));
         true
+    }
+
+    /// Whether a node is far, and the get still counts on long values from another node.
+    fn is_spared(&self, node: NodeId) -> bool {
+        self.far_values_at.is_some()
+            && self.far.contains(&node)
+            && self.asked_for_values.iter().any(|asked| self.waiting.contains(asked))
     }
 
     fn ask(&mut self, node: NodeId, everything: bool) {
         let everything = everything && self.plan.values;
         let value_bytes_max = if everything { u32::MAX } else { INLINE_VALUE_BYTES };
+        if everything && self.far_values_at.is_some() {
+            self.asked_for_values.push(node);
+        }
         self.waiting.push(node);
         self.effects.push_back(GetEffect::Ask { node, value_bytes_max });
     }
@@ -484,7 +522,9 @@ impl Get {
                 .map(|(node, _)| node)
                 .collect();
             for node in fetch {
-                self.ask(node, true);
+                if !self.is_spared(node) {
+                    self.ask(node, true);
+                }
             }
             return;
         }

@@ -16,8 +16,10 @@
 //! ```
 //!
 //! A peer without a link is never healthy.
+//!
+//! A peer in this node's zone ranks before the others, unless it is several times slower.
 
-use alloc::collections::BTreeMap;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 use core::time::Duration;
 
@@ -35,6 +37,15 @@ use dynamo_types::{Instant, NodeId};
 #[derive(Debug, Clone, Default)]
 pub struct PeerHealth {
     peers: BTreeMap<NodeId, Peer>,
+    /// The other members in this node's zone.
+    own_zone: BTreeSet<NodeId>,
+}
+
+/// The averages that stand in for peers without a recent one, in nanoseconds.
+#[derive(Debug, Clone, Copy)]
+struct Assumed {
+    own_zone: u64,
+    other_zones: u64,
 }
 
 #[derive(Debug, Clone, Copy, Default)]
@@ -46,6 +57,8 @@ struct Peer {
     /// Moving average of the time to an answer, in nanoseconds.
     average: u64,
     sampled_at: Option<Instant>,
+    /// The shortest time to an answer on this link, which is close to its round trip.
+    quickest: Option<Duration>,
     timeouts_in_a_row: u32,
     suspect_until: Option<Instant>,
 }
@@ -68,10 +81,22 @@ impl PeerHealth {
     /// before the next replica gets it.
     pub const TIMEOUT_LATENCY: Duration = Duration::from_millis(500);
 
+    /// A peer in another zone scores this many times worse. Traffic between zones is scarce or costs
+    /// money, so a short queue in the own zone is no reason to leave it.
+    const OTHER_ZONE_FACTOR: u64 = 4;
+
+    /// A peer that never answers sooner is in another site. In one site, a read takes a tenth of this.
+    const FAR_LATENCY: Duration = Duration::from_millis(10);
+
     /// Creates an empty table, in which no peer is connected.
     #[must_use]
     pub fn new() -> Self {
         Self::default()
+    }
+
+    /// Names the other members in this node's zone. Without any, zones play no part in the ranking.
+    pub fn set_own_zone(&mut self, nodes: BTreeSet<NodeId>) {
+        self.own_zone = nodes;
     }
 
     /// Forgets a node that was removed for good.
@@ -87,6 +112,7 @@ impl PeerHealth {
             peer.timeouts_in_a_row = 0;
             peer.suspect_until = None;
             peer.sampled_at = None;
+            peer.quickest = None;
             peer.reported_queue = 0;
         });
     }
@@ -107,6 +133,7 @@ impl PeerHealth {
             peer.outstanding.end(now);
             peer.timeouts_in_a_row = 0;
             peer.suspect_until = None;
+            peer.quickest = Some(peer.quickest.map_or(latency, |known| known.min(latency)));
             peer.sample(now, latency);
         });
     }
@@ -152,33 +179,62 @@ impl PeerHealth {
         })
     }
 
+    /// Whether data should reach this node from elsewhere if it can: the peer is in another zone.
+    /// By default every node is alone in its zone, even in one room. Such a node goes by the peer's
+    /// quickest answer.
+    #[must_use]
+    pub fn is_far(&self, node: NodeId) -> bool {
+        if self.own_zone.is_empty() {
+            let quickest = self.peers.get(&node).and_then(|peer| peer.quickest);
+            return quickest.is_some_and(|quickest| quickest >= Self::FAR_LATENCY);
+        }
+        !self.own_zone.contains(&node)
+    }
+
     /// The expected cost of asking the node, in nanoseconds; less is better. It is the moving
-    /// average of the latency times (1 + the requests under way to the node or waiting there).
+    /// average of the latency times (1 + the requests under way to the node or waiting there). If
+    /// this node shares its zone, a node in another zone costs four times as much.
     #[must_use]
     pub fn score(&self, node: NodeId, now: Instant) -> u64 {
-        self.score_against(node, now, self.best_average(now))
+        self.score_against(node, now, self.assumed(now))
     }
 
     /// Sorts nodes, the best to ask first: healthy ones by score, then the others by score. Equal
     /// nodes keep their order, so pass them in order of preference.
     #[must_use]
     pub fn rank(&self, nodes: &[NodeId], now: Instant) -> Vec<NodeId> {
-        let best = self.best_average(now);
+        let assumed = self.assumed(now);
         let mut ranked = nodes.to_vec();
         ranked.sort_by_cached_key(|node| {
-            (!self.is_healthy(*node, now), self.score_against(*node, now, best))
+            (!self.is_healthy(*node, now), self.score_against(*node, now, assumed))
         });
         ranked
     }
 
-    /// The lowest average among recent ones. A peer without a recent average is given this one.
-    fn best_average(&self, now: Instant) -> u64 {
-        self.peers.values().filter_map(|peer| peer.recent_average(now)).min().unwrap_or(1)
+    /// A peer without a recent average counts as the best one, so that it is tried again. A peer in
+    /// another zone counts only as the best of the other zones, or else as the worst of this one.
+    fn assumed(&self, now: Instant) -> Assumed {
+        let recent = || {
+            self.peers.iter().filter_map(|(node, peer)| Some((*node, peer.recent_average(now)?)))
+        };
+        let best = recent().map(|(_, average)| average).min().unwrap_or(1);
+        if self.own_zone.is_empty() {
+            return Assumed { own_zone: best, other_zones: best };
+        }
+        let elsewhere = recent().filter(|(node, _)| self.is_far(*node));
+        let worst = || recent().map(|(_, average)| average).max();
+        let other_zones = elsewhere.map(|(_, average)| average).min().or_else(worst);
+        Assumed { own_zone: best, other_zones: other_zones.unwrap_or(best) }
     }
 
-    fn score_against(&self, node: NodeId, now: Instant, best_average: u64) -> u64 {
+    fn score_against(&self, node: NodeId, now: Instant, assumed: Assumed) -> u64 {
         let peer = self.peers.get(&node).copied().unwrap_or_default();
-        let average = peer.recent_average(now).unwrap_or(best_average);
+        let average = if !self.own_zone.is_empty() && self.is_far(node) {
+            let average = peer.recent_average(now).unwrap_or(assumed.other_zones);
+            average.saturating_mul(Self::OTHER_ZONE_FACTOR)
+        } else {
+            peer.recent_average(now).unwrap_or(assumed.own_zone)
+        };
         let before = u64::from(peer.outstanding.count(now)) + u64::from(peer.reported_queue);
         average.saturating_mul(before + 1)
     }
@@ -401,5 +457,32 @@ mod tests {
         health.request_answered(A, at(4200), ms(1));
         assert_eq!(outstanding(&health, 4200), 1, "an answer ends the oldest");
         assert_eq!(outstanding(&health, 9000), 0);
+    }
+
+    #[test]
+    fn the_own_zone_ranks_first_unless_it_is_much_slower_or_unhealthy() {
+        let mut health = health();
+        health.set_own_zone(BTreeSet::from([B]));
+        assert_eq!(health.rank(&[A, B], at(0)), [B, A], "nothing is measured");
+        answer(&mut health, B, 10, 30);
+        assert_eq!(health.rank(&[A, B], at(10)), [B, A], "the other zone is not measured");
+        answer(&mut health, A, 10, 10);
+        assert_eq!(health.rank(&[A, B], at(10)), [B, A], "three times slower");
+        health.request_sent(B, at(10));
+        assert_eq!(health.rank(&[A, B], at(10)), [A, B], "six times slower");
+        health.disconnected(B, at(9000));
+        assert_eq!(health.rank(&[B, A], at(9000)), [A, B]);
+    }
+
+    #[test]
+    fn a_node_alone_in_its_zone_judges_distance_by_the_quickest_answer() {
+        let mut health = health();
+        assert!(!health.is_far(A));
+        answer(&mut health, A, 10, 40);
+        answer(&mut health, B, 10, 1);
+        answer(&mut health, B, 20, 400);
+        assert!(health.is_far(A) && !health.is_far(B));
+        health.set_own_zone(BTreeSet::from([A]));
+        assert!(!health.is_far(A) && health.is_far(B));
     }
 }

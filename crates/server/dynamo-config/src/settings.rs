@@ -133,6 +133,8 @@ pub struct Settings {
     pub quic_idle_timeout: Duration,
     /// A quiet QUIC connection is probed this often.
     pub quic_keep_alive: Duration,
+    /// Bytes that a peer may have under way on one lane.
+    pub quic_window_bytes: u32,
     /// Requests of one native client in progress at once.
     pub native_requests_max: usize,
     /// Size of the cache of database blocks.
@@ -206,6 +208,7 @@ impl Settings {
             },
             quic_idle_timeout: zero,
             quic_keep_alive: zero,
+            quic_window_bytes: 0,
             native_requests_max: 0,
             cache_bytes: 0,
             write_buffer_bytes: 0,

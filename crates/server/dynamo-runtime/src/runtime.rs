@@ -111,6 +111,7 @@ pub fn bind_quic(
     let limits = dynamo_transport::Limits {
         idle_timeout: settings.quic_idle_timeout,
         keep_alive: settings.quic_keep_alive,
+        lane_window_bytes: settings.quic_window_bytes,
         ..dynamo_transport::Limits::default()
     };
     Endpoint::bind(EndpointConfig { listen, identity, trust, hello, limits })

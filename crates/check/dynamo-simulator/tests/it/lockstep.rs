@@ -23,6 +23,7 @@ pub(crate) mod reports;
 mod restarts;
 pub(crate) mod retry_histories;
 mod slow_disks;
+mod steering;
 pub(crate) mod stores;
 mod version_skew;
 mod zones;
@@ -170,6 +171,10 @@ fn comparisons(script: &mut Script) -> usize {
 
 /// The bytes of the longest message that was sent.
 fn longest_message(script: &mut Script) -> usize {
-    let envelopes = messages(script).cloned().map(|message| Envelope { hlc: Hlc::ZERO, message });
-    envelopes.map(|envelope| encode_peer(&envelope).len()).max().expect("a message was sent")
+    messages(script).map(length).max().expect("a message was sent")
+}
+
+/// The bytes of a message on the wire.
+fn length(message: &PeerMessage) -> usize {
+    encode_peer(&Envelope { hlc: Hlc::ZERO, message: message.clone() }).len()
 }

@@ -557,3 +557,46 @@ fn hints_never_make_up_for_an_ignored_check() {
         assert_eq!(answered(&next_timeout(&mut get)), None);
     }
 }
+
+fn dots_of(record: &Record) -> ReadOutcome {
+    let record = record.clone().without_values();
+    ReadOutcome::Piece { record, without_values: true, at: PiecePlace::ONLY }
+}
+
+/// A get with r = 1 that has asked all replicas, and has the dots of the two far ones.
+fn get_with_far_dots() -> Get {
+    let mut get = Get::with_far_nodes(plan(1, 3), vec![B, C], Instant::ZERO);
+    let ask = |node, value_bytes_max| GetEffect::Ask { node, value_bytes_max };
+    let expected = [ask(A, u32::MAX), ask(B, INLINE_VALUE_BYTES), ask(C, INLINE_VALUE_BYTES)];
+    assert_eq!(effects(&mut get), expected);
+    for far in [B, C] {
+        assert_eq!(answer(&mut get, far, dots_of(&record(&[1], b"long"))), []);
+    }
+    get
+}
+
+#[test]
+fn far_nodes_send_no_long_value_that_a_near_one_sends() {
+    let mut get = get_with_far_dots();
+    let effects = answer(&mut get, A, whole(record(&[1], b"long")));
+    assert!(matches!(&effects[..], [GetEffect::Answer { record: r, .. }] if r.value_bytes() == 4));
+}
+
+#[test]
+fn one_far_node_sends_the_value_if_the_near_one_fails_or_lacks_it() {
+    for outcome in [ReadOutcome::Overloaded, ReadOutcome::Missing] {
+        let mut get = get_with_far_dots();
+        let effects = answer(&mut get, A, outcome);
+        assert_eq!(effects, [GetEffect::Ask { node: B, value_bytes_max: u32::MAX }]);
+    }
+}
+
+#[test]
+fn far_nodes_send_the_value_if_the_near_one_is_late() {
+    let mut get = get_with_far_dots();
+    get.handle_timeout(get.poll_timeout().expect("the time of the hedge"));
+    assert_eq!(effects(&mut get), []);
+    assert_eq!(get.poll_timeout(), Some(Instant::ZERO + FAR_VALUES_DELAY));
+    get.handle_timeout(Instant::ZERO + FAR_VALUES_DELAY);
+    assert_eq!(asks(&effects(&mut get)), [B, C]);
+}

@@ -104,7 +104,13 @@ impl Base {
         node == self.here || self.health.is_healthy(node, self.now.monotonic)
     }
 
-    /// The reachable ones among these nodes, best first: this node, then the fastest.
+    /// Whether a node is in another site. See [`PeerHealth::is_far`].
+    pub(crate) fn is_far(&self, node: NodeId) -> bool {
+        node != self.here && self.health.is_far(node)
+    }
+
+    /// The reachable ones among these nodes, best first: this node, then those of its zone unless
+    /// they are slow, then the fastest.
     pub(crate) fn ranked(&self, nodes: impl Iterator<Item = NodeId>) -> Vec<NodeId> {
         let reachable: Vec<NodeId> = nodes.filter(|node| self.is_reachable(*node)).collect();
         let (own, others): (Vec<NodeId>, Vec<NodeId>) =

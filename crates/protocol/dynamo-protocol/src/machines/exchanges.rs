@@ -1,6 +1,6 @@
 //! Anti-entropy with the other members (Paper §4.7): carries out what its state machine asks for.
 
-use alloc::collections::{BTreeMap, VecDeque};
+use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::vec::Vec;
 use core::time::Duration;
 
@@ -98,6 +98,16 @@ impl ExchangesState {
     /// How long ago this node last verified a partition with all its other members.
     pub(crate) fn verified_ago(&self, partition: PartitionId, now: Instant) -> Option<Duration> {
         Some(now.saturating_since(self.machine.verified_until(partition)?))
+    }
+
+    /// See [`AntiEntropy::verified_with`].
+    pub(crate) fn verified_with(&self, node: NodeId) -> Option<Instant> {
+        self.machine.verified_with(node)
+    }
+
+    /// See [`AntiEntropy::prefer_sources`].
+    pub(crate) fn prefer_sources(&mut self, nodes: BTreeSet<NodeId>) {
+        self.machine.prefer_sources(nodes);
     }
 
     pub(crate) fn is_reading(&self, load: LoadId) -> bool {

@@ -117,6 +117,12 @@ impl MembershipState {
         members.filter(|node| *node != self.here)
     }
 
+    /// The other members in this node's zone.
+    pub(crate) fn own_zone(&self) -> BTreeSet<NodeId> {
+        let zone_of = |node| self.members().get(node).map(|member| &member.details.zone);
+        self.other_members().filter(|node| zone_of(*node) == zone_of(self.here)).collect()
+    }
+
     /// A node's status. `None` if it never was a member.
     pub(crate) fn status_of(&self, node: NodeId) -> Option<MemberStatus> {
         self.members().get(node).map(|member| member.status)

@@ -92,6 +92,9 @@ impl Node {
         let removed = self.membership().tell_shell();
         // Weights and zones determine the order of fallbacks.
         self.placement.forget_fallbacks(self.membership.members());
+        let own_zone = self.membership.own_zone();
+        self.base.health.set_own_zone(own_zone.clone());
+        self.exchanges.prefer_sources(own_zone);
         self.time().choose_clocks();
         let current = self.membership.current_members().map(|(node, _)| node).collect();
         self.swim_event(SwimEvent::Members(current));

@@ -295,6 +295,13 @@ impl Node {
         self.exchanges.verified_ago(partition, self.base.now.monotonic)
     }
 
+    /// The age of this node's oldest comparison with a member: in the partitions that they have
+    /// compared, both hold every write that is older. `None` if they have compared none.
+    #[must_use]
+    pub fn lag_of(&self, member: NodeId) -> Option<Duration> {
+        Some(self.base.now.monotonic.saturating_since(self.exchanges.verified_with(member)?))
+    }
+
     /// Asserts what must always hold. The simulator calls this after every event.
     pub fn check_invariants(&self) {
         self.base.replica.check_invariants();

@@ -3,8 +3,9 @@
 mod opening;
 mod roots;
 mod running;
+mod sources;
 
-use alloc::collections::{BTreeMap, VecDeque};
+use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::time::Duration;
@@ -39,6 +40,8 @@ pub struct AntiEntropy {
     config: AntiEntropyConfig,
     rng: Xoshiro256PlusPlus,
     peers: Peers,
+    /// The peers that fill an incomplete copy if they can.
+    preferred_sources: BTreeSet<NodeId>,
     /// For each cause, at most `sessions_max` as the initiator, and twice as many as the responder.
     sessions: BTreeMap<SessionKey, Session>,
     /// Reads under way: one for each leaf and record that the sessions read.
@@ -82,6 +85,7 @@ impl AntiEntropy {
             config,
             rng: Xoshiro256PlusPlus::seed_from_u64(seed ^ config.node.0.rotate_left(32)),
             peers: Peers::default(),
+            preferred_sources: BTreeSet::new(),
             sessions: BTreeMap::new(),
             reads: BTreeMap::new(),
             stores: BTreeMap::new(),
@@ -208,6 +212,13 @@ impl AntiEntropy {
             | AntiEntropyEffect::Met { .. }
             | AntiEntropyEffect::LeafAgrees { .. } => true,
         }
+    }
+
+    /// The time of the oldest comparison with a peer, over the partitions that they share. Partitions
+    /// that were not compared since this node's start or their last reconfiguration do not count.
+    #[must_use]
+    pub fn verified_with(&self, node: NodeId) -> Option<Instant> {
+        self.peers.get(node)?.links.values().filter_map(|link| link.verified).min()
     }
 
     /// Sessions under way, in both roles.

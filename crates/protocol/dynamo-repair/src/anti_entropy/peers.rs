@@ -60,6 +60,8 @@ pub(super) struct Link {
     pub(super) cause: Cause,
     /// How often the peer has refused the session that a transfer waits for.
     pub(super) refusals: u32,
+    /// How badly sessions have gone since the last verification or the last reset.
+    pub(super) setbacks: u8,
     /// When the next session about it is due.
     due: Option<Instant>,
     /// The session about it that is under way.
@@ -140,7 +142,7 @@ impl Peers {
         self.change(node, partition, |link| {
             link.verified = as_of.and_then(|as_of| link.verified.max(Some(as_of)));
             link.due = link.due.filter(|_| as_of.is_none());
-            (link.cause, link.refusals) = (Cause::Repair, 0);
+            (link.cause, link.refusals, link.setbacks) = (Cause::Repair, 0, 0);
         });
     }
 
@@ -151,6 +153,10 @@ impl Peers {
 
     pub(super) fn count_refusal(&mut self, node: NodeId, partition: PartitionId) {
         self.change(node, partition, |link| link.refusals = link.refusals.saturating_add(1));
+    }
+
+    pub(super) fn count_setbacks(&mut self, node: NodeId, partition: PartitionId, count: u8) {
+        self.change(node, partition, |link| link.setbacks = link.setbacks.saturating_add(count));
     }
 
     /// Schedules a session with a connected peer. An earlier time that is already set stays.

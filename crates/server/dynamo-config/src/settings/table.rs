@@ -271,6 +271,18 @@ pub static SETTINGS: &[Setting] = &[
         },
     },
     Setting {
+        key: "quic.window_bytes",
+        kind: Kind::Bytes,
+        default: "2MiB",
+        reason: "Bytes under way on each of a connection's four lanes. A lane carries this much in \
+                 one round trip, so raise it on all nodes if large values cross between distant \
+                 sites. Each lane of each connection may take this much memory.",
+        apply: |s, g| {
+            let bytes = g.bytes(64 << 10..=64 << 20)?;
+            u32::try_from(bytes).map(|v| s.quic_window_bytes = v).map_err(|error| error.to_string())
+        },
+    },
+    Setting {
         key: "native.requests_max",
         kind: Kind::Count,
         default: "1024",

@@ -87,7 +87,8 @@ impl Requests<'_> {
             // A delete needs only the context of what it covers.
             values: matches!(purpose, GetPurpose::Answer(_)),
         };
-        let machine = Get::new(plan, self.base.now.monotonic);
+        let far = asked.into_iter().filter(|node| self.base.is_far(*node)).collect();
+        let machine = Get::with_far_nodes(plan, far, self.base.now.monotonic);
         let register = self.registers.tag(partition);
         let get = GetOperation {
             machine,

@@ -98,8 +98,11 @@ impl Requests<'_> {
         if self.base.replica.is_stopped() && candidates.len() > 1 {
             candidates.retain(|node| *node != self.base.here);
         }
-        // Paper §5: the node that answered the preceding read fastest coordinates the write.
-        let fastest = context.fastest.and_then(|f| candidates.iter().position(|node| *node == f));
+        // Paper §5: the node that answered the preceding read fastest coordinates the write,
+        // unless that takes the put to another site for nothing.
+        let is_near = candidates.first().is_some_and(|first| !self.base.is_far(*first));
+        let fastest = context.fastest.filter(|node| !(is_near && self.base.is_far(*node)));
+        let fastest = fastest.and_then(|f| candidates.iter().position(|node| *node == f));
         if let Some(place) = fastest {
             candidates[..=place].rotate_right(1);
         }

@@ -53,6 +53,14 @@ impl AntiEntropy {
                 self.peers.set_due(node, partition, local.now + self.config.interval);
                 continue;
             }
+            if let Some(source) = self.better_source(local, partition, node) {
+                // Look again soon, in case the preferred peer fails.
+                let again = local.now + self.config.retry;
+                self.peers.clear_due(node, partition);
+                self.peers.set_due(node, partition, again);
+                self.peers.set_due(source, partition, again);
+                continue;
+            }
             begun += 1;
             self.begin_session(local, cause, node, partition);
         }

@@ -9,6 +9,7 @@ use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_types::{Instant, NodeId, PartitionId};
 use dynamo_versioning::Dot;
 
+use super::sources::{SETBACKS_MAX, setbacks_of};
 use super::{AntiEntropy, Local, ReadPurpose, StorePurpose};
 use crate::anti_entropy::event::{AntiEntropyEffect, ReadId, StateToken};
 use crate::anti_entropy::peers::{Cause, Link};
@@ -169,6 +170,7 @@ impl AntiEntropy {
         self.stores.retain(|_, (of, _)| *of != key);
         let partition = session.partition;
         self.peers.session_ended(partition, key);
+        self.peers.count_setbacks(key.peer, partition, setbacks_of(&ending, session.cause));
         let outcome = session.outcome();
         self.counters.leaves += u64::from(outcome.leaves);
         self.counters.leaves_unresolved += u64::from(outcome.unresolved);
@@ -210,6 +212,13 @@ impl AntiEntropy {
             Ending::Incomplete => {
                 self.counters.sessions_failed += 1;
                 if recovers {
+                    // A preferred peer steps back, or its next attempt would hold up the others again.
+                    if self.preferred_sources.contains(&key.peer) {
+                        let is_untried =
+                            |link: &Link| link.verified.is_none() && link.setbacks < SETBACKS_MAX;
+                        self.set_due_where(local.now, partition, is_untried);
+                        self.peers.clear_due(key.peer, partition);
+                    }
                     self.peers.set_due(key.peer, partition, retry);
                 }
             }
