@@ -349,13 +349,14 @@ impl Replica {
         self.stopped
     }
 
-    /// The average size of this node's copies in bytes, or 0 if it has none.
-    pub(crate) fn average_copy_bytes(&self) -> u64 {
-        let own = self.own_partitions.iter().filter_map(|id| self.partitions.get(*id));
-        let (count, bytes) = own.fold((0, 0), |(count, bytes): (u64, u64), partition| {
-            (count + 1, bytes.saturating_add(partition.counted.bytes))
+    /// The bytes of so many copies, estimated from this node's complete ones. `None` if it has none.
+    pub(crate) fn bytes_of_copies(&self, copies: u32) -> Option<u64> {
+        let complete = self.own_partitions.iter().filter(|id| self.is_complete(**id));
+        let (count, bytes) = complete.fold((0, 0), |(count, bytes): (u128, u128), id| {
+            (count + 1, bytes + u128::from(self.counted(*id).1))
         });
-        bytes.checked_div(count).unwrap_or(0)
+        let bytes = (bytes * u128::from(copies)).checked_div(count)?;
+        Some(u64::try_from(bytes).unwrap_or(u64::MAX))
     }
 
     /// Whether no hint is being stored or removed.

@@ -7,7 +7,8 @@
 //!
 //! 1. Both nodes walk down their trees to the leaves that differ, and find the records that differ
 //!    in them.
-//! 2. They pause, so that writes on their way can arrive.
+//! 2. They pause, so that writes on their way can arrive. The first comparison after a link has
+//!    returned makes no pause.
 //! 3. They *settle* each leaf: they read it again, and exchange the records that still differ.
 //! 4. They join their clocks.
 //!

@@ -6,7 +6,7 @@ use axum::body::Body;
 use axum::extract::State;
 use bytes::Bytes;
 use dynamo_json::fields;
-use dynamo_messages::{CHANGES_MAX, ClusterChange, Reply, Request as StoreRequest};
+use dynamo_messages::{CHANGES_MAX, ClusterChange, Failure, Reply, Request as StoreRequest};
 use http::{Request, Response, Uri};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
@@ -160,6 +160,10 @@ async fn receive(state: &HttpState, request: Request<Body>) -> Result<Bytes, Pro
 fn plan_response(reply: Reply) -> Result<Response<Body>, Problem> {
     match reply {
         Reply::Plan(view) => Ok(json(&dynamo_json::plan(&view))),
+        Reply::Failed(Failure::NotEnoughReplicas { .. }) => Err(Problem::new(
+            ProblemKind::NotEnoughReplicas,
+            "this node has no complete copy to plan from, and changed nothing; ask another member",
+        )),
         other => Err(unexpected(other)),
     }
 }

@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use dynamo_membership::MemberStatus;
-use dynamo_types::Instant;
+use dynamo_types::{Instant, NodeId};
 use serde::Serialize;
 
 use crate::facts::{Event, Facts, Time};
-use crate::findings::{Finding, Judge};
+use crate::findings::{Finding, Judge, Level};
 use crate::summary::Summary;
 use crate::words::{clause, count};
 
@@ -30,6 +30,12 @@ pub struct Overview {
     pub summary: Summary,
     pub transfer_seconds_left: Option<u64>,
     pub events: Vec<Event>,
+    /// The nodes that may be running behind a cut in the network.
+    #[serde(skip)]
+    pub beyond_cut: Vec<NodeId>,
+    /// The names of the nodes that have lost data, if only force lets them count again.
+    #[serde(skip)]
+    pub awaiting_force: Vec<String>,
     #[serde(skip)]
     pub facts: Facts,
 }
@@ -47,13 +53,16 @@ impl Overview {
         let summary = Summary::of(&facts);
         let judge = Judge { facts: &facts, summary: &summary };
         let findings = judge.findings();
+        let (lost, _) = judge.without_voters().unwrap_or_default();
         Self {
             answered_by: facts.name(facts.own),
             time: facts.time,
             refresh_seconds: if summary.nodes.len() <= SMALL_CLUSTER_MAX { 2 } else { 5 },
             verdict: findings.first().cloned().unwrap_or_else(|| judge.all_clear()),
+            pending: pending(&facts, &summary, &findings),
             findings,
-            pending: pending(&facts, &summary),
+            beyond_cut: judge.beyond_cut().iter().map(|member| member.id).collect(),
+            awaiting_force: lost.into_iter().map(String::from).collect(),
             summary,
             transfer_seconds_left: facts.transfer_seconds_left,
             events: facts.events.clone(),
@@ -72,7 +81,7 @@ impl Overview {
     }
 }
 
-fn pending(facts: &Facts, summary: &Summary) -> Vec<String> {
+fn pending(facts: &Facts, summary: &Summary, findings: &[Finding]) -> Vec<String> {
     let joining = MemberStatus::Joining.name();
     let absent = summary.names(|n| !n.is_up() && (n.state != joining || n.partitions > 0));
     let unlinked = summary.names(|node| {
@@ -89,11 +98,21 @@ fn pending(facts: &Facts, summary: &Summary) -> Vec<String> {
             "keep writes for others",
         ),
         (incomplete, "still fills partitions", "still fill partitions"),
+        (
+            facts.reporting(|f| f.uncompared_partitions > 0),
+            "still compares its copies",
+            "still compare their copies",
+        ),
     ];
     let reasons = reasons.iter().filter(|(names, ..)| !names.is_empty());
     let mut reasons: Vec<_> = reasons.map(|(names, one, many)| clause(names, one, many)).collect();
     if !facts.transfers.is_empty() {
         reasons.push(format!("{} in transfer", count(facts.transfers.len() as u64, "partition")));
+    }
+    // No further node may stop while clients are hurt, whatever the cause.
+    if reasons.is_empty() {
+        let hurting = findings.iter().filter(|finding| finding.level == Level::Act);
+        reasons.extend(hurting.map(|finding| finding.title.clone()));
     }
     reasons
 }

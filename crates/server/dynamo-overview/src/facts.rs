@@ -1,10 +1,13 @@
 //! Everything that one round of questions has found out, before any judgement.
 
+use std::collections::BTreeMap;
 use std::fmt;
 
 use dynamo_membership::MemberStatus;
 use dynamo_messages::{RingView, TransferView};
-use dynamo_types::{Instant, NodeId, WallTime};
+use dynamo_types::{
+    BucketPolicy, BucketSettings, Degraded, Instant, NodeId, QuorumScope, WallTime,
+};
 use serde::{Serialize, Serializer};
 
 use crate::advice::Tools;
@@ -19,12 +22,34 @@ pub struct Facts {
     /// Sorted by name, removed members included.
     pub members: Vec<Member>,
     pub ring: RingView,
+    /// The names of the buckets that have settings, by what their requests need.
+    pub buckets: BTreeMap<Needs, Vec<String>>,
+    /// Whether the copies in one zone count once towards w.
+    pub counts_copies_by_zone: bool,
     pub transfers: Vec<TransferView>,
     pub transfer_seconds_left: Option<u64>,
     pub events: Vec<Event>,
     pub tools: Tools,
     /// Whether any member has come back after it was away.
     pub saw_return: bool,
+}
+
+/// The least that lets the requests of a bucket succeed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Needs {
+    pub r: u8,
+    pub w: u8,
+    /// Whether a majority of the replicas in the answering node's zone is enough too.
+    pub is_local: bool,
+}
+
+impl Needs {
+    /// A bucket that serves degraded requests needs one copy.
+    pub fn of(settings: &BucketSettings, policy: BucketPolicy) -> Self {
+        let (r, w) =
+            if policy.degraded == Degraded::Serve { (1, 1) } else { (settings.r, settings.w) };
+        Self { r, w, is_local: policy.quorum == QuorumScope::Local }
+    }
 }
 
 /// What the answering node knows of one member.
@@ -70,9 +95,21 @@ impl Facts {
         self.ring.replicas.chunks(usize::from(self.ring.replication.get()))
     }
 
-    /// The copies that a read needs by default.
-    pub(crate) fn read_quorum(&self) -> usize {
+    /// A majority of a partition's replicas.
+    pub(crate) fn majority(&self) -> usize {
         usize::from(self.ring.replication.majority())
+    }
+
+    /// Whether a member counts: it is neither removed, nor a new node that no plan has admitted.
+    pub(crate) fn is_admitted(&self, member: &Member) -> bool {
+        match member.status {
+            MemberStatus::Active | MemberStatus::Leaving => true,
+            MemberStatus::Joining => {
+                self.ring.replicas.contains(&member.id)
+                    || self.transfers.iter().any(|transfer| transfer.next.contains(&member.id))
+            }
+            MemberStatus::Removed => false,
+        }
     }
 }
 

@@ -4,6 +4,7 @@
 
 use std::collections::BTreeMap;
 
+use dynamo_types::PartitionId;
 use serde::{Deserialize, Serialize};
 
 /// The latency bound of requests that are slower than the histograms' last bucket.
@@ -28,6 +29,12 @@ pub struct Figures {
     pub hint_bytes: u64,
     pub hint_bytes_max: u64,
     pub incomplete_partitions: Backlog,
+    /// Which copies are incomplete. Releases before 0.1.2 report only `incomplete_partitions`.
+    pub incomplete_copies: Option<PartitionSet>,
+    /// The partitions for which the member has forgotten its promises.
+    pub forgotten_promises: PartitionSet,
+    /// Partitions that the member has not compared with another replica since their link came up.
+    pub uncompared_partitions: u64,
     pub unsettled_partitions: Backlog,
     pub free_bytes: Option<u64>,
     pub free_bytes_min: u64,
@@ -43,6 +50,31 @@ impl Figures {
     /// Turns a count of `traffic` into a rate.
     pub fn per_second(&self, count: u64) -> f64 {
         count as f64 / self.traffic_seconds.max(1.0)
+    }
+}
+
+/// Partitions, as one bit each in words of 32: at most 22 KiB of JSON.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PartitionSet(Vec<u32>);
+
+impl PartitionSet {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.0.iter().all(|word| *word == 0)
+    }
+
+    pub(crate) fn contains(&self, partition: usize) -> bool {
+        self.0.get(partition / 32).is_some_and(|word| word >> (partition % 32) & 1 == 1)
+    }
+}
+
+impl FromIterator<PartitionId> for PartitionSet {
+    fn from_iter<I: IntoIterator<Item = PartitionId>>(partitions: I) -> Self {
+        let mut words = Vec::new();
+        for partition in partitions.into_iter().map(|id| usize::from(id.0)) {
+            words.resize(words.len().max(partition / 32 + 1), 0);
+            words[partition / 32] |= 1 << (partition % 32);
+        }
+        Self(words)
     }
 }
 

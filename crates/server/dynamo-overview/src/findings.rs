@@ -1,4 +1,7 @@
 //! The rules that say what is wrong, one function each. Slow work counts only once it stalls.
+//!
+//! The rules about requests that cannot succeed are in `serving.rs`, and those about missing nodes
+//! in `absence.rs`.
 
 use dynamo_membership::MemberStatus;
 use serde::Serialize;
@@ -6,7 +9,8 @@ use serde::Serialize;
 use crate::advice::Command;
 use crate::facts::{Facts, Time};
 use crate::figures::Figures;
-use crate::summary::{CUT_SECONDS, NodeSummary, Presence, Summary};
+use crate::reach::Quorum;
+use crate::summary::{CUT_SECONDS, Presence, Summary};
 use crate::words::{clause, count, gigabytes, list, percent};
 
 /// The loss of a node can fail requests for a few seconds, until its links time out.
@@ -50,10 +54,14 @@ impl Judge<'_> {
     pub(crate) fn findings(&self) -> Vec<Finding> {
         let findings = [
             self.keys_unreadable(),
+            self.keys_unwritable(),
+            self.votes_lost(),
             self.requests_fail(),
             self.disk_failed(),
             self.disk_full(),
             self.puts_refused(),
+            self.network_cut(),
+            self.defaults_unmet(),
             self.absent(Presence::Down, "node_down", "is down", "are down"),
             self.absent(Presence::Silent, "node_silent", "does not answer", "do not answer"),
             self.link_cut(),
@@ -64,7 +72,10 @@ impl Judge<'_> {
             self.disk_low(),
             self.refill_stalled(),
         ];
-        findings.into_iter().flatten().collect()
+        let findings: Vec<Finding> = findings.into_iter().flatten().collect();
+        let mut commands = findings.iter().flat_map(|finding| &finding.commands);
+        debug_assert!(commands.all(|command| command.remedy.is_some()), "advice is a remedy");
+        findings
     }
 
     /// The verdict of a cluster without findings.
@@ -92,22 +103,6 @@ impl Judge<'_> {
         }
     }
 
-    fn keys_unreadable(&self) -> Option<Finding> {
-        let (ring, needed) = (&self.summary.ring, self.facts.read_quorum());
-        let unreadable: u64 = ring.copies_within_reach[..needed].iter().sum();
-        (unreadable > 0).then(|| Finding {
-            level: Level::Act,
-            kind: "keys_unreadable",
-            title: format!("{} % of all keys cannot be read", percent(unreadable, ring.partitions)),
-            detail: format!(
-                "A read needs {needed} of {} copies, and these keys have fewer within reach.",
-                ring.replication
-            ),
-            since: self.away().map(|node| node.since).max(),
-            commands: self.bring_back(self.away().next()),
-        })
-    }
-
     fn requests_fail(&self) -> Option<Finding> {
         let seconds = self.facts.reports().map(|(_, figures)| figures.failing_seconds).max()?;
         let traffic = self.facts.traffic();
@@ -123,7 +118,7 @@ impl Judge<'_> {
             title: format!("{share} of 100 requests fail: {problem}"),
             detail: format!("They fail on {}.", list(&failing)),
             since: Some(self.facts.time.before(seconds)),
-            commands: vec![self.facts.tools.dynamo("See the members", &["cluster"])],
+            commands: Vec::new(),
         })
     }
 
@@ -137,16 +132,15 @@ impl Judge<'_> {
                 "takes no writes: its disk failed",
                 "take no writes: their disks failed",
             ),
-            detail: "Stop the node, repair or replace its disk, and start it again.".into(),
+            detail: "Stop the node, and repair or replace its disk.".into(),
             since: None,
-            commands: self.facts.tools.bring_back(names.first()?),
+            commands: vec![self.facts.tools.start("Then start", names.first()?)],
         })
     }
 
     fn disk_full(&self) -> Option<Finding> {
         let names = self.facts.reporting(|figures| figures.disk_full);
-        let join = ["cluster", "plan", "--join", "NEW"];
-        (!names.is_empty()).then(|| Finding {
+        Some(Finding {
             level: Level::Act,
             kind: "disk_full",
             title: clause(
@@ -156,7 +150,7 @@ impl Judge<'_> {
             ),
             detail: "Gets and deletes still work. Delete data, make room, or add a node.".into(),
             since: None,
-            commands: vec![self.facts.tools.dynamo("Add a node", &join)],
+            commands: vec![self.facts.tools.enlarge(names.first()?)],
         })
     }
 
@@ -181,31 +175,6 @@ impl Judge<'_> {
             detail: "Writes queue for the disk. Check it, and what else uses it.".into(),
             since: None,
             commands: Vec::new(),
-        })
-    }
-
-    fn absent(
-        &self,
-        presence: Presence,
-        kind: &'static str,
-        singular: &str,
-        plural: &str,
-    ) -> Option<Finding> {
-        let nodes: Vec<_> = self.away().filter(|node| node.presence == presence).collect();
-        let since = nodes.iter().map(|node| node.since).min()?;
-        let writes = match nodes.iter().map(|node| node.hints).sum() {
-            0 => "Missed writes are".to_owned(),
-            hints => format!("The others keep {}, to be", count(hints, "missed write")),
-        };
-        let back = if nodes.len() == 1 { "it is" } else { "they are" };
-        Some(Finding {
-            level: Level::Look,
-            kind,
-            title: clause(&self.summary.names(|node| node.presence == presence), singular, plural),
-            detail: format!("{writes} delivered when {back} back. {}", self.who_may_stop()),
-            // A node that has just missed its first question is not in the history yet.
-            since: (presence == Presence::Down).then_some(since),
-            commands: self.bring_back(nodes.first().copied()),
         })
     }
 
@@ -234,7 +203,7 @@ impl Judge<'_> {
                 self.who_may_stop()
             ),
             since: Some(since),
-            commands: vec![self.facts.tools.dynamo("See the addresses", &["cluster"])],
+            commands: vec![self.wait_for_network()],
         })
     }
 
@@ -272,7 +241,7 @@ impl Judge<'_> {
         let backlogs = self.facts.reports().map(|(_, figures)| figures.unsettled_partitions);
         let seconds = backlogs.filter(|left| left.count > 0).map(|l| l.stalled_seconds).min()?;
         let involved = || self.facts.transfers.iter().flat_map(|t| t.current.iter().chain(&t.next));
-        (seconds >= TRANSFER_SECONDS).then(|| {
+        (seconds >= TRANSFER_SECONDS && self.votes_lost().is_none()).then(|| {
             let awaited = self.summary.names(|n| !n.is_up() && involved().any(|id| *id == n.node));
             Finding {
                 level: Level::Look,
@@ -281,9 +250,12 @@ impl Judge<'_> {
                     [] => "Transfers stand still".into(),
                     _ => format!("A transfer waits for {}", list(&awaited)),
                 },
-                detail: "The present replicas serve these partitions meanwhile.".into(),
+                detail: match self.summary.quorums.iter().all(Quorum::is_met) {
+                    true => "The present replicas serve these partitions meanwhile.".into(),
+                    false => "They go on once enough replicas take part again.".into(),
+                },
                 since: Some(self.facts.time.before(seconds)),
-                commands: vec![self.facts.tools.dynamo("Watch them", &["transfers", "--watch"])],
+                commands: self.bring_back(self.away().find(|node| awaited.contains(&&*node.name))),
             }
         })
     }
@@ -294,14 +266,13 @@ impl Judge<'_> {
         let (free, worst, figures) = all.min_by_key(|(free, ..)| *free)?;
         let soon = if free < figures.free_bytes_min { "" } else { "soon " };
         let names = self.facts.reporting(|figures| low(figures).is_some());
-        let join = ["cluster", "plan", "--join", "NEW"];
         Some(Finding {
             level: Level::Look,
             kind: "disk_low",
             title: format!("{} {soon}refuses writes: {} GB left", worst.name, gigabytes(free)),
             detail: format!("Make room on {}, or add a node.", list(&names)),
             since: None,
-            commands: vec![self.facts.tools.dynamo("Add a node", &join)],
+            commands: vec![self.facts.tools.enlarge(&worst.name)],
         })
     }
 
@@ -318,20 +289,12 @@ impl Judge<'_> {
         })
     }
 
-    fn away(&self) -> impl Iterator<Item = &NodeSummary> {
-        self.summary.nodes.iter().filter(|node| !node.is_up())
-    }
-
-    fn bring_back(&self, node: Option<&NodeSummary>) -> Vec<Command> {
-        node.map(|node| self.facts.tools.bring_back(&node.name)).unwrap_or_default()
-    }
-
-    fn who_may_stop(&self) -> String {
+    pub(crate) fn who_may_stop(&self) -> String {
         let free = self.summary.names(|node| node.may_stop);
         let needed = self.summary.names(|node| node.is_up() && !node.may_stop);
         let other = if self.away().next().is_some() { "other " } else { "" };
         if free.is_empty() {
-            format!("Keep all {other}nodes running, or some keys cannot be read.")
+            format!("Keep all {other}nodes running, or some requests fail.")
         } else if needed.is_empty() {
             format!("Any one {other}node may stop: reads and writes go on.")
         } else if needed.len() < free.len() {

@@ -7,17 +7,21 @@
 //!
 //! When an operator looks, the runtime's survey collects the [`figures`] of all members into
 //! [`facts`]. Start with [`Overview::of`], which does the other steps. A new rule is one function in
-//! [`findings`]. [`advice`] has the commands that help, and [`words`] writes numbers and lists.
+//! [`findings`]. [`reach`] works out which requests can succeed.
+//! [`advice`] has the commands that help, and [`words`] writes numbers and lists.
 #![expect(
     missing_docs,
     reason = "fields of plain data have a comment only where the name needs one"
 )]
 
+mod absence;
 pub mod advice;
 mod document;
 pub mod facts;
 pub mod figures;
 pub mod findings;
+pub mod reach;
+mod serving;
 pub mod summary;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;

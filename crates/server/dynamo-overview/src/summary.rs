@@ -8,6 +8,7 @@ use serde::Serialize;
 
 use crate::facts::{Facts, Member, Time};
 use crate::figures::Traffic;
+use crate::reach::{Quorum, Reach};
 
 /// A link that is missing for this long counts as cut. Reconnecting takes a few seconds.
 pub(crate) const CUT_SECONDS: u64 = 10;
@@ -17,6 +18,8 @@ pub(crate) const CUT_SECONDS: u64 = 10;
 pub struct Summary {
     pub totals: Totals,
     pub ring: Ring,
+    /// The default quorum first.
+    pub quorums: Vec<Quorum>,
     /// Sorted by name, without removed members.
     pub nodes: Vec<NodeSummary>,
     pub transfers: Vec<Transfer>,
@@ -38,7 +41,7 @@ pub struct Ring {
     version: u64,
     pub replication: usize,
     pub partitions: u64,
-    /// How many partitions have 0, 1, … N copies within reach.
+    /// How many partitions have 0, 1, … N copies that count in a read.
     pub(crate) copies_within_reach: Vec<u64>,
 }
 
@@ -54,7 +57,7 @@ pub struct NodeSummary {
     pub state: &'static str,
     pub presence: Presence,
     pub since: Time,
-    /// Whether every key of this node stays readable without it.
+    /// Whether the keys of this node stay readable and writable without it, in every bucket.
     pub may_stop: bool,
     pub partitions: u64,
     pub incomplete_partitions: Option<u64>,
@@ -93,8 +96,9 @@ impl Summary {
     pub(crate) fn of(facts: &Facts) -> Self {
         let current = facts.members.iter().filter(|member| member.status != MemberStatus::Removed);
         let mut nodes: Vec<_> = current.map(|member| NodeSummary::of(facts, member)).collect();
-        let ring = count_copies(facts, &mut nodes);
-        Self { totals: totals(facts), ring, nodes, transfers: transfers(facts) }
+        let (ring, quorums) = count_copies(facts, &nodes);
+        find_needed_nodes(facts, &quorums, &mut nodes);
+        Self { totals: totals(facts), ring, quorums, nodes, transfers: transfers(facts) }
     }
 
     /// The names of the nodes that meet a condition.
@@ -117,7 +121,7 @@ impl NodeSummary {
         self.presence == Presence::Up
     }
 
-    /// [`count_copies`] completes `partitions` and `may_stop`.
+    /// [`find_needed_nodes`] completes `partitions` and `may_stop`.
     fn of(facts: &Facts, member: &Member) -> Self {
         let figures = member.figures.as_ref();
         let hints = facts.reports().filter_map(|(_, figures)| figures.hints.get(&member.id.0));
@@ -155,31 +159,36 @@ fn presence(facts: &Facts, member: &Member) -> Presence {
     if is_cut && is_reached { Presence::Cut } else { Presence::Silent }
 }
 
-fn count_copies(facts: &Facts, nodes: &mut [NodeSummary]) -> Ring {
-    let places: BTreeMap<NodeId, usize> = nodes.iter().map(|node| node.node).zip(0..).collect();
+fn count_copies(facts: &Facts, nodes: &[NodeSummary]) -> (Ring, Vec<Quorum>) {
+    let up: BTreeSet<NodeId> = nodes.iter().filter(|n| n.is_up()).map(|n| n.node).collect();
+    let (readable, writable) = Reach::new(facts, |id| up.contains(&id)).copies();
     let replication = usize::from(facts.ring.replication.get());
-    let mut copies_within_reach = vec![0; replication + 1];
-    // A node's copies are not relied on if any is incomplete, or if any member cannot reach them.
-    let mut doubtful = BTreeSet::new();
+    let quorums = Quorum::all(facts, &readable, &writable);
+    let (version, partitions) = (facts.ring.version, facts.replica_sets().len() as u64);
+    (Ring { version, replication, partitions, copies_within_reach: readable.all }, quorums)
+}
+
+fn find_needed_nodes(facts: &Facts, quorums: &[Quorum], nodes: &mut [NodeSummary]) {
+    let places: BTreeMap<NodeId, usize> = nodes.iter().map(|node| node.node).zip(0..).collect();
+    // A node is not relied on if any copy of it is incomplete, or if any member cannot reach it.
+    let mut reliable: BTreeSet<_> = nodes.iter().filter(|n| n.is_up()).map(|n| n.node).collect();
     for (member, figures) in facts.reports() {
-        doubtful.extend(figures.unlinked.keys().copied().map(NodeId));
+        reliable.retain(|id| !figures.unlinked.contains_key(&id.0));
         if figures.incomplete_partitions.count > 0 || figures.storage_stopped {
-            doubtful.insert(member.id);
+            reliable.remove(&member.id);
         }
     }
-    let is_reliable = |node: &NodeSummary| node.is_up() && !doubtful.contains(&node.node);
-    for set in facts.replica_sets() {
-        let replicas = || set.iter().filter_map(|id| places.get(id).copied());
-        copies_within_reach[replicas().filter(|place| nodes[*place].is_up()).count()] += 1;
-        let reliable = replicas().filter(|place| is_reliable(&nodes[*place])).count();
-        for place in replicas() {
-            let node = &mut nodes[place];
+    let reach = Reach::new(facts, |id| reliable.contains(&id));
+    let (r, w) = quorums.iter().fold((0, 0), |(r, w), quorum| (quorum.r.max(r), quorum.w.max(w)));
+    for (partition, set) in facts.replica_sets().enumerate() {
+        for place in set.iter().filter_map(|id| places.get(id)) {
+            let node = &mut nodes[*place];
             node.partitions += 1;
-            node.may_stop &= reliable - usize::from(is_reliable(node)) >= facts.read_quorum();
+            node.may_stop = node.may_stop
+                && reach.readable(partition, set, Some(node.node)) >= r
+                && reach.writable(partition, set, Some(node.node)) >= w;
         }
     }
-    let partitions = facts.replica_sets().len() as u64;
-    Ring { version: facts.ring.version, replication, partitions, copies_within_reach }
 }
 
 fn totals(facts: &Facts) -> Totals {

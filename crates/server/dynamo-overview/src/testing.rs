@@ -1,5 +1,7 @@
 //! Made-up facts, for the tests of the findings and of the page.
 
+use std::collections::BTreeMap;
+
 use dynamo_membership::MemberStatus;
 use dynamo_messages::RingView;
 use dynamo_types::{Instant, NodeId, Replication, WallTime};
@@ -34,6 +36,8 @@ pub fn cluster(nodes: u64, partitions: u64) -> Facts {
             replication: Replication::new(3).expect("3 is a valid N"),
             replicas,
         },
+        buckets: BTreeMap::new(),
+        counts_copies_by_zone: false,
         transfers: Vec::new(),
         transfer_seconds_left: None,
         events: Vec::new(),

@@ -5,8 +5,8 @@ use dynamo_messages::TransferView;
 use dynamo_types::{NodeId, PartitionId};
 
 use crate::Overview;
-use crate::advice::Tools;
-use crate::facts::Facts;
+use crate::advice::{Remedy, Tools};
+use crate::facts::{Facts, Needs};
 use crate::figures::{Backlog, Figures, Traffic};
 use crate::findings::Level;
 use crate::testing::{cluster, kill};
@@ -48,6 +48,119 @@ fn a_node_may_stop_exactly_if_no_key_becomes_unreadable() {
         titles(&two_down),
         ["33 % of all keys cannot be read", "node-2 and node-3 are down"]
     );
+}
+
+fn commands(overview: &Overview) -> Vec<&str> {
+    overview.verdict.commands.iter().map(|command| command.command.as_str()).collect()
+}
+
+fn of_nodes(nodes: u64, change: impl FnOnce(&mut Facts)) -> Overview {
+    let mut facts = cluster(nodes, 60);
+    change(&mut facts);
+    Overview::of(facts)
+}
+
+#[test]
+fn nodes_that_vanish_together_are_a_cut_and_none_is_to_be_removed() {
+    let zone = six_nodes(|facts| [2, 5].into_iter().for_each(|n| kill(facts, n)));
+    assert_eq!(
+        titles(&zone),
+        ["The network may be cut: no answer from zone zone-2 (node-2 and node-5)"]
+    );
+    assert!(zone.verdict.detail.contains("4 of 6 members, which is a majority"));
+    let half = of_nodes(4, |facts| (3..=4).for_each(|n| kill(facts, n)));
+    assert!(half.findings[1].detail.contains("side is node-1 and node-2: 2 of 4 members"));
+    for finding in zone.findings.iter().chain(&half.findings) {
+        let remedies: Vec<_> = finding.commands.iter().filter_map(|c| c.remedy).collect();
+        assert_eq!(remedies, [Remedy::Wait, Remedy::Start]);
+    }
+}
+
+#[test]
+fn the_advice_for_dead_nodes_is_what_the_cluster_accepts() {
+    let advice = |nodes, dead: &[usize]| {
+        let overview = of_nodes(nodes, |facts| {
+            facts.tools = Tools::Package;
+            dead.iter().for_each(|number| kill(facts, *number));
+            facts.members[1].since = facts.time.before(600);
+        });
+        assert_eq!(commands(&overview)[0], "systemctl restart dynamo");
+        commands(&overview)[1].replace('\'', "")
+    };
+    assert_eq!(advice(3, &[2]), "dynamo cluster commit --replace node-2=NEW");
+    assert_eq!(advice(5, &[2, 3]), "dynamo cluster force --given-up node-2 node-3");
+    assert_eq!(advice(3, &[2, 3]), "dynamo cluster commit --join NEW1 --join NEW2");
+}
+
+#[test]
+fn only_complete_copies_that_remember_their_votes_count() {
+    let first = |partitions| (0..partitions).map(PartitionId).collect();
+    let filling = of_nodes(3, |facts| {
+        figures(facts, 2).incomplete_copies = Some(first(45));
+        figures(facts, 3).incomplete_copies = Some(first(30));
+    });
+    assert_eq!(titles(&filling), ["50 % of all keys cannot be read"]);
+    assert!(commands(&filling).is_empty(), "the refill needs no operator");
+    let of_old_release = of_nodes(3, |facts| {
+        (2..=3).for_each(|n| figures(facts, n).incomplete_partitions.count = 60);
+    });
+    assert_eq!(titles(&of_old_release), ["100 % of all keys cannot be read"]);
+    let forgot =
+        of_nodes(3, |facts| (2..=3).for_each(|n| figures(facts, n).forgotten_promises = first(6)));
+    assert_eq!(
+        titles(&forgot),
+        [
+            "10 % of all keys cannot be read",
+            "10 % of all keys cannot be written",
+            "6 partitions cannot recover without force"
+        ]
+    );
+    assert_eq!(commands(&forgot), ["dynamo cluster force"]);
+}
+
+#[test]
+fn each_bucket_is_judged_by_its_own_quorum() {
+    let verdict = |nodes, (r, w), dead: &[usize]| {
+        let overview = of_nodes(nodes, |facts| {
+            facts.buckets.insert(Needs { r, w, is_local: false }, vec!["carts".into()]);
+            dead.iter().for_each(|number| kill(facts, *number));
+        });
+        let last = overview.findings.iter().rfind(|finding| finding.title.contains("keys"));
+        (overview.verdict.level, last.map(|finding| finding.title.clone()).unwrap_or_default())
+    };
+    let act = |title: &str| (Level::Act, title.to_owned());
+    assert_eq!(verdict(3, (3, 1), &[2]), act("100 % of the keys in bucket carts cannot be read"));
+    assert_eq!(
+        verdict(3, (1, 3), &[2]),
+        act("100 % of the keys in bucket carts cannot be written")
+    );
+    assert_eq!(verdict(4, (1, 3), &[2]), (Level::Look, String::new()), "a fallback stands in");
+    let defaults = "100 % of the keys in buckets without settings cannot be read";
+    assert_eq!(verdict(3, (1, 1), &[2, 3]), (Level::Look, defaults.to_owned()));
+
+    let all_needed = of_nodes(3, |facts| {
+        drop(facts.buckets.insert(Needs { r: 1, w: 3, is_local: false }, vec!["b".into()]))
+    });
+    assert!(all_needed.summary.names(|node| node.may_stop).is_empty());
+}
+
+#[test]
+fn a_bucket_with_a_local_quorum_is_served_by_one_zone() {
+    let overview = of_nodes(3, |facts| {
+        facts.buckets.insert(Needs { r: 2, w: 2, is_local: true }, vec!["carts".into()]);
+        (2..=3).for_each(|number| kill(facts, number));
+    });
+    let met: Vec<bool> = overview.summary.quorums.iter().map(|quorum| quorum.is_met()).collect();
+    assert_eq!(met, [false, true]);
+}
+
+#[test]
+fn where_copies_count_by_zone_one_zone_takes_no_writes() {
+    let overview = six_nodes(|facts| {
+        facts.counts_copies_by_zone = true;
+        [2, 3, 5, 6].into_iter().for_each(|number| kill(facts, number));
+    });
+    assert_eq!(overview.summary.quorums[0].unwritable_partitions, 60);
 }
 
 #[test]
@@ -105,6 +218,7 @@ fn work_in_progress_is_no_finding_but_holds_up_a_rolling_restart() {
         figures(facts, 2).unlinked = [(6, 1)].into();
         figures(facts, 3).hints = [(6, Backlog { count: 4, stalled_seconds: 1 })].into();
         figures(facts, 6).incomplete_partitions.count = 9;
+        figures(facts, 5).uncompared_partitions = 1;
         facts.transfers.push(TransferView {
             partition: PartitionId(0),
             stage: "fenced".into(),
@@ -119,10 +233,16 @@ fn work_in_progress_is_no_finding_but_holds_up_a_rolling_restart() {
     assert_eq!(
         overview.pending.join("; "),
         "node-6 lacks a link; node-3 keeps writes for others; node-6 still fills partitions; \
-         1 partition in transfer"
+         node-5 still compares its copies; 1 partition in transfer"
     );
     let transfer = &overview.summary.transfers[0];
     assert_eq!((&*transfer.from.concat(), &*transfer.to), ("node-3", "node-4"));
+}
+
+#[test]
+fn a_rolling_restart_waits_while_clients_are_hurt() {
+    let overview = six_nodes(|facts| figures(facts, 2).refuses_puts = true);
+    assert_eq!(overview.pending, ["node-2 refuses puts: disks are too slow"]);
 }
 
 #[test]

@@ -145,7 +145,9 @@ fn verdict(overview: &Overview) -> Html {
         let commands = all(commands.map(command));
         html!("<li><b>{}.</b> {}{}</li>", finding.title, explanation(finding), commands)
     });
-    let goes_on = verdict.level == Level::Look && overview.summary.totals.failed_per_second == 0.0;
+    let goes_on = verdict.level == Level::Look
+        && overview.summary.quorums.iter().all(|quorum| quorum.is_met())
+        && overview.summary.totals.failed_per_second == 0.0;
     html!(
         "<section class='verdict {}'>{}<h1 aria-live=polite>{}</h1><p>{}</p>{}</section>\
          <ul class=findings>{}</ul>",

@@ -142,10 +142,14 @@ fn state(overview: &Overview, node: &NodeSummary) -> (&'static str, String) {
     let receives = || overview.summary.transfers.iter().any(|transfer| transfer.to == node.name);
     match node.presence {
         Presence::Down => {
-            ("down", format!("down for {}", duration(overview.time.seconds_since(node.since))))
+            let state = if overview.beyond_cut.contains(&node.node) { "no link" } else { "down" };
+            ("down", format!("{state} for {}", duration(overview.time.seconds_since(node.since))))
         }
         Presence::Silent => ("lacking", "silent".into()),
         Presence::Cut => ("lacking", "no link".into()),
+        Presence::Up if overview.awaiting_force.contains(&node.name) => {
+            ("lacking", "lost data".into())
+        }
         Presence::Up if node.state != MemberStatus::Active.name() => {
             ("changing", node.state.into())
         }

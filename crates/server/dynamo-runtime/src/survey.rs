@@ -14,7 +14,7 @@ use dynamo_membership::{Liveness, MemberStatus};
 use dynamo_messages::{PeerMessage, Reply};
 use dynamo_overview::Overview;
 use dynamo_overview::advice::Tools;
-use dynamo_overview::facts::{Facts, Member, Time};
+use dynamo_overview::facts::{Facts, Member, Needs, Time};
 use dynamo_overview::figures::{Figures, Traffic, UNBOUNDED};
 use dynamo_overview::words::natural_order;
 use dynamo_protocol::Node;
@@ -177,6 +177,9 @@ impl Survey {
             refuses_puts: report.refuses_puts,
             version: env!("CARGO_PKG_VERSION").to_owned(),
             puts_stored: shell.node.counters().puts_stored,
+            incomplete_copies: Some(shell.node.incomplete_copies().collect()),
+            forgotten_promises: shell.node.forgotten_promises().collect(),
+            uncompared_partitions: shell.node.uncompared_partitions() as u64,
             hint_bytes: shell.node.hint_bytes(),
             hint_bytes_max: self.hint_bytes_max,
             free_bytes,
@@ -206,12 +209,19 @@ impl Survey {
         });
         let mut members: Vec<Member> = members.collect();
         members.sort_by(|a, b| natural_order(&a.name).cmp(&natural_order(&b.name)));
+        let mut buckets: BTreeMap<_, Vec<String>> = BTreeMap::new();
+        for (bucket, row) in node.buckets().rows().filter(|(_, row)| !row.is_removal) {
+            let needs = Needs::of(&row.entry.settings, row.policy);
+            buckets.entry(needs).or_default().push(bucket.to_string());
+        }
         Facts {
             time,
             asked_at,
             own: self.own,
             members,
             ring: node.ring_view(),
+            buckets,
+            counts_copies_by_zone: node.counts_copies_by_zone(),
             transfers: node.transfers_view().transfers,
             transfer_seconds_left: self.history.transfer_seconds_left(shell.now.monotonic),
             events: self.history.events.iter().cloned().collect(),

@@ -199,8 +199,12 @@ impl Cluster {
     pub(crate) fn reload(&self, number: usize, expected: &str) {
         let count = || self.log(number).matches(expected).count();
         let before = count();
-        self.nodes[number - 1].as_ref().unwrap().signal(Signal::SIGHUP).unwrap();
+        self.signal(number, Signal::SIGHUP);
         until(expected, || count() > before);
+    }
+
+    pub(crate) fn signal(&self, number: usize, signal: Signal) {
+        self.nodes[number - 1].as_ref().unwrap().signal(signal).unwrap();
     }
 
     /// The status of a request that needs a token.

@@ -32,6 +32,7 @@ mod overview;
 mod paths;
 mod released_data;
 mod reloading;
+mod remedies;
 mod replication;
 mod restarts;
 mod service;

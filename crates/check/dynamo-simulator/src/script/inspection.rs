@@ -154,6 +154,16 @@ impl Script {
         self.node(host).incomplete_partitions()
     }
 
+    /// Partitions that a node has not compared with a replica since their link came up.
+    ///
+    /// # Panics
+    /// If the node is down.
+    #[must_use]
+    pub fn uncompared_partitions(&self, host: HostIndex) -> usize {
+        let machine = self.cluster.hosts[host.index()].machine.as_ref();
+        machine.expect("the node runs").uncompared_partitions()
+    }
+
     /// The counters of a node's current process.
     #[must_use]
     pub fn counters(&self, host: HostIndex) -> Counters {

@@ -6,7 +6,7 @@ use core::time::Duration;
 use dynamo_checker::history::HostIndex;
 use dynamo_membership::MemberStatus;
 use dynamo_messages::{Options, Reply};
-use dynamo_simulator::script::{Script, join, leave, remove};
+use dynamo_simulator::script::{Script, join, leave};
 
 use crate::steps::{AT_REST, COLLECTED, SETTLED, committed, milliseconds, one_copy, stored};
 
@@ -106,7 +106,9 @@ fn history_36_a_hint_outlives_the_removal_of_its_replica() {
     pause(&mut script, &[dead]);
     has_copies(&script.put(taker, KEY, "kept", &[]), 2, 1);
     assert_eq!(script.hints_of(fallback, KEY), [dead]);
-    committed(&script.change(taker, &[remove(dead), join(new)]));
+    // This side has no majority of the members, so the removal needs force.
+    committed(&script.change(taker, &[join(new)]));
+    committed(&script.force(taker, &[dead]));
     script.wait(SETTLED);
     assert!(!script.has_row(missed, KEY) && !script.has_row(new, KEY));
     assert!(script.damage(taker, KEY));

@@ -9,6 +9,7 @@ mod large;
 mod lockstep;
 mod machine_faults;
 mod member_changes;
+mod operators;
 #[cfg(planted_bugs)]
 mod planted_bugs;
 #[cfg(not(planted_bugs))]

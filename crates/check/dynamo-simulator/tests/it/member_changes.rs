@@ -272,15 +272,15 @@ fn history_23_removed_stays_removed() {
     let removed = hosts[5];
     let keys = keys("key", 30);
     put_all(&mut script, &hosts[..6], &keys);
-    let other_side = [hosts[3], hosts[4], removed, hosts[6]];
+    let other_side = [hosts[4], removed, hosts[6]];
     script.split(&other_side, true);
     script.wait(SETTLED);
     committed(&script.change(hosts[0], &[remove(removed)]));
     for weight in [7, 2, 5, 3] {
-        committed(&script.change(hosts[3], &[reweight(removed, weight)]));
+        committed(&script.change(hosts[4], &[reweight(removed, weight)]));
         script.wait(Duration::from_secs(2));
     }
-    assert_eq!(script.status(hosts[3], removed), MemberStatus::Active);
+    assert_eq!(script.status(hosts[4], removed), MemberStatus::Active);
     script.split(&other_side, false);
     script.wait(SETTLED);
     script.await_rest(AT_REST);

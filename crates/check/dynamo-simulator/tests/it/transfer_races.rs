@@ -115,7 +115,7 @@ pub(crate) fn a_joiner_is_filled_by_a_majority() -> Result<(), String> {
     // which is nothing.
     script.slow_disk(first, 200);
     script.slow_disk(leaver, 200);
-    committed(&script.change(new, &[join(new), leave(leaver)]));
+    committed(&script.change(first, &[join(new), leave(leaver)]));
     await_stage(&mut script, &[new], Stage::Decided);
     script.pause(first);
     script.pause(leaver);

@@ -110,6 +110,10 @@ impl ExchangesState {
         self.machine.prefer_sources(nodes);
     }
 
+    pub(crate) fn uncompared_partitions(&self) -> usize {
+        self.machine.uncompared_partitions()
+    }
+
     pub(crate) fn is_reading(&self, load: LoadId) -> bool {
         self.loads.contains_key(&load)
     }

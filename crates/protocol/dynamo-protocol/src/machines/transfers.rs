@@ -15,11 +15,13 @@
 //! | `plans`, `target_layout` | what operators ask for, and how it reaches all members |
 //! | `drivers`, `progress` | the reconfigurations that this node drives, and the data that they wait for |
 //! | `configurations` | this node's promises and votes, and what follows from a new configuration |
+//! | `forgetful` | the other members that have forgotten their promises |
 //! | `orphans`, `own_status` | the last steps of a node that gives up a partition, joins or leaves |
 //! | `view` | the transfers as operators see them |
 
 mod configurations;
 mod drivers;
+mod forgetful;
 mod orphans;
 mod own_status;
 mod plans;
@@ -91,6 +93,9 @@ pub(crate) struct TransfersState {
     /// When each reconfiguration last made progress. A change need not be progress: two drivers
     /// that outbid each other change the configuration forever.
     progressed_at: BTreeMap<PartitionId, Instant>,
+    /// When other replicas last asked for a partition's configuration in its present epoch. At most
+    /// one entry for each replica of each partition.
+    asked_at: BTreeMap<PartitionId, BTreeMap<NodeId, Instant>>,
     started: Instant,
     /// When the next round looks at all reconfigurations.
     at: Instant,

@@ -225,6 +225,31 @@ impl Node {
         self.base.replica.incomplete_count() + forgotten.count()
     }
 
+    /// The partitions in which this node has a part and an incomplete copy. It answers no reads of
+    /// them.
+    pub fn incomplete_copies(&self) -> impl Iterator<Item = PartitionId> + '_ {
+        self.registers.involving(self.base.here).filter(|id| !self.base.replica.is_complete(*id))
+    }
+
+    /// The partitions in which this node has a part and has forgotten its promises. It counts
+    /// neither in their reads nor in their writes.
+    pub fn forgotten_promises(&self) -> impl Iterator<Item = PartitionId> + '_ {
+        let involved = self.registers.involving(self.base.here);
+        involved.filter(|id| !self.registers.remembers_promises(*id))
+    }
+
+    /// Partitions that this node has not compared with a connected replica since their link came up.
+    #[must_use]
+    pub fn uncompared_partitions(&self) -> usize {
+        self.exchanges.uncompared_partitions()
+    }
+
+    /// Whether the copies in one zone count once towards w.
+    #[must_use]
+    pub fn counts_copies_by_zone(&self) -> bool {
+        self.placement.zones().is_some()
+    }
+
     /// Partitions that are being transferred, or that are not placed as the target layout says, as
     /// far as this node knows.
     #[must_use]

@@ -197,6 +197,15 @@ impl AntiEntropy {
         sharing.iter().map(verified).collect::<Option<Vec<_>>>()?.into_iter().min()
     }
 
+    /// How many partitions this node has not verified with a connected peer since that connection
+    /// began. Either copy of such a partition may lack writes that left no hint.
+    #[must_use]
+    pub fn uncompared_partitions(&self) -> usize {
+        let links = self.peers.connected().flat_map(|(_, peer)| &peer.links);
+        let uncompared = links.filter(|(_, link)| link.is_uncompared);
+        uncompared.map(|(partition, _)| partition).collect::<BTreeSet<_>>().len()
+    }
+
     /// Whether a session still waits for the result of this read or store. A read that no session
     /// waits for may be skipped. Such a store *must* be skipped: its session may have ended because
     /// the partition's configuration has changed here, or because this node has deleted its copy.
@@ -258,6 +267,8 @@ impl AntiEntropy {
             && !peer.is_connected
         {
             peer.is_connected = true;
+            peer.connected_at = Some(local.now);
+            peer.links.values_mut().for_each(|link| link.is_uncompared = true);
             peer.asked = None;
             peer.next_roots = Some(next_roots);
         }

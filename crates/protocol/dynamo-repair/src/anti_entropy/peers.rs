@@ -35,6 +35,8 @@ impl Cause {
 #[derive(Debug, Default)]
 pub(super) struct Peer {
     pub(super) is_connected: bool,
+    /// When the latest connection began.
+    pub(super) connected_at: Option<Instant>,
     /// When this node compares roots with the peer next.
     pub(super) next_roots: Option<Instant>,
     pub(super) asked: Option<Asked>,
@@ -56,6 +58,8 @@ pub(super) struct Link {
     /// The time as of which both nodes were found to hold the same, or had exchanged all that
     /// differed.
     pub(super) verified: Option<Instant>,
+    /// Whether the nodes have been apart since they last verified the partition.
+    pub(super) is_uncompared: bool,
     /// Why the next session runs.
     pub(super) cause: Cause,
     /// How often the peer has refused the session that a transfer waits for.
@@ -141,6 +145,7 @@ impl Peers {
     ) {
         self.change(node, partition, |link| {
             link.verified = as_of.and_then(|as_of| link.verified.max(Some(as_of)));
+            link.is_uncompared &= as_of.is_none();
             link.due = link.due.filter(|_| as_of.is_none());
             (link.cause, link.refusals, link.setbacks) = (Cause::Repair, 0, 0);
         });

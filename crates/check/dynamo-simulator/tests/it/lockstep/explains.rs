@@ -41,7 +41,9 @@ fn any_node_tells_what_every_replica_has() {
 
 #[test]
 fn an_explanation_shows_a_stale_replica_and_does_not_repair_it() {
-    let mut script = Script::lockstep(3, 3);
+    let mut script = Script::lockstep_with(3, 3, |options| {
+        options.timing.anti_entropy_interval = Duration::from_secs(24 * 3600);
+    });
     script.write(node(1), "k", "milk", &[]);
     script.isolate(node(3), true);
     let context = script.read(node(1), "k").context;

@@ -58,7 +58,12 @@ impl Transfers<'_> {
     ) {
         let request = Request::decode(bytes).ok();
         match request.filter(|request| self.registers.is_plausible(id, &shown_in(request))) {
-            Some(request) => self.register_requested(from, id, request),
+            Some(request) => {
+                if let Request::Learn(shown) = &request {
+                    self.note_question(from, id, shown);
+                }
+                self.register_requested(from, id, request);
+            }
             None => self.base.counters.messages_refused += 1,
         }
     }
@@ -151,6 +156,9 @@ impl Transfers<'_> {
         self.state.needs_review = true;
         self.state.changed.insert(id);
         self.reset_progress(id, before, &after);
+        if before.epoch != after.epoch {
+            self.state.asked_at.remove(&id);
+        }
         if before.asks_as(&after) {
             return;
         }

@@ -79,13 +79,19 @@ impl TransferFacts<'_> {
     /// Chooses new holders for partitions whose majority is gone for good (history 21) and for
     /// those that are stuck.
     pub(crate) fn forced_plan(&self, given_up: &[String], commit: bool) -> Result<Commit, Failure> {
+        // A node that has lost its disk may force: perhaps no node has a complete copy.
+        if self.registers.involving(self.base.here).next().is_none() {
+            self.defer_to_members()?;
+        }
         let gone = self.named(given_up)?;
         let settled = self.registers.settled();
         let after = self.remaining(&gone);
         let all_gone = gone.iter().copied().chain(removed(self.membership.members())).collect();
         let mut stuck = self.without_majority(&all_gone);
         let count = self.registers.count();
-        stuck.extend(count.partitions().filter(|id| self.is_stuck(*id)));
+        let needs_force =
+            |id: &PartitionId| self.is_stuck(*id) || self.lacks_voters(*id, &all_gone);
+        stuck.extend(count.partitions().filter(needs_force));
         let (n, count) = (settled.replication(), settled.partition_count());
         let plan = rebalance(Some(&settled), &after, n, count)
             .map_err(|error| invalid(Invalid::Change, error.to_string()))?;
@@ -104,6 +110,9 @@ impl TransferFacts<'_> {
     }
 
     fn planned(&self, changes: &[ClusterChange]) -> Result<(PlannedChange, PlanView), Failure> {
+        if self.base.replica.bytes_of_copies(1).is_none() {
+            self.defer_to_members()?;
+        }
         let settled = self.registers.settled();
         let admitted = self.placement.admitted(self.registers);
         let state = ClusterState {
@@ -123,8 +132,39 @@ impl TransferFacts<'_> {
             );
             return Err(invalid(Invalid::Change, detail));
         }
+        self.check_side(&gone)?;
         let view = self.plan_view(&settled, &planned);
         Ok((planned, view))
+    }
+
+    /// Sends the operator to another node, because this one knows neither the size of the data nor,
+    /// just after its start, the current layout. Clients repeat this failure elsewhere. Only a node
+    /// whose fellow members are all out of reach has to plan by itself.
+    fn defer_to_members(&self) -> Result<(), Failure> {
+        let here = self.base.here;
+        let is_new = self.membership.status_of(here).is_none_or(|is| is == MemberStatus::Joining);
+        let members = self.placement.admitted_members(self.membership, self.registers);
+        if is_new || members.iter().any(|node| *node != here && self.base.is_reachable(*node)) {
+            return Err(Failure::NotEnoughReplicas { reached: 0, needed: 1 });
+        }
+        Ok(())
+    }
+
+    /// Refuses to remove members unless this node reaches a majority of them. Otherwise the two
+    /// sides of a network partition could remove each other.
+    fn check_side(&self, gone: &BTreeSet<NodeId>) -> Result<(), Failure> {
+        let members = self.placement.admitted_members(self.membership, self.registers);
+        let reached = members.iter().filter(|node| self.base.is_reachable(**node)).count();
+        if members.is_disjoint(gone) || reached > members.len() / 2 {
+            return Ok(());
+        }
+        let detail = alloc::format!(
+            "cannot remove a member: this node reaches {reached} of {} members, which is no \
+             majority, so the others may be running behind a cut in the network; repair the \
+             network, or give them up with force if their machines are gone for good",
+            members.len()
+        );
+        Err(invalid(Invalid::Change, detail))
     }
 
     /// Partitions without a majority once these nodes are gone.
@@ -138,7 +178,7 @@ impl TransferFacts<'_> {
             |node: NodeId| self.base.is_healthy(node) && !self.membership.is_removed(node);
         let preview =
             Preview::new(settled, &planned.plan, &planned.before, &planned.after, can_send);
-        let copy_bytes = self.base.replica.average_copy_bytes();
+        let bytes_of = |copies| self.base.replica.bytes_of_copies(copies).unwrap_or(0);
         let name_of = |node: NodeId| {
             let member = planned.members.get(node);
             member.map(|member| member.details.name.clone()).unwrap_or_default()
@@ -159,7 +199,7 @@ impl TransferFacts<'_> {
             from,
             to,
             copies,
-            bytes: copy_bytes.saturating_mul(copies.into()),
+            bytes: bytes_of(copies),
         });
         let most = nodes.iter().map(|node| node.received.max(node.sent)).max().unwrap_or(0);
         let moved = planned.plan.moved;
@@ -170,11 +210,8 @@ impl TransferFacts<'_> {
             copies_moved: moved,
             copies_lower_bound: preview.lower_bound,
             copies: preview.copies,
-            bytes: copy_bytes.saturating_mul(moved.into()),
-            seconds: u32::try_from(
-                copy_bytes.saturating_mul(most.into()).div_ceil(BYTES_PER_SECOND),
-            )
-            .unwrap_or(u32::MAX),
+            bytes: bytes_of(moved),
+            seconds: u32::try_from(bytes_of(most).div_ceil(BYTES_PER_SECOND)).unwrap_or(u32::MAX),
             zone_safe_before: preview.zone_safe_before,
             zone_safe_after: preview.zone_safe_after,
             out_of_reach: u32::try_from(preview.out_of_reach().count()).unwrap_or(u32::MAX),

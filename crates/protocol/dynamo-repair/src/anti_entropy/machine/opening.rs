@@ -1,6 +1,7 @@
 //! Decides which sessions this node opens, and which it answers.
 
 use alloc::vec::Vec;
+use core::time::Duration;
 
 use dynamo_merkle::Sum;
 use dynamo_messages::repair::{Answer, Opening, Refusal, SessionId};
@@ -88,7 +89,13 @@ impl AntiEntropy {
         let key = SessionKey { peer: node, session, is_initiator: true };
         let leaves = (self.config.leaves_max / (self.initiators() + 1)).max(1);
         self.counters.sessions_begun += 1;
-        self.add(key, cause, Session::open(local.now, self.config, leaves, key, mine));
+        let mut config = self.config;
+        // After an absence the differences are missed writes, and not writes on their way. A pause
+        // would only keep the next partitions waiting.
+        if self.peers.link(node, partition).is_some_and(|link| link.is_uncompared) {
+            config.pause = Duration::ZERO;
+        }
+        self.add(key, cause, Session::open(local.now, config, leaves, key, mine));
         self.carry_out(local, key);
     }
 

@@ -65,6 +65,7 @@ impl AntiEntropy {
             return;
         };
         self.verify_equal(asked.at, from, asked.partitions.iter().copied(), answer);
+        self.schedule_roots(asked.at, from);
         for partition in &answer.differing {
             if asked.partitions.binary_search(partition).is_ok() {
                 self.peers.set_due(from, *partition, now);
@@ -89,7 +90,15 @@ impl AntiEntropy {
     }
 
     fn schedule_roots(&mut self, now: Instant, node: NodeId) {
-        let interval = self.config.interval;
+        let mut interval = self.config.interval;
+        // A node that has just started cannot compare all of its partitions yet. Ask again soon,
+        // and double the delay each time.
+        if let Some(peer) = self.peers.get(node)
+            && let Some(connected_at) = peer.connected_at
+            && peer.links.values().any(|link| link.is_uncompared)
+        {
+            interval = interval.min(now.saturating_since(connected_at).max(self.config.retry));
+        }
         let next = now + interval * 9 / 10 + self.random_up_to(interval / 5);
         if let Some(peer) = self.peers.get_mut(node) {
             peer.next_roots = Some(next);

@@ -1,0 +1,48 @@
+//! Finds the partitions that only force can mend, because too many of their replicas have forgotten
+//! their promises.
+//!
+//! A replica that has forgotten its promises asks the others for the partition's configuration in
+//! every round, until a new epoch begins. Its questions are thus the evidence, in every release.
+
+use alloc::collections::BTreeSet;
+
+use dynamo_register::Register;
+use dynamo_types::{NodeId, PartitionId};
+
+use super::{TransferFacts, Transfers};
+
+/// For how many rounds a question counts. A busy link may drop or delay some of them.
+const EVIDENCE_INTERVALS: u32 = 10;
+
+impl Transfers<'_> {
+    /// Notes a request to learn a configuration, if it is a question. A driver sends such requests
+    /// too, but its configuration is news here, or is decided.
+    pub(super) fn note_question(&mut self, from: NodeId, id: PartitionId, shown: &Register) {
+        let own = self.registers.register(id);
+        if shown <= own && !shown.is_decided() && own.current.contains(from) {
+            self.state.asked_at.entry(id).or_default().insert(from, self.base.now.monotonic);
+        }
+    }
+}
+
+impl TransferFacts<'_> {
+    /// Whether the replicas that remember their promises, without those that are gone, are no
+    /// majority. No epoch can then begin, however long the operator waits.
+    pub(super) fn lacks_voters(&self, id: PartitionId, gone: &BTreeSet<NodeId>) -> bool {
+        let register = self.registers.register(id);
+        let voters = register.current.iter().filter(|node| !gone.contains(node));
+        // One of two replicas learns all that it forgot from the other, and needs no new epoch.
+        register.current.len() > 2
+            && !register.is_decided()
+            && voters.filter(|node| !self.has_forgotten(id, *node)).count() < register.majority()
+    }
+
+    fn has_forgotten(&self, id: PartitionId, node: NodeId) -> bool {
+        if node == self.base.here {
+            return !self.registers.remembers_promises(id);
+        }
+        let patience = self.base.config.timing.move_interval * EVIDENCE_INTERVALS;
+        let asked = self.state.asked_at.get(&id).and_then(|asked| asked.get(&node));
+        asked.is_some_and(|at| self.base.now.monotonic.saturating_since(*at) < patience)
+    }
+}

@@ -1,0 +1,168 @@
+//! The findings about requests that cannot succeed, and their causes.
+
+use crate::advice::{Command, Remedy};
+use crate::findings::{Finding, Judge, Level};
+use crate::reach::Quorum;
+use crate::words::{clause, count, list, percent};
+
+/// Reads or writes.
+struct Access {
+    kind: &'static str,
+    noun: &'static str,
+    participle: &'static str,
+    needed: fn(&Quorum) -> usize,
+    failing: fn(&Quorum) -> u64,
+}
+
+const READ: Access = Access {
+    kind: "keys_unreadable",
+    noun: "read",
+    participle: "read",
+    needed: |quorum| quorum.r,
+    failing: |quorum| quorum.unreadable_partitions,
+};
+const WRITE: Access = Access {
+    kind: "keys_unwritable",
+    noun: "write",
+    participle: "written",
+    needed: |quorum| quorum.w,
+    failing: |quorum| quorum.unwritable_partitions,
+};
+
+impl Judge<'_> {
+    pub(crate) fn keys_unreadable(&self) -> Option<Finding> {
+        self.unserved(&READ, self.quorums_in_use())
+    }
+
+    pub(crate) fn keys_unwritable(&self) -> Option<Finding> {
+        let mut finding = self.unserved(&WRITE, self.quorums_in_use())?;
+        if self.keys_unreadable().is_some() {
+            // That finding has named the causes.
+            finding.detail.truncate(finding.detail.find('.').map_or(0, |stop| stop + 1));
+        }
+        Some(finding)
+    }
+
+    /// Only buckets without settings fail, and no client seems to use one.
+    pub(crate) fn defaults_unmet(&self) -> Option<Finding> {
+        let default = &self.summary.quorums[..1];
+        let finding = self.unserved(&READ, default).or_else(|| self.unserved(&WRITE, default))?;
+        let is_unused = !self.quorums_in_use()[0].is_default;
+        is_unused.then_some(Finding { level: Level::Look, kind: "defaults_unmet", ..finding })
+    }
+
+    /// Replicas that have lost data have also forgotten their votes. If the rest is no majority, no
+    /// epoch can begin in which they would count again.
+    pub(crate) fn votes_lost(&self) -> Option<Finding> {
+        let (names, partitions) = self.without_voters()?;
+        Some(Finding {
+            level: Level::Act,
+            kind: "votes_lost",
+            title: format!("{} cannot recover without force", count(partitions, "partition")),
+            detail: format!(
+                "Too few of their replicas remember the past. Force lets {} count again, with the \
+                 data of the copies that are left. It removes no node. A write that none of these \
+                 copies holds is lost.",
+                list(&names)
+            ),
+            since: None,
+            commands: self.remedies(),
+        })
+    }
+
+    /// The nodes that have forgotten their votes, and the partitions that lack a majority for it.
+    pub(crate) fn without_voters(&self) -> Option<(Vec<&str>, u64)> {
+        let mut forgetful = self.facts.reports().collect::<Vec<_>>();
+        forgetful.retain(|(_, figures)| !figures.forgotten_promises.is_empty());
+        let lacking = self.facts.replica_sets().enumerate().filter(|(partition, set)| {
+            let forgot = forgetful.iter().filter(|(member, figures)| {
+                set.contains(&member.id) && figures.forgotten_promises.contains(*partition)
+            });
+            // One of two replicas learns all that it forgot from the other.
+            set.len() > 2 && set.len() - forgot.count() < self.facts.majority()
+        });
+        let partitions = lacking.count() as u64;
+        let names = forgetful.iter().map(|(member, _)| member.name.as_str());
+        (partitions > 0).then(|| (names.collect(), partitions))
+    }
+
+    /// Nobody knows which buckets without settings exist. They count as used unless other buckets
+    /// have settings and no request fails.
+    fn quorums_in_use(&self) -> &[Quorum] {
+        match &self.summary.quorums[..] {
+            [_, set @ ..] if !set.is_empty() && self.facts.traffic().failed() == 0 => set,
+            all => all,
+        }
+    }
+
+    fn unserved(&self, access: &Access, quorums: &[Quorum]) -> Option<Finding> {
+        let Access { kind, noun, participle, needed, failing } = access;
+        let worst = quorums.iter().map(failing).max().filter(|worst| *worst > 0)?;
+        let hit: Vec<&Quorum> = quorums.iter().filter(|q| failing(q) == worst).collect();
+        let ring = &self.summary.ring;
+        let keys = if self.summary.quorums.iter().all(|quorum| failing(quorum) == worst) {
+            "all keys".to_owned()
+        } else {
+            format!("the keys in {}", buckets(&hit))
+        };
+        Some(Finding {
+            level: Level::Act,
+            kind,
+            title: format!(
+                "{} % of {keys} cannot be {participle}",
+                percent(worst, ring.partitions)
+            ),
+            detail: format!(
+                "A {noun} needs {} of {} copies, and these keys have fewer.{}",
+                hit.iter().map(|quorum| needed(quorum)).min()?,
+                ring.replication,
+                self.causes()
+            ),
+            since: self.away().map(|node| node.since).max(),
+            commands: self.remedies(),
+        })
+    }
+
+    /// Sentences, each after a space.
+    fn causes(&self) -> String {
+        let away = self.summary.names(|node| !node.is_up());
+        let lost = self.without_voters().map(|(names, _)| names).unwrap_or_default();
+        let mut filling = self.facts.reporting(|figures| figures.incomplete_partitions.count > 0);
+        filling.retain(|name| !lost.contains(name));
+        let disks = self.facts.reporting(|figures| figures.storage_stopped || figures.disk_full);
+        let cut = if self.network_cut().is_some() { ": the network may be cut" } else { "" };
+        let causes = [
+            (away, "is", "are", format!("out of reach{cut}")),
+            (lost, "has", "have", "lost data, or started from an old copy of it".into()),
+            (filling, "is", "are", "still being refilled".into()),
+            (disks, "stores", "store", "no puts".into()),
+        ];
+        let causes = causes.iter().filter(|(names, ..)| !names.is_empty());
+        causes
+            .map(|(names, one, many, what)| format!(" {} {what}.", clause(names, one, many)))
+            .collect()
+    }
+
+    /// Absent nodes come first: they may hold the only copy of what the others have lost.
+    fn remedies(&self) -> Vec<Command> {
+        let mut commands = self.bring_back(self.away().next());
+        if self.without_voters().is_some() {
+            let purpose = "Recover from the copies that are left";
+            commands.push(self.facts.tools.advise(Remedy::Force, purpose, &["force"]));
+        }
+        commands
+    }
+}
+
+/// `bucket carts`, `buckets a and b`, `buckets without settings and 12 more`.
+fn buckets(quorums: &[&Quorum]) -> String {
+    let named: usize = quorums.iter().map(|quorum| quorum.bucket_count).sum();
+    let names: Vec<&String> = quorums.iter().flat_map(|quorum| &quorum.buckets).collect();
+    match (quorums.iter().any(|quorum| quorum.is_default), named) {
+        (true, 0) => "buckets without settings".into(),
+        (true, _) => format!("buckets without settings and {named} more"),
+        (false, 1) => format!("bucket {}", list(&names)),
+        (false, _) if named == names.len() => format!("buckets {}", list(&names)),
+        (false, _) => count(named as u64, "bucket"),
+    }
+}
