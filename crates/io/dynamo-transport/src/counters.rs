@@ -70,6 +70,8 @@ counters! {
     refused_fingerprint,
     /// Peers refused because there are too many client links.
     refused_links,
+    /// Peers refused because another process runs with their identity.
+    refused_copy,
     /// Frames handed to QUIC.
     frames_sent,
     /// Bytes of the frames sent, with headers.

@@ -2,6 +2,7 @@
 
 mod acceptor;
 mod configs;
+mod copies;
 mod dialler;
 mod greeting;
 mod refusals;
@@ -22,6 +23,8 @@ use crate::identity::{Identity, PeerIdentity, PeerName, Role, Trust};
 use crate::limits::Limits;
 use crate::link::{Link, LinkId, LinkSender};
 use crate::tls::Protocol;
+use copies::Copies;
+pub use copies::CopyRefusal;
 use shared::Shared;
 
 /// The configuration of an [`Endpoint`].
@@ -189,7 +192,24 @@ impl Endpoint {
     /// # Errors
     /// The configuration is invalid, or the port cannot be opened.
     pub fn bind(config: EndpointConfig) -> Result<(Self, Events), BindError> {
-        let (shared, events) = Shared::bind(config)?;
+        Self::start(config, Copies::new(false))
+    }
+
+    /// Like [`bind`](Self::bind), but allows only one process for each node.
+    ///
+    /// After `bind`, a node's newer link always replaces its older one. This endpoint keeps the older
+    /// link if it leads to another process that still answers, and refuses the newcomer as a copy.
+    /// Once this endpoint is refused so, it has no links to nodes ever again, but still accepts
+    /// clients. The guard protects only nodes that are bound in this way.
+    ///
+    /// # Errors
+    /// As [`bind`](Self::bind).
+    pub fn bind_exclusive(config: EndpointConfig) -> Result<(Self, Events), BindError> {
+        Self::start(config, Copies::new(true))
+    }
+
+    fn start(config: EndpointConfig, copies: Copies) -> Result<(Self, Events), BindError> {
+        let (shared, events) = Shared::bind(config, copies)?;
         shared.spawn(acceptor::watch_consumer(shared.clone()));
         if shared.own.role == Role::Node {
             shared.spawn(acceptor::run(shared.clone()));
@@ -209,6 +229,13 @@ impl Endpoint {
     /// The system cannot report the address.
     pub fn local_address(&self) -> std::io::Result<SocketAddr> {
         self.shared.quinn.local_addr()
+    }
+
+    /// The size of the socket's buffers. The system may grant less than
+    /// [`Limits::socket_buffer_bytes`].
+    #[must_use]
+    pub fn socket_buffer_bytes(&self) -> usize {
+        self.shared.socket_buffer_bytes
     }
 
     /// Keeps a link to a node from now on.
@@ -290,6 +317,26 @@ impl Endpoint {
     #[must_use]
     pub fn refusal(&self, name: &PeerName) -> Option<String> {
         self.shared.registry().refusal(name)
+    }
+
+    /// The copies of nodes that this endpoint has refused in the last ten seconds, with their
+    /// addresses. A refused copy keeps calling one node, so it stays in that node's list.
+    #[must_use]
+    pub fn refused_copies(&self) -> Vec<(PeerName, SocketAddr)> {
+        self.shared.copies.listed()
+    }
+
+    /// Set once a node has refused this endpoint because another process runs with its identity.
+    #[must_use]
+    pub fn copy_refusal(&self) -> Option<CopyRefusal> {
+        self.shared.copies.refusal.borrow().clone()
+    }
+
+    /// Waits until there is a [`copy_refusal`](Self::copy_refusal), which may be for ever.
+    pub async fn until_refused_as_copy(&self) -> CopyRefusal {
+        let mut changes = self.shared.copies.refusal.subscribe();
+        let refusal = changes.wait_for(Option::is_some).await.expect("`self` holds the sender");
+        refusal.clone().expect("the wait has ended")
     }
 
     /// From now on, nodes need at least this version, as if [`HelloConfig::version_min`] had said

@@ -7,9 +7,12 @@
 //! ```text
 //! hello = body length u16 | format u8 | crc32 of the body u32 | body
 //! body  = version min u16 | version max u16 | name length u8, name | fingerprint length u8, fingerprint | …
+//! …     = nothing, or: incarnation u64 | milliseconds linked u32 | flags u8 | …
 //! ```
-//! Integers are little-endian. Bytes after the fingerprint are ignored, so that a later release can
+//! Integers are little-endian. Bytes after the known fields are ignored, so that a later release can
 //! add fields. The format itself can change only together with the ALPN name.
+
+use std::time::Duration;
 
 use thiserror::Error;
 
@@ -52,6 +55,32 @@ pub struct Hello {
     pub name: PeerName,
     /// Identifies the cluster of this side.
     pub fingerprint: Vec<u8>,
+}
+
+/// Tells two processes with the same identity apart. It follows the fingerprint in a node's hello.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Incarnation {
+    /// Random, and fixed for the life of the process.
+    pub(crate) id: u64,
+    /// The age of the sender's oldest link to a node.
+    pub(crate) linked_for: Duration,
+    /// Whether a node has refused the sender as a copy.
+    pub(crate) is_refused: bool,
+}
+
+impl Incarnation {
+    fn encode(self, body: &mut Vec<u8>) {
+        body.extend(self.id.to_le_bytes());
+        body.extend(u32::try_from(self.linked_for.as_millis()).unwrap_or(u32::MAX).to_le_bytes());
+        body.push(u8::from(self.is_refused));
+    }
+
+    fn decode(mut rest: &[u8]) -> Option<Self> {
+        let id = u64::from_le_bytes(take_array(&mut rest).ok()?);
+        let linked_ms = u32::from_le_bytes(take_array(&mut rest).ok()?);
+        let [flags] = take_array(&mut rest).ok()?;
+        Some(Self { id, linked_for: Duration::from_millis(linked_ms.into()), is_refused: flags & 1 != 0 })
+    }
 }
 
 /// Why bytes are not a hello.
@@ -114,6 +143,13 @@ impl HelloHeader {
     /// # Errors
     /// The body is damaged or invalid.
     pub fn decode_body(self, body: &[u8]) -> Result<Hello, HelloError> {
+        self.decode_with_incarnation(body).map(|(hello, _)| hello)
+    }
+
+    pub(crate) fn decode_with_incarnation(
+        self,
+        body: &[u8],
+    ) -> Result<(Hello, Option<Incarnation>), HelloError> {
         if crc32fast::hash(body) != self.checksum {
             return Err(HelloError::Checksum);
         }
@@ -129,7 +165,8 @@ impl HelloHeader {
         if fingerprint.len() > FINGERPRINT_BYTES_MAX {
             return Err(HelloError::Fingerprint(fingerprint.len()));
         }
-        Ok(Hello { version_min: min, version_max: max, name, fingerprint: fingerprint.to_vec() })
+        let hello = Hello { version_min: min, version_max: max, name, fingerprint: fingerprint.to_vec() };
+        Ok((hello, Incarnation::decode(rest)))
     }
 }
 
@@ -149,6 +186,10 @@ impl Hello {
     /// Encodes the hello. The fingerprint must not exceed [`FINGERPRINT_BYTES_MAX`].
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
+        self.encode_with_incarnation(None)
+    }
+
+    pub(crate) fn encode_with_incarnation(&self, incarnation: Option<Incarnation>) -> Vec<u8> {
         let short = |bytes: &[u8]| u8::try_from(bytes.len()).expect("checked when it was made");
         let mut body = Vec::with_capacity(HELLO_BODY_BYTES_MAX);
         body.extend(self.version_min.to_le_bytes());
@@ -157,8 +198,11 @@ impl Hello {
         body.extend(self.name.as_str().as_bytes());
         body.push(short(&self.fingerprint));
         body.extend(&self.fingerprint);
+        if let Some(incarnation) = incarnation {
+            incarnation.encode(&mut body);
+        }
 
-        let length = u16::try_from(body.len()).expect("two short fields and six bytes");
+        let length = u16::try_from(body.len()).expect("two short fields and a few bytes");
         let mut bytes = Vec::with_capacity(HELLO_HEADER_BYTES + body.len());
         bytes.extend(length.to_le_bytes());
         bytes.push(HELLO_FORMAT);
@@ -207,6 +251,19 @@ mod tests {
     fn hello(version_min: u16, version_max: u16, fingerprint: &[u8]) -> Hello {
         let name = PeerName::new("n1").expect("a name");
         Hello { version_min, version_max, name, fingerprint: fingerprint.to_vec() }
+    }
+
+    #[test]
+    fn an_incarnation_follows_the_released_fields_in_fixed_bytes() {
+        let hello = hello(1, 3, b"x");
+        let linked_for = Duration::from_millis(0x0304);
+        let incarnation = Some(Incarnation { id: 0x0102, linked_for, is_refused: true });
+        let bytes = hello.encode_with_incarnation(incarnation);
+        let (header, body) = bytes.split_first_chunk().expect("a header");
+        let added = body.strip_prefix(&hello.encode()[HELLO_HEADER_BYTES..]);
+        assert_eq!(added, Some(&[2, 1, 0, 0, 0, 0, 0, 0, 4, 3, 0, 0, 1][..]));
+        let header = HelloHeader::decode(*header).expect("a header");
+        assert_eq!(header.decode_with_incarnation(body), Ok((hello, incarnation)));
     }
 
     #[test]

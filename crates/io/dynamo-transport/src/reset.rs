@@ -50,12 +50,7 @@ pub(crate) struct ConnectionIds;
 
 impl ConnectionIdGenerator for ConnectionIds {
     fn generate_cid(&mut self) -> ConnectionId {
-        let mut id = [0; ID_BYTES];
-        rustls::crypto::ring::default_provider()
-            .secure_random
-            .fill(&mut id)
-            .expect("the system has randomness: TLS could not have started without");
-        ConnectionId::new(&id)
+        ConnectionId::new(&random_bytes::<ID_BYTES>())
     }
 
     fn cid_len(&self) -> usize {
@@ -65,4 +60,14 @@ impl ConnectionIdGenerator for ConnectionIds {
     fn cid_lifetime(&self) -> Option<Duration> {
         None
     }
+}
+
+/// Bytes from the system's source of randomness.
+pub(crate) fn random_bytes<const N: usize>() -> [u8; N] {
+    let mut bytes = [0; N];
+    rustls::crypto::ring::default_provider()
+        .secure_random
+        .fill(&mut bytes)
+        .expect("the system has randomness: TLS could not have started without");
+    bytes
 }

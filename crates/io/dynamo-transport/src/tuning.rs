@@ -8,7 +8,7 @@ use std::time::Duration;
 use quinn::congestion::CubicConfig;
 use quinn::crypto::rustls::{QuicClientConfig, QuicServerConfig};
 use quinn::{AckFrequencyConfig, IdleTimeout, MtuDiscoveryConfig, TransportConfig, VarInt};
-use socket2::{Domain, Protocol, Socket, Type};
+use socket2::{Domain, Protocol, SockRef, Socket, Type};
 use tracing::debug;
 
 use crate::identity::Identity;
@@ -134,4 +134,12 @@ pub(crate) fn socket(listen: SocketAddr, limits: &Limits) -> io::Result<UdpSocke
     }
     socket.bind(&listen.into())?;
     Ok(socket.into())
+}
+
+/// The size of the smaller of a socket's two buffers, in the unit in which they were requested.
+pub(crate) fn buffer_bytes(socket: &UdpSocket) -> io::Result<usize> {
+    let socket = SockRef::from(socket);
+    let reported = socket.recv_buffer_size()?.min(socket.send_buffer_size()?);
+    // Linux caps the request silently, and then doubles it to make room for its bookkeeping.
+    Ok(if cfg!(target_os = "linux") { reported / 2 } else { reported })
 }

@@ -91,13 +91,13 @@ async fn take(shared: &Arc<Shared>, incoming: Incoming) {
             return;
         }
     };
-    let greeting =
-        greeting::as_acceptor(&connection, &shared.own, |protocol| shared.hello(protocol));
+    let greeting = greeting::as_acceptor(shared, &connection);
     let refusal = match timeout(deadline, greeting).await {
-        Ok(Ok(greeted)) => match shared.install(connection.clone(), greeted) {
+        Ok(Ok(greeted)) => match shared.install(connection.clone(), &greeted) {
             Ok(_link) => return,
             Err(code) => code,
         },
+        Ok(Err(GreetingError::Copy)) => return,
         Ok(Err(GreetingError::Lost(error))) => {
             debug!(%address, %error, "peer left before it was greeted");
             // A peer that only asked for this node's name has not failed.

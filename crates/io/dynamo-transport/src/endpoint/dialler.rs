@@ -13,13 +13,13 @@ use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 use tracing::{debug, warn};
 
-use super::DialError;
+use super::{DialError, copies};
 use super::greeting::{self, GreetingError};
 use super::shared::Shared;
 use crate::clock;
 use crate::close::{CloseCode, DisconnectReason};
 use crate::counters;
-use crate::identity::{PeerName, Role};
+use crate::identity::PeerName;
 use crate::link::Link;
 use crate::tls::Protocol;
 
@@ -45,9 +45,9 @@ pub(super) async fn connect(
 pub(super) async fn identify(shared: &Shared, address: SocketAddr) -> Result<PeerName, DialError> {
     let connection =
         with_handshake_timeout(shared, address, handshake(shared, Protocol::Node, address)).await?;
-    let node = greeting::certified_peer(&connection).filter(|peer| peer.role == Role::Node);
+    let node = greeting::certified_node(&connection);
     connection.close(CloseCode::Unwanted.wire(), CloseCode::Unwanted.text().as_bytes());
-    node.map(|node| node.name).ok_or(DialError::RoleRefused { address })
+    node.ok_or(DialError::RoleRefused { address })
 }
 
 /// Connects to a node, unless that node connects first.
@@ -111,16 +111,14 @@ async fn greet(
     connection: Connection,
     expected_name: Option<&PeerName>,
 ) -> Result<Link, DialError> {
-    let mut address = connection.remote_address();
-    // An IPv6 socket reports IPv4 peers as `::ffff:a.b.c.d`. Errors show the plain address.
-    address.set_ip(address.ip().to_canonical());
-    let hello = shared.hello(protocol);
-    let greeted = greeting::as_dialler(&connection, protocol, &shared.own, &hello, expected_name);
+    let address = copies::plain_address(&connection);
+    let greeted = greeting::as_dialler(shared, &connection, protocol, expected_name);
     let installed = match greeted.await {
-        Ok(greeted) => shared.install(connection.clone(), greeted).map_err(GreetingError::Refused),
+        Ok(greeted) => shared.install(connection.clone(), &greeted).map_err(GreetingError::Refused),
         Err(error) => Err(error),
     };
     installed.map_err(|error| {
+        copies::heed_refusal(shared, &connection);
         match error.close_code() {
             Some(code) => {
                 shared.tally.count_refusal(code);
@@ -142,6 +140,9 @@ fn dial_error(address: SocketAddr, error: GreetingError) -> DialError {
             code: Some(code),
             reason: code.text().to_owned(),
         },
+        GreetingError::Copy => {
+            DialError::HelloRefused { address, by_peer: false, code: None, reason: error.to_string() }
+        }
         GreetingError::Lost(source @ ConnectionError::ApplicationClosed(_)) => {
             let reason = DisconnectReason::from_error(&source);
             let code = match reason {
@@ -172,6 +173,9 @@ async fn dial_forever(shared: &Arc<Shared>, name: &PeerName) {
             // The other node has the smaller name, so it dials. Give it time to do so. A new
             // address is only used afterwards.
             sleep(shared.limits.dial_patience).await;
+        }
+        if !shared.copies.may_dial(name) {
+            return;
         }
         let began = clock::now();
         let target = *address.borrow_and_update();

@@ -8,9 +8,12 @@ use rustls::pki_types::CertificateDer;
 use thiserror::Error;
 use tracing::debug;
 
+use super::copies;
+use super::shared::Shared;
 use crate::close::CloseCode;
-use crate::hello::{Fingerprints, HELLO_BODY_BYTES_MAX, HELLO_HEADER_BYTES, Hello, HelloHeader};
+use crate::hello::{Fingerprints, HELLO_BODY_BYTES_MAX, HELLO_HEADER_BYTES, Hello, HelloHeader, Incarnation};
 use crate::identity::{PeerIdentity, PeerName, Role};
+use crate::link::LinkId;
 use crate::tls::Protocol;
 
 /// An authenticated peer, and what both sides agreed on.
@@ -20,6 +23,9 @@ pub(super) struct Greeted {
     pub(super) peer: PeerIdentity,
     pub(super) version: u16,
     pub(super) fingerprint: Bytes,
+    pub(super) incarnation: Option<Incarnation>,
+    /// The link of another process of the same node, which this peer may replace.
+    pub(super) replaces: Option<LinkId>,
 }
 
 /// Why a greeting failed.
@@ -31,6 +37,9 @@ pub(super) enum GreetingError {
     /// The peer is not the expected node, or it has this node's own name.
     #[error("found {0}")]
     UnexpectedPeer(PeerName),
+    /// Another process runs as this peer. This side has closed the connection.
+    #[error("the peer is a copy of a running node")]
+    Copy,
     /// The connection is gone; the peer may have refused this side.
     #[error("connection lost")]
     Lost(#[source] ConnectionError),
@@ -42,7 +51,7 @@ impl GreetingError {
         match self {
             Self::Refused(code) => Some(*code),
             Self::UnexpectedPeer(_) => Some(CloseCode::NameMismatch),
-            Self::Lost(_) => None,
+            Self::Copy | Self::Lost(_) => None,
         }
     }
 }
@@ -51,43 +60,46 @@ const MALFORMED: GreetingError = GreetingError::Refused(CloseCode::HelloMalforme
 
 /// Greets a node that this side dialled.
 pub(super) async fn as_dialler(
+    shared: &Shared,
     connection: &Connection,
     protocol: Protocol,
-    own: &PeerIdentity,
-    hello: &Hello,
     expected_name: Option<&PeerName>,
 ) -> Result<Greeted, GreetingError> {
     // Check the identity of the peer before sending anything.
     let peer = certified_peer(connection).filter(|peer| peer.role == Role::Node);
     let peer = peer.ok_or(GreetingError::Refused(CloseCode::RoleRefused))?;
-    let is_self = own.role == Role::Node && own.name == peer.name;
+    let is_self = shared.own.role == Role::Node && shared.own.name == peer.name;
     if is_self || expected_name.is_some_and(|expected| *expected != peer.name) {
         return Err(GreetingError::UnexpectedPeer(peer.name));
     }
     let (mut send, mut receive) = connection.open_bi().await.map_err(GreetingError::Lost)?;
-    send_hello(connection, &mut send, hello).await?;
-    let theirs = receive_hello(connection, &mut receive).await?;
-    agree(protocol, peer, hello, &theirs)
+    let hello = shared.hello(protocol);
+    send_hello(shared, connection, protocol, &mut send, &hello).await?;
+    let (theirs, incarnation) = receive_hello(connection, &mut receive).await?;
+    let mut greeted = Greeted { incarnation, ..agree(protocol, peer, &hello, &theirs)? };
+    copies::admit(shared, connection, &mut greeted).await?;
+    Ok(greeted)
 }
 
 /// Greets a peer that dialled this side.
 pub(super) async fn as_acceptor(
+    shared: &Shared,
     connection: &Connection,
-    own: &PeerIdentity,
-    hello: impl Fn(Protocol) -> Hello,
 ) -> Result<Greeted, GreetingError> {
     let refused = GreetingError::Refused(CloseCode::RoleRefused);
     let Some(protocol) = agreed_protocol(connection) else { return Err(refused) };
     let peer = certified_peer(connection).filter(|peer| protocol.allows_dialler(peer.role));
     let Some(peer) = peer else { return Err(refused) };
-    if peer.role == Role::Node && own.name == peer.name {
+    let (mut send, mut receive) = connection.accept_bi().await.map_err(GreetingError::Lost)?;
+    // Only now: a node that asks who listens at its own address leaves before it opens the stream.
+    if peer.role == Role::Node && shared.own.name == peer.name {
         return Err(GreetingError::UnexpectedPeer(peer.name));
     }
-    let (mut send, mut receive) = connection.accept_bi().await.map_err(GreetingError::Lost)?;
-    let theirs = receive_hello(connection, &mut receive).await?;
-    let hello = hello(protocol);
-    let greeted = agree(protocol, peer, &hello, &theirs)?;
-    send_hello(connection, &mut send, &hello).await?;
+    let (theirs, incarnation) = receive_hello(connection, &mut receive).await?;
+    let hello = shared.hello(protocol);
+    let mut greeted = Greeted { incarnation, ..agree(protocol, peer, &hello, &theirs)? };
+    copies::admit(shared, connection, &mut greeted).await?;
+    send_hello(shared, connection, protocol, &mut send, &hello).await?;
     Ok(greeted)
 }
 
@@ -106,11 +118,16 @@ fn agree(
     };
     let version = own.agree(theirs, fingerprints).map_err(GreetingError::Refused)?;
     let fingerprint = Bytes::copy_from_slice(&theirs.fingerprint);
-    Ok(Greeted { protocol, peer, version, fingerprint })
+    Ok(Greeted { protocol, peer, version, fingerprint, incarnation: None, replaces: None })
+}
+
+/// The peer's name, if its certificate is that of a node.
+pub(super) fn certified_node(connection: &Connection) -> Option<PeerName> {
+    certified_peer(connection).filter(|peer| peer.role == Role::Node).map(|node| node.name)
 }
 
 /// The peer's identity from its certificate, which TLS has verified.
-pub(super) fn certified_peer(connection: &Connection) -> Option<PeerIdentity> {
+fn certified_peer(connection: &Connection) -> Option<PeerIdentity> {
     let chain = connection.peer_identity()?.downcast::<Vec<CertificateDer<'static>>>().ok()?;
     match PeerIdentity::from_certificate(chain.first()?) {
         Ok(peer) => Some(peer),
@@ -127,11 +144,17 @@ fn agreed_protocol(connection: &Connection) -> Option<Protocol> {
 }
 
 async fn send_hello(
+    shared: &Shared,
     connection: &Connection,
+    protocol: Protocol,
     stream: &mut SendStream,
     hello: &Hello,
 ) -> Result<(), GreetingError> {
-    match stream.write_all(&hello.encode()).await {
+    let incarnation = match protocol {
+        Protocol::Node => copies::own_incarnation(shared),
+        Protocol::Client => None,
+    };
+    match stream.write_all(&hello.encode_with_incarnation(incarnation)).await {
         // The stream carries nothing but the hello.
         Ok(()) => stream.finish().map_err(|_| MALFORMED),
         Err(WriteError::ConnectionLost(error)) => Err(GreetingError::Lost(error)),
@@ -142,7 +165,7 @@ async fn send_hello(
 async fn receive_hello(
     connection: &Connection,
     stream: &mut RecvStream,
-) -> Result<Hello, GreetingError> {
+) -> Result<(Hello, Option<Incarnation>), GreetingError> {
     let broken = |error| match error {
         ReadExactError::ReadError(quinn::ReadError::ConnectionLost(error)) => {
             GreetingError::Lost(error)
@@ -159,7 +182,7 @@ async fn receive_hello(
     let mut body = [0; HELLO_BODY_BYTES_MAX];
     let body = &mut body[..header.body_bytes];
     stream.read_exact(body).await.map_err(broken)?;
-    header.decode_body(body).map_err(malformed)
+    header.decode_with_incarnation(body).map_err(malformed)
 }
 
 /// The error for a stream that broke off. If the connection still exists, the peer has ended the

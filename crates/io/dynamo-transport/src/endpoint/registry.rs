@@ -2,11 +2,16 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
+use std::time::Duration;
 
 use tokio::sync::watch;
 use tokio::task::AbortHandle;
+use tokio::time::Instant;
 
+use super::greeting::Greeted;
+use crate::clock;
 use crate::close::CloseCode;
+use crate::hello::Incarnation;
 use crate::identity::PeerName;
 use crate::link::{Ended, Link, LinkId, LinkSender};
 use crate::tls::Protocol;
@@ -44,6 +49,18 @@ struct Entry {
     node: Option<PeerName>,
     /// The version that both sides agreed on.
     version: u16,
+    incarnation: Option<Incarnation>,
+    since: Instant,
+}
+
+/// The link of a node for which another process has connected too.
+#[derive(Debug)]
+pub(super) struct Rival {
+    pub(super) link: LinkId,
+    pub(super) sender: LinkSender,
+    /// As announced when the link was made.
+    pub(super) incarnation: Incarnation,
+    pub(super) age: Duration,
 }
 
 impl Registry {
@@ -118,19 +135,47 @@ impl Registry {
         }
     }
 
+    /// The link of another process that may still run as this node. Two processes cannot share an
+    /// address, and a process without an incarnation cannot be asked whether it runs.
+    pub(super) fn rival(&self, newcomer: &Greeted, address: SocketAddr) -> Option<Rival> {
+        let link = *self.node_links.get(&newcomer.peer.name)?;
+        let entry = self.links.get(&link)?;
+        let incarnation = entry.incarnation?;
+        let is_same = newcomer.incarnation.is_some_and(|newcomer| newcomer.id == incarnation.id);
+        (!is_same && entry.sender.connection.remote_address() != address).then(|| {
+            let age = clock::now().saturating_duration_since(entry.since);
+            Rival { link, sender: entry.sender.clone(), incarnation, age }
+        })
+    }
+
+    /// The age of the oldest link to a node; zero without one.
+    pub(super) fn linked_for(&self) -> Duration {
+        let oldest = self.node_entries().map(|entry| entry.since).min();
+        oldest.map_or(Duration::ZERO, |since| clock::now().saturating_duration_since(since))
+    }
+
+    pub(super) fn close_node_links(&self) {
+        self.node_entries().for_each(|entry| entry.sender.close_with(CloseCode::Unwanted));
+    }
+
+    fn node_entries(&self) -> impl Iterator<Item = &Entry> {
+        self.node_links.values().filter_map(|link| self.links.get(link))
+    }
+
     /// Adds a link. If the same node has an earlier link, closes that link and returns a handle to
     /// wait for its end. The new link must not be announced before then.
     ///
     /// # Errors
-    /// There are too many client links, or nodes have to speak a newer version by now.
+    /// There are too many client links, nodes have to speak a newer version by now, or another
+    /// process of the same node has connected during the greeting.
     pub(super) fn add_link(
         &mut self,
         link: &Link,
         ended: Ended,
-        protocol: Protocol,
+        greeted: &Greeted,
         clients_max: usize,
     ) -> Result<Option<Ended>, CloseCode> {
-        let (node, predecessor) = match protocol {
+        let (node, predecessor) = match greeted.protocol {
             Protocol::Client if self.client_links >= clients_max => {
                 return Err(CloseCode::TooManyLinks);
             }
@@ -142,6 +187,10 @@ impl Registry {
                 return Err(CloseCode::VersionMismatch);
             }
             Protocol::Node => {
+                let rival = self.rival(greeted, link.remote_address);
+                if rival.is_some_and(|rival| Some(rival.link) != greeted.replaces) {
+                    return Err(CloseCode::Replaced);
+                }
                 let name = link.peer.name.clone();
                 if let Some(peer) = self.peers.get_mut(&name) {
                     peer.refusal = None;
@@ -157,7 +206,8 @@ impl Registry {
             }
         };
         let (sender, version) = (link.sender.clone(), link.version);
-        self.links.insert(link.id, Entry { sender, ended, node, version });
+        let (incarnation, since) = (greeted.incarnation, clock::now());
+        self.links.insert(link.id, Entry { sender, ended, node, version, incarnation, since });
         Ok(predecessor)
     }
 

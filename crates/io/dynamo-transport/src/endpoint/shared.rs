@@ -11,6 +11,7 @@ use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::timeout;
 
 use super::configs::Configs;
+use super::copies::{self, Copies};
 use super::greeting::Greeted;
 use super::refusals::Refusals;
 use super::registry::Registry;
@@ -36,6 +37,9 @@ pub(super) struct Shared {
     arrivals: Arrivals,
     pub(super) tally: Arc<Tally>,
     pub(super) refusals: Refusals,
+    pub(super) copies: Copies,
+    /// The size of the smaller of the socket's two buffers.
+    pub(super) socket_buffer_bytes: usize,
     /// Incoming handshakes in progress.
     pub(super) handshakes: AtomicUsize,
     transport: Arc<TransportConfig>,
@@ -55,7 +59,7 @@ impl std::fmt::Debug for Shared {
 
 impl Shared {
     /// Checks the configuration and opens the port. Starts none of the endpoint's own tasks.
-    pub(super) fn bind(config: EndpointConfig) -> Result<(Arc<Self>, Events), BindError> {
+    pub(super) fn bind(config: EndpointConfig, copies: Copies) -> Result<(Arc<Self>, Events), BindError> {
         let EndpointConfig { listen, identity, trust, hello, limits } = config;
         let runtime = Handle::try_current().map_err(BindError::Runtime)?;
         if hello.version_min > hello.version_max || hello.fingerprint.len() > FINGERPRINT_BYTES_MAX
@@ -72,6 +76,7 @@ impl Shared {
             .map_err(|source| BindError::Tls { peer: own.clone(), source: source.into() })?;
         let at_socket = |source| BindError::Socket { address: listen, source };
         let socket = tuning::socket(listen, &limits).map_err(at_socket)?;
+        let socket_buffer_bytes = tuning::buffer_bytes(&socket).map_err(at_socket)?;
         let quinn = quinn::Endpoint::new(
             tuning::endpoint(&identity, &limits),
             (own.role == Role::Node).then(|| configs.server.clone()),
@@ -90,6 +95,8 @@ impl Shared {
             events: sink,
             tally: Arc::default(),
             refusals: Refusals::default(),
+            copies,
+            socket_buffer_bytes,
             handshakes: AtomicUsize::new(0),
             transport,
             configs: Mutex::new(configs),
@@ -162,16 +169,16 @@ impl Shared {
     pub(super) fn install(
         self: &Arc<Self>,
         connection: Connection,
-        greeted: Greeted,
+        greeted: &Greeted,
     ) -> Result<Link, CloseCode> {
         let id = LinkId(self.next_link.fetch_add(1, Ordering::Relaxed));
         let limits = &self.limits;
         let outbox = Outbox::new(limits.lane_queue_bytes_max, limits.frame_bytes_max);
         let link = Link {
             id,
-            peer: greeted.peer,
+            peer: greeted.peer.clone(),
             version: greeted.version,
-            fingerprint: greeted.fingerprint,
+            fingerprint: greeted.fingerprint.clone(),
             remote_address: connection.remote_address(),
             sender: LinkSender {
                 outbox: Arc::new(outbox),
@@ -186,8 +193,11 @@ impl Shared {
             if *self.closing.borrow() {
                 return Err(CloseCode::Shutdown);
             }
+            if greeted.protocol == Protocol::Node && self.copies.is_refused() {
+                return Err(CloseCode::Unwanted);
+            }
             let clients_max = self.limits.client_links_max;
-            registry.add_link(&link, ended, greeted.protocol, clients_max)?
+            registry.add_link(&link, ended, greeted, clients_max)?
         };
         let task = LinkTask {
             arrivals: (link.peer.role != Role::Node).then(|| self.arrivals.clone()),
@@ -199,9 +209,10 @@ impl Shared {
             closing: self.closing.subscribe(),
             predecessor,
         };
-        let shared = self.clone();
+        let (shared, connection) = (self.clone(), link.sender.connection.clone());
         self.spawn(async move {
             task.run().await;
+            copies::heed_refusal(&shared, &connection);
             shared.registry().remove_link(id);
             drop(ending);
         });

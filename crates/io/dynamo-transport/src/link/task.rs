@@ -11,6 +11,7 @@ use tracing::{debug, info};
 use crate::close::{CloseCode, DisconnectReason};
 use crate::counters::{self, Tally};
 use crate::event::{Event, EventSink};
+use crate::identity::Role;
 use crate::lane::Lane;
 use crate::link::reader::{self, OpenLanes, ReaderContext, Stopped};
 use crate::link::{Arrivals, Link, writer};
@@ -128,6 +129,12 @@ impl LinkTask {
                 },
                 Ok(stream) = connection.accept_uni() => {
                     readers.spawn(reader::run(stream, context.clone()));
+                }
+                // The node asks whether this process still runs. The end of the stream says yes.
+                Ok((mut answer, _)) = connection.accept_bi(), if self.link.peer.role == Role::Node => {
+                    if let Err(error) = answer.set_priority(i32::MAX).and_then(|()| answer.finish()) {
+                        debug!(link = %self.link.id, %error, "the peer no longer waits for an answer");
+                    }
                 }
             }
         };

@@ -280,3 +280,16 @@ async fn once_nodes_need_a_newer_version_older_ones_are_cut_off_and_clients_are_
     let new = world.node("c");
     assert_eq!(new.endpoint.dial_node(node.address, None).await.unwrap().version, 2);
 }
+
+#[tokio::test]
+async fn an_endpoint_reports_the_buffers_that_the_system_granted() {
+    let world = World::new();
+    let granted = |wanted| {
+        let mut config = world.config(&world.issue(Role::Node, "a"));
+        config.limits.socket_buffer_bytes = wanted;
+        Peer::bind(config).endpoint.socket_buffer_bytes()
+    };
+    assert_eq!(granted(64 << 10), 64 << 10);
+    // Linux grants less than 1 GiB, whatever its settings.
+    assert!(granted(1 << 30) < 1 << 30);
+}

@@ -1,0 +1,203 @@
+//! Keeps a second process with a node's identity, such as a cloned machine, out of the cluster.
+//!
+//! Each process announces a random [`Incarnation`] in its hello. When a node is already linked and
+//! another incarnation of it connects from another address, the endpoint asks the linked process
+//! whether it still runs. If it answers, the newcomer is a copy. If not, the node has moved.
+//!
+//! A refused copy stays out until it ends. Otherwise it would take over at the next restart of the
+//! original.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::pin::pin;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use quinn::{Connection, ConnectionError, VarInt};
+use tokio::sync::watch;
+use tokio::time::{Instant, timeout};
+use tracing::warn;
+
+use super::greeting::{Greeted, GreetingError};
+use super::registry::Rival;
+use super::shared::Shared;
+use crate::close::CloseCode;
+use crate::hello::Incarnation;
+use crate::identity::PeerName;
+use crate::tls::Protocol;
+use crate::{clock, counters};
+
+/// The close code for a copy. It is no [`CloseCode`], because that released enum cannot grow.
+const CLOSE_CODE: VarInt = VarInt::from_u32(0x17);
+const REASON: &str = "another process runs as this node";
+
+/// The linked process has a second to answer: several retransmissions between continents. The wait
+/// is counted in steps, so that a pause of this process does not use it up.
+const ANSWER_STEPS: u32 = 10;
+const ANSWER_STEP: Duration = Duration::from_millis(100);
+
+/// How long a new link may still yield to a process that the other nodes have known for longer. A
+/// running node connects within a few seconds, even if a copy of it was quicker.
+const PROBATION: Duration = Duration::from_secs(10);
+
+/// How long a refused copy is listed. One that still runs calls again several times meanwhile.
+const LISTED: Duration = Duration::from_secs(10);
+
+/// The most copies that are listed: enough to show an operator what has happened.
+const LISTED_MAX: usize = 64;
+
+/// Why this endpoint counts as a copy. See [`Endpoint::bind_exclusive`](super::Endpoint::bind_exclusive).
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct CopyRefusal {
+    /// The node that refused this endpoint.
+    pub by: PeerName,
+    /// The address of the process that this node is linked with instead, if it has named one.
+    pub original: Option<SocketAddr>,
+}
+
+/// What an endpoint knows about copies, of itself and of other nodes.
+#[derive(Debug)]
+pub(super) struct Copies {
+    /// The id of this process's incarnation; `None` if the endpoint does not guard against copies.
+    pub(super) own_id: Option<u64>,
+    /// Set once, when a node refuses this endpoint.
+    pub(super) refusal: watch::Sender<Option<CopyRefusal>>,
+    /// When each copy of another node was last refused.
+    refused: Mutex<BTreeMap<(PeerName, SocketAddr), Instant>>,
+}
+
+impl Copies {
+    pub(super) fn new(is_exclusive: bool) -> Self {
+        let own_id = is_exclusive.then(|| u64::from_le_bytes(crate::reset::random_bytes()));
+        Self { own_id, refusal: watch::Sender::new(None), refused: Mutex::default() }
+    }
+
+    pub(super) fn is_refused(&self) -> bool {
+        self.refusal.borrow().is_some()
+    }
+
+    /// A refused copy keeps calling the node that refused it, so that this node can report it.
+    pub(super) fn may_dial(&self, name: &PeerName) -> bool {
+        self.refusal.borrow().as_ref().is_none_or(|refusal| refusal.by == *name)
+    }
+
+    pub(super) fn listed(&self) -> Vec<(PeerName, SocketAddr)> {
+        self.recent().keys().cloned().collect()
+    }
+
+    fn recent(&self) -> MutexGuard<'_, BTreeMap<(PeerName, SocketAddr), Instant>> {
+        let mut refused = self.refused.lock().unwrap_or_else(PoisonError::into_inner);
+        let now = clock::now();
+        refused.retain(|_, at| now.saturating_duration_since(*at) < LISTED);
+        refused
+    }
+}
+
+/// What this endpoint announces to other nodes now.
+pub(super) fn own_incarnation(shared: &Shared) -> Option<Incarnation> {
+    let (id, is_refused) = (shared.copies.own_id?, shared.copies.is_refused());
+    Some(Incarnation { id, linked_for: shared.registry().linked_for(), is_refused })
+}
+
+/// Decides whether a greeted node may have a link, and notes which rival's link it may replace.
+///
+/// # Errors
+/// The peer is a copy, and its connection has been closed. Or this endpoint is a refused copy.
+pub(super) async fn admit(
+    shared: &Shared,
+    connection: &Connection,
+    greeted: &mut Greeted,
+) -> Result<(), GreetingError> {
+    if shared.copies.own_id.is_none() || greeted.protocol != Protocol::Node {
+        greeted.incarnation = None;
+        return Ok(());
+    }
+    if shared.copies.is_refused() {
+        return Err(GreetingError::Refused(CloseCode::Unwanted));
+    }
+    let name = &greeted.peer.name;
+    let rival = shared.registry().rival(greeted, connection.remote_address());
+    if greeted.incarnation.is_some_and(|newcomer| newcomer.is_refused) {
+        refuse(shared, name, connection, rival.as_ref().map(|rival| &rival.sender.connection));
+        return Err(GreetingError::Copy);
+    }
+    let Some(rival) = rival else { return Ok(()) };
+    let linked = &rival.sender.connection;
+    if answers(linked).await {
+        if !greeted.incarnation.is_some_and(|newcomer| is_senior(newcomer, &rival)) {
+            refuse(shared, name, connection, Some(linked));
+            return Err(GreetingError::Copy);
+        }
+        rival.sender.closed_with.get_or_init(|| CloseCode::Replaced);
+        refuse(shared, name, linked, Some(connection));
+    }
+    greeted.replaces = Some(rival.link);
+    Ok(())
+}
+
+/// Whether the linked process is the copy: this endpoint has just met it, while the other nodes
+/// have known the newcomer for longer.
+fn is_senior(newcomer: Incarnation, rival: &Rival) -> bool {
+    rival.age < PROBATION && newcomer.linked_for > rival.incarnation.linked_for + rival.age
+}
+
+/// Opens an empty stream, which a running peer finishes. An acknowledgement would prove less: it may
+/// have been on its way since before the peer died.
+async fn answers(connection: &Connection) -> bool {
+    let mut answer = pin!(async {
+        let (mut question, mut answer) = connection.open_bi().await.ok()?;
+        question.set_priority(i32::MAX).ok()?;
+        question.finish().ok()?;
+        answer.read_to_end(0).await.ok()
+    });
+    for _ in 0..ANSWER_STEPS {
+        if let Ok(answer) = timeout(ANSWER_STEP, &mut answer).await {
+            return answer.is_some();
+        }
+    }
+    false
+}
+
+fn refuse(shared: &Shared, name: &PeerName, copy: &Connection, original: Option<&Connection>) {
+    let address = plain_address(copy);
+    let reason = match original {
+        Some(original) => format!("{REASON} at {}", plain_address(original)),
+        None => REASON.to_owned(),
+    };
+    copy.close(CLOSE_CODE, reason.as_bytes());
+    counters::add(&shared.tally.refused_copy, 1);
+    if shared.refusals.should_log(address.ip(), &format!("copy of {name}")) {
+        warn!(peer = %name, %address, "refused a second process that runs as this peer; stop it");
+    }
+    let mut listed = shared.copies.recent();
+    if listed.len() < LISTED_MAX {
+        listed.insert((name.clone(), address), clock::now());
+    }
+}
+
+/// If the peer has closed this connection because this endpoint is a copy, leaves the cluster.
+pub(super) fn heed_refusal(shared: &Shared, connection: &Connection) {
+    let Some(ConnectionError::ApplicationClosed(close)) = connection.close_reason() else { return };
+    if close.error_code != CLOSE_CODE || shared.copies.own_id.is_none() {
+        return;
+    }
+    // Only a node may decide this, never a client.
+    let Some(by) = super::greeting::certified_node(connection) else { return };
+    let reason = String::from_utf8_lossy(&close.reason);
+    let original = reason.rsplit(' ').next().and_then(|address| address.parse().ok());
+    shared.copies.refusal.send_if_modified(|refusal| {
+        let is_first = refusal.is_none();
+        refusal.get_or_insert(CopyRefusal { by, original });
+        is_first
+    });
+    shared.registry().close_node_links();
+}
+
+/// The peer's address. An IPv6 socket reports IPv4 peers as `::ffff:a.b.c.d`, which people do not
+/// recognise.
+pub(super) fn plain_address(connection: &Connection) -> SocketAddr {
+    let mut address = connection.remote_address();
+    address.set_ip(address.ip().to_canonical());
+    address
+}
