@@ -18,7 +18,8 @@ use crate::workspace::{create_empty, output_of, written};
 use cluster::Cluster;
 
 /// Files that are checked by name, because the cluster runs without them.
-const FILES: [&str; 10] = [
+const FILES: [&str; 11] = [
+    "usr/lib/sysctl.d/50-dynamo.conf",
     "usr/lib/systemd/system/dynamo.service",
     "usr/share/bash-completion/completions/dynamo",
     "usr/share/bash-completion/completions/dynamo-node",

@@ -3,7 +3,7 @@
 //! ```text
 //! INSTALL, LICENSE        in the archive only; the package has its own form of the license
 //! bin/                    both programs
-//! lib/                    for systemd: the service, its user and its directories
+//! lib/                    for systemd: the service, its user, its directories and its UDP buffers
 //! share/                  man pages, and completions for bash, fish and zsh
 //! ```
 

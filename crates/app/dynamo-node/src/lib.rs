@@ -8,6 +8,7 @@
 pub mod arguments;
 pub mod logging;
 mod open_files;
+mod processor;
 mod reload;
 pub mod run;
 mod service_manager;

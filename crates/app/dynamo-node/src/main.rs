@@ -136,7 +136,7 @@ fn create_on_machines(arguments: InitArguments) -> Result<()> {
 fn add_node(arguments: AddNodeArguments) -> Result<()> {
     let (machine, data) = (arguments.machine.clone(), arguments.data.clone());
     let plan = init::NodePlan::from(arguments);
-    let init::AddedNode { node, zone, directory } = match &machine {
+    let init::AddedNode { node, zone, directory, shares_machine } = match &machine {
         Some(machine) => init::add_machine(&plan.directory, machine, &data)?,
         None => init::add_node(&plan)?,
     };
@@ -147,6 +147,9 @@ fn add_node(arguments: AddNodeArguments) -> Result<()> {
         plan.weight
     )?;
     match machine {
+        Some(machine) if shares_machine => {
+            write!(stdout(), "{}", machine.further_node_steps(&plan.directory))?;
+        }
         Some(machine) => {
             writeln!(
                 stdout(),
@@ -181,6 +184,7 @@ fn config(arguments: &ConfigArguments) -> Result<()> {
     let settings = load(file, &arguments.overrides)?;
     start_log(&settings::Settings { log_filter: "warn".to_owned(), ..settings.clone() });
     let checked = run::check(&settings)?;
+    run::check_machine(&settings, &checked)?;
     writeln!(
         stdout(),
         "{}: sound, node {} of cluster {}",

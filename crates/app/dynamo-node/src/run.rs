@@ -7,6 +7,8 @@
 //! 3. At the first start, write the run marker. It must never exist before the database does.
 //! 4. Create the state machine, and only then listen.
 
+mod machine;
+
 use std::io;
 use std::net::{SocketAddr, ToSocketAddrs as _};
 use std::os::unix::fs::PermissionsExt as _;
@@ -14,6 +16,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use dynamo_config::addresses::{NoMachine, check_announced};
 use dynamo_config::file_modes;
 use dynamo_config::genesis_file::{self, GenesisFile, GenesisFileError};
 use dynamo_config::identity_files::{self, ClusterSecret, IdentityError, NodeIdentity};
@@ -28,6 +31,7 @@ use dynamo_service::clock::Clock;
 use dynamo_service::metrics::NodeSources;
 use dynamo_storage::{
     DirectoryStamp, Durability, OpenError, ScanError, StampError, StorageEngine, WriteError,
+    directory,
 };
 use dynamo_transport::{BindError, Endpoint, Identity, Trust};
 use dynamo_types::{ClusterId, Format, NodeId};
@@ -36,9 +40,11 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
+pub use crate::processor::MissingInstructions;
 use crate::reload::{LoadSettings, Reloader};
 use crate::shutdown::StopSignals;
-use crate::{logging, open_files, service_manager};
+use crate::{logging, open_files, processor, service_manager};
+pub use machine::check_machine;
 
 /// How long a stopped node waits for threads that resolve names. They cannot be interrupted, and
 /// may take minutes if DNS does not answer.
@@ -47,6 +53,9 @@ const BLOCKED_THREADS_WAIT: Duration = Duration::from_millis(100);
 /// Why a node does not start.
 #[derive(Debug, Error)]
 pub enum RunError {
+    /// The processor cannot run this build.
+    #[error(transparent)]
+    Processor(#[from] MissingInstructions),
     /// The genesis file cannot be used.
     #[error(transparent)]
     Genesis(#[from] GenesisFileError),
@@ -79,6 +88,28 @@ pub enum RunError {
         address: String,
         /// The cause.
         source: io::Error,
+    },
+    /// The genesis file gives this node an address at which nobody can find it.
+    #[error(
+        "the genesis file has an unusable address for this node: {0}; set `advertise.address` and \
+         `advertise.http_address`"
+    )]
+    Announcement(NoMachine),
+    /// The run marker would be lost together with the database.
+    #[error(
+        "`run_marker` lies within `data`, so the node could not notice the loss of its disk; choose \
+         a directory on another disk"
+    )]
+    MarkerInData,
+    /// The data directory holds files of an unknown owner.
+    #[error(
+        "the data directory cannot be used: it holds {}, but no stamp of a node; set `data` to an \
+         empty directory",
+        file.display()
+    )]
+    Unstamped {
+        /// One of the files.
+        file: PathBuf,
     },
     /// HTTP would be open to everybody who can reach this machine.
     #[error(
@@ -156,6 +187,11 @@ impl RunError {
                 PermissionDenied => Some(UNREADABLE),
                 _ => None,
             },
+            Self::RunMarker(
+                RunMarkerError::Lock { source, .. } | RunMarkerError::Write { source, .. },
+            ) => matches!(source.kind(), PermissionDenied | ReadOnlyFilesystem).then_some(
+                "set `run_marker` to a directory that the node may write to and that outlasts restarts",
+            ),
             Self::Directory(StampError::Io { source, .. }) => match source.kind() {
                 PermissionDenied => {
                     Some("let the user that runs the node write there, or set `data`")
@@ -195,6 +231,16 @@ fn system(step: &'static str) -> impl FnOnce(io::Error) -> RunError {
     move |source| RunError::System { step, source }
 }
 
+/// Names a file of a directory that is refused for not being empty.
+fn directory_error(error: StampError) -> RunError {
+    if let StampError::Unstamped { path } = &error
+        && let Ok(Some(name)) = directory::first_file(path)
+    {
+        return RunError::Unstamped { file: path.join(name) };
+    }
+    error.into()
+}
+
 /// A node's identity and addresses, as [`check`] found them.
 #[derive(Debug)]
 pub struct Checked {
@@ -218,7 +264,13 @@ pub struct Checked {
     http: SocketAddr,
 }
 
-/// Reads and checks everything that a start needs, without changing anything.
+impl Checked {
+    fn stamp(&self) -> DirectoryStamp {
+        DirectoryStamp { cluster: self.cluster.to_string(), node: self.node.to_string() }
+    }
+}
+
+/// Reads and checks a node's files, on any machine. [`check_machine`] checks the rest.
 ///
 /// # Errors
 /// The first problem that would keep the node from starting, or its peers from accepting it.
@@ -247,8 +299,15 @@ fn read_files(settings: &Settings) -> Result<Checked, RunError> {
         return Err(RunError::OpenHttp { address: http });
     }
     let cluster = genesis.cluster;
-    let marker = RunMarker::new(&settings.identity, cluster, node);
+    let marker = run_marker(settings, cluster, node)?;
     let has_run = marker.is_there()?;
+    for address in [&announcement.address, &announcement.http_address] {
+        match check_announced(address).map_err(RunError::Announcement) {
+            // Earlier releases accepted such a genesis, and an upgrade must not stop its nodes.
+            Err(error) if has_run => tracing::warn!("{error}"),
+            checked => checked?,
+        }
+    }
     Ok(Checked {
         node,
         cluster,
@@ -264,6 +323,19 @@ fn read_files(settings: &Settings) -> Result<Checked, RunError> {
         quic,
         http,
     })
+}
+
+fn run_marker(
+    settings: &Settings,
+    cluster: ClusterId,
+    node: NodeId,
+) -> Result<RunMarker, RunError> {
+    let marker = RunMarker::new(&settings.identity, cluster, node);
+    match &settings.run_marker {
+        directory if directory.as_os_str().is_empty() => Ok(marker),
+        directory if directory.starts_with(&settings.data) => Err(RunError::MarkerInData),
+        directory => Ok(marker.moved_to(directory)),
+    }
 }
 
 /// What a node announces of itself if the genesis file does not name it.
@@ -324,6 +396,7 @@ pub fn run_with_reload(
     settings: Settings,
     load: impl Fn() -> anyhow::Result<Settings> + Send + Sync + 'static,
 ) -> Result<(), RunError> {
+    processor::check()?;
     file_modes::create_private_files();
     block_on(serve_until_stopped(settings, Arc::new(load)))?
 }
@@ -357,12 +430,12 @@ async fn serve_until_stopped(at_start: Settings, load: LoadSettings) -> Result<(
         tracing::warn!("{:#}", anyhow::Error::from(error));
     }
 
-    let stamp = DirectoryStamp { cluster: cluster.to_string(), node: node.to_string() };
-    let format = DataFormat::begin(stamp.claim(&settings.data)?, checked.format)?;
+    let claimed = checked.stamp().claim(&settings.data).map_err(directory_error)?;
+    let format = DataFormat::begin(claimed, checked.format)?;
     let _identity_lock = marker.lock()?;
     let engine = Arc::new(database::open(&settings, has_run, format.in_use())?);
     let recovered = database::recover(&engine)?;
-    if !has_run {
+    if !marker.is_in_place()? {
         engine.write(&[], Durability::Synced)?;
         marker.leave()?;
     }

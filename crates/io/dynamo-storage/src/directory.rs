@@ -4,6 +4,7 @@
 //! Without them, a node could serve the data of a disk that was swapped, mounted twice or restored
 //! to the wrong machine, and its answers would count in quorums.
 
+use std::ffi::OsString;
 use std::fs::{self, File, TryLockError};
 use std::io;
 use std::path::{Path, PathBuf};
@@ -15,6 +16,8 @@ use crate::files;
 const STAMP: &str = "STAMP";
 const STAMP_NEW: &str = "STAMP.new";
 const LOCK: &str = "STAMP.lock";
+/// What file systems put at the top of a new volume.
+const OF_THE_VOLUME: [&str; 4] = ["lost+found", ".snapshot", ".snapshots", ".zfs"];
 /// The first line of a stamp for data of format 1, the only one that older programs accept.
 const FIRST_LINE: &str = "storage stamp 1";
 /// The first line of a stamp that names the format of the data.
@@ -172,7 +175,7 @@ impl DirectoryStamp {
         fs::create_dir_all(directory).map_err(failed("create the directory"))?;
         // Check before locking, so that not even a lock file is left in a foreign directory. Check
         // again under the lock, because another process may have stamped the directory meanwhile.
-        self.check(directory)?;
+        self.inspect(directory)?;
         let lock = files::lock(&directory.join(LOCK)).map_err(|error| match error {
             TryLockError::WouldBlock => StampError::InUse { path: directory.to_path_buf() },
             TryLockError::Error(source) => failed("take the lock")(source),
@@ -183,7 +186,7 @@ impl DirectoryStamp {
             owner: self.clone(),
             format,
         };
-        if let Some(format) = self.check(directory)? {
+        if let Some(format) = self.inspect(directory)? {
             return Ok(Claimed::Known(locked(format)));
         }
         let format = DirectoryFormat::first();
@@ -191,8 +194,12 @@ impl DirectoryStamp {
         Ok(Claimed::Fresh(locked(format)))
     }
 
-    /// The format of the data if the directory has this stamp; `None` if it is empty.
-    fn check(&self, directory: &Path) -> Result<Option<DirectoryFormat>, StampError> {
+    /// The format of the data if the directory has this stamp; `None` if it is empty or missing.
+    /// Changes nothing, and takes no lock.
+    ///
+    /// # Errors
+    /// The directory has another owner, a damaged stamp, or files but no stamp, or it cannot be read.
+    pub fn inspect(&self, directory: &Path) -> Result<Option<DirectoryFormat>, StampError> {
         let path = || directory.to_path_buf();
         match fs::read(directory.join(STAMP)) {
             Ok(bytes) => {
@@ -210,14 +217,10 @@ impl DirectoryStamp {
             }
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
                 let io = |source| StampError::Io { path: path(), step: "list the files", source };
-                for entry in fs::read_dir(directory).map_err(io)? {
-                    let name = entry.map_err(io)?.file_name();
-                    // An interrupted claim may have left these files.
-                    if name != STAMP_NEW && name != LOCK {
-                        return Err(StampError::Unstamped { path: path() });
-                    }
+                match first_file(directory).map_err(io)? {
+                    Some(_) => Err(StampError::Unstamped { path: path() }),
+                    None => Ok(None),
                 }
-                Ok(None)
             }
             Err(source) => Err(StampError::Io { path: path(), step: "read the stamp", source }),
         }
@@ -260,5 +263,38 @@ impl DirectoryStamp {
         };
         // Every stamp has exactly one encoding, so compare all bytes, not just the checksum.
         (stamp.encode(&format) == bytes).then_some((stamp, format))
+    }
+}
+
+/// The name of an entry that keeps a directory from counting as empty. What a new volume holds, such
+/// as `lost+found`, does not count.
+///
+/// # Errors
+/// The directory exists and cannot be listed.
+pub fn first_file(directory: &Path) -> io::Result<Option<OsString>> {
+    let entries = match fs::read_dir(directory) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+        entries => entries?,
+    };
+    for entry in entries {
+        let name = entry?.file_name();
+        // An interrupted claim may have left the first two.
+        if ![STAMP_NEW, LOCK].iter().chain(&OF_THE_VOLUME).any(|ignored| name == *ignored) {
+            return Ok(Some(name));
+        }
+    }
+    Ok(None)
+}
+
+/// Whether a process has claimed the directory. A claim that is made during this call may fail.
+///
+/// # Errors
+/// The lock file exists and cannot be tested.
+pub fn is_in_use(directory: &Path) -> io::Result<bool> {
+    match File::open(directory.join(LOCK)).map(|file| file.try_lock_shared()) {
+        Ok(Ok(())) => Ok(false),
+        Ok(Err(TryLockError::WouldBlock)) => Ok(true),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
+        Err(error) | Ok(Err(TryLockError::Error(error))) => Err(error),
     }
 }

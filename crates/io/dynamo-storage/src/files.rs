@@ -30,6 +30,20 @@ pub fn replace(path: &Path, content: &[u8]) -> io::Result<()> {
     sync_parent(path)
 }
 
+/// Checks that this user may write to a path, or create it with its parents. Changes nothing.
+///
+/// # Errors
+/// The error that the attempt would meet, such as a read-only file system.
+#[cfg(feature = "rocksdb")]
+pub fn check_writable(path: &Path) -> io::Result<()> {
+    use nix::errno::Errno;
+    use nix::unistd::{AccessFlags, access};
+
+    let absolute = std::path::absolute(path)?;
+    let mut answers = absolute.ancestors().map(|path| access(path, AccessFlags::W_OK));
+    Ok(answers.find(|answer| *answer != Err(Errno::ENOENT)).unwrap_or(Err(Errno::ENOENT))?)
+}
+
 /// Syncs the parent directory, so that a new entry in it survives a power loss.
 pub(crate) fn sync_parent(path: &Path) -> io::Result<()> {
     let absolute = fs::canonicalize(path)?;

@@ -199,8 +199,8 @@ impl Endpoint {
     ///
     /// After `bind`, a node's newer link always replaces its older one. This endpoint keeps the older
     /// link if it leads to another process that still answers, and refuses the newcomer as a copy.
-    /// Once this endpoint is refused so, it has no links to nodes ever again, but still accepts
-    /// clients. The guard protects only nodes that are bound in this way.
+    /// Once this endpoint is refused so, it closes all its links, those of clients too, and makes no
+    /// more. The guard protects only nodes that are bound in this way.
     ///
     /// # Errors
     /// As [`bind`](Self::bind).

@@ -79,7 +79,11 @@ impl Incarnation {
         let id = u64::from_le_bytes(take_array(&mut rest).ok()?);
         let linked_ms = u32::from_le_bytes(take_array(&mut rest).ok()?);
         let [flags] = take_array(&mut rest).ok()?;
-        Some(Self { id, linked_for: Duration::from_millis(linked_ms.into()), is_refused: flags & 1 != 0 })
+        Some(Self {
+            id,
+            linked_for: Duration::from_millis(linked_ms.into()),
+            is_refused: flags & 1 != 0,
+        })
     }
 }
 
@@ -165,7 +169,8 @@ impl HelloHeader {
         if fingerprint.len() > FINGERPRINT_BYTES_MAX {
             return Err(HelloError::Fingerprint(fingerprint.len()));
         }
-        let hello = Hello { version_min: min, version_max: max, name, fingerprint: fingerprint.to_vec() };
+        let hello =
+            Hello { version_min: min, version_max: max, name, fingerprint: fingerprint.to_vec() };
         Ok((hello, Incarnation::decode(rest)))
     }
 }

@@ -45,7 +45,7 @@ pub enum IdentityError {
         source: CertificateError,
     },
     /// The certificate has expired, is not valid yet, or comes from another authority.
-    #[error("{} is not valid (check this machine's clock, or renew the file)", path.display())]
+    #[error("{} is not valid (check this machine's clock, or issue the file anew with this cluster's authority)", path.display())]
     Invalid {
         /// The file.
         path: PathBuf,

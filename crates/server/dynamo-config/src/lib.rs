@@ -4,6 +4,7 @@
 //! row of its table. [`config_file`] fills the settings from file, environment and command line.
 
 pub mod access;
+pub mod addresses;
 pub mod config_file;
 pub mod file_modes;
 pub mod genesis_file;

@@ -113,6 +113,8 @@ pub struct Settings {
     pub genesis: PathBuf,
     /// Directory of certificate, key and cluster secret.
     pub identity: PathBuf,
+    /// Directory of the file `has-run`; empty for `identity`.
+    pub run_marker: PathBuf,
     /// Directory of the database.
     pub data: PathBuf,
     /// A file that is written once the servers listen; empty for none.
@@ -187,6 +189,7 @@ impl Settings {
         Self {
             genesis: PathBuf::new(),
             identity: PathBuf::new(),
+            run_marker: PathBuf::new(),
             data: PathBuf::new(),
             ready_file: PathBuf::new(),
             advertise: Advertise::default(),

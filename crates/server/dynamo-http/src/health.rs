@@ -52,6 +52,7 @@ pub(crate) async fn readiness(state: &HttpState) -> Result<Response<Body>, Probl
     if state.is_stopping() {
         return Err(Problem::new(ProblemKind::NotReady, "the node is stopping"));
     }
+    state.node.check_original().map_err(|error| Problem::of_ask(error, false))?;
     let status = state.status().await?;
     if status.own_status == Some(MemberStatus::Removed) {
         let detail = "this node was removed from the cluster and can be stopped for good";

@@ -89,6 +89,7 @@ impl Problem {
     pub fn of_ask(error: AskError, mutates: bool) -> Self {
         match error {
             AskError::Overloaded => Self::retry(ProblemKind::Overloaded, error.to_string(), 50),
+            AskError::Copy => Self::new(ProblemKind::NotReady, error.to_string()),
             AskError::Abandoned if mutates => {
                 Self::new(ProblemKind::OutcomeUnknown, error.to_string())
             }

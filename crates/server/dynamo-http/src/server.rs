@@ -10,7 +10,7 @@ use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
@@ -51,7 +51,9 @@ impl HttpServer {
     /// # Errors
     /// The address is in use or not available.
     pub async fn bind(address: SocketAddr, state: Arc<HttpState>) -> io::Result<Self> {
-        Ok(Self { listener: TcpListener::bind(address).await?, state })
+        let listener =
+            listen(address, state.settings.http.connections_max + RESERVED_CONNECTIONS_MAX);
+        Ok(Self { listener: std::future::ready(listener).await?, state })
     }
 
     /// The address that the server is bound to, with the real port if port 0 was asked for.
@@ -110,6 +112,16 @@ impl HttpServer {
             tracing::warn!("closing the remaining connections: timing.shutdown_grace has passed");
         }
     }
+}
+
+/// Listens with room for all clients to connect at once, as they do after a restart. Beyond the
+/// backlog, the system drops connections, and their clients try again only after a second.
+fn listen(address: SocketAddr, backlog: usize) -> io::Result<TcpListener> {
+    let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
+    // A restarted node must get its port while the old connections are still closing.
+    socket.set_reuseaddr(true)?;
+    socket.bind(address)?;
+    socket.listen(u32::try_from(backlog).unwrap_or(u32::MAX))
 }
 
 /// Waits for the order to stop. A dropped sender counts as this order.
@@ -215,4 +227,17 @@ async fn close(
     let mut discarded = vec![0; 16 << 10];
     while tokio::time::timeout(CLOSING_TIME, socket.read(&mut discarded)).await?? > 0 {}
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn more_connections_than_the_usual_backlog_can_wait_to_be_accepted() {
+        let listener = listen(([127, 0, 0, 1], 0).into(), 300).unwrap();
+        let address = listener.local_addr().unwrap();
+        let connect = |_| std::net::TcpStream::connect_timeout(&address, Duration::from_secs(30));
+        (0..300).map(connect).collect::<io::Result<Vec<_>>>().unwrap();
+    }
 }

@@ -6,12 +6,14 @@
 
 use std::path::{Path, PathBuf};
 
+use dynamo_config::addresses::{NoMachine, check_announced};
+use dynamo_config::config_file;
 use dynamo_config::genesis_file::{self, GenesisFileError};
 use dynamo_config::identity_files::names;
 use dynamo_config::settings::{WEIGHT_MAX, is_host_and_port};
 use dynamo_membership::{Genesis, GenesisMember};
 use dynamo_ring::Zone;
-use dynamo_transport::certificates::{Authority, IssueError};
+use dynamo_transport::certificates::{Authority, IssueError, PeerKey};
 use dynamo_transport::identity::CertificateError;
 use dynamo_transport::public_key_digest;
 use dynamo_types::NodeId;
@@ -47,6 +49,8 @@ pub struct AddedNode {
     pub zone: String,
     /// The node's directory.
     pub directory: PathBuf,
+    /// Whether [`add_machine`] found another node of the cluster on the same machine.
+    pub shares_machine: bool,
 }
 
 /// Why no node can be made. Nothing was written, unless it is an [`AddNodeError::Write`].
@@ -75,6 +79,9 @@ pub enum AddNodeError {
         /// The address.
         address: String,
     },
+    /// An address is a wildcard, or stands for a group of machines.
+    #[error("{0}; name the address of the node's machine")]
+    NoMachine(NoMachine),
     /// The weight is out of range.
     #[error("the smallest weight is 1, and the largest is {WEIGHT_MAX}")]
     Weight,
@@ -135,6 +142,16 @@ pub enum AddNodeError {
         /// The file.
         path: PathBuf,
     },
+    /// The key does not belong to the authority's certificate.
+    #[error(
+        "{} is not the key of this cluster's authority, so the members would refuse the new node; \
+         put back the key that `dynamo-node init` created for this cluster",
+        path.display()
+    )]
+    OtherKey {
+        /// The file.
+        path: PathBuf,
+    },
     /// A file could not be written.
     #[error(transparent)]
     Write(#[from] WriteError),
@@ -172,6 +189,9 @@ fn add(plan: &NodePlan, machine: Option<(&Machine, &str)>) -> Result<AddedNode, 
     }
     let mut files = Files::new(&plan.directory);
     let node = files.identity(&plan.name, &authority, &secret)?;
+    let shares_machine = machine.is_some_and(|(machine, _)| {
+        known_addresses(&plan.directory, &genesis).any(|address| machine.hosts(&address))
+    });
     let toml = match machine {
         None => NODE_TOML.to_owned(),
         Some((machine, data)) => {
@@ -184,13 +204,24 @@ fn add(plan: &NodePlan, machine: Option<(&Machine, &str)>) -> Result<AddedNode, 
             // cluster began.
             let genesis_text = read(plan.directory.join("genesis.toml"))?;
             machine.add_files(&mut files, &genesis_text, &token);
-            machine.toml(data, &genesis.members)
+            let further_data = shares_machine.then(|| machine.further_data(data));
+            machine.toml(further_data.as_deref().unwrap_or(data), &genesis.members)
         }
     };
     // The configuration is written last: a node does not start without it.
     files.secret(&format!("{}/dynamo.toml", plan.name), &(toml + &joining_toml(plan, &zone)));
     files.write()?;
-    Ok(AddedNode { node, zone, directory })
+    Ok(AddedNode { node, zone, directory, shares_machine })
+}
+
+/// The addresses of the nodes of the genesis, and of the added nodes whose files are still here.
+fn known_addresses(directory: &Path, genesis: &Genesis) -> impl Iterator<Item = String> {
+    // Most entries are no directories of added nodes, so an entry that does not load is no error.
+    let added = std::fs::read_dir(directory).into_iter().flatten().flatten().filter_map(|entry| {
+        let file = entry.path().join("dynamo.toml");
+        config_file::load(&file, [], &[], Path::new("")).ok()?.advertise.address
+    });
+    genesis.members.iter().map(|member| member.address.clone()).chain(added)
 }
 
 /// Checks the plan, and returns the node's zone.
@@ -206,6 +237,7 @@ fn check(plan: &NodePlan, genesis: &Genesis) -> Result<String, AddNodeError> {
         if !is_host_and_port(address) {
             return Err(AddNodeError::Address { address: address.clone() });
         }
+        check_announced(address).map_err(AddNodeError::NoMachine)?;
     }
     if !(1..=WEIGHT_MAX).contains(weight) {
         return Err(AddNodeError::Weight);
@@ -244,14 +276,19 @@ fn operators_files(
 ) -> Result<(Authority, String), AddNodeError> {
     let certificate_path = directory.join("ca/certificate.pem");
     let certificate = read(certificate_path.clone())?;
-    let key = read(directory.join("ca/key.pem"))?;
+    let key_path = directory.join("ca/key.pem");
+    let key = read(key_path.clone())?;
     let secret = read(directory.join("ca").join(names::SECRET))?;
     let digest = public_key_digest(certificate.as_bytes())
         .map_err(|source| AddNodeError::Certificate { path: certificate_path.clone(), source })?;
     if digest != genesis.ca_fingerprint {
         return Err(AddNodeError::OtherAuthority { path: certificate_path });
     }
-    Ok((Authority::from_pem(&certificate, &key)?, secret))
+    let authority = Authority::from_pem(&certificate, &key)?;
+    if PeerKey::from_pem(&key)?.public_key_digest() != digest {
+        return Err(AddNodeError::OtherKey { path: key_path });
+    }
+    Ok((authority, secret))
 }
 
 /// The part of a node's configuration that is needed only if the genesis file does not name the
@@ -275,7 +312,7 @@ fn joining_toml(plan: &NodePlan, zone: &str) -> String {
 mod tests {
     use std::os::unix::fs::PermissionsExt as _;
 
-    use dynamo_config::{config_file, identity_files};
+    use dynamo_config::identity_files;
     use dynamo_types::{PartitionCount, Replication};
 
     use super::*;
@@ -331,6 +368,20 @@ mod tests {
         let settings = config_file::load(&config, [], &[], Path::new("/")).unwrap();
         assert_eq!(settings.join.weight, 2);
         assert_eq!(std::fs::read(directory.join("genesis.toml")).unwrap(), before);
+    }
+
+    #[test]
+    fn a_node_that_could_never_connect_is_not_made() {
+        let (place, other) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+        let directory = cluster(place.path(), &[]);
+        let refused = add_node(&NodePlan { address: "0.0.0.0:7104".into(), ..plan(&directory) });
+        assert!(matches!(refused, Err(AddNodeError::NoMachine(_))), "{refused:?}");
+
+        let other_key = cluster(other.path(), &[]).join("ca/key.pem");
+        std::fs::copy(other_key, directory.join("ca/key.pem")).unwrap();
+        let refused = add_node(&plan(&directory));
+        assert!(matches!(refused, Err(AddNodeError::OtherKey { .. })), "{refused:?}");
+        assert!(!directory.join("node-4").exists());
     }
 
     #[test]

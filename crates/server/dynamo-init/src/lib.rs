@@ -14,6 +14,7 @@ mod machines;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 
+use dynamo_config::addresses::is_of_a_machine;
 use dynamo_config::genesis_file;
 use dynamo_config::identity_files::{SECRET_BYTES, names};
 use dynamo_membership::{Genesis, GenesisError, GenesisMember};
@@ -77,6 +78,15 @@ pub enum InitError {
         /// Nodes asked for.
         nodes: u16,
     },
+    /// The nodes could not find each other at this address.
+    #[error(
+        "{host} names no single machine, so the nodes could not reach each other; give --host an \
+         address of this machine, and set `listen` to listen on all of them"
+    )]
+    Host {
+        /// The address of all nodes.
+        host: IpAddr,
+    },
     /// The directory holds a part of a cluster already.
     #[error("{} exists already: init never overwrites a cluster", path.display())]
     Exists {
@@ -123,6 +133,9 @@ fn check(plan: &ClusterPlan) -> Result<(), InitError> {
     let (nodes, replication) = (plan.nodes, plan.replication.get());
     if nodes < u16::from(replication) {
         return Err(InitError::TooFewNodes { replication, nodes });
+    }
+    if !is_of_a_machine(plan.host) {
+        return Err(InitError::Host { host: plan.host });
     }
     for base in [plan.quic_base, plan.http_base] {
         let meets = plan.quic_base.abs_diff(plan.http_base) < nodes;

@@ -5,10 +5,11 @@
 //! operator gets a copy of it.
 
 use std::collections::BTreeMap;
-use std::net::{IpAddr, SocketAddr};
+use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
 
+use dynamo_config::addresses::is_of_a_machine;
 use dynamo_config::genesis_file;
 use dynamo_config::settings::WEIGHT_MAX;
 use dynamo_membership::{Genesis, GenesisMember};
@@ -19,8 +20,7 @@ use thiserror::Error;
 use crate::{Draft, Files, InitError, NodePlan, is_directory_name, random_text, toml_text};
 
 /// The default data directory of a node on its own machine. It is not `/var/lib/dynamo` itself,
-/// because that may be the root of a disk and hold `lost+found`, and a node accepts only an empty
-/// directory.
+/// because further nodes of the machine keep their data beside it.
 pub const DATA_DIRECTORY: &str = "/var/lib/dynamo/data";
 
 /// The file with the operator's HTTP token, in each node's directory and in the operator's.
@@ -147,8 +147,11 @@ impl FromStr for Host {
         let refused = || MachineError::Host(text.to_owned());
         let bare = text.strip_prefix('[').and_then(|text| text.strip_suffix(']')).unwrap_or(text);
         if let Ok(address) = bare.parse::<IpAddr>() {
-            let is_of_a_machine = !address.is_unspecified() && !address.is_multicast();
-            return if is_of_a_machine { Ok(Self::Address(address)) } else { Err(refused()) };
+            return if is_of_a_machine(address) {
+                Ok(Self::Address(address))
+            } else {
+                Err(refused())
+            };
         }
         let is_label = |label: &str| {
             let allowed = |b: u8| b.is_ascii_alphanumeric() || matches!(b, b'-' | b'_');
@@ -188,16 +191,41 @@ impl Machine {
         self.host.with_port(self.http_port)
     }
 
-    /// The command that copies the node's directory to its machine. `directory` is the one that `init`
-    /// made.
+    /// The command that copies the directory of a machine's first node there. `directory` is the one
+    /// that `init` made.
     #[must_use]
     pub fn copy_command(&self, directory: &Path) -> String {
-        let host = match &self.host {
-            Host::Address(IpAddr::V6(address)) => format!("[{address}]"),
-            Host::Address(address) => address.to_string(),
-            Host::Name(name) => name.clone(),
-        };
-        format!("scp -r {}/* root@{host}:/etc/dynamo/", shell_word(&directory.join(&self.name)))
+        let files = shell_word(&directory.join(&self.name));
+        format!("scp -r {files}/* root@{}:/etc/dynamo/", self.host.bracketed())
+    }
+
+    /// Instructions for a node whose machine has another node already. That one owns `/etc/dynamo`
+    /// and the service.
+    #[must_use]
+    pub fn further_node_steps(&self, directory: &Path) -> String {
+        let (name, host) = (&self.name, self.host.bracketed());
+        let files = shell_word(&directory.join(name));
+        format!(
+            "{name} shares {host} with another node, so it has directories of its own, and the \
+             service does not run it.\n   Copy its files, and start it there:\n     \
+             scp -r {files} root@{host}:/etc/dynamo/node-{name}\n     \
+             dynamo-node run --config /etc/dynamo/node-{name}/dynamo.toml\n"
+        )
+    }
+
+    /// Whether an address, `host:port`, is on this node's machine.
+    pub(crate) fn hosts(&self, address: &str) -> bool {
+        address.rsplit_once(':').is_some_and(|(host, _)| host == self.host.bracketed())
+    }
+
+    /// The data directory of a further node of a machine, whose first node uses `data`. A relative
+    /// path differs already, because it starts at the node's own directory.
+    pub(crate) fn further_data(&self, data: &str) -> String {
+        if data.starts_with('/') {
+            format!("{}-{}", data.trim_end_matches('/'), self.name)
+        } else {
+            data.to_owned()
+        }
     }
 
     /// Adds what the node's directory holds beside its identity and its configuration. `genesis` is the
@@ -241,9 +269,15 @@ impl Machine {
 
 impl Host {
     fn with_port(&self, port: u16) -> String {
+        format!("{}:{port}", self.bracketed())
+    }
+
+    /// The host as it stands before a colon.
+    fn bracketed(&self) -> String {
         match self {
-            Self::Address(address) => SocketAddr::new(*address, port).to_string(),
-            Self::Name(name) => format!("{name}:{port}"),
+            Self::Address(IpAddr::V6(address)) => format!("[{address}]"),
+            Self::Address(address) => address.to_string(),
+            Self::Name(name) => name.clone(),
         }
     }
 }
@@ -263,6 +297,13 @@ pub struct MachinesPlan {
     pub partition_count: PartitionCount,
     /// The cluster's name in its authority's certificate.
     pub name: String,
+}
+
+impl MachinesPlan {
+    /// Whether an earlier node of the plan has the same machine.
+    fn is_further(&self, node: &Machine) -> bool {
+        self.machines.iter().find(|first| first.host == node.host) != Some(node)
+    }
 }
 
 /// Creates the files of a cluster with a machine for each node.
@@ -290,7 +331,8 @@ pub fn create_on_machines(plan: &MachinesPlan) -> Result<Genesis, InitError> {
     let genesis_text = genesis_file::render(&genesis);
     for machine in &plan.machines {
         machine.add_files(&mut draft.files, &genesis_text, &token);
-        let toml = machine.toml(&plan.data, &genesis.members);
+        let further_data = plan.is_further(machine).then(|| machine.further_data(&plan.data));
+        let toml = machine.toml(further_data.as_ref().unwrap_or(&plan.data), &genesis.members);
         draft.files.secret(&format!("{}/dynamo.toml", machine.name), &toml);
     }
     draft.write(&genesis)?;
@@ -306,7 +348,12 @@ pub const START_COMMANDS: &str =
 /// Instructions for the operator after [`create_on_machines`], with commands that can be pasted.
 #[must_use]
 pub fn next_steps(plan: &MachinesPlan) -> String {
-    let copies = plan.machines.iter().map(|machine| machine.copy_command(&plan.directory));
+    let (further, first): (Vec<_>, Vec<_>) =
+        plan.machines.iter().partition(|node| plan.is_further(node));
+    let further =
+        further.iter().map(|node| ["   ", &node.further_node_steps(&plan.directory)].concat());
+    let further: String = further.collect();
+    let copies = first.iter().map(|machine| machine.copy_command(&plan.directory));
     let copies = copies.collect::<Vec<_>>().join("\n     ");
     let client = shell_word(&plan.directory.join("client"));
     let ca = plan.directory.join("ca");
@@ -319,7 +366,7 @@ pub fn next_steps(plan: &MachinesPlan) -> String {
      {copies}
 2. Start each node on its machine, as root:
 {START_COMMANDS}
-3. Check from here that all nodes are up, then put and get:
+{further}3. Check from here that all nodes are up, then put and get:
      dynamo --config {client}/client.toml cluster
      dynamo --config {client}/client.toml put carts alice milk
      dynamo --config {client}/client.toml get carts alice
@@ -414,6 +461,28 @@ mod tests {
             assert_eq!(listens_on_all, name == "c", "{name}");
             let mode = copied.join(TOKEN_FILE).metadata().unwrap().permissions().mode();
             assert_eq!(mode & 0o777, 0o600);
+        }
+    }
+
+    #[test]
+    fn nodes_of_one_machine_share_no_directory() {
+        let place = tempfile::tempdir().unwrap();
+        let plan =
+            plan(place.path(), &["a=10.0.0.1", "b=10.0.0.1,quic=7200,http=8200", "c=10.0.0.3"]);
+        create_on_machines(&plan).unwrap();
+        let steps = next_steps(&plan);
+        assert_eq!(steps.matches("root@10.0.0.1:/etc/dynamo/\n").count(), 1, "{steps}");
+        assert!(steps.contains("cluster/b root@10.0.0.1:/etc/dynamo/node-b\n"), "{steps}");
+        let added =
+            ["d=10.0.0.3,quic=7200,http=8200", "e=10.0.0.5", "f=10.0.0.5,quic=7200,http=8200"]
+                .map(|text| add_machine(&plan.directory, &machine(text), DATA_DIRECTORY).unwrap());
+        assert_eq!(added.map(|added| added.shares_machine), [true, false, true]);
+        for (name, suffix) in
+            [("a", ""), ("b", "-b"), ("c", ""), ("d", "-d"), ("e", ""), ("f", "-f")]
+        {
+            let file = plan.directory.join(name).join("dynamo.toml");
+            let settings = config_file::load(&file, [], &[], Path::new("/")).unwrap();
+            assert_eq!(settings.data, Path::new(&format!("{DATA_DIRECTORY}{suffix}")));
         }
     }
 

@@ -11,7 +11,7 @@ use dynamo_types::{
 use serde::{Serialize, Serializer};
 
 use crate::advice::Tools;
-use crate::figures::{Figures, Traffic};
+use crate::figures::{CopyRefusal, Figures, Traffic};
 
 /// What the answering node knows at the end of a round.
 #[derive(Debug)]
@@ -82,6 +82,12 @@ impl Facts {
     /// The recent requests of all members together.
     pub(crate) fn traffic(&self) -> Traffic {
         self.reports().fold(Traffic::default(), |all, (_, figures)| all.plus(&figures.traffic))
+    }
+
+    /// Set if the members refuse the answering process, because its node runs elsewhere.
+    pub fn copy_refusal(&self) -> Option<&CopyRefusal> {
+        let (_, figures) = self.reports().find(|(member, _)| member.id == self.own)?;
+        figures.copy_refusal.as_ref()
     }
 
     /// A member's name; its id if it is unknown.

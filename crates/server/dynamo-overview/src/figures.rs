@@ -40,6 +40,10 @@ pub struct Figures {
     pub free_bytes_min: u64,
     pub storage_stopped: bool,
     pub disk_full: bool,
+    /// Second processes of other nodes, which this member has lately refused.
+    pub copies: Vec<RefusedCopy>,
+    /// Set if this process is itself a second one. No member hears from it then.
+    pub copy_refusal: Option<CopyRefusal>,
     /// Whether the member's disk has lately been too slow for a put with the default timeout.
     pub disk_behind: bool,
     /// Whether the member has lately refused a put because disks were too slow, its own or others.
@@ -76,6 +80,20 @@ impl FromIterator<PartitionId> for PartitionSet {
         }
         Self(words)
     }
+}
+
+/// A second process with the identity of a node.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct RefusedCopy {
+    pub node: u64,
+    pub address: String,
+}
+
+/// The member that refused a copy, and the address at which it knows the original.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CopyRefusal {
+    pub by: u64,
+    pub original: Option<String>,
 }
 
 /// Work that a node has yet to do.

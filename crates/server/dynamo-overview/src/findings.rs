@@ -7,6 +7,7 @@ use dynamo_membership::MemberStatus;
 use serde::Serialize;
 
 use crate::advice::Command;
+use crate::copies;
 use crate::facts::{Facts, Time};
 use crate::figures::Figures;
 use crate::reach::Quorum;
@@ -52,6 +53,9 @@ pub(crate) struct Judge<'a> {
 impl Judge<'_> {
     /// At most one finding of each kind, the worst first.
     pub(crate) fn findings(&self) -> Vec<Finding> {
+        if let Some(finding) = copies::refused_as_copy(self.facts) {
+            return vec![finding];
+        }
         let findings = [
             self.keys_unreadable(),
             self.keys_unwritable(),
@@ -65,6 +69,7 @@ impl Judge<'_> {
             self.absent(Presence::Down, "node_down", "is down", "are down"),
             self.absent(Presence::Silent, "node_silent", "does not answer", "do not answer"),
             self.link_cut(),
+            copies::node_copied(self.facts),
             self.disk_behind(),
             self.hint_space_low(),
             self.handoff_stalled(),

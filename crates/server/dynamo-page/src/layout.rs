@@ -78,6 +78,9 @@ pub fn cluster(
     search: &Search,
     may_sign_out: bool,
 ) -> View {
+    if overview.facts.copy_refusal().is_some() {
+        return refused_copy(overview);
+    }
     let (result, key) = match search {
         Search::Nothing => (None, None),
         Search::Nodes => (Some(nodes::search(overview, text.trim())), None),
@@ -112,6 +115,19 @@ pub fn cluster(
     );
     let (title, level) = (overview.verdict.title.clone(), overview.verdict.level);
     View { title, level, refresh_seconds: Some(overview.refresh_seconds), body }
+}
+
+/// The page of a process that the members refuse. It knows nothing about the cluster's state.
+fn refused_copy(overview: &Overview) -> View {
+    let body = html!(
+        "<header><div><p><a href='./'>Dynamo</a> on a second <b>{}</b>, {}</p></div></header>\
+         <main>{}</main>",
+        overview.answered_by,
+        time(overview.time),
+        verdict(overview)
+    );
+    let (title, level) = (overview.verdict.title.clone(), overview.verdict.level);
+    View { title, level, refresh_seconds: None, body }
 }
 
 /// The sign-in form. It tells no more than `/readyz`.

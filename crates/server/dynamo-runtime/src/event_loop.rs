@@ -250,8 +250,8 @@ impl<'a> Turn<'a> {
     fn survey<T>(&mut self, step: impl FnOnce(&mut Survey, &mut Shell<'_>) -> T) -> T {
         let now = self.now;
         let EventLoop { node, executor, survey, .. } = &mut *self.event_loop;
-        let EffectExecutor { links, native, disk, .. } = executor;
-        step(survey, &mut Shell { now, node, links, native, disk })
+        let EffectExecutor { links, native, disk, peers, .. } = executor;
+        step(survey, &mut Shell { now, node, links, native, disk, peers })
     }
 
     /// Tells the state machine if the event loop ran late: the last turn took long, or the process

@@ -45,10 +45,7 @@ impl DataFormat {
         if is_new && genesis > Format::FIRST {
             lock.set_format(directory_format(genesis))?;
         }
-        let DirectoryFormat { number: format, program } = lock.format().clone();
-        if format > Format::NEWEST.0 {
-            return Err(FormatError::Newer { format, program });
-        }
+        check_known(lock.format())?;
         Ok(Self { lock, endpoint: Weak::new() })
     }
 
@@ -91,6 +88,14 @@ impl DataFormat {
         }
         Ok(())
     }
+}
+
+/// Checks that this program can read data of a format.
+pub fn check_known(format: &DirectoryFormat) -> Result<(), FormatError> {
+    if format.number > Format::NEWEST.0 {
+        return Err(FormatError::Newer { format: format.number, program: format.program.clone() });
+    }
+    Ok(())
 }
 
 fn directory_format(format: Format) -> DirectoryFormat {

@@ -12,11 +12,12 @@
 //!
 //! - how a node works: `event_loop`, the only caller of the state machine, and `effect_executor`
 //! - its disk: [`database`], [`formats`], [`run_marker`], `reserve`, `disk_watch`
-//! - its connections: `links`, `peers`, `seeds`, and `native` for clients
+//! - its connections: `links`, `peers`, `seeds`, `copies`, and `native` for clients
 //! - what bounds its memory: `read_memory`, `large_gets`, `large_puts`, `peer_writes`
 //! - what it collects for the overview: `history`, `survey`
 
 mod clock_warning;
+mod copies;
 pub mod database;
 mod disk_watch;
 mod effect_executor;

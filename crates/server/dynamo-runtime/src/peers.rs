@@ -8,7 +8,7 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
-use std::sync::Weak;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use dynamo_membership::{Member, MemberStatus};
@@ -17,11 +17,11 @@ use dynamo_transport::{Endpoint, PeerName};
 use dynamo_types::NodeId;
 use tokio::task::AbortHandle;
 
-/// How soon to retry a host name that could not be resolved.
+/// How soon to resolve a host name again while its node has no link.
 const RETRY: Duration = Duration::from_secs(1);
 
-/// How often to resolve a host name again, because its address may change.
-const REFRESH: Duration = Duration::from_secs(30);
+/// After this many [`RETRY`] pauses, the name of a linked node is resolved again too.
+const REFRESH_PAUSES: u32 = 30;
 
 /// The address of one node, and the task that resolves it.
 #[derive(Debug)]
@@ -51,6 +51,11 @@ impl Peers {
 
     pub(crate) fn own(&self) -> NodeId {
         self.own
+    }
+
+    /// `None` once the node has stopped.
+    pub(crate) fn endpoint(&self) -> Option<Arc<Endpoint>> {
+        self.endpoint.upgrade()
     }
 
     /// Whether a node is or was a member. A removed node may still connect, to learn that it was
@@ -144,22 +149,48 @@ async fn keep_resolved(endpoint: Weak<Endpoint>, name: PeerName, address: String
     // An IPv4 socket reaches only IPv4 addresses. A socket for all IPv6 addresses reaches both kinds.
     let own = endpoint.upgrade().and_then(|endpoint| endpoint.local_address().ok());
     let only_ipv4 = own.is_some_and(|own| own.is_ipv4());
-    loop {
-        let resolved = resolve(&address, only_ipv4).await;
-        // The node may have stopped meanwhile.
-        let Some(endpoint) = endpoint.upgrade() else { return };
-        let pause = match resolved {
-            Ok(resolved) => {
-                endpoint.add_peer(&name, resolved);
-                REFRESH
+    let mut schedule = Schedule::default();
+    // The loop ends when the node has stopped.
+    while let Some(is_linked) = endpoint.upgrade().map(|endpoint| endpoint.is_linked(&name)) {
+        if schedule.is_due(is_linked) {
+            match (resolve(&address, only_ipv4).await, endpoint.upgrade()) {
+                (Ok(found), Some(endpoint)) if schedule.accept(found) => {
+                    endpoint.add_peer(&name, found)
+                }
+                (Ok(_), _) => {}
+                (Err(error), _) => {
+                    tracing::warn!(%name, address, %error, "cannot resolve a member's address");
+                }
             }
-            Err(error) => {
-                tracing::warn!(%name, address, %error, "cannot resolve a member's address");
-                RETRY
-            }
-        };
-        drop(endpoint);
-        tokio::time::sleep(pause).await;
+        }
+        tokio::time::sleep(RETRY).await;
+    }
+}
+
+/// When to resolve a host name, and when to pass the answer to the transport.
+#[derive(Debug, Default)]
+struct Schedule {
+    /// The answer that the transport got last.
+    answer: Option<SocketAddr>,
+    /// Pauses until that answer is old.
+    pauses_left: u32,
+}
+
+impl Schedule {
+    /// Call once after each pause. A node without a link may have moved, so its name is always due.
+    fn is_due(&mut self, is_linked: bool) -> bool {
+        self.pauses_left = self.pauses_left.saturating_sub(1);
+        !is_linked || self.pauses_left == 0
+    }
+
+    /// Whether to pass this answer on. An unchanged answer is held back for a while, so that it does
+    /// not overwrite a better address that a seed has revealed.
+    fn accept(&mut self, found: SocketAddr) -> bool {
+        let is_accepted = self.answer != Some(found) || self.pauses_left == 0;
+        if is_accepted {
+            *self = Self { answer: Some(found), pauses_left: REFRESH_PAUSES };
+        }
+        is_accepted
     }
 }
 
@@ -173,6 +204,17 @@ async fn resolve(address: &str, only_ipv4: bool) -> io::Result<SocketAddr> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_name_is_resolved_at_every_pause_without_a_link_and_rarely_with_one() {
+        let [old, new] = [1, 2].map(|host| SocketAddr::from(([10, 0, 0, host], 7100)));
+        let mut schedule = Schedule::default();
+        assert!(schedule.is_due(false) && schedule.accept(old));
+        assert!(schedule.is_due(false) && !schedule.accept(old));
+        assert!(schedule.is_due(false) && schedule.accept(new));
+        assert!((1..REFRESH_PAUSES).all(|_| !schedule.is_due(true)));
+        assert!(schedule.is_due(true) && schedule.accept(new));
+    }
 
     #[tokio::test]
     async fn a_socket_for_ipv4_is_given_no_other_address() {

@@ -3,7 +3,8 @@
 //! A missing database has one of two causes: the node starts for the first time, or its disk was
 //! lost. A new node may answer that a key has no value. A node that lost its disk may not, because
 //! it may have acknowledged a value (protocol rule 4). The marker tells the two apart. It lies in
-//! the identity directory, which is kept apart from the data and survives its loss.
+//! the identity directory, which is kept apart from the data and survives its loss. If that
+//! directory is read-only, the setting `run_marker` names another one.
 //!
 //! A lock file beside the marker keeps a second process from running with the same identity, even
 //! on a copy of the data. The other members would count both processes as one replica, although
@@ -100,6 +101,8 @@ pub struct IdentityLock {
 #[derive(Debug)]
 pub struct RunMarker {
     path: PathBuf,
+    /// Where the marker lay before it was moved. A marker there still counts.
+    former: Option<PathBuf>,
     cluster: ClusterId,
     node: NodeId,
 }
@@ -108,7 +111,13 @@ impl RunMarker {
     /// The marker of a node, in its identity directory. No file is read or written yet.
     #[must_use]
     pub fn new(identity: &Path, cluster: ClusterId, node: NodeId) -> Self {
-        Self { path: identity.join(FILE), cluster, node }
+        Self { path: identity.join(FILE), former: None, cluster, node }
+    }
+
+    /// Keeps the marker and its lock in another directory, which is created if it is missing.
+    #[must_use]
+    pub fn moved_to(self, directory: &Path) -> Self {
+        Self { path: directory.join(FILE), former: Some(self.path), ..self }
     }
 
     /// Whether this node has run before.
@@ -116,8 +125,35 @@ impl RunMarker {
     /// # Errors
     /// The file cannot be read, is no marker, or is another node's.
     pub fn is_there(&self) -> Result<bool, RunMarkerError> {
-        let path = || self.path.clone();
-        let text = match fs::read(&self.path) {
+        Ok(self.is_at(&self.path)?
+            || self.former.as_ref().map_or(Ok(false), |at| self.is_at(at))?)
+    }
+
+    /// Whether the marker is in its present directory. If not, [`leave`](Self::leave) it there.
+    ///
+    /// # Errors
+    /// As [`is_there`](Self::is_there).
+    pub fn is_in_place(&self) -> Result<bool, RunMarkerError> {
+        self.is_at(&self.path)
+    }
+
+    /// Checks that this user may take the lock and write the marker, without doing either.
+    ///
+    /// # Errors
+    /// The error that [`lock`](Self::lock) or [`leave`](Self::leave) would return.
+    pub fn check_writable(&self) -> Result<(), RunMarkerError> {
+        let path = self.path.with_file_name(LOCK);
+        files::check_writable(&path).map_err(|source| RunMarkerError::Lock { path, source })?;
+        if self.is_in_place()? {
+            return Ok(());
+        }
+        let path = self.path.clone();
+        files::check_writable(&path).map_err(|source| RunMarkerError::Write { path, source })
+    }
+
+    fn is_at(&self, file: &Path) -> Result<bool, RunMarkerError> {
+        let path = || file.to_owned();
+        let text = match fs::read(file) {
             Ok(text) => text,
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(false),
             Err(source) => return Err(RunMarkerError::Read { path: path(), source }),
@@ -143,7 +179,8 @@ impl RunMarker {
     /// Another process holds the lock, or the file system refuses.
     pub fn lock(&self) -> Result<IdentityLock, RunMarkerError> {
         let path = self.path.with_file_name(LOCK);
-        match files::lock(&path) {
+        let created = path.parent().map_or(Ok(()), fs::create_dir_all);
+        match created.map_err(TryLockError::Error).and_then(|()| files::lock(&path)) {
             Ok(file) => Ok(IdentityLock { _file: file }),
             Err(TryLockError::WouldBlock) => Err(RunMarkerError::InUse { path }),
             Err(TryLockError::Error(source)) => Err(RunMarkerError::Lock { path, source }),
@@ -193,6 +230,19 @@ mod tests {
         marker(identity.path(), 1).leave().unwrap();
         assert!(marker(identity.path(), 1).is_there().unwrap());
         assert_eq!(fs::read_dir(identity.path()).unwrap().count(), 1);
+    }
+
+    #[test]
+    fn a_marker_counts_in_its_former_place_until_it_is_written_in_the_new_one() {
+        let identity = tempfile::tempdir().unwrap();
+        let moved = marker(identity.path(), 1).moved_to(&identity.path().join("state"));
+        assert!(!moved.is_there().unwrap());
+        marker(identity.path(), 1).leave().unwrap();
+        assert!(moved.is_there().unwrap() && !moved.is_in_place().unwrap());
+        let _lock = moved.lock().unwrap();
+        moved.leave().unwrap();
+        fs::remove_file(identity.path().join(FILE)).unwrap();
+        assert!(moved.is_there().unwrap());
     }
 
     #[test]

@@ -20,8 +20,8 @@ use crate::event_loop::{EventLoop, Sources};
 use crate::formats::DataFormat;
 use crate::native::NativeServer;
 use crate::peers::Peers;
-use crate::seeds;
 use crate::survey::Survey;
+use crate::{copies, seeds};
 
 /// Bound of the event loop's input queue: more than a turn takes, and less than a tenth of a
 /// second's work.
@@ -46,7 +46,8 @@ pub struct Runtime {
     pub names: MemberNames,
     event_loop: EventLoop,
     sources: Sources,
-    seeds: JoinSet<()>,
+    /// The tasks that watch the seeds and wait for a refusal as a copy.
+    watchers: JoinSet<()>,
 }
 
 impl Runtime {
@@ -71,8 +72,15 @@ impl Runtime {
         let (executor, results) = EffectExecutor::start(disk, settings, native, peers)?;
         let event_loop = EventLoop::new(machine, clock, executor, survey);
         let watch = |seed: &String| seeds::watch(Arc::clone(endpoint), seed.clone());
-        let seeds = settings.seeds.iter().map(watch).collect();
-        Ok(Self { handle, names, event_loop, sources: Sources { inputs, results, events }, seeds })
+        let mut watchers: JoinSet<()> = settings.seeds.iter().map(watch).collect();
+        watchers.spawn(copies::watch(Arc::clone(endpoint), handle.clone(), names.clone()));
+        Ok(Self {
+            handle,
+            names,
+            event_loop,
+            sources: Sources { inputs, results, events },
+            watchers,
+        })
     }
 
     /// Serves until [`NodeHandle::stop`], then finishes all writes and syncs the database.
@@ -81,7 +89,7 @@ impl Runtime {
     /// replies only while they exist.
     pub async fn run(mut self) -> Events {
         let events = self.event_loop.run(self.sources).await;
-        self.seeds.shutdown().await;
+        self.watchers.shutdown().await;
         events
     }
 }
@@ -114,7 +122,18 @@ pub fn bind_quic(
         lane_window_bytes: settings.quic_window_bytes,
         ..dynamo_transport::Limits::default()
     };
-    Endpoint::bind(EndpointConfig { listen, identity, trust, hello, limits })
+    let wanted = limits.socket_buffer_bytes;
+    let (endpoint, events) =
+        Endpoint::bind_exclusive(EndpointConfig { listen, identity, trust, hello, limits })?;
+    let granted = endpoint.socket_buffer_bytes();
+    if granted < wanted {
+        tracing::warn!(
+            granted,
+            "the system limits the UDP buffers, so bursts will lose packets: run `sysctl -w \
+             net.core.rmem_max={wanted} net.core.wmem_max={wanted}`, and restart the node"
+        );
+    }
+    Ok((endpoint, events))
 }
 
 #[cfg(test)]

@@ -24,10 +24,12 @@ use dynamo_types::{Format, Instant, NodeId, Now};
 use serde::{Deserialize, Serialize};
 use tokio::sync::oneshot;
 
+use crate::copies;
 use crate::disk_watch::DiskWatch;
 use crate::history::History;
 use crate::links::Links;
 use crate::native::{self, Call, NativeServer};
+use crate::peers::Peers;
 
 /// The format that introduced [`PeerMessage::AskFigures`].
 const FIGURES_FORMAT: Format = Format(2);
@@ -52,6 +54,7 @@ pub(crate) struct Shell<'a> {
     pub(crate) links: &'a mut Links,
     pub(crate) native: &'a NativeServer,
     pub(crate) disk: &'a DiskWatch,
+    pub(crate) peers: &'a Peers,
 }
 
 /// The figures that a member sends unasked.
@@ -171,7 +174,10 @@ impl Survey {
         let (free_bytes, stopped) = disk.map_or((None, false), |d| (d.free_bytes, d.stopped));
         let report = shell.disk.report(shell.now.monotonic);
         let free_bytes_min = self.engine.reserved_bytes();
+        let endpoint = shell.peers.endpoint();
         Figures {
+            copies: endpoint.as_deref().map(copies::refused).unwrap_or_default(),
+            copy_refusal: endpoint.as_deref().and_then(copies::refusal),
             disk_full: report.is_full(free_bytes, free_bytes_min),
             disk_behind: report.is_behind,
             refuses_puts: report.refuses_puts,

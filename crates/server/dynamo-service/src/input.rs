@@ -1,6 +1,7 @@
 //! The inputs of the event loop, and the handle that sends them.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use dynamo_messages::{Reply, Request};
 use dynamo_types::Instant;
@@ -50,12 +51,19 @@ pub enum AskError {
     /// The node stopped before it answered: nothing is known of the outcome.
     #[error("the node stopped before it answered")]
     Abandoned,
+    /// The members refuse this process; nothing was done.
+    #[error(
+        "this process serves nothing, because another process already runs as this node; ask \
+         another node, and stop this process"
+    )]
+    Copy,
 }
 
 /// Sends inputs to the event loop. All clones share its queue.
 #[derive(Debug, Clone)]
 pub struct NodeHandle {
     inputs: mpsc::Sender<Input>,
+    is_copy: Arc<AtomicBool>,
     /// Shared by all listeners, which each count their own clients.
     pub(crate) metrics: RequestMetrics,
 }
@@ -65,7 +73,7 @@ impl NodeHandle {
     #[must_use]
     pub fn channel(inputs_max: usize) -> (Self, mpsc::Receiver<Input>) {
         let (inputs, receiver) = mpsc::channel(inputs_max.max(1));
-        (Self { inputs, metrics: RequestMetrics::default() }, receiver)
+        (Self { inputs, is_copy: Arc::default(), metrics: RequestMetrics::default() }, receiver)
     }
 
     /// Sends a request and waits for the reply, which the node gives within the request's timeout.
@@ -73,9 +81,23 @@ impl NodeHandle {
     /// # Errors
     /// The node did not take the request, or ended before it answered.
     pub async fn ask(&self, request: Request) -> Result<Reply, AskError> {
+        self.check_original()?;
         let (answer, answered) = oneshot::channel();
         self.submit(Input::Request { request, answer })?;
         answered.await.map_err(|_| AskError::Abandoned)
+    }
+
+    /// Makes all later requests fail with [`AskError::Copy`]. State and overview stay available.
+    pub fn refuse_as_copy(&self) {
+        self.is_copy.store(true, Ordering::Relaxed);
+    }
+
+    /// Checks that this process is not a refused copy of its node.
+    ///
+    /// # Errors
+    /// [`AskError::Copy`].
+    pub fn check_original(&self) -> Result<(), AskError> {
+        if self.is_copy.load(Ordering::Relaxed) { Err(AskError::Copy) } else { Ok(()) }
     }
 
     /// Asks for the node's state.

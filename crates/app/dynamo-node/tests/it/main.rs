@@ -11,6 +11,7 @@ mod fake_node;
 mod http_client;
 
 mod commands;
+mod copies;
 mod environment;
 mod full_disks;
 mod fuzz;

@@ -82,7 +82,7 @@ fn files(directory: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
     found
 }
 
-fn copy(from: &Path, to: &Path) {
+pub(crate) fn copy(from: &Path, to: &Path) {
     for (path, bytes) in files(from) {
         let copied = to.join(path.strip_prefix(from).unwrap());
         std::fs::create_dir_all(copied.parent().unwrap()).unwrap();
@@ -126,8 +126,69 @@ fn foreign_data_dir() {
     std::fs::create_dir(&unstamped).unwrap();
     std::fs::write(unstamped.join("holiday.jpg"), "x").unwrap();
     let unstamped = format!("data={}", unstamped.display());
-    refused(&cluster, 2, &[&unstamped], "the data directory cannot be used");
+    refused(&cluster, 2, &[&unstamped], "photos/holiday.jpg, but no stamp");
     assert_eq!(std::fs::read_dir(cluster.path("photos")).unwrap().count(), 1);
+}
+
+/// Runs `config --check` and a start with the same settings. Both must fail with the same words.
+fn both_refused(cluster: &Cluster, settings: &[&str], expected: &str) {
+    let config = cluster.path("node-1/dynamo.toml");
+    let mut arguments = vec!["config", "--check", "--config", config.to_str().unwrap()];
+    arguments.extend(settings.iter().flat_map(|setting| ["--set", setting]));
+    let check = run(&arguments);
+    assert_eq!(check.status.code(), Some(1), "{settings:?}");
+    assert!(errors(&check).contains(expected), "{}", errors(&check));
+    refused(cluster, 1, settings, expected);
+}
+
+#[test]
+fn the_check_fails_where_a_start_would() {
+    let mut cluster = Cluster::create(3);
+    cluster.run(2);
+    cluster.wait(2, "there", |_| true);
+    assert!(cluster.check(2).status.success(), "a running node holds its own ports");
+    let set = |key: &str, inside: &str| format!("{key}={}", cluster.path(inside).display());
+    for (setting, expected) in [
+        (set("data", "node-2/data"), "belongs to node"),
+        (set("data", "client"), "but no stamp of a node"),
+        (set("data", "genesis.toml/data"), "the data directory cannot be used"),
+        (set("run_marker", "genesis.toml/state"), "genesis.toml/state/has-run"),
+        (set("run_marker", "node-1/data/state"), "`run_marker` lies within `data`"),
+        (set("ready_file", "missing/ready"), "cannot write the ready file"),
+        (format!("listen={}", cluster.quic(2)), "stop the program that uses the port"),
+        (format!("http.address={}", cluster.http(2)), "stop the program that uses the port"),
+    ] {
+        both_refused(&cluster, &[&setting], expected);
+    }
+}
+
+#[test]
+fn a_wildcard_is_never_announced() {
+    let cluster = Cluster::create(3);
+    let directory = cluster.path("other");
+    let init = run(&["init", "--host", "0.0.0.0", "--dir", directory.to_str().unwrap()]);
+    assert!(errors(&init).contains("names no single machine"), "{}", errors(&init));
+    assert!(!directory.exists());
+    replace(&cluster.path("genesis.toml"), &cluster.quic(1).to_string(), "0.0.0.0:7101");
+    both_refused(&cluster, &[], "set `advertise.address`");
+}
+
+#[test]
+fn a_node_starts_on_a_new_volume_and_need_not_write_to_its_identity() {
+    let mut cluster = Cluster::create(3);
+    std::fs::create_dir_all(cluster.path("node-1/data/lost+found")).unwrap();
+    replace(&cluster.path("node-1/dynamo.toml"), "data = ", "run_marker = \"state\"\ndata = ");
+    let identity = files(&cluster.path("node-1/identity"));
+    assert!(cluster.check(1).status.success());
+    cluster.run(1);
+    cluster.wait(1, "there", |_| true);
+    cluster.kill(1);
+    assert!(files(&cluster.path("node-1/identity")) == identity);
+
+    std::fs::remove_dir_all(cluster.path("node-1/data")).unwrap();
+    cluster.run(1);
+    cluster.wait(1, "there again", |_| true);
+    assert!(cluster.log(1).contains("this node ran before and its database is gone"));
 }
 
 #[test]

@@ -23,7 +23,7 @@ use super::registry::Rival;
 use super::shared::Shared;
 use crate::close::CloseCode;
 use crate::hello::Incarnation;
-use crate::identity::PeerName;
+use crate::identity::{PeerName, Role};
 use crate::tls::Protocol;
 use crate::{clock, counters};
 
@@ -100,21 +100,26 @@ pub(super) fn own_incarnation(shared: &Shared) -> Option<Incarnation> {
     Some(Incarnation { id, linked_for: shared.registry().linked_for(), is_refused })
 }
 
-/// Decides whether a greeted node may have a link, and notes which rival's link it may replace.
+/// Decides whether a greeted peer may have a link, and notes which rival's link it may replace.
 ///
 /// # Errors
-/// The peer is a copy, and its connection has been closed. Or this endpoint is a refused copy.
+/// The peer or this endpoint is a copy.
 pub(super) async fn admit(
     shared: &Shared,
     connection: &Connection,
     greeted: &mut Greeted,
 ) -> Result<(), GreetingError> {
+    if shared.copies.is_refused() {
+        // A client learns why. A node must not get the same code: it would take itself for the copy.
+        if greeted.peer.role == Role::Node {
+            return Err(GreetingError::Refused(CloseCode::Unwanted));
+        }
+        connection.close(CLOSE_CODE, format!("{REASON}, and this one serves nothing").as_bytes());
+        return Err(GreetingError::Copy);
+    }
     if shared.copies.own_id.is_none() || greeted.protocol != Protocol::Node {
         greeted.incarnation = None;
         return Ok(());
-    }
-    if shared.copies.is_refused() {
-        return Err(GreetingError::Refused(CloseCode::Unwanted));
     }
     let name = &greeted.peer.name;
     let rival = shared.registry().rival(greeted, connection.remote_address());
@@ -191,7 +196,7 @@ pub(super) fn heed_refusal(shared: &Shared, connection: &Connection) {
         refusal.get_or_insert(CopyRefusal { by, original });
         is_first
     });
-    shared.registry().close_node_links();
+    shared.registry().close_links();
 }
 
 /// The peer's address. An IPv6 socket reports IPv4 peers as `::ffff:a.b.c.d`, which people do not

@@ -13,9 +13,9 @@ use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 use tracing::{debug, warn};
 
-use super::{DialError, copies};
 use super::greeting::{self, GreetingError};
 use super::shared::Shared;
+use super::{DialError, copies};
 use crate::clock;
 use crate::close::{CloseCode, DisconnectReason};
 use crate::counters;
@@ -140,9 +140,12 @@ fn dial_error(address: SocketAddr, error: GreetingError) -> DialError {
             code: Some(code),
             reason: code.text().to_owned(),
         },
-        GreetingError::Copy => {
-            DialError::HelloRefused { address, by_peer: false, code: None, reason: error.to_string() }
-        }
+        GreetingError::Copy => DialError::HelloRefused {
+            address,
+            by_peer: false,
+            code: None,
+            reason: error.to_string(),
+        },
         GreetingError::Lost(source @ ConnectionError::ApplicationClosed(_)) => {
             let reason = DisconnectReason::from_error(&source);
             let code = match reason {

@@ -11,7 +11,9 @@ use tracing::debug;
 use super::copies;
 use super::shared::Shared;
 use crate::close::CloseCode;
-use crate::hello::{Fingerprints, HELLO_BODY_BYTES_MAX, HELLO_HEADER_BYTES, Hello, HelloHeader, Incarnation};
+use crate::hello::{
+    Fingerprints, HELLO_BODY_BYTES_MAX, HELLO_HEADER_BYTES, Hello, HelloHeader, Incarnation,
+};
 use crate::identity::{PeerIdentity, PeerName, Role};
 use crate::link::LinkId;
 use crate::tls::Protocol;
@@ -37,8 +39,8 @@ pub(super) enum GreetingError {
     /// The peer is not the expected node, or it has this node's own name.
     #[error("found {0}")]
     UnexpectedPeer(PeerName),
-    /// Another process runs as this peer. This side has closed the connection.
-    #[error("the peer is a copy of a running node")]
+    /// One of the two sides is a copy of a running node. This side has closed the connection.
+    #[error("another process runs as that node")]
     Copy,
     /// The connection is gone; the peer may have refused this side.
     #[error("connection lost")]

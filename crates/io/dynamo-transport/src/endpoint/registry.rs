@@ -150,16 +150,13 @@ impl Registry {
 
     /// The age of the oldest link to a node; zero without one.
     pub(super) fn linked_for(&self) -> Duration {
-        let oldest = self.node_entries().map(|entry| entry.since).min();
+        let of_nodes = self.node_links.values().filter_map(|link| self.links.get(link));
+        let oldest = of_nodes.map(|entry| entry.since).min();
         oldest.map_or(Duration::ZERO, |since| clock::now().saturating_duration_since(since))
     }
 
-    pub(super) fn close_node_links(&self) {
-        self.node_entries().for_each(|entry| entry.sender.close_with(CloseCode::Unwanted));
-    }
-
-    fn node_entries(&self) -> impl Iterator<Item = &Entry> {
-        self.node_links.values().filter_map(|link| self.links.get(link))
+    pub(super) fn close_links(&self) {
+        self.links.values().for_each(|entry| entry.sender.close_with(CloseCode::Unwanted));
     }
 
     /// Adds a link. If the same node has an earlier link, closes that link and returns a handle to

@@ -59,7 +59,10 @@ impl std::fmt::Debug for Shared {
 
 impl Shared {
     /// Checks the configuration and opens the port. Starts none of the endpoint's own tasks.
-    pub(super) fn bind(config: EndpointConfig, copies: Copies) -> Result<(Arc<Self>, Events), BindError> {
+    pub(super) fn bind(
+        config: EndpointConfig,
+        copies: Copies,
+    ) -> Result<(Arc<Self>, Events), BindError> {
         let EndpointConfig { listen, identity, trust, hello, limits } = config;
         let runtime = Handle::try_current().map_err(BindError::Runtime)?;
         if hello.version_min > hello.version_max || hello.fingerprint.len() > FINGERPRINT_BYTES_MAX
@@ -193,7 +196,7 @@ impl Shared {
             if *self.closing.borrow() {
                 return Err(CloseCode::Shutdown);
             }
-            if greeted.protocol == Protocol::Node && self.copies.is_refused() {
+            if self.copies.is_refused() {
                 return Err(CloseCode::Unwanted);
             }
             let clients_max = self.limits.client_links_max;

@@ -32,13 +32,17 @@ async fn link(dialler: &mut Peer, acceptor: &mut Peer) -> Link {
 async fn assert_refused(copy: &Peer, by: &Peer, original: SocketAddr) {
     let refusal = within("the refusal", copy.endpoint.until_refused_as_copy()).await;
     assert_eq!((&refusal.by, refusal.original), (&by.endpoint.identity().name, Some(original)));
-    assert_eq!(by.endpoint.refused_copies(), [(copy.endpoint.identity().name.clone(), copy.address)]);
+    assert_eq!(
+        by.endpoint.refused_copies(),
+        [(copy.endpoint.identity().name.clone(), copy.address)]
+    );
 }
 
 #[tokio::test]
 async fn a_copy_is_refused_whichever_side_dials() {
     let world = World::new();
-    for (original_dials, copy_dials) in [(true, true), (true, false), (false, true), (false, false)] {
+    for (original_dials, copy_dials) in [(true, true), (true, false), (false, true), (false, false)]
+    {
         let mut member = node(&world, "a");
         let [mut original, copy] = two_processes(&world, &world.issue(Role::Node, "b"));
         if original_dials {
@@ -71,6 +75,9 @@ async fn a_refused_copy_stays_out_while_the_original_restarts() {
     let calls = member.endpoint.counters().refused_copy;
     until("the copy calls again", || member.endpoint.counters().refused_copy > calls).await;
     other.endpoint.dial_node(copy.address, None).await.unwrap_err();
+    assert_eq!(other.endpoint.copy_refusal(), None);
+    let refused = world.client("app").endpoint.dial(copy.address, None).await.unwrap_err();
+    assert!(refused.to_string().contains("this one serves nothing"), "{refused}");
     link(&mut exclusive(world.config(&issued)), &mut member).await;
 }
 

@@ -8,6 +8,7 @@ use std::time::Duration;
 use dynamo_ring::Zone;
 
 use super::{ListenAddress, LogFormat};
+use crate::addresses::check_announced;
 
 /// The longest name or address of a member, in bytes.
 const TEXT_BYTES_MAX: usize = 260;
@@ -69,11 +70,13 @@ impl Given<'_> {
     /// An address that other nodes can use, or `None` for an empty text. The host may be a name.
     pub(super) fn host_and_port_or_none(&self) -> Result<Option<String>, String> {
         let Some(text) = self.name_or_none()? else { return Ok(None) };
-        if is_host_and_port(&text) {
-            Ok(Some(text))
-        } else {
-            Err(format!("`{text}` is not host:port"))
+        if !is_host_and_port(&text) {
+            return Err(format!("`{text}` is not host:port"));
         }
+        check_announced(&text).map_err(|error| {
+            format!("{error}; wildcards belong in `listen` and `http.address` only")
+        })?;
+        Ok(Some(text))
     }
 
     /// Host names, separated by commas.

@@ -102,6 +102,18 @@ pub static SETTINGS: &[Setting] = &[
         apply: |s, g| g.path().map(|v| s.identity = v),
     },
     Setting {
+        key: "run_marker",
+        kind: Kind::Path,
+        default: "",
+        reason: "Directory in which the node writes has-run, if `identity` is read-only. It must \
+                 outlast restarts, and should be on another disk than `data`: without has-run, the \
+                 node mistakes a lost disk for its first start.",
+        apply: |s, g| {
+            s.run_marker = g.path_or_none();
+            Ok(())
+        },
+    },
+    Setting {
         key: "data",
         kind: Kind::Path,
         default: "data",
