@@ -52,6 +52,8 @@ const LISTED_MAX: usize = 64;
 pub struct CopyRefusal {
     /// The node that refused this endpoint.
     pub by: PeerName,
+    /// The address of that node.
+    pub by_address: SocketAddr,
     /// The address of the process that this node is linked with instead, if it has named one.
     pub original: Option<SocketAddr>,
 }
@@ -77,9 +79,13 @@ impl Copies {
         self.refusal.borrow().is_some()
     }
 
-    /// A refused copy keeps calling the node that refused it, so that this node can report it.
-    pub(super) fn may_dial(&self, name: &PeerName) -> bool {
-        self.refusal.borrow().as_ref().is_none_or(|refusal| refusal.by == *name)
+    /// Where to dial a node, if at all. A refused copy calls only the process that refused it, which
+    /// can then report it.
+    pub(super) fn dial_target(&self, name: &PeerName, known: SocketAddr) -> Option<SocketAddr> {
+        match &*self.refusal.borrow() {
+            None => Some(known),
+            Some(refusal) => (refusal.by == *name).then_some(refusal.by_address),
+        }
     }
 
     pub(super) fn listed(&self) -> Vec<(PeerName, SocketAddr)> {
@@ -193,7 +199,7 @@ pub(super) fn heed_refusal(shared: &Shared, connection: &Connection) {
     let original = reason.rsplit(' ').next().and_then(|address| address.parse().ok());
     shared.copies.refusal.send_if_modified(|refusal| {
         let is_first = refusal.is_none();
-        refusal.get_or_insert(CopyRefusal { by, original });
+        refusal.get_or_insert(CopyRefusal { by, by_address: plain_address(connection), original });
         is_first
     });
     shared.registry().close_links();

@@ -171,22 +171,27 @@ async fn dial_forever(shared: &Arc<Shared>, name: &PeerName) {
     let Some(mut address) = shared.registry().address(name) else { return };
     let mut backoff = Backoff::new(shared, name);
     let is_second = shared.own.name > *name;
+    // The first address is tried even if another one replaces it before the first dial. Otherwise
+    // the copies of a whole cluster could find each other, and never meet the originals.
+    let mut untried = shared.copies.own_id.map(|_| *address.borrow());
     loop {
         if is_second && shared.registry().node_link_ended(name).is_none() {
             // The other node has the smaller name, so it dials. Give it time to do so. A new
             // address is only used afterwards.
             sleep(shared.limits.dial_patience).await;
         }
-        if !shared.copies.may_dial(name) {
-            return;
-        }
         let began = clock::now();
-        let target = *address.borrow_and_update();
+        let Some(target) = shared.copies.dial_target(name, *address.borrow_and_update()) else {
+            return;
+        };
         let (ended, linked) = {
             let registry = shared.registry();
             (registry.node_link_ended(name), registry.linked(name))
         };
         let Some(linked) = linked else { return };
+        if let Some(first) = untried.take().filter(|first| *first != target && ended.is_none()) {
+            shared.spawn(dial_once(shared.clone(), name.clone(), first, linked.clone()));
+        }
         if let Some(ended) = ended {
             ended.wait().await;
         } else if let Err(error) = connect_first(shared, name, target, linked).await {
@@ -210,6 +215,20 @@ async fn dial_forever(shared: &Arc<Shared>, name: &PeerName) {
         tokio::select! {
             () = sleep(pause) => {}
             changed = address.changed() => if changed.is_err() { return },
+        }
+    }
+}
+
+async fn dial_once(
+    shared: Arc<Shared>,
+    name: PeerName,
+    address: SocketAddr,
+    linked: watch::Receiver<u64>,
+) {
+    tokio::select! {
+        () = shared.closing() => {}
+        dialled = connect_first(&shared, &name, address, linked) => if let Err(error) = dialled {
+            debug!(peer = %name, %address, %error, "cannot reach node at its former address");
         }
     }
 }
