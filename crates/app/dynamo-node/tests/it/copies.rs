@@ -63,6 +63,8 @@ fn copies_of_all_nodes_serve_nothing_and_the_cluster_reports_them() {
         let verdict = &get(copy.http, "/v1/overview").json()["verdict"];
         assert_eq!(verdict["kind"], "refused_as_copy");
         assert!(verdict.to_string().contains(&cluster.quic(number).to_string()), "{verdict}");
+        let page = String::from_utf8(get(copy.http, "/").body).unwrap();
+        assert!(page.contains("This is a second node-") && !page.contains("<table"), "{page}");
     }
     until("the cluster names all copies", || {
         let findings = get(cluster.http(2), "/v1/overview").json()["findings"].to_string();
