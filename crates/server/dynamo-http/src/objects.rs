@@ -284,9 +284,9 @@ mod tests {
     #[test]
     fn a_page_shows_text_as_text_and_bytes_as_base64() {
         let key = |bytes: &'static [u8]| Key::new(bytes).unwrap();
-        let page = ListPage { keys: vec![key(b"a b"), key(b"\xff/")], more: true };
+        let keys = [key(b"a b"), key(b"\xff/")];
         let expected = r#"{"keys":["a b",{"base64":"/y8="}],"more":true,"next":"%FF%2F"}"#;
-        assert_eq!(page_body(&page), expected);
+        assert_eq!(page_body(&keys, true, keys.last()), expected);
     }
 
     #[test]
