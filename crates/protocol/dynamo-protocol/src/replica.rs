@@ -288,6 +288,7 @@ impl Replica {
         if self.batch.is_empty() {
             return;
         }
+        self.record_distrust_of_index();
         let mut batch = core::mem::take(&mut self.batch);
         let mut writes = core::mem::take(&mut batch.writes);
         if !batch.journal.is_empty() {

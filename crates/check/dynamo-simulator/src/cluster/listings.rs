@@ -11,6 +11,7 @@ use dynamo_types::{Bucket, Key, Position};
 use dynamo_versioning::{Record, Sibling, StoredRecord};
 
 use super::Cluster;
+use crate::options::Programs;
 
 /// Few enough keys that a listing takes several pages.
 const PAGE_KEYS: u32 = 3;
@@ -51,7 +52,9 @@ impl Cluster {
         let buckets: Vec<Bucket> = self.buckets.iter().map(|of| of.bucket.clone()).collect();
         for (bucket, host) in buckets.iter().zip(self.serving_hosts().into_iter().cycle()) {
             let failure = match self.list_all(host, bucket) {
-                Ok(listed) => self.wrong_listing(bucket, &listed),
+                Ok(listed) => self
+                    .wrong_listing(bucket, &listed)
+                    .or_else(|| self.wrong_size(host, bucket, listed.len())),
                 Err(reply) => Some(format!("the answer is {reply:?}")),
             };
             let failure = failure.map(|why| format!("{host} lists {bucket}, but {why}"));
@@ -64,7 +67,8 @@ impl Cluster {
         host: HostIndex,
         bucket: &Bucket,
     ) -> Result<Vec<Key>, Box<Option<Reply>>> {
-        let r = Some(self.options.replication.get());
+        // The replicas agree, so any number of them must give the same keys.
+        let r = Some(1 + host.0 % self.options.replication.get());
         let options = Options { r, timeout_ms: Some(TIMEOUT_MS), ..Options::default() };
         let (mut listed, mut after) = (Vec::new(), None);
         loop {
@@ -82,6 +86,26 @@ impl Cluster {
                 }
                 other => return Err(Box::new(other)),
             }
+        }
+    }
+
+    /// Compares a bucket's size with the number of listed keys.
+    fn wrong_size(&mut self, host: HostIndex, bucket: &Bucket, listed: usize) -> Option<String> {
+        // Older programs give no sizes, and values may have expired since the listing.
+        if matches!(self.options.programs, Programs::Old(_)) || self.options.expiry.is_some() {
+            return None;
+        }
+        let options = Options { timeout_ms: Some(TIMEOUT_MS), ..Options::default() };
+        match self.ask_one(host, Request::BucketSizes { after: None, options }) {
+            Some(Reply::BucketSizes { sizes, next }) => {
+                let size = sizes.iter().find(|size| size.bucket == *bucket);
+                let is_right = match size {
+                    Some(size) => !size.is_exact || size.keys == listed as u64,
+                    None => listed == 0 || next.is_some_and(|last| last < *bucket),
+                };
+                (!is_right).then(|| format!("{listed} keys have the size {size:?}"))
+            }
+            other => Some(format!("it answers a census with {other:?}")),
         }
     }
 

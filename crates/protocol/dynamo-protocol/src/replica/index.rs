@@ -142,6 +142,14 @@ impl Replica {
         self.store_step(Step::Build(start), writes);
     }
 
+    /// Until the start of a build is stored, every checkpoint says that the index is unfinished. A
+    /// checkpoint may be what records a loss of rows, and the next start hears of that loss no more.
+    pub(super) fn record_distrust_of_index(&mut self) {
+        if self.index.is_kept && self.index.build.is_none() && self.batch.is_checkpoint() {
+            self.batch.writes.push(build_row(&IndexBuild::Before(Bytes::new())));
+        }
+    }
+
     /// The write that schedules a purge, for the batch that deletes a copy.
     pub(super) fn purge_mark(&self) -> Option<StoreWrite> {
         self.index.is_kept.then(|| mark(rows::index_purge_key()))

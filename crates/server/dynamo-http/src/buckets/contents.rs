@@ -93,7 +93,13 @@ pub(crate) async fn delete(
     if next.is_none() {
         match state.ask(Request::RemoveBucket { bucket: bucket.clone() }).await?.into_parts().0 {
             Reply::Bucket { .. } => {}
-            other => return Err(unexpected(other)),
+            other => {
+                let mut problem = unexpected(other);
+                problem
+                    .detail
+                    .insert_str(0, "the objects are deleted, but the settings may remain: ");
+                return Err(problem);
+            }
         }
     }
     Ok(json(&DeletionBody::new(&bucket, deleted.into(), next.as_ref().map(target::encoded))))

@@ -8,9 +8,14 @@ use dynamo_messages::{BucketSize, Failure, Invalid, Options, PeerMessage, Reply,
 use dynamo_protocol::{Column, rows};
 use dynamo_simulator::options::Programs;
 use dynamo_simulator::script::{self, Script, name};
-use dynamo_types::{Bucket, Format, Key, ObjectName, PartitionCount, Position, Profile};
+use dynamo_types::{
+    Bucket, BucketSettings, Format, Key, ObjectName, PartitionCount, Position, Profile,
+};
 
-use super::{MINUTE, SECOND, bucket, is_invalid, is_stored, messages, node, row_keys, with_spares};
+use super::{
+    MINUTE, SECOND, bucket, is_invalid, is_stored, messages, node, row_keys, settings_of,
+    with_spares,
+};
 use crate::steps::{committed, keys};
 
 /// A cluster whose nodes have their index.
@@ -217,4 +222,65 @@ fn a_deletion_that_finds_no_quorum_says_so_and_keeps_the_keys() {
         script.request(node(1), Request::DeleteKeys { bucket: bucket(), after: None, options });
     assert_eq!(reply, Reply::Failed(Failure::NotEnoughReplicas { reached: 2, needed: 3 }));
     assert_eq!(list(&mut script, node(1), None).len(), 5);
+}
+
+#[test]
+fn a_deletion_finds_a_put_that_its_coordinator_has_missed() {
+    let mut script = indexed(3, 3);
+    script.set_bucket(BucketSettings { r: 1, w: 1, ..settings_of(Profile::BusinessLogic) });
+    script.faults().full_disks.insert(node(1));
+    script.write(node(2), "k", "v", &[]);
+    script.faults().full_disks.clear();
+    assert!(!script.has_row(node(1), "k"));
+    assert_eq!(delete_page(&mut script, None), Reply::KeysDeleted { deleted: 1, next: None });
+}
+
+#[test]
+fn a_put_that_the_listing_has_not_seen_survives_the_deletion() {
+    let mut script = indexed(3, 3);
+    script.write(node(1), "k", "listed", &[]);
+    script.faults().held_disks.extend([1, 2, 3].map(node));
+    script.ask_put(node(2), "k", Some("concurrent"), &[]);
+    let options = Options::default();
+    let asked = script.ask(node(1), Request::DeleteKeys { bucket: bucket(), after: None, options });
+    script.release_disks();
+    assert_eq!(script.answer(asked), Some(&Reply::KeysDeleted { deleted: 1, next: None }));
+    assert_eq!(script.read(node(3), "k").values, ["concurrent"]);
+}
+
+#[test]
+fn a_slow_deletion_stops_in_time_and_says_where_to_go_on() {
+    let mut script = indexed(1, 1);
+    script.config().bytes_in_flight_max = 1 << 20;
+    script.restart(node(1));
+    fill(&mut script, "plain", &keys("k", 150));
+    script.faults().held_disks.insert(node(1));
+    let options = Options::default();
+    let asked = script.ask(node(1), Request::DeleteKeys { bucket: bucket(), after: None, options });
+    script.wait(SECOND * 3 / 2);
+    script.release_disks();
+    let Some(Reply::KeysDeleted { deleted: 128, next }) = script.answer(asked).cloned() else {
+        panic!("{:?}", script.answer(asked))
+    };
+    assert!(next.is_some());
+    assert_eq!(delete_page(&mut script, next), Reply::KeysDeleted { deleted: 22, next: None });
+}
+
+#[test]
+fn a_bucket_whose_settings_cannot_be_removed_yet_keeps_its_keys() {
+    let mut script =
+        Script::lockstep_with(3, 3, |options| options.programs = Programs::Old(Format(2)));
+    script.set_profile(Profile::Timestamp);
+    script.write(node(1), "k", "v", &[]);
+    assert!(is_invalid(&delete_page(&mut script, None), Invalid::Unsupported));
+    assert_eq!(script.read(node(1), "k").values, ["v"]);
+}
+
+#[test]
+fn a_node_that_has_lost_rows_distrusts_its_index_also_after_another_restart() {
+    let mut script = indexed(3, 3);
+    script.restart_after_loss(node(1));
+    assert!(!script.has_unrecorded_loss(node(1)));
+    script.restart(node(1));
+    assert!(!script.node(node(1)).is_indexed());
 }

@@ -136,10 +136,6 @@ impl Holder<'_> {
     }
 
     pub(super) fn census_page_read(&mut self, census: &mut CensusWalk, page: Page<'_>) {
-        if page.failed {
-            census.stage = Stage::Failed;
-            return;
-        }
         if census.ring.is_empty() {
             census.stage = Stage::Finished;
             return;
@@ -148,8 +144,11 @@ impl Holder<'_> {
             return self.count_records(census, page);
         }
         let names = records::names_of(self.base, page.rows);
-        let Some(mut names) = names.filter(|_| self.base.replica.is_indexed()) else {
-            census.stage = Stage::Failed;
+        let Some(mut names) = names.filter(|_| !page.failed && self.base.replica.is_indexed())
+        else {
+            // Rows may be missing. The records still tell the truth.
+            census.sizes.retain(|bucket, _| Some(bucket) <= census.after.as_ref());
+            census.stage = Stage::Unindexed(Bytes::new());
             return;
         };
         let Stage::Sampling(_, stratum) = census.stage else {
@@ -182,6 +181,7 @@ impl Holder<'_> {
             }
         }
         census.stage = match page.rows.last().filter(|_| !page.end) {
+            _ if page.failed => Stage::Failed,
             None => Stage::Finished,
             Some(_) if self.base.now.monotonic >= census.deadline => Stage::Failed,
             Some(last) => Stage::Unindexed(rows::behind(&last.key)),

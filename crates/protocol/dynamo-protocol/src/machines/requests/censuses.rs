@@ -1,6 +1,7 @@
 //! The sizes of all buckets: the coordinator asks every healthy member once, and adds the answers up.
 
 use alloc::collections::BTreeSet;
+use core::time::Duration;
 
 use dynamo_coordination::census::Census;
 use dynamo_messages::{CensusReply, Failure, Invalid, OperationId, Options, PeerMessage, Reply};
@@ -11,6 +12,10 @@ use super::{Origin, Requests};
 use crate::effect::Lane;
 use crate::event::ClientId;
 use crate::machines::base::invalid;
+
+/// How long the other members may take once r replicas of every partition have answered. They may
+/// know of a bucket that these have missed, but one slow member must not hold up every page.
+const PATIENCE: Duration = Duration::from_secs(1);
 
 /// A census under way.
 #[derive(Debug)]
@@ -69,6 +74,9 @@ impl Requests<'_> {
                 count.contains(*partition) && self.registers.read_set(*partition).contains(from)
             });
             census.census.add(reply);
+            if census.census.fewest_copies() >= census.needed {
+                census.deadline = census.deadline.min(self.base.now.monotonic + PATIENCE);
+            }
         }
         self.drive_census(id, census);
     }

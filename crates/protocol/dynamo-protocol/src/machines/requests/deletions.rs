@@ -1,13 +1,16 @@
 //! Empties a bucket, a page at a time: lists keys, and deletes the versions that the listing found.
 //!
-//! Each delete is an ordinary one, so a concurrent put survives. A mark on the bucket would be
-//! faster, but a coordinator that had not heard of it would acknowledge puts that nobody can see.
+//! Each delete is an ordinary one: a concurrent put survives it, unless the last write wins. A mark
+//! on the bucket would be faster, but a coordinator that had not heard of it would acknowledge puts
+//! that nobody can see.
 
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 
 use bytes::Bytes;
-use dynamo_messages::{Failure, Mutation, OperationId, Options, Reply, RequestExtras, ScannedKey};
+use dynamo_messages::{
+    EXTRAS_FROM, Failure, Mutation, OperationId, Options, Reply, RequestExtras, ScannedKey,
+};
 use dynamo_types::limits::LIST_LIMIT_MAX;
 use dynamo_types::{Bucket, Instant, Key, ObjectName, Position, Reconciliation, RequestId};
 use dynamo_versioning::{ClientContext, Content};
@@ -53,6 +56,13 @@ impl Requests<'_> {
     ) -> Result<(), Failure> {
         let deadline = self.base.deadline(&options)?;
         let quorum = self.buckets.quorum(&bucket, &options)?;
+        if self.buckets.table().contains(&bucket) {
+            // The caller removes the settings last, when a refusal would come too late.
+            self.membership.require(EXTRAS_FROM, "deleting a bucket that has settings")?;
+        }
+        // The listing must meet every acknowledged put, even if the bucket's gets need not.
+        let overlapping = self.registers.replication().get() + 1 - quorum.w();
+        let listed_by = options.r.unwrap_or_else(|| quorum.r().max(overlapping));
         let now = self.base.now.monotonic;
         let halfway = now + deadline.saturating_since(now) / 2;
         let id = self.base.new_operation();
@@ -64,7 +74,7 @@ impl Requests<'_> {
             limit: LIST_LIMIT_MAX,
             // A value that lost against a delete would show again without the bucket's settings.
             reconciliation: Reconciliation::Siblings,
-            needed: quorum.r(),
+            needed: listed_by,
             deadline: halfway,
         };
         let deletion = Deletion {

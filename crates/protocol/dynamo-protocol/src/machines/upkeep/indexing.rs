@@ -25,8 +25,9 @@ impl Upkeep<'_> {
 
     /// Takes in the rows of a step.
     pub(crate) fn index_page_read(&mut self, step: u64, Page { rows, end, failed, .. }: Page<'_>) {
-        if failed {
-            self.base.counters.loads_failed += 1;
+        self.base.counters.loads_failed += u64::from(failed);
+        // A page with a damaged range brings the rows around it, and the step goes on behind them.
+        if failed && rows.is_empty() {
             return self.index_step_ended(step, false);
         }
         // Writing a row of the index costs about as much as reading the record. A page that ends
