@@ -5,7 +5,8 @@
 //! whether it still runs. If it answers, the newcomer is a copy. If not, the node has moved.
 //!
 //! A refused copy stays out until it ends. Otherwise it would take over at the next restart of the
-//! original.
+//! original. But the refusing node may be mistaken, or a copy itself. So a process that has long been
+//! linked with others gives way only if more nodes refuse it than work with it.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -43,6 +44,9 @@ const PROBATION: Duration = Duration::from_secs(10);
 /// How long a refused copy is listed. One that still runs calls again several times meanwhile.
 const LISTED: Duration = Duration::from_secs(10);
 
+/// How long a node's refusal of this endpoint counts. Nodes that refuse it do so again meanwhile.
+const REFUSAL_COUNTS: Duration = Duration::from_secs(60);
+
 /// The most copies that are listed: enough to show an operator what has happened.
 const LISTED_MAX: usize = 64;
 
@@ -65,14 +69,33 @@ pub(super) struct Copies {
     pub(super) own_id: Option<u64>,
     /// Set once, when a node refuses this endpoint.
     pub(super) refusal: watch::Sender<Option<CopyRefusal>>,
+    refusers: Mutex<Refusers>,
     /// When each copy of another node was last refused.
     refused: Mutex<BTreeMap<(PeerName, SocketAddr), Instant>>,
+}
+
+/// When each node last refused this endpoint. Only certified nodes enter, and only for a minute.
+#[derive(Debug, Default)]
+struct Refusers(BTreeMap<PeerName, Instant>);
+
+impl Refusers {
+    /// Notes a refusal. Returns whether the refusing nodes now outnumber the `partners`.
+    fn outnumber(&mut self, by: &PeerName, partners: usize, now: Instant) -> bool {
+        self.0.retain(|_, at| now.saturating_duration_since(*at) < REFUSAL_COUNTS);
+        self.0.insert(by.clone(), now);
+        self.0.len() > partners
+    }
 }
 
 impl Copies {
     pub(super) fn new(is_exclusive: bool) -> Self {
         let own_id = is_exclusive.then(|| u64::from_le_bytes(crate::reset::random_bytes()));
-        Self { own_id, refusal: watch::Sender::new(None), refused: Mutex::default() }
+        Self {
+            own_id,
+            refusal: watch::Sender::new(None),
+            refusers: Mutex::default(),
+            refused: Mutex::default(),
+        }
     }
 
     pub(super) fn is_refused(&self) -> bool {
@@ -195,6 +218,15 @@ pub(super) fn heed_refusal(shared: &Shared, connection: &Connection) {
     }
     // Only a node may decide this, never a client.
     let Some(by) = super::greeting::certified_node(connection) else { return };
+    let partners = shared.registry().nodes_linked_for(PROBATION, &by);
+    let mut refusers = shared.copies.refusers.lock().unwrap_or_else(PoisonError::into_inner);
+    if !refusers.outnumber(&by, partners, clock::now()) {
+        let address = plain_address(connection);
+        if shared.refusals.should_log(address.ip(), &format!("refused by {by}")) {
+            warn!(peer = %by, %address, "a peer takes this process for a copy; look for cloned machines");
+        }
+        return;
+    }
     let reason = String::from_utf8_lossy(&close.reason);
     let original = reason.rsplit(' ').next().and_then(|address| address.parse().ok());
     shared.copies.refusal.send_if_modified(|refusal| {
@@ -211,4 +243,23 @@ pub(super) fn plain_address(connection: &Connection) -> SocketAddr {
     let mut address = connection.remote_address();
     address.set_ip(address.ip().to_canonical());
     address
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_process_gives_way_only_to_more_nodes_than_it_works_with() {
+        let [a, b] = ["a", "b"].map(|name| PeerName::new(name).unwrap());
+        let start = clock::now();
+        assert!(Refusers::default().outnumber(&a, 0, start), "a newcomer has no partners");
+
+        let mut refusers = Refusers::default();
+        assert!(!refusers.outnumber(&a, 1, start));
+        assert!(!refusers.outnumber(&a, 1, start), "one node counts once");
+        let later = start + REFUSAL_COUNTS;
+        assert!(!refusers.outnumber(&b, 1, later), "an old refusal does not count");
+        assert!(refusers.outnumber(&a, 1, later));
+    }
 }

@@ -155,6 +155,13 @@ impl Registry {
         oldest.map_or(Duration::ZERO, |since| clock::now().saturating_duration_since(since))
     }
 
+    /// How many nodes, other than `except`, have had their link for at least this long.
+    pub(super) fn nodes_linked_for(&self, age: Duration, except: &PeerName) -> usize {
+        let others = self.node_links.iter().filter(|(name, _)| *name != except);
+        let entries = others.filter_map(|(_, link)| self.links.get(link));
+        entries.filter(|entry| clock::now().saturating_duration_since(entry.since) >= age).count()
+    }
+
     pub(super) fn close_links(&self) {
         self.links.values().for_each(|entry| entry.sender.close_with(CloseCode::Unwanted));
     }
