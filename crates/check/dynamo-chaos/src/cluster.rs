@@ -34,7 +34,7 @@ pub const SPARE: HostIndex = HostIndex(NODES - 1);
 pub const REPLICATION: u8 = 3;
 
 /// Q in scenarios. There are few partitions, so that keys share partitions and their clocks.
-const PARTITIONS: u32 = 16;
+pub(crate) const PARTITIONS: u32 = 16;
 /// Without a proxy, node `i` listens for QUIC and HTTP on these ports plus `i`. They are below the
 /// range that the system hands out, so they stay free while a node is down.
 const PORT_BASES: (u16, u16) = (17_100, 18_100);

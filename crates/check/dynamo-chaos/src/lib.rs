@@ -13,6 +13,7 @@
 //! - [`workload`], [`session`]: the clients. [`http`]: how they speak. [`observations`]: what they
 //!   saw.
 //! - [`audit`]: what the healed cluster shows. [`bridge`]: turns this into the checker's evidence.
+//! - [`health`]: compares the nodes' overviews with what requests meet.
 //! - [`verdict`]: the outcome of a run. [`clock`]: the only clock.
 //! - [`drill`]: measures an operator's events on larger clusters, without the proxy.
 //! - [`soak`]: finds resources that keep growing on nodes whose periods are shortened.
@@ -28,6 +29,7 @@ pub mod bridge;
 pub mod clock;
 pub mod cluster;
 pub mod drill;
+pub mod health;
 pub mod http;
 pub mod nemesis;
 pub mod observations;

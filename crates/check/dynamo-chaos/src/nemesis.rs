@@ -1,5 +1,6 @@
 //! Causes the faults that the seed and the scenario decide.
 
+mod lost_disks;
 mod network;
 mod processes;
 mod resize;
@@ -17,6 +18,7 @@ use tokio::time::Instant as Deadline;
 use crate::clock::{self, RunClock};
 use crate::cluster::Cluster;
 
+pub use lost_disks::lose_disks;
 pub use network::NetworkNemesis;
 pub use processes::ProcessNemesis;
 pub use resize::ResizeNemesis;

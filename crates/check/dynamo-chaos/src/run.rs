@@ -21,9 +21,11 @@ use crate::audit::{AuditError, Auditor, Convergence};
 use crate::bridge::{self, Audit};
 use crate::clock::{self, RunClock};
 use crate::cluster::{Cluster, NodeKnobs, NodeProgram, nodes};
+use crate::health::judgement;
+use crate::health::watch::Watch;
 use crate::http::{Explained, HttpClient};
 use crate::nemesis::{
-    Journal, NetworkNemesis, ProcessNemesis, Releases, ResizeNemesis, UpgradeNemesis,
+    Journal, NetworkNemesis, ProcessNemesis, Releases, ResizeNemesis, UpgradeNemesis, lose_disks,
 };
 use crate::observations::Recorder;
 use crate::proxy::LinkCounters;
@@ -122,6 +124,9 @@ pub async fn run(options: &RunOptions) -> Result<RunReport> {
         sessions.spawn(session.run(stopped.clone()));
     }
     let began = clock::now();
+    // The overview of release 0.1.1 does not say which keys can be read.
+    let watched = if options.scenario.upgrades() { Vec::new() } else { all };
+    let health = Watch::start(&watched, &cluster.http(), clock);
     let mut outcome = match releases {
         Some(releases) => {
             let (recorder, journal) = (recorder.clone(), journal.clone());
@@ -132,12 +137,17 @@ pub async fn run(options: &RunOptions) -> Result<RunReport> {
         None if options.scenario.resizes() => {
             ResizeNemesis::new(&mut cluster, options.seed, journal.clone()).run(options.time).await
         }
+        None if options.scenario.loses_writes() => {
+            let replicas = recorder.lock().history.keys[0].replicas.clone();
+            lose_disks(&mut cluster, &replicas, options.seed, &health, &journal).await
+        }
         None => cause_faults(options, &mut cluster, &journal).await,
     };
     let worked = clock::now() - began;
     // Clients stop while the last faults are still active. Otherwise their reads would repair
     // replicas that the nodes have to repair.
     stop.send_replace(true);
+    let samples = health.stop().await?;
     while let Some(ended) = sessions.join_next().await {
         ended.context("a client broke off")?;
     }
@@ -160,6 +170,10 @@ pub async fn run(options: &RunOptions) -> Result<RunReport> {
     };
     report.judgement = match outcome {
         Ok(()) if report.faults.is_empty() => unknown("no fault happened"),
+        Ok(()) if options.scenario.loses_writes() => match cluster.conclude(Ok(())) {
+            Ok(()) => Judgement { verdict: Verdict::Held, checked: BTreeMap::new() },
+            Err(error) => broken("nodes_run", &format!("{error:#}")),
+        },
         Ok(()) => {
             judge(options, &mut cluster, &workload, &recorder, (&journal, healed), &mut report)
                 .await?
@@ -167,6 +181,9 @@ pub async fn run(options: &RunOptions) -> Result<RunReport> {
         Err(error) if options.scenario.upgrades() => broken("nodes_upgrade", &format!("{error:#}")),
         Err(error) => broken("nodes_run", &format!("{error:#}")),
     };
+    if !watched.is_empty() {
+        report.judgement = report.judgement.and(judgement::judge(&samples));
+    }
     if report.judgement.verdict != Verdict::Held {
         // Keep the verdict beside the logs for a later analysis, when the console output is gone.
         fs_err::write(options.directory.join(VERDICT), report.judgement.verdict.to_string())?;

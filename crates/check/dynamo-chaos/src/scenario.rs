@@ -63,10 +63,13 @@ pub enum Procedure {
     Upgrade,
     /// One node joins and another leaves. Nodes are killed during the transfers.
     Resize,
+    /// Two replicas of a key return with empty disks. That loses writes, so only the overviews are
+    /// judged.
+    LoseDisks,
 }
 
 /// All scenarios.
-pub const ALL: [Scenario; 9] = [
+pub const ALL: [Scenario; 10] = [
     Scenario {
         name: "kill",
         about: "nodes are killed and start again",
@@ -143,6 +146,13 @@ pub const ALL: [Scenario; 9] = [
         procedure: Some(Procedure::Resize),
     },
     Scenario {
+        name: "lost-disks",
+        about: "two of three disks are lost, and every node's overview must say so",
+        process: &[],
+        network: &[],
+        procedure: Some(Procedure::LoseDisks),
+    },
+    Scenario {
         name: "upgrade",
         about: "nodes change one by one from release 0.1.1 to this program, back, and again",
         process: &[],
@@ -162,6 +172,12 @@ impl Scenario {
     #[must_use]
     pub fn resizes(&self) -> bool {
         self.procedure == Some(Procedure::Resize)
+    }
+
+    /// Whether the faults destroy acknowledged writes.
+    #[must_use]
+    pub fn loses_writes(&self) -> bool {
+        self.procedure == Some(Procedure::LoseDisks)
     }
 
     /// The scenario with this name.

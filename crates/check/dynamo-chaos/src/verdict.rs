@@ -47,6 +47,18 @@ pub struct Judgement {
     pub checked: BTreeMap<&'static str, u64>,
 }
 
+impl Judgement {
+    /// The facts of both, and the first verdict that is not [`Verdict::Held`].
+    #[must_use]
+    pub fn and(mut self, other: Self) -> Self {
+        self.checked.extend(other.checked);
+        if self.verdict == Verdict::Held {
+            self.verdict = other.verdict;
+        }
+        self
+    }
+}
+
 /// Checks that need true causality, which is not known for every key.
 const OF_CAUSALITY: [&str; 4] = [
     invariants::acked_write_survives::NAME,
