@@ -160,8 +160,13 @@ fn presence(facts: &Facts, member: &Member) -> Presence {
 }
 
 fn count_copies(facts: &Facts, nodes: &[NodeSummary]) -> (Ring, Vec<Quorum>) {
-    let up: BTreeSet<NodeId> = nodes.iter().filter(|n| n.is_up()).map(|n| n.node).collect();
-    let (readable, writable) = Reach::new(facts, |id| up.contains(&id)).copies();
+    // A distant or busy member may miss the short round of questions, and still serve requests.
+    let own = facts.reports().find(|(member, _)| member.id == facts.own);
+    let is_linked = |id: NodeId| own.is_some_and(|(_, own)| !own.unlinked.contains_key(&id.0));
+    let serves =
+        |n: &&NodeSummary| n.is_up() || n.presence == Presence::Silent && is_linked(n.node);
+    let serving: BTreeSet<NodeId> = nodes.iter().filter(serves).map(|n| n.node).collect();
+    let (readable, writable) = Reach::new(facts, |id| serving.contains(&id)).copies();
     let replication = usize::from(facts.ring.replication.get());
     let quorums = Quorum::all(facts, &readable, &writable);
     let (version, partitions) = (facts.ring.version, facts.replica_sets().len() as u64);

@@ -34,6 +34,18 @@ fn in_a_healthy_cluster_any_node_may_stop() {
 }
 
 #[test]
+fn silent_members_make_keys_unreadable_only_once_their_links_are_gone() {
+    for (unlinked, is_readable) in [(vec![], true), (vec![(2, 0), (3, 0)], false)] {
+        let overview = six_nodes(|facts| {
+            facts.members[1..3].iter_mut().for_each(|member| member.figures = None);
+            figures(facts, 1).unlinked = unlinked.into_iter().collect();
+        });
+        assert_eq!(overview.summary.quorums[0].unreadable_partitions == 0, is_readable);
+        assert_eq!(overview.verdict.level, if is_readable { Level::Look } else { Level::Act });
+    }
+}
+
+#[test]
 fn a_node_may_stop_exactly_if_no_key_becomes_unreadable() {
     let one_down = six_nodes(|facts| kill(facts, 2));
     assert_eq!((one_down.verdict.level, titles(&one_down)), (Level::Look, vec!["node-2 is down"]));
