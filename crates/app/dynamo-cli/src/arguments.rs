@@ -1,5 +1,7 @@
 //! The command line: every subcommand, argument and option. The doc comments are its help texts.
 
+mod backups;
+
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -11,6 +13,8 @@ use dynamo_bench::BenchArguments;
 use dynamo_client::{Bucket, Durability, Key, Profile, Reconciliation};
 
 use crate::import_file::formats::Format;
+
+pub use backups::{BackupArguments, ReadArguments, RestoreArguments};
 
 /// Reads and writes objects of a Dynamo cluster, and manages its members.
 #[derive(Debug, Parser)]
@@ -69,6 +73,17 @@ pub enum Command {
     Export(ExportArguments),
     /// Checks that every node returns exactly the values of a file.
     Verify(VerifyArguments),
+    /// Saves all buckets with their settings, siblings and expiry times in a directory.
+    ///
+    /// The cluster serves meanwhile, so a backup is not a snapshot: it has each key as it was when
+    /// it was read. After an interruption, the same command goes on where it stopped.
+    Backup(BackupArguments),
+    /// Writes a backup into this cluster, whatever its nodes and its N.
+    ///
+    /// Each key of the backup ends up with the saved values and no others. Other keys stay. An
+    /// unfinished or damaged backup is refused before anything is written. A restore that was
+    /// interrupted can be run again.
+    Restore(RestoreArguments),
     /// Measures the cluster under load.
     Bench(BenchArguments),
     /// Prints a script that lets a shell complete this command line.
@@ -203,6 +218,9 @@ pub struct ListArguments {
     /// Ends each key with a zero byte instead of a line feed, for `xargs -0`.
     #[arg(long, short = '0', conflicts_with = "json")]
     pub null: bool,
+    /// Options of the requests.
+    #[command(flatten)]
+    pub read: ReadArguments,
 }
 
 /// `dynamo bucket`.
@@ -475,6 +493,9 @@ pub struct ExportArguments {
     /// Objects to read at once.
     #[arg(long, value_name = "COUNT", default_value_t = 64, value_parser = clap::value_parser!(u16).range(1..=1024))]
     pub concurrency: u16,
+    /// Options of the requests.
+    #[command(flatten)]
+    pub read: ReadArguments,
 }
 
 /// `dynamo verify`.
@@ -540,6 +561,30 @@ impl Command {
             return None;
         };
         request.timeout.as_mut()
+    }
+
+    /// The value of `--timeout`, if the command makes many requests and has one.
+    pub(crate) fn timeout_of_each_request(&self) -> Option<Duration> {
+        let (Self::List(ListArguments { read: ReadArguments { timeout, .. }, .. })
+        | Self::Export(ExportArguments { read: ReadArguments { timeout, .. }, .. })
+        | Self::Backup(BackupArguments { read: ReadArguments { timeout, .. }, .. })
+        | Self::Restore(RestoreArguments { timeout, .. })) = self
+        else {
+            return None;
+        };
+        *timeout
+    }
+
+    /// Whether the command keeps many objects under way at once.
+    pub(crate) fn is_bulk(&self) -> bool {
+        matches!(
+            self,
+            Self::Import(_)
+                | Self::Export(_)
+                | Self::Verify(_)
+                | Self::Backup(_)
+                | Self::Restore(_)
+        )
     }
 }
 

@@ -1,8 +1,10 @@
 //! The commands, one module for each kind.
 
+mod backup;
 mod bucket;
 mod change;
 mod cluster;
+mod comparing;
 mod explain;
 mod export;
 mod health;
@@ -11,9 +13,13 @@ mod job;
 mod list;
 mod names;
 mod object;
+mod reading;
+mod restore;
+mod retries;
 mod transfers;
 mod verify;
 mod versions;
+mod writing;
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -22,15 +28,18 @@ use std::time::Duration;
 use anyhow::Context as _;
 use dynamo_bench::BenchArguments;
 use dynamo_client::{Client, ClientConfig};
+use dynamo_types::limits::TIMEOUT_MS_MAX;
 
 use crate::arguments::{Arguments, Command};
 use crate::{client_file, clock, help, output};
 
 /// How long the client may take to close its connections.
 const CLOSE_TIMEOUT: Duration = Duration::from_millis(20);
-/// How long an attempt of `import`, `export` or `verify` may take. It waits behind megabytes of
-/// other objects, and repeating it early would only lengthen that queue.
+/// How long an attempt of a bulk command may take. It waits behind megabytes of other objects,
+/// and repeating it early would only lengthen that queue.
 const BULK_ATTEMPT_TIMEOUT: Duration = Duration::from_secs(5);
+/// Nodes refuse a request that gives them more time.
+const ATTEMPT_TIMEOUT_MAX: Duration = Duration::from_millis(TIMEOUT_MS_MAX as u64);
 
 /// Runs a command.
 ///
@@ -46,6 +55,7 @@ pub async fn run(mut arguments: Arguments) -> anyhow::Result<ExitCode> {
             help::man(dir)?;
             return Ok(ExitCode::SUCCESS);
         }
+        Command::Restore(arguments) if arguments.check => return restore::check(arguments).await,
         _ => {}
     }
     let home = std::env::var_os("HOME").map(PathBuf::from);
@@ -55,14 +65,17 @@ pub async fn run(mut arguments: Arguments) -> anyhow::Result<ExitCode> {
     if let Command::Bench(arguments) = arguments.command {
         return bench(arguments, config).await;
     }
-    if matches!(arguments.command, Command::Import(_) | Command::Export(_) | Command::Verify(_)) {
+    if arguments.command.is_bulk() {
         (config.attempt_timeout, config.timeout) = (BULK_ATTEMPT_TIMEOUT, 3 * BULK_ATTEMPT_TIMEOUT);
     }
+    let each = arguments.command.timeout_of_each_request();
+    config.timeout = each.unwrap_or(config.timeout);
     let (timeout, began) = (arguments.command.timeout_mut(), clock::now());
-    if let Some(timeout) = timeout.as_deref() {
+    if let Some(timeout) = timeout.as_deref().or(each.as_ref()) {
         config.connect_timeout = config.connect_timeout.min(*timeout);
         // Otherwise no timeout would help a large object that needs more than one attempt's time.
-        config.attempt_timeout = config.attempt_timeout.max(*timeout / config.attempts_max);
+        let share = (*timeout / config.attempts_max).min(ATTEMPT_TIMEOUT_MAX);
+        config.attempt_timeout = config.attempt_timeout.max(share);
     }
     let limit = humantime::format_duration(config.connect_timeout);
     let client = Client::connect(config).await;
@@ -88,6 +101,8 @@ pub async fn run(mut arguments: Arguments) -> anyhow::Result<ExitCode> {
         Command::Import(arguments) => import::import(&client, arguments).await,
         Command::Export(arguments) => export::export(&client, arguments).await,
         Command::Verify(arguments) => verify::verify(&client, arguments).await,
+        Command::Backup(arguments) => backup::backup(&client, arguments).await,
+        Command::Restore(arguments) => restore::restore(&client, &arguments).await,
         Command::Bench(_) | Command::Completions { .. } | Command::Man { .. } => {
             unreachable!("answered above")
         }

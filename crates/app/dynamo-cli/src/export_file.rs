@@ -6,9 +6,7 @@ use std::io::{self, ErrorKind};
 use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _, fchown};
 use std::path::{Path, PathBuf};
 
-use dynamo_json::SettingsBody;
-
-use crate::ndjson::SettingsLine;
+use crate::saved_settings::SavedSettings;
 use crate::{clock, output};
 
 /// No line of settings is longer.
@@ -72,8 +70,7 @@ impl Replacement {
     /// Whether the file to be replaced holds anything but a line of settings.
     pub(crate) fn would_lose_objects(&self) -> bool {
         let Ok(found) = fs::metadata(&self.target) else { return false };
-        let is_settings =
-            |text: Vec<u8>| serde_json::from_slice::<SettingsLine<SettingsBody>>(&text).is_ok();
+        let is_settings = |text: Vec<u8>| SavedSettings::read(&text).is_some();
         match found.len() {
             0 => false,
             1..=SETTINGS_BYTES_MAX => !fs::read(&self.target).is_ok_and(is_settings),

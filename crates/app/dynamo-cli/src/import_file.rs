@@ -12,9 +12,10 @@ mod text;
 use std::io::Read;
 
 use anyhow::bail;
-use dynamo_client::{BucketSettings, Key};
+use dynamo_client::Key;
 
-use crate::ndjson::{self, LineError, SettingsLine, Value};
+use crate::ndjson::{self, LineError, Value};
+use crate::saved_settings::SavedSettings;
 use records::{RECORD_BYTES_MAX, Records};
 use siblings::Siblings;
 pub(crate) use text::GZIP_SIGNATURE;
@@ -45,7 +46,7 @@ impl Object {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Entry {
     /// The settings of the exported bucket.
-    Settings(BucketSettings),
+    Settings(SavedSettings),
     /// An object with all its values.
     Object(Object),
     /// An unusable record. The message names its line and the cause.
@@ -89,17 +90,15 @@ pub fn read(
                     siblings.add(line, parsed, &mut entries);
                     is_recognised = true;
                 }
-                Err(error) => match serde_json::from_slice(&text) {
-                    Ok(SettingsLine { settings }) if text.starts_with(b"{") => {
-                        match ndjson::read_settings(settings) {
-                            Ok(settings) => entries.push(Entry::Settings(settings)),
-                            Err(error) => {
-                                bail!("line {line}: unusable settings: {}", shortened(&error))
-                            }
-                        }
+                Err(error) => match SavedSettings::read(&text) {
+                    Some(Ok(saved)) => {
+                        entries.push(Entry::Settings(saved));
                         is_recognised = true;
                     }
-                    _ => entries.push(bad(&cause(&text, error))),
+                    Some(Err(error)) => {
+                        bail!("line {line}: unusable settings: {}", shortened(&error))
+                    }
+                    None => entries.push(bad(&cause(&text, error))),
                 },
             }
         }

@@ -6,12 +6,14 @@
 //! - [`ndjson`] is the format of `import`, `export` and `verify`. [`import_file`] reads such a
 //!   file, and `export_file` replaces one safely.
 //! - [`import_source`] opens what `import` and `verify` read, and checks the files of other stores.
+//! - `backup` is the format of `backup` and `restore`. Both formats hold [`saved_settings`].
 //! - [`help`] writes shell completions and man pages.
 //! - [`output`] prints results and messages. [`progress`] shows the progress of long commands.
 //!
 //! Everything about the cluster itself is asked through `dynamo-client`.
 
 pub mod arguments;
+mod backup;
 pub mod client_file;
 pub mod clock;
 pub mod commands;
@@ -22,6 +24,7 @@ pub mod import_source;
 pub mod ndjson;
 pub mod output;
 pub mod progress;
+pub mod saved_settings;
 
 use std::process::ExitCode;
 

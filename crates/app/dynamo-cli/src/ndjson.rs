@@ -9,15 +9,14 @@
 //! | `content_type_base64` | the exact content type, if it is not UTF-8 |
 //! | `sibling` | 0, 1, 2 …, if the key has several versions |
 //!
-//! A line with the single field `settings` holds the settings of the bucket.
+//! A line with the field `settings` holds the [settings of the bucket](crate::saved_settings).
 //!
 //! [`read_line`] gives back exactly what [`write_line`] was given, byte for byte.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
-use dynamo_client::{BucketSettings, Key};
-use dynamo_json::SettingsBody;
+use dynamo_client::Key;
 use dynamo_types::KeyError;
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::value::RawValue;
@@ -94,19 +93,6 @@ struct LineJson<'a> {
     content_type_base64: Option<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     sibling: Option<u32>,
-}
-
-/// The line that holds a bucket's settings.
-#[derive(Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct SettingsLine<T> {
-    pub(crate) settings: T,
-}
-
-/// Reads the value of the field `settings`.
-pub(crate) fn read_settings(json: &RawValue) -> anyhow::Result<BucketSettings> {
-    let body: SettingsBody = serde_json::from_str(json.get())?;
-    body.try_into().map_err(anyhow::Error::msg)
 }
 
 /// Makes `null` a value like any other JSON, and not a missing field.

@@ -19,7 +19,11 @@ pub struct BucketBody<'a> {
 impl<'a> BucketBody<'a> {
     /// `version` is 0 if the settings were never changed.
     pub fn new(bucket: &'a Bucket, settings: BucketSettings, version: u64) -> Self {
-        Self { bucket: bucket.as_str(), settings: settings.into(), version }
+        Self {
+            bucket: bucket.as_str(),
+            settings: SettingsBody::new(settings, BucketPolicy::default()),
+            version,
+        }
     }
 }
 
@@ -52,19 +56,6 @@ impl SettingsBody {
     /// The whole settings of a bucket.
     pub fn new(settings: BucketSettings, policy: BucketPolicy) -> Self {
         let named = |name: &str| (policy != BucketPolicy::default()).then(|| name.to_owned());
-        let (quorum, degraded) = (named(policy.quorum.name()), named(policy.degraded.name()));
-        Self { quorum, degraded, ..settings.into() }
-    }
-
-    /// The settings and the policy. An error names the field with an unknown value.
-    pub fn parse(self) -> Result<(BucketSettings, BucketPolicy), String> {
-        let policy = fields::policy(self.quorum.as_deref(), self.degraded.as_deref())?;
-        Ok((self.try_into()?, policy))
-    }
-}
-
-impl From<BucketSettings> for SettingsBody {
-    fn from(settings: BucketSettings) -> Self {
         Self {
             profile: settings.profile.name().to_owned(),
             reconciliation: settings.reconciliation.name().to_owned(),
@@ -72,23 +63,21 @@ impl From<BucketSettings> for SettingsBody {
             w: settings.w,
             durability: settings.durability.name().to_owned(),
             expiry_ms: settings.expiry.map(|e| u64::try_from(e.as_millis()).unwrap_or(u64::MAX)),
-            quorum: None,
-            degraded: None,
+            quorum: named(policy.quorum.name()),
+            degraded: named(policy.degraded.name()),
         }
     }
-}
 
-impl TryFrom<SettingsBody> for BucketSettings {
-    type Error = String;
-
-    fn try_from(body: SettingsBody) -> Result<Self, Self::Error> {
-        Ok(Self {
-            profile: fields::PROFILE.find(&body.profile)?,
-            reconciliation: fields::RECONCILIATION.find(&body.reconciliation)?,
-            r: body.r,
-            w: body.w,
-            durability: fields::DURABILITY.find(&body.durability)?,
-            expiry: body.expiry_ms.map(Duration::from_millis),
-        })
+    /// The settings and the policy. An error names the field with an unknown value.
+    pub fn parse(self) -> Result<(BucketSettings, BucketPolicy), String> {
+        let settings = BucketSettings {
+            profile: fields::PROFILE.find(&self.profile)?,
+            reconciliation: fields::RECONCILIATION.find(&self.reconciliation)?,
+            r: self.r,
+            w: self.w,
+            durability: fields::DURABILITY.find(&self.durability)?,
+            expiry: self.expiry_ms.map(Duration::from_millis),
+        };
+        Ok((settings, fields::policy(self.quorum.as_deref(), self.degraded.as_deref())?))
     }
 }

@@ -6,11 +6,13 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::bail;
-use dynamo_client::{Bucket, BucketInfo, BucketSettings, Client, SettingsError};
+use dynamo_client::{BucketDetails, BucketInfo, BucketSettings, Client, SettingsError};
 use dynamo_json::BucketBody;
 
 use crate::arguments::{BucketCommand, BucketSetArguments};
 use crate::output;
+use crate::progress::Progress;
+use crate::saved_settings::Fitted;
 
 pub(super) async fn run(client: &Client, command: BucketCommand) -> anyhow::Result<ExitCode> {
     match command {
@@ -28,9 +30,10 @@ pub(super) async fn run(client: &Client, command: BucketCommand) -> anyhow::Resu
 async fn set(client: &Client, arguments: BucketSetArguments) -> anyhow::Result<BucketInfo> {
     let BucketSetArguments { bucket, profile, reconciliation, r, w, durability, expiry_seconds } =
         arguments;
+    let current = client.bucket(&bucket).await?.settings;
     let before = match profile {
         Some(profile) => BucketSettings::of_profile(profile, client.cluster().await?.replication),
-        None => client.bucket(&bucket).await?.settings,
+        None => current,
     };
     let settings = BucketSettings {
         profile: before.profile,
@@ -44,16 +47,34 @@ async fn set(client: &Client, arguments: BucketSetArguments) -> anyhow::Result<B
             Some(seconds) => Some(Duration::from_secs(seconds)),
         },
     };
-    store(client, &bucket, settings).await
+    let stored = confirmed(client.set_bucket(&bucket, settings).await)?;
+    if settings.expiry != current.expiry {
+        output::note("the new expiry applies to later writes; existing values keep theirs");
+    }
+    Ok(stored)
 }
 
-/// Stores a bucket's settings at a majority of the members.
-pub(super) async fn store(
+/// Gives a bucket the settings of an export or a backup, and says what changes.
+pub(super) async fn restore(
     client: &Client,
-    bucket: &Bucket,
-    settings: BucketSettings,
-) -> anyhow::Result<BucketInfo> {
-    match client.set_bucket(bucket, settings).await {
+    before: &BucketDetails,
+    fitted: &Fitted,
+    progress: &Progress,
+) -> anyhow::Result<()> {
+    let bucket = &before.bucket;
+    if let Some(warning) = &fitted.warning {
+        progress.note(&format!("warning: {bucket}: {warning}"));
+    }
+    if !fitted.is_in_force(before) {
+        confirmed(client.set_bucket_with_policy(bucket, fitted.settings, fitted.policy).await)?;
+        progress.note(&format!("{bucket} now has the settings of the file"));
+    }
+    Ok(())
+}
+
+/// Explains a change of settings that no majority of the members has confirmed.
+pub(super) fn confirmed<T>(result: Result<T, SettingsError>) -> anyhow::Result<T> {
+    match result {
         Err(SettingsError::OutcomeUnknown { reached, needed, .. }) => {
             let count = if needed == 0 {
                 String::new()

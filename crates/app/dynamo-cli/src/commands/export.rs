@@ -1,36 +1,20 @@
 //! `export`.
 
-use std::collections::VecDeque;
 use std::io::{self, BufWriter, Write};
 use std::process::ExitCode;
 
 use anyhow::{Context as _, bail};
-use dynamo_client::{Bucket, Client, GetError, Key, Object};
-use dynamo_json::SettingsBody;
+use dynamo_client::{BucketDetails, Client, Key, SiblingReply};
 use tokio::signal::unix::{SignalKind, signal};
-use tokio::task::JoinHandle;
 
-use super::import::PAUSES;
+use super::comparing::follows_expiry;
+use super::reading::{Found, ReadOptions, Reading};
+use super::retries::SHORT_PATIENCE;
 use crate::arguments::ExportArguments;
-use crate::ndjson::{Line, SettingsLine, Value, write_line};
+use crate::ndjson::{Line, Value, write_line};
 use crate::progress::Progress;
+use crate::saved_settings::SavedSettings;
 use crate::{export_file, output};
-
-/// Bytes of the objects that are read at once: half of what a node lets wait for one client.
-const IN_FLIGHT_BYTES_MAX: usize = 16 << 20;
-
-struct Export<'a> {
-    client: &'a Client,
-    bucket: Bucket,
-    out: Box<dyn Write>,
-    progress: Progress,
-    /// Reads in progress, in the order of the listing, so that equal buckets give equal files.
-    reads: VecDeque<(Key, JoinHandle<Result<Object, GetError>>)>,
-    /// A guess of the next object's size: that of the last one, but at least half of the last guess.
-    typical_bytes: usize,
-    /// Objects that the nodes refuse to return.
-    missing: u64,
-}
 
 pub(super) async fn export(
     client: &Client,
@@ -69,6 +53,7 @@ pub(super) async fn export(
 
 struct Written {
     objects: u64,
+    /// Objects that the nodes refuse to return.
     missing: u64,
 }
 
@@ -81,43 +66,45 @@ impl Written {
 async fn write_all(
     client: &Client,
     arguments: &ExportArguments,
-    out: impl Write + 'static,
+    out: impl Write,
 ) -> anyhow::Result<Written> {
-    let bucket = arguments.bucket.clone();
-    let mut out = Box::new(BufWriter::new(out));
-    let info = client.bucket(&bucket).await?;
+    let ExportArguments { bucket, concurrency, read, .. } = arguments;
+    let mut out = BufWriter::new(out);
+    let BucketDetails { settings, policy, version, .. } = client.bucket_details(bucket).await?;
     if arguments.settings {
-        let line = SettingsLine { settings: SettingsBody::from(info.settings) };
-        writeln!(out, "{}", serde_json::to_string(&line)?)?;
-    } else if info.version > 0 {
+        let saved = SavedSettings::new(settings, policy, client.cluster().await?.replication);
+        writeln!(out, "{}", serde_json::to_string(&saved)?)?;
+    } else if version > 0 {
         output::note(&format!("{bucket} has settings of its own; --settings exports them too"));
     }
-    let mut list = client.list(&bucket);
-    let mut export = Export {
-        client,
-        bucket,
-        out,
-        progress: Progress::new("objects", None),
-        reads: VecDeque::new(),
-        // Begin with one read at a time: the objects may be large.
-        typical_bytes: IN_FLIGHT_BYTES_MAX,
-        missing: 0,
-    };
-    while let Some(keys) = list.next_page().await.context("cannot list the keys")? {
-        for key in keys {
-            while !export.has_room(usize::from(arguments.concurrency)) {
-                export.finish_first().await?;
+    let patience = read.timeout.unwrap_or(SHORT_PATIENCE);
+    let options =
+        ReadOptions { r: read.r.unwrap_or(settings.r), concurrency: *concurrency, patience };
+    let mut reading = Reading::new(client, bucket, None, options);
+    let (mut progress, mut missing, mut with_own_expiry) = (Progress::new("objects", None), 0, 0);
+    while let Some((key, found)) = reading.next().await? {
+        match found {
+            Found::Object(siblings) => {
+                let is_usual = |sibling| follows_expiry(sibling, settings.expiry);
+                with_own_expiry += u64::from(!siblings.iter().all(is_usual));
+                write_object(&mut out, &key, siblings)?;
+                progress.step();
             }
-            export.begin(key);
+            Found::Refused(message) => {
+                missing += 1;
+                progress.problem(&message);
+            }
         }
     }
-    while !export.reads.is_empty() {
-        export.finish_first().await?;
-    }
-    export.out.flush()?;
-    export.progress.finish();
-    let Export { bucket, progress, missing, .. } = export;
+    out.flush()?;
+    progress.finish();
     output::note(&format!("{} objects, {:.0}/s", progress.done(), progress.rate()));
+    if with_own_expiry > 0 {
+        output::note(&format!(
+            "warning: {with_own_expiry} objects have another expiry than their bucket, which an \
+             export does not hold; `dynamo backup` saves it"
+        ));
+    }
     if missing > 0 {
         output::note(&format!("{missing} objects are missing in the export, see above"));
     } else if progress.done() == 0 {
@@ -126,63 +113,18 @@ async fn write_all(
     Ok(Written { objects: progress.done(), missing })
 }
 
-impl Export<'_> {
-    fn has_room(&self, concurrency: usize) -> bool {
-        let bytes = (self.reads.len() + 1) * self.typical_bytes;
-        self.reads.is_empty() || self.reads.len() < concurrency && bytes <= IN_FLIGHT_BYTES_MAX
+fn write_object(
+    out: &mut impl Write,
+    key: &Key,
+    mut siblings: Vec<SiblingReply>,
+) -> io::Result<()> {
+    // Nodes order siblings by their dots, which an import does not preserve.
+    siblings.sort_by_key(|sibling| (sibling.value.clone(), sibling.content_type.clone()));
+    let several = siblings.len() > 1;
+    for (sibling, number) in siblings.into_iter().zip(0..) {
+        let value = Value { bytes: sibling.value, content_type: sibling.content_type };
+        let line = Line { key: key.clone(), value, sibling: several.then_some(number) };
+        writeln!(out, "{}", write_line(&line))?;
     }
-
-    fn begin(&mut self, key: Key) {
-        let get = self.client.get(&self.bucket, &key);
-        self.reads.push_back((key, tokio::spawn(get.send())));
-    }
-
-    /// Waits for the oldest read, and writes its object.
-    async fn finish_first(&mut self) -> anyhow::Result<()> {
-        let Some((key, read)) = self.reads.pop_front() else { return Ok(()) };
-        let mut object = read.await?;
-        // The first large objects after many small ones may be more than the nodes send at once.
-        // Read such an object again by itself.
-        for pause in PAUSES {
-            if !matches!(object, Err(GetError::Overloaded { .. } | GetError::TimedOut)) {
-                break;
-            }
-            tokio::time::sleep(pause).await;
-            object = self.client.get(&self.bucket, &key).await;
-        }
-        let name = || format!("{}/{}", self.bucket, output::harmless(key.as_bytes()));
-        match object {
-            // The key was deleted or has expired since the listing.
-            Ok(object) if object.siblings.is_empty() => {}
-            Ok(object) => {
-                self.write(&key, object)?;
-                self.progress.step();
-            }
-            // No further attempt would end differently, and the other objects can be exported.
-            Err(error @ GetError::Invalid { .. }) => {
-                self.missing += 1;
-                self.progress.problem(&format!("{}: {error}", name()));
-            }
-            Err(error) => {
-                return Err(error).with_context(|| format!("cannot read {}", name()));
-            }
-        }
-        Ok(())
-    }
-
-    fn write(&mut self, key: &Key, mut object: Object) -> io::Result<()> {
-        // Nodes order siblings by their dots, which an import does not preserve.
-        object
-            .siblings
-            .sort_by_key(|sibling| (sibling.value.clone(), sibling.content_type.clone()));
-        let several = object.siblings.len() > 1;
-        let bytes = object.siblings.iter().map(|sibling| sibling.value.len()).sum();
-        self.typical_bytes = (self.typical_bytes / 2).max(bytes);
-        for (sibling, number) in object.siblings.into_iter().zip(0..) {
-            let value = Value { bytes: sibling.value, content_type: sibling.content_type };
-            let line = Line { key: key.clone(), value, sibling: several.then_some(number) };
-            writeln!(self.out, "{}", write_line(&line))?;
-        }
-        Ok(())
-    }
+    Ok(())
 }

@@ -6,32 +6,27 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::Context as _;
-use dynamo_client::{Bucket, BucketSettings, Client, Context, GetError, PutError, Reconciliation};
+use dynamo_client::{BucketSettings, Client, Reconciliation, SiblingReply};
 
 use super::bucket;
-use super::job::{self, Jobs, same_values};
+use super::comparing::{is_fresh, same_values};
+use super::job::{self, Jobs};
+use super::retries::SHORT_PATIENCE;
+use super::writing::{Destination, Outcome, WriteError};
 use crate::arguments::ImportArguments;
 use crate::import_file::Object;
 use crate::import_source::Source;
-use crate::output;
 use crate::progress::Progress;
+use crate::saved_settings::SavedSettings;
+use crate::{clock, output};
 
 /// Keys that are remembered to warn of repetitions, at about 16 bytes each.
 const KEYS_REMEMBERED_MAX: usize = 1_000_000;
 
-/// How long to wait after each failed attempt at an object, beyond the retries of the client
-/// library. Meanwhile the cluster notices that a node is down.
-pub(super) const PAUSES: [Duration; 3] =
-    [Duration::from_millis(300), Duration::from_secs(1), Duration::from_secs(3)];
-
-enum Imported {
-    Written,
-    Unchanged,
-}
-
 struct Import {
-    client: Client,
-    bucket: Bucket,
+    destination: Destination,
+    /// The expiry that the bucket gives to new values.
+    expiry: Option<Duration>,
     blind: bool,
     progress: Progress,
     hasher: RandomState,
@@ -48,9 +43,16 @@ pub(super) async fn import(
 ) -> anyhow::Result<ExitCode> {
     let ImportArguments { bucket, file, format, blind, concurrency } = arguments;
     let source = Source::open(&file, format).await?;
+    let BucketSettings { r, w, expiry, .. } = client.bucket(&bucket).await?.settings;
     let mut import = Import {
-        client: client.clone(),
-        bucket,
+        expiry,
+        destination: Destination {
+            client: client.clone(),
+            bucket: bucket.clone(),
+            r,
+            w,
+            patience: SHORT_PATIENCE,
+        },
         blind,
         progress: Progress::new("objects", source.count()),
         hasher: RandomState::new(),
@@ -61,7 +63,7 @@ pub(super) async fn import(
         failed: 0,
     };
     let read = job::run(source, concurrency, &mut import).await;
-    let Import { bucket, progress, repeated, with_siblings, unchanged, failed, .. } = import;
+    let Import { progress, repeated, with_siblings, unchanged, failed, .. } = import;
     progress.finish();
     let written = progress.done() - unchanged;
     read.with_context(|| format!("the import stopped after writing {written} objects"))?;
@@ -90,15 +92,16 @@ pub(super) async fn import(
 }
 
 impl Jobs for Import {
-    type Outcome = anyhow::Result<Imported>;
+    type Outcome = Result<Outcome, WriteError>;
 
-    async fn settings(&mut self, settings: BucketSettings) -> anyhow::Result<()> {
-        if self.client.bucket(&self.bucket).await?.settings != settings {
-            let stored = bucket::store(&self.client, &self.bucket, settings).await;
-            stored.context("cannot restore the bucket's settings")?;
-            self.progress.note(&format!("{} now has the settings of the file", self.bucket));
-        }
-        Ok(())
+    async fn settings(&mut self, saved: SavedSettings) -> anyhow::Result<()> {
+        let Destination { client, bucket, .. } = &self.destination;
+        let fitted = saved.fit(client.cluster().await?.replication);
+        let before = client.bucket_details(bucket).await?;
+        let restored = bucket::restore(client, &before, &fitted, &self.progress).await;
+        let BucketSettings { r, w, expiry, .. } = fitted.settings;
+        (self.destination.r, self.destination.w, self.expiry) = (r, w, expiry);
+        restored.context("cannot restore the bucket's settings")
     }
 
     fn bad_line(&mut self, message: &str) {
@@ -107,14 +110,25 @@ impl Jobs for Import {
     }
 
     fn job(&self, object: Object) -> impl Future<Output = Self::Outcome> + Send + 'static {
-        let (client, bucket, blind) = (self.client.clone(), self.bucket.clone(), self.blind);
-        async move { write_with_retries(&client, &bucket, object, blind).await }
+        let (destination, blind, expiry) = (self.destination.clone(), self.blind, self.expiry);
+        let Object { key, values, .. } = object;
+        async move {
+            let versions = values.iter().map(|value| (value.clone(), None)).collect();
+            if blind {
+                return destination.add(&key, versions).await;
+            }
+            let is_equal = |found: &[SiblingReply]| {
+                same_values(&values, found)
+                    && found.iter().all(|sibling| is_fresh(sibling, expiry, clock::wall()))
+            };
+            destination.replace(&key, versions, is_equal).await
+        }
     }
 
     fn ended(&mut self, object: &Object, outcome: Self::Outcome) {
         match outcome {
-            Ok(Imported::Written) => {}
-            Ok(Imported::Unchanged) => self.unchanged += 1,
+            Ok(Outcome::Written) => {}
+            Ok(Outcome::Unchanged) => self.unchanged += 1,
             Err(error) => return self.bad_line(&format!("line {}: {error:#}", object.line)),
         }
         let hash = self.hasher.hash_one(&object.key);
@@ -125,56 +139,4 @@ impl Jobs for Import {
         self.with_siblings += u64::from(object.values.len() > 1);
         self.progress.step();
     }
-}
-
-/// Writes an object, with retries. Each attempt reads the object first, and so notices if an
-/// earlier one took effect after all. A blind write cannot notice that, so it has no retries.
-async fn write_with_retries(
-    client: &Client,
-    bucket: &Bucket,
-    object: Object,
-    blind: bool,
-) -> anyhow::Result<Imported> {
-    let pauses = if blind { &[] } else { &PAUSES[..] };
-    for pause in pauses {
-        match write(client, bucket, object.clone(), blind).await {
-            Ok(imported) => return Ok(imported),
-            Err(error) if is_refusal(&error) => return Err(error),
-            Err(_) => tokio::time::sleep(*pause).await,
-        }
-    }
-    write(client, bucket, object, blind).await
-}
-
-/// Whether the cluster refused the object as invalid, so that a retry cannot help.
-fn is_refusal(error: &anyhow::Error) -> bool {
-    matches!(error.downcast_ref(), Some(PutError::Invalid { .. }))
-        || matches!(error.downcast_ref(), Some(GetError::Invalid { .. }))
-}
-
-/// Writes an object so that it holds exactly the values of the file. With `blind`, they are added
-/// to the values that the object has already.
-async fn write(
-    client: &Client,
-    bucket: &Bucket,
-    object: Object,
-    blind: bool,
-) -> anyhow::Result<Imported> {
-    let mut context: Option<Context> = None;
-    if !blind {
-        let seen = client.get(bucket, &object.key).await?;
-        if same_values(&object.values, &seen.siblings) {
-            return Ok(Imported::Unchanged);
-        }
-        context = Some(seen.context);
-    }
-    for value in object.values {
-        // The first value replaces what was seen, the others stand beside it.
-        let put = client.put(bucket, &object.key, value.bytes).content_type(value.content_type);
-        match context.take() {
-            Some(context) => put.context(context).await?,
-            None => put.await?,
-        };
-    }
-    Ok(Imported::Written)
 }

@@ -5,13 +5,13 @@
 use std::collections::BTreeSet;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 
-use dynamo_client::{BucketSettings, Key};
+use dynamo_client::Key;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
 use crate::import_file::{Entry, Object};
 use crate::import_source::Source;
-use crate::ndjson::Value;
+use crate::saved_settings::SavedSettings;
 
 /// Bound on the objects that are read ahead: enough to keep all workers busy.
 const READ_AHEAD_MAX: usize = 256;
@@ -24,7 +24,7 @@ pub(super) trait Jobs {
     type Outcome: Send + 'static;
 
     /// Runs before the job of any later object begins.
-    async fn settings(&mut self, settings: BucketSettings) -> anyhow::Result<()>;
+    async fn settings(&mut self, saved: SavedSettings) -> anyhow::Result<()>;
     fn bad_line(&mut self, message: &str);
     fn job(&self, object: Object) -> impl Future<Output = Self::Outcome> + Send + 'static;
     fn ended(&mut self, object: &Object, outcome: Self::Outcome);
@@ -106,17 +106,6 @@ impl Drop for Share {
         *self.memory.lock() -= self.bytes;
         self.memory.freed.notify_one();
     }
-}
-
-/// Whether an object has exactly these values, in any order.
-pub(super) fn same_values(expected: &[Value], found: &[dynamo_client::SiblingReply]) -> bool {
-    let mut expected: Vec<(&[u8], &[u8])> =
-        expected.iter().map(|value| (&value.bytes[..], &value.content_type[..])).collect();
-    let mut found: Vec<(&[u8], &[u8])> =
-        found.iter().map(|sibling| (&sibling.value[..], &sibling.content_type[..])).collect();
-    expected.sort_unstable();
-    found.sort_unstable();
-    expected == found
 }
 
 #[cfg(test)]

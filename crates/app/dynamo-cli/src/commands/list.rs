@@ -8,14 +8,14 @@ use base64::engine::general_purpose::STANDARD;
 use dynamo_client::{Client, Key};
 use serde_json::json;
 
+use super::reading::listing;
 use crate::arguments::ListArguments;
 use crate::output;
 
 pub(super) async fn list(client: &Client, arguments: ListArguments) -> anyhow::Result<ExitCode> {
-    let mut list = client.list(&arguments.bucket).prefix(arguments.prefix.clone());
-    if let Some(after) = arguments.after.clone() {
-        list = list.after(Key::new(after)?);
-    }
+    let after = arguments.after.clone().map(Key::new).transpose()?;
+    let mut list = listing(client, &arguments.bucket, after, arguments.read.r)
+        .prefix(arguments.prefix.clone());
     let mut left = arguments.limit.unwrap_or(usize::MAX);
     if let Ok(few) = u32::try_from(left) {
         list = list.page_size(few);

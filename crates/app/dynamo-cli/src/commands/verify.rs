@@ -2,26 +2,42 @@
 
 use std::collections::BTreeMap;
 use std::process::ExitCode;
+use std::time::Duration;
 
 use anyhow::bail;
-use dynamo_client::{Bucket, BucketSettings, Client, GetError, Key, NodeId};
+use dynamo_client::{Bucket, BucketSettings, Client, GetError, Key, NodeId, Replication};
 
-use super::job::{self, Jobs, same_values};
+use super::comparing::{follows_expiry, same_values};
+use super::job::{self, Jobs};
 use crate::arguments::VerifyArguments;
 use crate::import_file::Object;
 use crate::import_source::Source;
 use crate::output;
 use crate::progress::Progress;
+use crate::saved_settings::SavedSettings;
 
 /// Bound on the differences held until the file ends: enough for several hundred thousand keys.
 const PENDING_BYTES_MAX: usize = 128 << 20;
 
-/// The nodes that differ from the file, each with the number of versions that it returned.
-type Differences = Vec<(NodeId, Result<usize, GetError>)>;
+/// The nodes that differ from the file.
+type Differences = Vec<(NodeId, Difference)>;
+
+enum Difference {
+    /// The node returned this many versions, which are not those of the file.
+    Values(usize),
+    /// The values are right, but an import would give them another lifetime.
+    Expiry,
+    Unreadable(GetError),
+}
 
 struct Verification {
     client: Client,
     bucket: Bucket,
+    replication: Replication,
+    /// Gets name it, because the bucket's policy may let them end with fewer replicas.
+    r: u8,
+    /// The expiry that an import of the file gives to its values.
+    expiry: Option<Duration>,
     progress: Progress,
     names: BTreeMap<NodeId, String>,
     /// Differences with their line. They count unless a later line repeats the key.
@@ -56,8 +72,12 @@ pub(super) async fn verify(
              --reachable"
         );
     }
+    let BucketSettings { r, expiry, .. } = client.bucket(&bucket).await?.settings;
     let mut verification = Verification {
         client: client.clone(),
+        replication: view.replication,
+        r,
+        expiry,
         bucket,
         progress: Progress::new("objects", source.count()),
         names,
@@ -76,8 +96,11 @@ pub(super) async fn verify(
 impl Jobs for Verification {
     type Outcome = Differences;
 
-    async fn settings(&mut self, settings: BucketSettings) -> anyhow::Result<()> {
-        self.settings_differ = self.client.bucket(&self.bucket).await?.settings != settings;
+    async fn settings(&mut self, saved: SavedSettings) -> anyhow::Result<()> {
+        let fitted = saved.fit(self.replication);
+        self.settings_differ =
+            !fitted.is_in_force(&self.client.bucket_details(&self.bucket).await?);
+        self.expiry = fitted.settings.expiry;
         Ok(())
     }
 
@@ -87,15 +110,21 @@ impl Jobs for Verification {
     }
 
     fn job(&self, object: Object) -> impl Future<Output = Differences> + Send + 'static {
-        let get = self.client.get(&self.bucket, &object.key);
+        let get = self.client.get(&self.bucket, &object.key).r(self.r);
         let nodes: Vec<NodeId> = self.names.keys().copied().collect();
+        let expiry = self.expiry;
         async move {
             let mut differences = Vec::new();
             for node in nodes {
-                match get.clone().only_at(node).await {
-                    Ok(found) if same_values(&object.values, &found.siblings) => {}
-                    found => differences.push((node, found.map(|found| found.siblings.len()))),
-                }
+                let difference = match get.clone().only_at(node).await.map(|found| found.siblings) {
+                    Err(error) => Difference::Unreadable(error),
+                    Ok(found) if !same_values(&object.values, &found) => {
+                        Difference::Values(found.len())
+                    }
+                    Ok(found) if found.iter().all(|one| follows_expiry(one, expiry)) => continue,
+                    Ok(_) => Difference::Expiry,
+                };
+                differences.push((node, difference));
             }
             differences
         }
@@ -127,13 +156,14 @@ impl Verification {
         self.pending_bytes = 0;
         for (key, (line, differences)) in std::mem::take(&mut self.pending) {
             let key = output::harmless(key.as_bytes());
-            for (node, versions) in differences {
+            for (node, difference) in differences {
                 *self.differences.entry(node).or_default() += 1;
-                let found = match versions {
-                    Ok(0) => "is absent".to_owned(),
-                    Ok(1) => "has another value".to_owned(),
-                    Ok(several) => format!("has {several} versions"),
-                    Err(error) => format!("cannot be read: {error}"),
+                let found = match difference {
+                    Difference::Values(0) => "is absent".to_owned(),
+                    Difference::Values(1) => "has another value".to_owned(),
+                    Difference::Values(several) => format!("has {several} versions"),
+                    Difference::Expiry => "has another expiry than an import gives it".to_owned(),
+                    Difference::Unreadable(error) => format!("cannot be read: {error}"),
                 };
                 self.progress
                     .problem(&format!("{}: line {line}: {key} {found}", self.names[&node]));

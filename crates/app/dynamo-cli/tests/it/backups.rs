@@ -90,6 +90,32 @@ fn settings_are_exported_on_request_and_then_restored_and_verified() {
 }
 
 #[test]
+fn settings_of_a_larger_cluster_are_adapted_and_then_verify() {
+    let store = FakeStore::start(1);
+    let file = br#"{"settings":{"profile":"timestamp","reconciliation":"last-write-wins","r":2,
+        "w":3,"durability":"synced","expiry_ms":null},"replication":3}"#;
+    let run = |command| store.dynamo_with_input(&[command, "b", "-"], file);
+    assert_says(&run("import"), 0, "warning: b: r=2 w=3 of N=3 become r=1 w=1 of N=1");
+    assert_eq!(store.json(&["bucket", "show", "b", "--json"])["w"], 1);
+    assert_says(&run("verify"), 0, "");
+}
+
+#[test]
+fn an_equal_value_with_another_expiry_is_a_difference() {
+    let store = FakeStore::start(1);
+    let run = |command| store.dynamo_with_input(&[command, "b", "-"], EXPORT.as_bytes());
+    let set = |seconds| store.dynamo(&["bucket", "set", "b", "--expiry-seconds", seconds]);
+    assert_says(&set("60"), 0, "existing values keep theirs");
+    assert_says(&run("import"), 0, "1 objects written");
+    assert_says(&set("0"), 0, "existing values keep theirs");
+    assert_says(&store.dynamo(&["export", "b"]), 0, "1 objects have another expiry");
+    assert_says(&run("verify"), 1, "a has another expiry");
+    assert_says(&run("import"), 0, "1 objects written");
+    assert_says(&run("verify"), 0, "");
+    assert_says(&run("import"), 0, "1 unchanged");
+}
+
+#[test]
 fn scattered_siblings_are_all_kept_and_a_repeated_key_verifies() {
     let store = FakeStore::start(1);
     let file = br#"{"key":"k","value":"tea","sibling":1}

@@ -16,8 +16,8 @@ use dynamo_messages::{
 use dynamo_transport::certificates::Authority;
 use dynamo_transport::{PeerName, Role};
 use dynamo_types::{
-    ActorId, Bucket, BucketSettings, ClusterId, Key, NodeId, ObjectName, PartitionId, Profile,
-    Replication, RequestId, WallTime,
+    ActorId, Bucket, BucketSettings, ClusterId, Expiry, Key, NodeId, ObjectName, PartitionId,
+    Profile, Replication, RequestId, WallTime,
 };
 use dynamo_versioning::{Content, Dot, VersionsDigest};
 use nix::pty::openpty;
@@ -485,10 +485,14 @@ impl Store {
             };
             covered.push(counter);
         }
-        let added = match mutation.content {
+        let mut added = match mutation.content {
             Content::Value { bytes, content_type } => Some(self.sibling(bytes, content_type)),
             Content::Tombstone => None,
         };
+        let expiry = self.buckets.get(&mutation.name.bucket).and_then(|entry| entry.0.expiry);
+        if let Some((added, expiry)) = added.as_mut().zip(expiry) {
+            added.expires_at = Expiry::After(expiry).moment(added.written_at);
+        }
         let siblings = self.objects.entry(mutation.name).or_default();
         siblings.retain(|sibling| !covered.contains(&sibling.dot.counter));
         siblings.extend(added);

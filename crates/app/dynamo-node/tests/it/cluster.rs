@@ -69,12 +69,17 @@ impl Cluster {
 
     /// Makes the files of a cluster with N = 3; no node runs yet.
     pub(crate) fn create(nodes: usize) -> Self {
+        Self::create_with(nodes, "")
+    }
+
+    /// `options` are further options of `init`, each after a space.
+    fn create_with(nodes: usize, options: &str) -> Self {
         let cluster = Self::plan(nodes);
         let quic_base = cluster.http_base - HTTP_ABOVE_QUIC;
         let Self { host, http_base, directory, .. } = &cluster;
         let ports = format!("--quic-base {quic_base} --http-base {http_base}");
         make(
-            &format!("init --partitions 16 --host {host} --nodes {nodes} {ports}"),
+            &format!("init --partitions 16 --host {host} --nodes {nodes} {ports}{options}"),
             directory.path(),
         );
         cluster
@@ -103,10 +108,19 @@ impl Cluster {
 
     /// A cluster whose nodes are all ready.
     pub(crate) fn start(nodes: usize) -> Self {
-        let mut cluster = Self::create(nodes);
-        (1..=nodes).for_each(|number| cluster.run(number));
-        (1..=nodes).for_each(|number| cluster.wait_ready(number));
-        cluster
+        Self::create(nodes).run_all()
+    }
+
+    /// A ready cluster of `n` nodes with N = `n`.
+    pub(crate) fn start_with_replication(n: usize) -> Self {
+        Self::create_with(n, &format!(" --replication {n}")).run_all()
+    }
+
+    fn run_all(mut self) -> Self {
+        let numbers = 1..=self.nodes.len();
+        numbers.clone().for_each(|number| self.run(number));
+        numbers.for_each(|number| self.wait_ready(number));
+        self
     }
 
     /// Makes the files of one more node, which does not run yet. Returns its number.

@@ -36,5 +36,6 @@ mod reloading;
 mod remedies;
 mod replication;
 mod restarts;
+mod restores;
 mod service;
 mod starting;

@@ -1,0 +1,172 @@
+//! A part: some objects of one bucket, in a compressed file that fits in memory.
+
+use std::fs::File;
+use std::io::{self, Read as _, Write as _};
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context as _, ensure};
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use bytes::{Buf as _, BufMut as _, Bytes};
+use dynamo_client::{Key, WallTime};
+use dynamo_types::limits::OBJECT_BYTES_MAX;
+use serde::{Deserialize, Serialize};
+
+use crate::ndjson::Value;
+
+/// A part is closed at this size before compression. An interruption costs two parts at most, and
+/// both commands hold only a few in memory.
+const FULL_BYTES: usize = 8 << 20;
+/// No part is larger, compressed or not: a nearly full part, the largest object, and a margin.
+const BYTES_MAX: u64 = (FULL_BYTES + 2 * OBJECT_BYTES_MAX) as u64;
+/// Stands in the place of an expiry time. No saved version expired at the start of 1970.
+const NEVER: u64 = 0;
+
+/// An object with all its siblings, oldest first.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct SavedObject {
+    pub(crate) key: Key,
+    pub(crate) versions: Vec<(Value, Option<WallTime>)>,
+}
+
+/// The objects of a part that is not written yet.
+#[derive(Default)]
+pub(crate) struct Draft {
+    bytes: Vec<u8>,
+    objects: u64,
+    missing: u64,
+    last_key: Option<Key>,
+}
+
+impl Draft {
+    pub(crate) fn add(&mut self, object: SavedObject) {
+        let out = &mut self.bytes;
+        put_field(out, object.key.as_bytes());
+        put_count(out, object.versions.len());
+        for (value, expires_at) in &object.versions {
+            out.put_u64(expires_at.map_or(NEVER, |moment| moment.0));
+            put_field(out, &value.content_type);
+            put_field(out, &value.bytes);
+        }
+        self.objects += 1;
+        self.last_key = Some(object.key);
+    }
+
+    /// Notes an object that the cluster refuses to return.
+    pub(crate) fn add_missing(&mut self, key: Key) {
+        self.missing += 1;
+        self.last_key = Some(key);
+    }
+
+    pub(crate) fn is_full(&self) -> bool {
+        self.bytes.len() >= FULL_BYTES
+    }
+
+    /// Writes and syncs the file. Returns `None` for an empty draft, which needs no file.
+    pub(super) fn write(self, directory: &Path, number: u64) -> io::Result<Option<Part>> {
+        let Some(last_key) = self.last_key else { return Ok(None) };
+        // The manifest has a checksum of the whole file.
+        let mut encoder = lz4::EncoderBuilder::new()
+            .checksum(lz4::ContentChecksum::NoChecksum)
+            .block_checksum(lz4::liblz4::BlockChecksum::NoBlockChecksum)
+            .build(Vec::with_capacity(self.bytes.len() + self.bytes.len() / 64))?;
+        encoder.write_all(&self.bytes)?;
+        let (compressed, finished) = encoder.finish();
+        finished?;
+        let mut file = File::create(path(directory, number))?;
+        file.write_all(&compressed)?;
+        file.sync_all()?;
+        Ok(Some(Part {
+            number,
+            bytes: compressed.len() as u64,
+            blake3: blake3::hash(&compressed).to_string(),
+            objects: self.objects,
+            missing: self.missing,
+            last_key_base64: STANDARD.encode(last_key.as_bytes()),
+        }))
+    }
+}
+
+/// What the manifest says of a part.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct Part {
+    pub(super) number: u64,
+    pub(super) bytes: u64,
+    blake3: String,
+    pub(super) objects: u64,
+    pub(super) missing: u64,
+    last_key_base64: String,
+}
+
+impl Part {
+    /// The key after which the next part of the bucket begins.
+    pub(super) fn last_key(&self) -> anyhow::Result<Key> {
+        Ok(Key::new(STANDARD.decode(&self.last_key_base64)?)?)
+    }
+
+    /// Reads the file, and compares it with its checksum.
+    pub(super) fn read(&self, directory: &Path) -> anyhow::Result<Vec<u8>> {
+        let path = path(directory, self.number);
+        let mut compressed = Vec::with_capacity(usize::try_from(self.bytes.min(BYTES_MAX))?);
+        File::open(&path)
+            .and_then(|file| file.take(BYTES_MAX).read_to_end(&mut compressed))
+            .with_context(|| format!("cannot read {}", path.display()))?;
+        let is_intact = blake3::hash(&compressed).to_string() == self.blake3;
+        ensure!(is_intact, "{} is damaged: it does not match its checksum", path.display());
+        Ok(compressed)
+    }
+
+    pub(crate) fn objects(&self, directory: &Path) -> anyhow::Result<Objects> {
+        let compressed = self.read(directory)?;
+        let mut bytes = Vec::with_capacity(FULL_BYTES + FULL_BYTES / 8);
+        lz4::Decoder::new(&compressed[..])?.take(BYTES_MAX).read_to_end(&mut bytes)?;
+        Ok(Objects { rest: bytes.into(), left: self.objects })
+    }
+}
+
+/// The objects of a part, in the order of the ring. Their values share the part's memory.
+pub(crate) struct Objects {
+    rest: Bytes,
+    left: u64,
+}
+
+impl Objects {
+    pub(crate) fn next(&mut self) -> anyhow::Result<Option<SavedObject>> {
+        if self.left == 0 {
+            ensure!(self.rest.is_empty(), "a part holds more objects than the manifest says");
+            return Ok(None);
+        }
+        self.left -= 1;
+        self.object().map(Some).context("a part holds a malformed object")
+    }
+
+    fn object(&mut self) -> Option<SavedObject> {
+        let key = Key::new(self.field()?).ok()?;
+        let mut versions = Vec::with_capacity(1);
+        for _ in 0..self.rest.try_get_u32().ok()? {
+            let moment = self.rest.try_get_u64().ok()?;
+            let (content_type, bytes) = (self.field()?, self.field()?);
+            let expires_at = (moment != NEVER).then_some(WallTime(moment));
+            versions.push((Value { bytes, content_type }, expires_at));
+        }
+        Some(SavedObject { key, versions })
+    }
+
+    fn field(&mut self) -> Option<Bytes> {
+        let length = usize::try_from(self.rest.try_get_u32().ok()?).ok()?;
+        (length <= self.rest.len()).then(|| self.rest.split_to(length))
+    }
+}
+
+pub(super) fn path(directory: &Path, number: u64) -> PathBuf {
+    directory.join(format!("{number:08}.lz4"))
+}
+
+fn put_field(out: &mut Vec<u8>, bytes: &[u8]) {
+    put_count(out, bytes.len());
+    out.extend_from_slice(bytes);
+}
+
+fn put_count(out: &mut Vec<u8>, count: usize) {
+    out.put_u32(u32::try_from(count).expect("an object fits in one reply"));
+}

@@ -1,0 +1,199 @@
+//! The files of a backup: what is written reads back, and no damage goes unnoticed.
+
+use std::fs;
+use std::path::Path;
+
+use dynamo_client::{Bucket, ClusterId, Key, WallTime};
+use proptest::prelude::*;
+use tempfile::{TempDir, tempdir};
+
+use super::check::{Selection, check};
+use super::manifest::{self, Entry, Place, Start};
+use super::part::{self, Draft, SavedObject};
+use super::writer::Writer;
+use crate::ndjson::Value;
+
+fn bucket(name: &str) -> Bucket {
+    Bucket::new(name.to_owned()).unwrap()
+}
+
+fn object(key: &'static str) -> SavedObject {
+    let value = Value { bytes: "v".into(), content_type: "t".into() };
+    SavedObject { key: Key::new(key).unwrap(), versions: vec![(value, Some(WallTime(0x0102)))] }
+}
+
+fn draft(objects: impl IntoIterator<Item = SavedObject>) -> Draft {
+    let mut draft = Draft::default();
+    objects.into_iter().for_each(|object| draft.add(object));
+    draft
+}
+
+fn open(directory: &Path) -> anyhow::Result<Writer> {
+    Writer::open(directory, ClusterId(1), &[])
+}
+
+/// Saves the keys 1 and 2 of the bucket `a` and the key 3 of `b`, each in a part of its own.
+fn unfinished() -> (TempDir, Writer) {
+    let directory = tempdir().unwrap();
+    let mut writer = open(directory.path()).unwrap();
+    for (name, keys) in [("a", &["1", "2"][..]), ("b", &["3"])] {
+        writer.begin_bucket(&bucket(name), None).unwrap();
+        keys.iter().for_each(|key| writer.add_part(draft([object(key)])).unwrap());
+    }
+    (directory, writer)
+}
+
+fn finished() -> TempDir {
+    let (directory, mut writer) = unfinished();
+    writer.finish().unwrap();
+    directory
+}
+
+fn is_whole(directory: &Path, only: &[Bucket]) -> bool {
+    check(directory, only, drop).is_ok_and(|report| report.defect().is_none())
+}
+
+fn objects(directory: &Path, only: &[Bucket]) -> Vec<SavedObject> {
+    let (mut entries, mut found) = (Selection::open(directory, only).unwrap(), Vec::new());
+    while let Some(entry) = entries.next().unwrap() {
+        let Entry::Part(part) = entry else { continue };
+        let mut objects = part.objects(directory).unwrap();
+        found.extend(std::iter::from_fn(|| objects.next().unwrap()));
+    }
+    found
+}
+
+#[track_caller]
+fn assert_refused<T>(result: anyhow::Result<T>, words: &str) {
+    let message = format!("{:#}", result.err().unwrap());
+    assert!(message.contains(words), "{message}");
+}
+
+fn any_object() -> impl Strategy<Value = SavedObject> {
+    let bytes = |lengths| prop::collection::vec(any::<u8>(), lengths);
+    let version = (bytes(0..300), bytes(0..9), prop::option::of(1..=u64::MAX)).prop_map(
+        |(bytes, content_type, moment)| {
+            (Value { bytes: bytes.into(), content_type: content_type.into() }, moment.map(WallTime))
+        },
+    );
+    (bytes(1..20), prop::collection::vec(version, 1..4))
+        .prop_map(|(key, versions)| SavedObject { key: Key::new(key).unwrap(), versions })
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(24))]
+
+    #[test]
+    fn objects_read_back_exactly(saved in prop::collection::vec(any_object(), 0..20)) {
+        let directory = tempdir().unwrap();
+        let mut writer = open(directory.path()).unwrap();
+        writer.begin_bucket(&bucket("a"), None).unwrap();
+        writer.add_part(draft(saved.clone())).unwrap();
+        prop_assert_eq!(objects(directory.path(), &[]), saved);
+    }
+}
+
+#[test]
+fn a_part_is_an_lz4_frame_of_the_documented_bytes() {
+    let directory = finished();
+    let file = fs::File::open(directory.path().join("00000001.lz4")).unwrap();
+    let mut bytes = Vec::new();
+    std::io::copy(&mut lz4::Decoder::new(file).unwrap(), &mut bytes).unwrap();
+    assert_eq!(bytes, b"\0\0\0\x011\0\0\0\x01\0\0\0\0\0\0\x01\x02\0\0\0\x01t\0\0\0\x01v");
+}
+
+#[test]
+fn no_changed_byte_shortened_file_or_lost_line_is_taken_for_whole() {
+    let directory = finished();
+    let directory = directory.path();
+    for path in [directory.join(manifest::FILE_NAME), part::path(directory, 2)] {
+        let intact = fs::read(&path).unwrap();
+        let changed = (0..intact.len()).map(|at| {
+            let mut changed = intact.clone();
+            changed[at] ^= 1;
+            changed
+        });
+        let shortened = (0..intact.len()).map(|length| intact[..length].to_vec());
+        let lines: Vec<&[u8]> = intact.split_inclusive(|byte| *byte == b'\n').collect();
+        let lacking = (0..lines.len()).map(|at| [&lines[..at], &lines[at + 1..]].concat().concat());
+        for damaged in changed.chain(shortened).chain(lacking) {
+            fs::remove_file(&path).unwrap();
+            fs::write(&path, &damaged).unwrap();
+            assert!(!is_whole(directory, &[]), "{}", damaged.escape_ascii());
+        }
+        fs::write(&path, intact).unwrap();
+        assert!(is_whole(directory, &[]));
+    }
+}
+
+#[test]
+fn a_bucket_is_whole_although_another_one_is_not() {
+    let directory = finished();
+    let directory = directory.path();
+    fs::remove_file(part::path(directory, 1)).unwrap();
+    assert!(!is_whole(directory, &[bucket("a")]));
+    assert!(is_whole(directory, &[bucket("b")]));
+    assert_eq!(objects(directory, &[bucket("b")]), [object("3")]);
+    assert_refused(check(directory, &[bucket("c")], drop), "no bucket c");
+}
+
+#[test]
+fn a_backup_that_lacks_an_object_is_not_whole() {
+    let (directory, mut writer) = unfinished();
+    let mut draft = Draft::default();
+    draft.add_missing(object("4").key);
+    writer.add_part(draft).unwrap();
+    writer.finish().unwrap();
+    assert!(
+        check(directory.path(), &[], drop).unwrap().defect().unwrap().contains("lacks 1 objects")
+    );
+}
+
+#[test]
+fn a_backup_goes_on_before_a_torn_line_or_a_damaged_part() {
+    let (directory, _) = unfinished();
+    let directory = directory.path();
+    let manifest = directory.join(manifest::FILE_NAME);
+    let text = fs::read(&manifest).unwrap();
+    fs::write(&manifest, &text[..text.len() - 9]).unwrap();
+    let saved = open(directory).unwrap().saved().clone();
+    assert_eq!((saved.bucket, saved.key, saved.objects), (Some(bucket("b")), None, 2));
+    assert!(!part::path(directory, 3).exists());
+
+    fs::write(part::path(directory, 2), "damaged").unwrap();
+    let mut writer = open(directory).unwrap();
+    let saved = writer.saved().clone();
+    assert_eq!((saved.bucket, saved.key), (Some(bucket("a")), Some(object("1").key)));
+    writer.add_part(draft([object("5")])).unwrap();
+    writer.finish().unwrap();
+    assert!(is_whole(directory, &[]));
+    assert_eq!(objects(directory, &[]), [object("1"), object("5")]);
+}
+
+#[test]
+fn a_backup_never_writes_into_a_directory_that_holds_something_else() {
+    let (directory, writer) = unfinished();
+    assert_refused(open(directory.path()), "another backup is writing");
+    drop(writer);
+    assert_refused(Writer::open(directory.path(), ClusterId(2), &[]), "another cluster");
+    assert_refused(Writer::open(directory.path(), ClusterId(1), &[bucket("a")]), "other buckets");
+
+    let directory = finished();
+    assert_refused(open(directory.path()), "was finished");
+    let manifest = directory.path().join(manifest::FILE_NAME);
+    let damaged = fs::read_to_string(&manifest).unwrap().replace("\"b\"", "\"c\"");
+    fs::write(&manifest, &damaged).unwrap();
+    assert_refused(open(directory.path()), "line 5 of manifest.ndjson is damaged");
+    assert_eq!(fs::read_to_string(&manifest).unwrap(), damaged);
+    fs::remove_file(manifest).unwrap();
+    assert_refused(open(directory.path()), "new or empty directory");
+}
+
+#[test]
+fn a_backup_of_a_later_format_is_refused() {
+    let directory = tempdir().unwrap();
+    let start = Start { format: u16::MAX, cluster: String::new(), at: String::new(), only: vec![] };
+    let line = Place::default().encode(&Entry::Start(start)).unwrap();
+    fs::write(directory.path().join(manifest::FILE_NAME), line).unwrap();
+    assert_refused(check(directory.path(), &[], drop), "a later release");
+}

@@ -1,0 +1,144 @@
+//! Reads all objects of a bucket, many at once, for `export` and `backup`.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use anyhow::Context as _;
+use dynamo_client::{Bucket, Client, Get, GetError, Key, List, ListError, Object, SiblingReply};
+use tokio::task::JoinHandle;
+
+use super::retries::{RequestError as _, Retries, repeat};
+use crate::output;
+
+/// Bytes of the objects that are read at once: half of what a node lets wait for one client.
+const IN_FLIGHT_BYTES_MAX: usize = 16 << 20;
+
+/// How to read.
+#[derive(Clone, Copy)]
+pub(super) struct ReadOptions {
+    /// Always named, because a get without it may follow the bucket's policy and ask one replica.
+    pub(super) r: u8,
+    pub(super) concurrency: u16,
+    pub(super) patience: Duration,
+}
+
+/// What a bucket holds under a key.
+pub(super) enum Found {
+    /// At least one sibling.
+    Object(Vec<SiblingReply>),
+    /// The nodes refuse to return the object. The message names it and the cause.
+    Refused(String),
+}
+
+/// The objects of a bucket in the order of its listing, so that equal buckets give equal files.
+pub(super) struct Reading {
+    client: Client,
+    bucket: Bucket,
+    options: ReadOptions,
+    /// The keys of the current page that are not being read yet.
+    keys: std::vec::IntoIter<Key>,
+    /// The next page, which is fetched meanwhile.
+    page: Option<JoinHandle<PageResult>>,
+    reads: VecDeque<(Key, JoinHandle<Result<Object, GetError>>)>,
+    /// A guess of the next object's size: that of the last one, but at least half of the last guess.
+    typical_bytes: usize,
+}
+
+type PageResult = Result<Option<(Vec<Key>, List)>, ListError>;
+
+impl Reading {
+    pub(super) fn new(
+        client: &Client,
+        bucket: &Bucket,
+        after: Option<Key>,
+        options: ReadOptions,
+    ) -> Self {
+        let list = listing(client, bucket, after, Some(options.r));
+        Self {
+            client: client.clone(),
+            bucket: bucket.clone(),
+            options,
+            keys: Vec::new().into_iter(),
+            page: Some(tokio::spawn(next_page(list, options.patience))),
+            reads: VecDeque::new(),
+            // Begin with one read at a time: the objects may be large.
+            typical_bytes: IN_FLIGHT_BYTES_MAX,
+        }
+    }
+
+    pub(super) async fn next(&mut self) -> anyhow::Result<Option<(Key, Found)>> {
+        loop {
+            self.begin_reads().await?;
+            let Some((key, read)) = self.reads.pop_front() else { return Ok(None) };
+            let mut object = read.await?;
+            // The first large objects after many small ones may be more than the nodes send at
+            // once. So only the oldest read is repeated, and no other begins meanwhile.
+            if object.as_ref().is_err_and(|error| !error.is_refusal()) {
+                object = repeat(self.options.patience, || self.get(&key)).await;
+            }
+            let name = || format!("{}/{}", self.bucket, output::harmless(key.as_bytes()));
+            let found = match object {
+                // The key was deleted or has expired since the listing.
+                Ok(object) if object.siblings.is_empty() => continue,
+                Ok(Object { siblings, .. }) => {
+                    let bytes = siblings.iter().map(|sibling| sibling.value.len()).sum();
+                    self.typical_bytes = (self.typical_bytes / 2).max(bytes);
+                    Found::Object(siblings)
+                }
+                Err(error) if error.is_refusal() => Found::Refused(format!("{}: {error}", name())),
+                Err(error) => return Err(error).context(format!("cannot read {}", name())),
+            };
+            return Ok(Some((key, found)));
+        }
+    }
+
+    async fn begin_reads(&mut self) -> anyhow::Result<()> {
+        while self.has_room() {
+            if let Some(key) = self.keys.next() {
+                let read = tokio::spawn(self.get(&key).into_future());
+                self.reads.push_back((key, read));
+                continue;
+            }
+            let Some(page) = self.page.take() else { break };
+            let page = page.await?;
+            let page = page.with_context(|| format!("cannot list the keys of {}", self.bucket))?;
+            if let Some((keys, list)) = page {
+                self.keys = keys.into_iter();
+                self.page = Some(tokio::spawn(next_page(list, self.options.patience)));
+            }
+        }
+        Ok(())
+    }
+
+    fn has_room(&self) -> bool {
+        let reads = self.reads.len();
+        let fits = (reads + 1) * self.typical_bytes <= IN_FLIGHT_BYTES_MAX;
+        reads == 0 || fits && reads < usize::from(self.options.concurrency)
+    }
+
+    fn get(&self, key: &Key) -> Get {
+        self.client.get(&self.bucket, key).r(self.options.r)
+    }
+}
+
+pub(super) fn listing(client: &Client, bucket: &Bucket, after: Option<Key>, r: Option<u8>) -> List {
+    let mut list = client.list(bucket);
+    if let Some(key) = after {
+        list = list.after(key);
+    }
+    if let Some(r) = r {
+        list = list.r(r);
+    }
+    list
+}
+
+/// Returns the next keys and the rest of the listing, or `None` at its end.
+pub(super) async fn next_page(mut list: List, patience: Duration) -> PageResult {
+    let mut retries = Retries::new(patience);
+    loop {
+        match list.next_page().await {
+            Ok(keys) => return Ok(keys.map(|keys| (keys, list))),
+            Err(error) => retries.after(error).await?,
+        }
+    }
+}

@@ -1,0 +1,74 @@
+//! Repeats the requests of a long command, beyond the retries of the client library. Meanwhile the
+//! cluster notices that a node is down, or the node returns.
+
+use std::time::{Duration, Instant};
+
+use dynamo_client::{DescribeError, GetError, ListError, PutError};
+
+use crate::clock;
+
+/// How long `import` and `export` repeat a request: enough to notice that a node is down.
+pub(super) const SHORT_PATIENCE: Duration = Duration::from_secs(5);
+/// How long `backup` and `restore` repeat a request: enough for the restart of a node.
+pub(super) const LONG_PATIENCE: Duration = Duration::from_secs(60);
+
+const FIRST_PAUSE: Duration = Duration::from_millis(300);
+/// A longer pause would only delay the command after the cluster has recovered.
+const PAUSE_MAX: Duration = Duration::from_secs(2);
+
+/// The error of a request.
+pub(super) trait RequestError {
+    /// Whether the request is invalid, so that no further attempt would end differently.
+    fn is_refusal(&self) -> bool;
+}
+
+macro_rules! request_errors {
+    ($($error:ty),*) => {$(
+        impl RequestError for $error {
+            fn is_refusal(&self) -> bool {
+                matches!(self, Self::Invalid { .. })
+            }
+        }
+    )*};
+}
+request_errors!(DescribeError, GetError, ListError, PutError);
+
+/// The repetitions of one request.
+pub(super) struct Retries {
+    patience: Duration,
+    first_failure: Option<Instant>,
+    pause: Duration,
+}
+
+impl Retries {
+    /// No attempt begins later than `patience` after the first failure.
+    pub(super) fn new(patience: Duration) -> Self {
+        Self { patience, first_failure: None, pause: FIRST_PAUSE }
+    }
+
+    /// Waits until the next attempt is due. Returns `error` if there shall be none.
+    pub(super) async fn after<E: RequestError>(&mut self, error: E) -> Result<(), E> {
+        let now = clock::now();
+        let failing_for = now - *self.first_failure.get_or_insert(now);
+        if error.is_refusal() || failing_for + self.pause > self.patience {
+            return Err(error);
+        }
+        tokio::time::sleep(self.pause).await;
+        self.pause = PAUSE_MAX.min(2 * self.pause);
+        Ok(())
+    }
+}
+
+/// Repeats a request that changes nothing.
+pub(super) async fn repeat<T, E: RequestError, F: IntoFuture<Output = Result<T, E>>>(
+    patience: Duration,
+    mut request: impl FnMut() -> F,
+) -> Result<T, E> {
+    let mut retries = Retries::new(patience);
+    loop {
+        match request().await {
+            Ok(answer) => return Ok(answer),
+            Err(error) => retries.after(error).await?,
+        }
+    }
+}
