@@ -94,6 +94,9 @@ fn start_log(settings: &settings::Settings) {
 fn create(arguments: InitArguments) -> Result<()> {
     let plan = init::ClusterPlan::from(arguments);
     let genesis = init::create(&plan)?;
+    if let Some(advice) = init::zone_loss_advice(&genesis) {
+        report(&advice);
+    }
     let directory = plan.directory.display();
     writeln!(stdout(), "cluster {} in {directory}", genesis.cluster)?;
     for member in &genesis.members {
@@ -120,6 +123,9 @@ fn create(arguments: InitArguments) -> Result<()> {
 fn create_on_machines(arguments: InitArguments) -> Result<()> {
     let plan = init::MachinesPlan::from(arguments);
     let genesis = init::create_on_machines(&plan)?;
+    if let Some(advice) = init::zone_loss_advice(&genesis) {
+        report(&advice);
+    }
     writeln!(stdout(), "cluster {} in {}", genesis.cluster, plan.directory.display())?;
     for member in &genesis.members {
         let (name, node, zone, weight) = (&member.name, member.node, &member.zone, member.weight);

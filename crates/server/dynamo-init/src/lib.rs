@@ -10,6 +10,7 @@
 mod add_node;
 mod files;
 mod machines;
+mod zone_loss;
 
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
@@ -32,6 +33,7 @@ pub use machines::{
     DATA_DIRECTORY, Machine, MachineError, MachinesPlan, START_COMMANDS, create_on_machines,
     next_steps,
 };
+pub use zone_loss::zone_loss_advice;
 
 /// The plan of a cluster whose nodes share one address.
 #[derive(Debug, Clone)]
