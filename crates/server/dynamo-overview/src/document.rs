@@ -8,6 +8,7 @@ use serde::Serialize;
 
 use crate::facts::{Event, Facts, Time};
 use crate::findings::{Finding, Judge, Level};
+use crate::sites::{self, Site};
 use crate::summary::Summary;
 use crate::words::{clause, count};
 
@@ -28,6 +29,7 @@ pub struct Overview {
     pub(crate) pending: Vec<String>,
     #[serde(flatten)]
     pub summary: Summary,
+    pub sites: Vec<Site>,
     pub transfer_seconds_left: Option<u64>,
     pub events: Vec<Event>,
     /// The nodes that may be running behind a cut in the network.
@@ -63,6 +65,7 @@ impl Overview {
             findings,
             beyond_cut: judge.beyond_cut().iter().map(|member| member.id).collect(),
             awaiting_force: lost.into_iter().map(String::from).collect(),
+            sites: sites::of(&facts, &summary),
             summary,
             transfer_seconds_left: facts.transfer_seconds_left,
             events: facts.events.clone(),

@@ -36,6 +36,8 @@ pub struct Figures {
     /// Partitions that the member has not compared with another replica since their link came up.
     pub uncompared_partitions: u64,
     pub unsettled_partitions: Backlog,
+    /// What the member sees of each zone, by the zone's name.
+    pub zones: BTreeMap<String, ZoneView>,
     pub free_bytes: Option<u64>,
     pub free_bytes_min: u64,
     pub storage_stopped: bool,
@@ -94,6 +96,19 @@ pub struct RefusedCopy {
 pub struct CopyRefusal {
     pub by: u64,
     pub original: Option<String>,
+}
+
+/// What one member sees of the members of a zone.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct ZoneView {
+    pub members: u64,
+    /// The members with a link. The reporting member counts in its own zone.
+    pub reachable: u64,
+    /// The shortest round trip among the links.
+    pub round_trip_us: Option<u64>,
+    /// The age of the oldest comparison of a partition with any of the members.
+    pub lag_seconds: Option<u64>,
 }
 
 /// Work that a node has yet to do.

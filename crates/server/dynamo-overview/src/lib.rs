@@ -23,6 +23,7 @@ pub mod figures;
 pub mod findings;
 pub mod reach;
 mod serving;
+pub mod sites;
 pub mod summary;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;

@@ -10,7 +10,7 @@ use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use crate::buckets::{self, Buckets};
 use crate::html::{Html, all, command, html, time};
 use crate::key::FoundKey;
-use crate::{nodes, ring};
+use crate::{nodes, ring, sites};
 
 /// The newest events fit beside the ring. The others are in a closed list.
 const OPEN_EVENTS_MAX: usize = 5;
@@ -99,7 +99,8 @@ pub fn cluster(
          placeholder='bucket/key, or a node' autocapitalize=none spellcheck=false>\
          <button>Find</button></form></div></header>\
          <main>{}{}<div class=columns><div><section class=result>{}</section>\
-         <section class=transfers>{}</section>{}{}</div>{}{}</div></main>{}",
+         <section class=transfers>{}</section><section class=sites>{}</section>\
+         {}{}</div>{}{}</div></main>{}",
         overview.answered_by,
         time(overview.time),
         text,
@@ -107,6 +108,7 @@ pub fn cluster(
         top,
         all(result),
         transfers(overview),
+        sites::table(&overview.sites),
         nodes::section(overview),
         buckets::section(buckets),
         ring::figure(overview, key),

@@ -2,7 +2,7 @@
 //!
 //! The node writes all of the page, so it works without JavaScript. The script only fetches the body
 //! again and updates it in place. Start with [`cluster`] in `layout`, which arranges the parts:
-//! `nodes`, `buckets`, `ring` and `key`. `html` escapes untrusted text.
+//! `sites`, `nodes`, `buckets`, `ring` and `key`. `html` escapes untrusted text.
 
 mod buckets;
 mod html;
@@ -10,6 +10,7 @@ mod key;
 mod layout;
 mod nodes;
 mod ring;
+mod sites;
 #[cfg(test)]
 mod tests;
 

@@ -203,6 +203,7 @@ impl EventLoop {
             disk: self.executor.disk.report(self.clock.monotonic()),
             client_links: self.executor.links.client_count(),
             hints: self.node.hints().collect(),
+            zones: crate::zones::views(self.executor.peers.own(), &self.node, &self.executor.links),
             hint_bytes: self.node.hint_bytes(),
             incomplete_partitions: self.node.incomplete_partitions(),
             deleted_records: self.node.dead_records(),

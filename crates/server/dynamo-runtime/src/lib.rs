@@ -38,5 +38,6 @@ mod runtime;
 mod seeds;
 mod survey;
 mod waiters;
+mod zones;
 
 pub use runtime::{Disk, Runtime, bind_quic};

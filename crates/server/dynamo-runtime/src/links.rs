@@ -1,6 +1,7 @@
 //! The open links: one to each reachable member, and those of unknown nodes and native clients.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use bytes::Bytes;
 use dynamo_messages::{Envelope, PeerMessage, encode_peer};
@@ -155,6 +156,11 @@ impl Links {
     /// Whether there is a link to this node.
     pub(crate) fn reaches(&self, node: NodeId) -> bool {
         self.nodes.contains_key(&node)
+    }
+
+    /// QUIC's estimate of the round trip to a node; `None` without a link.
+    pub(crate) fn round_trip(&self, node: NodeId) -> Option<Duration> {
+        self.nodes.get(&node).map(|(_, sender, _)| sender.statistics().rtt)
     }
 
     /// Closes the link of a client that violates the protocol.

@@ -186,6 +186,7 @@ impl Survey {
             incomplete_copies: Some(shell.node.incomplete_copies().collect()),
             forgotten_promises: shell.node.forgotten_promises().collect(),
             uncompared_partitions: shell.node.uncompared_partitions() as u64,
+            zones: crate::zones::views(self.own, shell.node, shell.links),
             hint_bytes: shell.node.hint_bytes(),
             hint_bytes_max: self.hint_bytes_max,
             free_bytes,

@@ -17,6 +17,7 @@ mod process;
 mod requests;
 pub(crate) mod status;
 mod text;
+mod zones;
 
 use std::fmt;
 use std::sync::Arc;
@@ -136,6 +137,7 @@ pub fn render(sources: &NodeSources, figures: &Figures<'_>) -> TextFormat {
                 run an older release.";
     page.gauge("dynamo_format_awaited_members", help, awaited);
     render_hints(&mut page, figures);
+    zones::render(&mut page, &status.zones);
     disk::render(&mut page, &status.disk);
     if let Some(transport) = &sources.transport {
         for (name, value) in transport() {

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use dynamo_membership::{ClockOffset, MemberStatus};
+use dynamo_overview::figures::ZoneView;
 use dynamo_protocol::{FormatWait, HintCount};
 use dynamo_types::NodeId;
 
@@ -78,6 +79,8 @@ node_status! {
         /// Hints that this node keeps, by the member that they are for. Members without hints are
         /// omitted.
         pub hints: Vec<(NodeId, HintCount)>,
+        /// What this node sees of each zone, by name.
+        pub zones: BTreeMap<String, ZoneView>,
         /// Bytes of all hints.
         pub hint_bytes: u64,
         /// This node's membership status, as far as this node knows.
