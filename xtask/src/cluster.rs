@@ -7,6 +7,7 @@
 //! target/cluster/
 //!     cluster.json     the options of `up`; `wipe` removes only a directory that has this file
 //!     genesis.toml  ca/  client/          made by `dynamo-node init`
+//!     network.*        with `--sites`: the proxy's rules, process and log
 //!     node-1/          dynamo.toml  identity/  data/
 //!         pid          process id and start time, so that a reused id is never signalled
 //!         log          all that the node ever printed
@@ -14,7 +15,7 @@
 //!
 //! [`description`] is `cluster.json`, [`process`] one node's process, [`http`] one request;
 //! [`up`], [`stop`], [`status`], [`logs`], [`wipe`], [`add`] and [`remove`] are the commands; the last
-//! two ask the cluster itself, through [`change`].
+//! two ask the cluster itself, through [`change`]. [`sites`] has the proxy between sites.
 
 mod add;
 mod change;
@@ -24,6 +25,7 @@ mod http;
 mod logs;
 pub(crate) mod process;
 mod remove;
+mod sites;
 mod status;
 mod stop;
 mod up;
@@ -74,6 +76,13 @@ enum ClusterCommand {
     Add(add::Options),
     /// Let a node leave, wait until it has handed over its data, and stop it.
     Remove(remove::Options),
+    /// Cut a site off from the others, in a cluster that was made with `--sites`.
+    Cut {
+        /// The site's number [default: the last].
+        site: Option<u32>,
+    },
+    /// Let all sites reach each other again.
+    Heal,
     /// Print a node's log.
     Logs {
         node: u32,
@@ -113,6 +122,8 @@ pub(crate) fn run(workspace: &Workspace, options: Options) -> Result<()> {
         ClusterCommand::Restart(options) => up::restart(workspace, &directory, &options),
         ClusterCommand::Add(options) => add::run(workspace, &directory, &options),
         ClusterCommand::Remove(options) => remove::run(&directory, &options),
+        ClusterCommand::Cut { site } => sites::cut(workspace, directory.lock()?, site),
+        ClusterCommand::Heal => sites::heal(workspace, directory.lock()?),
         ClusterCommand::Logs { node, follow } => logs::run(&directory, node, follow),
         ClusterCommand::Wipe { node: None } => match directory.lock_if_there()? {
             Some(cluster) => wipe::all(cluster),

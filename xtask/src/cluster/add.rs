@@ -9,13 +9,13 @@ use serde_json::json;
 
 use super::directory::{Directory, Locked};
 use super::up::{self, Launch};
-use super::{change, done};
+use super::{change, done, sites};
 use crate::console::progress;
 use crate::workspace::{Workspace, must_succeed};
 
 #[derive(Debug, clap::Args)]
 pub(super) struct Options {
-    /// The node's failure zone; by default it is a zone of its own.
+    /// The node's failure zone; by default it is a zone of its own, or the next site in turn.
     #[arg(long)]
     zone: Option<String>,
     /// The node's capacity, relative to the others.
@@ -41,12 +41,16 @@ pub(super) fn run(workspace: &Workspace, directory: &Directory, options: &Option
     // The new node's ports may be out of range.
     grown.check()?;
     let node = grown.total();
+    if let Some((sites, zone)) = grown.sites.as_mut().zip(options.zone.as_ref()) {
+        sites.choose(node, zone)?;
+    }
     let at = change::any_node(&cluster, node)?;
     cluster.description = grown;
     make(&cluster, node, &programs, options)?;
     // From here on `status`, `down` and `wipe` know the node, whatever happens.
     cluster.save()?;
     change::write_seeds(&cluster)?;
+    sites::connect(workspace, &cluster)?;
     let option = directory.option();
     up::serve(&cluster, node, &programs, &options.launch, directory)?;
     admit(&cluster, node, at, &options.launch).with_context(|| {
@@ -85,7 +89,8 @@ fn make(cluster: &Locked, node: u32, programs: &Path, options: &Options) -> Resu
     ] {
         add.args([option.to_owned(), value]);
     }
-    if let Some(zone) = &options.zone {
+    let site = description.sites.as_ref().map(|sites| sites::zone(sites.of_node(node)));
+    if let Some(zone) = options.zone.as_ref().or(site.as_ref()) {
         add.args(["--zone", zone]);
     }
     // Hide its instructions for the next steps, since this task takes them.

@@ -7,6 +7,8 @@ use std::path::PathBuf;
 use anyhow::{Result, bail};
 use serde::{Deserialize, Serialize};
 
+use super::sites::Sites;
+
 /// A cluster's sizes and addresses, and the nodes that were added or removed.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Description {
@@ -28,6 +30,9 @@ pub(super) struct Description {
     pub(super) quic_base: u16,
     /// Node `i` serves HTTP on this port plus `i`.
     pub(super) http_base: u16,
+    /// The sites, if a proxy stands between the nodes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) sites: Option<Sites>,
     /// Whether `dynamo-node init` has succeeded. Until then, files may be missing.
     pub(super) complete: bool,
     /// The programs that the last `up` ran. Older files name none.
@@ -78,7 +83,7 @@ impl Description {
         if apart < nodes {
             bail!("--quic-base and --http-base must be at least {nodes} apart");
         }
-        Ok(())
+        self.sites.as_ref().map_or(Ok(()), |sites| sites.check(self))
     }
 
     /// How many nodes there ever were.
@@ -128,7 +133,7 @@ impl Description {
 mod tests {
     use std::collections::BTreeSet;
 
-    use super::Description;
+    use super::{Description, Sites};
 
     fn five() -> Description {
         Description {
@@ -140,6 +145,7 @@ mod tests {
             host: "127.0.0.1".parse().unwrap(),
             quic_base: 7100,
             http_base: 8100,
+            sites: None,
             complete: true,
             programs: Some(super::Programs::Profile("dev".to_owned())),
         }
@@ -194,6 +200,8 @@ mod tests {
             Description { partitions: 0, ..five() },
             Description { quic_base: 65_533, ..five() },
             Description { quic_base: 8098, ..five() },
+            Description { sites: Some(Sites::new(6, 40)), ..five() },
+            Description { sites: Some(Sites::new(2, 40)), added: 12, ..five() },
         ] {
             assert!(wrong.check().is_err(), "{wrong:?}");
         }

@@ -46,17 +46,22 @@ pub(crate) struct Process {
 }
 
 impl Process {
-    /// Starts a node detached: its own session, no input, output appended to a log.
+    /// Starts a subcommand of a program detached: its own session, no input, output appended to a log.
     ///
     /// The child is returned too, so that its end can be seen while this program is its parent.
-    pub(super) fn start(node_program: &Path, config: &Path, log: &Path) -> Result<(Self, Child)> {
+    pub(super) fn start(
+        program: &Path,
+        subcommand: &str,
+        config: &Path,
+        log: &Path,
+    ) -> Result<(Self, Child)> {
         let log_file = File::options().create(true).append(true).open(log)?.into_file();
         let errors = log_file.try_clone().context("cannot duplicate the log's handle")?;
         // setsid(1) makes the session and becomes the node: it keeps its process number, since a
         // fresh child never leads a process group.
         let child = Command::new("setsid")
-            .arg(node_program)
-            .args(["run", "--config"])
+            .arg(program)
+            .args([subcommand, "--config"])
             .arg(config)
             .stdin(Stdio::null())
             .stdout(log_file)

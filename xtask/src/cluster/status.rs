@@ -34,6 +34,7 @@ pub(super) fn run(directory: &Directory, json: bool) -> Result<()> {
         say(&json!({ "directory": directory.path(), "nodes": nodes }).to_string());
     } else {
         table(&rows(&description, &nodes));
+        super::sites::print(&description);
     }
     Ok(())
 }
@@ -61,6 +62,7 @@ fn state(description: &Description, status: &NodeStatus) -> String {
 fn as_json(description: &Description, status: &NodeStatus) -> Value {
     json!({
         "node": status.node,
+        "site": description.sites.as_ref().map(|sites| sites.of_node(status.node)),
         "pid": status.pid,
         "state": status.state.name(),
         "removed": description.removed.contains(&status.node),

@@ -16,6 +16,7 @@ const STOP_WITHIN: Duration = Duration::from_secs(10);
 pub(super) fn all(cluster: &Locked) -> Result<()> {
     let nodes: Vec<u32> = cluster.description.numbers().collect();
     let stopped = terminate(cluster, &nodes)?;
+    super::sites::disconnect(cluster)?;
     say(&format!("{stopped} of {} nodes were running; none is now", nodes.len()));
     Ok(())
 }

@@ -13,6 +13,7 @@ use anyhow::{Context, Result, bail};
 use super::description::Programs;
 use super::directory::{Directory, Locked};
 use super::process::{Process, State};
+use super::sites::{self, Sites};
 use super::{Description, http, logs, stop};
 use crate::console::{progress, say, table};
 use crate::programs::{COMMAND, NODE};
@@ -21,6 +22,7 @@ use crate::{clock, programs};
 
 const NODES: u32 = 5;
 const REPLICATION: u32 = 3;
+const ROUND_TRIP_MS: u64 = 40;
 const PARTITIONS: u32 = 1024;
 const QUIC_BASE: u16 = 7100;
 const HTTP_BASE: u16 = 8100;
@@ -72,10 +74,10 @@ impl Launch {
 
 #[derive(Debug, clap::Args)]
 pub(super) struct Options {
-    /// How many nodes [default: 5].
+    /// How many nodes [default: 5, or 2 in each site].
     #[arg(long)]
     nodes: Option<u32>,
-    /// Replicas of each key [default: 3].
+    /// Replicas of each key [default: 3, or 4 in two sites].
     #[arg(long)]
     replication: Option<u32>,
     /// Partitions of the ring, a power of two [default: 1024].
@@ -90,6 +92,12 @@ pub(super) struct Options {
     /// Node I serves HTTP on this port plus I [default: 8100].
     #[arg(long)]
     http_base: Option<u16>,
+    /// Deal the nodes out to this many sites, with a slow network between them.
+    #[arg(long, value_parser = clap::value_parser!(u32).range(2..=8))]
+    sites: Option<u32>,
+    /// The round trip between sites; a later `up` may change it [default: 40ms].
+    #[arg(long, value_name = "TIME", requires = "sites", value_parser = sites::round_trip_ms)]
+    round_trip: Option<u64>,
     #[command(flatten)]
     launch: Launch,
 }
@@ -97,15 +105,20 @@ pub(super) struct Options {
 impl Options {
     /// The description of a new cluster.
     fn description(&self) -> Description {
+        let nodes = self.nodes.unwrap_or(self.sites.map_or(NODES, |sites| 2 * sites));
+        // Two sites need an even number of copies, or one of them would have a single one.
+        let replication = if self.sites == Some(2) { nodes.min(4) } else { REPLICATION };
+        let round_trip_ms = self.round_trip.unwrap_or(ROUND_TRIP_MS);
         Description {
-            nodes: self.nodes.unwrap_or(NODES),
+            nodes,
             added: 0,
             removed: BTreeSet::new(),
-            replication: self.replication.unwrap_or(REPLICATION),
+            replication: self.replication.unwrap_or(replication),
             partitions: self.partitions.unwrap_or(PARTITIONS),
             host: self.host.unwrap_or(IpAddr::V4(Ipv4Addr::LOCALHOST)),
             quic_base: self.quic_base.unwrap_or(QUIC_BASE),
             http_base: self.http_base.unwrap_or(HTTP_BASE),
+            sites: self.sites.map(|count| Sites::new(count, round_trip_ms)),
             complete: false,
             programs: None,
         }
@@ -120,6 +133,7 @@ impl Options {
             ("--nodes", nodes, members),
             ("--replication", self.replication, found.replication),
             ("--partitions", self.partitions, found.partitions),
+            ("--sites", self.sites, found.sites.as_ref().map_or(1, |sites| sites.count)),
             ("--quic-base", self.quic_base.map(u32::from), found.quic_base.into()),
             ("--http-base", self.http_base.map(u32::from), found.http_base.into()),
         ];
@@ -158,10 +172,15 @@ pub(super) fn run(workspace: &Workspace, directory: &Directory, options: &Option
     let mut cluster = directory.lock_or_begin(options.description())?;
     options.check_against(&cluster.description)?;
     cluster.description.programs = Some(chosen);
+    if let Some((sites, round_trip_ms)) = cluster.description.sites.as_mut().zip(options.round_trip)
+    {
+        sites.round_trip_ms = round_trip_ms;
+    }
     cluster.save()?;
     if !cluster.description.complete {
         initialise(&mut cluster, &programs)?;
     }
+    sites::connect(workspace, &cluster)?;
     let mut started = Vec::new();
     for node in cluster.description.members() {
         match cluster.state(node)? {
@@ -198,6 +217,7 @@ pub(super) fn restart(
     let cluster = directory.lock()?;
     let node = cluster.check_node(options.node)?;
     stop::terminate(&cluster, &[node])?;
+    sites::connect(workspace, &cluster)?;
     serve(&cluster, node, &programs, &options.launch, directory)?;
     say(&format!("node {node} serves http://{}", cluster.description.http(node)));
     Ok(())
@@ -244,6 +264,9 @@ fn initialise(cluster: &mut Locked, programs: &Path) -> Result<()> {
     ] {
         init.args([option.to_owned(), value]);
     }
+    if let Some(sites) = &wanted.sites {
+        init.args(["--zones".to_owned(), sites.zones().join(",")]);
+    }
     // Hide its instructions for starting the nodes, since this task starts them.
     must_succeed(init.stdout(Stdio::null()))?;
     cluster.description.complete = true;
@@ -257,16 +280,33 @@ fn start(cluster: &Locked, node: u32, programs: &Path) -> Result<Child> {
     if !config.is_file() {
         bail!("node {node} has no {}; wipe the cluster and make it again", config.display());
     }
+    if cluster.description.sites.is_some() {
+        listen_behind_proxy(&cluster.description, node, &config)?;
+    }
     let program = programs.join("dynamo-node");
-    let (process, child) = Process::start(&program, &config, &directory.join("log"))
+    let (process, child) = Process::start(&program, "run", &config, &directory.join("log"))
         .with_context(|| format!("cannot start node {node}"))?;
     process.save(&directory.join("pid"))?;
     Ok(child)
 }
 
+/// Moves a node's QUIC socket out of the proxy's way, unless its file does so already.
+fn listen_behind_proxy(description: &Description, node: u32, config: &Path) -> Result<()> {
+    let line = format!("listen = \"{}\"\n", sites::behind_proxy(description, node));
+    let text = fs_err::read_to_string(config)?;
+    if !text.contains(&line) {
+        fs_err::write(config, line + &text)?;
+    }
+    Ok(())
+}
+
 /// Names a port that is taken, and the option that avoids it, before the node fails to bind.
 fn check_ports(description: &Description, node: u32) -> Result<()> {
-    let (http, quic) = (description.http(node), description.quic(node));
+    let http = description.http(node);
+    let quic = match description.sites {
+        Some(_) => sites::behind_proxy(description, node),
+        None => description.quic(node),
+    };
     let tcp = TcpListener::bind(http).map(drop).map_err(|error| (http, "--http-base", error));
     let udp = UdpSocket::bind(quic).map(drop).map_err(|error| (quic, "--quic-base", error));
     if let Err((address, option, error)) = tcp.and(udp) {
@@ -325,6 +365,7 @@ fn print_cluster(cluster: &Locked, programs: &Path, directory: &Directory) {
         ]);
     }
     table(&rows);
+    sites::print(description);
     let (Some(first), Some(last)) = (members.first(), members.last()) else { return };
     let (first, last_http) = (description.http(*first), description.http(*last));
     say(&format!(
@@ -352,7 +393,8 @@ All {nodes} nodes are ready. Try:
         let option = directory.option();
         say(&format!("  cargo xtask cluster {command} {last}{option}"));
     }
-    for command in ["status", "down"] {
+    let of_sites = description.sites.iter().flat_map(|_| ["cut", "heal"]);
+    for command in of_sites.chain(["status", "down"]) {
         say(&format!("  cargo xtask cluster {command}{}", directory.option()));
     }
     say(&format!("\nWatch the cluster at http://{first}/"));

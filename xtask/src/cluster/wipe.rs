@@ -14,6 +14,7 @@ use crate::console::say;
 pub(super) fn all(cluster: Locked) -> Result<()> {
     let nodes: Vec<u32> = cluster.description.numbers().collect();
     stop::terminate(&cluster, &nodes)?;
+    super::sites::disconnect(&cluster)?;
     let path = cluster.path().to_owned();
     cluster.remove()?;
     say(&format!("{} is gone", path.display()));

@@ -342,6 +342,7 @@ impl<'a> Auditor<'a> {
                 value: sent.value,
                 contexts: &sent.contexts,
                 idempotency_key: Some(&sent.idempotency_key),
+                attempt: None,
                 query: Query::default(),
             };
             let asked = self.recorder.now();

@@ -95,7 +95,7 @@ pub struct Cluster {
     members: Vec<HostIndex>,
     processes: Vec<Option<Process>>,
     paused: Vec<bool>,
-    /// Drills have no proxy, because it would distort what they measure.
+    /// Most drills have no proxy, because it would distort what they measure.
     proxy: Option<Arc<Proxy>>,
     advertised: Vec<SocketAddr>,
     http: HttpAddresses,
@@ -121,7 +121,8 @@ impl Cluster {
         let proxy = Proxy::start(nodes().map(host).collect(), seed);
         let proxy = Arc::new(proxy.await.context("the proxy gets no sockets")?);
         let fronts: Vec<SocketAddr> = nodes().map(|node| proxy.front(node)).collect();
-        let options = format!("--nodes {NODES} --partitions {PARTITIONS}");
+        let options =
+            format!("--nodes {NODES} --replication {REPLICATION} --partitions {PARTITIONS}");
         let files = Files::create(&program.path, directory, &options)?;
         files.redirect(&fronts, knobs)?;
         Ok(Self::new(program, files, NODES, fronts, Some(proxy)))
@@ -142,14 +143,39 @@ impl Cluster {
         let offset = u16::from(slot) * PORTS_PER_SLOT;
         let (quic, http) = (PORT_BASES.0 + offset, PORT_BASES.1 + offset);
         let options = format!(
-            "--nodes {total} --partitions {partitions} --host {host} --quic-base {quic} \
-             --http-base {http}"
+            "--nodes {total} --replication {REPLICATION} --partitions {partitions} --host {host} \
+             --quic-base {quic} --http-base {http}"
         );
         let files = Files::create(&program.path, directory, &options)?;
         (0..total).try_for_each(|node| files.set_ready_file(HostIndex(node)))?;
         (members..total).rev().try_for_each(|node| files.keep_spare(HostIndex(node)))?;
         let advertised = (1..=total).map(|number| (host, quic + u16::from(number)).into());
         Ok(Self::new(program, files, members, advertised.collect(), None))
+    }
+
+    /// Creates the files of nodes with the default settings, behind the proxy. Each site has two
+    /// members, dealt out in turn. One more node may join the first site.
+    pub(crate) async fn create_in_sites(
+        program: &NodeProgram,
+        directory: &Path,
+        (sites, replication): (u8, u8),
+        partitions: u32,
+    ) -> Result<Self> {
+        let members = 2 * sites;
+        let all = || (0..=members).map(HostIndex);
+        let proxy = Proxy::start(all().map(host).collect(), 0);
+        let proxy = Arc::new(proxy.await.context("the proxy gets no sockets")?);
+        let fronts: Vec<SocketAddr> = all().map(|node| proxy.front(node)).collect();
+        let zones: Vec<String> = (1..=sites).map(|site| format!("site-{site}")).collect();
+        let options = format!(
+            "--nodes {} --replication {replication} --partitions {partitions} --zones {}",
+            fronts.len(),
+            zones.join(",")
+        );
+        let files = Files::create(&program.path, directory, &options)?;
+        files.redirect(&fronts, &[])?;
+        files.keep_spare(HostIndex(members))?;
+        Ok(Self::new(program, files, members, fronts, Some(proxy)))
     }
 
     fn new(

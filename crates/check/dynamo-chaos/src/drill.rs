@@ -1,8 +1,8 @@
 //! Drills: an operator's events on real nodes, at a size that tests do not reach.
 //!
 //! A drill prints what it measures, and fails if one of its demands is not met. Its nodes have the
-//! default settings and reach each other without the proxy. `docs/internals/testing.md` lists the drills. This
-//! file has the steps that several of them share.
+//! default settings and, except between sites, reach each other without the proxy.
+//! `docs/internals/testing.md` lists the drills. This file has the steps that several of them share.
 
 mod clocks;
 pub(crate) mod console;
@@ -10,6 +10,7 @@ mod elastic;
 mod latency;
 mod options;
 mod outages;
+mod sites;
 
 use std::path::Path;
 use std::time::Duration;
@@ -51,27 +52,35 @@ pub async fn run(options: &DrillOptions, directory: &Path) -> Result<()> {
     let mut program = NodeProgram::new(options.binaries.join("dynamo-node"));
     // Variables let an operator measure the effect of a setting.
     program.environment.extend(std::env::vars_os());
-    let cluster =
-        Cluster::create_direct(&program, directory, options.nodes(), options.partitions, 0)?;
-    let http = HttpClient::with_patience(PATIENCE);
-    let mut drill = Drill { options, program, cluster, http, unmet: 0 };
-    let members = drill.cluster.members();
-    drill.cluster.start(&members).await?;
-    drill.wait_ready(&members).await?;
     say!("{} keys, {} partitions, seed {}", options.keys(), options.partitions, options.seed);
-    let outcome = match options.drill {
-        Kind::TwoDown => outages::two_down(&mut drill).await,
-        Kind::Wiped => outages::wiped(&mut drill).await,
-        Kind::Deletes => outages::deletes(&mut drill).await,
-        Kind::Elastic => elastic::run(&mut drill).await,
-        Kind::Grow => latency::at_full_load(&mut drill).await,
-        Kind::Latency => latency::at_part_load(&mut drill).await,
-        Kind::Clocks => clocks::run(&mut drill).await,
-    };
-    drill.cluster.conclude(outcome)?;
-    ensure!(drill.unmet == 0, "unmet demands: {}", drill.unmet);
+    let unmet = match options.drill {
+        Kind::TwoDown => on_one_cluster(options, program, directory, outages::two_down).await,
+        Kind::Wiped => on_one_cluster(options, program, directory, outages::wiped).await,
+        Kind::Deletes => on_one_cluster(options, program, directory, outages::deletes).await,
+        Kind::Elastic => on_one_cluster(options, program, directory, elastic::run).await,
+        Kind::Grow => on_one_cluster(options, program, directory, latency::at_full_load).await,
+        Kind::Latency => on_one_cluster(options, program, directory, latency::at_part_load).await,
+        Kind::Clocks => on_one_cluster(options, program, directory, clocks::run).await,
+        Kind::Sites => sites::run(options, &program, directory).await,
+    }?;
+    ensure!(unmet == 0, "unmet demands: {unmet}");
     say!("every demand was met");
     Ok(())
+}
+
+/// Plays a drill on nodes that reach each other directly. Returns how many demands were not met.
+async fn on_one_cluster<'a>(
+    options: &'a DrillOptions,
+    program: NodeProgram,
+    directory: &Path,
+    play: impl AsyncFnOnce(&mut Drill<'a>) -> Result<()>,
+) -> Result<u32> {
+    let cluster =
+        Cluster::create_direct(&program, directory, options.nodes(), options.partitions, 0)?;
+    let mut drill = Drill::start(options, program, cluster).await?;
+    let outcome = play(&mut drill).await;
+    drill.cluster.conclude(outcome)?;
+    Ok(drill.unmet)
 }
 
 struct Drill<'a> {
@@ -99,7 +108,21 @@ impl Step {
     }
 }
 
-impl Drill<'_> {
+impl<'a> Drill<'a> {
+    /// Starts the members of a cluster, and waits until they are ready.
+    async fn start(
+        options: &'a DrillOptions,
+        program: NodeProgram,
+        cluster: Cluster,
+    ) -> Result<Self> {
+        let http = HttpClient::with_patience(PATIENCE);
+        let mut drill = Self { options, program, cluster, http, unmet: 0 };
+        let members = drill.cluster.members();
+        drill.cluster.start(&members).await?;
+        drill.wait_ready(&members).await?;
+        Ok(drill)
+    }
+
     /// Notes a demand. If it is not met, the drill goes on measuring and fails at its end.
     fn demand(&mut self, is_met: bool, otherwise: &str) {
         if !is_met {

@@ -34,6 +34,7 @@ pub(crate) use operator::Plan;
 const PATIENCE: Duration = Duration::from_secs(10);
 const CONTEXT: &str = "dynamo-context";
 const RECEIPT: &str = "dynamo-receipt";
+const ATTEMPT: &str = "dynamo-attempt";
 const IDEMPOTENCY_KEY: &str = "idempotency-key";
 
 /// Sends HTTP requests to nodes, and keeps its connections open.
@@ -114,6 +115,8 @@ pub struct Change<'a> {
     pub contexts: &'a [String],
     /// The idempotency key, which is the same in all attempts.
     pub idempotency_key: Option<&'a str>,
+    /// The number of this attempt, from 1, if the client tells it.
+    pub attempt: Option<u32>,
     /// The options of the request.
     pub query: Query,
 }
@@ -121,7 +124,8 @@ pub struct Change<'a> {
 impl<'a> Change<'a> {
     /// A put, or a delete if there is no value, without contexts, idempotency key and options.
     pub(crate) fn new(name: &'a ObjectName, value: Option<Bytes>) -> Self {
-        Self { name, value, contexts: &[], idempotency_key: None, query: Query::default() }
+        let query = Query::default();
+        Self { name, value, contexts: &[], idempotency_key: None, attempt: None, query }
     }
 }
 
@@ -198,6 +202,9 @@ impl HttpClient {
         }
         if let Some(key) = change.idempotency_key {
             request = request.header(IDEMPOTENCY_KEY, key);
+        }
+        if let Some(attempt) = change.attempt {
+            request = request.header(ATTEMPT, attempt);
         }
         let body = Full::new(change.value.clone().unwrap_or_default());
         let request = request.header(CONTENT_TYPE, "text/plain").body(body);
@@ -339,7 +346,7 @@ fn problem(answer: &RawAnswer) -> Answer {
 
 fn parse_receipt(text: &str) -> Option<Receipt> {
     let mut receipt = Receipt { copies: 0, synced: 0, nodes: 0, zones: 0, hints: 0 };
-    for part in text.split(';') {
+    for part in text.split(';').filter(|part| !part.starts_with("quorum=")) {
         let (name, number) = part.split_once('=')?;
         let number = number.parse().ok()?;
         match name {

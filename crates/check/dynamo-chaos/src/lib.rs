@@ -15,7 +15,8 @@
 //! - [`audit`]: what the healed cluster shows. [`bridge`]: turns this into the checker's evidence.
 //! - [`health`]: compares the nodes' overviews with what requests meet.
 //! - [`verdict`]: the outcome of a run. [`clock`]: the only clock.
-//! - [`drill`]: measures an operator's events on larger clusters, without the proxy.
+//! - [`drill`]: measures an operator's events on larger clusters.
+//! - [`network`]: the proxy alone, for a local cluster in several sites.
 //! - [`soak`]: finds resources that keep growing on nodes whose periods are shortened.
 //!
 //! # What it does not do
@@ -32,6 +33,7 @@ pub mod drill;
 pub mod health;
 pub mod http;
 pub mod nemesis;
+pub mod network;
 pub mod observations;
 pub mod proxy;
 pub mod run;

@@ -19,6 +19,7 @@
 mod delay_line;
 mod link;
 mod relay;
+mod sites;
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -33,9 +34,14 @@ use tokio::sync::Notify;
 use tokio::task::AbortHandle;
 
 pub use link::{LinkCounters, Rule};
+pub use sites::Sites;
 
 use delay_line::DelayLine;
 use link::Link;
+
+const ANY_PORT: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
+/// As much as a node asks for. With less, the proxy would lose bursts that no rule drops.
+const RECEIVE_BUFFER_BYTES: usize = 4 << 20;
 
 /// The proxy of one cluster. Dropping it closes its sockets and ends its tasks.
 #[derive(Debug)]
@@ -75,9 +81,19 @@ impl Proxy {
     /// # Errors
     /// If a socket cannot be bound.
     pub async fn start(hosts: Vec<IpAddr>, seed: u64) -> io::Result<Self> {
+        let nodes: Vec<_> = hosts.into_iter().map(|host| (host, ANY_PORT)).collect();
+        Self::start_with_fronts(&nodes, seed).await
+    }
+
+    /// Like [`start`](Self::start), with the address of each node's front beside its own.
+    ///
+    /// # Errors
+    /// If a socket cannot be bound.
+    pub async fn start_with_fronts(nodes: &[(IpAddr, SocketAddr)], seed: u64) -> io::Result<Self> {
+        let hosts: Vec<IpAddr> = nodes.iter().map(|(host, _)| *host).collect();
         let mut fronts = Vec::with_capacity(hosts.len());
-        for _ in &hosts {
-            fronts.push(Arc::new(UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).await?));
+        for (_, front) in nodes {
+            fronts.push(bind(*front).await?);
         }
         let nodes = || (0u8..).map(HostIndex).take(hosts.len());
         let pairs = nodes().flat_map(|from| nodes().map(move |to| (from, to)));
@@ -183,6 +199,13 @@ impl Shared {
     fn fail(&self, what: &str, error: &dyn fmt::Display) {
         self.lock().failure.get_or_insert_with(|| format!("{what}: {error}"));
     }
+}
+
+async fn bind(address: SocketAddr) -> io::Result<Arc<UdpSocket>> {
+    let named = |error: io::Error| io::Error::new(error.kind(), format!("{address}: {error}"));
+    let socket = UdpSocket::bind(address).await.map_err(named)?;
+    socket2::SockRef::from(&socket).set_recv_buffer_size(RECEIVE_BUFFER_BYTES)?;
+    Ok(Arc::new(socket))
 }
 
 #[cfg(test)]

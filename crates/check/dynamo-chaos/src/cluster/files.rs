@@ -14,7 +14,7 @@ use dynamo_versioning::ContextKey;
 use fs_err::write;
 use toml::{Table, Value};
 
-use super::{REPLICATION, Secrets, host, name, nodes};
+use super::{Secrets, host, name};
 
 /// The node settings that the seed decides.
 #[derive(Debug, Clone, Copy)]
@@ -48,7 +48,7 @@ impl Files {
             .arg("init")
             .arg("--dir")
             .arg(directory)
-            .args(["--replication", &REPLICATION.to_string(), "--name", "chaos"])
+            .args(["--name", "chaos"])
             .args(options.split(' '))
             .stdin(Stdio::null())
             .output()
@@ -107,10 +107,10 @@ impl Files {
     }
 
     /// Replaces each node's address in the genesis file by that of the proxy, and lets the node
-    /// listen elsewhere.
+    /// listen elsewhere. Nodes without knobs keep the default settings.
     pub(super) fn redirect(&self, fronts: &[SocketAddr], knobs: &[NodeKnobs]) -> Result<()> {
-        for (node, knobs) in nodes().zip(knobs) {
-            write(self.config(node), config_text(host(node), *knobs))?;
+        for node in (0..).map(HostIndex).take(fronts.len()) {
+            write(self.config(node), config_text(host(node), knobs.get(node.index())))?;
         }
         let path = self.directory.join("genesis.toml");
         let mut genesis = read_table(&path)?;
@@ -172,14 +172,17 @@ impl Files {
 
 /// A node's configuration. The system chooses the ports. The proxy recognises a sender by its host
 /// address.
-fn config_text(host: IpAddr, knobs: NodeKnobs) -> String {
-    let NodeKnobs { write_buffer_kib, checkpoint_ms } = knobs;
+fn config_text(host: IpAddr, knobs: Option<&NodeKnobs>) -> String {
+    let drawn = knobs.map_or_else(String::new, |NodeKnobs { write_buffer_kib, checkpoint_ms }| {
+        format!(
+            "[storage]\nwrite_buffer_bytes = \"{write_buffer_kib}KiB\"\n\
+             [timing]\ncheckpoint_interval = \"{checkpoint_ms}ms\"\n"
+        )
+    });
     format!(
         "genesis = \"../genesis.toml\"\nidentity = \"identity\"\ndata = \"data\"\n\
          ready_file = \"ready\"\nlisten = \"{host}:0\"\n\
-         [http]\naddress = \"127.0.0.1:0\"\n\
-         [storage]\nwrite_buffer_bytes = \"{write_buffer_kib}KiB\"\n\
-         [timing]\ncheckpoint_interval = \"{checkpoint_ms}ms\"\n"
+         [http]\naddress = \"127.0.0.1:0\"\n{drawn}"
     )
 }
 

@@ -1,6 +1,7 @@
 //! The command line of the drills.
 
 use std::path::PathBuf;
+use std::time::Duration;
 
 use clap::value_parser;
 
@@ -25,16 +26,19 @@ pub struct DrillOptions {
     /// Decides the choices of clients and kills, but not their timing; another for each run.
     #[arg(long, default_value_t = std::process::id().into(), hide_default_value = true)]
     pub seed: u64,
-    /// elastic, grow, latency: bytes of a value; 400 for grow.
+    /// elastic, grow, latency, sites: bytes of a value; 400 for grow, 131072 for the join of sites.
     #[arg(long, default_value_t = 1024, default_value_if("drill", "grow", "400"))]
+    #[arg(default_value_if("drill", "sites", "131072"))]
     pub(super) size: usize,
-    /// elastic, grow, latency: seconds of one measurement; 3 for grow.
+    /// elastic, grow, latency, sites: seconds of one measurement; 3 for grow, 10 for sites.
+    #[arg(default_value_if("drill", "sites", "10"))]
     #[arg(long, default_value_t = 6.0, default_value_if("drill", "grow", "3"), value_parser = positive)]
     pub(super) window: f64,
     /// elastic, latency: the load, as a share of the highest throughput.
     #[arg(long, default_value_t = 0.5, value_parser = positive)]
     load: f64,
-    /// elastic, latency: operations per second, instead of --load.
+    /// elastic, latency: operations per second, instead of --load. sites: requests per second in
+    /// each site, 100 by default.
     #[arg(long, value_parser = number)]
     rate: Option<f64>,
     /// elastic: how many clients.
@@ -61,6 +65,15 @@ pub struct DrillOptions {
     /// grow: how long to wait for one change, in seconds.
     #[arg(long, default_value_t = 600.0, value_parser = number)]
     pub(super) patience: f64,
+    /// sites: play only the layout with this many sites.
+    #[arg(long, value_parser = value_parser!(u8).range(2..=3))]
+    pub(super) sites: Option<u8>,
+    /// sites: the round trip between sites.
+    #[arg(long, default_value = "40ms", value_parser = humantime::parse_duration)]
+    pub(super) round_trip: Duration,
+    /// sites: how long a site is cut off.
+    #[arg(long, default_value = "2min", value_parser = humantime::parse_duration)]
+    pub(super) cut: Duration,
 }
 
 #[derive(Debug, Clone, Copy, clap::ValueEnum)]
@@ -79,6 +92,8 @@ pub(super) enum Kind {
     Latency,
     /// All disks are replaced while two clocks are wrong; needs faketime (25 keys per step).
     Clocks,
+    /// Two sites with N=4 and three with N=3: local latency, a cut, and a join (1,000 keys).
+    Sites,
 }
 
 impl DrillOptions {
@@ -86,7 +101,7 @@ impl DrillOptions {
         match self.drill {
             _ if self.keys > 0 => self.keys,
             Kind::Clocks => 25,
-            Kind::TwoDown => 1_000,
+            Kind::TwoDown | Kind::Sites => 1_000,
             Kind::Elastic => 2_000,
             Kind::Wiped => 5_000,
             Kind::Deletes | Kind::Grow | Kind::Latency => 100_000,
@@ -101,7 +116,13 @@ impl DrillOptions {
             Kind::Grow => (3, 5),
             // A node that has left cannot join again.
             Kind::Latency => (3, 3 + self.rounds),
+            Kind::Sites => unreachable!("each layout of sites has its own nodes"),
         }
+    }
+
+    /// The requests per second in each site.
+    pub(super) fn rate_in_site(&self) -> f64 {
+        self.rate.filter(|rate| *rate > 0.0).unwrap_or(100.0).max(1.0)
     }
 
     /// The operations per second to ask of a cluster that manages `highest`.

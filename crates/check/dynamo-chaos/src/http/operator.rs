@@ -159,6 +159,16 @@ impl HttpClient {
             "durability": settings.durability.name(),
             "expiry_ms": settings.expiry.map(|expiry| expiry.as_millis()),
         });
+        self.put_bucket(address, bucket, body).await
+    }
+
+    /// Sets a bucket's settings from their JSON.
+    pub(crate) async fn put_bucket(
+        &self,
+        address: SocketAddr,
+        bucket: &Bucket,
+        body: Value,
+    ) -> Result<()> {
         let answer =
             self.call(address, Method::PUT, &format!("/v1/buckets/{bucket}"), Some(body)).await?;
         answer

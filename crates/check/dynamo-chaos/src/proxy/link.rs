@@ -42,6 +42,8 @@ impl Rule {
 pub struct LinkCounters {
     /// Packets that passed. Duplicates do not count.
     pub passed: u64,
+    /// The bytes of all packets that the proxy received for this link.
+    pub bytes: u64,
     /// Packets lost by the rule's loss rate.
     pub lost: u64,
     /// Packets lost to a cut.
@@ -72,6 +74,7 @@ impl Add for LinkCounters {
     fn add(self, other: Self) -> Self {
         Self {
             passed: self.passed + other.passed,
+            bytes: self.bytes + other.bytes,
             lost: self.lost + other.lost,
             cut: self.cut + other.cut,
             delayed: self.delayed + other.delayed,

@@ -2,22 +2,24 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::SocketAddr;
 use std::sync::Arc;
 
 use dynamo_checker::history::HostIndex;
 use tokio::net::UdpSocket;
 use tokio::task::AbortHandle;
+use tokio::time::Instant;
 
-use super::Shared;
 use super::delay_line::Held;
+use super::{ANY_PORT, Shared, bind};
 use crate::clock;
 
 /// The largest size of a UDP datagram.
 const PACKET_BYTES_MAX: usize = 65_535;
 
-/// How many senders one front serves: the other nodes, and the few native clients of a run.
-const RELAYS_MAX: usize = 64;
+/// How many native clients one front serves at once. Each run of the `dynamo` command is a new one,
+/// and takes the place of the client that has been quiet longest.
+const CLIENTS_MAX: usize = 32;
 
 /// The sender of a packet.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -33,6 +35,8 @@ struct Relay {
     socket: Arc<UdpSocket>,
     /// The source address of the sender's latest packet.
     source: SocketAddr,
+    /// When that packet arrived.
+    used_at: Instant,
     task: AbortHandle,
 }
 
@@ -47,6 +51,21 @@ impl Relays {
         }
         self.0.clear();
     }
+
+    /// Closes a client's relay if a front has no room for another one.
+    fn make_room(&mut self, receiver: HostIndex) {
+        let clients = || {
+            let relays = self.0.iter();
+            relays
+                .filter(|((sender, of), _)| *of == receiver && matches!(sender, Sender::Foreign(_)))
+        };
+        let quietest = clients().min_by_key(|(_, relay)| relay.used_at).map(|(key, _)| *key);
+        if let Some(key) = quietest.filter(|_| clients().count() >= CLIENTS_MAX)
+            && let Some(relay) = self.0.remove(&key)
+        {
+            relay.task.abort();
+        }
+    }
 }
 
 /// Forwards packets from a node's front to the node, until the task is aborted.
@@ -60,8 +79,7 @@ pub(super) async fn serve_front(shared: Arc<Shared>, receiver: HostIndex) {
         };
         let sender = shared.node_at(source).map_or(Sender::Foreign(source), Sender::Node);
         let relay = match relay_of(&shared, sender, receiver, source).await {
-            Ok(Some(relay)) => relay,
-            Ok(None) => return shared.fail("too many senders", &source),
+            Ok(relay) => relay,
             Err(error) => return shared.fail("a relay cannot be opened", &error),
         };
         let to = shared.lock().addresses[receiver.index()];
@@ -73,30 +91,27 @@ pub(super) async fn serve_front(shared: Arc<Shared>, receiver: HostIndex) {
     }
 }
 
-/// The socket that stands for a sender at a receiver; none if the front already serves too many
-/// senders.
+/// The socket that stands for a sender at a receiver.
 async fn relay_of(
     shared: &Arc<Shared>,
     sender: Sender,
     receiver: HostIndex,
     source: SocketAddr,
-) -> io::Result<Option<Arc<UdpSocket>>> {
+) -> io::Result<Arc<UdpSocket>> {
     {
         let mut state = shared.lock();
         if let Some(relay) = state.relays.0.get_mut(&(sender, receiver)) {
-            relay.source = source;
-            return Ok(Some(relay.socket.clone()));
+            (relay.source, relay.used_at) = (source, clock::now());
+            return Ok(relay.socket.clone());
         }
-        if state.relays.0.keys().filter(|(_, of)| *of == receiver).count() >= RELAYS_MAX {
-            return Ok(None);
-        }
+        state.relays.make_room(receiver);
     }
-    let socket = Arc::new(UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).await?);
+    let socket = bind(ANY_PORT).await?;
     let answers = serve_relay(shared.clone(), sender, receiver, socket.clone());
     let task = tokio::spawn(answers).abort_handle();
-    let relay = Relay { socket: socket.clone(), source, task };
+    let relay = Relay { socket: socket.clone(), source, used_at: clock::now(), task };
     shared.lock().relays.0.insert((sender, receiver), relay);
-    Ok(Some(socket))
+    Ok(socket)
 }
 
 /// Forwards a receiver's answers to the sender, until the task is aborted.
@@ -138,6 +153,7 @@ async fn pass(
     let passage = {
         let mut state = shared.lock();
         let Some(rules) = state.links.get_mut(&link) else { return };
+        rules.counters.bytes += packet.len() as u64;
         if to.is_none() {
             rules.counters.homeless += 1;
             return;

@@ -90,6 +90,7 @@ impl Session {
             value: writing.value.clone(),
             contexts: &writing.contexts,
             idempotency_key: idempotency_key.as_deref(),
+            attempt: None,
             query: writing.query,
         };
         let recorder = self.recorder.clone();

@@ -6,6 +6,7 @@ use std::time::Duration;
 use clap::Parser;
 use dynamo_chaos::audit::Convergence;
 use dynamo_chaos::drill::DrillOptions;
+use dynamo_chaos::network::NetworkOptions;
 use dynamo_chaos::scenario::{self, Scenario};
 use dynamo_chaos::soak::SoakOptions;
 
@@ -32,6 +33,8 @@ pub(crate) enum Command {
     /// Run real nodes with shortened periods, and fail if their use of a resource keeps growing.
     #[command(override_usage = "cargo xtask soak [--profile PROFILE] [OPTIONS]")]
     Soak(SoakOptions),
+    /// Be the network between the sites of a local cluster. `cargo xtask cluster up` starts this.
+    Network(NetworkOptions),
 }
 
 #[derive(Debug, clap::Args)]

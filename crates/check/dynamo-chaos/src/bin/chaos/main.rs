@@ -18,6 +18,7 @@ use std::process::ExitCode;
 use anyhow::{Context as _, Result};
 use clap::Parser as _;
 use dynamo_chaos::drill::{self, DrillOptions};
+use dynamo_chaos::network;
 use dynamo_chaos::run::{self, RunOptions};
 use dynamo_chaos::soak::{self, SoakOptions};
 use dynamo_chaos::verdict::Verdict;
@@ -35,6 +36,10 @@ fn main() -> ExitCode {
     let CommandLine { command, scenarios } = CommandLine::parse();
     if let Some(Command::Soak(options)) = &command {
         return run_on(Builder::new_current_thread(), run_soak(options));
+    }
+    if let Some(Command::Network(options)) = &command {
+        let relay = async { network::run(options).await.map(|()| ExitCode::SUCCESS) };
+        return run_on(Builder::new_current_thread(), relay);
     }
     if let Some(Command::Drill(options)) = command {
         // With more threads, starting or killing a node does not delay the measured requests.
@@ -112,7 +117,7 @@ async fn run_drill(options: &DrillOptions) -> Result<ExitCode> {
     let outcome = Box::pin(drill::run(options, &directory.path)).await;
     if outcome.is_err() && directory.path.exists() {
         directory.keep = true;
-        console::complain(&format!("logs: {}/node-*/log", directory.path.display()));
+        console::complain(&format!("the nodes' logs are under {}", directory.path.display()));
     }
     outcome.map(|()| ExitCode::SUCCESS)
 }

@@ -248,7 +248,7 @@ impl Client {
         });
         let idempotency_key = Some(&*recorder.idempotency_key(id, value.clone(), contexts));
         let (http, name) = (self.http.clone(), workload.name(key));
-        let change = Change { name, value, contexts, idempotency_key, query: Query::default() };
+        let change = Change { contexts, idempotency_key, ..Change::new(name, value) };
         let attempt = |host, address| {
             recorder.attempt(id, host);
             http.change(address, &change)
