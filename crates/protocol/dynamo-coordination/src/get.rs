@@ -45,6 +45,9 @@ pub const INLINE_VALUE_BYTES: u32 = 4096;
 /// The least time that a get waits for long values before it fetches them from a far node too. A
 /// replica in the same site reads and sends the largest default value in a fraction of this.
 const FAR_VALUES_DELAY: Duration = Duration::from_millis(50);
+/// The get waits this many times as long as the far node took for its dots, if that is longer. A
+/// long value takes several round trips, and the further away it is, the less it helps to fetch it.
+const FAR_VALUES_ROUND_TRIPS: u32 = 10;
 
 /// Which nodes a get asks, and when.
 #[derive(Debug, Clone)]
@@ -190,6 +193,7 @@ pub struct Get {
     unexplained: BTreeSet<Dot>,
     /// Nodes that send long values only if no other node does.
     far: Vec<NodeId>,
+    began: Instant,
     /// Until when far nodes are spared. `None` afterwards, and without far nodes.
     far_values_at: Option<Instant>,
     /// While far nodes are spared, the nodes that were asked for long values.
@@ -211,7 +215,8 @@ impl Get {
     /// Like [`new`](Self::new), but asks these nodes for long values only as a last resort.
     #[must_use]
     pub fn with_far_nodes(plan: GetPlan, far: Vec<NodeId>, now: Instant) -> Self {
-        let far_values_at = (!far.is_empty()).then(|| now + plan.hedge_delay.max(FAR_VALUES_DELAY));
+        let half_time = now + plan.deadline.saturating_since(now) / 2;
+        let far_values_at = (!far.is_empty()).then(|| plan.stand_in_at.min(half_time));
         let hedge_at = Some(now + plan.hedge_delay);
         let stand_in_at = Some(plan.stand_in_at);
         let at_once = plan.at_once.max(plan.needed);
@@ -227,6 +232,7 @@ impl Get {
             collected: BTreeSet::new(),
             unexplained: BTreeSet::new(),
             far,
+            began: now,
             far_values_at,
             asked_for_values: Vec::new(),
             fastest: None,
@@ -245,7 +251,10 @@ impl Get {
     /// Applies an event. Call [`poll_effect`](Self::poll_effect) afterwards.
     pub fn handle(&mut self, now: Instant, event: GetEvent) {
         match event {
-            GetEvent::Answered { from, outcome } => self.answered(from, outcome),
+            GetEvent::Answered { from, outcome } => {
+                self.note_distance(now, from);
+                self.answered(from, outcome);
+            }
             GetEvent::Lost { node } => self.give_up_on(node),
             GetEvent::Vetted { from, collected } => self.check_answered(from, collected),
             GetEvent::HedgeGranted => {
@@ -355,6 +364,14 @@ impl Get {
         self.next += 1;
         self.ask(node, everything && !self.is_spared(node));
         true
+    }
+
+    /// A far node that answers quickly is spared for less time.
+    fn note_distance(&mut self, now: Instant, from: NodeId) {
+        if let Some(at) = self.far_values_at.as_mut().filter(|_| self.far.contains(&from)) {
+            let delay = now.saturating_since(self.began) * FAR_VALUES_ROUND_TRIPS;
+            *at = (*at).min(self.began + delay.max(FAR_VALUES_DELAY));
+        }
     }
 
     /// Whether a node is far, and the get still counts on long values from another node.

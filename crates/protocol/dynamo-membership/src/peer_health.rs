@@ -138,6 +138,15 @@ impl PeerHealth {
         });
     }
 
+    /// Like [`request_answered`](Self::request_answered), for an answer with a long value. A peer
+    /// in this node's zone sends such values in place of the others, so their time does not count
+    /// against it.
+    pub fn long_value_received(&mut self, node: NodeId, now: Instant, latency: Duration) {
+        let usual = Duration::from_nanos(self.assumed(now).own_zone);
+        let latency = if self.own_zone.contains(&node) { latency.min(usual) } else { latency };
+        self.request_answered(node, now, latency);
+    }
+
     /// A request to the peer has timed out.
     pub fn request_timed_out(&mut self, node: NodeId, now: Instant) {
         self.change(node, |peer| {
@@ -484,5 +493,15 @@ mod tests {
         assert!(health.is_far(A) && !health.is_far(B));
         health.set_own_zone(BTreeSet::from([A]));
         assert!(!health.is_far(A) && health.is_far(B));
+    }
+
+    #[test]
+    fn long_values_do_not_drive_reads_out_of_the_zone() {
+        let mut health = health();
+        health.set_own_zone(BTreeSet::from([B]));
+        answer(&mut health, A, 10, 1);
+        health.request_sent(B, at(10));
+        health.long_value_received(B, at(40), ms(30));
+        assert_eq!(health.rank(&[A, B], at(40)), [B, A]);
     }
 }

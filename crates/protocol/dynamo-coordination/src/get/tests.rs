@@ -563,9 +563,13 @@ fn dots_of(record: &Record) -> ReadOutcome {
     ReadOutcome::Piece { record, without_values: true, at: PiecePlace::ONLY }
 }
 
+fn get_sparing_b_and_c() -> Get {
+    Get::with_far_nodes(plan(1, 3), vec![B, C], Instant::ZERO)
+}
+
 /// A get with r = 1 that has asked all replicas, and has the dots of the two far ones.
 fn get_with_far_dots() -> Get {
-    let mut get = Get::with_far_nodes(plan(1, 3), vec![B, C], Instant::ZERO);
+    let mut get = get_sparing_b_and_c();
     let ask = |node, value_bytes_max| GetEffect::Ask { node, value_bytes_max };
     let expected = [ask(A, u32::MAX), ask(B, INLINE_VALUE_BYTES), ask(C, INLINE_VALUE_BYTES)];
     assert_eq!(effects(&mut get), expected);
@@ -588,6 +592,18 @@ fn one_far_node_sends_the_value_if_the_near_one_fails_or_lacks_it() {
         let mut get = get_with_far_dots();
         let effects = answer(&mut get, A, outcome);
         assert_eq!(effects, [GetEffect::Ask { node: B, value_bytes_max: u32::MAX }]);
+    }
+}
+
+#[test]
+fn a_distant_node_is_spared_for_ten_round_trips_but_not_beyond_the_stand_in_delay() {
+    let at = |ms| Instant::ZERO + Duration::from_millis(ms);
+    for (round_trip, spared_until) in [(40, 400), (150, 500)] {
+        let mut get = get_sparing_b_and_c();
+        get.handle_timeout(at(round_trip));
+        let outcome = dots_of(&record(&[1], b"long"));
+        get.handle(at(round_trip), GetEvent::Answered { from: B, outcome });
+        assert_eq!(get.poll_timeout(), Some(at(spared_until)));
     }
 }
 

@@ -332,7 +332,13 @@ impl Requests<'_> {
                 // Measure the first piece only: the others arrive with it.
                 if let Some(asked) = get.asked.remove(&from) {
                     let latency = now.saturating_since(asked);
-                    self.base.health.request_answered(from, now, latency);
+                    let inline = INLINE_VALUE_BYTES as usize;
+                    if matches!(&outcome, ReadOutcome::Piece { record, .. } if record.value_bytes() > inline)
+                    {
+                        self.base.health.long_value_received(from, now, latency);
+                    } else {
+                        self.base.health.request_answered(from, now, latency);
+                    }
                     self.state.read_latency.record(latency);
                     self.base.read_took(latency);
                 }
