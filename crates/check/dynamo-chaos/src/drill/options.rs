@@ -26,9 +26,9 @@ pub struct DrillOptions {
     /// Decides the choices of clients and kills, but not their timing; another for each run.
     #[arg(long, default_value_t = std::process::id().into(), hide_default_value = true)]
     pub seed: u64,
-    /// elastic, grow, latency, sites: bytes of a value; 400 for grow, 131072 for the join of sites.
+    /// elastic, grow, latency, sites: bytes of a value; 400 for grow, 393216 for the join of sites.
     #[arg(long, default_value_t = 1024, default_value_if("drill", "grow", "400"))]
-    #[arg(default_value_if("drill", "sites", "131072"))]
+    #[arg(default_value_if("drill", "sites", "393216"))]
     pub(super) size: usize,
     /// elastic, grow, latency, sites: seconds of one measurement; 3 for grow, 10 for sites.
     #[arg(default_value_if("drill", "sites", "10"))]

@@ -114,14 +114,9 @@ impl<'a> Layout<'a> {
         Query { r: all, w: all, strict: true, timeout_ms: Some(15_000) }
     }
 
-    /// Stores objects, and waits until their hints can no longer count in a trial.
+    /// Stores a value of each object on all its replicas. This is no trial, so the sites are close
+    /// together meanwhile, and puts are retried.
     async fn store(&self, objects: &[ObjectName], value: &Bytes) -> Result<()> {
-        self.put_everywhere(objects, value).await?;
-        self.cluster_wait().await.map(drop)
-    }
-
-    /// Puts a value of each object on all its replicas. This is no trial, so it retries.
-    async fn put_everywhere(&self, objects: &[ObjectName], value: &Bytes) -> Result<()> {
         let (members, query) =
             (self.drill.cluster.members(), Query { r: None, ..self.everywhere() });
         let store = async |index: usize, object: &ObjectName| {
@@ -132,7 +127,12 @@ impl<'a> Layout<'a> {
                 async || self.drill.write(members[index % members.len()], change.clone()).await;
             self.drill.wait(60, put).await
         };
-        each(objects, store).await.map(drop)
+        let proxy = self.drill.cluster.proxy();
+        Sites { round_trip: Duration::ZERO, ..self.network.clone() }.apply(&proxy);
+        each(objects, store).await?;
+        self.network.apply(&proxy);
+        // Hints of these puts must not count in the next trial.
+        self.cluster_wait().await.map(drop)
     }
 
     /// Sets up the buckets and their empty carts, so that a cut finds older keys.

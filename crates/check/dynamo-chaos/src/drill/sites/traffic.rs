@@ -27,7 +27,8 @@ impl Layout<'_> {
         self.report(&figure, percent < 10.0, "under a tenth of the bytes may cross sites");
     }
 
-    /// A node joins the first site. All traffic between nodes counts, not only records.
+    /// A node joins the first site. All traffic between nodes counts, not only records. Votes and
+    /// hashes cross sites for each partition, so the share depends on how full the partitions are.
     pub(super) async fn join(&mut self) -> Result<()> {
         let objects: Vec<_> =
             (0..self.drill.options.keys()).map(|key| object("stock", key)).collect();
@@ -51,11 +52,7 @@ impl Layout<'_> {
     pub(super) async fn large_gets(&mut self) -> Result<()> {
         let objects: Vec<_> = (0..LARGE_KEYS).map(|key| object("photos", key)).collect();
         let value = Bytes::from(vec![b'p'; LARGE_BYTES]);
-        // Several such puts at once would outlast the timeout of a forwarded put.
-        for objects in objects.chunks(1) {
-            self.put_everywhere(objects, &value).await?;
-        }
-        self.cluster_wait().await?;
+        self.store(&objects, &value).await?;
         let (before, mut served) = (self.bytes().0, 0);
         for object in &objects {
             for node in self.drill.cluster.members() {
