@@ -223,6 +223,10 @@ planted_bugs! {
     ReplacedLostOnTheWay = "replaced_lost_on_the_way" by Scripts,
     /// A removed node confirms membership changes, although the other nodes ignore them.
     RemovedNodeDecides = "removed_node_decides" by MachineTests,
+    /// A node that reaches no majority of the members removes one without force.
+    MinorityRemoves = "minority_removes" by Scripts,
+    /// Force overlooks the partitions of which other replicas have forgotten their promises.
+    ForceOverlooksForgetful = "force_overlooks_forgetful" by Scripts,
     /// Journal rows stay after the retry window.
     JournalKept = "journal_kept" by Simulator,
     /// Each deletion of journal rows begins at row 0, so the deleted ranges overlap.

@@ -307,6 +307,18 @@ impl PutAcknowledgements {
         self.states.iter().map(|(placement, _)| placement.holder)
     }
 
+    /// The members for which neither a copy nor a hint is confirmed. A member of two replica sets
+    /// appears twice.
+    pub fn members_without_copy(&self) -> impl Iterator<Item = NodeId> + '_ {
+        self.sets.iter().flat_map(|set| set.iter()).filter(|member| !self.is_stored_for(*member))
+    }
+
+    fn is_stored_for(&self, member: NodeId) -> bool {
+        self.states.iter().any(|(placement, state)| {
+            placement.member == member && matches!(state, CopyState::Stored { .. })
+        })
+    }
+
     /// The copies whose holders have not answered.
     fn waiting(&self) -> impl Iterator<Item = Placement> + '_ {
         let waiting = self.states.iter().filter(|(_, s)| *s == CopyState::Waiting);
@@ -336,10 +348,7 @@ impl PutAcknowledgements {
     /// Asks for a fallback at most once for each member: if the stand-in fails too, there is no
     /// second one.
     fn stand_in(&mut self, member: NodeId) {
-        let is_stored = |(placement, state): &(Placement, CopyState)| {
-            placement.member == member && matches!(state, CopyState::Stored { .. })
-        };
-        if self.states.iter().any(is_stored) || !self.stood_in.insert(member) {
+        if self.is_stored_for(member) || !self.stood_in.insert(member) {
             return;
         }
         self.wanted += 1;

@@ -16,7 +16,8 @@
 //!   known, the share grows only in windows without requests.
 //! - **Least share.** The share never falls below 1: repair continues under any load.
 //! - **Floor for transfers.** Operators add nodes because requests are slow, so transfers never get
-//!   less than [`TRANSFER_SHARE_MIN`].
+//!   less than [`TRANSFER_SHARE_MIN`]. So does work without which requests fail: see
+//!   [`Budget::hurry`].
 
 use core::time::Duration;
 
@@ -283,6 +284,12 @@ impl Budget {
         }
         self.window_began = now;
         self.share != before
+    }
+
+    /// Raises the share to [`TRANSFER_SHARE_MIN`], because requests may fail until the work is done.
+    pub fn hurry(&mut self, now: Instant) {
+        self.fill(now);
+        self.share = self.share.max(TRANSFER_SHARE_MIN);
     }
 
     /// Whether another piece of work of this kind may begin now.

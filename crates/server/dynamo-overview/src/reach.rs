@@ -118,13 +118,18 @@ impl<'a> Reach<'a> {
         let zone = self.nodes.get(&self.facts.own).map(|own| &own.zone);
         let in_zone = self.facts.members.iter().filter(|member| Some(&member.zone) == zone);
         let in_zone: BTreeSet<NodeId> = in_zone.map(|member| member.id).collect();
+        let begun = self.facts.transfers.iter().filter(|transfer| transfer.stage != "planned");
+        let moving: BTreeSet<usize> = begun.map(|transfer| transfer.partition.0.into()).collect();
         let none = vec![0; usize::from(self.facts.ring.replication.get()) + 1];
         let mut found = Copies { all: none.clone(), without_local_quorum: none };
         for (partition, set) in self.facts.replica_sets().enumerate() {
             let copies = copies(self, partition, set, None);
             let local = self.replicas(set, None).filter(|member| in_zone.contains(&member.id));
             let local = local.filter(|member| counts(self, member, partition)).count();
-            let has_local_quorum = local > set.iter().filter(|id| in_zone.contains(id)).count() / 2;
+            // Requests get no local quorum during a transfer, or where copies count by zone.
+            let has_local_quorum = !moving.contains(&partition)
+                && !self.facts.counts_copies_by_zone
+                && local > set.iter().filter(|id| in_zone.contains(id)).count() / 2;
             found.all[copies] += 1;
             found.without_local_quorum[copies] += u64::from(!has_local_quorum);
         }

@@ -167,6 +167,30 @@ fn a_bucket_with_a_local_quorum_is_served_by_one_zone() {
 }
 
 #[test]
+fn no_local_quorum_counts_during_a_transfer_or_where_copies_count_by_zone() {
+    let unserved = |stage: &str, counts_copies_by_zone| {
+        let overview = of_nodes(3, |facts| {
+            facts.buckets.insert(Needs { r: 2, w: 2, is_local: true }, vec!["carts".into()]);
+            (2..=3).for_each(|number| kill(facts, number));
+            facts.counts_copies_by_zone = counts_copies_by_zone;
+            facts.transfers.push(TransferView {
+                partition: PartitionId(7),
+                stage: stage.into(),
+                current: [1, 2, 3].map(NodeId).into(),
+                next: [1, 2, 4].map(NodeId).into(),
+                waiting: Vec::new(),
+                records: None,
+            });
+        });
+        let local = &overview.summary.quorums[1];
+        (local.unreadable_partitions, local.unwritable_partitions)
+    };
+    assert_eq!(unserved("planned", false), (0, 0));
+    assert_eq!(unserved("fenced", false), (1, 1));
+    assert_eq!(unserved("planned", true), (60, 60));
+}
+
+#[test]
 fn where_copies_count_by_zone_one_zone_takes_no_writes() {
     let overview = six_nodes(|facts| {
         facts.counts_copies_by_zone = true;

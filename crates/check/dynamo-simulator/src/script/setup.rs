@@ -25,7 +25,7 @@ impl Script {
     #[must_use]
     pub fn without_anti_entropy(nodes: u8) -> Self {
         let mut options = calm(nodes);
-        options.timing.anti_entropy_interval = Duration::from_secs(24 * 3600);
+        options.timing.anti_entropy_interval = Duration::from_secs(240 * 3600);
         Self::of(options)
     }
 
@@ -78,6 +78,20 @@ impl Script {
         options.tree_depth = 2;
         options.background.start = 1;
         options.background.window = Duration::MAX;
+        Self::of(options)
+    }
+
+    /// Three nodes that are this round trip apart, with hash trees as deep as those of real nodes.
+    ///
+    /// # Panics
+    /// If `partitions` is not a power of two.
+    #[must_use]
+    pub fn far_apart(partitions: u32, round_trip: Duration) -> Self {
+        let mut options = calm(3);
+        options.partitions = PartitionCount::new(partitions).expect("a power of two");
+        options.tree_depth = 2;
+        options.check_encoding = false;
+        (options.network.delay_min, options.network.delay_max) = (round_trip / 2, round_trip / 2);
         Self::of(options)
     }
 

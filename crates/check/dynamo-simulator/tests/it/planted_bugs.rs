@@ -8,7 +8,7 @@ use dynamo_types::planted::{Finder, PlantedBug, plant};
 use crate::lockstep::{clock_histories::*, journal_histories::*, leaving::*, reports::*};
 use crate::lockstep::{retry_histories::*, stores::*};
 use crate::{collected::*, garbage_collection::*, hints::*, join_speed::*, large::*};
-use crate::{machine_faults::*, member_changes::*, transfer_races::*, zones::*};
+use crate::{machine_faults::*, member_changes::*, operators::*, transfer_races::*, zones::*};
 
 /// A history that returns what it found if a promise is broken.
 type History = fn() -> Result<(), String>;
@@ -45,6 +45,8 @@ const PANICS_WITH: &[(PlantedBug, fn())] = &[
     (LostValuesStay, history_42_a_value_that_lost_against_a_delete_is_collected),
     (AdmissionLostWithPlan, history_48_a_joiner_that_never_heard_of_its_plan_becomes_a_member),
     (RevertedProcessGoesOn, history_31_a_reverted_machine_loses_no_later_write),
+    (MinorityRemoves, only_a_side_with_a_majority_of_the_members_removes_one),
+    (ForceOverlooksForgetful, one_force_at_any_node_mends_two_lost_disks_at_once),
     (RefilledFromOne, a_write_with_three_copies_survives_two_lost_disks),
     (JournalGrowsWithRate, the_journal_holds_the_remembered_puts_and_no_more),
     (RemovedNodeDecides, a_removed_node_refuses_changes_of_the_members),

@@ -35,6 +35,8 @@ const SCAN_BYTES_MAX: u32 = 8 << 20;
 const WAITING_MAX: usize = 600_000;
 /// The queue is searched for effects of ended sessions only from this length on.
 const WAITING_MANY: usize = 4_096;
+/// Two members count as being refilled at once if their exchanges begin within this time.
+const REFILLS_OVERLAP: Duration = Duration::from_secs(2);
 
 /// The state machine of anti-entropy, and the reads and stores that it waits for.
 #[derive(Debug)]
@@ -47,6 +49,8 @@ pub(crate) struct ExchangesState {
     share: u8,
     /// When the budget has room again for the reads and stores that wait.
     wake_at: Option<Instant>,
+    /// The last member that began an exchange with an incomplete copy, outside a transfer.
+    last_refilled: Option<(NodeId, Instant)>,
 }
 
 pub(crate) struct Exchanges<'a> {
@@ -88,6 +92,7 @@ impl ExchangesState {
             waiting: BTreeMap::new(),
             share: 100,
             wake_at: None,
+            last_refilled: None,
         }
     }
 
@@ -108,6 +113,11 @@ impl ExchangesState {
     /// See [`AntiEntropy::prefer_sources`].
     pub(crate) fn prefer_sources(&mut self, nodes: BTreeSet<NodeId>) {
         self.machine.prefer_sources(nodes);
+    }
+
+    /// See [`AntiEntropy::note_missed_write`].
+    pub(crate) fn note_missed_write(&mut self, now: Instant, member: NodeId, id: PartitionId) {
+        self.machine.note_missed_write(now, member, id);
     }
 
     pub(crate) fn uncompared_partitions(&self) -> usize {
@@ -243,6 +253,7 @@ impl Exchanges<'_> {
                 }
                 AntiEntropyEffect::Met { partition, with, incomplete, known } => {
                     self.base.spend(self.work_for(partition), SESSION_UNITS);
+                    self.hurry_double_refill(partition, with, incomplete);
                     self.reports().exchange_began(partition, with, incomplete, &known);
                 }
                 // The hashes differ although the records agree. The scrub checks this node's hash
@@ -257,6 +268,22 @@ impl Exchanges<'_> {
                 && let Some(effect) = self.state.next_needed(work)
             {
                 self.read_or_store(work, effect);
+            }
+        }
+    }
+
+    /// Skips the slow start while two members are being refilled. Their common partitions may be
+    /// unreadable, and the requests that fail must not hold back the work that ends this.
+    fn hurry_double_refill(&mut self, partition: PartitionId, with: NodeId, is_incomplete: bool) {
+        if self.registers.is_in_transfer(partition) {
+            return;
+        }
+        let now = self.base.now.monotonic;
+        let own = (!self.base.replica.is_complete(partition)).then_some(self.base.here);
+        for node in own.into_iter().chain(is_incomplete.then_some(with)) {
+            let last = self.state.last_refilled.replace((node, now));
+            if last.is_some_and(|(other, at)| other != node && now < at + REFILLS_OVERLAP) {
+                self.base.hurry_background();
             }
         }
     }

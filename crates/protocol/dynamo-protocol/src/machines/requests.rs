@@ -78,7 +78,7 @@ pub(crate) struct Requests<'a> {
     pub(crate) buckets: &'a mut BucketsState,
     pub(crate) time: &'a TimeState,
     pub(crate) holder: &'a mut HolderState,
-    pub(crate) exchanges: &'a ExchangesState,
+    pub(crate) exchanges: &'a mut ExchangesState,
 }
 
 /// Where a request came from, and so where its answer goes.

@@ -96,6 +96,8 @@ pub(crate) struct TransfersState {
     /// When other replicas last asked for a partition's configuration in its present epoch. At most
     /// one entry for each replica of each partition.
     asked_at: BTreeMap<PartitionId, BTreeMap<NodeId, Instant>>,
+    /// When this node learned of each partition's present epoch, unless it started with it.
+    epoch_began: BTreeMap<PartitionId, Instant>,
     started: Instant,
     /// When the next round looks at all reconfigurations.
     at: Instant,

@@ -197,12 +197,23 @@ impl AntiEntropy {
         sharing.iter().map(verified).collect::<Option<Vec<_>>>()?.into_iter().min()
     }
 
+    /// Notes that a write has left neither a copy nor a hint for a member, which may be this node.
+    /// The partition counts as uncompared until a later comparison. That is not brought forward:
+    /// the member is short of time or of space.
+    pub fn note_missed_write(&mut self, now: Instant, member: NodeId, partition: PartitionId) {
+        let is_here = member == self.config.node;
+        for node in if is_here { self.peers.sharing(partition) } else { Vec::from([member]) } {
+            self.peers.set_missed(node, partition, now);
+        }
+    }
+
     /// How many partitions this node has not verified with a connected peer since that connection
-    /// began. Either copy of such a partition may lack writes that left no hint.
+    /// began, or since a missed write. Either copy of such a partition may lack writes that left no
+    /// hint.
     #[must_use]
     pub fn uncompared_partitions(&self) -> usize {
         let links = self.peers.connected().flat_map(|(_, peer)| &peer.links);
-        let uncompared = links.filter(|(_, link)| link.is_uncompared);
+        let uncompared = links.filter(|(_, link)| link.is_uncompared || link.missed_at.is_some());
         uncompared.map(|(partition, _)| partition).collect::<BTreeSet<_>>().len()
     }
 
@@ -261,8 +272,11 @@ impl AntiEntropy {
     fn connected(&mut self, local: Local<'_>, node: NodeId, shared: Vec<PartitionId>) {
         let unshared = self.peers.share(node, shared);
         self.abort(local, unshared);
-        // Ask soon, but spread the questions: after a start, all peers connect at once.
-        let next_roots = local.now + self.random_up_to(self.config.interval / 10);
+        // After a start, all peers connect at once, so spread the questions. A link that returns
+        // waits only until the peer has noticed it too.
+        let returns = self.peers.get(node).is_some_and(|peer| peer.connected_at.is_some());
+        let spread = self.config.interval / if returns { 100 } else { 10 };
+        let next_roots = local.now + self.random_up_to(spread);
         if let Some(peer) = self.peers.get_mut(node)
             && !peer.is_connected
         {

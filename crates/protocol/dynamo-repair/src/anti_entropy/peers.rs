@@ -60,9 +60,11 @@ pub(super) struct Link {
     pub(super) verified: Option<Instant>,
     /// Whether the nodes have been apart since they last verified the partition.
     pub(super) is_uncompared: bool,
+    /// When one of the nodes last missed a write, unless they have verified the partition since.
+    pub(super) missed_at: Option<Instant>,
     /// Why the next session runs.
     pub(super) cause: Cause,
-    /// How often the peer has refused the session that a transfer waits for.
+    /// How often the peer has refused the session that a transfer or a refill waits for.
     pub(super) refusals: u32,
     /// How badly sessions have gone since the last verification or the last reset.
     pub(super) setbacks: u8,
@@ -146,6 +148,7 @@ impl Peers {
         self.change(node, partition, |link| {
             link.verified = as_of.and_then(|as_of| link.verified.max(Some(as_of)));
             link.is_uncompared &= as_of.is_none();
+            link.missed_at = link.missed_at.filter(|at| Some(*at) >= as_of);
             link.due = link.due.filter(|_| as_of.is_none());
             (link.cause, link.refusals, link.setbacks) = (Cause::Repair, 0, 0);
         });
@@ -154,6 +157,10 @@ impl Peers {
     /// Notes that a transfer waits for this pair, until the next call of `set_verified`.
     pub(super) fn set_awaited(&mut self, node: NodeId, partition: PartitionId) {
         self.change(node, partition, |link| link.cause = Cause::Transfer);
+    }
+
+    pub(super) fn set_missed(&mut self, node: NodeId, partition: PartitionId, at: Instant) {
+        self.change(node, partition, |link| link.missed_at = Some(at));
     }
 
     pub(super) fn count_refusal(&mut self, node: NodeId, partition: PartitionId) {

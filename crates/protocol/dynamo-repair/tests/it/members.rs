@@ -80,8 +80,9 @@ fn equal_versions_with_different_contexts_have_equal_roots() {
     assert_ne!(contexts[0], contexts[1], "one was cut down");
     pair.connect();
     pair.run(60 * SECOND);
-    // The roots are equal. Only the horizons differ, which takes one question.
-    assert_eq!(pair.count("question"), 1);
+    // The roots are equal. Only the horizons differ, which takes one question. After an
+    // absence, each member asks it.
+    assert_eq!(pair.count("question"), 2);
     assert_eq!(pair.count("state"), 0);
     assert_eq!(pair.total(|counters| counters.leaves), 0, "no leaf was read");
 }
@@ -349,6 +350,8 @@ fn without_a_budget_roots_are_compared_and_no_session_begins() {
 #[test]
 fn a_session_with_a_silent_peer_fails_and_is_tried_again() {
     let mut pair = pair(11);
+    // After the first comparison of a link, only the asker opens a session.
+    pair.run(2 * SECOND);
     pair.write(0, 0, value("v"));
     await_session(&mut pair, SECOND / 100);
     let asker = (0..2).find(|m| pair.machines[*m].counters().sessions_begun > 0).unwrap();

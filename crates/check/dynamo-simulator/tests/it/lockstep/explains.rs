@@ -42,7 +42,7 @@ fn any_node_tells_what_every_replica_has() {
 #[test]
 fn an_explanation_shows_a_stale_replica_and_does_not_repair_it() {
     let mut script = Script::lockstep_with(3, 3, |options| {
-        options.timing.anti_entropy_interval = Duration::from_secs(24 * 3600);
+        options.timing.anti_entropy_interval = Duration::from_secs(240 * 3600);
     });
     script.write(node(1), "k", "milk", &[]);
     script.isolate(node(3), true);

@@ -83,6 +83,11 @@ impl Base {
         self.budget.machine.spend(self.now.monotonic, work, units);
     }
 
+    /// See [`Budget::hurry`].
+    pub(crate) fn hurry_background(&mut self) {
+        self.budget.machine.hurry(self.now.monotonic);
+    }
+
     /// The part of a maximum that the current share allows: at least 1.
     pub(crate) fn share_of(&self, most: usize) -> usize {
         part_of(most, self.background_share()).max(1)

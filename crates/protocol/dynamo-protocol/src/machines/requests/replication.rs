@@ -187,6 +187,10 @@ impl Requests<'_> {
         }
         if put.machine.poll_timeout().is_none() {
             self.note_silent(core::mem::take(&mut put.sent));
+            for member in put.machine.members_without_copy() {
+                let partition = self.registers.partition_of_object(&put.name);
+                self.exchanges.note_missed_write(self.base.now.monotonic, member, partition);
+            }
         }
         self.keep(id, Operation::Put(put));
     }

@@ -158,6 +158,7 @@ impl Transfers<'_> {
         self.reset_progress(id, before, &after);
         if before.epoch != after.epoch {
             self.state.asked_at.remove(&id);
+            self.state.epoch_began.insert(id, self.base.now.monotonic);
         }
         if before.asks_as(&after) {
             return;

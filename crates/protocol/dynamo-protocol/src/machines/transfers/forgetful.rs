@@ -7,20 +7,27 @@
 use alloc::collections::BTreeSet;
 
 use dynamo_register::Register;
+use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_types::{NodeId, PartitionId};
 
 use super::{TransferFacts, Transfers};
 
 /// For how many rounds a question counts. A busy link may drop or delay some of them.
 const EVIDENCE_INTERVALS: u32 = 10;
+/// For how many rounds after its beginning an epoch is still being announced.
+const ANNOUNCEMENT_INTERVALS: u32 = 2;
 
 impl Transfers<'_> {
     /// Notes a request to learn a configuration, if it is a question. A driver sends such requests
-    /// too, but its configuration is news here, or is decided.
+    /// too, and so does a node that forces. But their configuration is news here, is decided, or
+    /// has only just arrived by another way.
     pub(super) fn note_question(&mut self, from: NodeId, id: PartitionId, shown: &Register) {
         let own = self.registers.register(id);
-        if shown <= own && !shown.is_decided() && own.current.contains(from) {
-            self.state.asked_at.entry(id).or_default().insert(from, self.base.now.monotonic);
+        let now = self.base.now.monotonic;
+        let announced_for = self.base.config.timing.move_interval * ANNOUNCEMENT_INTERVALS;
+        let is_fresh = self.state.epoch_began.get(&id).is_some_and(|at| now < *at + announced_for);
+        if shown <= own && !shown.is_decided() && !is_fresh && own.current.contains(from) {
+            self.state.asked_at.entry(id).or_default().insert(from, now);
         }
     }
 }
@@ -40,6 +47,9 @@ impl TransferFacts<'_> {
     fn has_forgotten(&self, id: PartitionId, node: NodeId) -> bool {
         if node == self.base.here {
             return !self.registers.remembers_promises(id);
+        }
+        if planted(PlantedBug::ForceOverlooksForgetful) {
+            return false;
         }
         let patience = self.base.config.timing.move_interval * EVIDENCE_INTERVALS;
         let asked = self.state.asked_at.get(&id).and_then(|asked| asked.get(&node));

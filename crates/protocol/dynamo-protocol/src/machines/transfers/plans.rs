@@ -13,6 +13,7 @@ use dynamo_messages::{
 };
 use dynamo_register::{Register, Request, Stage};
 use dynamo_ring::{Layout, Preview, ReplicaSet, RingMember, rebalance};
+use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_types::{NodeId, PartitionId};
 
 use super::{TransferFacts, Transfers};
@@ -79,10 +80,7 @@ impl TransferFacts<'_> {
     /// Chooses new holders for partitions whose majority is gone for good (history 21) and for
     /// those that are stuck.
     pub(crate) fn forced_plan(&self, given_up: &[String], commit: bool) -> Result<Commit, Failure> {
-        // A node that has lost its disk may force: perhaps no node has a complete copy.
-        if self.registers.involving(self.base.here).next().is_none() {
-            self.defer_to_members()?;
-        }
+        self.defer_to_holders()?;
         let gone = self.named(given_up)?;
         let settled = self.registers.settled();
         let after = self.remaining(&gone);
@@ -110,9 +108,7 @@ impl TransferFacts<'_> {
     }
 
     fn planned(&self, changes: &[ClusterChange]) -> Result<(PlannedChange, PlanView), Failure> {
-        if self.base.replica.bytes_of_copies(1).is_none() {
-            self.defer_to_members()?;
-        }
+        self.defer_to_holders()?;
         let settled = self.registers.settled();
         let admitted = self.placement.admitted(self.registers);
         let state = ClusterState {
@@ -137,11 +133,16 @@ impl TransferFacts<'_> {
         Ok((planned, view))
     }
 
-    /// Sends the operator to another node, because this one knows neither the size of the data nor,
-    /// just after its start, the current layout. Clients repeat this failure elsewhere. Only a node
-    /// whose fellow members are all out of reach has to plan by itself.
-    fn defer_to_members(&self) -> Result<(), Failure> {
+    /// Sends the operator to another node if this one has no partition. It then knows neither the
+    /// size of the data nor, just after its start, the current layout. Clients repeat this failure
+    /// elsewhere. Only a node whose fellow members are all out of reach has to plan by itself.
+    ///
+    /// Incomplete copies are enough to plan: perhaps no living node has a complete one.
+    fn defer_to_holders(&self) -> Result<(), Failure> {
         let here = self.base.here;
+        if self.registers.involving(here).next().is_some() {
+            return Ok(());
+        }
         let is_new = self.membership.status_of(here).is_none_or(|is| is == MemberStatus::Joining);
         let members = self.placement.admitted_members(self.membership, self.registers);
         if is_new || members.iter().any(|node| *node != here && self.base.is_reachable(*node)) {
@@ -153,6 +154,9 @@ impl TransferFacts<'_> {
     /// Refuses to remove members unless this node reaches a majority of them. Otherwise the two
     /// sides of a network partition could remove each other.
     fn check_side(&self, gone: &BTreeSet<NodeId>) -> Result<(), Failure> {
+        if planted(PlantedBug::MinorityRemoves) {
+            return Ok(());
+        }
         let members = self.placement.admitted_members(self.membership, self.registers);
         let reached = members.iter().filter(|node| self.base.is_reachable(**node)).count();
         if members.is_disjoint(gone) || reached > members.len() / 2 {

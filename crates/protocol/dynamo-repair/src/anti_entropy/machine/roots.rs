@@ -50,8 +50,12 @@ impl AntiEntropy {
         let asked = question.roots.iter().map(|root| root.partition);
         self.verify_equal(local.now, from, asked, &answer);
         for partition in &answer.differing {
-            // The asker opens the session. If it is held up, this node does so later.
-            self.peers.set_due(from, *partition, local.now + self.config.interval);
+            // The asker opens the session. If it is held up, this node does so later. After an
+            // absence many partitions differ, and both nodes open as many sessions as they may.
+            let link = self.peers.link(from, *partition);
+            let were_apart = link.is_some_and(|link| link.is_uncompared);
+            let due = if were_apart { local.now } else { local.now + self.config.interval };
+            self.peers.set_due(from, *partition, due);
         }
         // One comparison serves both nodes, so this node's own can wait.
         self.schedule_roots(local.now, from);

@@ -18,9 +18,9 @@ use crate::anti_entropy::session::{Ending, SessionEffect, SessionEvent, SessionK
 /// While all sessions with a peer together have this many bytes of records under way, they send no
 /// more. The peer's lane holds 35 MiB and drops the rest, and a session that loses a message fails.
 const PEER_BYTES_MAX: usize = 16 << 20;
-/// How soon a transfer asks again after the first refusal: about one sync of the peer's disk. Each
-/// further refusal doubles the time.
-const TRANSFER_RETRY: Duration = Duration::from_millis(10);
+/// How soon a transfer or a refill asks again after the first refusal: about one sync of the peer's
+/// disk. Each further refusal doubles the time.
+const FIRST_RETRY: Duration = Duration::from_millis(10);
 
 impl AntiEntropy {
     pub(super) fn stored(
@@ -202,6 +202,11 @@ impl AntiEntropy {
             Ending::Refused(why) if is_transfer => {
                 self.retry_transfer(local.now, key.peer, partition, why);
             }
+            Ending::Refused(Refusal::NoMember | Refusal::OtherRegister)
+                if recovers && session.cause == Cause::Repair =>
+            {
+                self.retry_refill(local.now, key.peer, partition);
+            }
             // By then, the node with the older partition configuration will have learned the newer
             // one.
             Ending::Refused(Refusal::Busy | Refusal::OtherRegister) => {
@@ -228,27 +233,40 @@ impl AntiEntropy {
     /// Retries an exchange that a transfer waits for. Both sides store a new configuration
     /// at the same moment, so the peer has usually refused because its own store has not ended yet.
     fn retry_transfer(&mut self, now: Instant, peer: NodeId, partition: PartitionId, why: Refusal) {
-        let refusals = self.peers.link(peer, partition).map_or(0, |link| link.refusals);
         let delay = match why {
-            Refusal::NoMember | Refusal::OtherRegister => {
-                TRANSFER_RETRY.saturating_mul(2_u32.saturating_pow(refusals))
-            }
+            Refusal::NoMember | Refusal::OtherRegister => self.retry_delay(peer, partition),
             // A busy peer pays for each opening from its budget, so haste would only slow it down.
             Refusal::Busy => self.config.retry,
         };
         self.peers.count_refusal(peer, partition);
-        self.peers.set_due(peer, partition, now + delay.min(self.config.retry));
+        self.peers.set_due(peer, partition, now + delay);
         // The refused session may have held up those with other sources.
         self.set_due_where(now, partition, |link| {
             link.cause == Cause::Transfer && link.refusals == 0
         });
     }
 
-    /// Schedules a session about a partition at once with every peer whose link is `chosen`.
-    fn set_due_where(&mut self, now: Instant, partition: PartitionId, chosen: fn(&Link) -> bool) {
+    /// Retries an exchange that an incomplete copy waits for. After a force, the peer has refused
+    /// for the same reason as in a transfer, and the partition may be unreadable meanwhile.
+    fn retry_refill(&mut self, now: Instant, peer: NodeId, partition: PartitionId) {
+        let delay = self.retry_delay(peer, partition);
+        self.peers.count_refusal(peer, partition);
+        // The sessions that the refused one has held up come first.
+        self.set_due_where(now + delay / 2, partition, |link| link.verified.is_none());
+        self.peers.clear_due(peer, partition);
+        self.peers.set_due(peer, partition, now + delay);
+    }
+
+    fn retry_delay(&self, peer: NodeId, partition: PartitionId) -> Duration {
+        let refusals = self.peers.link(peer, partition).map_or(0, |link| link.refusals);
+        FIRST_RETRY.saturating_mul(2_u32.saturating_pow(refusals)).min(self.config.retry)
+    }
+
+    /// Schedules a session about a partition with every peer whose link is `chosen`.
+    fn set_due_where(&mut self, at: Instant, partition: PartitionId, chosen: fn(&Link) -> bool) {
         for node in self.peers.sharing(partition) {
             if self.peers.link(node, partition).is_some_and(chosen) {
-                self.peers.set_due(node, partition, now);
+                self.peers.set_due(node, partition, at);
             }
         }
     }
