@@ -72,7 +72,8 @@ fn of_300_nodes_only_those_in_trouble_have_an_open_row() {
         }
         let page = page(facts, "", &Search::Nothing);
         let (open, closed) = page.split_once("<details>").unwrap();
-        assert_eq!(open.matches("scope=row").count(), if has_zones { 1 } else { 2 });
+        assert_eq!(open.matches("scope=row><a").count(), if has_zones { 1 } else { 2 });
+        assert_eq!(open.matches("scope=row>zone-").count(), if has_zones { 3 } else { 0 });
         assert_eq!(open.matches("tabindex=-1").count(), 300);
         assert_eq!(closed.matches("scope=row").count(), 300);
         assert!(page.contains(&format!("Each circle is {circle}. Each mark shows the worst of 2")));
