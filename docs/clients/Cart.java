@@ -156,6 +156,8 @@ final class Bucket {
             int failed = failures.get();
             var node = nodes.get(Math.floorMod(failed, nodes.size()));
             request.uri(URI.create("http://" + node + path)).timeout(TIMEOUT);
+            // The node need not look for earlier attempts of a first one.
+            request.setHeader("Dynamo-Attempt", Integer.toString(attempt));
             try {
                 var answer = client.send(request.build(), BodyHandlers.ofString());
                 boolean answered = answer.statusCode() != 503 && answer.statusCode() != 504;

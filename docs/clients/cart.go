@@ -171,7 +171,7 @@ func (b *bucket) request(
 		failed := b.failed.Load()
 		node := b.nodes[int(failed%uint32(len(b.nodes)))]
 		address := "http://" + node + "/v1/kv/" + b.name + "/" + url.PathEscape(key)
-		response, body, err = send(method, address, value, headers)
+		response, body, err = send(method, address, value, headers, attempt)
 		answered := err == nil && response.StatusCode != 503 && response.StatusCode != 504
 		if answered || attempt == attempts {
 			return response, body, err
@@ -182,7 +182,7 @@ func (b *bucket) request(
 }
 
 func send(
-	method, address, value string, headers map[string]string,
+	method, address, value string, headers map[string]string, attempt int,
 ) (*http.Response, []byte, error) {
 	request, err := http.NewRequest(method, address, strings.NewReader(value))
 	if err != nil {
@@ -191,6 +191,10 @@ func send(
 	for name, value := range headers {
 		request.Header.Set(name, value)
 	}
+	// The node need not look for earlier attempts of a first one. So net/http must not repeat a put
+	// by itself, as it does if it can get the body again.
+	request.Header.Set("Dynamo-Attempt", fmt.Sprint(attempt))
+	request.GetBody = nil
 	if token := os.Getenv("DYNAMO_TOKEN"); token != "" {
 		request.Header.Set("Authorization", "Bearer "+token)
 	}

@@ -116,6 +116,8 @@ class Bucket {
     if (token) headers = { ...headers, Authorization: `Bearer ${token}` };
     for (let attempt = 1; ; attempt++) {
       const [node, ...others] = this.nodes;
+      // The node need not look for earlier attempts of a first one.
+      headers = { ...headers, "Dynamo-Attempt": String(attempt) };
       try {
         const signal = AbortSignal.timeout(TIMEOUT_MS);
         const options = { method, headers, body: value, signal };

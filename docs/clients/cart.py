@@ -115,6 +115,8 @@ class Bucket:
         attempt = 1
         while True:
             node, *others = self.nodes
+            # The node need not look for earlier attempts of a first one.
+            headers = {**headers, "Dynamo-Attempt": str(attempt)}
             try:
                 with closing(HTTPConnection(node, timeout=self.TIMEOUT_SECONDS)) as connection:
                     connection.request(method, path, value, headers)

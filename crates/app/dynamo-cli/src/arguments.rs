@@ -10,7 +10,7 @@ use clap::builder::{PossibleValuesParser, TypedValueParser};
 use clap::{Args, Parser, Subcommand};
 use clap_complete::Shell;
 use dynamo_bench::BenchArguments;
-use dynamo_client::{Bucket, Durability, Key, Profile, Reconciliation};
+use dynamo_client::{Bucket, Degraded, Durability, Key, Profile, QuorumScope, Reconciliation};
 
 use crate::import_file::formats::Format;
 
@@ -118,6 +118,9 @@ pub struct RequestArguments {
     /// Counts only the key's own replicas, not the fallbacks that stand in for them.
     #[arg(long)]
     pub strict: bool,
+    /// Waits for the replicas in the zone of client.toml, or for any, instead of the bucket's choice.
+    #[arg(long, value_parser = one_of(["any", "local"], QuorumScope::from_name), conflicts_with = "strict")]
+    pub quorum: Option<QuorumScope>,
     /// How long to try, connecting included, such as 500ms or 3s.
     #[arg(long, value_parser = humantime::parse_duration)]
     pub timeout: Option<Duration>,
@@ -295,6 +298,12 @@ pub struct BucketSetArguments {
     /// Seconds after which a version expires; 0 for never.
     #[arg(long, value_name = "SECONDS")]
     pub expiry_seconds: Option<u64>,
+    /// Whether a request waits for any r or w replicas, or for a majority of those in its own zone.
+    #[arg(long, value_parser = one_of(["any", "local"], QuorumScope::from_name))]
+    pub quorum: Option<QuorumScope>,
+    /// Whether a request that cannot reach its quorum fails, or completes with the nodes it reaches.
+    #[arg(long, value_parser = one_of(["refuse", "serve"], Degraded::from_name))]
+    pub degraded: Option<Degraded>,
 }
 
 /// The options of a command that has only --json.

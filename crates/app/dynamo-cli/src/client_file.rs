@@ -5,6 +5,7 @@
 //! certificate = "identity/certificate.pem"   # paths are relative to this file
 //! key = "identity/key.pem"
 //! ca = "../ca/certificate.pem"
+//! zone = "paris"                             # optional: where the command runs
 //! ```
 
 use std::path::{Path, PathBuf};
@@ -27,6 +28,7 @@ struct File {
     certificate: PathBuf,
     key: PathBuf,
     ca: PathBuf,
+    zone: Option<String>,
 }
 
 /// Finds the file: `given`, else that of a local cluster in `current` or above, else that of the
@@ -71,6 +73,11 @@ In Dynamo's source tree, `cargo xtask cluster up` starts one that dynamo finds b
 /// # Errors
 /// A file cannot be read or is not what it should be; the message names it.
 pub fn load(path: &Path) -> anyhow::Result<ClientConfig> {
+    load_with_zone(path).map(|(config, _)| config)
+}
+
+/// Like [`load`], and also returns the zone that the file names.
+pub(crate) fn load_with_zone(path: &Path) -> anyhow::Result<(ClientConfig, Option<String>)> {
     let read = |path: &Path| {
         dynamo_text::read(path).with_context(|| format!("cannot read {}", path.display()))
     };
@@ -103,7 +110,7 @@ pub fn load(path: &Path) -> anyhow::Result<ClientConfig> {
     let ca = folder.join(file.ca);
     let trust = Trust::from_pem(read(&ca)?.as_bytes())
         .with_context(|| format!("cannot use {}", ca.display()))?;
-    Ok(ClientConfig::new(file.seeds, identity, trust))
+    Ok((ClientConfig::new(file.seeds, identity, trust), file.zone))
 }
 
 #[cfg(test)]

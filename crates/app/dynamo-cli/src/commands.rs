@@ -61,7 +61,7 @@ pub async fn run(mut arguments: Arguments) -> anyhow::Result<ExitCode> {
     let home = std::env::var_os("HOME").map(PathBuf::from);
     let current = std::env::current_dir().context("there is no current directory")?;
     let path = client_file::find(arguments.config.as_deref(), &current, home.as_deref())?;
-    let mut config = client_file::load(&path)?;
+    let (mut config, zone) = client_file::load_with_zone(&path)?;
     if let Command::Bench(arguments) = arguments.command {
         return bench(arguments, config).await;
     }
@@ -85,6 +85,12 @@ pub async fn run(mut arguments: Arguments) -> anyhow::Result<ExitCode> {
     let client = client.with_context(|| {
         format!("cannot connect within {limit} to the cluster of {}", path.display())
     })?;
+    let client = match zone {
+        Some(zone) => {
+            client.in_zone(&zone).with_context(|| format!("cannot use {}", path.display()))?
+        }
+        None => client,
+    };
     let result = match arguments.command {
         Command::Put(put) => object::put(&client, put).await,
         Command::Get(get) => object::get(&client, get, arguments.config.as_deref()).await,

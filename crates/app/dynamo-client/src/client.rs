@@ -19,7 +19,7 @@ use tokio::time::{Instant, timeout_at};
 use crate::clock;
 use crate::config::ClientConfig;
 use crate::connections::Connections;
-use crate::error::{ChangeError, ConnectError, DescribeError};
+use crate::error::{ChangeError, ConnectError, DescribeError, UnknownZone};
 use crate::operation::{AllBuckets, Delete, DeleteBucket, Get, List, PlannedChange, Put};
 use crate::outcome::{AttemptError, Failed};
 use crate::retry::RetryBudget;
@@ -39,6 +39,8 @@ const TIMEOUT_MAX: Duration = Duration::from_secs(365 * 24 * 3600);
 #[derive(Debug, Clone)]
 pub struct Client {
     inner: Arc<Inner>,
+    /// The zone in which the application runs, if it has named one.
+    zone: Option<Arc<str>>,
 }
 
 #[derive(Debug)]
@@ -115,7 +117,21 @@ impl Client {
         let spare = deadline.saturating_duration_since(clock::now()) / 4;
         upkeep.connect_members(clock::now() + spare.min(MEMBERS_TIMEOUT)).await;
         inner.upkeep = Some(tokio::spawn(upkeep.run()).abort_handle());
-        Ok(Self { inner: Arc::new(inner) })
+        Ok(Self { inner: Arc::new(inner), zone: None })
+    }
+
+    /// Returns a client on the same connections that runs in this zone, and asks a replica there
+    /// first. Only such a client [reads its own writes](crate::QuorumScope::Local) with local
+    /// quorums. If it has to ask a node of another zone, the bucket's r and w apply.
+    ///
+    /// # Errors
+    /// See [`UnknownZone`].
+    pub fn in_zone(&self, zone: &str) -> Result<Self, UnknownZone> {
+        let zones = self.inner.cluster.zones();
+        if !zones.contains(zone) {
+            return Err(UnknownZone { zone: zone.to_owned(), zones: zones.into_iter().collect() });
+        }
+        Ok(Self { inner: self.inner.clone(), zone: Some(zone.into()) })
     }
 
     /// Reads an object.

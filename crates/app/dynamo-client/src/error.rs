@@ -334,3 +334,15 @@ impl From<Failed> for ChangeError {
         }
     }
 }
+
+/// No member of the cluster is in the zone that was given to
+/// [`Client::in_zone`](crate::Client::in_zone).
+#[derive(Debug, Clone, PartialEq, Eq, Error)]
+#[error("no member is in the zone `{zone}`; the cluster's zones are {}", .zones.join(", "))]
+#[non_exhaustive]
+pub struct UnknownZone {
+    /// The zone that was given.
+    pub zone: String,
+    /// The zones of the members.
+    pub zones: Vec<String>,
+}

@@ -49,11 +49,11 @@ pub use client::Client;
 pub use config::ClientConfig;
 pub use error::{
     ChangeError, ConnectError, DeleteBucketError, DeleteError, DescribeError, GetError, ListError,
-    PutError, SettingsError,
+    PutError, SettingsError, UnknownZone,
 };
 pub use operation::{
-    AllBuckets, BucketDetails, BucketInfo, BucketUsage, Context, Delete, DeleteBucket, Get, List,
-    Object, PlannedChange, Put, Stored,
+    AllBuckets, Answer, BucketDetails, BucketInfo, BucketUsage, Context, Delete, DeleteBucket, Get,
+    List, Object, PlannedChange, Put, Stored,
 };
 
 pub use dynamo_messages::{

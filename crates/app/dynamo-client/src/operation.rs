@@ -7,7 +7,7 @@ mod list;
 mod put;
 
 use dynamo_messages::{ClusterChange, PlanView, Receipt, SiblingReply};
-use dynamo_types::{Bucket, BucketPolicy, BucketSettings, NodeId};
+use dynamo_types::{Bucket, BucketPolicy, BucketSettings, NodeId, QuorumMet};
 use std::fmt;
 
 pub use contents::{AllBuckets, BucketUsage, DeleteBucket};
@@ -63,6 +63,16 @@ pub struct Stored {
     pub context: Context,
     /// What the put had reached when the node answered.
     pub receipt: Receipt,
+}
+
+/// The result of a get, put or delete, with what else the node has said about it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Answer<T> {
+    /// What awaiting the request returns.
+    pub result: T,
+    /// The quorum with which the request has completed.
+    pub quorum: QuorumMet,
 }
 
 /// A bucket and its settings.

@@ -81,12 +81,14 @@ impl Candidate {
 }
 
 /// Chooses the node to ask: the preferred node if it is connected, then replicas by cost, then any
-/// other node by cost. Nodes in `passed_over` come last, because they were already asked.
+/// other node by cost; of both kinds, those in the client's zone go first. Nodes in `passed_over` come
+/// last, because they were already asked.
 pub(crate) fn choose(
     connected: &[Candidate],
     replicas: &[NodeId],
     preferred: Option<NodeId>,
     passed_over: &[NodeId],
+    is_abroad: impl Fn(NodeId) -> bool,
 ) -> Option<NodeId> {
     let rank = |candidate: &&Candidate| {
         let node = candidate.node;
@@ -94,6 +96,7 @@ pub(crate) fn choose(
             passed_over.contains(&node),
             preferred != Some(node),
             !replicas.contains(&node),
+            is_abroad(node),
             candidate.cost,
             node,
         )
@@ -105,6 +108,27 @@ pub(crate) fn choose(
 mod tests {
     use super::*;
     use dynamo_types::Replication;
+
+    /// The choice of a client without a zone.
+    fn choose(
+        connected: &[Candidate],
+        replicas: &[NodeId],
+        preferred: Option<NodeId>,
+        passed_over: &[NodeId],
+    ) -> Option<NodeId> {
+        super::choose(connected, replicas, preferred, passed_over, |_| false)
+    }
+
+    #[test]
+    fn a_replica_in_the_own_zone_goes_before_a_cheaper_one_until_it_was_asked() {
+        let connected = connected(&[(1, 1), (2, 9), (3, 1)]);
+        let choose = |asked| {
+            super::choose(&connected, &[NodeId(1), NodeId(2)], None, asked, |node| {
+                node == NodeId(1)
+            })
+        };
+        assert_eq!((choose(&[]), choose(&[NodeId(2)])), (Some(NodeId(2)), Some(NodeId(1))));
+    }
 
     fn connected(costs: &[(u64, u64)]) -> Vec<Candidate> {
         let candidate = |&(node, ms)| Candidate::new(NodeId(node), Duration::from_millis(ms), 0);

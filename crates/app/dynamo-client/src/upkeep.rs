@@ -36,6 +36,7 @@ pub(crate) struct Cluster {
 #[derive(Debug, Clone)]
 struct Member {
     address: String,
+    zone: String,
     /// Whether the node that listed the member can reach it.
     reachable: bool,
 }
@@ -43,6 +44,16 @@ struct Member {
 impl Cluster {
     pub(crate) fn table(&self) -> Option<Arc<PartitionTable>> {
         self.table.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    /// The zones of all members.
+    pub(crate) fn zones(&self) -> BTreeSet<String> {
+        self.members().into_values().map(|member| member.zone).collect()
+    }
+
+    pub(crate) fn is_in_zone(&self, node: NodeId, zone: &str) -> bool {
+        let members = self.members.lock().unwrap_or_else(PoisonError::into_inner);
+        members.get(&node).is_some_and(|member| member.zone == zone)
     }
 
     fn members(&self) -> BTreeMap<NodeId, Member> {
@@ -54,7 +65,7 @@ impl Cluster {
         let member = |member: MemberView| {
             // A node may not list itself as reachable, but it has just answered.
             let reachable = member.reachable || member.node == view.answered_by;
-            (member.node, Member { address: member.address, reachable })
+            (member.node, Member { address: member.address, zone: member.zone, reachable })
         };
         let members = present.map(member).collect();
         *self.members.lock().unwrap_or_else(PoisonError::into_inner) = members;

@@ -4,7 +4,8 @@ use dynamo_checker::history::{HostIndex, KeyFacts, KeyIndex};
 use dynamo_simulator::random::Stream;
 use dynamo_simulator::workload::{WorkloadBucket, buckets};
 use dynamo_types::{
-    Bucket, BucketSettings, Durability, Key, ObjectName, Profile, Reconciliation, Replication,
+    Bucket, BucketPolicy, BucketSettings, Durability, Key, ObjectName, Profile, Reconciliation,
+    Replication,
 };
 
 use crate::cluster::REPLICATION;
@@ -59,6 +60,7 @@ impl Workload {
     pub(crate) fn of_profiles(numbers: impl ExactSizeIterator<Item = usize>) -> Self {
         let n = Replication::new(REPLICATION).expect("N is between 1 and 7");
         let buckets = Profile::ALL.map(|profile| WorkloadBucket {
+            policy: BucketPolicy::default(),
             put_expiry: None,
             bucket: Bucket::new(profile.name()).expect("a profile's name suits a bucket"),
             settings: BucketSettings::of_profile(profile, n),

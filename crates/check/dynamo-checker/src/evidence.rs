@@ -163,6 +163,10 @@ pub struct Evidence {
     /// Keys whose partition was transferred. Their reads are as fresh as promised only if r and w
     /// are majorities without hints (protocol rule 8, history 17).
     pub moved_keys: BTreeSet<KeyIndex>,
+    /// The writes that had a local quorum, each with the zone of the node that its client asked.
+    pub local_writes: BTreeMap<WriteId, String>,
+    /// The same for reads, by their index in the history.
+    pub local_reads: BTreeMap<usize, String>,
     /// When each node lost whatever it had not synced.
     pub power_losses: Vec<(Instant, HostIndex)>,
     /// When each node lost its whole disk, or everything since an earlier state of it.
@@ -283,16 +287,24 @@ impl Evidence {
     pub fn must_reflect(&self, read: &Read, write: &Write, receipt: Receipt) -> bool {
         let facts = self.history.key(write.key);
         let copies = usize::from(receipt.copies.saturating_sub(receipt.hints));
-        // After a rollback, a node learns what it lacks only from the other replicas.
-        let is_rolled_back = since(write, &self.rollbacks) > 0;
         read.strict
-            && !facts.last_write_wins
             && write.ended.is_some_and(|ended| ended < read.invoked)
             && copies + usize::from(read.r) > facts.replicas.len()
+            && self.replicas_must_keep(write, receipt)
+            && !self.may_have_moved_past(write, read.r)
+    }
+
+    /// Whether the replicas that acknowledged a write must show it to every read that counts them:
+    /// no fault excuses them, and the write cannot lose to an unrelated one.
+    #[must_use]
+    pub fn replicas_must_keep(&self, write: &Write, receipt: Receipt) -> bool {
+        let facts = self.history.key(write.key);
+        // After a rollback, a node learns what it lacks only from the other replicas.
+        let is_rolled_back = since(write, &self.rollbacks) > 0;
+        !facts.last_write_wins
             && facts.damaged_rows == 0
             && (facts.durability == Durability::Synced || self.power_losses.is_empty())
             && !self.replicas_may_have_lost(write, receipt)
-            && !self.may_have_moved_past(write, read.r)
             && !is_rolled_back
     }
 

@@ -11,6 +11,7 @@
 //! | a retried put stays one version | [`one_version_per_put`] |
 //! | a dot names one version | [`no_dot_twice`] |
 //! | a deleted value stays deleted | [`deleted_stays_deleted`] |
+//! | a site reads its own writes | [`local_reads_see_local_writes`] |
 //! | a healed cluster serves every request | [`healed_cluster_serves`] |
 //! | a fallback removes a hint only when its target has the data | [`hints_are_handed_over`] |
 //! | nodes agree on members, settings and liveness | [`members_agree`] |
@@ -29,6 +30,7 @@ pub(crate) mod examples;
 pub mod failed_means_not_applied;
 pub mod healed_cluster_serves;
 pub mod hints_are_handed_over;
+pub mod local_reads_see_local_writes;
 pub mod members_agree;
 pub mod no_dot_twice;
 pub mod no_false_overwrite;
@@ -100,7 +102,7 @@ impl fmt::Debug for Invariant {
 }
 
 /// All invariants, in the order in which a run checks them.
-pub const ALL: [Invariant; 12] = [
+pub const ALL: [Invariant; 13] = [
     Invariant { name: no_dot_twice::NAME, check: no_dot_twice::check },
     Invariant { name: no_invention::NAME, check: no_invention::check },
     Invariant { name: failed_means_not_applied::NAME, check: failed_means_not_applied::check },
@@ -112,6 +114,10 @@ pub const ALL: [Invariant; 12] = [
     Invariant { name: acked_write_survives::NAME, check: acked_write_survives::check },
     Invariant { name: no_false_overwrite::NAME, check: no_false_overwrite::check },
     Invariant { name: deleted_stays_deleted::NAME, check: deleted_stays_deleted::check },
+    Invariant {
+        name: local_reads_see_local_writes::NAME,
+        check: local_reads_see_local_writes::check,
+    },
     Invariant { name: siblings_bounded::NAME, check: siblings_bounded::check },
 ];
 

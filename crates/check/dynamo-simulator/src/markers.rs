@@ -30,6 +30,10 @@ macro_rules! markers {
 markers! {
     /// A process was killed and started again.
     Crashed = "crash", at_least 500;
+    /// A get or a put completed with a local quorum.
+    LocalQuorum = "local quorum", at_least 2000;
+    /// A get or a put completed below its quorum.
+    DegradedAnswer = "degraded answer", at_least 20;
     /// A process died between two effects of one turn.
     CrashedMidTurn = "crash between effects", at_least 200;
     /// One machine lost power.

@@ -59,6 +59,25 @@ pub struct NetworkKnobs {
     pub datagram_loss_per_mille: u32,
     /// How many bytes a lane carries in a second. If there is no limit, its queue has none either.
     pub lane_bytes_per_second: Option<u64>,
+    /// Set if the zones lie apart.
+    pub sites: Option<Sites>,
+}
+
+/// Zones with a distance between them. The nodes are dealt out to them in turn.
+#[derive(Debug, Clone, Copy)]
+pub struct Sites {
+    /// The number of zones.
+    pub count: u8,
+    /// What a message and its answer take longer between two zones than within one.
+    pub round_trip: Duration,
+}
+
+impl Sites {
+    /// The number of a node's zone.
+    #[must_use]
+    pub fn of(self, host: HostIndex) -> u8 {
+        host.0 % self.count
+    }
 }
 
 /// A scheduled event of the network.
@@ -299,10 +318,10 @@ impl Network {
             );
         if doubled {
             markers.hit(Marker::MessageDoubled);
-            let delay = self.draw_delay();
+            let delay = self.draw_delay(from, to);
             self.schedule_arrival(now, (from, to), delay, frame.clone(), queue);
         }
-        let delay = self.draw_delay();
+        let delay = self.draw_delay(from, to);
         self.schedule_arrival(now, (from, to), delay, frame, queue);
         doubled
     }
@@ -324,7 +343,7 @@ impl Network {
         }
         let doubled = self.storm && self.random.chance(self.knobs.duplicate_per_mille);
         for _ in 0..=u8::from(doubled) {
-            let delay = self.draw_delay();
+            let delay = self.draw_delay(from, to);
             let connection = self.pair(from, to).connection;
             let bytes = bytes.clone();
             let event = NetworkEvent::DatagramArrives { from, to, connection, bytes };
@@ -332,8 +351,11 @@ impl Network {
         }
     }
 
-    fn draw_delay(&mut self) -> Duration {
+    fn draw_delay(&mut self, from: HostIndex, to: HostIndex) -> Duration {
         let mut delay = self.random.duration(self.knobs.delay_min, self.knobs.delay_max);
+        if let Some(sites) = self.knobs.sites.filter(|sites| sites.of(from) != sites.of(to)) {
+            delay += sites.round_trip / 2;
+        }
         if self.storm && self.random.chance(self.knobs.straggling_per_mille) {
             delay += self.random.duration(Duration::ZERO, Duration::from_millis(500));
         }
@@ -507,7 +529,7 @@ impl Network {
         if connected {
             for (from, to) in [(a, b), (b, a)] {
                 for frame in core::mem::take(&mut self.link(from, to).held) {
-                    let delay = self.draw_delay();
+                    let delay = self.draw_delay(from, to);
                     self.schedule_arrival(now, (from, to), delay, frame, queue);
                 }
             }

@@ -257,6 +257,7 @@ impl SeedOptions {
                 reorder: harsh && random.chance(500),
                 datagram_loss_per_mille: odds(&mut random, harsh, 200),
                 lane_bytes_per_second: large.lane_bytes_per_second,
+                sites: None,
             },
             disk: DiskKnobs {
                 cached_per_mille: *random.pick(&[0, 500, 900]),

@@ -4,6 +4,7 @@ use core::time::Duration;
 
 use dynamo_types::Replication;
 
+use crate::network::Sites;
 use crate::options::{FaultClass, Programs, SeedOptions};
 use crate::random::Stream;
 
@@ -27,13 +28,15 @@ pub enum Theme {
     /// A disk is set back. Other seeds rarely get that far: the fault takes two steps, and any
     /// earlier damage rules it out.
     OlderDisk,
+    /// The zones are two or three sites, far apart. Buckets have local quorums, or serve degraded.
+    Sites,
 }
 
 /// Themes take turns, so that a small batch has each. The other seeds of a round have none.
 const SEEDS_PER_ROUND: u64 = 16;
 
 impl Theme {
-    const ALL: [Self; 8] = [
+    const ALL: [Self; 9] = [
         Self::TinyCluster,
         Self::ManyReplicas,
         Self::TwoLostDisks,
@@ -42,6 +45,7 @@ impl Theme {
         Self::HealingUnderLoad,
         Self::RaisedQuorums,
         Self::OlderDisk,
+        Self::Sites,
     ];
 
     pub(crate) fn of_seed(seed: u64) -> Option<Self> {
@@ -89,6 +93,19 @@ impl Theme {
             Self::OlderDisk => {
                 keep_disks(options);
                 options.faults.extend([Fault::OldDisk; 3]);
+            }
+            Self::Sites => {
+                let layouts = [(4, 4, 2), (6, 4, 2), (5, 3, 2), (6, 6, 2), (6, 3, 3)];
+                let (nodes, n, count) = *random.pick(&layouts);
+                options.zones = None;
+                resize(options, nodes, n);
+                let round_trip = Duration::from_millis(random.magnitude(10, 150));
+                options.network.sites = Some(Sites { count, round_trip });
+                // A get with a collection check, after a forward, takes several round trips.
+                options.timing.request_timeout =
+                    options.timing.request_timeout.max(10 * round_trip);
+                options.programs = Programs::New;
+                options.faults.extend([Fault::CutLinks, Fault::SplitGroups, Fault::Isolate]);
             }
             Self::RaisedQuorums => {
                 // A node that lost its disk applies the default quorums until it learns the

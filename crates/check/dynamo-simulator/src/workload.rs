@@ -3,7 +3,10 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use dynamo_checker::history::{HostIndex, KeyIndex, WriteId};
-use dynamo_types::{Bucket, BucketSettings, Durability, Expiry, Instant, Profile, Replication};
+use dynamo_types::{
+    Bucket, BucketPolicy, BucketSettings, Degraded, Durability, Expiry, Instant, Profile,
+    QuorumScope, Replication,
+};
 
 use crate::options::ExpiryKnobs;
 use crate::random::Stream;
@@ -18,6 +21,8 @@ pub struct WorkloadBucket {
     pub bucket: Bucket,
     /// Its settings.
     pub settings: BucketSettings,
+    /// Its policy.
+    pub policy: BucketPolicy,
     /// The expiry that every put names, in place of the bucket's.
     pub put_expiry: Option<Expiry>,
     /// Whether the run puts these settings; otherwise the bucket has the defaults.
@@ -48,9 +53,22 @@ pub fn buckets(n: Replication, random: &mut Stream) -> Vec<WorkloadBucket> {
                 settings.w = u8::try_from(random.between(1, most)).expect("at most n");
             }
             let bucket = Bucket::new(name).expect("names above are good");
-            WorkloadBucket { bucket, settings, put_expiry: None, declared, share }
+            let policy = BucketPolicy::default();
+            WorkloadBucket { bucket, settings, policy, put_expiry: None, declared, share }
         })
         .collect()
+}
+
+/// Gives most declared buckets a local quorum, and lets half of them serve degraded.
+pub fn spread_over_sites(buckets: &mut [WorkloadBucket], random: &mut Stream) {
+    for of in buckets.iter_mut().filter(|of| of.declared) {
+        if random.chance(750) {
+            of.policy.quorum = QuorumScope::Local;
+        }
+        if random.chance(500) {
+            of.policy.degraded = Degraded::Serve;
+        }
+    }
 }
 
 /// Lets the values of all declared buckets expire: soon in those with the suffix `.b`, and after

@@ -143,7 +143,7 @@ pub enum Request {
     /// later carry it.
     Extended {
         /// The plain request.
-        request: Box<Request>,
+        request: Box<Self>,
         /// The further options.
         extras: RequestExtras,
     },
@@ -249,7 +249,7 @@ pub enum Reply {
     /// bucket policy or [`Request::Extended`], and only on links of format 3 or later.
     Extended {
         /// The plain reply.
-        reply: Box<Reply>,
+        reply: Box<Self>,
         /// The further facts.
         extras: ReplyExtras,
     },

@@ -245,6 +245,18 @@ planted_bugs! {
     LoneNodeRefusesPuts = "lone_node_refuses_puts" by Simulator,
     /// A put is sent to five replicas at most.
     FiveCopiesAtMost = "five_copies_at_most" by Simulator,
+    /// A forwarded put loses its own expiry.
+    ForwardDropsExpiry = "forward_drops_expiry" by Simulator,
+    /// Removals of bucket settings are forgotten although a member lacks them.
+    RemovalForgottenEarly = "removal_forgotten_early" by MachineTests,
+    /// One replica makes a local quorum, however many the zone has.
+    LocalQuorumOfOne = "local_quorum_of_one" by Simulator,
+    /// Hints and copies in other zones count towards a local quorum.
+    AnyCopyIsLocal = "any_copy_is_local" by MachineTests,
+    /// A put whose coordinator is in another zone says `local` for that zone.
+    LocalAtCoordinator = "local_at_coordinator" by MachineTests,
+    /// A degraded delete without a context is content with a hint.
+    DegradedDeleteTrustsHints = "degraded_delete_trusts_hints" by MachineTests,
 }
 
 #[cfg(planted_bugs)]

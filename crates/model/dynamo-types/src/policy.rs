@@ -80,9 +80,8 @@ impl Degraded {
     }
 }
 
-/// The quorum with which a get or a put has completed. An operation of several steps has the
-/// greatest of theirs.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
+/// The quorum with which a get or a put has completed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum QuorumMet {
     /// A majority of the key's replicas in the request's zone.
     Local,

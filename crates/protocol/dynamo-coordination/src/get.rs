@@ -26,6 +26,8 @@
 //! If too few replicas are reachable, or too few have answered after a while, the get also asks
 //! fallbacks (Paper §4.6). A fallback's answer counts only if it keeps a hint of the key: a
 //! fallback without a hint knows nothing about the key (history 14).
+//!
+//! A get that [may degrade](DegradedGet) answers with fewer than r answers instead of failing.
 
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::vec::Vec;
@@ -71,6 +73,24 @@ pub struct GetPlan {
     /// Whether the get needs long values. Otherwise they stay at the nodes, and the answer may lack
     /// them.
     pub values: bool,
+}
+
+/// When a get is content with fewer than r answers (protocol rule 9). It needs at least one.
+#[derive(Debug, Clone, Copy)]
+#[non_exhaustive]
+pub struct DegradedGet {
+    /// When the get stops waiting for silent nodes; `None` once that has passed.
+    waits_until: Option<Instant>,
+    needs_replica: bool,
+}
+
+impl DegradedGet {
+    /// The get degrades at this moment, or as soon as no node is left to answer. With
+    /// `needs_replica`, hints alone are not enough.
+    #[must_use]
+    pub fn new(at: Instant, needs_replica: bool) -> Self {
+        Self { waits_until: Some(at), needs_replica }
+    }
 }
 
 /// What the owner reports to [`Get`].
@@ -201,6 +221,9 @@ pub struct Get {
     fastest: Option<NodeId>,
     hedge_at: Option<Instant>,
     stand_in_at: Option<Instant>,
+    degraded: Option<DegradedGet>,
+    /// Whether the answer had fewer than r nodes.
+    has_degraded: bool,
     phase: Phase,
     effects: VecDeque<GetEffect>,
 }
@@ -215,6 +238,17 @@ impl Get {
     /// Like [`new`](Self::new), but asks these nodes for long values only as a last resort.
     #[must_use]
     pub fn with_far_nodes(plan: GetPlan, far: Vec<NodeId>, now: Instant) -> Self {
+        Self::degrading(plan, far, None, now)
+    }
+
+    /// Like [`with_far_nodes`](Self::with_far_nodes), for a get that may do with fewer than r answers.
+    #[must_use]
+    pub fn degrading(
+        plan: GetPlan,
+        far: Vec<NodeId>,
+        degraded: Option<DegradedGet>,
+        now: Instant,
+    ) -> Self {
         let half_time = now + plan.deadline.saturating_since(now) / 2;
         let far_values_at = (!far.is_empty()).then(|| plan.stand_in_at.min(half_time));
         let hedge_at = Some(now + plan.hedge_delay);
@@ -238,6 +272,8 @@ impl Get {
             fastest: None,
             hedge_at,
             stand_in_at,
+            degraded,
+            has_degraded: false,
             phase: Phase::Asking,
             effects: VecDeque::new(),
         };
@@ -246,6 +282,18 @@ impl Get {
         }
         get.settle(now);
         get
+    }
+
+    /// Makes the get need r answers, because newer settings no longer let it degrade. Send
+    /// [`GetEvent::Needed`] afterwards.
+    pub fn forbid_degrading(&mut self) {
+        self.degraded = None;
+    }
+
+    /// Whether [`GetEffect::Answer`] rested on fewer than r answers.
+    #[must_use]
+    pub fn has_degraded(&self) -> bool {
+        self.has_degraded
     }
 
     /// Applies an event. Call [`poll_effect`](Self::poll_effect) afterwards.
@@ -274,7 +322,10 @@ impl Get {
 
     /// Hedges, asks stand-ins, fails the get or begins read repair, whichever is due.
     pub fn handle_timeout(&mut self, now: Instant) {
-        if self.far_values_at.take_if(|at| now >= *at).is_some() {
+        let patience = self.degraded.as_mut().map(|degraded| &mut degraded.waits_until);
+        let degrades =
+            patience.and_then(|until| until.take_if(|at| now >= self.plan.deadline.min(*at)));
+        if self.far_values_at.take_if(|at| now >= *at).or(degrades).is_some() {
             self.settle(now);
         }
         match self.phase {
@@ -330,6 +381,8 @@ impl Get {
                 let stand_in_at = self.stand_in_at.filter(|_| may_help);
                 let earlier =
                     self.hedge_at.into_iter().chain(stand_in_at).chain(self.far_values_at);
+                let earlier =
+                    earlier.chain(self.degraded.and_then(|degraded| degraded.waits_until));
                 Some(earlier.fold(self.plan.deadline, Instant::min))
             }
             Phase::Answered { repair_at } => Some(repair_at),
@@ -495,10 +548,11 @@ impl Get {
     fn settle(&mut self, now: Instant) {
         match self.phase {
             Phase::Asking => {
-                if self.whole().count() >= usize::from(self.plan.needed) {
+                if self.whole().count() >= usize::from(self.plan.needed) || self.may_degrade() {
                     self.try_to_answer(now);
                 } else if self.possible_answers() < usize::from(self.plan.needed)
                     && self.next >= self.candidates()
+                    && (self.degraded.is_none() || self.waiting.is_empty())
                 {
                     self.fail();
                 }
@@ -510,6 +564,19 @@ impl Get {
             }
             Phase::Done => {}
         }
+    }
+
+    /// Whether the get is now content with the answers that it has.
+    fn may_degrade(&self) -> bool {
+        let Some(DegradedGet { waits_until, mut needs_replica }) = self.degraded else {
+            return false;
+        };
+        if planted(PlantedBug::DegradedDeleteTrustsHints) {
+            needs_replica = false;
+        }
+        let has_all_answers = self.waiting.is_empty() && self.next >= self.candidates();
+        (has_all_answers || waits_until.is_none())
+            && self.whole().any(|(node, _)| !needs_replica || !self.is_fallback(node))
     }
 
     /// Merges all whole answers. Records with all their values go first, because a merge keeps the
@@ -555,7 +622,8 @@ impl Get {
             }
             return;
         }
-        let fastest = self.fastest.expect("r nodes have answered");
+        let fastest = self.fastest.expect("a node has answered");
+        self.has_degraded = self.whole().count() < usize::from(self.plan.needed);
         self.effects.push_back(GetEffect::Answer { record, fastest });
         self.phase = Phase::Answered { repair_at: now + self.plan.repair_wait };
         if self.waiting.is_empty() {

@@ -77,6 +77,8 @@ pub struct KnownRequestCheck {
     /// The pieces of each node's answer that have arrived.
     pieces: BTreeMap<NodeId, PieceTally>,
     patience_ends: Option<Instant>,
+    /// From when on fewer answers are enough, and how many.
+    lowered: Option<(Instant, u8)>,
     effect: Option<KnownRequestEffect>,
     done: bool,
 }
@@ -104,11 +106,19 @@ impl KnownRequestCheck {
             lacks_values: false,
             pieces: BTreeMap::new(),
             patience_ends: None,
+            lowered: None,
             effect: None,
             done: false,
         };
         check.settle(None);
         check
+    }
+
+    /// Lowers the answers needed to this number at a moment, or as soon as no node is left to
+    /// answer. A put that can succeed without the other sites must not wait for them to the end.
+    #[must_use]
+    pub fn lowering(self, lowered: Option<(Instant, u8)>) -> Self {
+        Self { lowered, ..self }
     }
 
     /// Takes an answer, or one piece of it, from a node.
@@ -158,6 +168,12 @@ impl KnownRequestCheck {
 
     /// Handles the timers that are due.
     pub fn handle_timeout(&mut self, now: Instant) {
+        if !self.done && self.lowered.is_some_and(|(at, _)| now >= at) {
+            self.lower();
+            if self.missing().is_none() {
+                self.finish();
+            }
+        }
         if !self.done
             && (now >= self.plan.deadline || self.patience_ends.is_some_and(|at| now >= at))
         {
@@ -169,6 +185,7 @@ impl KnownRequestCheck {
     #[must_use]
     pub fn poll_timeout(&self) -> Option<Instant> {
         let at = self.patience_ends.map_or(self.plan.deadline, |at| at.min(self.plan.deadline));
+        let at = self.lowered.map_or(at, |(lowered_at, _)| lowered_at.min(at));
         (!self.done).then_some(at)
     }
 
@@ -203,7 +220,15 @@ impl KnownRequestCheck {
         }
     }
 
+    fn lower(&mut self) {
+        if let Some((_, needed)) = self.lowered.take() {
+            self.plan.needed = self.plan.needed.min(needed);
+            self.plan.members_needed = self.plan.members_needed.min(needed);
+        }
+    }
+
     fn finish(&mut self) {
+        self.lower();
         self.done = true;
         self.effect = Some(match (self.known, self.missing()) {
             (Some(known), _) => {

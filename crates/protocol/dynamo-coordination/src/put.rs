@@ -23,7 +23,12 @@
 //! best-effort hint.
 //!
 //! With [`Zones`], w counts failure zones instead of members.
+//!
+//! Two settings of a bucket change what is enough (protocol rule 9). A put with a [`LocalQuorum`]
+//! waits for that first, and counts to w only if the zone fails to form it. A put that may degrade
+//! is content with one copy once no further answer is due.
 
+mod local;
 mod zones;
 
 use alloc::collections::{BTreeSet, VecDeque};
@@ -32,8 +37,9 @@ use alloc::vec::Vec;
 use dynamo_messages::WriteOutcome;
 use dynamo_ring::ReplicaSet;
 use dynamo_types::planted::{PlantedBug, planted};
-use dynamo_types::{Instant, NodeId};
+use dynamo_types::{Instant, NodeId, QuorumMet};
 
+pub use local::LocalQuorum;
 pub use zones::Zones;
 
 /// Where a copy was sent.
@@ -166,6 +172,15 @@ enum CopyState {
     Unknown,
 }
 
+/// Whether the put may succeed with fewer than w copies.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Degradation {
+    Never,
+    /// From this moment on, or as soon as no holder owes an answer.
+    From(Instant),
+    Now,
+}
+
 /// The state machine of one put.
 #[derive(Debug)]
 pub struct PutAcknowledgements {
@@ -177,6 +192,9 @@ pub struct PutAcknowledgements {
     made_before: bool,
     /// If copies count by zone: the zone of each node.
     zones: Option<Zones>,
+    local: Option<LocalQuorum>,
+    degradation: Degradation,
+    met: QuorumMet,
     /// At most one own copy and one hint for each member.
     states: Vec<(Placement, CopyState)>,
     /// Members for which the machine has requested a fallback, whether or not one was found.
@@ -205,6 +223,9 @@ impl PutAcknowledgements {
             deadline: plan.deadline,
             made_before: plan.made_before,
             zones: None,
+            local: None,
+            degradation: Degradation::Never,
+            met: QuorumMet::Regular,
             stood_in: stood_in.collect(),
             without_fallback,
             states: plan.placements.iter().map(|to| (*to, CopyState::Waiting)).collect(),
@@ -219,6 +240,34 @@ impl PutAcknowledgements {
     #[must_use]
     pub fn counting_by(self, zones: Option<Zones>) -> Self {
         Self { zones, ..self }
+    }
+
+    /// With a local quorum, the put succeeds once that has the version. If its replicas refuse, or
+    /// are still silent when fallbacks stand in, w copies are enough too.
+    #[must_use]
+    pub fn preferring(self, local: Option<LocalQuorum>) -> Self {
+        Self { local, ..self }
+    }
+
+    /// With a moment, one copy is enough from then on, or as soon as no holder owes an answer.
+    #[must_use]
+    pub fn degrading_at(self, at: Option<Instant>) -> Self {
+        Self { degradation: at.map_or(Degradation::Never, Degradation::From), ..self }
+    }
+
+    /// Withdraws the local quorum or the degradation, if newer settings no longer allow it. Send
+    /// [`PutEvent::Needed`] afterwards.
+    pub fn restrict(&mut self, may_be_local: bool, may_degrade: bool) {
+        self.local.take_if(|_| !may_be_local);
+        if !may_degrade {
+            self.degradation = Degradation::Never;
+        }
+    }
+
+    /// The quorum by which the put emitted [`PutEffect::Stored`].
+    #[must_use]
+    pub fn quorum_met(&self) -> QuorumMet {
+        self.met
     }
 
     /// Applies an event. Call [`poll_effect`](Self::poll_effect) afterwards.
@@ -255,7 +304,15 @@ impl PutAcknowledgements {
     pub fn handle_timeout(&mut self, now: Instant) {
         if self.stand_in_at.is_some_and(|at| now >= at) || now >= self.deadline {
             self.stand_in_at = None;
+            // The wait for a local quorum ends first: if w copies exist, the hints are best-effort.
+            if self.local.is_some() && self.reached() >= self.needed {
+                self.settle();
+            }
             self.stand_in_for_silent_holders();
+        }
+        if matches!(self.degradation, Degradation::From(at) if now >= at.min(self.deadline)) {
+            self.degradation = Degradation::Now;
+            self.settle();
         }
         if now < self.deadline {
             return;
@@ -273,7 +330,10 @@ impl PutAcknowledgements {
     /// When [`handle_timeout`](Self::handle_timeout) is due.
     #[must_use]
     pub fn poll_timeout(&self) -> Option<Instant> {
-        let next = self.stand_in_at.map_or(self.deadline, |at| at.min(self.deadline));
+        let mut next = self.stand_in_at.map_or(self.deadline, |at| at.min(self.deadline));
+        if let (Degradation::From(at), false) = (self.degradation, self.decided) {
+            next = next.min(at);
+        }
         (!self.deadline_passed && !self.is_done()).then_some(next)
     }
 
@@ -448,13 +508,30 @@ impl PutAcknowledgements {
         if self.decided {
             return;
         }
+        let mut may_become_local = false;
+        if let Some(local) = &self.local {
+            if local.holds(&self.copies(false)) {
+                return self.succeed(QuorumMet::Local);
+            }
+            // Once fallbacks stand in, the put takes whichever quorum comes first.
+            may_become_local = local.holds(&self.copies(true));
+            if may_become_local && self.stand_in_at.is_some() {
+                return;
+            }
+        }
         let (reached, needed) = (self.reached(), self.needed);
         if reached >= needed {
-            let copies = self.copies_of_weakest_set();
-            return self.decide(PutEffect::Stored { copies });
+            return self.succeed(QuorumMet::Regular);
         }
-        if self.wanted > 0 {
-            // Wait until the owner has named the fallbacks.
+        let is_waiting = self.wanted > 0 || self.waiting().next().is_some();
+        match self.degradation {
+            Degradation::Now if reached > 0 => return self.succeed(QuorumMet::Degraded),
+            Degradation::From(_) | Degradation::Now if is_waiting => return,
+            Degradation::From(_) if reached > 0 => return self.succeed(QuorumMet::Degraded),
+            Degradation::Never | Degradation::From(_) | Degradation::Now => {}
+        }
+        if self.wanted > 0 || may_become_local {
+            // Wait until the owner has named the fallbacks, and the zone's replicas have answered.
             return;
         }
         let refusals = self.states.iter().filter_map(|(_, state)| match state {
@@ -474,6 +551,12 @@ impl PutAcknowledgements {
         {
             self.decide(PutEffect::Unknown { reached, needed });
         }
+    }
+
+    fn succeed(&mut self, met: QuorumMet) {
+        self.met = met;
+        let copies = self.copies_of_weakest_set();
+        self.decide(PutEffect::Stored { copies });
     }
 
     fn decide(&mut self, effect: PutEffect) {

@@ -27,6 +27,14 @@ dynamo_types::counters! {
     puts_failed,
     /// Puts whose outcome is unknown.
     puts_unknown,
+    /// Gets that were answered by a local quorum.
+    gets_local,
+    /// Puts that were acknowledged by a local quorum.
+    puts_local,
+    /// Gets that were answered below their quorum, as `degraded: serve` allows.
+    gets_degraded,
+    /// Puts that were acknowledged below their quorum, as `degraded: serve` allows.
+    puts_degraded,
     /// Requests refused before any work because too many were in progress.
     requests_refused_overload,
     /// Requests refused because they are invalid.

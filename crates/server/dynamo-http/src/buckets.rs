@@ -9,8 +9,8 @@ use std::time::Duration;
 use axum::body::Body;
 use axum::extract::State;
 use dynamo_json::fields;
-use dynamo_messages::{Reply, Request as StoreRequest};
-use dynamo_types::{Bucket, BucketSettings, Quorum};
+use dynamo_messages::{Reply, Request as StoreRequest, RequestExtras};
+use dynamo_types::{Bucket, BucketPolicy, BucketSettings, Quorum, QuorumScope};
 use http::{Request, Response, Uri};
 use serde::{Deserialize, Serialize};
 
@@ -29,6 +29,9 @@ struct BucketBody<'a> {
     bucket: dynamo_json::BucketBody<'a>,
     n: u8,
     limits: LimitsBody,
+    /// Only in the answer to a change.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    warning: Option<&'static str>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -39,9 +42,16 @@ struct LimitsBody {
 }
 
 impl<'a> BucketBody<'a> {
-    fn new(facts: &HttpFacts, bucket: &'a Bucket, settings: &BucketSettings, version: u64) -> Self {
+    fn new(
+        facts: &HttpFacts,
+        bucket: &'a Bucket,
+        settings: &BucketSettings,
+        policy: BucketPolicy,
+        version: u64,
+    ) -> Self {
         Self {
-            bucket: dynamo_json::BucketBody::new(bucket, *settings, version),
+            bucket: dynamo_json::BucketBody::new(bucket, *settings, policy, version),
+            warning: None,
             n: facts.replication.get(),
             limits: LimitsBody {
                 value_bytes_max: facts.limits.value_bytes_max,
@@ -72,7 +82,11 @@ struct ChangeBody {
     durability: Option<String>,
     #[serde(default, deserialize_with = "fields::expiry_ms")]
     expiry_ms: Option<u64>,
-    // A client may send back the body of a GET, which also has the fields below.
+    #[serde(default, deserialize_with = "fields::quorum")]
+    quorum: Option<String>,
+    #[serde(default, deserialize_with = "fields::degraded")]
+    degraded: Option<String>,
+    // A client may send back the body of an answer, which also has the fields below.
     #[serde(default, deserialize_with = "fields::bucket")]
     bucket: Option<String>,
     #[serde(default, deserialize_with = "fields::n")]
@@ -82,6 +96,8 @@ struct ChangeBody {
     /// The cluster numbers the versions, so that saved settings can be restored at any time.
     #[serde(rename = "version", default, deserialize_with = "fields::version")]
     _version: Option<u64>,
+    #[serde(rename = "warning")]
+    _warning: Option<serde::de::IgnoredAny>,
 }
 
 impl ChangeBody {
@@ -115,7 +131,7 @@ pub(crate) async fn get(
 ) -> Result<Response<Body>, Problem> {
     let bucket = target::bucket(uri.path(), "/v1/buckets/")?;
     Query::parse(uri.query())?.finish()?;
-    bucket_response(&state, state.ask(StoreRequest::GetBucket { bucket }).await?)
+    bucket_response(&state, state.ask(StoreRequest::GetBucket { bucket }).await?, None)
 }
 
 /// `PUT /v1/buckets/{bucket}`.
@@ -126,16 +142,26 @@ pub(crate) async fn put(
     let bucket = target::bucket(request.uri().path(), "/v1/buckets/")?;
     Query::parse(request.uri().query())?.finish()?;
     let bytes = body::receive(&state, request, SETTINGS_BYTES_MAX).await?;
-    let settings = parse_settings(&bytes, &bucket, &state.facts)
+    let (settings, policy) = parse_settings(&bytes, &bucket, &state.facts)
         .map_err(|detail| Problem::new(ProblemKind::InvalidSettings, detail))?;
-    bucket_response(&state, state.ask(StoreRequest::PutBucket { bucket, settings }).await?)
+    let mut warning = None;
+    if policy.quorum == QuorumScope::Local {
+        warning = match state.ask(StoreRequest::Cluster).await? {
+            Reply::Cluster(cluster) => dynamo_json::policy_warning(policy, &cluster),
+            other => return Err(unexpected(other)),
+        };
+    }
+    let mut extras = RequestExtras::default();
+    extras.policy = Some(policy);
+    let change = StoreRequest::PutBucket { bucket, settings }.with(extras);
+    bucket_response(&state, state.ask(change).await?, warning)
 }
 
 fn parse_settings(
     bytes: &[u8],
     bucket: &Bucket,
     facts: &HttpFacts,
-) -> Result<BucketSettings, String> {
+) -> Result<(BucketSettings, BucketPolicy), String> {
     let body: ChangeBody = body::parse_json(bytes)?;
     body.check_fixed_fields(bucket, facts)?;
     let profile = body.profile.map(|name| fields::PROFILE.find(&name)).transpose()?;
@@ -153,13 +179,19 @@ fn parse_settings(
         return Err("expiry_ms must be at least 1, or null".to_owned());
     }
     settings.expiry = body.expiry_ms.map(Duration::from_millis);
-    Ok(settings)
+    Ok((settings, fields::policy(body.quorum.as_deref(), body.degraded.as_deref())?))
 }
 
-fn bucket_response(state: &HttpState, reply: Reply) -> Result<Response<Body>, Problem> {
-    match reply.into_parts().0 {
+fn bucket_response(
+    state: &HttpState,
+    reply: Reply,
+    warning: Option<&'static str>,
+) -> Result<Response<Body>, Problem> {
+    let (reply, extras) = reply.into_parts();
+    match reply {
         Reply::Bucket { bucket, settings, version } => {
-            Ok(json(&BucketBody::new(&state.facts, &bucket, &settings, version)))
+            let body = BucketBody::new(&state.facts, &bucket, &settings, extras.policy(0), version);
+            Ok(json(&BucketBody { warning, ..body }))
         }
         other => Err(unexpected(other)),
     }
@@ -175,10 +207,11 @@ pub(crate) async fn list(
         return contents::list_all(&state, query).await;
     }
     query.finish()?;
-    match state.ask(StoreRequest::ListBuckets).await?.into_parts().0 {
+    let (reply, extras) = state.ask(StoreRequest::ListBuckets).await?.into_parts();
+    match reply {
         Reply::Buckets(buckets) => {
-            let bodies = buckets.iter().map(|(bucket, settings, version)| {
-                BucketBody::new(&state.facts, bucket, settings, *version)
+            let bodies = buckets.iter().enumerate().map(|(index, (bucket, settings, version))| {
+                BucketBody::new(&state.facts, bucket, settings, extras.policy(index), *version)
             });
             Ok(json(&BucketsBody { buckets: bodies.collect() }))
         }
@@ -210,10 +243,10 @@ mod tests {
 
     #[test]
     fn omitted_settings_take_the_profiles_defaults() {
-        let settings =
+        let (settings, _) =
             parse_settings(br#"{"profile":"read-engine"}"#, &bucket(), &facts()).unwrap();
         assert_eq!((settings.r, settings.w), (1, 3));
-        let settings = parse_settings(
+        let (settings, _) = parse_settings(
             br#"{"w":1,"expiry_ms":5,"durability":"buffered"}"#,
             &bucket(),
             &facts(),
@@ -245,6 +278,8 @@ mod tests {
             (r#"{"profile":[1]}"#, "`profile` must be one of business-logic, timestamp"),
             (r#"{"reconciliation":"lww"}"#, "`lww`; use one of siblings, last-write-wins"),
             (r#"{"durability":"maybe"}"#, "no durability `maybe`; use one of synced, buffered"),
+            (r#"{"quorum":"strict"}"#, "no quorum `strict`; use one of any, local"),
+            (r#"{"degraded":true}"#, "`degraded` must be one of refuse, serve"),
             (r#"{"expiry_ms":0}"#, "expiry_ms must be at least 1, or null"),
             (r#"{"r":1} x"#, "trailing characters"),
         ] {

@@ -11,7 +11,7 @@ use dynamo_messages::{
 };
 use dynamo_service::quota::SMALL_BYTES_MAX;
 use dynamo_types::limits::{CONTENT_TYPE_BYTES_MAX, CONTEXT_TEXT_BYTES_MAX, CONTEXTS_PER_PUT_MAX};
-use dynamo_types::{Key, ObjectName, RequestId};
+use dynamo_types::{Key, ObjectName, QuorumMet, RequestId};
 use dynamo_versioning::Content;
 use http::header::{CONTENT_SECURITY_POLICY, CONTENT_TYPE};
 use http::{HeaderMap, HeaderName, HeaderValue, Request, Response, StatusCode, Uri};
@@ -28,6 +28,8 @@ const CONTEXT: HeaderName = HeaderName::from_static("dynamo-context");
 const SIBLINGS: HeaderName = HeaderName::from_static("dynamo-siblings");
 const RECEIPT: HeaderName = HeaderName::from_static("dynamo-receipt");
 const EXPIRES_AT: HeaderName = HeaderName::from_static("dynamo-expires-at");
+const QUORUM: HeaderName = HeaderName::from_static("dynamo-quorum");
+const ATTEMPT: HeaderName = HeaderName::from_static("dynamo-attempt");
 const IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempotency-key");
 
 /// A longer idempotency key is a mistake: a UUID has 36 characters.
@@ -42,12 +44,18 @@ pub(crate) async fn get(
 ) -> Result<Response<Body>, Problem> {
     let name = target::object(uri.path(), target::OBJECTS)?;
     let mut query = Query::parse(uri.query())?;
+    let mut extras = RequestExtras::default();
+    extras.quorum = query.scope();
     let options = query.options(state.facts.replication)?;
     query.finish()?;
-    match state.ask(StoreRequest::Get { name, options }).await? {
-        Reply::Object(object) => object_response(&state, object),
-        other => Err(unexpected(other)),
+    let (reply, extras) =
+        state.ask(StoreRequest::Get { name, options }.with(extras)).await?.into_parts();
+    let Reply::Object(object) = reply else { return Err(unexpected(reply)) };
+    let mut response = object_response(&state, object)?;
+    if extras.quorum != QuorumMet::Regular {
+        response.headers_mut().insert(QUORUM, HeaderValue::from_static(extras.quorum.name()));
     }
+    Ok(response)
 }
 
 fn object_response(state: &HttpState, mut object: ObjectReply) -> Result<Response<Body>, Problem> {
@@ -97,7 +105,7 @@ pub(crate) async fn put(
     State(state): State<Arc<HttpState>>,
     request: Request<Body>,
 ) -> Result<Response<Body>, Problem> {
-    let may_be_retry = request.headers().contains_key(IDEMPOTENCY_KEY);
+    let may_be_retry = may_be_retry(request.headers());
     let stored = put_object(&state, request).await;
     if may_be_retry { stored.map_err(Problem::of_retry) } else { stored }
 }
@@ -128,7 +136,7 @@ pub(crate) async fn delete(
         Ok(target) => mutate(&state, target, Content::Tombstone).await,
         Err(problem) => Err(problem),
     };
-    let may_be_retry = headers.contains_key(IDEMPOTENCY_KEY);
+    let may_be_retry = may_be_retry(&headers);
     if may_be_retry { deleted.map_err(Problem::of_retry) } else { deleted }
 }
 
@@ -146,12 +154,13 @@ impl MutationTarget {
     fn of(state: &HttpState, uri: &Uri, headers: &HeaderMap) -> Result<Self, Problem> {
         let name = target::object(uri.path(), target::OBJECTS)?;
         let mut query = Query::parse(uri.query())?;
-        let options = query.options(state.facts.replication)?;
         let mut extras = RequestExtras::default();
-        extras.expiry = query.expiry()?;
+        (extras.expiry, extras.quorum) = (query.expiry()?, query.scope());
+        let options = query.options(state.facts.replication)?;
         query.finish()?;
         let contexts = contexts(headers)?;
-        let (request, retry) = request_id(state, &name, headers)?;
+        attempt(headers)?;
+        let (request, retry) = (request_id(state, &name, headers)?, may_be_retry(headers));
         Ok(Self { name, contexts, request, retry, options, extras })
     }
 }
@@ -163,12 +172,14 @@ async fn mutate(
 ) -> Result<Response<Body>, Problem> {
     let MutationTarget { name, contexts, request, retry, options, extras } = target;
     let mutation = Mutation { contexts, retry, options, ..Mutation::new(name, content, request) };
-    match state.ask(StoreRequest::Mutate(mutation).with(extras)).await? {
+    let (reply, extras) =
+        state.ask(StoreRequest::Mutate(mutation).with(extras)).await?.into_parts();
+    match reply {
         Reply::Stored { context, receipt } => {
             let mut response = Response::new(Body::empty());
             *response.status_mut() = StatusCode::NO_CONTENT;
             response.headers_mut().insert(CONTEXT, context_value(context)?);
-            response.headers_mut().insert(RECEIPT, receipt_value(receipt));
+            response.headers_mut().insert(RECEIPT, receipt_value(receipt, extras.quorum));
             Ok(response)
         }
         other if state.settings.distinct_zones => Err(unexpected(other).counted_by_zone()),
@@ -176,9 +187,14 @@ async fn mutate(
     }
 }
 
-fn receipt_value(receipt: Receipt) -> HeaderValue {
+fn receipt_value(receipt: Receipt, quorum: QuorumMet) -> HeaderValue {
     let Receipt { copies, synced, nodes, zones, hints } = receipt;
-    let text = format!("copies={copies};synced={synced};nodes={nodes};zones={zones};hints={hints}");
+    let mut text =
+        format!("copies={copies};synced={synced};nodes={nodes};zones={zones};hints={hints}");
+    if quorum != QuorumMet::Regular {
+        text += ";quorum=";
+        text += quorum.name();
+    }
     HeaderValue::try_from(text).expect("letters, digits and `=;`")
 }
 
@@ -204,20 +220,40 @@ fn contexts(headers: &HeaderMap) -> Result<Vec<String>, Problem> {
     Ok(contexts)
 }
 
-/// The request's id, and whether the request may be a retry. A request with an idempotency key
-/// always counts as a retry, because no node knows which requests the other nodes have received.
+/// Whether an earlier attempt at the request may exist. No node knows which requests the other nodes
+/// have received, so only the client can rule that out for a request with an idempotency key.
+fn may_be_retry(headers: &HeaderMap) -> bool {
+    headers.contains_key(IDEMPOTENCY_KEY) && !matches!(attempt(headers), Ok(Some(1)))
+}
+
+/// The number of this attempt at the request, counted from 1, if the client names it.
+fn attempt(headers: &HeaderMap) -> Result<Option<u32>, Problem> {
+    let mut given = headers.get_all(ATTEMPT).iter();
+    let Some(value) = given.next() else { return Ok(None) };
+    let digits = value.to_str().ok().filter(|text| text.bytes().all(|byte| byte.is_ascii_digit()));
+    match digits.and_then(|text| text.parse().ok()) {
+        Some(number @ 1..) if given.next().is_none() => Ok(Some(number)),
+        _ => {
+            let detail =
+                "send one Dynamo-Attempt: 1 for the first attempt, 2 for the next, and so on";
+            Err(Problem::new(ProblemKind::InvalidHeader, detail))
+        }
+    }
+}
+
+/// The request's id: the same for all attempts with one idempotency key, else a random one.
 fn request_id(
     state: &HttpState,
     name: &ObjectName,
     headers: &HeaderMap,
-) -> Result<(RequestId, bool), Problem> {
+) -> Result<RequestId, Problem> {
     let mut given = headers.get_all(IDEMPOTENCY_KEY).iter();
     let Some(key) = given.next() else {
         let mut id = [0; 16];
         getrandom::fill(&mut id).map_err(|error| {
             Problem::new(ProblemKind::Internal, format!("cannot generate a request id: {error}"))
         })?;
-        return Ok((RequestId(u128::from_be_bytes(id)), false));
+        return Ok(RequestId(u128::from_be_bytes(id)));
     };
     let key = key.as_bytes();
     if given.next().is_some() || !(1..=IDEMPOTENCY_KEY_BYTES_MAX).contains(&key.len()) {
@@ -235,7 +271,7 @@ fn request_id(
     }
     let mut id = [0; 16];
     id.copy_from_slice(&hasher.finalize().as_bytes()[..16]);
-    Ok((RequestId(u128::from_be_bytes(id)), true))
+    Ok(RequestId(u128::from_be_bytes(id)))
 }
 
 /// `GET /v1/kv/{bucket}`.
@@ -287,6 +323,27 @@ mod tests {
         let keys = [key(b"a b"), key(b"\xff/")];
         let expected = r#"{"keys":["a b",{"base64":"/y8="}],"more":true,"next":"%FF%2F"}"#;
         assert_eq!(page_body(&keys, true, keys.last()), expected);
+    }
+
+    #[test]
+    fn only_a_single_attempt_header_of_1_rules_out_an_earlier_attempt() {
+        for (values, is_valid, is_first) in [
+            (&[][..], true, false),
+            (&["1"], true, true),
+            (&["2"], true, false),
+            (&["0"], false, false),
+            (&["+1"], false, false),
+            (&[""], false, false),
+            (&["1, 2"], false, false),
+            (&["1", "1"], false, false),
+        ] {
+            let mut headers = HeaderMap::from_iter([(IDEMPOTENCY_KEY, HeaderValue::from(7))]);
+            for value in values {
+                headers.append(ATTEMPT, HeaderValue::from_static(value));
+            }
+            let found = (attempt(&headers).is_ok(), !may_be_retry(&headers));
+            assert_eq!(found, (is_valid, is_first), "{values:?}");
+        }
     }
 
     #[test]

@@ -11,7 +11,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use dynamo_messages::Options;
 use dynamo_types::limits::{KEY_BYTES_MAX, LIST_LIMIT_MAX, TIMEOUT_MS_MAX};
-use dynamo_types::{Bucket, Expiry, Key, ObjectName, Replication};
+use dynamo_types::{Bucket, Expiry, Key, ObjectName, QuorumScope, Replication};
 
 use crate::problem::{Problem, ProblemKind};
 
@@ -117,10 +117,21 @@ impl Query {
         let strict = match self.take("quorum").as_deref() {
             None => false,
             Some(b"strict") => true,
-            Some(_) => return Err(invalid("`quorum` can only be `strict`".to_owned())),
+            Some(_) => {
+                let detail =
+                    "`quorum` can be `strict`, and for a single object also `local` or `any`";
+                return Err(invalid(detail.to_owned()));
+            }
         };
         let timeout_ms = self.timeout_ms()?;
         Ok(Options { r, w, strict, timeout_ms })
+    }
+
+    /// Takes `quorum` if it is `local` or `any`. Call this before [`options`](Self::options).
+    pub(crate) fn scope(&mut self) -> Option<QuorumScope> {
+        let scope = QuorumScope::from_name(str::from_utf8(self.parameters.get("quorum")?).ok()?)?;
+        self.take("quorum");
+        Some(scope)
     }
 
     /// Takes a put's own expiry: `expiry_ms`, or `expires_at` with a time or `never`.

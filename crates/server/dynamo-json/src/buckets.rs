@@ -1,8 +1,10 @@
 //! The settings of a bucket.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
-use dynamo_types::{Bucket, BucketPolicy, BucketSettings};
+use dynamo_messages::ClusterView;
+use dynamo_types::{Bucket, BucketPolicy, BucketSettings, QuorumScope};
 use serde::{Deserialize, Serialize};
 
 use crate::fields;
@@ -18,13 +20,32 @@ pub struct BucketBody<'a> {
 
 impl<'a> BucketBody<'a> {
     /// `version` is 0 if the settings were never changed.
-    pub fn new(bucket: &'a Bucket, settings: BucketSettings, version: u64) -> Self {
-        Self {
-            bucket: bucket.as_str(),
-            settings: SettingsBody::new(settings, BucketPolicy::default()),
-            version,
-        }
+    pub fn new(
+        bucket: &'a Bucket,
+        settings: BucketSettings,
+        policy: BucketPolicy,
+        version: u64,
+    ) -> Self {
+        let settings = SettingsBody {
+            quorum: Some(policy.quorum.name().to_owned()),
+            degraded: Some(policy.degraded.name().to_owned()),
+            ..SettingsBody::new(settings, policy)
+        };
+        Self { bucket: bucket.as_str(), settings, version }
     }
+}
+
+/// What an operator who gives a bucket this policy should know about the cluster.
+pub fn policy_warning(policy: BucketPolicy, cluster: &ClusterView) -> Option<&'static str> {
+    let mut zones = BTreeSet::new();
+    let mut holders = cluster.members.iter().filter(|member| member.replicas_held > 0);
+    let is_risky = policy.quorum == QuorumScope::Local
+        && cluster.replication.get() > 1
+        && holders.all(|member| zones.insert(&member.zone));
+    is_risky.then_some(
+        "each node is a zone of its own, so a local quorum is one node (r = w = 1); give the nodes \
+         of a site the same zone, or use the quorum `any`",
+    )
 }
 
 /// The settings alone, as an export holds them.

@@ -11,7 +11,7 @@ mod documents;
 pub mod fields;
 mod values;
 
-pub use buckets::{BucketBody, SettingsBody};
+pub use buckets::{BucketBody, SettingsBody, policy_warning};
 pub use contents::{DeletionBody, SizeBody};
 pub use documents::{cancelled, cluster, explanation, plan, ring, transfers};
 pub use values::{KeyBody, parse_expires_at, parse_plan_id, share, timestamp, verified_until};

@@ -6,7 +6,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::bail;
-use dynamo_client::{BucketDetails, BucketInfo, BucketSettings, Client, SettingsError};
+use dynamo_client::{BucketDetails, BucketPolicy, BucketSettings, Client, SettingsError};
 use dynamo_json::BucketBody;
 
 use crate::arguments::{BucketCommand, BucketSetArguments};
@@ -16,25 +16,42 @@ use crate::saved_settings::Fitted;
 
 pub(super) async fn run(client: &Client, command: BucketCommand) -> anyhow::Result<ExitCode> {
     match command {
-        BucketCommand::Show { bucket, json } => print(&[client.bucket(&bucket).await?], json)?,
+        BucketCommand::Show { bucket, json } => {
+            print(&[client.bucket_details(&bucket).await?], json)?
+        }
         BucketCommand::Set(arguments) => print(&[set(client, arguments).await?], false)?,
         BucketCommand::Delete(arguments) => contents::delete(client, arguments).await?,
         BucketCommand::List(arguments) if arguments.all => {
             contents::list_all(client, &arguments).await?
         }
-        BucketCommand::List(arguments) => print(&client.buckets().await?, arguments.json)?,
+        BucketCommand::List(arguments) => {
+            print(&client.all_bucket_details().await?, arguments.json)?
+        }
     }
     Ok(ExitCode::SUCCESS)
 }
 
-async fn set(client: &Client, arguments: BucketSetArguments) -> anyhow::Result<BucketInfo> {
-    let BucketSetArguments { bucket, profile, reconciliation, r, w, durability, expiry_seconds } =
-        arguments;
-    let current = client.bucket(&bucket).await?.settings;
-    let before = match profile {
-        Some(profile) => BucketSettings::of_profile(profile, client.cluster().await?.replication),
-        None => current,
+async fn set(client: &Client, arguments: BucketSetArguments) -> anyhow::Result<BucketDetails> {
+    let BucketSetArguments {
+        bucket,
+        profile,
+        reconciliation,
+        r,
+        w,
+        durability,
+        expiry_seconds,
+        quorum,
+        degraded,
+    } = arguments;
+    let (current, cluster) = (client.bucket_details(&bucket).await?, client.cluster().await?);
+    let (before, mut policy) = match profile {
+        Some(profile) => {
+            (BucketSettings::of_profile(profile, cluster.replication), BucketPolicy::default())
+        }
+        None => (current.settings, current.policy),
     };
+    policy.quorum = quorum.unwrap_or(policy.quorum);
+    policy.degraded = degraded.unwrap_or(policy.degraded);
     let settings = BucketSettings {
         profile: before.profile,
         reconciliation: reconciliation.unwrap_or(before.reconciliation),
@@ -47,9 +64,12 @@ async fn set(client: &Client, arguments: BucketSetArguments) -> anyhow::Result<B
             Some(seconds) => Some(Duration::from_secs(seconds)),
         },
     };
-    let stored = confirmed(client.set_bucket(&bucket, settings).await)?;
-    if settings.expiry != current.expiry {
+    let stored = confirmed(client.set_bucket_with_policy(&bucket, settings, policy).await)?;
+    if settings.expiry != current.settings.expiry {
         output::note("the new expiry applies to later writes; existing values keep theirs");
+    }
+    if let Some(warning) = dynamo_json::policy_warning(policy, &cluster) {
+        output::note(&format!("warning: {warning}"));
     }
     Ok(stored)
 }
@@ -90,20 +110,31 @@ pub(super) fn confirmed<T>(result: Result<T, SettingsError>) -> anyhow::Result<T
     }
 }
 
-fn print(buckets: &[BucketInfo], as_json: bool) -> anyhow::Result<()> {
+fn print(buckets: &[BucketDetails], as_json: bool) -> anyhow::Result<()> {
     if as_json {
         for info in buckets {
-            output::json(&BucketBody::new(&info.bucket, info.settings, info.version))?;
+            output::json(&BucketBody::new(&info.bucket, info.settings, info.policy, info.version))?;
         }
         return Ok(());
     }
     let rows: Vec<Vec<String>> = buckets.iter().map(row).collect();
-    let head = ["bucket", "profile", "reconciliation", "r", "w", "durability", "expiry", "version"];
+    let head = [
+        "bucket",
+        "profile",
+        "reconciliation",
+        "r",
+        "w",
+        "durability",
+        "expiry",
+        "quorum",
+        "degraded",
+        "version",
+    ];
     output::table(&head, &rows)?;
     Ok(())
 }
 
-fn row(info: &BucketInfo) -> Vec<String> {
+fn row(info: &BucketDetails) -> Vec<String> {
     let settings = &info.settings;
     let expiry = settings.expiry.map(|expiry| humantime::format_duration(expiry).to_string());
     vec![
@@ -114,6 +145,8 @@ fn row(info: &BucketInfo) -> Vec<String> {
         settings.w.to_string(),
         settings.durability.name().to_owned(),
         expiry.unwrap_or_else(|| "never".to_owned()),
+        info.policy.quorum.name().to_owned(),
+        info.policy.degraded.name().to_owned(),
         info.version.to_string(),
     ]
 }

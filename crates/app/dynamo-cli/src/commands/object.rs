@@ -9,7 +9,7 @@ use std::time::Duration;
 use anyhow::{Context as _, ensure};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use dynamo_client::{Client, Context, Expiry, Get, Object, Stored};
+use dynamo_client::{Answer, Client, Context, Expiry, Get, Object, QuorumMet, Stored};
 use dynamo_json::timestamp;
 use dynamo_types::limits::VALUE_BYTES_CEILING;
 use serde_json::json;
@@ -49,10 +49,13 @@ pub(super) async fn put(client: &Client, arguments: PutArguments) -> anyhow::Res
     if arguments.request.strict {
         put = put.strict();
     }
+    if let Some(scope) = arguments.request.quorum {
+        put = put.quorum(scope);
+    }
     if let Some(timeout) = time_left() {
         put = put.timeout(timeout);
     }
-    let code = print_stored(&put.await?, arguments.request.json)?;
+    let code = print_stored(&put.answer().await?, arguments.request.json)?;
     if is_blind {
         let get = client.get(&arguments.object.bucket, &key);
         warn_of_siblings(get.timeout(time_left().unwrap_or(SIBLINGS_TIMEOUT))).await;
@@ -88,10 +91,13 @@ pub(super) async fn delete(
     if arguments.request.strict {
         delete = delete.strict();
     }
+    if let Some(scope) = arguments.request.quorum {
+        delete = delete.quorum(scope);
+    }
     if let Some(timeout) = arguments.request.timeout {
         delete = delete.timeout(timeout);
     }
-    print_stored(&delete.await?, arguments.request.json)
+    print_stored(&delete.answer().await?, arguments.request.json)
 }
 
 /// Prints an object. `config` is the file that the user named, if any: a terminal then shows it in the
@@ -106,7 +112,12 @@ pub(super) async fn get(
     if let Some(r) = arguments.r {
         get = get.r(r);
     }
-    let object = get.await?;
+    let Answer { result: object, quorum, .. } = get.answer().await?;
+    if quorum == QuorumMet::Degraded {
+        output::note(
+            "warning: fewer replicas answered than the quorum needs; the value may be old",
+        );
+    }
     let code = match object.siblings.len() {
         0 => output::ABSENT,
         1 => 0,
@@ -132,7 +143,7 @@ pub(super) async fn get(
             let shown = versions::for_a_person(config, &arguments.object, siblings);
             output::bytes(shown.as_bytes(), false)?;
         }
-        _ => output::json(&object_json(&object))?,
+        _ => output::json(&with_quorum(object_json(&object), quorum))?,
     }
     Ok(ExitCode::from(code))
 }
@@ -141,6 +152,9 @@ pub(super) async fn get(
 fn with_options(mut get: Get, request: &RequestArguments) -> Get {
     if request.strict {
         get = get.strict();
+    }
+    if let Some(scope) = request.quorum {
+        get = get.quorum(scope);
     }
     if let Some(timeout) = request.timeout {
         get = get.timeout(timeout);
@@ -167,7 +181,16 @@ fn read_value(typed: &str) -> anyhow::Result<Vec<u8>> {
     Ok(value)
 }
 
-fn print_stored(stored: &Stored, as_json: bool) -> anyhow::Result<ExitCode> {
+/// Adds the field `quorum` to the JSON of an answer that was local or degraded.
+fn with_quorum(mut json: serde_json::Value, quorum: QuorumMet) -> serde_json::Value {
+    if quorum != QuorumMet::Regular {
+        json["quorum"] = quorum.name().into();
+    }
+    json
+}
+
+fn print_stored(answer: &Answer<Stored>, as_json: bool) -> anyhow::Result<ExitCode> {
+    let stored = &answer.result;
     let receipt = stored.receipt;
     if as_json {
         let json = json!({
@@ -180,10 +203,15 @@ fn print_stored(stored: &Stored, as_json: bool) -> anyhow::Result<ExitCode> {
                 "hints": receipt.hints,
             },
         });
-        output::json(&json)?;
+        output::json(&with_quorum(json, answer.quorum))?;
     } else {
+        let quorum = match answer.quorum {
+            QuorumMet::Local => "; local quorum",
+            QuorumMet::Regular => "",
+            QuorumMet::Degraded => "; degraded: fewer than the quorum",
+        };
         output::line(&format!(
-            "stored: {} copies, {} synced, on {} nodes in {} zones, {} as hints",
+            "stored: {} copies, {} synced, on {} nodes in {} zones, {} as hints{quorum}",
             receipt.copies, receipt.synced, receipt.nodes, receipt.zones, receipt.hints
         ))?;
         output::line(&format!("context: {}", stored.context))?;

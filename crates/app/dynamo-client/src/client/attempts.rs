@@ -3,8 +3,8 @@
 use std::sync::{Arc, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use dynamo_messages::{Reply, Request};
-use dynamo_types::{NodeId, ObjectName};
+use dynamo_messages::{Reply, Request, RequestExtras};
+use dynamo_types::{NodeId, ObjectName, QuorumScope};
 use tokio::time::{Instant, sleep_until, timeout_at};
 use tracing::debug;
 
@@ -45,6 +45,19 @@ pub(crate) struct Attempt {
     pub(crate) is_retry: bool,
     /// How long the node may take, in milliseconds.
     pub(crate) timeout_ms: u32,
+    /// Whether the client has named its zone, and the node is in another one.
+    is_abroad: bool,
+}
+
+impl Attempt {
+    /// The extras of a get, put or delete in this attempt. The local quorum of another zone would
+    /// promise this client nothing.
+    pub(crate) fn extras(self, mut extras: RequestExtras) -> RequestExtras {
+        if self.is_abroad {
+            extras.quorum = Some(QuorumScope::Any);
+        }
+        extras
+    }
 }
 
 impl Client {
@@ -70,7 +83,7 @@ impl Client {
         let (mut attempts, mut preferred) = (0, options.preferred);
         let mut asked = Vec::new();
         loop {
-            let Some(link) = inner.reach(&options, preferred, &asked, deadline).await else {
+            let Some(link) = self.reach(&options, preferred, &asked, deadline).await else {
                 return Err(failed);
             };
             attempts += 1;
@@ -80,7 +93,11 @@ impl Client {
             let longest = left - transit;
             let wait = if options.once { longest } else { longest.min(attempt_timeout) };
             let timeout_ms = u32::try_from(wait.as_millis()).unwrap_or(u32::MAX).max(1);
-            let attempt = Attempt { is_retry: !failed.certain, timeout_ms };
+            let attempt = Attempt {
+                is_retry: !failed.certain,
+                timeout_ms,
+                is_abroad: self.is_abroad(link.node),
+            };
             let error = match link.ask(request(attempt), left.min(wait + REPLY_TRANSIT_MAX)).await {
                 Ok(Reply::Failed(failure)) => AttemptError::Refused(failure),
                 Ok(reply) => return Ok((link.node, reply)),
@@ -118,6 +135,12 @@ impl Inner {
     fn budget(&self) -> MutexGuard<'_, RetryBudget> {
         self.budget.lock().unwrap_or_else(PoisonError::into_inner)
     }
+}
+
+impl Client {
+    fn is_abroad(&self, node: NodeId) -> bool {
+        self.zone.as_ref().is_some_and(|zone| !self.inner.cluster.is_in_zone(node, zone))
+    }
 
     /// Waits until there is a connected node to ask. `None` if there is none before the deadline.
     async fn reach(
@@ -128,7 +151,7 @@ impl Inner {
         deadline: Instant,
     ) -> Option<Arc<NodeLink>> {
         loop {
-            let connected = self.connections.connected.notified();
+            let connected = self.inner.connections.connected.notified();
             tokio::pin!(connected);
             connected.as_mut().enable();
             if let Some(link) = self.choose(options, preferred, asked) {
@@ -145,29 +168,33 @@ impl Inner {
         asked: &[NodeId],
     ) -> Option<Arc<NodeLink>> {
         if let Some(only) = options.only {
-            return self.connections.link(only);
+            return self.inner.connections.link(only);
         }
-        let table = options.name.as_ref().and_then(|_| self.cluster.table());
+        let table = options.name.as_ref().and_then(|_| self.inner.cluster.table());
         let replicas = match (&table, &options.name) {
             (Some(table), Some(name)) => table.replicas(&name.bucket, &name.key),
             _ => &[],
         };
         // The node that answered the earlier read is preferred only if it is a replica. It may not
-        // be one if the table has changed, or if no replica was connected at the time. A node that
-        // already had an attempt at this request is preferred in any case.
-        let preferred = preferred.filter(|node| asked.contains(node) || replicas.contains(node));
+        // be one if the table has changed, or if no replica was connected at the time. It must also
+        // be in the client's zone. A node that already had an attempt at this request is preferred in
+        // any case.
+        let preferred = preferred.filter(|node| {
+            asked.contains(node) || replicas.contains(node) && !self.is_abroad(*node)
+        });
         let passed_over: Vec<NodeId> =
             asked.iter().copied().filter(|node| preferred != Some(*node)).collect();
         // Usually the few replicas are enough, so the cost does not grow with the cluster.
-        let mut candidates = self.connections.candidates_among(replicas);
+        let mut candidates = self.inner.connections.candidates_among(replicas);
         let fresh = |candidate: &Candidate| !asked.contains(&candidate.node);
         let is_preferred = |candidate: &Candidate| preferred == Some(candidate.node);
         if !candidates.iter().any(fresh)
             || preferred.is_some() && !candidates.iter().any(is_preferred)
         {
-            candidates = self.connections.candidates();
+            candidates = self.inner.connections.candidates();
         }
-        let node = choose(&candidates, replicas, preferred, &passed_over)?;
-        self.connections.link(node)
+        let node =
+            choose(&candidates, replicas, preferred, &passed_over, |node| self.is_abroad(node))?;
+        self.inner.connections.link(node)
     }
 }

@@ -4,10 +4,10 @@ use std::future::{Future, IntoFuture};
 use std::pin::Pin;
 use std::time::Duration;
 
-use dynamo_messages::{ObjectReply, Options, Reply, Request};
-use dynamo_types::{NodeId, ObjectName};
+use dynamo_messages::{ObjectReply, Options, Reply, Request, RequestExtras};
+use dynamo_types::{NodeId, ObjectName, QuorumScope};
 
-use super::{Context, Object};
+use super::{Answer, Context, Object};
 use crate::client::{CallOptions, Client, unexpected};
 use crate::error::GetError;
 
@@ -18,13 +18,15 @@ pub struct Get {
     client: Client,
     name: ObjectName,
     options: Options,
+    extras: RequestExtras,
     call: CallOptions,
 }
 
 impl Get {
     pub(crate) fn new(client: &Client, name: ObjectName) -> Self {
         let call = CallOptions { name: Some(name.clone()), ..CallOptions::default() };
-        Self { client: client.clone(), name, options: Options::default(), call }
+        let (options, extras) = Default::default();
+        Self { client: client.clone(), name, options, extras, call }
     }
 
     /// Sets how many replies to wait for, instead of the bucket's r.
@@ -36,6 +38,12 @@ impl Get {
     /// Counts only the partition's own replicas, no fallbacks.
     pub fn strict(mut self) -> Self {
         self.options.strict = true;
+        self
+    }
+
+    /// Sets whose answers to wait for, instead of the bucket's `quorum`.
+    pub fn quorum(mut self, scope: QuorumScope) -> Self {
+        self.extras.quorum = Some(scope);
         self
     }
 
@@ -56,17 +64,28 @@ impl Get {
     /// # Errors
     /// See [`GetError`].
     pub async fn send(self) -> Result<Object, GetError> {
-        let Self { client, name, options, call } = self;
-        let request = |attempt: crate::client::Attempt| Request::Get {
-            name: name.clone(),
-            options: Options { timeout_ms: Some(attempt.timeout_ms), ..options },
+        self.answer().await.map(|answer| answer.result)
+    }
+
+    /// Like [`send`](Self::send), and also says whether the quorum was local or degraded.
+    ///
+    /// # Errors
+    /// See [`GetError`].
+    pub async fn answer(self) -> Result<Answer<Object>, GetError> {
+        let Self { client, name, options, extras, call } = self;
+        let request = |attempt: crate::client::Attempt| {
+            Request::Get {
+                name: name.clone(),
+                options: Options { timeout_ms: Some(attempt.timeout_ms), ..options },
+            }
+            .with(attempt.extras(extras))
         };
         let (node, reply) = client.call(call, request).await?;
-        let (Reply::Object(ObjectReply { siblings, context }), _) = reply.into_parts() else {
+        let (Reply::Object(ObjectReply { siblings, context }), extras) = reply.into_parts() else {
             return Err(unexpected().into());
         };
         let context = Context { text: context, answered_by: Some(node) };
-        Ok(Object { siblings, context })
+        Ok(Answer { result: Object { siblings, context }, quorum: extras.quorum })
     }
 }
 

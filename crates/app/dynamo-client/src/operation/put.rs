@@ -9,10 +9,10 @@ use dynamo_messages::{Invalid, Mutation, Options, Reply, Request, RequestExtras}
 use dynamo_types::limits::{
     CONTENT_TYPE_BYTES_MAX, CONTEXT_TEXT_BYTES_MAX, CONTEXTS_PER_PUT_MAX, VALUE_BYTES_CEILING,
 };
-use dynamo_types::{Expiry, NodeId, ObjectName, RequestId};
+use dynamo_types::{Expiry, NodeId, ObjectName, QuorumMet, QuorumScope, RequestId};
 use dynamo_versioning::Content;
 
-use super::{Context, Get, Stored};
+use super::{Answer, Context, Get, Stored};
 use crate::client::{Attempt, CallOptions, Client, invalid, unexpected};
 use crate::clock;
 use crate::error::{DeleteError, GetError, PutError};
@@ -88,14 +88,14 @@ impl Change {
         Ok(())
     }
 
-    async fn send(self, content: Content) -> Result<Stored, PutError> {
+    async fn send(self, content: Content) -> Result<Answer<Stored>, PutError> {
         let (id, repeats) = (self.request, self.repeats);
         self.try_send(content)
             .await
             .map_err(|failed| PutError::of(if repeats { failed.repeated() } else { failed }, id))
     }
 
-    async fn try_send(self, content: Content) -> Result<Stored, Failed> {
+    async fn try_send(self, content: Content) -> Result<Answer<Stored>, Failed> {
         self.check(&content)?;
         let Self { client, name, contexts, request: id, repeats, options, extras, call } = self;
         let request = |attempt: Attempt| {
@@ -105,13 +105,14 @@ impl Change {
                 options: Options { timeout_ms: Some(attempt.timeout_ms), ..options },
                 ..Mutation::new(name.clone(), content.clone(), id)
             })
-            .with(extras)
+            .with(attempt.extras(extras))
         };
         let (node, reply) = client.call(call, request).await?;
-        let (Reply::Stored { context, receipt }, _) = reply.into_parts() else {
+        let (Reply::Stored { context, receipt }, extras) = reply.into_parts() else {
             return Err(unexpected());
         };
-        Ok(Stored { context: Context { text: context, answered_by: Some(node) }, receipt })
+        let context = Context { text: context, answered_by: Some(node) };
+        Ok(Answer { result: Stored { context, receipt }, quorum: extras.quorum })
     }
 }
 
@@ -133,6 +134,12 @@ macro_rules! change_options {
         /// Counts only the partition's own replicas, no fallbacks.
         pub fn strict(mut self) -> Self {
             self.change.options.strict = true;
+            self
+        }
+
+        /// Sets whose copies to wait for, instead of the bucket's `quorum`.
+        pub fn quorum(mut self, scope: QuorumScope) -> Self {
+            self.change.extras.quorum = Some(scope);
             self
         }
 
@@ -195,6 +202,14 @@ impl Put {
     /// # Errors
     /// See [`PutError`].
     pub async fn send(self) -> Result<Stored, PutError> {
+        self.answer().await.map(|answer| answer.result)
+    }
+
+    /// Like [`send`](Self::send), and also says whether the quorum was local or degraded.
+    ///
+    /// # Errors
+    /// See [`PutError`].
+    pub async fn answer(self) -> Result<Answer<Stored>, PutError> {
         let content = Content::Value { bytes: self.value, content_type: self.content_type };
         self.change.send(content).await
     }
@@ -212,10 +227,19 @@ impl Delete {
     ///
     /// # Errors
     /// See [`DeleteError`].
-    pub async fn send(mut self) -> Result<Stored, DeleteError> {
+    pub async fn send(self) -> Result<Stored, DeleteError> {
+        self.answer().await.map(|answer| answer.result)
+    }
+
+    /// Like [`send`](Self::send), and also says whether the quorum was local or degraded.
+    ///
+    /// # Errors
+    /// See [`DeleteError`].
+    pub async fn answer(mut self) -> Result<Answer<Stored>, DeleteError> {
         let (reads, repeats) = (self.change.contexts.is_empty(), self.change.repeats);
         let unknown =
             PutError::OutcomeUnknown { reached: 0, needed: 0, request: self.change.request };
+        let mut has_read_widely = false;
         if reads {
             let mut get = Get::new(&self.change.client, self.change.name.clone());
             if let Some(timeout) = self.change.call.timeout {
@@ -224,13 +248,24 @@ impl Delete {
             if let Some(node) = self.change.call.only {
                 get = get.only_at(node);
             }
+            let Options { w, strict, .. } = self.change.options;
+            // A delete that names its own quorum must not rest on a local read.
+            let any = (strict || w.is_some()).then_some(QuorumScope::Any);
+            if let Some(scope) = any.or(self.change.extras.quorum) {
+                get = get.quorum(scope);
+            }
             let began = clock::now();
-            let read = get.send().await;
+            let read = get.answer().await;
             if let Some(timeout) = &mut self.change.call.timeout {
                 *timeout = timeout.saturating_sub(clock::now() - began);
             }
             match read {
-                Ok(seen) => self.change.add_context(seen.context),
+                // The read may rest on a hint alone. The node reads again, and needs a replica.
+                Ok(Answer { quorum: QuorumMet::Degraded, .. }) => {}
+                Ok(Answer { result: seen, quorum }) => {
+                    self.change.add_context(seen.context);
+                    has_read_widely = quorum != QuorumMet::Local;
+                }
                 // The versions fit into no reply. Without a context, the node that coordinates the
                 // delete reads them itself.
                 Err(GetError::Invalid { reason: Invalid::ValueTooLarge, .. }) => {}
@@ -240,13 +275,21 @@ impl Delete {
                 Err(error) => return Err(DeleteError::Read(error)),
             }
         }
-        match self.change.send(Content::Tombstone).await {
+        let mut answer = self.change.clone().send(Content::Tombstone).await;
+        if has_read_widely && answer.as_ref().is_ok_and(|answer| answer.quorum == QuorumMet::Local)
+        {
+            // The read may have missed a local write, which `Local` would promise to have deleted.
+            // A repetition brings the same delete to w copies.
+            (self.change.repeats, self.change.extras.quorum) = (true, Some(QuorumScope::Any));
+            answer = self.change.send(Content::Tombstone).await;
+        }
+        match answer {
             // The earlier call was applied with the context of its own read, so the node takes this
             // call for a different delete under the same id.
             Err(PutError::Invalid { reason: Invalid::RequestIdReused, .. }) if reads && repeats => {
                 Err(unknown.into())
             }
-            result => Ok(result?),
+            answer => Ok(answer?),
         }
     }
 }

@@ -81,6 +81,7 @@ fn idle_connections_outlast_the_pools_of_go_and_hyper() {
 #[test]
 fn bucket_settings_can_be_put_as_they_were_shown_and_saved() {
     let node = FakeNode::start(|request| {
+        let (request, _) = request.into_parts();
         let Request::PutBucket { bucket, settings } = request else { panic!("{request:?}") };
         Some(Reply::Bucket { bucket, settings, version: 2 })
     });

@@ -31,6 +31,7 @@ mod metrics;
 mod native_clients;
 mod overview;
 mod paths;
+mod policies;
 mod released_data;
 mod reloading;
 mod remedies;

@@ -5,14 +5,15 @@ use std::path::Path;
 
 use bytes::Bytes;
 use dynamo_messages::encoding::{ClientFrame, decode_client, encode_client};
-use dynamo_messages::{Failure, Invalid, Mutation, Options, Reply, Request};
+use dynamo_messages::{Failure, Invalid, Mutation, Options, Reply, Request, RequestExtras};
 use dynamo_transport::certificates::Authority;
 use dynamo_transport::{
     Endpoint, EndpointConfig, Event, Events, HelloConfig, Identity, Lane, Limits, Link, PeerName,
     Role, Trust,
 };
 use dynamo_types::{
-    Bucket, BucketSettings, Format, Key, ObjectName, Profile, Replication, RequestId,
+    Bucket, BucketPolicy, BucketSettings, Format, Key, ObjectName, Profile, QuorumScope,
+    Replication, RequestId,
 };
 use dynamo_versioning::Content;
 
@@ -22,8 +23,17 @@ use crate::http_client::request;
 use crate::{large_keys, metrics};
 
 fn bind(cluster: &Cluster, identity: Identity, fingerprint: Vec<u8>) -> (Endpoint, Events) {
+    bind_knowing(Format::NEWEST, cluster, identity, fingerprint)
+}
+
+fn bind_knowing(
+    newest: Format,
+    cluster: &Cluster,
+    identity: Identity,
+    fingerprint: Vec<u8>,
+) -> (Endpoint, Events) {
     let ca = std::fs::read(cluster.path("ca/certificate.pem")).unwrap();
-    let (version_min, version_max) = (Format::FIRST.0, Format::NEWEST.0);
+    let (version_min, version_max) = (Format::FIRST.0, newest.0);
     Endpoint::bind(EndpointConfig {
         listen: "127.0.0.1:0".parse().unwrap(),
         identity,
@@ -132,6 +142,30 @@ async fn a_client_puts_and_gets() {
     let Reply::Object(object) = client.ask(8, get).await else { panic!("an object was asked for") };
     assert_eq!(object.siblings.len(), 1);
     assert_eq!(&object.siblings[0].value[..], b"v");
+}
+
+#[tokio::test]
+async fn extras_grant_no_permission_and_never_reach_a_client_of_an_older_release() {
+    let cluster = Cluster::start(3);
+    let mut extras = RequestExtras::default();
+    extras.policy = Some(BucketPolicy::default().with_quorum(QuorumScope::Local));
+    let bucket = Bucket::new("s").unwrap();
+    let mut client = NativeClient::connect(&cluster, 1, application(&cluster)).await;
+    for (id, request) in (1..).zip([put_bucket().with(extras), Request::RemoveBucket { bucket }]) {
+        let refused = client.ask(id, request).await;
+        assert!(
+            matches!(&refused, Reply::Failed(Failure::Invalid { detail, .. }) if detail.contains("admin")),
+            "{refused:?}"
+        );
+    }
+    let mut admin = NativeClient::connect(&cluster, 1, operator(&cluster)).await;
+    admin.ask(1, put_bucket().with(extras)).await;
+    assert!(matches!(admin.ask(2, Request::ListBuckets).await, Reply::Extended { .. }));
+    let identity = certified(&cluster, Role::Client, "old");
+    let (endpoint, events) = bind_knowing(Format(2), &cluster, identity, Vec::new());
+    let link = endpoint.dial(cluster.quic(1), None).await.unwrap();
+    let mut old = NativeClient { _endpoint: endpoint, events, link, unread: VecDeque::new() };
+    assert!(matches!(old.ask(1, Request::ListBuckets).await, Reply::Buckets(_)));
 }
 
 #[tokio::test]

@@ -55,12 +55,7 @@ fn check_reads(evidence: &Evidence, key: KeyIndex) -> Result<u64, Violation> {
     let mut checked = 0;
     let acknowledged: Vec<_> =
         evidence.history.acknowledged().filter(|(_, write, _)| write.key == key).collect();
-    let deletes: Vec<WriteId> = evidence
-        .history
-        .writes_to(key)
-        .filter(|(_, write)| write.kind != WriteKind::Value && write.outcome != Outcome::Failed)
-        .map(|(id, _)| id)
-        .collect();
+    let deletes = deletes_of(evidence, key);
     for read in evidence.history.reads.iter().filter(|read| read.key == key && read.strict) {
         for (id, write, receipt) in &acknowledged {
             if write.kind != WriteKind::Value
@@ -83,8 +78,18 @@ fn check_reads(evidence: &Evidence, key: KeyIndex) -> Result<u64, Violation> {
     Ok(checked)
 }
 
+/// The deletes of a key that may have been applied.
+pub(super) fn deletes_of(evidence: &Evidence, key: KeyIndex) -> Vec<WriteId> {
+    evidence
+        .history
+        .writes_to(key)
+        .filter(|(_, write)| write.kind != WriteKind::Value && write.outcome != Outcome::Failed)
+        .map(|(id, _)| id)
+        .collect()
+}
+
 /// Whether a read shows a write or a descendant, or may miss it because of a delete that covers it.
-fn shows(evidence: &Evidence, read: &Read, write: WriteId, deletes: &[WriteId]) -> bool {
+pub(super) fn shows(evidence: &Evidence, read: &Read, write: WriteId, deletes: &[WriteId]) -> bool {
     evidence.ancestry.any_covers(read.writes(), write)
         || deletes.iter().any(|delete| {
             evidence.ancestry.descends(*delete, write)

@@ -9,7 +9,7 @@ use dynamo_checker::evidence::{CLOCK_SKEW_MAX, HeldRecord};
 use dynamo_checker::history::{HostIndex, KeyIndex, Outcome, WriteId, WriteKind};
 use dynamo_messages::{Mutation, Options, Reply, Request};
 use dynamo_protocol::{Column, rows};
-use dynamo_types::{PartitionId, RequestId};
+use dynamo_types::{PartitionId, QuorumMet, QuorumScope, RequestId};
 use dynamo_versioning::{Content, Dot, DotSet, Sibling, StoredRecord};
 
 use super::{Answer, Attempt, Cluster, Happening};
@@ -244,6 +244,7 @@ impl Cluster {
             let replies = self.ask(questions);
             for ((host, key, r), reply) in about.into_iter().zip(replies) {
                 self.evidence.requests_after_healing += 1;
+                let reply = reply.map(without_local_mark);
                 if let Some(Reply::Object(object)) = reply {
                     self.note_read((AUDITOR, host), key, (r, all_replicas, asked), object);
                 } else {
@@ -267,7 +268,7 @@ impl Cluster {
             let timeout_ms = (self.options.workload.large_per_mille > 0).then_some(GET_TIMEOUT_MS);
             let options = Options { timeout_ms, ..Options::default() };
             let get = Request::Get { name: name.clone(), options };
-            let before = self.ask_one(host, get.clone());
+            let before = self.ask_one(host, get.clone()).map(without_local_mark);
             let Some(Reply::Object(before)) = before else {
                 self.evidence.failures_after_healing.push(format!("{host}: {before:?}"));
                 continue;
@@ -284,7 +285,7 @@ impl Cluster {
                 options: strict,
                 ..Mutation::new(name, content, request)
             };
-            let stored = self.ask_one(host, self.with_expiry(Request::Mutate(mutation)));
+            let stored = self.ask_one(host, self.with_extras(Request::Mutate(mutation), None));
             let after = self.ask_one(host, get);
             self.evidence.requests_after_healing += 3;
             let stored_fine = matches!(stored, Some(Reply::Stored { .. }));
@@ -293,7 +294,9 @@ impl Cluster {
             // With r + w <= N, a read may come from a replica that does not have the write yet.
             let (_, bucket, _) = &self.keys[usize::from(key.0)];
             let settings = self.buckets[*bucket].settings;
-            let overlap = settings.r + settings.w > self.options.replication.get();
+            // So may a local read, since the strict write had no local quorum.
+            let overlap = settings.r + settings.w > self.options.replication.get()
+                && self.buckets[*bucket].policy.quorum == QuorumScope::Any;
             if !stored_fine || (overlap && !reads_back) {
                 let failure = format!("{host} after healing: {stored:?}, then {after:?}");
                 self.evidence.failures_after_healing.push(failure);
@@ -427,4 +430,12 @@ impl Cluster {
 
 fn unreadable(why: String) -> HeldRecord {
     HeldRecord { unreadable: Some(why), ..HeldRecord::default() }
+}
+
+/// Unwraps a local answer. A degraded one stays wrapped, and so counts as a failure after healing.
+fn without_local_mark(reply: Reply) -> Reply {
+    match reply.into_parts() {
+        (plain, extras) if extras.quorum == QuorumMet::Local => plain,
+        (plain, extras) => plain.with(extras),
+    }
 }

@@ -11,7 +11,7 @@ use dynamo_messages::{
     Failure, Invalid, Mutation, ObjectReply, Options, Reply, Request, RequestExtras,
 };
 use dynamo_protocol::{ClientId, Event};
-use dynamo_types::{Bucket, Instant, NodeId, ObjectName};
+use dynamo_types::{Bucket, Instant, NodeId, ObjectName, QuorumMet, QuorumScope};
 use dynamo_versioning::{ClientContext, Content};
 
 use super::{Answer, Attempt, Cluster, Happening};
@@ -261,7 +261,9 @@ impl Cluster {
         if let Goal::Write(id) = operation.goal {
             self.observer.asked(now, id, host);
         }
-        let request = self.with_expiry(request);
+        let scope =
+            self.clients[client].current.as_ref().and_then(|current| self.scope_of(current));
+        let request = self.with_extras(request, scope);
         let waiting = Attempt { client: Some((client, serial)), host, process: None };
         self.attempts.insert(attempt, waiting);
         self.trace
@@ -273,9 +275,10 @@ impl Cluster {
         self.schedule(patience, Happening::AttemptTimesOut { attempt });
     }
 
-    /// Adds to a put the expiry that all puts of its bucket name.
-    pub(super) fn with_expiry(&self, request: Request) -> Request {
+    /// Adds to a put the expiry that all puts of its bucket name, and to any request its scope.
+    pub(super) fn with_extras(&self, request: Request, scope: Option<QuorumScope>) -> Request {
         let mut extras = RequestExtras::default();
+        extras.quorum = scope;
         if let Request::Mutate(put) = &request
             && put.content != Content::Tombstone
         {
@@ -299,7 +302,7 @@ impl Cluster {
         if let Some(waiting) = self.attempts.get_mut(&attempt) {
             waiting.process = Some(process);
         }
-        if let Request::Get { name, .. } = &request
+        if let Request::Get { name, .. } = request.plain()
             && self.has_lost_settings(host, &name.bucket)
         {
             // Every get at this node that has begun by now loses its `strict` mark.
@@ -478,6 +481,8 @@ impl Cluster {
 
     fn succeed(&mut self, client: usize, host: HostIndex, reply: Reply) {
         let Some(operation) = self.clients[client].current.take() else { return };
+        let (reply, extras) = reply.into_parts();
+        self.note_quorum(&operation, host, extras.quorum);
         match (operation.goal, reply) {
             (Goal::Read { key, r, strict, then }, Reply::Object(object)) => {
                 self.operations.ok += 1;
@@ -492,8 +497,8 @@ impl Cluster {
             (Goal::Write(id), Reply::Stored { context, receipt }) => {
                 self.conclude(id, Outcome::Acknowledged(receipt));
                 let write = self.history.write(id);
-                if receipt.copies < write.w {
-                    let w = write.w;
+                let w = if extras.quorum == QuorumMet::Regular { write.w } else { 1 };
+                if receipt.copies < w {
                     self.report_anomaly(format!(
                         "{host} acknowledges {id} with {receipt:?} and not w={w}"
                     ));

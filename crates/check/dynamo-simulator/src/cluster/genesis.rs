@@ -5,11 +5,11 @@ use std::collections::{BTreeMap, VecDeque};
 use dynamo_checker::evidence::Evidence;
 use dynamo_checker::history::{History, HostIndex, KeyFacts, KeyIndex};
 use dynamo_membership::{Formats, Genesis, GenesisMember};
-use dynamo_messages::{Reply, Request};
+use dynamo_messages::{Reply, Request, RequestExtras};
 use dynamo_protocol::rows::object_key;
 use dynamo_protocol::{MemberInfo, NodeConfig};
 use dynamo_ring::Zone;
-use dynamo_types::{ClusterId, Expiry, Format, Key, NodeId, ObjectName, Position};
+use dynamo_types::{BucketPolicy, ClusterId, Expiry, Format, Key, NodeId, ObjectName, Position};
 use dynamo_versioning::ContextKey;
 
 use super::lockstep::Lockstep;
@@ -23,7 +23,7 @@ use crate::queue::EventQueue;
 use crate::random::{Stream, nanoseconds};
 use crate::trace::Trace;
 use crate::wall_clock::WallClock;
-use crate::workload::{Client, WorkloadBucket, buckets, expire};
+use crate::workload::{Client, WorkloadBucket, buckets, expire, spread_over_sites};
 
 impl Cluster {
     /// Builds the cluster that a seed decides. `readable` keeps the trace as text.
@@ -41,6 +41,9 @@ impl Cluster {
         if let Some(knobs) = &options.expiry {
             expire(&mut buckets, knobs, &mut Stream::new(seed, "expiry of puts"));
             markers.hit(Marker::WrongClock);
+        }
+        if options.network.sites.is_some() {
+            spread_over_sites(&mut buckets, &mut Stream::new(seed, "policies"));
         }
         let keys = name_keys(&options, &buckets);
         for (index, (_, bucket, _)) in (0u16..).zip(&keys) {
@@ -113,8 +116,10 @@ impl Cluster {
         for (index, of) in declared.iter().enumerate() {
             let host = hosts[index % hosts.len()];
             let (bucket, settings) = (of.bucket.clone(), of.settings);
-            let request = Request::PutBucket { bucket, settings };
-            match self.ask_one(host, request) {
+            let mut extras = RequestExtras::default();
+            extras.policy = Some(of.policy).filter(|policy| *policy != BucketPolicy::default());
+            let request = Request::PutBucket { bucket, settings }.with(extras);
+            match self.ask_one(host, request).as_ref().map(Reply::plain) {
                 Some(Reply::Bucket { .. }) => {}
                 other => self
                     .report_anomaly(format!("{host} answers the settings of a bucket: {other:?}")),
@@ -136,7 +141,10 @@ impl Cluster {
         for _ in 0..20 {
             let request = Request::GetBucket { bucket: of.bucket.clone() };
             last = self.ask_one(host, request);
-            if matches!(&last, Some(Reply::Bucket { settings, .. }) if *settings == of.settings) {
+            if let Some((Reply::Bucket { settings, .. }, extras)) =
+                last.clone().map(Reply::into_parts)
+                && (settings, extras.policy(0)) == (of.settings, of.policy)
+            {
                 return;
             }
             self.advance_to(self.now + core::time::Duration::from_millis(500));
@@ -153,7 +161,8 @@ fn configure(
     // In lockstep, all nodes have the same weight and a zone of their own.
     let (zones_min, weight_max) = if options.lockstep { (options.nodes, 1) } else { (1, 3) };
     let drawn = random.between(zones_min.into(), options.nodes.into());
-    let zone_count = options.zones.map_or(drawn, u64::from);
+    let zone_count =
+        options.zones.or(options.network.sites.map(|sites| sites.count)).map_or(drawn, u64::from);
     let mut genesis_members: Vec<GenesisMember> = (0u64..)
         .zip(nodes)
         .map(|(index, node)| GenesisMember {

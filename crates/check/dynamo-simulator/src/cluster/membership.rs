@@ -51,7 +51,7 @@ impl Cluster {
         }
     }
 
-    /// An operator sets a bucket's settings at a node, and does not wait for the answer.
+    /// An operator sets or removes a bucket's settings at a node, and does not wait for the answer.
     pub(super) fn operator_sets_bucket(&mut self, host: HostIndex) {
         self.markers.hit(Marker::BucketSet);
         if self.options.theme == Some(Theme::RaisedQuorums) {
@@ -64,6 +64,11 @@ impl Cluster {
         let most = u64::from(n.get());
         settings.w = u8::try_from(self.fault_random.between(1, most)).expect("at most n");
         let bucket = Bucket::new(format!("spare.{number}")).expect("a good name");
+        // About one change in five is a removal.
+        if profile == Profile::ReadEngine && settings.w > 1 {
+            self.send_request(host, Request::RemoveBucket { bucket });
+            return;
+        }
         self.send_request(host, Request::PutBucket { bucket, settings });
     }
 

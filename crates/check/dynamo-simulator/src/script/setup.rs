@@ -180,6 +180,7 @@ fn calm(nodes: u8) -> SeedOptions {
             reorder: false,
             datagram_loss_per_mille: 0,
             lane_bytes_per_second: None,
+            sites: None,
         },
         disk: DiskKnobs {
             cached_per_mille: 500,

@@ -1,7 +1,7 @@
 //! Histories in lockstep: no time passes unless a test waits, so it can hold single messages, loads
 //! and stores. Begin with [`cart`].
 
-mod bucket_removals;
+pub(crate) mod bucket_removals;
 mod buckets;
 mod cart;
 pub(crate) mod clock_histories;
@@ -22,6 +22,7 @@ mod puts;
 pub(crate) mod reports;
 mod restarts;
 pub(crate) mod retry_histories;
+pub(crate) mod sites;
 mod slow_disks;
 mod steering;
 pub(crate) mod stores;

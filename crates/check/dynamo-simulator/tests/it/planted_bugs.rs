@@ -5,8 +5,8 @@ use std::panic::catch_unwind;
 use dynamo_types::planted::PlantedBug::*;
 use dynamo_types::planted::{Finder, PlantedBug, plant};
 
+use crate::lockstep::{bucket_removals::*, retry_histories::*, sites::*, stores::*};
 use crate::lockstep::{clock_histories::*, journal_histories::*, leaving::*, reports::*};
-use crate::lockstep::{retry_histories::*, stores::*};
 use crate::{collected::*, garbage_collection::*, hints::*, join_speed::*, large::*};
 use crate::{machine_faults::*, member_changes::*, operators::*, transfer_races::*, zones::*};
 
@@ -57,6 +57,10 @@ const PANICS_WITH: &[(PlantedBug, fn())] = &[
     (RefusedCopyForgetsPut, history_41_a_fallback_remembers_its_hint_when_a_second_copy_is_refused),
     (JumpsAgeJournal, history_33_a_clock_that_jumps_ahead_makes_no_replica_forget_a_put),
     (RefusedSettingsForgotten, settings_that_a_full_disk_refused_are_stored_once_it_has_room),
+    (RemovalForgottenEarly, history_60_a_removal_is_forgotten_only_after_every_member_has_it),
+    (AnyCopyIsLocal, r_and_w_apply_if_a_replica_of_the_site_stays_silent_or_refuses),
+    (LocalAtCoordinator, history_61_a_put_that_another_site_coordinates_is_not_local),
+    (DegradedDeleteTrustsHints, history_25_a_degraded_delete_needs_a_replica_and_a_get_only_a_hint),
     (TimeNotStored, history_46_an_idle_node_with_a_slow_clock_recalls_the_time),
     (OvertakenReportCounts, a_report_that_was_overtaken_does_not_count),
     (RollbackUnnoticed, history_11_a_disk_that_was_set_back_is_noticed_and_filled_again),

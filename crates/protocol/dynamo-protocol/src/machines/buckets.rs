@@ -58,6 +58,10 @@ impl BucketsState {
         self.table.get(bucket)
     }
 
+    pub(crate) fn policy(&self, bucket: &Bucket) -> BucketPolicy {
+        self.table.row(bucket).policy
+    }
+
     /// r and w of a request: the request's own values, else the bucket's.
     pub(crate) fn quorum(&self, bucket: &Bucket, options: &Options) -> Result<Quorum, Failure> {
         let BucketEntry { mut settings, version, .. } = self.get(bucket);
@@ -119,7 +123,7 @@ impl Buckets<'_> {
         settings: BucketSettings,
         policy: Option<BucketPolicy>,
     ) -> Result<BucketRow, Failure> {
-        let policy = policy.unwrap_or(self.state.table.row(bucket).policy);
+        let policy = policy.unwrap_or(self.state.policy(bucket));
         let set = self.state.table.set_with_policy(bucket, settings, policy);
         set.map_err(|error| invalid(Invalid::Settings, error.to_string()))
     }
@@ -138,13 +142,14 @@ impl Buckets<'_> {
         id
     }
 
-    /// Merges and stores the settings that another node sent. Returns the buckets that changed.
+    /// Merges and stores the settings that another node sent. Returns the buckets that changed or
+    /// whose removal is forgotten here, each with the version that was sent.
     pub(crate) fn buckets_received(
         &mut self,
         from: NodeId,
         mut acknowledge: Option<OperationId>,
         entries: Vec<(Bucket, Bytes)>,
-    ) -> Vec<Bucket> {
+    ) -> Vec<(Bucket, u64)> {
         if let (Some(operation), []) = (acknowledge, entries.as_slice()) {
             // The sender only asks whether a piece has arrived (`send_windows`). A get waits for
             // the next piece, so the answer waits for neither the disk nor background messages.
@@ -163,7 +168,12 @@ impl Buckets<'_> {
             };
             let merged = self.state.table.merge_row(&bucket, entry);
             let current = self.state.table.row(&bucket);
-            if entry.supersedes(&current) && !self.state.table.has_forgotten(&entry) {
+            let is_forgotten = self.state.table.has_forgotten(&entry);
+            if acknowledge.is_some() && current.supersedes(&entry) {
+                // The sender's change has lost. It learns that before it gets the confirmation.
+                self.ask_bucket_received(from, &bucket);
+            }
+            if entry.supersedes(&current) && !is_forgotten {
                 // The table has no room for this entry, so this node must not confirm it as stored.
                 self.base.counters.messages_refused += 1;
                 acknowledge = None;
@@ -177,9 +187,9 @@ impl Buckets<'_> {
             if merged && entry.is_removal {
                 self.state.known_removals.removal_arrived(entry.entry.version);
             }
-            if merged {
+            if merged || is_forgotten {
                 self.reconciliation_known(&bucket);
-                changed.push(bucket);
+                changed.push((bucket, entry.entry.version));
             }
         }
         if acknowledge.is_some() || !writes.is_empty() {

@@ -10,9 +10,11 @@
 //! | explanation | `explains` |
 //! | change of a bucket's settings | `settings` |
 //!
-//! `extras` checks the further options of any request. `operations` and `timers` keep the
-//! operations between two events. Puts and gets form one machine
-//! because they call each other: a delete without a context begins a get, which mints the delete.
+//! `extras` checks the further options of any request, and `leeway` decides on local and degraded
+//! quorums. `operations` and `timers` keep the operations between two events.
+//!
+//! Puts and gets form one machine because they call each other: a delete without a context begins a
+//! get, which mints the delete.
 
 mod censuses;
 mod deletions;
@@ -20,6 +22,7 @@ mod explains;
 mod extras;
 mod forwarding;
 mod gets;
+mod leeway;
 mod lists;
 mod minting;
 mod operations;

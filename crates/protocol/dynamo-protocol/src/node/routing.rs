@@ -54,7 +54,9 @@ impl Node {
     ) -> Result<Option<Reply>, Failure> {
         let extras = self.requests().checked_extras(&request, extras)?;
         match request {
-            Request::Get { name, options } => self.requests().get_requested(client, name, options),
+            Request::Get { name, options } => {
+                self.requests().get_requested(client, name, options, extras.quorum)
+            }
             Request::Mutate(mutation) => self.requests().put_requested(client, mutation, extras),
             Request::List { bucket, after, prefix, limit, options } => {
                 self.requests().list_requested(client, bucket, after, prefix, limit, options)?;
@@ -69,7 +71,7 @@ impl Node {
                 self.requests().explain_requested(client, name, timeout_ms);
             }
             Request::PutBucket { bucket, settings } => {
-                self.requests().put_bucket_requested(client, bucket, settings, extras.policy)?;
+                self.requests().put_bucket_requested(client, bucket, settings, extras.policy);
             }
             Request::RemoveBucket { bucket } => {
                 self.requests().remove_bucket_requested(client, bucket)
@@ -156,8 +158,10 @@ impl Node {
             }
             PeerMessage::Census(reply) => self.requests().census_answered(from, reply),
             PeerMessage::Buckets { acknowledge, entries } => {
-                for bucket in self.bucket_settings().buckets_received(from, acknowledge, entries) {
-                    self.requests().settings_changed(&bucket);
+                for (bucket, version) in
+                    self.bucket_settings().buckets_received(from, acknowledge, entries)
+                {
+                    self.requests().settings_received(&bucket, version);
                 }
             }
             PeerMessage::RemovalsForgotten { up_to } => {

@@ -7,7 +7,7 @@ use axum::body::Body;
 use axum::extract::State;
 use dynamo_json::{DeletionBody, SizeBody};
 use dynamo_messages::{BucketSize, Options, Reply, Request};
-use dynamo_types::{Bucket, BucketSettings, Key, Profile};
+use dynamo_types::{Bucket, BucketPolicy, BucketSettings, Key, Profile};
 use http::{Response, Uri};
 use serde::Serialize;
 
@@ -55,20 +55,21 @@ pub(super) async fn list_all(
     let options = query.options(state.facts.replication)?;
     query.finish()?;
     let (sizes, next) = sizes(state, after.clone(), options).await?;
-    let (reply, _) = state.ask(Request::ListBuckets).await?.into_parts();
+    let (reply, extras) = state.ask(Request::ListBuckets).await?.into_parts();
     let Reply::Buckets(with_settings) = reply else { return Err(unexpected(reply)) };
 
     let defaults = BucketSettings::of_profile(Profile::default(), state.facts.replication);
     let mut buckets = BTreeMap::new();
-    for (bucket, settings, version) in &with_settings {
+    for (index, (bucket, settings, version)) in with_settings.iter().enumerate() {
         if Some(bucket) > after.as_ref() && next.as_ref().is_none_or(|last| bucket <= last) {
-            let body = BucketBody::new(&state.facts, bucket, settings, *version);
+            let body =
+                BucketBody::new(&state.facts, bucket, settings, extras.policy(index), *version);
             buckets.insert(bucket, SizedBucketBody { bucket: body, size: SizeBody::EMPTY });
         }
     }
     for BucketSize { bucket, keys, bytes, is_exact } in &sizes {
         let plain = || SizedBucketBody {
-            bucket: BucketBody::new(&state.facts, bucket, &defaults, 0),
+            bucket: BucketBody::new(&state.facts, bucket, &defaults, BucketPolicy::default(), 0),
             size: SizeBody::EMPTY,
         };
         let size = SizeBody { keys: *keys, bytes: *bytes, exact: *is_exact };

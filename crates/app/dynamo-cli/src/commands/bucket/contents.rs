@@ -28,8 +28,8 @@ pub(super) async fn list_all(
     }
     let buckets = request.await.context("cannot find the buckets")?;
     if arguments.json {
-        for BucketUsage { info, keys, bytes, is_exact, .. } in &buckets {
-            let bucket = BucketBody::new(&info.bucket, info.settings, info.version);
+        for BucketUsage { info, policy, keys, bytes, is_exact, .. } in &buckets {
+            let bucket = BucketBody::new(&info.bucket, info.settings, *policy, info.version);
             let size = SizeBody { keys: *keys, bytes: *bytes, exact: *is_exact };
             output::json(&SizedBucketBody { bucket, size })?;
         }

@@ -51,7 +51,7 @@ fn history_60_removed_settings_do_not_return_and_can_be_set_again() {
 }
 
 #[test]
-fn history_60_a_removal_is_forgotten_only_after_every_member_has_it() {
+pub(crate) fn history_60_a_removal_is_forgotten_only_after_every_member_has_it() {
     let mut script = removed_without_node_3();
     // Thousands of later removals, which arrive together to save time.
     let mut table = script.node(node(1)).buckets().clone();
@@ -76,6 +76,39 @@ fn history_60_a_removal_is_forgotten_only_after_every_member_has_it() {
         assert!(!has_settings(&script, at, &bucket()), "{at} keeps the row of the removal");
         assert_eq!(script.node(at).buckets(), script.node(node(1)).buckets());
     }
+}
+
+#[test]
+fn history_62_a_change_at_a_node_that_missed_others_still_takes_effect() {
+    let removal = || Request::RemoveBucket { bucket: bucket() };
+    let (timestamp, engine) = (|| set(Profile::Timestamp), || set(Profile::ReadEngine));
+    for (missed, last, expected) in [
+        ([engine(), removal()], timestamp(), Profile::Timestamp),
+        ([engine(), engine()], timestamp(), Profile::Timestamp),
+        ([engine(), engine()], removal(), Profile::BusinessLogic),
+    ] {
+        let mut script = Script::lockstep(3, 3);
+        script.faults().silent_links.insert((node(1), node(3)));
+        for change in missed {
+            script.request(node(1), change);
+        }
+        script.faults().silent_links.clear();
+        assert!(matches!(script.request(node(3), last), Reply::Bucket { .. }));
+        for at in script.hosts() {
+            assert_eq!(script.node(at).buckets().get(&bucket()).settings.profile, expected, "{at}");
+        }
+    }
+}
+
+#[test]
+fn answers_count_although_they_name_a_removal_that_the_coordinator_has_forgotten() {
+    let mut script = Script::lockstep(3, 3);
+    remove(&mut script, node(1), bucket());
+    script.receive(node(1), node(2), PeerMessage::RemovalsForgotten { up_to: 1 });
+    let version = |at| script.node(at).buckets().get(&bucket()).version;
+    assert_eq!([node(1), node(2), node(3)].map(version), [0, 1, 1]);
+    script.write(node(1), "k", "v", &[]);
+    assert_eq!(script.read(node(1), "k").values, ["v"]);
 }
 
 #[test]

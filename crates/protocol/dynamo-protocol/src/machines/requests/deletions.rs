@@ -142,8 +142,10 @@ impl Requests<'_> {
             deletion.last_begun = Some(last.key.clone());
         }
         let timeout_ms = Some(self.base.remaining_ms(deletion.deadline));
-        let (bucket, options) =
-            (deletion.bucket.clone(), Options { timeout_ms, ..deletion.options });
+        // Naming w rules out local and degraded deletes: the bucket is about to lose its policy, and
+        // a get with the default r could miss them.
+        let options = Options { w: Some(deletion.needed), timeout_ms, ..deletion.options };
+        let bucket = deletion.bucket.clone();
         // A delete may be refused at once, and its answer looks for the operation.
         self.keep(id, Operation::Deletion(deletion));
         for ScannedKey { key, record } in keys {

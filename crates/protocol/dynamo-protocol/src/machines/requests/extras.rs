@@ -1,10 +1,11 @@
 //! Checks the extras of a client's request, before the request begins.
 
-use dynamo_messages::{EXTRAS_FROM, Failure, Invalid, Request, RequestExtras};
-use dynamo_types::Expiry;
+use dynamo_messages::{EXTRAS_FROM, Failure, Invalid, Mutation, Request, RequestExtras};
+use dynamo_types::{Expiry, QuorumScope};
 use dynamo_versioning::Content;
 
 use super::Requests;
+use super::leeway::names_quorum;
 use crate::machines::base::invalid;
 
 impl Requests<'_> {
@@ -39,7 +40,32 @@ impl Requests<'_> {
             let detail = "an expiry must be at least a millisecond".into();
             return Err(invalid(Invalid::Option, detail));
         }
+        self.check_local_quorum(request, extras)?;
         // Older nodes cannot read even those extras that change nothing for them.
         Ok(if self.membership.format() < EXTRAS_FROM { RequestExtras::default() } else { extras })
+    }
+
+    /// Refuses `quorum: local` where it contradicts the request or the node's settings.
+    fn check_local_quorum(&self, request: &Request, extras: RequestExtras) -> Result<(), Failure> {
+        let (reason, scope) = match extras.policy {
+            Some(policy) => (Invalid::Settings, Some(policy.quorum)),
+            None => (Invalid::Option, extras.quorum),
+        };
+        if scope != Some(QuorumScope::Local) {
+            return Ok(());
+        }
+        if self.placement.zones().is_some() {
+            let detail = "a local quorum would acknowledge writes that only one zone holds, which \
+                          `writes.distinct_zones` forbids; use the quorum `any`, or turn that setting off";
+            return Err(invalid(reason, detail.into()));
+        }
+        if let Request::Get { options, .. } | Request::Mutate(Mutation { options, .. }) = request
+            && names_quorum(options)
+        {
+            let detail =
+                "a local quorum is a majority of the zone's replicas; leave out r, w and `strict`";
+            return Err(invalid(reason, detail.into()));
+        }
+        Ok(())
     }
 }

@@ -3,6 +3,7 @@
 use dynamo_coordination::forward::{ForwardEffect, ForwardEvent};
 use dynamo_messages::{Failure, Mutation, OperationId, PeerMessage, Reply, RequestExtras};
 use dynamo_types::NodeId;
+use dynamo_types::planted::{PlantedBug, planted};
 
 use super::operations::{ForwardOperation, Operation};
 use super::puts::RETRY_AFTER_MS;
@@ -53,8 +54,11 @@ impl Requests<'_> {
         operation: OperationId,
         remaining_ms: u32,
         mutation: Mutation,
-        extras: RequestExtras,
+        mut extras: RequestExtras,
     ) {
+        if planted(PlantedBug::ForwardDropsExpiry) {
+            extras.expiry = None;
+        }
         let origin = Origin::Peer { node: from, operation };
         self.base.request_began();
         if self.base.requests_under_way() > self.base.config.requests_max {

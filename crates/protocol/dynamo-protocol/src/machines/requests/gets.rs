@@ -5,12 +5,14 @@ use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
 use dynamo_coordination::explain::ExplainEvent;
-use dynamo_coordination::get::{Get, GetEffect, GetEvent, GetPlan, INLINE_VALUE_BYTES};
+use dynamo_coordination::get::{
+    DegradedGet, Get, GetEffect, GetEvent, GetPlan, INLINE_VALUE_BYTES,
+};
 use dynamo_messages::{
     AskCollected, Failure, KnownRequest, ObjectReply, OperationId, Options, PeerMessage,
     ReadOutcome, ReplicaRead, ReplicaReadReply, Reply, SiblingReply,
 };
-use dynamo_types::{Durability, Instant, NodeId, ObjectName, Position};
+use dynamo_types::{Durability, Instant, NodeId, ObjectName, Position, QuorumMet, QuorumScope};
 use dynamo_versioning::{ClientContext, Content, Dot, Record, View};
 
 use super::operations::{GetOperation, Operation};
@@ -36,39 +38,76 @@ pub(super) enum GetPurpose {
     CoverForDelete(Box<PutIntent>),
 }
 
+/// What a get reads, and on which terms.
+#[derive(Debug, Clone)]
+pub(super) struct Query {
+    pub(super) name: ObjectName,
+    pub(super) options: Options,
+    /// Takes the place of the bucket's `quorum`.
+    pub(super) scope: Option<QuorumScope>,
+    pub(super) deadline: Instant,
+}
+
+impl GetOperation {
+    fn quorum_met(&self) -> QuorumMet {
+        if self.is_local {
+            QuorumMet::Local
+        } else if self.machine.has_degraded() {
+            QuorumMet::Degraded
+        } else {
+            QuorumMet::Regular
+        }
+    }
+}
+
 impl Requests<'_> {
-    pub(crate) fn get_requested(&mut self, client: ClientId, name: ObjectName, options: Options) {
+    pub(crate) fn get_requested(
+        &mut self,
+        client: ClientId,
+        name: ObjectName,
+        options: Options,
+        scope: Option<QuorumScope>,
+    ) {
         let origin = Origin::Client(client);
         match self.base.deadline(&options) {
-            Ok(deadline) => self.begin_get(GetPurpose::Answer(origin), name, options, deadline, 0),
+            Ok(deadline) => {
+                self.begin_get(
+                    GetPurpose::Answer(origin),
+                    Query { name, options, scope, deadline },
+                    0,
+                );
+            }
             Err(failure) => self.fail(origin, failure),
         }
     }
 
     /// Asks the replicas. `resent` counts the get's earlier attempts under other configurations.
-    pub(super) fn begin_get(
-        &mut self,
-        purpose: GetPurpose,
-        name: ObjectName,
-        options: Options,
-        deadline: Instant,
-        resent: u8,
-    ) {
-        let needed = match self.buckets.quorum(&name.bucket, &options) {
+    pub(super) fn begin_get(&mut self, purpose: GetPurpose, query: Query, resent: u8) {
+        let Query { ref name, options, scope, mut deadline } = query;
+        let mut needed = match self.buckets.quorum(&name.bucket, &options) {
             Ok(quorum) => quorum.r(),
             Err(failure) => return self.get_failed(purpose, failure),
         };
-        let (partition, replicas) =
-            self.preference().reachable_replicas(Position::of_object(&name));
-        // At most N fallbacks: no more of them can be among the first N healthy nodes.
-        let n = usize::from(self.registers.replication().get());
-        let fallbacks = if options.strict {
-            Vec::new()
-        } else {
-            self.preference().healthy_fallbacks(partition, n)
-        };
+        let (partition, mut replicas) =
+            self.preference().reachable_replicas(Position::of_object(name));
+        let leeway = self.leeway(name, &options, scope);
+        let stand_in_delay = self.base.config.timing.stand_in_delay;
+        let (mut fallbacks, mut degraded) = (Vec::new(), None);
+        // A delete needs only the context of what it covers.
+        let values = matches!(purpose, GetPurpose::Answer(_));
+        if let Some(local) = &leeway.local {
+            replicas.retain(|node| local.replicas().contains(node));
+            (needed, deadline) = (local.needed(), self.within(deadline, stand_in_delay));
+        } else if !options.strict {
+            // At most N fallbacks: no more of them can be among the first N healthy nodes.
+            let n = usize::from(self.registers.replication().get());
+            fallbacks = self.preference().healthy_fallbacks(partition, n);
+            // A hint may lack most of what a delete must cover (history 25).
+            degraded =
+                leeway.may_degrade.then(|| DegradedGet::new(self.degrade_at(deadline), !values));
+        }
         let asked: Vec<NodeId> = replicas.iter().chain(&fallbacks).copied().collect();
-        if let Err(failure) = enough(&asked, needed) {
+        if let Err(failure) = enough(&asked, leeway.fewest_nodes().unwrap_or(needed)) {
             return self.get_failed(purpose, failure);
         }
         self.base.counters.gets_coordinated += 1;
@@ -81,27 +120,29 @@ impl Requests<'_> {
             needed,
             at_once,
             hedge_delay: self.state.read_latency.p95().max(self.base.config.timing.hedge_delay_min),
-            stand_in_at: self.base.now.monotonic + self.base.config.timing.stand_in_delay,
+            stand_in_at: self.base.now.monotonic + stand_in_delay,
             deadline,
             repair_wait: self.base.config.timing.read_repair_wait,
-            // A delete needs only the context of what it covers.
-            values: matches!(purpose, GetPurpose::Answer(_)),
+            values,
         };
         let far = asked.into_iter().filter(|node| self.base.is_far(*node)).collect();
-        let machine = Get::with_far_nodes(plan, far, self.base.now.monotonic);
-        let register = self.registers.tag(partition);
         let get = GetOperation {
-            machine,
+            machine: Get::degrading(plan, far, degraded, self.base.now.monotonic),
             purpose: Some(purpose),
-            name,
-            options,
-            deadline,
+            query,
+            is_local: leeway.local.is_some(),
             asked: BTreeMap::new(),
-            register,
+            register: self.registers.tag(partition),
             resent,
         };
         let id = self.base.new_operation();
         self.drive_get(id, get);
+    }
+
+    /// Begins a get again with the bucket's r, in place of its local quorum.
+    pub(super) fn widen_get(&mut self, purpose: GetPurpose, get: &GetOperation) {
+        let query = Query { scope: Some(QuorumScope::Any), ..get.query.clone() };
+        self.begin_get(purpose, query, get.resent);
     }
 
     fn get_failed(&mut self, purpose: GetPurpose, failure: Failure) {
@@ -130,24 +171,32 @@ impl Requests<'_> {
                 }
                 GetEffect::Answer { record, fastest } => match get.purpose.take() {
                     Some(GetPurpose::Answer(origin)) => {
-                        let reply = self.object_reply(&get.name, &record, fastest);
-                        self.answer(origin, reply);
+                        let reply = self.object_reply(&get.query.name, &record, fastest);
+                        self.succeed(origin, reply, get.quorum_met());
                     }
                     Some(GetPurpose::CoverForDelete(mut intent)) => {
                         intent.context.dots.union_with(record.context());
                         intent.context.hlc_max = intent.context.hlc_max.max(record.hlc_max());
+                        intent.has_read_degraded = get.machine.has_degraded();
+                        if !get.is_local {
+                            // The get may have missed a local write, which `local` would promise
+                            // to have deleted.
+                            intent.scope = Some(QuorumScope::Any);
+                        }
                         self.mint(*intent);
                     }
                     None => {}
                 },
-                GetEffect::Failed { reached, needed } => {
-                    if let Some(purpose) = get.purpose.take() {
-                        self.get_failed(purpose, Failure::NotEnoughReplicas { reached, needed });
+                GetEffect::Failed { reached, needed } => match get.purpose.take() {
+                    Some(purpose) if get.is_local => self.widen_get(purpose, &get),
+                    Some(purpose) => {
+                        self.get_failed(purpose, Failure::NotEnoughReplicas { reached, needed })
                     }
-                }
+                    None => {}
+                },
                 GetEffect::Differed { merged, answers, without_value } => {
                     self.base.counters.gets_that_differed += 1;
-                    self.repair_after_get(&get.name, &merged, &answers, &without_value);
+                    self.repair_after_get(&get.query.name, &merged, &answers, &without_value);
                 }
             }
         }
@@ -170,11 +219,11 @@ impl Requests<'_> {
         }
         let question = ReplicaRead {
             operation: id,
-            name: get.name.clone(),
+            name: get.query.name.clone(),
             register: Some(get.register),
             value_bytes_max,
             known: None,
-            remaining_ms: self.base.remaining_ms(get.deadline),
+            remaining_ms: self.base.remaining_ms(get.query.deadline),
         };
         self.holder().ask_replica(node, question);
     }
@@ -184,15 +233,15 @@ impl Requests<'_> {
     fn ask_collected(&mut self, id: OperationId, get: &GetOperation, node: NodeId, dots: Vec<Dot>) {
         if node == self.base.here {
             let job = Job::CheckCollected { asker: CheckOrigin::Local(id), dots };
-            return self.base.replica.submit(&get.name, Place::Own, job);
+            return self.base.replica.submit(&get.query.name, Place::Own, job);
         }
         let asked = AskCollected {
             operation: id,
-            name: get.name.clone(),
+            name: get.query.name.clone(),
             dots,
-            remaining_ms: self.base.remaining_ms(get.deadline),
+            remaining_ms: self.base.remaining_ms(get.query.deadline),
         };
-        self.base.send(node, lane_of(&get.name), PeerMessage::AskCollected(asked));
+        self.base.send(node, lane_of(&get.query.name), PeerMessage::AskCollected(asked));
     }
 
     /// This node's own replica has ended a collection check.
@@ -283,7 +332,7 @@ impl Requests<'_> {
     /// configuration has not changed since, this node sends it to the other one, and asks again. If
     /// it has changed, the get begins again under the new one.
     fn get_was_stale(&mut self, id: OperationId, mut get: GetOperation, from: NodeId) {
-        let partition = self.registers.partition_of_object(&get.name);
+        let partition = self.registers.partition_of_object(&get.query.name);
         let is_same = self.was_stale(from, partition, get.register);
         let goes_on = get.resent < STALE_MAX && get.purpose.is_some();
         if goes_on && is_same && from != self.base.here {
@@ -298,8 +347,7 @@ impl Requests<'_> {
             && let Some(purpose) = get.purpose.take()
         {
             self.end(id);
-            let GetOperation { name, options, deadline, resent, .. } = get;
-            return self.begin_get(purpose, name, options, deadline, resent + 1);
+            return self.begin_get(purpose, get.query, get.resent + 1);
         }
         let now = self.base.now.monotonic;
         get.machine.handle(now, GetEvent::Answered { from, outcome: ReadOutcome::Stale });

@@ -16,7 +16,7 @@ use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_types::{Durability, Expiry, NodeId, Position, Reconciliation};
 use dynamo_versioning::{ClientContext, Hlc, Put, Record};
 
-use super::gets::GetPurpose;
+use super::gets::{GetPurpose, Query};
 use super::operations::{Minting, Operation};
 use super::puts::{PutIntent, RETRY_AFTER_MS};
 use super::{Requests, enough};
@@ -72,7 +72,13 @@ impl Requests<'_> {
             patience: KNOWN_REQUEST_PATIENCE,
             deadline: intent.deadline,
         };
-        self.drive_retry_check(id, KnownRequestCheck::knowing(plan, known), intent);
+        // A put that can do without the other sites waits for them only briefly: less than its
+        // forwarding node waits for it, and more than a round trip between sites takes.
+        let fewest = self.leeway(&intent.name, &intent.options, intent.scope).fewest_nodes();
+        let at = self.within(intent.deadline, self.base.config.timing.stand_in_delay / 2);
+        let check =
+            KnownRequestCheck::knowing(plan, known).lowering(fewest.map(|fewest| (at, fewest)));
+        self.drive_retry_check(id, check, intent);
     }
 
     /// The cluster's members that are in neither list.
@@ -122,9 +128,9 @@ impl Requests<'_> {
     /// saw.
     pub(super) fn cover_and_mint(&mut self, intent: PutIntent) {
         if intent.covers_what_is_read {
-            let (name, options, deadline) = (intent.name.clone(), intent.options, intent.deadline);
-            let purpose = GetPurpose::CoverForDelete(Box::new(intent));
-            self.begin_get(purpose, name, options, deadline, 0);
+            let PutIntent { options, scope, deadline, .. } = intent;
+            let query = Query { name: intent.name.clone(), options, scope, deadline };
+            self.begin_get(GetPurpose::CoverForDelete(Box::new(intent)), query, 0);
         } else {
             self.mint(intent);
         }
@@ -137,7 +143,8 @@ impl Requests<'_> {
         let partition = self.registers.partition_of(position);
         let register = self.registers.tag(partition);
         let holders = self.preference().available_holders(position, intent.options.strict);
-        if let Err(failure) = enough(&holders, intent.needed) {
+        let leeway = self.leeway(&intent.name, &intent.options, intent.scope);
+        if let Err(failure) = enough(&holders, leeway.fewest_nodes().unwrap_or(intent.needed)) {
             return self.refuse(&intent, failure);
         }
         let settings = self.buckets.get(&intent.name.bucket).settings;

@@ -11,12 +11,12 @@ use dynamo_coordination::known_request::KnownRequestCheck;
 use dynamo_coordination::put::{PutAcknowledgements, PutEvent};
 use dynamo_membership::PeerHealth;
 use dynamo_messages::{Mutation, OperationId, Options, RequestExtras};
-use dynamo_types::{Instant, NodeId, ObjectName, RegisterTag};
+use dynamo_types::{Instant, NodeId, ObjectName, QuorumScope, RegisterTag};
 use dynamo_versioning::Record;
 
 use super::censuses::CensusOperation;
 use super::deletions::Deletion;
-use super::gets::GetPurpose;
+use super::gets::{GetPurpose, Query};
 use super::lists::ListOperation;
 use super::puts::PutIntent;
 use super::settings::SetBucket;
@@ -53,9 +53,9 @@ pub(super) struct GetOperation {
     pub(super) machine: Get,
     /// Taken when the get is answered. The get may live on to repair replicas.
     pub(super) purpose: Option<GetPurpose>,
-    pub(super) name: ObjectName,
-    pub(super) options: Options,
-    pub(super) deadline: Instant,
+    pub(super) query: Query,
+    /// Whether the get asks only the replicas of this zone. If they fail, it begins again with all.
+    pub(super) is_local: bool,
     /// When each replica was asked.
     pub(super) asked: BTreeMap<NodeId, Instant>,
     /// The partition configuration that the get acts under.
@@ -84,6 +84,9 @@ pub(super) struct PutOperation {
     pub(super) pieces: Vec<Record>,
     pub(super) deadline: Instant,
     pub(super) options: Options,
+    pub(super) scope: Option<QuorumScope>,
+    /// Whether this is a delete without a context that has read with fewer than r answers.
+    pub(super) has_read_degraded: bool,
     /// Copies needed of each set (w).
     pub(super) needed: u8,
     /// The partition configuration that the put acts under.

@@ -10,7 +10,7 @@ use dynamo_coordination::forward::{Forward, ForwardPlan};
 use dynamo_messages::{Failure, Invalid, Mutation, Options, RequestExtras};
 use dynamo_types::limits::{CONTENT_TYPE_BYTES_MAX, CONTEXTS_PER_PUT_MAX};
 use dynamo_types::planted::{PlantedBug, planted};
-use dynamo_types::{Expiry, Instant, ObjectName, Position, RequestId};
+use dynamo_types::{Expiry, Instant, ObjectName, Position, QuorumScope, RequestId};
 use dynamo_versioning::{BodyDigest, ClientContext, Content};
 
 use super::operations::ForwardOperation;
@@ -38,7 +38,11 @@ pub(super) struct PutIntent {
     /// Whether a delete came without any context. It then covers what it reads. A delete with the
     /// context of an empty reply covers nothing, because its client saw nothing (Promise 2).
     pub(super) covers_what_is_read: bool,
+    /// Whether such a delete has read with fewer than r answers.
+    pub(super) has_read_degraded: bool,
     pub(super) options: Options,
+    /// Takes the place of the bucket's `quorum`.
+    pub(super) scope: Option<QuorumScope>,
     pub(super) deadline: Instant,
     /// Copies needed (w).
     pub(super) needed: u8,
@@ -89,7 +93,8 @@ impl Requests<'_> {
         };
         let position = Position::of_object(&mutation.name);
         let holders = self.preference().available_holders(position, mutation.options.strict);
-        if let Err(failure) = enough(&holders, needed) {
+        let leeway = self.leeway(&mutation.name, &mutation.options, extras.quorum);
+        if let Err(failure) = enough(&holders, leeway.fewest_nodes().unwrap_or(needed)) {
             return self.refuse_put(origin, mutation.retry, needed, failure);
         }
         let mut candidates = self.preference().coordinators(position);
@@ -107,6 +112,9 @@ impl Requests<'_> {
             candidates[..=place].rotate_right(1);
         }
         self.avoid_slow_coordinator(position, &mut candidates);
+        if let Some(local) = &leeway.local {
+            candidates.sort_by_key(|node| !local.replicas().contains(node));
+        }
         if candidates.first() == Some(&self.base.here) {
             return self.coordinate_checked(origin, mutation, extras, context, needed, deadline);
         }
@@ -210,7 +218,9 @@ impl Requests<'_> {
             },
             context,
             covers_what_is_read,
+            has_read_degraded: false,
             options: mutation.options,
+            scope: self.scope_at_coordinator(origin, extras.quorum),
             deadline,
             needed,
         };

@@ -12,10 +12,11 @@ use dynamo_messages::{
     WriteOutcome,
 };
 use dynamo_types::planted::{PlantedBug, planted};
-use dynamo_types::{Durability, NodeId, Position};
+use dynamo_types::{Durability, NodeId, Position, QuorumMet};
 use dynamo_versioning::{Applied, ClientContext, Record};
 
 use super::Requests;
+use super::leeway::Leeway;
 use super::operations::{Minting, Operation, PutOperation};
 use super::puts::{PutIntent, RETRY_AFTER_MS};
 use super::settings::GatedReply;
@@ -60,7 +61,7 @@ impl Requests<'_> {
         let placements = self.preference().place_copies(Position::of_object(&intent.name), place);
         let durability = self.buckets.get(&intent.name.bucket).settings.durability;
         let stand_in_at = self.base.now.monotonic + self.base.config.timing.stand_in_delay;
-        let machine = PutAcknowledgements::new(PutPlan {
+        let plan = PutPlan {
             placements: placements.list.clone(),
             unplaced: placements.unplaced,
             sets: self.registers.write_sets(partition),
@@ -69,16 +70,18 @@ impl Requests<'_> {
             stand_in_at,
             deadline: intent.deadline,
             made_before: made_before || intent.earlier.may_exist(),
-        })
-        .counting_by(self.placement.zones().cloned());
+        };
+        let leeway = self.leeway(&intent.name, &intent.options, intent.scope);
         let mut put = PutOperation {
-            machine,
+            machine: self.count_copies(plan, leeway),
             origin: intent.origin,
             context: self.seal(context, &intent.name),
             name: intent.name,
             pieces,
             deadline: intent.deadline,
             options: intent.options,
+            scope: intent.scope,
+            has_read_degraded: intent.has_read_degraded,
             needed: intent.needed,
             register,
             resent: 0,
@@ -96,6 +99,18 @@ impl Requests<'_> {
             self.send_copy(id, &mut put, *copy, true, durability);
         }
         self.drive_put(id, put);
+    }
+
+    fn count_copies(&self, mut plan: PutPlan, leeway: Leeway) -> PutAcknowledgements {
+        let degrade_at = leeway.may_degrade.then(|| self.degrade_at(plan.deadline));
+        if leeway.local.is_some() {
+            // From this moment on w copies are enough too, and fallbacks need time to store them.
+            plan.stand_in_at = self.within(plan.deadline, self.base.config.timing.stand_in_delay);
+        }
+        PutAcknowledgements::new(plan)
+            .counting_by(self.placement.zones().cloned())
+            .preferring(leeway.local)
+            .degrading_at(degrade_at)
     }
 
     fn send_copy(
@@ -165,7 +180,14 @@ impl Requests<'_> {
                 PutEffect::Stored { copies } => {
                     self.base.counters.puts_stored += 1;
                     let context = core::mem::take(&mut put.context);
-                    Reply::Stored { context, receipt: self.receipt(&copies) }
+                    let reply = Reply::Stored { context, receipt: self.receipt(&copies) };
+                    let met = if put.has_read_degraded {
+                        QuorumMet::Degraded
+                    } else {
+                        put.machine.quorum_met()
+                    };
+                    self.succeed(put.origin, reply, met);
+                    continue;
                 }
                 PutEffect::Unknown { reached, needed } => {
                     self.base.counters.puts_unknown += 1;
@@ -272,7 +294,7 @@ impl Requests<'_> {
         let place = self.preference().own_place(position);
         let placements = self.preference().place_copies(position, place);
         let durability = self.buckets.get(&put.name.bucket).settings.durability;
-        let machine = PutAcknowledgements::new(PutPlan {
+        let plan = PutPlan {
             placements: placements.list.clone(),
             unplaced: placements.unplaced,
             sets: self.registers.write_sets(partition),
@@ -281,10 +303,10 @@ impl Requests<'_> {
             stand_in_at: self.base.now.monotonic + self.base.config.timing.stand_in_delay,
             deadline: put.deadline,
             made_before: true,
-        })
-        .counting_by(self.placement.zones().cloned());
+        };
+        let leeway = self.leeway(&put.name, &put.options, put.scope);
         let mut again = PutOperation {
-            machine,
+            machine: self.count_copies(plan, leeway),
             register,
             resent: put.resent + 1,
             sent: BTreeMap::new(),

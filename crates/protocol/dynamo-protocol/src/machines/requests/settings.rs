@@ -19,6 +19,7 @@ use dynamo_messages::{
 };
 use dynamo_types::{Bucket, BucketPolicy, BucketSettings, Instant, NodeId};
 
+use super::gets::Query;
 use super::operations::{Minting, Operation};
 use super::{Origin, Requests};
 use crate::effect::Lane;
@@ -28,6 +29,10 @@ use crate::machines::buckets::{Buckets, reply_of};
 /// Answers that may wait for newer settings. Beyond that the oldest is dropped, as if it had been
 /// lost on its way.
 pub(super) const GATED_MAX: usize = 4096;
+
+/// How often a change of settings is made again because it has lost. Beyond that, it competes with
+/// a concurrent change, and either may win.
+const REDONE_MAX: u8 = 3;
 
 /// An answer that waits until this node knows newer settings.
 #[derive(Debug)]
@@ -50,9 +55,31 @@ pub(super) enum GatedReply {
 pub(super) struct SetBucket {
     origin: Origin,
     bucket: Bucket,
+    change: Change,
+    /// The row that the change has made.
     row: BucketRow,
     stored: BTreeSet<NodeId>,
+    /// How often the change was made again, above a row that this node had missed.
+    redone: u8,
     pub(super) deadline: Instant,
+}
+
+/// What an operator has asked for.
+#[derive(Debug, Clone, Copy)]
+enum Change {
+    /// Without a policy, the bucket keeps its own.
+    Set(BucketSettings, Option<BucketPolicy>),
+    Remove,
+}
+
+impl SetBucket {
+    /// Whether the change has lost against this row, and must be made again. Between two settings
+    /// of one version, the greater w wins instead (history 28).
+    fn must_outbid(&self, row: &BucketRow) -> bool {
+        let is_tie =
+            row.entry.version == self.row.entry.version && !row.is_removal && !self.row.is_removal;
+        row.supersedes(&self.row) && !is_tie && self.redone < REDONE_MAX
+    }
 }
 
 impl Requests<'_> {
@@ -63,44 +90,76 @@ impl Requests<'_> {
         bucket: Bucket,
         settings: BucketSettings,
         policy: Option<BucketPolicy>,
-    ) -> Result<(), Failure> {
-        let row = self.bucket_settings().set(&bucket, settings, policy)?;
-        self.await_majority(Origin::Client(client), bucket, row);
-        Ok(())
-    }
-
-    pub(crate) fn remove_bucket_requested(&mut self, client: ClientId, bucket: Bucket) {
-        self.remove_settings(Origin::Client(client), bucket);
+    ) {
+        self.change_requested(client, bucket, Change::Set(settings, policy));
     }
 
     /// Removes a bucket's settings, and answers with the defaults once a majority has stored that.
-    pub(super) fn remove_settings(&mut self, origin: Origin, bucket: Bucket) {
-        if let Err(failure) = self.membership.require(EXTRAS_FROM, "removing a bucket's settings") {
-            if self.buckets.table().contains(&bucket) {
-                return self.fail(origin, failure);
-            }
-            return self.answer(origin, self.buckets.bucket_reply(&bucket));
-        }
-        let others: Vec<NodeId> = self.membership.other_members().collect();
-        match self.bucket_settings().remove(&bucket, &others) {
-            Ok(row) => self.await_majority(origin, bucket, row),
-            Err(failure) => self.fail(origin, failure),
+    pub(crate) fn remove_bucket_requested(&mut self, client: ClientId, bucket: Bucket) {
+        let origin = Origin::Client(client);
+        match self.membership.require(EXTRAS_FROM, "removing a bucket's settings") {
+            Ok(()) => self.change_requested(client, bucket, Change::Remove),
+            Err(failure) if self.buckets.table().contains(&bucket) => self.fail(origin, failure),
+            Err(_) => self.answer(origin, self.buckets.bucket_reply(&bucket)),
         }
     }
 
-    fn bucket_settings(&mut self) -> Buckets<'_> {
-        Buckets { state: self.buckets, base: self.base }
-    }
-
-    /// Spreads a row that this node has changed, and applies it to the operations under way.
-    fn await_majority(&mut self, origin: Origin, bucket: Bucket, row: BucketRow) {
-        let members = self.membership.connected(self.base);
-        let id = self.bucket_settings().spread(&bucket, members);
+    fn change_requested(&mut self, client: ClientId, bucket: Bucket, change: Change) {
+        let origin = Origin::Client(client);
+        let row = match self.apply(&bucket, change) {
+            Ok(row) => row,
+            Err(failure) => return self.fail(origin, failure),
+        };
         let deadline = self.base.now.monotonic + self.base.config.timing.request_timeout;
-        let set =
-            SetBucket { origin, bucket: bucket.clone(), row, stored: BTreeSet::new(), deadline };
+        let stored = BTreeSet::new();
+        self.await_majority(SetBucket {
+            origin,
+            bucket: bucket.clone(),
+            change,
+            row,
+            stored,
+            redone: 0,
+            deadline,
+        });
+        self.settings_changed(&bucket, row.entry.version);
+    }
+
+    /// Makes a change in this node's table.
+    fn apply(&mut self, bucket: &Bucket, change: Change) -> Result<BucketRow, Failure> {
+        let mut buckets = Buckets { state: self.buckets, base: self.base };
+        match change {
+            Change::Set(settings, policy) => buckets.set(bucket, settings, policy),
+            Change::Remove => {
+                buckets.remove(bucket, &Vec::from_iter(self.membership.other_members()))
+            }
+        }
+    }
+
+    fn await_majority(&mut self, set: SetBucket) {
+        let members = self.membership.connected(self.base);
+        let id = Buckets { state: self.buckets, base: self.base }.spread(&set.bucket, members);
         self.keep(id, Operation::SetBucket(set));
-        self.settings_changed(&bucket);
+    }
+
+    /// Another node has sent a bucket's row of this version. If a change under way has lost against
+    /// it, this node had missed that row, and makes the change again above it (history 62).
+    pub(crate) fn settings_received(&mut self, bucket: &Bucket, version: u64) {
+        let row = self.buckets.table().row(bucket);
+        let has_lost = |(id, operation): (&OperationId, &Operation)| {
+            matches!(operation, Operation::SetBucket(set) if set.bucket == *bucket && set.must_outbid(&row)).then_some(*id)
+        };
+        for id in Vec::from_iter(self.state.operations.iter().filter_map(has_lost)) {
+            let Some(set) = self.take_set_bucket(id) else { continue };
+            self.end(id);
+            match self.apply(bucket, set.change) {
+                Ok(row) => {
+                    let (stored, redone) = (BTreeSet::new(), set.redone + 1);
+                    self.await_majority(SetBucket { row, stored, redone, ..set });
+                }
+                Err(failure) => self.fail(set.origin, failure),
+            }
+        }
+        self.settings_changed(bucket, version);
     }
 
     pub(super) fn set_bucket_timed_out(&mut self, set: SetBucket) {
@@ -130,7 +189,7 @@ impl Requests<'_> {
     /// The bucket of a get or a put. `None` for all other operations.
     pub(super) fn bucket_of(&self, id: OperationId) -> Option<Bucket> {
         match self.state.operations.get(&id)? {
-            Operation::Get(get) => Some(get.name.bucket.clone()),
+            Operation::Get(get) => Some(get.query.name.bucket.clone()),
             Operation::Put(put) => Some(put.name.bucket.clone()),
             Operation::RetryCheck { intent, .. } | Operation::Minting(Minting { intent, .. }) => {
                 Some(intent.name.bucket.clone())
@@ -173,15 +232,16 @@ impl Requests<'_> {
     }
 
     /// Applies changed settings: counts operations under way against the new r and w, then handles
-    /// the answers that waited.
-    pub(crate) fn settings_changed(&mut self, bucket: &Bucket) {
+    /// the answers that waited. `seen` is the version that this node has just learned of. The table
+    /// lacks it if it is that of a forgotten removal.
+    fn settings_changed(&mut self, bucket: &Bucket, seen: u64) {
         let of_bucket: Vec<OperationId> = self.state.operations.keys().copied().collect();
         for id in of_bucket {
             if self.bucket_of(id).as_ref() == Some(bucket) {
                 self.evaluate_quorum_again(id);
             }
         }
-        let version = self.buckets.get(bucket).version;
+        let version = self.buckets.get(bucket).version.max(seen);
         let waiting = core::mem::take(&mut self.state.gated);
         for gated in waiting {
             if gated.bucket != *bucket || gated.version > version {
@@ -189,9 +249,17 @@ impl Requests<'_> {
             } else if !self.membership.is_member(gated.from) {
                 self.base.counters.messages_refused += 1;
             } else {
+                // The answer must not wait again.
+                let settings_version = 0;
                 match gated.reply {
-                    GatedReply::Read(reply) => self.read_reply_received(gated.from, reply),
-                    GatedReply::Write(reply) => self.write_reply_received(gated.from, reply),
+                    GatedReply::Read(reply) => self.read_reply_received(
+                        gated.from,
+                        ReplicaReadReply { settings_version, ..reply },
+                    ),
+                    GatedReply::Write(reply) => self.write_reply_received(
+                        gated.from,
+                        ReplicaWriteReply { settings_version, ..reply },
+                    ),
                 }
             }
         }
@@ -201,12 +269,24 @@ impl Requests<'_> {
         let now = self.base.now.monotonic;
         match self.take(id) {
             Some(Operation::Get(mut get)) => {
-                if let Ok(quorum) = self.buckets.quorum(&get.name.bucket, &get.options) {
+                let Query { name, options, scope, .. } = &get.query;
+                let leeway = self.leeway(name, options, *scope);
+                if !leeway.may_degrade {
+                    get.machine.forbid_degrading();
+                }
+                if get.is_local {
+                    if let Some(purpose) = get.purpose.take_if(|_| leeway.local.is_none()) {
+                        self.end(id);
+                        return self.widen_get(purpose, &get);
+                    }
+                } else if let Ok(quorum) = self.buckets.quorum(&name.bucket, options) {
                     get.machine.handle(now, GetEvent::Needed(quorum.r()));
                 }
                 self.drive_get(id, get);
             }
             Some(Operation::Put(mut put)) => {
+                let leeway = self.leeway(&put.name, &put.options, put.scope);
+                put.machine.restrict(leeway.local.is_some(), leeway.may_degrade);
                 if let Ok(quorum) = self.buckets.quorum(&put.name.bucket, &put.options) {
                     put.needed = quorum.w();
                     put.machine.handle(PutEvent::Needed(put.needed));

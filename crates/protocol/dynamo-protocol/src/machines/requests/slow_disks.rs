@@ -61,6 +61,10 @@ impl Requests<'_> {
             fallbacks.retain(|node| !holders.contains(node));
         }
         let is_quick = |node: &NodeId| self.state.slow_disks.delay(*node, now.monotonic) < patience;
+        let local = self.leeway(&put.name, &put.options, None).local;
+        if local.is_some_and(|local| local.is_met_by(|node| is_quick(&node))) {
+            return false;
+        }
         let all = holders.len();
         holders.retain(is_quick);
         fallbacks.truncate(all - holders.len());

@@ -1,0 +1,117 @@
+//! How far a get or a put may depart from r and w: by a local quorum, or by degrading
+//! (protocol rule 9).
+
+use core::time::Duration;
+
+use dynamo_coordination::put::LocalQuorum;
+use dynamo_messages::{Options, Reply, ReplyExtras};
+use dynamo_types::planted::{PlantedBug, planted};
+use dynamo_types::{Degraded, Instant, NodeId, ObjectName, QuorumMet, QuorumScope};
+
+use super::{Origin, Requests};
+
+/// What a request may do instead of waiting for r or w, as things stand now.
+#[derive(Debug, Default)]
+pub(super) struct Leeway {
+    /// The key's replicas in this node's zone, if the request wants a local quorum and they can
+    /// form one.
+    pub(super) local: Option<LocalQuorum>,
+    pub(super) may_degrade: bool,
+}
+
+impl Leeway {
+    /// The fewest nodes with which the request can succeed, if that is not its r or w.
+    pub(super) fn fewest_nodes(&self) -> Option<u8> {
+        if self.may_degrade { Some(1) } else { self.local.as_ref().map(LocalQuorum::needed) }
+    }
+}
+
+/// Whether a request names r, w or `strict` itself. It then gets exactly that.
+pub(super) fn names_quorum(options: &Options) -> bool {
+    options.strict || options.r.is_some() || options.w.is_some()
+}
+
+impl Requests<'_> {
+    /// The leeway of a request. Its own `scope` takes the place of its bucket's `quorum`.
+    pub(super) fn leeway(
+        &self,
+        name: &ObjectName,
+        options: &Options,
+        scope: Option<QuorumScope>,
+    ) -> Leeway {
+        if names_quorum(options) {
+            return Leeway::default();
+        }
+        let policy = self.buckets.policy(&name.bucket);
+        let local = match scope.unwrap_or(policy.quorum) {
+            QuorumScope::Any => None,
+            QuorumScope::Local => self.local_quorum(name),
+        };
+        Leeway { local, may_degrade: policy.degraded == Degraded::Serve }
+    }
+
+    fn local_quorum(&self, name: &ObjectName) -> Option<LocalQuorum> {
+        let partition = self.registers.partition_of_object(name);
+        // A reconfiguration carries over only what majorities of the whole sets hold. And if copies
+        // count by zone, an operator has asked that no write rests on one zone.
+        if self.registers.register(partition).movement.is_some() || self.placement.zones().is_some()
+        {
+            return None;
+        }
+        let replicas = self.registers.read_set(partition);
+        let local =
+            LocalQuorum::of(replicas.iter().filter(|node| self.is_in_own_zone(*node)).collect());
+        local.is_met_by(|node| self.base.is_healthy(node)).then_some(local)
+    }
+
+    fn is_in_own_zone(&self, node: NodeId) -> bool {
+        let zone = |node| self.membership.members().get(node).map(|member| &member.details.zone);
+        zone(node) == zone(self.base.here)
+    }
+
+    /// The scope of a put at its coordinator. A put comes from another zone only if that zone has
+    /// no local quorum, and this zone's quorum would promise its client nothing.
+    pub(super) fn scope_at_coordinator(
+        &self,
+        origin: Origin,
+        scope: Option<QuorumScope>,
+    ) -> Option<QuorumScope> {
+        if planted(PlantedBug::LocalAtCoordinator) {
+            return scope;
+        }
+        match origin {
+            Origin::Peer { node, .. } if !self.is_in_own_zone(node) => Some(QuorumScope::Any),
+            Origin::Peer { .. } | Origin::Client(_) | Origin::Forward(_) | Origin::Deletion(_) => {
+                scope
+            }
+        }
+    }
+
+    /// When a request that begins now degrades: so late that a healthy cluster has answered, but
+    /// early enough for the answer to reach the client.
+    pub(super) fn degrade_at(&self, deadline: Instant) -> Instant {
+        let now = self.base.now.monotonic;
+        now + (self.base.config.timing.request_timeout / 2)
+            .min(deadline.saturating_since(now) * 3 / 4)
+    }
+
+    /// The moment after a wait, which is cut to half of the time left, so that the request's next
+    /// step has the other half.
+    pub(super) fn within(&self, deadline: Instant, wait: Duration) -> Instant {
+        let now = self.base.now.monotonic;
+        now + wait.min(deadline.saturating_since(now) / 2)
+    }
+
+    /// Answers a get or a put that has succeeded, and says with which quorum.
+    pub(super) fn succeed(&mut self, origin: Origin, reply: Reply, met: QuorumMet) {
+        let counters = &mut self.base.counters;
+        match (met, &reply) {
+            (QuorumMet::Regular, _) => return self.answer(origin, reply),
+            (QuorumMet::Local, Reply::Object(_)) => counters.gets_local += 1,
+            (QuorumMet::Local, _) => counters.puts_local += 1,
+            (QuorumMet::Degraded, Reply::Object(_)) => counters.gets_degraded += 1,
+            (QuorumMet::Degraded, _) => counters.puts_degraded += 1,
+        }
+        self.answer(origin, reply.with(ReplyExtras::of_quorum(met)));
+    }
+}
