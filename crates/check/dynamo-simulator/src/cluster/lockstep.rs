@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use dynamo_checker::history::HostIndex;
 use dynamo_membership::Member;
 use dynamo_messages::PeerMessage;
-use dynamo_protocol::{Effect, Event, LoadedRow, Node, StoreResult};
+use dynamo_protocol::{Column, Effect, Event, LoadedRow, Node, StoreResult};
 use dynamo_types::{NodeId, Now};
 
 use super::Cluster;
@@ -46,7 +46,7 @@ pub struct Seen {
     pub sent: Vec<(HostIndex, HostIndex, PeerMessage)>,
     /// What each node last told its shell about each member.
     pub told: BTreeMap<(HostIndex, NodeId), Member>,
-    /// For each read of a single row, whether it served background work.
+    /// For each read of a single record, whether it served background work.
     pub loads_in_background: Vec<bool>,
 }
 
@@ -112,6 +112,8 @@ impl Cluster {
             Effect::MemberChanged { node, member } => {
                 self.lockstep.seen.told.insert((host, *node), member.clone());
             }
+            // The scrub's samples of the index read no record.
+            Effect::Load { column: Column::Meta, .. } => {}
             Effect::Load { load, .. } => {
                 let machine = state.machine.as_ref().expect("only a running node has effects");
                 self.lockstep.seen.loads_in_background.push(machine.loads_for_background(*load));
