@@ -217,6 +217,17 @@ fn no_request_is_local_while_its_partition_has_two_replica_sets() {
 }
 
 #[test]
+fn a_bucket_is_not_deleted_without_the_replica_that_may_hold_its_only_local_write() {
+    let mut cluster = InSites::new(THREE_SITES, local());
+    let at = cluster.first_site().0[0];
+    cluster.script.isolate(at, true);
+    assert_eq!(cluster.put(at, Some("v"), false), Some((Local, true)));
+    let delete = Request::DeleteKeys { bucket: bucket(), after: None, options: PLAIN };
+    let (reply, ..) = cluster.ask(node(2), delete);
+    assert!(matches!(reply, Reply::Failed(Failure::NotEnoughReplicas { .. })), "{reply:?}");
+}
+
+#[test]
 fn a_plain_change_of_settings_keeps_the_policy_through_a_restart() {
     let InSites { mut script, .. } = InSites::new(THREE_SITES, serving(local()));
     script.request(node(2), set(Profile::Timestamp));

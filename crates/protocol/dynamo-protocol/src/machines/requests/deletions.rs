@@ -12,7 +12,9 @@ use dynamo_messages::{
     EXTRAS_FROM, Failure, Mutation, OperationId, Options, Reply, RequestExtras, ScannedKey,
 };
 use dynamo_types::limits::LIST_LIMIT_MAX;
-use dynamo_types::{Bucket, Instant, Key, ObjectName, Position, Reconciliation, RequestId};
+use dynamo_types::{
+    Bucket, BucketPolicy, Instant, Key, ObjectName, Position, Reconciliation, RequestId,
+};
 use dynamo_versioning::{ClientContext, Content};
 
 use super::lists::{ListPurpose, Listing};
@@ -61,7 +63,10 @@ impl Requests<'_> {
             self.membership.require(EXTRAS_FROM, "deleting a bucket that has settings")?;
         }
         // The listing must meet every acknowledged put, even if the bucket's gets need not.
-        let overlapping = self.registers.replication().get() + 1 - quorum.w();
+        // A local or degraded put may have a single copy.
+        let has_policy = self.buckets.policy(&bucket) != BucketPolicy::default();
+        let copies = if has_policy { 1 } else { quorum.w() };
+        let overlapping = self.registers.replication().get() + 1 - copies;
         let listed_by = options.r.unwrap_or_else(|| quorum.r().max(overlapping));
         let now = self.base.now.monotonic;
         let halfway = now + deadline.saturating_since(now) / 2;
