@@ -119,7 +119,8 @@ mod tests {
     #[test]
     fn the_page_ends_where_the_first_node_stopped() {
         let (a, b) = (size("a", 1, true), size("b", 1, true));
-        let census = census(&[(&[0], &[a.clone(), b], false), (&[1], &[a.clone()], true)]);
+        let census =
+            census(&[(&[0], &[a.clone(), b], false), (&[1], core::slice::from_ref(&a), true)]);
         assert_eq!(census.fewest_copies(), 1);
         assert_eq!(census.page(), (vec![size("a", 2, true)], Some(a.bucket)));
     }

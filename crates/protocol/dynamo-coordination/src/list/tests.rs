@@ -151,7 +151,7 @@ fn a_page_without_progress_fails_at_its_deadline() {
 #[test]
 fn pages_add_up_to_the_bucket_wherever_the_nodes_stop() {
     let all = names(300);
-    let is_deleted = |name: &Key| position(name).0 % 3 == 0;
+    let is_deleted = |name: &Key| position(name).0.is_multiple_of(3);
     let expected: Vec<Key> = all.iter().filter(|name| !is_deleted(name)).cloned().collect();
     for (partitions, limit) in [(1, 7), (8, 1), (64, 50), (64, 1000)] {
         let (mut listed, mut after) = (Vec::new(), None);
