@@ -171,7 +171,19 @@ impl Client {
     /// # Errors
     /// See [`DescribeError`].
     pub async fn cluster(&self) -> Result<ClusterView, DescribeError> {
-        match self.describe(Request::Cluster, None).await? {
+        self.cluster_of(None).await
+    }
+
+    /// Returns the members as `node` sees them.
+    ///
+    /// # Errors
+    /// See [`DescribeError`].
+    pub async fn cluster_at(&self, node: NodeId) -> Result<ClusterView, DescribeError> {
+        self.cluster_of(Some(node)).await
+    }
+
+    async fn cluster_of(&self, only: Option<NodeId>) -> Result<ClusterView, DescribeError> {
+        match self.describe(Request::Cluster, only).await? {
             Reply::Cluster(view) => Ok(view),
             _ => Err(DescribeError::Unexpected),
         }

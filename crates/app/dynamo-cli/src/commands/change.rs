@@ -27,7 +27,7 @@ pub(super) async fn run(client: &Client, command: ClusterCommand) -> anyhow::Res
 
 async fn plan(client: &Client, arguments: PlanArguments) -> anyhow::Result<ExitCode> {
     let PlanArguments { change, json } = arguments;
-    let view = client.cluster().await?;
+    let view = informed_view(client, &change).await?;
     let plan = client.plan_change(changes(&change, &view)?).await?.view;
     if json {
         output::json(&dynamo_json::plan(&plan))?;
@@ -44,7 +44,7 @@ async fn plan(client: &Client, arguments: PlanArguments) -> anyhow::Result<ExitC
 
 async fn commit(client: &Client, arguments: CommitArguments) -> anyhow::Result<ExitCode> {
     let CommitArguments { change, plan: wanted, yes, json } = arguments;
-    let view = client.cluster().await?;
+    let view = informed_view(client, &change).await?;
     let planned = client.plan_change(changes(&change, &view)?).await?;
     let plan = &planned.view;
     if let Some(wanted) = wanted.filter(|wanted| *wanted != plan.plan) {
@@ -166,6 +166,26 @@ async fn ask(question: &str) -> anyhow::Result<String> {
 
 fn is_reachable(member: &MemberView, view: &ClusterView) -> bool {
     member.reachable || member.node == view.answered_by
+}
+
+/// The members, as seen by a node that can tell whether the replaced ones are down. A node that
+/// started after they died, such as their replacement, has never heard of them.
+async fn informed_view(client: &Client, change: &ChangeArguments) -> anyhow::Result<ClusterView> {
+    let can_tell =
+        |view: &ClusterView| change.replace.iter().all(|(old, _)| departure(old, view).is_ok());
+    let first = client.cluster().await?;
+    if !can_tell(&first) {
+        let others = first.members.iter().filter(|m| m.reachable && m.node != first.answered_by);
+        for other in others {
+            // If no other node can tell either, `departure` reports that.
+            if let Ok(view) = client.cluster_at(other.node).await
+                && can_tell(&view)
+            {
+                return Ok(view);
+            }
+        }
+    }
+    Ok(first)
 }
 
 /// Converts the options to the changes that the nodes understand.

@@ -134,7 +134,10 @@ fn assert_holds(cluster: &Cluster, number: usize, release: &Release, objects: &[
     }
     let mut found = get(cluster.http(number), "/v1/buckets").json()["buckets"].clone();
     for bucket in found.as_array_mut().unwrap() {
-        bucket.as_object_mut().unwrap().remove("limits");
+        let bucket = bucket.as_object_mut().unwrap();
+        bucket.remove("limits");
+        assert_eq!(bucket.remove("quorum"), Some(json!("any")));
+        assert_eq!(bucket.remove("degraded"), Some(json!("refuse")));
     }
     assert_eq!(found, json!(settings), "node {number}");
 }
