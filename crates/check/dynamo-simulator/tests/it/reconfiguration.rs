@@ -22,7 +22,7 @@ const KEY: &str = "cart";
 #[test]
 fn history_16_duelling_plans_on_both_sides_of_a_split() {
     let (mut during, mut puts, mut gets) = (0, 0, 0);
-    for delay in (0..12).map(|step| step * step * 8) {
+    for delay in (0..18).map(|step| step * step * 3) {
         let mut script = Script::with_spares(5, 2);
         let hosts = script.replicas_first(KEY);
         let (j, k) = (HostIndex(5), HostIndex(6));
