@@ -67,13 +67,13 @@ const OF_CAUSALITY: [&str; 4] = [
     invariants::siblings_bounded::NAME,
 ];
 
-/// Checks that may find no facts in a run: in some runs, no write certainly fails. The scenarios
-/// use no local quorums; `drill sites` checks those itself.
-const MAY_FIND_NOTHING: [&str; 2] =
-    [invariants::failed_means_not_applied::NAME, invariants::local_reads_see_local_writes::NAME];
+/// Checks that may find no facts in a run: in some runs, no write certainly fails.
+const MAY_FIND_NOTHING: [&str; 1] = [invariants::failed_means_not_applied::NAME];
 
-/// Checks of facts that cannot be observed from outside the nodes.
-const UNOBSERVABLE: [&str; 1] = [invariants::hints_are_handed_over::NAME];
+/// Checks of facts that cannot be observed from outside the nodes, or that the scenarios lack: they
+/// use no local quorums, which `drill sites` checks itself.
+const UNOBSERVABLE: [&str; 2] =
+    [invariants::hints_are_handed_over::NAME, invariants::local_reads_see_local_writes::NAME];
 
 /// Checks every promise against the evidence.
 #[must_use]

@@ -7,7 +7,7 @@
 //! - [`forward`]: hands a put to a replica that coordinates it, and to the next one if that replica
 //!   stays silent.
 //! - [`known_request`]: asks whether an earlier attempt of a retried put has made its version.
-//! - [`list`]: merges the replicas' keys of a bucket into a page.
+//! - [`listing`]: merges the replicas' keys of a bucket into a page. [`list`] is its predecessor.
 //! - [`census`]: adds up what the nodes hold of each bucket.
 //! - [`explain`]: asks every replica what it holds of an object.
 //! - [`hedge_budget`]: keeps hedged reads a small part of all reads.
@@ -27,5 +27,6 @@ pub mod get;
 pub mod hedge_budget;
 pub mod known_request;
 pub mod list;
+pub mod listing;
 mod pieces;
 pub mod put;

@@ -1,30 +1,26 @@
-//! Lists a page of a bucket's keys.
+//! Walks the partitions for the keys of a bucket.
 //!
-//! Keys come in the order of their positions on the ring, so a page can begin at any position. For
+//! This machine stays for programs that were written against release 0.1.1. A node uses
+//! [`listing`](crate::listing), which needs fewer round trips.
+//!
+//! Keys come in the order of their positions on the ring, so a page can continue after any key. For
 //! each partition, r replicas send their records without values, and the listing merges them as a
-//! get would. A key is listed if a get would find a value.
-//!
-//! Each node gets one question for all the partitions that it answers for, so a small bucket takes
-//! one round trip. A node that stops early is asked again from there. A node of an older release
-//! is asked about one partition at a time.
+//! get would. A key is listed if a get would find a value. Several partitions are asked at once,
+//! because a small bucket leaves most of them empty.
 
-mod cursor;
-
-use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
+use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec::Vec;
 
-use dynamo_messages::listing::SCANNED_PARTITIONS_MAX;
-use dynamo_messages::{BucketScanReply, ScannedKey};
-use dynamo_types::{
-    Bucket, Instant, Key, NodeId, PartitionCount, PartitionId, Position, Reconciliation, WallTime,
-};
+use dynamo_messages::{ReplicaScanReply, ScannedKey};
+use dynamo_types::{Bucket, Instant, Key, NodeId, PartitionId, Position, Reconciliation, WallTime};
 use dynamo_versioning::{Record, View};
 
-/// Partitions that older nodes are asked about at the same time: enough to hide some round trips,
-/// and few enough to bound the memory for a page.
+/// Partitions asked at the same time: enough to hide the round trip, and few enough to bound the
+/// memory for a page.
 const PARTITIONS_AT_ONCE: usize = 16;
-/// Keys that a node sends beyond its share of a page, because keys are not spread evenly.
-const SPARE_KEYS: usize = 32;
+
+/// A place in the ring's order.
+pub type Place = (Position, Key);
 
 /// What to list, and which replicas to ask.
 #[derive(Debug, Clone)]
@@ -33,15 +29,11 @@ pub struct ListPlan {
     pub bucket: Bucket,
     /// What clients see of concurrent versions.
     pub reconciliation: Reconciliation,
-    /// List only keys after this position.
-    pub after: Option<Position>,
-    /// Q, the number of partitions.
-    pub count: PartitionCount,
+    /// List only keys after this place.
+    pub after: Option<Place>,
     /// All partitions from the one that contains `after` to the last, each with its reachable
     /// replicas, best first.
     pub partitions: Vec<(PartitionId, Vec<NodeId>)>,
-    /// The nodes that take only one partition in a question.
-    pub older_nodes: BTreeSet<NodeId>,
     /// Answers needed for each partition (r).
     pub needed: u8,
     /// The maximum number of keys on the page.
@@ -52,31 +44,24 @@ pub struct ListPlan {
     pub deadline: Instant,
 }
 
-/// A question for one node.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Question {
-    /// The node to ask.
-    pub node: NodeId,
-    /// The partitions to scan, in ascending order; at least one.
-    pub partitions: Vec<PartitionId>,
-    /// Scan only what lies after this position.
-    pub after: Option<Position>,
-    /// How many keys with a value to send.
-    pub limit: u32,
-}
-
 /// What the owner must do for [`List`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ListEffect {
-    /// Ask a node, and pass its answer to [`List::answered`].
-    Ask(Question),
-    /// The page is finished. Emitted once.
+    /// Ask a replica to scan a partition.
+    Ask {
+        /// The replica.
+        node: NodeId,
+        /// The partition.
+        partition: PartitionId,
+        /// Scan only what lies after this place.
+        after: Option<Place>,
+    },
+    /// Send the client this page. Emitted once.
     Page {
-        /// The keys in ring order, with their merged records.
-        keys: Vec<ScannedKey>,
-        /// The key after which the next page begins, or `None` at the end of the bucket. It is the
-        /// last of `keys`, unless the page is empty.
-        next: Option<Key>,
+        /// The keys, in ring order.
+        keys: Vec<Key>,
+        /// Whether more may follow.
+        more: bool,
     },
     /// Tell the client that a partition has too few reachable replicas. Emitted at most once,
     /// instead of a page.
@@ -88,120 +73,91 @@ pub enum ListEffect {
     },
 }
 
+/// The state of one partition's scan.
+#[derive(Debug)]
+struct PartitionScan {
+    partition: PartitionId,
+    replicas: Vec<NodeId>,
+    next: usize,
+    after: Option<Place>,
+    waiting: Vec<NodeId>,
+    answers: BTreeMap<NodeId, ReplicaScanReply>,
+}
+
+impl PartitionScan {
+    fn ask_next(&mut self, effects: &mut VecDeque<ListEffect>) {
+        if let Some(&node) = self.replicas.get(self.next) {
+            self.next += 1;
+            self.ask(node, effects);
+        }
+    }
+
+    fn ask(&mut self, node: NodeId, effects: &mut VecDeque<ListEffect>) {
+        self.waiting.push(node);
+        let after = self.after.clone();
+        effects.push_back(ListEffect::Ask { node, partition: self.partition, after });
+    }
+}
+
 /// The state machine of one listing.
 #[derive(Debug)]
 pub struct List {
     plan: ListPlan,
-    /// The partitions that are not finished, in ring order and without gaps.
+    /// Index of the next partition in `plan.partitions` to scan.
+    next: usize,
+    /// Partitions being scanned, in ring order.
     scans: VecDeque<PartitionScan>,
-    nodes: BTreeMap<NodeId, NodeWork>,
-    /// The page has all keys up to this position.
-    settled: Option<Position>,
-    /// Merged records after `settled`. While they could fill the page, only the replicas that hold
-    /// up the first partition are asked for more.
-    ahead: BTreeMap<(Position, Key), Record>,
-    keys: Vec<ScannedKey>,
+    keys: Vec<Key>,
     done: bool,
     effects: VecDeque<ListEffect>,
 }
 
-#[derive(Debug)]
-struct PartitionScan {
-    partition: PartitionId,
-    /// The replicas that answer for the partition, and how far each has scanned it.
-    sources: Vec<(NodeId, Option<Position>)>,
-    /// The other replicas, best first.
-    spares: VecDeque<NodeId>,
-}
-
-#[derive(Debug, Default)]
-struct NodeWork {
-    /// Partitions that the node has not finished, and that no open question is about.
-    unasked: BTreeSet<PartitionId>,
-    open_questions: usize,
-}
-
 impl List {
-    /// Starts a listing: asks r replicas of each partition.
+    /// Starts a listing: asks the replicas of the first partitions.
     #[must_use]
-    pub fn new(mut plan: ListPlan) -> Self {
-        let mut nodes: BTreeMap<NodeId, NodeWork> = BTreeMap::new();
-        let mut scans = VecDeque::new();
-        for (partition, replicas) in core::mem::take(&mut plan.partitions) {
-            let mut spares = VecDeque::from(replicas);
-            let chosen = spares.drain(..spares.len().min(plan.needed.into()));
-            let sources: Vec<_> = chosen.map(|node| (node, None)).collect();
-            for (node, _) in &sources {
-                nodes.entry(*node).or_default().unasked.insert(partition);
-            }
-            scans.push_back(PartitionScan { partition, sources, spares });
-        }
+    pub fn new(plan: ListPlan) -> Self {
         let mut list = Self {
-            settled: plan.after,
             plan,
-            scans,
-            nodes,
-            ahead: BTreeMap::new(),
+            next: 0,
+            scans: VecDeque::new(),
             keys: Vec::new(),
             done: false,
             effects: VecDeque::new(),
         };
-        list.advance();
+        list.fill();
+        list.settle();
         list
     }
 
-    /// Takes the answer to a question.
-    pub fn answered(&mut self, question: &Question, reply: BucketScanReply) {
-        let node = question.node;
-        let Some(work) = self.nodes.get_mut(&node) else { return };
-        work.open_questions = work.open_questions.saturating_sub(1);
-        // Asking again would never end if the node makes no progress.
-        let is_stuck = Some(reply.reached) <= question.after;
-        let counts = |partition| !is_stuck && reply.refused.binary_search(&partition).is_err();
-        for &partition in &question.partitions {
-            if counts(partition) {
-                self.scanned(node, partition, reply.reached);
-            } else {
-                self.replace(node, partition);
-            }
+    /// Takes a replica's answer for a partition.
+    pub fn answered(&mut self, from: NodeId, partition: PartitionId, reply: ReplicaScanReply) {
+        if !reply.complete {
+            return self.lost_in(from, Some(partition));
         }
-        for ScannedKey { key, record } in reply.keys {
-            let position = Position::of(&self.plan.bucket, &key);
-            if Some(position) > self.settled && counts(self.plan.count.partition_of(position)) {
-                self.ahead.entry((position, key)).or_default().merge(&record);
-            }
+        let scan = self.scans.iter_mut().find(|scan| scan.partition == partition);
+        if let Some(scan) = scan.filter(|scan| scan.waiting.contains(&from)) {
+            scan.waiting.retain(|node| *node != from);
+            scan.answers.insert(from, reply);
         }
-        self.advance();
+        self.settle();
     }
 
-    /// Stops waiting for a node that will not answer, and asks others instead. The owner must drop
-    /// the node's open questions.
+    /// Stops waiting for a replica that will not answer, and asks others instead.
     pub fn lost(&mut self, node: NodeId) {
-        self.nodes.remove(&node);
-        let mut unfinished = Vec::new();
-        for scan in &mut self.scans {
-            scan.spares.retain(|spare| *spare != node);
-            let end = Some(self.plan.count.last_position(scan.partition));
-            if scan.sources.iter().any(|&(source, reached)| source == node && reached < end) {
-                unfinished.push(scan.partition);
-            }
-        }
-        for partition in unfinished {
-            self.replace(node, partition);
-        }
-        self.advance();
+        self.lost_in(node, None);
     }
 
-    /// At the deadline, ends the page where it has come to. It fails only if it has made no progress.
+    /// Handles the timers that are due.
     pub fn handle_timeout(&mut self, now: Instant) {
-        if now < self.plan.deadline || self.done {
-            return;
-        }
-        let ListPlan { bucket, after, .. } = &self.plan;
-        let last = self.keys.last().map(|last| last.key.clone());
-        match last.or_else(|| cursor::key_between(bucket, *after, self.settled?)) {
-            Some(next) => self.finish(Some(next)),
-            None => self.fail(|reached| reached.is_some()),
+        if now >= self.plan.deadline && !self.done {
+            // The keys so far make a page, because the next page can continue after the last of
+            // them.
+            if self.keys.is_empty() {
+                let reached = self.scans.front().map_or(0, |scan| scan.answers.len());
+                self.fail(reached);
+            } else {
+                self.finish(true);
+            }
         }
     }
 
@@ -216,128 +172,107 @@ impl List {
         self.effects.pop_front()
     }
 
-    fn index_of(&self, partition: PartitionId) -> Option<usize> {
-        self.scans.binary_search_by_key(&partition, |scan| scan.partition).ok()
+    /// Whether the client's answer is decided and taken.
+    #[must_use]
+    pub fn is_done(&self) -> bool {
+        self.done && self.effects.is_empty()
     }
 
-    fn scanned(&mut self, node: NodeId, partition: PartitionId, reached: Position) {
-        let Some(index) = self.index_of(partition) else { return };
-        let count = self.plan.count;
-        let end = count.last_position(partition);
-        let mut sources = self.scans[index].sources.iter_mut();
-        let Some((_, so_far)) = sources.find(|(source, _)| *source == node) else { return };
-        if reached >= count.first_position(partition) {
-            *so_far = Some(reached.min(end)).max(*so_far);
-        }
-        if *so_far < Some(end) {
-            self.nodes.entry(node).or_default().unasked.insert(partition);
-        }
-    }
-
-    /// Lets the next replica answer for a partition in place of `node`.
-    fn replace(&mut self, node: NodeId, partition: PartitionId) {
-        let Some(index) = self.index_of(partition) else { return };
-        let scan = &mut self.scans[index];
-        scan.sources.retain(|(source, _)| *source != node);
-        if let Some(spare) = scan.spares.pop_front() {
-            scan.sources.push((spare, None));
-            self.nodes.entry(spare).or_default().unasked.insert(partition);
-        }
-    }
-
-    /// Moves the keys that r replicas have passed to the page, and asks for more if it is not full.
-    fn advance(&mut self) {
-        while !self.done {
-            let Some(scan) = self.scans.front() else { return self.finish(None) };
-            if scan.sources.len() < self.plan.needed.into() {
-                return self.fail(|_| true);
+    fn lost_in(&mut self, node: NodeId, partition: Option<PartitionId>) {
+        for scan in &mut self.scans {
+            if partition.is_none_or(|p| p == scan.partition) && scan.waiting.contains(&node) {
+                scan.waiting.retain(|waiting| *waiting != node);
+                scan.ask_next(&mut self.effects);
             }
-            let end = self.plan.count.last_position(scan.partition);
-            let reached = scan.sources.iter().map(|(_, reached)| *reached).min().flatten();
-            self.settled = self.settled.max(reached);
-            self.take_settled_keys();
-            if reached < Some(end) {
-                return self.ask();
-            }
-            self.scans.pop_front();
         }
+        self.settle();
     }
 
-    fn take_settled_keys(&mut self) {
-        while !self.done
-            && let Some(first) = self.ahead.first_entry()
-            && Some(first.key().0) <= self.settled
+    fn fill(&mut self) {
+        while self.scans.len() < PARTITIONS_AT_ONCE
+            && let Some((partition, replicas)) = self.plan.partitions.get(self.next)
         {
-            let ((_, key), record) = first.remove_entry();
-            if View::of(&record, self.plan.reconciliation, self.plan.wall).visible.is_empty() {
-                continue;
+            let after = if self.next == 0 { self.plan.after.clone() } else { None };
+            let mut scan = PartitionScan {
+                partition: *partition,
+                replicas: replicas.clone(),
+                next: 0,
+                after,
+                waiting: Vec::new(),
+                answers: BTreeMap::new(),
+            };
+            for _ in 0..self.plan.needed {
+                scan.ask_next(&mut self.effects);
             }
-            self.keys.push(ScannedKey { key: key.clone(), record });
-            if self.keys.len() >= self.plan.limit as usize {
-                self.finish(Some(key));
-            }
+            self.next += 1;
+            self.scans.push_back(scan);
         }
     }
 
-    fn ask(&mut self) {
-        let Some(first) = self.scans.front().filter(|_| !self.done) else { return };
-        let missing = self.plan.limit as usize - self.keys.len();
-        let is_behind = |node| first.sources.iter().any(|s| s.0 == node && s.1 <= self.settled);
-        let window_end = self.scans.get(PARTITIONS_AT_ONCE).map(|scan| scan.partition);
-        let mut questions = Vec::new();
-        for (&node, work) in &mut self.nodes {
-            if self.ahead.len() >= missing && !is_behind(node) {
-                continue;
-            }
-            if self.plan.older_nodes.contains(&node) {
-                let end = if self.ahead.len() < missing {
-                    window_end
-                } else {
-                    self.scans.get(1).map(|scan| scan.partition)
-                };
-                while let Some(&partition) = work.unasked.first()
-                    && end.is_none_or(|end| partition < end)
-                {
-                    work.unasked.remove(&partition);
-                    work.open_questions += 1;
-                    questions.push((node, Vec::from([partition]), missing));
+    fn settle(&mut self) {
+        while !self.done {
+            let Some(scan) = self.scans.front_mut() else {
+                return self.finish(false);
+            };
+            let needed = usize::from(self.plan.needed);
+            if scan.answers.len() < needed {
+                if scan.answers.len() + scan.waiting.len() < needed {
+                    let reached = scan.answers.len();
+                    self.fail(reached);
                 }
-            } else if work.open_questions == 0 && !work.unasked.is_empty() {
-                // In a large bucket, the first partition alone fills the page. So only its replicas
-                // are asked for a whole page, and the other nodes for their share.
-                let share = missing * work.unasked.len() / self.scans.len() + SPARE_KEYS;
-                let limit = if is_behind(node) { missing } else { share.min(missing) };
-                let partitions = core::iter::from_fn(|| work.unasked.pop_first());
-                questions.push((node, partitions.take(SCANNED_PARTITIONS_MAX).collect(), limit));
-                work.open_questions += 1;
+                return;
+            }
+            let (records, reached) = Self::merge(&self.plan.bucket, scan);
+            for (key, record) in records {
+                let view = View::of(&record, self.plan.reconciliation, self.plan.wall);
+                if !view.visible.is_empty() {
+                    self.keys.push(key);
+                    if self.keys.len() >= self.plan.limit as usize {
+                        return self.finish(true);
+                    }
+                }
+            }
+            match reached {
+                // Some replicas stopped early. Continue from the earliest place where one stopped.
+                Some(place) => {
+                    scan.after = Some(place);
+                    for node in core::mem::take(&mut scan.answers).into_keys() {
+                        scan.ask(node, &mut self.effects);
+                    }
+                    return;
+                }
+                None => {
+                    self.scans.pop_front();
+                    self.fill();
+                }
             }
         }
-        for (node, partitions, limit) in questions {
-            let after = self.reached_by(node, partitions[0]).max(self.settled);
-            let limit = u32::try_from(limit).unwrap_or(u32::MAX);
-            self.effects.push_back(ListEffect::Ask(Question { node, partitions, after, limit }));
+    }
+
+    /// The merged records up to the place that every replica has scanned. Returns that place too,
+    /// if a replica stopped before the end of the partition.
+    fn merge(bucket: &Bucket, scan: &PartitionScan) -> (Vec<(Key, Record)>, Option<Place>) {
+        let reached = scan.answers.values().filter_map(|answer| answer.reached.clone()).min();
+        let mut merged: BTreeMap<Place, Record> = BTreeMap::new();
+        for ScannedKey { key, record } in scan.answers.values().flat_map(|answer| &answer.keys) {
+            let place = (Position::of(bucket, key), key.clone());
+            if reached.as_ref().is_none_or(|reached| place <= *reached) {
+                merged.entry(place).or_default().merge(record);
+            }
         }
+        (merged.into_iter().map(|((_, key), record)| (key, record)).collect(), reached)
     }
 
-    fn reached_by(&self, node: NodeId, partition: PartitionId) -> Option<Position> {
-        let sources = &self.scans[self.index_of(partition)?].sources;
-        sources.iter().find(|(source, _)| *source == node)?.1
-    }
-
-    fn finish(&mut self, next: Option<Key>) {
+    fn finish(&mut self, more: bool) {
         self.done = true;
         let keys = core::mem::take(&mut self.keys);
-        self.effects.push_back(ListEffect::Page { keys, next });
+        self.effects.push_back(ListEffect::Page { keys, more });
     }
 
-    /// Reports the replicas of the first partition whose progress `counts`.
-    fn fail(&mut self, counts: fn(&Option<Position>) -> bool) {
+    fn fail(&mut self, reached: usize) {
         self.done = true;
-        let needed = self.plan.needed;
-        let sources = self.scans.iter().take(1).flat_map(|scan| &scan.sources);
-        let reached = sources.filter(|(_, reached)| counts(reached)).count();
-        let reached = u8::try_from(reached).unwrap_or(u8::MAX).min(needed.saturating_sub(1));
-        self.effects.push_back(ListEffect::Failed { reached, needed });
+        let reached = u8::try_from(reached).unwrap_or(u8::MAX);
+        self.effects.push_back(ListEffect::Failed { reached, needed: self.plan.needed });
     }
 }
 

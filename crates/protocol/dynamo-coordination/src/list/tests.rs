@@ -1,6 +1,7 @@
 //! Tests of listings: order, merging, and continuing where replicas stopped.
 
-use alloc::{format, vec};
+use alloc::vec;
+use alloc::vec::Vec;
 
 use bytes::Bytes;
 use dynamo_messages::OperationId;
@@ -9,41 +10,25 @@ use dynamo_versioning::{BodyDigest, Content, Dot, DotSet, Hlc, Sibling};
 
 use super::*;
 
-const END: Position = Position(u128::MAX);
-const DEADLINE: Instant = Instant(1_000);
-
 fn bucket() -> Bucket {
     Bucket::new("b").unwrap()
 }
 
-fn position(key: &Key) -> Position {
-    Position::of(&bucket(), key)
-}
-
-/// Keys in ring order.
-fn names(count: usize) -> Vec<Key> {
-    let mut keys: Vec<Key> = (0..count).map(|i| Key::new(format!("k{i}")).unwrap()).collect();
-    keys.sort_by_key(position);
-    keys
-}
-
-fn plan(partitions: u32, limit: u32) -> ListPlan {
-    let count = PartitionCount::new(partitions).unwrap();
-    ListPlan {
+fn list(partitions: u16, limit: u32) -> List {
+    let replicas = vec![NodeId(1), NodeId(2), NodeId(3)];
+    List::new(ListPlan {
         bucket: bucket(),
         reconciliation: Reconciliation::Siblings,
         after: None,
-        count,
-        partitions: count.partitions().map(|id| (id, (1..=3).map(NodeId).collect())).collect(),
-        older_nodes: BTreeSet::new(),
+        partitions: (0..partitions).map(|p| (PartitionId(p), replicas.clone())).collect(),
         needed: 2,
         limit,
         wall: WallTime(1),
-        deadline: DEADLINE,
-    }
+        deadline: Instant(1_000),
+    })
 }
 
-fn key(name: &Key, counter: u64, deleted: bool) -> ScannedKey {
+fn key(name: &'static str, counter: u64, deleted: bool) -> ScannedKey {
     let dot = Dot::new(ActorId(1), counter);
     let mut context = DotSet::new();
     context.insert_interval(ActorId(1), 0, counter);
@@ -61,139 +46,101 @@ fn key(name: &Key, counter: u64, deleted: bool) -> ScannedKey {
         digest: BodyDigest(1),
     };
     ScannedKey {
-        key: name.clone(),
+        key: Key::new(name).unwrap(),
         record: Record::from_parts(context, Hlc(1), vec![sibling]).unwrap(),
     }
 }
 
-fn reply(keys: Vec<ScannedKey>, reached: Position) -> BucketScanReply {
-    BucketScanReply { operation: OperationId(0), keys, reached, refused: Vec::new() }
+fn reply(keys: Vec<ScannedKey>, reached: Option<Place>) -> ReplicaScanReply {
+    ReplicaScanReply { operation: OperationId(0), keys, reached, complete: true }
 }
 
-fn questions(list: &mut List) -> Vec<Question> {
-    let question = |effect| match effect {
-        ListEffect::Ask(question) => question,
-        other => panic!("{other:?}"),
-    };
-    core::iter::from_fn(|| list.poll_effect()).map(question).collect()
+fn effects(list: &mut List) -> Vec<ListEffect> {
+    core::iter::from_fn(|| list.poll_effect()).collect()
 }
 
-fn page(list: &mut List) -> (Vec<Key>, Option<Key>) {
-    match list.poll_effect() {
-        Some(ListEffect::Page { keys, next }) => (keys.into_iter().map(|k| k.key).collect(), next),
-        other => panic!("{other:?}"),
+#[test]
+fn a_key_is_shown_if_a_get_would_find_something() {
+    let mut list = list(1, 10);
+    effects(&mut list);
+    let first = vec![key("stale", 1, false), key("alive", 1, false)];
+    let second = vec![key("stale", 2, true), key("alive", 1, false)];
+    list.answered(NodeId(1), PartitionId(0), reply(first, None));
+    list.answered(NodeId(2), PartitionId(0), reply(second, None));
+    let keys = vec![Key::new("alive").unwrap()];
+    assert_eq!(effects(&mut list), [ListEffect::Page { keys, more: false }]);
+}
+
+#[test]
+fn partitions_are_scanned_concurrently_and_listed_in_order() {
+    let mut list = list(2, 10);
+    assert_eq!(effects(&mut list).len(), 4, "two replicas of two partitions");
+    for node in [1, 2] {
+        let keys = vec![key("second", 1, false)];
+        list.answered(NodeId(node), PartitionId(1), reply(keys, None));
     }
+    assert_eq!(effects(&mut list), []);
+    for node in [1, 2] {
+        let keys = vec![key("first", 1, false)];
+        list.answered(NodeId(node), PartitionId(0), reply(keys, None));
+    }
+    let keys = vec![Key::new("first").unwrap(), Key::new("second").unwrap()];
+    assert_eq!(effects(&mut list), [ListEffect::Page { keys, more: false }]);
 }
 
 #[test]
-fn one_question_to_r_nodes_lists_what_a_get_would_find() {
-    let mut list = List::new(plan(1024, 10));
-    let [stale, alive] = names(2).try_into().unwrap();
-    let [first, second] = questions(&mut list).try_into().unwrap();
-    assert_eq!((first.partitions.len(), second.partitions.len()), (1024, 1024));
-    list.answered(&first, reply(vec![key(&stale, 1, false), key(&alive, 1, false)], END));
-    assert_eq!(list.poll_effect(), None);
-    list.answered(&second, reply(vec![key(&stale, 2, true)], END));
-    assert_eq!(page(&mut list), (vec![alive], None));
+fn replicas_that_stopped_early_are_asked_again_from_there() {
+    let mut list = list(1, 10);
+    effects(&mut list);
+    let stop = Key::new("stop").unwrap();
+    let place = (Position::of(&bucket(), &stop), stop);
+    for node in [1, 2] {
+        let keys = vec![key("stop", 1, false)];
+        list.answered(NodeId(node), PartitionId(0), reply(keys, Some(place.clone())));
+    }
+    let again = effects(&mut list);
+    assert_eq!(again.len(), 2);
+    assert!(
+        again
+            .iter()
+            .all(|effect| matches!(effect, ListEffect::Ask { after: Some(p), .. } if *p == place))
+    );
 }
 
 #[test]
-fn only_refused_partitions_go_to_another_replica() {
-    let mut list = List::new(plan(8, 10));
-    let [first, second] = questions(&mut list).try_into().unwrap();
-    let refused = vec![PartitionId(2), PartitionId(5)];
-    list.answered(&first, reply(vec![], END));
-    list.answered(&second, BucketScanReply { refused: refused.clone(), ..reply(vec![], END) });
-    let [third] = questions(&mut list).try_into().unwrap();
-    assert_eq!((third.node, &third.partitions), (NodeId(3), &refused));
-    list.answered(&third, reply(vec![], END));
-    assert_eq!(page(&mut list), (vec![], None));
+fn a_full_page_says_that_more_may_follow() {
+    let mut list = list(1, 1);
+    effects(&mut list);
+    for node in [1, 2] {
+        let keys = vec![key("x", 1, false), key("y", 1, false)];
+        list.answered(NodeId(node), PartitionId(0), reply(keys, None));
+    }
+    assert!(
+        matches!(&effects(&mut list)[..], [ListEffect::Page { keys, more: true }] if keys.len() == 1)
+    );
 }
 
 #[test]
 fn a_lost_replica_is_replaced_and_without_a_quorum_the_listing_fails() {
-    let mut list = List::new(plan(1, 10));
-    questions(&mut list);
+    let mut list = list(1, 10);
+    effects(&mut list);
     list.lost(NodeId(1));
-    assert!(matches!(questions(&mut list)[..], [Question { node: NodeId(3), .. }]));
+    assert!(matches!(effects(&mut list)[..], [ListEffect::Ask { node: NodeId(3), .. }]));
     list.lost(NodeId(2));
-    assert_eq!(list.poll_effect(), Some(ListEffect::Failed { reached: 1, needed: 2 }));
+    assert_eq!(effects(&mut list), [ListEffect::Failed { reached: 0, needed: 2 }]);
 }
 
 #[test]
-fn a_page_that_runs_out_of_time_says_how_far_it_came() {
-    let listed = names(1);
-    let (after, reached) = (Position(1), Position(position(&listed[0]).0 + (1 << 118)));
-    for keys in [vec![], vec![key(&listed[0], 1, false)]] {
-        let mut list = List::new(ListPlan { after: Some(after), ..plan(8, 10) });
-        for question in questions(&mut list) {
-            list.answered(&question, reply(keys.clone(), reached));
-        }
-        assert!(questions(&mut list).iter().all(|again| again.after == Some(reached)));
-        list.handle_timeout(DEADLINE);
-        let (page, Some(next)) = page(&mut list) else { panic!("the page is not the last") };
-        assert_eq!(page, listed[..keys.len()]);
-        assert!(page.last().is_none_or(|last| *last == next));
-        assert!((reached.0 / 2..=reached.0).contains(&position(&next).0));
+fn the_deadline_ends_the_page_if_it_has_a_key_to_continue_after() {
+    let mut list = list(20, 10);
+    effects(&mut list);
+    for node in [1, 2] {
+        let keys = vec![key("x", 1, false)];
+        list.answered(NodeId(node), PartitionId(0), reply(keys, None));
     }
-}
-
-#[test]
-fn a_page_without_progress_fails_at_its_deadline() {
-    let mut list = List::new(plan(8, 10));
-    let asked = questions(&mut list);
-    list.answered(&asked[0], reply(vec![], END));
-    list.handle_timeout(DEADLINE);
-    assert_eq!(list.poll_effect(), Some(ListEffect::Failed { reached: 1, needed: 2 }));
-}
-
-/// Five nodes, each of which stops after another number of keys. Node 0 is older, and node 1 refuses.
-#[test]
-fn pages_add_up_to_the_bucket_wherever_the_nodes_stop() {
-    let all = names(300);
-    let is_deleted = |name: &Key| position(name).0.is_multiple_of(3);
-    let expected: Vec<Key> = all.iter().filter(|name| !is_deleted(name)).cloned().collect();
-    for (partitions, limit) in [(1, 7), (8, 1), (64, 50), (64, 1000)] {
-        let (mut listed, mut after) = (Vec::new(), None);
-        loop {
-            let mut plan = ListPlan { after, ..plan(partitions, limit) };
-            let count = plan.count;
-            plan.older_nodes.insert(NodeId(0));
-            plan.partitions.retain(|(id, _)| Some(count.last_position(*id)) >= after);
-            for (id, replicas) in &mut plan.partitions {
-                *replicas = (0..3).map(|i| NodeId((u64::from(id.0) + i) % 5)).collect();
-            }
-            let mut list = List::new(plan);
-            let mut open = Vec::new();
-            let (keys, next) = loop {
-                match list.poll_effect() {
-                    Some(ListEffect::Ask(question)) => open.push(question),
-                    Some(ListEffect::Page { keys, next }) => break (keys, next),
-                    Some(failed) => panic!("{failed:?}"),
-                    None => {
-                        let question = open.pop().expect("the listing waits for a question");
-                        let Question { node, partitions, after, .. } = &question;
-                        assert!(node.0 > 0 || partitions.len() == 1);
-                        let mut held = all.iter().filter(|name| {
-                            let at = position(name);
-                            Some(at) > *after && partitions.contains(&count.partition_of(at))
-                        });
-                        let sent = held.by_ref().take(1 + usize::try_from(node.0).unwrap() * 3);
-                        let keys: Vec<_> = sent.map(|k| key(k, 1, is_deleted(k))).collect();
-                        let reached = held.next().map_or(END, |k| Position(position(k).0 - 1));
-                        let refused = if node.0 == 1 { partitions.clone() } else { vec![] };
-                        list.answered(
-                            &question,
-                            BucketScanReply { refused, ..reply(keys, reached) },
-                        );
-                    }
-                }
-            };
-            assert!(keys.len() <= limit as usize);
-            listed.extend(keys.into_iter().map(|listed| listed.key));
-            let Some(next) = next else { break };
-            after = Some(position(&next));
-        }
-        assert_eq!(listed, expected, "{partitions} partitions, pages of {limit}");
-    }
+    effects(&mut list);
+    list.handle_timeout(Instant(1_000));
+    assert!(
+        matches!(&effects(&mut list)[..], [ListEffect::Page { keys, more: true }] if keys.len() == 1)
+    );
 }

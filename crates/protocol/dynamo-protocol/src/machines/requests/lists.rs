@@ -4,7 +4,7 @@ use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
 use bytes::Bytes;
-use dynamo_coordination::list::{List, ListEffect, ListPlan, Question};
+use dynamo_coordination::listing::{List, ListEffect, ListPlan, Question};
 use dynamo_messages::listing::LISTING_FROM;
 use dynamo_messages::{
     BucketScan, BucketScanReply, Failure, Invalid, ListPage, OperationId, Options, PeerMessage,

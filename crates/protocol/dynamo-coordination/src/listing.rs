@@ -1,0 +1,345 @@
+//! Lists a page of a bucket's keys.
+//!
+//! Keys come in the order of their positions on the ring, so a page can begin at any position. For
+//! each partition, r replicas send their records without values, and the listing merges them as a
+//! get would. A key is listed if a get would find a value.
+//!
+//! Each node gets one question for all the partitions that it answers for, so a small bucket takes
+//! one round trip. A node that stops early is asked again from there. A node of an older release
+//! is asked about one partition at a time.
+
+mod cursor;
+
+use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
+use alloc::vec::Vec;
+
+use dynamo_messages::listing::SCANNED_PARTITIONS_MAX;
+use dynamo_messages::{BucketScanReply, ScannedKey};
+use dynamo_types::{
+    Bucket, Instant, Key, NodeId, PartitionCount, PartitionId, Position, Reconciliation, WallTime,
+};
+use dynamo_versioning::{Record, View};
+
+/// Partitions that older nodes are asked about at the same time: enough to hide some round trips,
+/// and few enough to bound the memory for a page.
+const PARTITIONS_AT_ONCE: usize = 16;
+/// Keys that a node sends beyond its share of a page, because keys are not spread evenly.
+const SPARE_KEYS: usize = 32;
+
+/// What to list, and which replicas to ask.
+#[derive(Debug, Clone)]
+pub struct ListPlan {
+    /// The bucket to list.
+    pub bucket: Bucket,
+    /// What clients see of concurrent versions.
+    pub reconciliation: Reconciliation,
+    /// List only keys after this position.
+    pub after: Option<Position>,
+    /// Q, the number of partitions.
+    pub count: PartitionCount,
+    /// All partitions from the one that contains `after` to the last, each with its reachable
+    /// replicas, best first.
+    pub partitions: Vec<(PartitionId, Vec<NodeId>)>,
+    /// The nodes that take only one partition in a question.
+    pub older_nodes: BTreeSet<NodeId>,
+    /// Answers needed for each partition (r).
+    pub needed: u8,
+    /// The maximum number of keys on the page.
+    pub limit: u32,
+    /// Wall time, for expiry.
+    pub wall: WallTime,
+    /// When the client stops waiting.
+    pub deadline: Instant,
+}
+
+/// A question for one node.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Question {
+    /// The node to ask.
+    pub node: NodeId,
+    /// The partitions to scan, in ascending order; at least one.
+    pub partitions: Vec<PartitionId>,
+    /// Scan only what lies after this position.
+    pub after: Option<Position>,
+    /// How many keys with a value to send.
+    pub limit: u32,
+}
+
+/// What the owner must do for [`List`].
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum ListEffect {
+    /// Ask a node, and pass its answer to [`List::answered`].
+    Ask(Question),
+    /// The page is finished. Emitted once.
+    Page {
+        /// The keys in ring order, with their merged records.
+        keys: Vec<ScannedKey>,
+        /// The key after which the next page begins, or `None` at the end of the bucket. It is the
+        /// last of `keys`, unless the page is empty.
+        next: Option<Key>,
+    },
+    /// Tell the client that a partition has too few reachable replicas. Emitted at most once,
+    /// instead of a page.
+    Failed {
+        /// Replicas that answered.
+        reached: u8,
+        /// How many were needed.
+        needed: u8,
+    },
+}
+
+/// The state machine of one listing.
+#[derive(Debug)]
+pub struct List {
+    plan: ListPlan,
+    /// The partitions that are not finished, in ring order and without gaps.
+    scans: VecDeque<PartitionScan>,
+    nodes: BTreeMap<NodeId, NodeWork>,
+    /// The page has all keys up to this position.
+    settled: Option<Position>,
+    /// Merged records after `settled`. While they could fill the page, only the replicas that hold
+    /// up the first partition are asked for more.
+    ahead: BTreeMap<(Position, Key), Record>,
+    keys: Vec<ScannedKey>,
+    done: bool,
+    effects: VecDeque<ListEffect>,
+}
+
+#[derive(Debug)]
+struct PartitionScan {
+    partition: PartitionId,
+    /// The replicas that answer for the partition, and how far each has scanned it.
+    sources: Vec<(NodeId, Option<Position>)>,
+    /// The other replicas, best first.
+    spares: VecDeque<NodeId>,
+}
+
+#[derive(Debug, Default)]
+struct NodeWork {
+    /// Partitions that the node has not finished, and that no open question is about.
+    unasked: BTreeSet<PartitionId>,
+    open_questions: usize,
+}
+
+impl List {
+    /// Starts a listing: asks r replicas of each partition.
+    #[must_use]
+    pub fn new(mut plan: ListPlan) -> Self {
+        let mut nodes: BTreeMap<NodeId, NodeWork> = BTreeMap::new();
+        let mut scans = VecDeque::new();
+        for (partition, replicas) in core::mem::take(&mut plan.partitions) {
+            let mut spares = VecDeque::from(replicas);
+            let chosen = spares.drain(..spares.len().min(plan.needed.into()));
+            let sources: Vec<_> = chosen.map(|node| (node, None)).collect();
+            for (node, _) in &sources {
+                nodes.entry(*node).or_default().unasked.insert(partition);
+            }
+            scans.push_back(PartitionScan { partition, sources, spares });
+        }
+        let mut list = Self {
+            settled: plan.after,
+            plan,
+            scans,
+            nodes,
+            ahead: BTreeMap::new(),
+            keys: Vec::new(),
+            done: false,
+            effects: VecDeque::new(),
+        };
+        list.advance();
+        list
+    }
+
+    /// Takes the answer to a question.
+    pub fn answered(&mut self, question: &Question, reply: BucketScanReply) {
+        let node = question.node;
+        let Some(work) = self.nodes.get_mut(&node) else { return };
+        work.open_questions = work.open_questions.saturating_sub(1);
+        // Asking again would never end if the node makes no progress.
+        let is_stuck = Some(reply.reached) <= question.after;
+        let counts = |partition| !is_stuck && reply.refused.binary_search(&partition).is_err();
+        for &partition in &question.partitions {
+            if counts(partition) {
+                self.scanned(node, partition, reply.reached);
+            } else {
+                self.replace(node, partition);
+            }
+        }
+        for ScannedKey { key, record } in reply.keys {
+            let position = Position::of(&self.plan.bucket, &key);
+            if Some(position) > self.settled && counts(self.plan.count.partition_of(position)) {
+                self.ahead.entry((position, key)).or_default().merge(&record);
+            }
+        }
+        self.advance();
+    }
+
+    /// Stops waiting for a node that will not answer, and asks others instead. The owner must drop
+    /// the node's open questions.
+    pub fn lost(&mut self, node: NodeId) {
+        self.nodes.remove(&node);
+        let mut unfinished = Vec::new();
+        for scan in &mut self.scans {
+            scan.spares.retain(|spare| *spare != node);
+            let end = Some(self.plan.count.last_position(scan.partition));
+            if scan.sources.iter().any(|&(source, reached)| source == node && reached < end) {
+                unfinished.push(scan.partition);
+            }
+        }
+        for partition in unfinished {
+            self.replace(node, partition);
+        }
+        self.advance();
+    }
+
+    /// At the deadline, ends the page where it has come to. It fails only if it has made no progress.
+    pub fn handle_timeout(&mut self, now: Instant) {
+        if now < self.plan.deadline || self.done {
+            return;
+        }
+        let ListPlan { bucket, after, .. } = &self.plan;
+        let last = self.keys.last().map(|last| last.key.clone());
+        match last.or_else(|| cursor::key_between(bucket, *after, self.settled?)) {
+            Some(next) => self.finish(Some(next)),
+            None => self.fail(|reached| reached.is_some()),
+        }
+    }
+
+    /// When [`handle_timeout`](Self::handle_timeout) is due.
+    #[must_use]
+    pub fn poll_timeout(&self) -> Option<Instant> {
+        (!self.done).then_some(self.plan.deadline)
+    }
+
+    /// The next thing that the owner must do.
+    pub fn poll_effect(&mut self) -> Option<ListEffect> {
+        self.effects.pop_front()
+    }
+
+    fn index_of(&self, partition: PartitionId) -> Option<usize> {
+        self.scans.binary_search_by_key(&partition, |scan| scan.partition).ok()
+    }
+
+    fn scanned(&mut self, node: NodeId, partition: PartitionId, reached: Position) {
+        let Some(index) = self.index_of(partition) else { return };
+        let count = self.plan.count;
+        let end = count.last_position(partition);
+        let mut sources = self.scans[index].sources.iter_mut();
+        let Some((_, so_far)) = sources.find(|(source, _)| *source == node) else { return };
+        if reached >= count.first_position(partition) {
+            *so_far = Some(reached.min(end)).max(*so_far);
+        }
+        if *so_far < Some(end) {
+            self.nodes.entry(node).or_default().unasked.insert(partition);
+        }
+    }
+
+    /// Lets the next replica answer for a partition in place of `node`.
+    fn replace(&mut self, node: NodeId, partition: PartitionId) {
+        let Some(index) = self.index_of(partition) else { return };
+        let scan = &mut self.scans[index];
+        scan.sources.retain(|(source, _)| *source != node);
+        if let Some(spare) = scan.spares.pop_front() {
+            scan.sources.push((spare, None));
+            self.nodes.entry(spare).or_default().unasked.insert(partition);
+        }
+    }
+
+    /// Moves the keys that r replicas have passed to the page, and asks for more if it is not full.
+    fn advance(&mut self) {
+        while !self.done {
+            let Some(scan) = self.scans.front() else { return self.finish(None) };
+            if scan.sources.len() < self.plan.needed.into() {
+                return self.fail(|_| true);
+            }
+            let end = self.plan.count.last_position(scan.partition);
+            let reached = scan.sources.iter().map(|(_, reached)| *reached).min().flatten();
+            self.settled = self.settled.max(reached);
+            self.take_settled_keys();
+            if reached < Some(end) {
+                return self.ask();
+            }
+            self.scans.pop_front();
+        }
+    }
+
+    fn take_settled_keys(&mut self) {
+        while !self.done
+            && let Some(first) = self.ahead.first_entry()
+            && Some(first.key().0) <= self.settled
+        {
+            let ((_, key), record) = first.remove_entry();
+            if View::of(&record, self.plan.reconciliation, self.plan.wall).visible.is_empty() {
+                continue;
+            }
+            self.keys.push(ScannedKey { key: key.clone(), record });
+            if self.keys.len() >= self.plan.limit as usize {
+                self.finish(Some(key));
+            }
+        }
+    }
+
+    fn ask(&mut self) {
+        let Some(first) = self.scans.front().filter(|_| !self.done) else { return };
+        let missing = self.plan.limit as usize - self.keys.len();
+        let is_behind = |node| first.sources.iter().any(|s| s.0 == node && s.1 <= self.settled);
+        let window_end = self.scans.get(PARTITIONS_AT_ONCE).map(|scan| scan.partition);
+        let mut questions = Vec::new();
+        for (&node, work) in &mut self.nodes {
+            if self.ahead.len() >= missing && !is_behind(node) {
+                continue;
+            }
+            if self.plan.older_nodes.contains(&node) {
+                let end = if self.ahead.len() < missing {
+                    window_end
+                } else {
+                    self.scans.get(1).map(|scan| scan.partition)
+                };
+                while let Some(&partition) = work.unasked.first()
+                    && end.is_none_or(|end| partition < end)
+                {
+                    work.unasked.remove(&partition);
+                    work.open_questions += 1;
+                    questions.push((node, Vec::from([partition]), missing));
+                }
+            } else if work.open_questions == 0 && !work.unasked.is_empty() {
+                // In a large bucket, the first partition alone fills the page. So only its replicas
+                // are asked for a whole page, and the other nodes for their share.
+                let share = missing * work.unasked.len() / self.scans.len() + SPARE_KEYS;
+                let limit = if is_behind(node) { missing } else { share.min(missing) };
+                let partitions = core::iter::from_fn(|| work.unasked.pop_first());
+                questions.push((node, partitions.take(SCANNED_PARTITIONS_MAX).collect(), limit));
+                work.open_questions += 1;
+            }
+        }
+        for (node, partitions, limit) in questions {
+            let after = self.reached_by(node, partitions[0]).max(self.settled);
+            let limit = u32::try_from(limit).unwrap_or(u32::MAX);
+            self.effects.push_back(ListEffect::Ask(Question { node, partitions, after, limit }));
+        }
+    }
+
+    fn reached_by(&self, node: NodeId, partition: PartitionId) -> Option<Position> {
+        let sources = &self.scans[self.index_of(partition)?].sources;
+        sources.iter().find(|(source, _)| *source == node)?.1
+    }
+
+    fn finish(&mut self, next: Option<Key>) {
+        self.done = true;
+        let keys = core::mem::take(&mut self.keys);
+        self.effects.push_back(ListEffect::Page { keys, next });
+    }
+
+    /// Reports the replicas of the first partition whose progress `counts`.
+    fn fail(&mut self, counts: fn(&Option<Position>) -> bool) {
+        self.done = true;
+        let needed = self.plan.needed;
+        let sources = self.scans.iter().take(1).flat_map(|scan| &scan.sources);
+        let reached = sources.filter(|(_, reached)| counts(reached)).count();
+        let reached = u8::try_from(reached).unwrap_or(u8::MAX).min(needed.saturating_sub(1));
+        self.effects.push_back(ListEffect::Failed { reached, needed });
+    }
+}
+
+#[cfg(test)]
+mod tests;
