@@ -10,6 +10,7 @@ use dynamo_checker::history::{HostIndex, KeyIndex, WriteId};
 use dynamo_protocol::{Column, rows};
 use dynamo_types::{Durability, PartitionId};
 use dynamo_versioning::StoredRecord;
+use dynamo_versioning::{Record, Sibling};
 
 use super::Cluster;
 use crate::disk::Crash;
@@ -112,7 +113,21 @@ impl Cluster {
         let mut others = self.history.key(key).replicas.iter().filter(|other| **other != host);
         let elsewhere =
             others.any(|other| self.hosts[other.index()].disk.has(Column::Objects, &row));
-        elsewhere.then_some((key, row))
+        (elsewhere && !self.may_hold_an_only_copy(host, key)).then_some((key, row))
+    }
+
+    /// Whether a replica's row has a version that no other replica has, in a cluster of several sites.
+    /// There a local or degraded quorum may have acknowledged it with this copy alone.
+    fn may_hold_an_only_copy(&self, host: HostIndex, key: KeyIndex) -> bool {
+        let (name, ..) = &self.keys[usize::from(key.0)];
+        let others = self.history.key(key).replicas.iter().filter(|other| **other != host);
+        let others: Vec<Record> =
+            others.filter_map(|other| self.own_record(*other, name)).collect();
+        let is_elsewhere = |sibling: &Sibling| others.iter().any(|other| other.covers(sibling.dot));
+        self.options.network.sites.is_some()
+            && self
+                .own_record(host, name)
+                .is_some_and(|own| !own.siblings().iter().all(is_elsewhere))
     }
 
     fn partition_of(&self, key: KeyIndex) -> PartitionId {
@@ -161,6 +176,10 @@ impl Cluster {
 
     /// Makes a hint unreadable. Every write in it has another acknowledged copy.
     pub(super) fn damage_hint(&mut self, host: HostIndex) {
+        if self.options.network.sites.is_some() {
+            // A degraded put may have been acknowledged with this hint alone.
+            return;
+        }
         let key_of = |row: &Bytes| {
             let (_, _, name) = rows::parse_hint_key(row)?;
             self.key_of_name(&name)

@@ -326,7 +326,7 @@ impl Cluster {
         }
     }
 
-    fn own_record(&self, host: HostIndex, name: &ObjectName) -> Option<Record> {
+    pub(super) fn own_record(&self, host: HostIndex, name: &ObjectName) -> Option<Record> {
         let row = self.hosts[host.index()].disk.peek(Column::Objects, &rows::object_key(name))?;
         Some(StoredRecord::decode(row).ok()?.record)
     }

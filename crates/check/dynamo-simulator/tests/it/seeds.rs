@@ -197,3 +197,10 @@ fn seed_98527_a_transfer_leaves_a_put_behind_that_one_replica_and_a_hint_hold() 
 fn seed_1557_the_link_to_a_dead_process_ends_although_its_successor_is_refused() {
     holds(1557);
 }
+
+/// A local quorum acknowledges a put with one copy. Promise 1 does not cover damage to that row, so
+/// the simulator must spare it.
+#[test]
+fn seed_792_the_only_copy_of_a_local_put_is_not_damaged() {
+    holds(792);
+}
