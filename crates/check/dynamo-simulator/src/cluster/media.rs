@@ -9,8 +9,7 @@ use bytes::Bytes;
 use dynamo_checker::history::{HostIndex, KeyIndex, WriteId};
 use dynamo_protocol::{Column, rows};
 use dynamo_types::{Durability, PartitionId};
-use dynamo_versioning::StoredRecord;
-use dynamo_versioning::{Record, Sibling};
+use dynamo_versioning::{Record, Sibling, StoredRecord};
 
 use super::Cluster;
 use crate::disk::Crash;
