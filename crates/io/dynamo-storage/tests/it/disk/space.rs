@@ -211,7 +211,14 @@ fn a_compacted_database_may_take_most_of_the_disk() {
     let write = |number, value: Option<Vec<u8>>| {
         wait_until("there is room", || is_applied(replace(&engine, number, value.clone())));
     };
-    (0..10_000).for_each(|number| write(number, Some(value(number, 3000))));
+    for number in 0..10_000 {
+        write(number, Some(value(number, 3000)));
+        // The reserve follows the backlog once a second, and half of this disk fills in less.
+        if number % 500 == 499 {
+            let backlog = || engine.statistics().unwrap().pending_compaction_bytes;
+            wait_until("compaction has caught up", || backlog() == 0);
+        }
+    }
     (0..10_000).step_by(2).for_each(|number| write(number, None));
     let bytes = || engine.statistics().unwrap().columns[OBJECTS.0].bytes;
     wait_until("a round has ended", || bytes() < 17 << 20);
