@@ -1,5 +1,7 @@
 //! The command line. Its help texts are also the man pages.
 
+mod certificates;
+
 use std::net::IpAddr;
 use std::path::PathBuf;
 
@@ -7,6 +9,8 @@ use clap::{Args, CommandFactory as _, Parser, Subcommand};
 use clap_complete::Shell;
 use dynamo_init::{ClusterPlan, DATA_DIRECTORY, Machine, MachinesPlan, NodePlan};
 use dynamo_types::{PartitionCount, Replication};
+
+pub use certificates::{AddClientArguments, RenewArguments};
 
 /// The configuration file of an installed node.
 pub const INSTALLED_CONFIG: &str = "/etc/dynamo/dynamo.toml";
@@ -46,6 +50,13 @@ pub enum Command {
     ///
     /// The node joins once it has started and `dynamo cluster commit --join NAME` has run.
     AddNode(AddNodeArguments),
+    /// Make the files of a native client: client.toml, a certificate and its key.
+    AddClient(AddClientArguments),
+    /// Issue new certificates for all nodes and clients, or replace the cluster's authority.
+    ///
+    /// The keys stay the same, so nodes keep their ids and revoked clients stay revoked. A node takes
+    /// its new files at SIGHUP.
+    Renew(RenewArguments),
     /// Check or explain settings.
     Config(ConfigArguments),
     /// Print completions for a shell.

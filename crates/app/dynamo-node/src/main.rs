@@ -64,6 +64,8 @@ fn execute(command: Command) -> Result<()> {
         Command::Init(arguments) if arguments.machines.is_empty() => create(arguments),
         Command::Init(arguments) => create_on_machines(arguments),
         Command::AddNode(arguments) => add_node(arguments),
+        Command::AddClient(arguments) => add_client(&arguments.into()),
+        Command::Renew(arguments) => Ok(write!(stdout(), "{}", init::renew(&arguments.into())?)?),
         Command::Config(arguments) => config(&arguments),
         Command::Completions { shell } => completions(shell),
         Command::Man { dir } => man(&dir),
@@ -173,6 +175,15 @@ fn add_node(arguments: AddNodeArguments) -> Result<()> {
         }
     }
     writeln!(stdout(), "let it join with: dynamo cluster commit --join {name}")?;
+    Ok(())
+}
+
+fn add_client(plan: &init::ClientPlan) -> Result<()> {
+    let directory = init::add_client(plan)?;
+    let directory = directory.display();
+    writeln!(stdout(), "client {} in {directory}; keep its key.pem secret", plan.name)?;
+    writeln!(stdout(), "use it with: dynamo --config {directory}/client.toml get carts alice")?;
+    writeln!(stdout(), "revoke it with: dynamo cluster revoke {directory}/certificate.pem")?;
     Ok(())
 }
 

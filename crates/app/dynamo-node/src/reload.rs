@@ -49,6 +49,7 @@ impl Reloader {
         // The tokens come first: after the checks above, only they can still be refused.
         self.http.replace_credentials(settings.http.credentials.clone())?;
         self.endpoint.renew(&identity, &trust)?;
+        self.endpoint.close_retired_clients();
         logging::replace_filter(&settings);
         if fixed_part(settings) != fixed_part(self.at_start.clone()) {
             tracing::warn!("other settings have changed too; restart the node to apply them");

@@ -4,6 +4,8 @@ use std::fmt;
 
 use quinn::{ConnectionError, VarInt};
 
+use crate::admission::Barred;
+
 /// The application error code with which a connection is closed. The numbers are part of the wire
 /// format: they are never reused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -17,7 +19,8 @@ pub enum CloseCode {
     Replaced = 0x02,
     /// The application closed the link or removed the peer.
     Unwanted = 0x03,
-    /// The certificate's role does not match the requested protocol.
+    /// The certificate's role does not match the requested protocol. With another reason as its
+    /// text, the code also refuses revoked certificates and those of a retired authority.
     RoleRefused = 0x10,
     /// The name in the hello is not the name in the certificate.
     NameMismatch = 0x11,
@@ -121,8 +124,11 @@ impl DisconnectReason {
         match error {
             ConnectionError::TimedOut => Self::TimedOut,
             ConnectionError::Reset => Self::Restarted,
-            ConnectionError::ApplicationClosed(close) => CloseCode::from_wire(close.error_code)
-                .map_or_else(|| Self::Other(error.to_string()), Self::Peer),
+            ConnectionError::ApplicationClosed(close) => match Barred::from_text(&close.reason) {
+                Some(barred) => Self::Other(barred.text().to_owned()),
+                None => CloseCode::from_wire(close.error_code)
+                    .map_or_else(|| Self::Other(error.to_string()), Self::Peer),
+            },
             other => Self::Other(other.to_string()),
         }
     }

@@ -360,6 +360,19 @@ impl Endpoint {
         self.shared.renew(identity, trust)
     }
 
+    /// Closes the links of the clients and administrators whose authority the last
+    /// [`renew`](Self::renew) no longer trusts. Links between nodes continue.
+    pub fn close_retired_clients(&self) {
+        let trust = self.shared.trust();
+        self.shared.registry().close_retired_clients(&trust);
+    }
+
+    /// Closes the links of peers with these [key digests](crate::public_key_digest), and refuses
+    /// all certificates of these keys for as long as the endpoint exists.
+    pub fn revoke(&self, keys: impl IntoIterator<Item = [u8; 32]>) {
+        self.shared.registry().revoke(keys);
+    }
+
     /// A snapshot of the endpoint's counters.
     #[must_use]
     pub fn counters(&self) -> Counters {

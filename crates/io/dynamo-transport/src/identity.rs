@@ -9,8 +9,10 @@ use std::fmt;
 use rustls::RootCertStore;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
-use rustls::server::WebPkiClientVerifier;
+use rustls::server::danger::ClientCertVerifier as _;
 use thiserror::Error;
+
+use crate::admission::{DiallerVerifier, key_digest};
 
 /// What a peer may do. The role decides which protocol it may speak.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -97,7 +99,15 @@ impl PeerIdentity {
         format!("{}{}", self.name, self.role.suffix())
     }
 
-    fn from_dns_name(dns_name: &str) -> Option<Self> {
+    /// Reads the identity from the first certificate of a PEM text, without verifying it.
+    ///
+    /// # Errors
+    /// The text cannot be read, or the certificate does not name exactly one peer.
+    pub fn from_pem(certificate: &[u8]) -> Result<Self, CertificateError> {
+        Self::from_certificate(&read_certificates(certificate)?[0])
+    }
+
+    pub(crate) fn from_dns_name(dns_name: &str) -> Option<Self> {
         Role::ALL.into_iter().find_map(|role| {
             let name = PeerName::new(dns_name.strip_suffix(role.suffix())?).ok()?;
             Some(Self { role, name })
@@ -224,9 +234,7 @@ impl Trust {
     /// [`CertificateError::Refused`], with the reason as its source.
     pub fn verify(&self, identity: &Identity) -> Result<(), CertificateError> {
         let refused = CertificateError::Refused;
-        let provider = rustls::crypto::ring::default_provider().into();
-        let verifier = WebPkiClientVerifier::builder_with_provider(self.roots.clone(), provider);
-        let verifier = verifier.build().map_err(|error| refused(error.into()))?;
+        let verifier = DiallerVerifier::new(self).map_err(|error| refused(error.into()))?;
         let (own, issuers) = identity.certificate_chain.split_at(1);
         let verified = verifier.verify_client_cert(&own[0], issuers, UnixTime::now());
         verified.map(drop).map_err(|error| refused(error.into()))
@@ -241,11 +249,13 @@ impl Trust {
 pub fn public_key_digest(certificate: &[u8]) -> Result<[u8; 32], CertificateError> {
     let chain = read_certificates(certificate)?;
     let parsed = webpki::EndEntityCert::try_from(&chain[0]).map_err(CertificateError::Malformed)?;
-    Ok(*blake3::hash(&parsed.subject_public_key_info()).as_bytes())
+    Ok(key_digest(&parsed))
 }
 
 /// Reads all certificates of a text, which must hold at least one.
-fn read_certificates(text: &[u8]) -> Result<Vec<CertificateDer<'static>>, CertificateError> {
+pub(crate) fn read_certificates(
+    text: &[u8],
+) -> Result<Vec<CertificateDer<'static>>, CertificateError> {
     let read: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(text).collect();
     match read {
         Err(source) => Err(CertificateError::Pem { what: "certificates", source }),

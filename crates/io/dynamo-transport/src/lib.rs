@@ -26,6 +26,7 @@
 //! [`frame`] (encodings, without IO), [`limits`], [`lane`], [`link`] (one connection), [`endpoint`]
 //! (all connections), [`event`], [`counters`], [`close`] (why connections end).
 
+mod admission;
 #[cfg(feature = "issue")]
 pub mod certificates;
 mod clock;

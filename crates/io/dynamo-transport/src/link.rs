@@ -13,6 +13,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use thiserror::Error;
 
+use crate::admission::{Barred, Certified};
 use crate::close::CloseCode;
 use crate::counters::{self, Tally};
 use crate::identity::PeerIdentity;
@@ -49,6 +50,20 @@ pub struct Link {
     pub sender: LinkSender,
 }
 
+impl Link {
+    /// Whether the peer is a client whose certificate allows only reads. The caller enforces that.
+    #[must_use]
+    pub fn is_read_only(&self) -> bool {
+        self.sender.certified.is_read_only
+    }
+
+    /// The [`public_key_digest`](crate::public_key_digest) of the peer's certificate.
+    #[must_use]
+    pub fn public_key_digest(&self) -> [u8; 32] {
+        self.sender.certified.key
+    }
+}
+
 /// Sends on a link. All clones send on the same link, and dropping them does not end it.
 #[derive(Clone)]
 pub struct LinkSender {
@@ -57,6 +72,7 @@ pub struct LinkSender {
     pub(crate) tally: Arc<Tally>,
     /// Why this side closed the connection, if it did.
     pub(crate) closed_with: Arc<OnceLock<CloseCode>>,
+    pub(crate) certified: Arc<Certified>,
 }
 
 /// Why a frame was not queued.
@@ -175,6 +191,15 @@ impl LinkSender {
     pub(crate) fn close_with(&self, code: CloseCode) {
         let code = *self.closed_with.get_or_init(|| code);
         self.connection.close(code.wire(), code.text().as_bytes());
+    }
+
+    /// Closes the link, and tells the peer why its certificate no longer counts.
+    pub(crate) fn bar(&self, barred: Barred) {
+        if self.closed_with.set(CloseCode::Unwanted).is_ok() {
+            let address = self.connection.remote_address();
+            tracing::warn!(%address, reason = barred.text(), "closing the link of a peer");
+            self.connection.close(CloseCode::RoleRefused.wire(), barred.text().as_bytes());
+        }
     }
 
     /// QUIC's current statistics of the link.

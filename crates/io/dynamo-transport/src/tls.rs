@@ -7,13 +7,14 @@ use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, Server
 use rustls::client::{Resumption, verify_server_cert_signed_by_trust_anchor};
 use rustls::crypto::{CryptoProvider, ring, verify_tls13_signature};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
-use rustls::server::{NoServerSessionStorage, ParsedCertificate, WebPkiClientVerifier};
+use rustls::server::{NoServerSessionStorage, ParsedCertificate};
 use rustls::{
     CipherSuite, ClientConfig, DigitallySignedStruct, Error, PeerIncompatible, RootCertStore,
     ServerConfig, SignatureScheme, version::TLS13,
 };
 use thiserror::Error as ThisError;
 
+use crate::admission::DiallerVerifier;
 use crate::identity::{Identity, Role, Trust};
 
 /// Which of the two protocols a connection speaks. ALPN carries its name.
@@ -67,9 +68,7 @@ fn provider() -> Arc<CryptoProvider> {
 
 /// The configuration for accepting connections from nodes and clients.
 pub(crate) fn server(identity: &Identity, trust: &Trust) -> Result<QuicServerConfig, TlsError> {
-    let verifier = WebPkiClientVerifier::builder_with_provider(trust.roots.clone(), provider())
-        .build()
-        .map_err(TlsError::Trust)?;
+    let verifier = Arc::new(DiallerVerifier::new(trust).map_err(TlsError::Trust)?);
     let mut config = ServerConfig::builder_with_provider(provider())
         .with_protocol_versions(&[&TLS13])
         .expect("the provider speaks TLS 1.3")

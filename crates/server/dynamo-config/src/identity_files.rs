@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use dynamo_transport::certificates::{IssueError, PeerKey};
+use dynamo_transport::certificates::{Certificate, IssueError, PeerKey};
 use dynamo_transport::identity::CertificateError;
 use dynamo_transport::{Identity, Role, Trust, public_key_digest};
 use dynamo_types::NodeId;
@@ -21,8 +21,15 @@ pub mod names {
     pub const KEY: &str = "key.pem";
     /// The cluster secret, 64 hexadecimal digits.
     pub const SECRET: &str = "cluster-secret";
-    /// The cluster's authority, PEM.
+    /// The trusted authorities, PEM: two while one replaces the other.
     pub const AUTHORITY: &str = "ca.pem";
+    /// The cluster's former authorities, PEM. They are not trusted, and only show that the directory
+    /// belongs to the cluster whose genesis names one of them.
+    pub const RETIRED_AUTHORITIES: &str = "retired-ca.pem";
+    /// The certificate for `http.tls.certificate`, PEM.
+    pub const HTTPS_CERTIFICATE: &str = "https-certificate.pem";
+    /// The private key for `http.tls.key`, PEM.
+    pub const HTTPS_KEY: &str = "https-key.pem";
 }
 
 /// Why an identity cannot be used.
@@ -121,8 +128,8 @@ pub fn node_id(public_key_digest: [u8; 32]) -> NodeId {
     NodeId(u64::from_be_bytes(first))
 }
 
-/// Reads and checks an identity directory. The authority must have the fingerprint of the genesis
-/// file.
+/// Reads and checks an identity directory. One of its authorities, trusted or retired, must have
+/// the fingerprint of the genesis file.
 ///
 /// # Errors
 /// The error names the file and what is wrong with it.
@@ -153,8 +160,12 @@ pub fn read(directory: &Path, ca_fingerprint: &[u8; 32]) -> Result<NodeIdentity,
         let found = peer.dns_name();
         return Err(IdentityError::OtherName { path: certificate_path, found, expected: node });
     }
-    let authority_digest = public_key_digest(&authority).map_err(invalid(&authority_path))?;
-    if authority_digest != *ca_fingerprint {
+    let retired_path = directory.join(names::RETIRED_AUTHORITIES);
+    let has_first = |path: &Path| -> Result<bool, IdentityError> {
+        let authorities = read_certificates(path)?;
+        Ok(authorities.iter().any(|authority| authority.public_key_digest() == *ca_fingerprint))
+    };
+    if !(has_first(&authority_path)? || retired_path.exists() && has_first(&retired_path)?) {
         return Err(IdentityError::OtherAuthority { path: authority_path });
     }
     let trust = Trust::from_pem(&authority).map_err(invalid(&authority_path))?;
@@ -166,6 +177,17 @@ pub fn read(directory: &Path, ca_fingerprint: &[u8; 32]) -> Result<NodeIdentity,
 pub fn verify(directory: &Path, identity: &Identity, trust: &Trust) -> Result<(), IdentityError> {
     let path = directory.join(names::CERTIFICATE);
     trust.verify(identity).map_err(|source| IdentityError::Invalid { path, source })
+}
+
+/// Reads the certificates of a file, of which there is at least one.
+///
+/// # Errors
+/// The file cannot be read, or holds no certificate or a malformed one.
+pub fn read_certificates(path: &Path) -> Result<Vec<Certificate>, IdentityError> {
+    let text = dynamo_text::read(path)
+        .map_err(|source| IdentityError::Read { path: path.to_owned(), source })?;
+    Certificate::all_from_pem(&text)
+        .map_err(|source| IdentityError::Certificate { path: path.to_owned(), source })
 }
 
 fn read_file(directory: &Path, name: &str) -> Result<(PathBuf, Vec<u8>), IdentityError> {

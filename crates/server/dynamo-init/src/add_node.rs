@@ -10,15 +10,14 @@ use dynamo_config::addresses::{NoMachine, check_announced};
 use dynamo_config::config_file;
 use dynamo_config::genesis_file::{self, GenesisFileError};
 use dynamo_config::identity_files::names;
-use dynamo_config::settings::{WEIGHT_MAX, is_host_and_port};
+use dynamo_config::settings::{Advertise, WEIGHT_MAX, is_host_and_port};
 use dynamo_membership::{Genesis, GenesisMember};
 use dynamo_ring::Zone;
-use dynamo_transport::certificates::{Authority, IssueError, PeerKey};
-use dynamo_transport::identity::CertificateError;
-use dynamo_transport::public_key_digest;
+use dynamo_transport::certificates::IssueError;
 use dynamo_types::NodeId;
 use thiserror::Error;
 
+use crate::authorities::{self, Authorities, OperatorFileError, read};
 use crate::machines::TOKEN_FILE;
 use crate::{Files, Machine, NODE_TOML, WriteError, is_directory_name, toml_text};
 
@@ -107,14 +106,9 @@ pub enum AddNodeError {
         /// The path that exists.
         path: PathBuf,
     },
-    /// A file that `init` left with the operator cannot be read.
-    #[error("cannot read {}, which `dynamo-node init` created", path.display())]
-    Read {
-        /// The file.
-        path: PathBuf,
-        /// The cause.
-        source: std::io::Error,
-    },
+    /// A file that `init` left with the operator cannot be used.
+    #[error(transparent)]
+    Operator(#[from] OperatorFileError),
     /// The operator has no HTTP token for a node on a machine of its own.
     #[error(
         "{} does not exist: put it back if it was moved; if this cluster was made without --node, \
@@ -128,30 +122,6 @@ pub enum AddNodeError {
     /// The authority cannot be used.
     #[error("cannot make certificates")]
     Issue(#[from] IssueError),
-    /// The authority's certificate cannot be read.
-    #[error("{} holds no usable certificate", path.display())]
-    Certificate {
-        /// The file.
-        path: PathBuf,
-        /// The cause.
-        source: CertificateError,
-    },
-    /// The authority is not the one that the genesis file names.
-    #[error("{} is not the authority that the genesis file names", path.display())]
-    OtherAuthority {
-        /// The file.
-        path: PathBuf,
-    },
-    /// The key does not belong to the authority's certificate.
-    #[error(
-        "{} is not the key of this cluster's authority, so the members would refuse the new node; \
-         put back the key that `dynamo-node init` created for this cluster",
-        path.display()
-    )]
-    OtherKey {
-        /// The file.
-        path: PathBuf,
-    },
     /// A file could not be written.
     #[error(transparent)]
     Write(#[from] WriteError),
@@ -182,13 +152,16 @@ pub fn add_machine(
 fn add(plan: &NodePlan, machine: Option<(&Machine, &str)>) -> Result<AddedNode, AddNodeError> {
     let genesis = genesis_file::read(&plan.directory.join("genesis.toml"))?;
     let zone = check(plan, &genesis)?;
-    let (authority, secret) = operators_files(&plan.directory, &genesis)?;
+    let authorities = Authorities::read(&plan.directory, &genesis)?;
+    let authority = authorities.issuer(authorities::KEY)?;
+    let secret = read(&plan.directory.join("ca").join(names::SECRET))?;
     let directory = plan.directory.join(&plan.name);
     if directory.exists() {
         return Err(AddNodeError::Exists { path: directory });
     }
     let mut files = Files::new(&plan.directory);
-    let node = files.identity(&plan.name, &authority, &secret)?;
+    let addresses = [&plan.address, &plan.http_address];
+    let node = files.identity(&plan.name, (&authority, &authorities), &secret, addresses)?;
     let shares_machine = machine.is_some_and(|(machine, _)| {
         known_addresses(&plan.directory, &genesis).any(|address| machine.hosts(&address))
     });
@@ -199,10 +172,10 @@ fn add(plan: &NodePlan, machine: Option<(&Machine, &str)>) -> Result<AddedNode, 
             if !path.exists() {
                 return Err(AddNodeError::NoToken { path });
             }
-            let token = read(path)?;
+            let token = read(&path)?;
             // The same text as on the other nodes, so that the format is the one with which the
             // cluster began.
-            let genesis_text = read(plan.directory.join("genesis.toml"))?;
+            let genesis_text = read(&plan.directory.join("genesis.toml"))?;
             machine.add_files(&mut files, &genesis_text, &token);
             let further_data = shares_machine.then(|| machine.further_data(data));
             machine.toml(further_data.as_deref().unwrap_or(data), &genesis.members)
@@ -215,13 +188,16 @@ fn add(plan: &NodePlan, machine: Option<(&Machine, &str)>) -> Result<AddedNode, 
 }
 
 /// The addresses of the nodes of the genesis, and of the added nodes whose files are still here.
-fn known_addresses(directory: &Path, genesis: &Genesis) -> impl Iterator<Item = String> {
-    // Most entries are no directories of added nodes, so an entry that does not load is no error.
-    let added = std::fs::read_dir(directory).into_iter().flatten().flatten().filter_map(|entry| {
-        let file = entry.path().join("dynamo.toml");
-        config_file::load(&file, [], &[], Path::new("")).ok()?.advertise.address
-    });
+pub(crate) fn known_addresses(directory: &Path, genesis: &Genesis) -> impl Iterator<Item = String> {
+    let entries = std::fs::read_dir(directory).into_iter().flatten().flatten();
+    let added = entries.filter_map(|entry| advertised(&entry.path())?.address);
     genesis.members.iter().map(|member| member.address.clone()).chain(added)
+}
+
+/// What the node in this directory advertises. Most directories are not those of added nodes, so a
+/// configuration that does not load is no error.
+pub(crate) fn advertised(node: &Path) -> Option<Advertise> {
+    Some(config_file::load(&node.join("dynamo.toml"), [], &[], Path::new("")).ok()?.advertise)
 }
 
 /// Checks the plan, and returns the node's zone.
@@ -263,32 +239,6 @@ fn zone_of_its_own(name: &str, members: &[GenesisMember]) -> Result<String, AddN
         return Err(AddNodeError::ZoneNeeded { zones });
     }
     Ok(zone)
-}
-
-fn read(path: PathBuf) -> Result<String, AddNodeError> {
-    dynamo_text::read(&path).map_err(|source| AddNodeError::Read { path, source })
-}
-
-/// The cluster's authority and its secret.
-fn operators_files(
-    directory: &Path,
-    genesis: &Genesis,
-) -> Result<(Authority, String), AddNodeError> {
-    let certificate_path = directory.join("ca/certificate.pem");
-    let certificate = read(certificate_path.clone())?;
-    let key_path = directory.join("ca/key.pem");
-    let key = read(key_path.clone())?;
-    let secret = read(directory.join("ca").join(names::SECRET))?;
-    let digest = public_key_digest(certificate.as_bytes())
-        .map_err(|source| AddNodeError::Certificate { path: certificate_path.clone(), source })?;
-    if digest != genesis.ca_fingerprint {
-        return Err(AddNodeError::OtherAuthority { path: certificate_path });
-    }
-    let authority = Authority::from_pem(&certificate, &key)?;
-    if PeerKey::from_pem(&key)?.public_key_digest() != digest {
-        return Err(AddNodeError::OtherKey { path: key_path });
-    }
-    Ok((authority, secret))
 }
 
 /// The part of a node's configuration that is needed only if the genesis file does not name the
@@ -380,7 +330,10 @@ mod tests {
         let other_key = cluster(other.path(), &[]).join("ca/key.pem");
         std::fs::copy(other_key, directory.join("ca/key.pem")).unwrap();
         let refused = add_node(&plan(&directory));
-        assert!(matches!(refused, Err(AddNodeError::OtherKey { .. })), "{refused:?}");
+        assert!(
+            matches!(refused, Err(AddNodeError::Operator(OperatorFileError::OtherKey { .. }))),
+            "{refused:?}"
+        );
         assert!(!directory.join("node-4").exists());
     }
 
@@ -442,6 +395,9 @@ mod tests {
             std::fs::copy(other.join("ca").join(name), directory.join("ca").join(name)).unwrap();
         }
         let refused = add_node(&plan(&directory)).unwrap_err();
-        assert!(matches!(refused, AddNodeError::OtherAuthority { .. }), "{refused}");
+        assert!(
+            matches!(refused, AddNodeError::Operator(OperatorFileError::OtherAuthority { .. })),
+            "{refused}"
+        );
     }
 }

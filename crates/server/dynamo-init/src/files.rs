@@ -1,4 +1,4 @@
-//! Collects new files in memory, and then writes all of them or none.
+//! Collects files in memory. Then it creates all of them or none, or replaces them one by one.
 
 use std::collections::BTreeSet;
 use std::io::{ErrorKind, Write as _};
@@ -10,6 +10,8 @@ use dynamo_transport::certificates::{Authority, IssueError, PEER_VALIDITY, PeerK
 use dynamo_transport::{PeerName, Role};
 use dynamo_types::NodeId;
 use thiserror::Error;
+
+use crate::authorities::Authorities;
 
 pub(crate) struct Files {
     pub(crate) root: PathBuf,
@@ -29,13 +31,14 @@ impl Files {
         self.add(path, text, true);
     }
 
-    /// Adds the identity of a new node: key, certificate, cluster secret and authority. Returns the
-    /// node's id.
+    /// Adds the identity of a new node: keys, certificates, cluster secret and authorities. Returns
+    /// the node's id.
     pub(crate) fn identity(
         &mut self,
         directory: &str,
-        authority: &Authority,
+        (authority, authorities): (&Authority, &Authorities),
         secret: &str,
+        addresses: [&String; 2],
     ) -> Result<NodeId, IssueError> {
         let key = PeerKey::generate()?;
         let node = node_id(key.public_key_digest());
@@ -45,7 +48,10 @@ impl Files {
         self.public(&format!("{identity}/{}", names::CERTIFICATE), &issued.certificate_pem);
         self.secret(&format!("{identity}/{}", names::KEY), &issued.private_key_pem);
         self.secret(&format!("{identity}/{}", names::SECRET), secret);
-        self.public(&format!("{identity}/{}", names::AUTHORITY), authority.certificate_pem());
+        authorities.add_for_node(self, &identity);
+        let https = authority.issue_https(&crate::https::hosts(addresses))?;
+        self.public(&format!("{identity}/{}", names::HTTPS_CERTIFICATE), &https.certificate_pem);
+        self.secret(&format!("{identity}/{}", names::HTTPS_KEY), &https.private_key_pem);
         Ok(node)
     }
 
@@ -53,12 +59,35 @@ impl Files {
         write_all(&self.files)
     }
 
+    /// Makes [`replace`](Self::replace) remove a file, if it exists.
+    pub(crate) fn remove(&mut self, path: &str) {
+        self.add(path, "", false);
+    }
+
+    /// Puts the files in place in their order. After a crash, each is either old or new, and no
+    /// file is new unless all earlier ones are.
+    pub(crate) fn replace(&self) -> Result<(), WriteError> {
+        self.files.iter().try_for_each(|file| {
+            replace_one(file).map_err(|source| WriteError { path: file.path.clone(), source })
+        })
+    }
+
+    #[cfg(test)]
+    pub(crate) fn len(&self) -> usize {
+        self.files.len()
+    }
+
+    #[cfg(test)]
+    pub(crate) fn truncate(&mut self, count: usize) {
+        self.files.truncate(count);
+    }
+
     fn add(&mut self, path: &str, text: &str, secret: bool) {
         self.files.push(PlannedFile { path: self.root.join(path), text: text.to_owned(), secret });
     }
 }
 
-/// A file could not be written. The files written before it were removed where possible.
+/// A file could not be written. New files that were written before it were removed where possible.
 #[derive(Debug, Error)]
 #[error("cannot write {}", path.display())]
 pub struct WriteError {
@@ -70,6 +99,7 @@ pub struct WriteError {
 
 struct PlannedFile {
     path: PathBuf,
+    /// Empty for a file to remove.
     text: String,
     secret: bool,
 }
@@ -122,6 +152,24 @@ fn write_one(file: &PlannedFile) -> std::io::Result<()> {
     let mut open = options.write(true).create_new(true).mode(mode).open(&file.path)?;
     open.write_all(file.text.as_bytes())?;
     open.sync_all()
+}
+
+fn replace_one(file: &PlannedFile) -> std::io::Result<()> {
+    let remove = |path: &Path| match std::fs::remove_file(path) {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
+        removed => removed,
+    };
+    if file.text.is_empty() {
+        remove(&file.path)?;
+    } else {
+        let path = file.path.with_extension("new");
+        // An interrupted command may have left its draft.
+        remove(&path)?;
+        let draft = PlannedFile { path, text: file.text.clone(), secret: file.secret };
+        write_one(&draft)?;
+        std::fs::rename(&draft.path, &file.path)?;
+    }
+    std::fs::File::open(file.path.parent().expect("a file lies in a directory"))?.sync_all()
 }
 
 #[cfg(test)]

@@ -2,17 +2,22 @@
 //! the operator.
 //!
 //! [`create`] makes a cluster whose nodes share one address, [`create_on_machines`] one with a
-//! machine for each node. [`add_node`] adds a node to an existing cluster.
+//! machine for each node. [`add_node`] and [`add_client`] extend an existing cluster, and
+//! [`renew`] replaces its certificates.
 //!
 //! Everything is made in memory first and checked as a node would check it, so that a cluster
 //! that cannot work leaves nothing behind.
 
+mod add_client;
 mod add_node;
+mod authorities;
 mod files;
+mod https;
 mod machines;
+mod renew;
 mod zone_loss;
 
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
 
 use dynamo_config::addresses::is_of_a_machine;
@@ -26,13 +31,17 @@ use dynamo_transport::{PeerName, Role, public_key_digest};
 use dynamo_types::{ClusterId, NodeId, PartitionCount, Replication};
 use thiserror::Error;
 
+pub use add_client::{AddClientError, ClientPlan, ClientRole, add_client};
 pub use add_node::{AddNodeError, AddedNode, NodePlan, add_machine, add_node};
+use authorities::Authorities;
+pub use authorities::OperatorFileError;
 use files::Files;
 pub use files::WriteError;
 pub use machines::{
     DATA_DIRECTORY, Machine, MachineError, MachinesPlan, START_COMMANDS, create_on_machines,
     next_steps,
 };
+pub use renew::{AuthorityStep, Renewal, RenewalError, RenewalPlan, renew};
 pub use zone_loss::zone_loss_advice;
 
 /// The plan of a cluster whose nodes share one address.
@@ -122,9 +131,11 @@ pub fn create(plan: &ClusterPlan) -> Result<Genesis, InitError> {
     let mut draft = Draft::new(&plan.directory, &plan.name)?;
     let mut members = Vec::with_capacity(usize::from(plan.nodes));
     for number in 1..=plan.nodes {
-        let node = draft.identity(&format!("node-{number}"))?;
+        let address = |base: u16| SocketAddr::new(plan.host, base + number).to_string();
+        let addresses = [address(plan.quic_base), address(plan.http_base)];
+        let node = draft.identity(&format!("node-{number}"), addresses.each_ref())?;
         draft.files.secret(&format!("node-{number}/dynamo.toml"), NODE_TOML);
-        members.push(member(plan, number, node));
+        members.push(member(plan, number, node, addresses));
     }
     let genesis = draft.genesis(plan.replication, plan.partition_count, members)?;
     draft.write(&genesis)?;
@@ -151,6 +162,7 @@ fn check(plan: &ClusterPlan) -> Result<(), InitError> {
 /// A cluster that exists in memory only.
 struct Draft {
     authority: Authority,
+    authorities: Authorities,
     /// The cluster's secret, as its files hold it.
     secret: String,
     files: Files,
@@ -162,17 +174,24 @@ impl Draft {
         let secret = format!("{}\n", random_text().map_err(InitError::Randomness)?);
         let authority = Authority::create(name)?;
         let mut files = Files::new(directory);
-        files.public("ca/certificate.pem", authority.certificate_pem());
-        files.secret("ca/key.pem", &authority.private_key_pem());
+        files.public(authorities::TRUSTED, authority.certificate_pem());
+        files.secret(authorities::KEY, &authority.private_key_pem());
         // `add-node` needs the secret for nodes that join later. Keeping it here adds no risk,
         // because the authority's key beside it already gives access to everything.
         files.secret(&format!("ca/{}", names::SECRET), &secret);
-        Ok(Self { authority, secret, files })
+        let authorities =
+            Authorities::first(directory, renew::just_made(authority.certificate_pem()));
+        Ok(Self { authority, authorities, secret, files })
     }
 
     /// Makes the identity of a node in its directory.
-    fn identity(&mut self, directory: &str) -> Result<NodeId, IssueError> {
-        self.files.identity(directory, &self.authority, &self.secret)
+    fn identity(&mut self, directory: &str, addresses: [&String; 2]) -> Result<NodeId, IssueError> {
+        self.files.identity(
+            directory,
+            (&self.authority, &self.authorities),
+            &self.secret,
+            addresses,
+        )
     }
 
     /// Creates the genesis, and checks it as a node would.
@@ -201,8 +220,9 @@ impl Draft {
         let issued = self.authority.issue(Role::Admin, &operator)?;
         self.files.public("client/identity/certificate.pem", &issued.certificate_pem);
         self.files.secret("client/identity/key.pem", &issued.private_key_pem);
-        self.files.public("client/identity/ca.pem", self.authority.certificate_pem());
-        self.files.public("client/client.toml", &client_toml(&genesis.members));
+        self.authorities.add_for_client(&mut self.files, "client/identity");
+        let seeds = genesis.members.iter().map(|member| member.address.clone());
+        self.files.public("client/client.toml", &client_toml(seeds, "identity/"));
         // The genesis is written last: no node starts without it, so a partly written cluster does
         // no harm.
         self.files.public("genesis.toml", &genesis_file::render(genesis));
@@ -218,18 +238,22 @@ fn random_text() -> Result<String, getrandom::Error> {
     Ok(blake3::Hash::from_bytes(bytes).to_hex().to_string())
 }
 
-fn member(plan: &ClusterPlan, number: u16, node: NodeId) -> GenesisMember {
+fn member(
+    plan: &ClusterPlan,
+    number: u16,
+    node: NodeId,
+    [address, http_address]: [String; 2],
+) -> GenesisMember {
     let zone = if plan.zones.is_empty() {
         format!("zone-{number}")
     } else {
         plan.zones[usize::from(number - 1) % plan.zones.len()].clone()
     };
-    let address = |base: u16| std::net::SocketAddr::new(plan.host, base + number).to_string();
     GenesisMember {
         node,
         name: format!("node-{number}"),
-        address: address(plan.quic_base),
-        http_address: address(plan.http_base),
+        address,
+        http_address,
         weight: 1,
         zone: Zone::new(zone),
     }
@@ -241,11 +265,12 @@ genesis = \"../genesis.toml\"\n\
 identity = \"identity\"\n\
 data = \"data\"\n";
 
-fn client_toml(members: &[GenesisMember]) -> String {
-    let seeds: Vec<_> = members.iter().map(|m| format!("\"{}\"", m.address)).collect();
+/// `identity` is the path from this file to the certificate: empty, or with a final slash.
+fn client_toml(seeds: impl Iterator<Item = String>, identity: &str) -> String {
+    let seeds: Vec<_> = seeds.map(|seed| toml_text(&seed)).collect();
     format!(
-        "seeds = [{}]\ncertificate = \"identity/certificate.pem\"\nkey = \"identity/key.pem\"\n\
-         ca = \"identity/ca.pem\"\n",
+        "seeds = [{}]\ncertificate = \"{identity}certificate.pem\"\nkey = \"{identity}key.pem\"\n\
+         ca = \"{identity}ca.pem\"\n",
         seeds.join(", ")
     )
 }

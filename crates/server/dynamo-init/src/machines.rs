@@ -5,6 +5,7 @@
 //! operator gets a copy of it.
 
 use std::collections::BTreeMap;
+use std::fmt;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
@@ -17,7 +18,7 @@ use dynamo_ring::Zone;
 use dynamo_types::{PartitionCount, Replication};
 use thiserror::Error;
 
-use crate::{Draft, Files, InitError, NodePlan, is_directory_name, random_text, toml_text};
+use crate::{Draft, Files, InitError, NodePlan, https, is_directory_name, random_text, toml_text};
 
 /// The default data directory of a node on its own machine. It is not `/var/lib/dynamo` itself,
 /// because further nodes of the machine keep their data beside it.
@@ -45,7 +46,7 @@ pub struct Machine {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-enum Host {
+pub(crate) enum Host {
     Address(IpAddr),
     /// In lower case.
     Name(String),
@@ -262,12 +263,29 @@ impl Machine {
              genesis = \"genesis.toml\"\nidentity = \"identity\"\ndata = {data}\n{listen}\n\
              # HTTP requests need the token in this file: Authorization: Bearer TOKEN\n\
              [[http.tokens]]\nprincipal = \"operator\"\ntoken_file = \"{TOKEN_FILE}\"\n\
-             permissions = [\"read\", \"write\", \"admin\"]\n"
+             permissions = [\"read\", \"write\", \"admin\"]\n{}",
+            https::SETTINGS
         )
     }
 }
 
+impl fmt::Display for Host {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Address(address) => address.fmt(f),
+            Self::Name(name) => name.fmt(f),
+        }
+    }
+}
+
 impl Host {
+    pub(crate) fn is_loopback(&self) -> bool {
+        match self {
+            Self::Address(address) => address.is_loopback(),
+            Self::Name(name) => name == "localhost",
+        }
+    }
+
     fn with_port(&self, port: u16) -> String {
         format!("{}:{port}", self.bracketed())
     }
@@ -315,7 +333,7 @@ pub fn create_on_machines(plan: &MachinesPlan) -> Result<Genesis, InitError> {
     let mut draft = Draft::new(&plan.directory, &plan.name)?;
     let mut members = Vec::with_capacity(plan.machines.len());
     for machine in &plan.machines {
-        let node = draft.identity(&machine.name)?;
+        let node = draft.identity(&machine.name, [&machine.address(), &machine.http_address()])?;
         members.push(GenesisMember {
             node,
             name: machine.name.clone(),
@@ -372,13 +390,16 @@ pub fn next_steps(plan: &MachinesPlan) -> String {
      dynamo --config {client}/client.toml get carts alice
    The same over HTTP:
      curl -H \"Authorization: Bearer $(cat {client}/{TOKEN_FILE})\" http://{http}/v1/kv/carts/alice
+4. HTTP sends that token in clear. For HTTPS, uncomment [http.tls] at the end of each dynamo.toml,
+   and restart the node. Its certificate is ready, and clients need the cluster's authority:
+     curl --cacert {client}/identity/ca.pem https://{http}/healthz
 Keep {ca} secret and safe: its key makes further nodes and clients of this cluster.
 "
     )
 }
 
 /// Quotes a path so that a shell reads it as one word.
-fn shell_word(path: &Path) -> String {
+pub(crate) fn shell_word(path: &Path) -> String {
     dynamo_text::shell_word(&path.to_string_lossy())
 }
 

@@ -92,10 +92,10 @@ async fn take(shared: &Arc<Shared>, incoming: Incoming) {
         }
     };
     let greeting = greeting::as_acceptor(shared, &connection);
-    let refusal = match timeout(deadline, greeting).await {
+    let error = match timeout(deadline, greeting).await {
         Ok(Ok(greeted)) => match shared.install(connection.clone(), &greeted) {
             Ok(_link) => return,
-            Err(code) => code,
+            Err(error) => error,
         },
         Ok(Err(GreetingError::Copy)) => return,
         Ok(Err(GreetingError::Lost(error))) => {
@@ -106,14 +106,16 @@ async fn take(shared: &Arc<Shared>, incoming: Incoming) {
             }
             return;
         }
-        Ok(Err(error)) => error.close_code().unwrap_or(CloseCode::Dropped),
-        Err(_) => CloseCode::HelloTimeout,
+        Ok(Err(error)) => error,
+        Err(_) => GreetingError::Refused(CloseCode::HelloTimeout),
     };
-    if refusals::is_permanent(refusal) && shared.refusals.should_log(address.ip(), refusal.text()) {
-        warn!(%address, reason = %refusal, "a peer was refused");
+    let (code, reason) = error.refusal().expect("the connection still exists");
+    let peer = greeting::certified_peer(&connection).map(tracing::field::display);
+    if refusals::is_permanent(code) && shared.refusals.should_log(address.ip(), reason) {
+        warn!(%address, peer, %reason, "a peer was refused");
     } else {
-        debug!(%address, reason = %refusal, "peer refused");
+        debug!(%address, peer, %reason, "peer refused");
     }
-    shared.tally.count_refusal(refusal);
-    connection.close(refusal.wire(), refusal.text().as_bytes());
+    shared.tally.count_refusal(code);
+    connection.close(code.wire(), reason.as_bytes());
 }

@@ -14,6 +14,7 @@ pub(super) struct Configs {
     pub(super) server: ServerConfig,
     node: ClientConfig,
     client: ClientConfig,
+    pub(super) trust: Trust,
 }
 
 impl Configs {
@@ -28,6 +29,7 @@ impl Configs {
             server: tuning::server(tls::server(identity, trust)?, transport),
             node: dial(Protocol::Node)?,
             client: dial(Protocol::Client)?,
+            trust: trust.clone(),
         })
     }
 

@@ -114,15 +114,15 @@ async fn greet(
     let address = copies::plain_address(&connection);
     let greeted = greeting::as_dialler(shared, &connection, protocol, expected_name);
     let installed = match greeted.await {
-        Ok(greeted) => shared.install(connection.clone(), &greeted).map_err(GreetingError::Refused),
+        Ok(greeted) => shared.install(connection.clone(), &greeted),
         Err(error) => Err(error),
     };
     installed.map_err(|error| {
         copies::heed_refusal(shared, &connection);
-        match error.close_code() {
-            Some(code) => {
+        match error.refusal() {
+            Some((code, reason)) => {
                 shared.tally.count_refusal(code);
-                connection.close(code.wire(), code.text().as_bytes());
+                connection.close(code.wire(), reason.as_bytes());
             }
             None => counters::add(&shared.tally.handshakes_failed, 1),
         }
@@ -140,7 +140,7 @@ fn dial_error(address: SocketAddr, error: GreetingError) -> DialError {
             code: Some(code),
             reason: code.text().to_owned(),
         },
-        GreetingError::Copy => DialError::HelloRefused {
+        GreetingError::Copy | GreetingError::Barred(..) => DialError::HelloRefused {
             address,
             by_peer: false,
             code: None,

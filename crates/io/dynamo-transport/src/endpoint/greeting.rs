@@ -10,6 +10,7 @@ use tracing::debug;
 
 use super::copies;
 use super::shared::Shared;
+use crate::admission::{Barred, Certified};
 use crate::close::CloseCode;
 use crate::hello::{
     Fingerprints, HELLO_BODY_BYTES_MAX, HELLO_HEADER_BYTES, Hello, HelloHeader, Incarnation,
@@ -23,6 +24,7 @@ use crate::tls::Protocol;
 pub(super) struct Greeted {
     pub(super) protocol: Protocol,
     pub(super) peer: PeerIdentity,
+    pub(super) certified: Certified,
     pub(super) version: u16,
     pub(super) fingerprint: Bytes,
     pub(super) incarnation: Option<Incarnation>,
@@ -36,6 +38,9 @@ pub(super) enum GreetingError {
     /// This side refuses the peer.
     #[error("refused the peer: {0}")]
     Refused(CloseCode),
+    /// This side has revoked the peer's certificate, or retired its authority.
+    #[error("refused {}: {}", .0, .1.text())]
+    Barred(PeerIdentity, Barred),
     /// The peer is not the expected node, or it has this node's own name.
     #[error("found {0}")]
     UnexpectedPeer(PeerName),
@@ -48,11 +53,13 @@ pub(super) enum GreetingError {
 }
 
 impl GreetingError {
-    /// The code with which to close the connection; `None` if the connection is already gone.
-    pub(super) fn close_code(&self) -> Option<CloseCode> {
+    /// The code and text with which to close the connection; `None` if it is already gone.
+    pub(super) fn refusal(&self) -> Option<(CloseCode, &'static str)> {
+        let plain = |code: CloseCode| Some((code, code.text()));
         match self {
-            Self::Refused(code) => Some(*code),
-            Self::UnexpectedPeer(_) => Some(CloseCode::NameMismatch),
+            Self::Refused(code) => plain(*code),
+            Self::Barred(_, barred) => Some((CloseCode::RoleRefused, barred.text())),
+            Self::UnexpectedPeer(_) => plain(CloseCode::NameMismatch),
             Self::Copy | Self::Lost(_) => None,
         }
     }
@@ -74,11 +81,12 @@ pub(super) async fn as_dialler(
     if is_self || expected_name.is_some_and(|expected| *expected != peer.name) {
         return Err(GreetingError::UnexpectedPeer(peer.name));
     }
+    let certified = admit(shared, connection, &peer)?;
     let (mut send, mut receive) = connection.open_bi().await.map_err(GreetingError::Lost)?;
     let hello = shared.hello(protocol);
     send_hello(shared, connection, protocol, &mut send, &hello).await?;
     let (theirs, incarnation) = receive_hello(connection, &mut receive).await?;
-    let mut greeted = Greeted { incarnation, ..agree(protocol, peer, &hello, &theirs)? };
+    let mut greeted = Greeted { incarnation, ..agree(protocol, peer, certified, &hello, &theirs)? };
     copies::admit(shared, connection, &mut greeted).await?;
     Ok(greeted)
 }
@@ -92,6 +100,7 @@ pub(super) async fn as_acceptor(
     let Some(protocol) = agreed_protocol(connection) else { return Err(refused) };
     let peer = certified_peer(connection).filter(|peer| protocol.allows_dialler(peer.role));
     let Some(peer) = peer else { return Err(refused) };
+    let certified = admit(shared, connection, &peer)?;
     let (mut send, mut receive) = connection.accept_bi().await.map_err(GreetingError::Lost)?;
     // Only now: a node that asks who listens at its own address leaves before it opens the stream.
     if peer.role == Role::Node && shared.own.name == peer.name {
@@ -99,15 +108,32 @@ pub(super) async fn as_acceptor(
     }
     let (theirs, incarnation) = receive_hello(connection, &mut receive).await?;
     let hello = shared.hello(protocol);
-    let mut greeted = Greeted { incarnation, ..agree(protocol, peer, &hello, &theirs)? };
+    let mut greeted = Greeted { incarnation, ..agree(protocol, peer, certified, &hello, &theirs)? };
     copies::admit(shared, connection, &mut greeted).await?;
     send_hello(shared, connection, protocol, &mut send, &hello).await?;
     Ok(greeted)
 }
 
+/// Reads what the peer's certificate allows, and checks that it is not barred.
+fn admit(
+    shared: &Shared,
+    connection: &Connection,
+    peer: &PeerIdentity,
+) -> Result<Certified, GreetingError> {
+    let trust = shared.trust();
+    let certified = peer_chain(connection).and_then(|chain| match peer.role {
+        Role::Node => Certified::node(&chain),
+        Role::Client | Role::Admin => Certified::client(&chain, &trust),
+    });
+    let certified = certified.ok_or(GreetingError::Refused(CloseCode::RoleRefused))?;
+    let barred = shared.registry().barred(&certified, &trust);
+    barred.map_or(Ok(certified), |barred| Err(GreetingError::Barred(peer.clone(), barred)))
+}
+
 fn agree(
     protocol: Protocol,
     peer: PeerIdentity,
+    certified: Certified,
     own: &Hello,
     theirs: &Hello,
 ) -> Result<Greeted, GreetingError> {
@@ -120,7 +146,15 @@ fn agree(
     };
     let version = own.agree(theirs, fingerprints).map_err(GreetingError::Refused)?;
     let fingerprint = Bytes::copy_from_slice(&theirs.fingerprint);
-    Ok(Greeted { protocol, peer, version, fingerprint, incarnation: None, replaces: None })
+    Ok(Greeted {
+        protocol,
+        peer,
+        certified,
+        version,
+        fingerprint,
+        incarnation: None,
+        replaces: None,
+    })
 }
 
 /// The peer's name, if its certificate is that of a node.
@@ -129,15 +163,18 @@ pub(super) fn certified_node(connection: &Connection) -> Option<PeerName> {
 }
 
 /// The peer's identity from its certificate, which TLS has verified.
-fn certified_peer(connection: &Connection) -> Option<PeerIdentity> {
-    let chain = connection.peer_identity()?.downcast::<Vec<CertificateDer<'static>>>().ok()?;
-    match PeerIdentity::from_certificate(chain.first()?) {
+pub(super) fn certified_peer(connection: &Connection) -> Option<PeerIdentity> {
+    match PeerIdentity::from_certificate(peer_chain(connection)?.first()?) {
         Ok(peer) => Some(peer),
         Err(error) => {
             debug!(%error, address = %connection.remote_address(), "unusable certificate");
             None
         }
     }
+}
+
+fn peer_chain(connection: &Connection) -> Option<Vec<CertificateDer<'static>>> {
+    connection.peer_identity()?.downcast().ok().map(|chain| *chain)
 }
 
 fn agreed_protocol(connection: &Connection) -> Option<Protocol> {

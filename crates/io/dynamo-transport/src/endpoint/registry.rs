@@ -1,6 +1,6 @@
 //! The nodes to which links are kept, and the existing links.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -9,10 +9,11 @@ use tokio::task::AbortHandle;
 use tokio::time::Instant;
 
 use super::greeting::Greeted;
+use crate::admission::{Barred, Certified};
 use crate::clock;
 use crate::close::CloseCode;
 use crate::hello::Incarnation;
-use crate::identity::PeerName;
+use crate::identity::{PeerName, Trust};
 use crate::link::{Ended, Link, LinkId, LinkSender};
 use crate::tls::Protocol;
 
@@ -26,6 +27,8 @@ pub(super) struct Registry {
     client_links: usize,
     /// The oldest version that [`Self::require_version`] allows; 0 before its first call.
     version_min: u16,
+    /// The digests of revoked keys. The caller of the endpoint bounds them.
+    revoked: BTreeSet<[u8; 32]>,
 }
 
 /// A node to which a link is kept.
@@ -133,6 +136,29 @@ impl Registry {
         for old in of_nodes.filter(|entry| entry.version < version) {
             old.sender.close_with(CloseCode::VersionMismatch);
         }
+    }
+
+    pub(super) fn revoke(&mut self, keys: impl IntoIterator<Item = [u8; 32]>) {
+        self.revoked.extend(keys);
+        let senders = self.links.values().map(|entry| &entry.sender);
+        for sender in senders.filter(|sender| self.revoked.contains(&sender.certified.key)) {
+            sender.bar(Barred::Revoked);
+        }
+    }
+
+    pub(super) fn close_retired_clients(&self, trust: &Trust) {
+        let senders = self.links.values().map(|entry| &entry.sender);
+        for sender in senders.filter(|sender| sender.certified.is_retired(trust)) {
+            sender.bar(Barred::Retired);
+        }
+    }
+
+    /// Why a certificate that has passed the handshake may not have a link now.
+    pub(super) fn barred(&self, certified: &Certified, trust: &Trust) -> Option<Barred> {
+        if self.revoked.contains(&certified.key) {
+            return Some(Barred::Revoked);
+        }
+        certified.is_retired(trust).then_some(Barred::Retired)
     }
 
     /// The link of another process that may still run as this node. Two processes cannot share an

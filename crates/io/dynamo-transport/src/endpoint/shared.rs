@@ -12,7 +12,7 @@ use tokio::time::timeout;
 
 use super::configs::Configs;
 use super::copies::{self, Copies};
-use super::greeting::Greeted;
+use super::greeting::{Greeted, GreetingError};
 use super::refusals::Refusals;
 use super::registry::Registry;
 use super::{BindError, EndpointConfig, RenewError};
@@ -136,6 +136,11 @@ impl Shared {
         self.configs.lock().unwrap_or_else(PoisonError::into_inner).dial(protocol)
     }
 
+    /// The authorities that are trusted now.
+    pub(super) fn trust(&self) -> Trust {
+        self.configs.lock().unwrap_or_else(PoisonError::into_inner).trust.clone()
+    }
+
     pub(super) fn renew(&self, identity: &Identity, trust: &Trust) -> Result<(), RenewError> {
         if *identity.peer() != self.own {
             let (own, found) = (self.own.clone(), identity.peer().clone());
@@ -168,12 +173,12 @@ impl Shared {
     /// Starts a link on a connection whose greeting has succeeded.
     ///
     /// # Errors
-    /// The code with which to refuse the peer.
+    /// The reason for which to refuse the peer.
     pub(super) fn install(
         self: &Arc<Self>,
         connection: Connection,
         greeted: &Greeted,
-    ) -> Result<Link, CloseCode> {
+    ) -> Result<Link, GreetingError> {
         let id = LinkId(self.next_link.fetch_add(1, Ordering::Relaxed));
         let limits = &self.limits;
         let outbox = Outbox::new(limits.lane_queue_bytes_max, limits.frame_bytes_max);
@@ -188,19 +193,24 @@ impl Shared {
                 connection,
                 tally: self.tally.clone(),
                 closed_with: Arc::new(OnceLock::new()),
+                certified: Arc::new(greeted.certified),
             },
         };
         let (ending, ended) = Ended::new();
         let predecessor = {
             let mut registry = self.registry();
             if *self.closing.borrow() {
-                return Err(CloseCode::Shutdown);
+                return Err(GreetingError::Refused(CloseCode::Shutdown));
             }
             if self.copies.is_refused() {
-                return Err(CloseCode::Unwanted);
+                return Err(GreetingError::Refused(CloseCode::Unwanted));
+            }
+            // The certificate may have been barred during the greeting.
+            if let Some(barred) = registry.barred(&greeted.certified, &self.trust()) {
+                return Err(GreetingError::Barred(greeted.peer.clone(), barred));
             }
             let clients_max = self.limits.client_links_max;
-            registry.add_link(&link, ended, greeted, clients_max)?
+            registry.add_link(&link, ended, greeted, clients_max).map_err(GreetingError::Refused)?
         };
         let task = LinkTask {
             arrivals: (link.peer.role != Role::Node).then(|| self.arrivals.clone()),

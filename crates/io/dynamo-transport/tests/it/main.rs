@@ -1,6 +1,7 @@
 //! Endpoints over real QUIC on loopback, for what the unit tests beside the code cannot show.
 #![expect(clippy::unwrap_used, reason = "a helper of a test may fail like the test itself")]
 
+mod admission;
 mod copies;
 mod frames;
 mod golden;
