@@ -140,6 +140,16 @@ tests:
         eval_time: 80m
         exp_samples: [{labels: '{alertname="DynamoTransfersStalled", instance="bad"}', value: 1}]
 
+  - name: DynamoExpiryStalled
+    interval: 1m
+    input_series:
+      - {series: 'dynamo_settled_age_seconds{job="dynamo", instance="bad"}', values: '640+60x90'}
+      - {series: 'dynamo_settled_age_seconds{job="dynamo", instance="good"}', values: '640x60 640+60x30'}
+    promql_expr_test:
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 80m
+        exp_samples: [{labels: '{alertname="DynamoExpiryStalled", instance="bad"}', value: 1}]
+
   - name: DynamoCorruptRows
     interval: 1m
     input_series:

@@ -116,6 +116,16 @@ groups:
           reason: A membership change ends only with its last transfer.
           first_step: Run `dynamo transfers`, which names the nodes that the transfers wait for.
 
+      # An hour beyond the default of timing.settling_period.
+      - alert: DynamoExpiryStalled
+        expr: dynamo_settled_age_seconds > 4200
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has kept expired data for more than an hour."
+          reason: Expired data is removed only after all nodes have stayed connected, so the disk may fill up.
+          first_step: Run `dynamo cluster health`. Look for a node that is away or restarts often, and for transfers.
+
       - alert: DynamoCorruptRows
         expr: increase(dynamo_rows_damaged_total[1h]) > 0
         labels: {severity: warning}

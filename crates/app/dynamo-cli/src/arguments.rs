@@ -46,6 +46,11 @@ pub enum Command {
     /// If the object has several versions, all are printed, as JSON or, on a terminal, as text, and
     /// the exit code is 3. If it has none, the exit code is 4.
     Get(GetArguments),
+    /// Lets an object's value live longer, without writing it again.
+    ///
+    /// A renewal never shortens a life, and a concurrent put or delete always wins. If the object has
+    /// several versions, the exit code is 3. If it has none, the exit code is 4.
+    Renew(RenewArguments),
     /// Deletes an object.
     ///
     /// Deletes the versions that are there now, or those that --context covers.
@@ -174,6 +179,27 @@ pub struct GetArguments {
     /// Prints a single value byte for byte, even on a terminal.
     #[arg(long, conflicts_with = "json")]
     pub raw: bool,
+    /// Options of the request.
+    #[command(flatten)]
+    pub request: RequestArguments,
+}
+
+/// `dynamo renew`.
+#[derive(Debug, Args)]
+#[command(group(clap::ArgGroup::new("until").required(true)))]
+pub struct RenewArguments {
+    /// The object.
+    #[command(flatten)]
+    pub object: ObjectArguments,
+    /// Lets the value live at least this long from now, such as 90s or 30days.
+    #[arg(long, group = "until", value_name = "DURATION", value_parser = humantime::parse_duration)]
+    pub expiry: Option<Duration>,
+    /// Lets the value live at least until this time in UTC, such as 2030-01-31T12:00:00Z, or `never`.
+    #[arg(long, group = "until", value_name = "TIME", value_parser = dynamo_json::parse_expires_at)]
+    pub expires_at: Option<dynamo_client::Expiry>,
+    /// Copies to store before the answer, instead of the bucket's w.
+    #[arg(long, short = 'w')]
+    pub w: Option<u8>,
     /// Options of the request.
     #[command(flatten)]
     pub request: RequestArguments,
@@ -565,6 +591,7 @@ impl Command {
     pub(crate) fn timeout_mut(&mut self) -> Option<&mut Duration> {
         let (Self::Put(PutArguments { request, .. })
         | Self::Get(GetArguments { request, .. })
+        | Self::Renew(RenewArguments { request, .. })
         | Self::Delete(DeleteArguments { request, .. })) = self
         else {
             return None;

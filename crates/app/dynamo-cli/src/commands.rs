@@ -94,6 +94,7 @@ pub async fn run(mut arguments: Arguments) -> anyhow::Result<ExitCode> {
     let result = match arguments.command {
         Command::Put(put) => object::put(&client, put).await,
         Command::Get(get) => object::get(&client, get, arguments.config.as_deref()).await,
+        Command::Renew(renew) => object::renew(&client, renew).await,
         Command::Delete(delete) => object::delete(&client, delete).await,
         Command::List(list) => list::list(&client, list).await,
         Command::Bucket(command) => bucket::run(&client, command).await,

@@ -7,9 +7,9 @@ use unicode_width::UnicodeWidthStr as _;
 
 /// The exit code of a command that failed.
 pub const FAILED: u8 = 1;
-/// The exit code of `get` for an object with several versions.
+/// The exit code of `get` and `renew` for an object with several versions.
 pub const SIBLINGS: u8 = 3;
-/// The exit code of `get` for an object without a value.
+/// The exit code of `get` and `renew` for an object without a value.
 pub const ABSENT: u8 = 4;
 
 /// Prints an error with its causes; the process ends with [`FAILED`].

@@ -20,7 +20,7 @@ use crate::clock;
 use crate::config::ClientConfig;
 use crate::connections::Connections;
 use crate::error::{ChangeError, ConnectError, DescribeError, UnknownZone};
-use crate::operation::{AllBuckets, Delete, DeleteBucket, Get, List, PlannedChange, Put};
+use crate::operation::{AllBuckets, Delete, DeleteBucket, Get, List, PlannedChange, Put, Renew};
 use crate::outcome::{AttemptError, Failed};
 use crate::retry::RetryBudget;
 use crate::upkeep::{Cluster, Upkeep};
@@ -142,6 +142,12 @@ impl Client {
     /// Writes a value. It replaces only the versions that the given contexts cover.
     pub fn put(&self, bucket: &Bucket, key: &Key, value: impl Into<bytes::Bytes>) -> Put {
         Put::new(self, name(bucket, key), value.into())
+    }
+
+    /// Lets the only value of an object live at least until `expiry`, without writing it again. A
+    /// concurrent put or delete always wins. The cluster must use format 3.
+    pub fn renew(&self, bucket: &Bucket, key: &Key, expiry: dynamo_types::Expiry) -> Renew {
+        Renew::new(self, name(bucket, key), expiry)
     }
 
     /// Deletes the versions that the given contexts cover. Without a context, the client first

@@ -118,6 +118,7 @@ impl NodeLink {
                 Request::RemoveBucket { .. }
                     | Request::BucketSizes { .. }
                     | Request::DeleteKeys { .. }
+                    | Request::Renew { .. }
             )
         {
             return Ok(request);
@@ -163,6 +164,7 @@ fn lane_of(request: &Request) -> Lane {
             Content::Tombstone => false,
         },
         Request::Get { .. }
+        | Request::Renew { .. }
         | Request::List { .. }
         | Request::BucketSizes { .. }
         | Request::DeleteKeys { .. }

@@ -261,6 +261,22 @@ pub enum DeleteError {
     Write(#[from] PutError),
 }
 
+/// Why a renewal failed, or was not confirmed.
+#[derive(Debug, Clone, PartialEq, Eq, Error)]
+#[non_exhaustive]
+pub enum RenewError {
+    /// The key was never written, was deleted or has expired.
+    #[error("not renewed: the key has no value")]
+    NoValue,
+    /// The key has this many concurrent values. Get them, and put one with the new expiry.
+    #[error("not renewed: the key has {0} values")]
+    SeveralValues(u32),
+    /// The renewal was not written, or not confirmed. Repeating it does no harm, and needs no
+    /// request id.
+    #[error(transparent)]
+    Write(#[from] PutError),
+}
+
 /// Why the deletion of a bucket stopped. What it has deleted stays deleted.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 #[non_exhaustive]

@@ -49,11 +49,11 @@ pub use client::Client;
 pub use config::ClientConfig;
 pub use error::{
     ChangeError, ConnectError, DeleteBucketError, DeleteError, DescribeError, GetError, ListError,
-    PutError, SettingsError, UnknownZone,
+    PutError, RenewError, SettingsError, UnknownZone,
 };
 pub use operation::{
     AllBuckets, Answer, BucketDetails, BucketInfo, BucketUsage, Context, Delete, DeleteBucket, Get,
-    List, Object, PlannedChange, Put, Stored,
+    List, Object, PlannedChange, Put, Renew, Renewed, Stored,
 };
 
 pub use dynamo_messages::{

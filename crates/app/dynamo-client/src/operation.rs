@@ -1,10 +1,11 @@
-//! Requests under construction: [`Get`], [`Put`], [`Delete`] and [`List`]. Awaiting a get, put or
-//! delete sends it.
+//! Requests under construction: [`Get`], [`Put`], [`Renew`], [`Delete`] and [`List`]. Awaiting any of
+//! them but a listing sends it.
 
 mod contents;
 mod get;
 mod list;
 mod put;
+mod renew;
 
 use dynamo_messages::{ClusterChange, PlanView, Receipt, SiblingReply};
 use dynamo_types::{Bucket, BucketPolicy, BucketSettings, NodeId, QuorumMet};
@@ -14,6 +15,7 @@ pub use contents::{AllBuckets, BucketUsage, DeleteBucket};
 pub use get::Get;
 pub use list::List;
 pub use put::{Delete, Put};
+pub use renew::{Renew, Renewed};
 
 /// What a client has seen of an object. Pass it to the next put. It is opaque, and valid for one
 /// key of one cluster.

@@ -447,6 +447,7 @@ async fn serve_until_stopped(at_start: Settings, load: LoadSettings) -> Result<(
     let config = node_config(&checked, &settings, format.in_use());
     let (replication, limits) = (config.layout.replication(), config.limits);
     let mut machine = Node::new(config, &recovered, clock.now(), u64::from_le_bytes(seed))?;
+    machine.set_settling_period(settings.settling_period);
     if settings.distinct_zones {
         machine.count_copies_by_zone();
     }

@@ -71,9 +71,12 @@ const OF_CAUSALITY: [&str; 4] = [
 const MAY_FIND_NOTHING: [&str; 1] = [invariants::failed_means_not_applied::NAME];
 
 /// Checks of facts that cannot be observed from outside the nodes, or that the scenarios lack: they
-/// use no local quorums, which `drill sites` checks itself.
-const UNOBSERVABLE: [&str; 2] =
-    [invariants::hints_are_handed_over::NAME, invariants::local_reads_see_local_writes::NAME];
+/// renew nothing, and use no local quorums, which `drill sites` checks itself.
+const UNOBSERVABLE: &[&str] = &[
+    invariants::hints_are_handed_over::NAME,
+    invariants::local_reads_see_local_writes::NAME,
+    invariants::renewed_values_last::NAME,
+];
 
 /// Checks every promise against the evidence.
 #[must_use]

@@ -4,7 +4,7 @@ use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
 
 use dynamo_messages::Receipt;
-use dynamo_types::{Durability, Instant};
+use dynamo_types::{Durability, Instant, WallTime};
 use dynamo_versioning::{Dot, Hlc};
 
 use crate::causality::Ancestry;
@@ -118,6 +118,34 @@ pub struct RefusedRetry {
     pub answered: Instant,
 }
 
+/// A renewal that was acknowledged.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Renewal {
+    /// The write whose value was renewed.
+    pub write: WriteId,
+    /// When the client sent the first attempt.
+    pub invoked: Instant,
+    /// What a right clock showed when the client got the answer.
+    pub ended: WallTime,
+    /// The new expiry; none for never.
+    pub until: Option<WallTime>,
+    /// The copies that the answer counted.
+    pub receipt: Receipt,
+}
+
+/// A value with an expiry, whose row a replica has removed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct RemovedValue {
+    /// The write that made the value.
+    pub write: WriteId,
+    /// The replica.
+    pub by: HostIndex,
+    /// When the row was removed.
+    pub at: Instant,
+    /// The value's expiry, by the renewals in that row.
+    pub expired_at: WallTime,
+}
+
 /// The largest difference between correct clocks, including the error of reading them.
 pub const CLOCK_SKEW_MAX: Duration = Duration::from_secs(3);
 
@@ -182,8 +210,14 @@ pub struct Evidence {
     /// Retries that a node refused with a reason that says "never applied".
     pub refused_retries: Vec<RefusedRetry>,
     /// Keys whose values expire during the run, with how long they live. At the end of the run all
-    /// of them have expired. Values of other keys must not expire.
+    /// of them have expired, unless they were renewed. Values of other keys must not expire.
     pub times_to_live: BTreeMap<KeyIndex, Duration>,
+    /// Renewals that were acknowledged.
+    pub renewals: Vec<Renewal>,
+    /// Values with an expiry that replicas have removed.
+    pub removed_values: Vec<RemovedValue>,
+    /// What a right clock showed when the run ended.
+    pub ended: Option<WallTime>,
     /// When damage cost a key's only replica its dot clock. There is one entry for each write that
     /// the replica's record did not cover at that time.
     pub uncovered_at_damage: BTreeSet<(WriteId, HostIndex, Instant)>,

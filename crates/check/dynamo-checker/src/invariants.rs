@@ -11,6 +11,7 @@
 //! | a retried put stays one version | [`one_version_per_put`] |
 //! | a dot names one version | [`no_dot_twice`] |
 //! | a deleted value stays deleted | [`deleted_stays_deleted`] |
+//! | no renewed value expires early | [`renewed_values_last`] |
 //! | a site reads its own writes | [`local_reads_see_local_writes`] |
 //! | a healed cluster serves every request | [`healed_cluster_serves`] |
 //! | a fallback removes a hint only when its target has the data | [`hints_are_handed_over`] |
@@ -36,6 +37,7 @@ pub mod no_dot_twice;
 pub mod no_false_overwrite;
 pub mod no_invention;
 pub mod one_version_per_put;
+pub mod renewed_values_last;
 pub mod replicas_converge;
 pub mod siblings_bounded;
 
@@ -102,7 +104,7 @@ impl fmt::Debug for Invariant {
 }
 
 /// All invariants, in the order in which a run checks them.
-pub const ALL: [Invariant; 13] = [
+pub const ALL: [Invariant; 14] = [
     Invariant { name: no_dot_twice::NAME, check: no_dot_twice::check },
     Invariant { name: no_invention::NAME, check: no_invention::check },
     Invariant { name: failed_means_not_applied::NAME, check: failed_means_not_applied::check },
@@ -114,6 +116,7 @@ pub const ALL: [Invariant; 13] = [
     Invariant { name: acked_write_survives::NAME, check: acked_write_survives::check },
     Invariant { name: no_false_overwrite::NAME, check: no_false_overwrite::check },
     Invariant { name: deleted_stays_deleted::NAME, check: deleted_stays_deleted::check },
+    Invariant { name: renewed_values_last::NAME, check: renewed_values_last::check },
     Invariant {
         name: local_reads_see_local_writes::NAME,
         check: local_reads_see_local_writes::check,

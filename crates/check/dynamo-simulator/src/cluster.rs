@@ -15,6 +15,7 @@ mod lockstep;
 mod media;
 mod membership;
 mod quorums;
+mod renewals;
 mod sites;
 mod snapshots;
 mod turn;

@@ -134,6 +134,10 @@ markers! {
     HintHandedOver = "hint handed over", at_least 500;
     /// A record was garbage-collected.
     RecordCollected = "record collected", at_least 500;
+    /// A renewal was acknowledged.
+    Renewed = "renewal", at_least 1000;
+    /// A replica collected an expired value, so its settled point had advanced.
+    ExpiredCollected = "expired value collected", at_least 200;
     /// A write was minted more than once.
     MintedTwice = "write minted twice", at_least 0;
     /// A put used a context that was not the latest.

@@ -3,11 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use dynamo_checker::evidence::{HeldRecord, HeldVersion, Minted};
+use dynamo_checker::evidence::{HeldRecord, HeldVersion, Minted, RemovedValue};
 use dynamo_checker::history::{HostIndex, KeyIndex, WriteId};
 use dynamo_checker::value;
 use dynamo_protocol::{Column, rows};
-use dynamo_types::{ActorId, Instant, PartitionId};
+use dynamo_types::{ActorId, Instant, PartitionId, WallTime};
 use dynamo_versioning::{Content, Dot, Record, Sibling, StoredRecord};
 
 use crate::disk::Disk;
@@ -27,14 +27,23 @@ pub struct Observer {
     pub first_contexts: BTreeMap<WriteId, Vec<Vec<Dot>>>,
     /// The times at which each node received each write from a client or a peer, in order.
     pub asked: BTreeMap<(WriteId, HostIndex), Vec<Instant>>,
-    /// The tombstones in each row of each node, with the deletes that wrote them.
-    tombstones: BTreeMap<(HostIndex, Bytes), Vec<(WriteId, Dot)>>,
+    /// What collection may remove of each row of each node.
+    rows: BTreeMap<(HostIndex, Bytes), Collectable>,
+    /// Values with an expiry whose rows nodes have removed.
+    pub removed_values: Vec<RemovedValue>,
     /// Deletes whose tombstones a node garbage-collected.
     pub collected: BTreeSet<WriteId>,
     /// The writes in each acknowledging hint that a node keeps.
     hints: BTreeMap<(HostIndex, Bytes), Vec<(WriteId, Dot)>>,
     /// The node that each actor belongs to.
     pub actors: BTreeMap<ActorId, HostIndex>,
+}
+
+/// The versions of a row that do not stay for ever, with the writes that made them.
+#[derive(Debug, Default)]
+struct Collectable {
+    tombstones: Vec<(WriteId, Dot)>,
+    expiring: Vec<(WriteId, WallTime)>,
 }
 
 impl Observer {
@@ -106,9 +115,13 @@ impl Observer {
     pub fn holds(&mut self, host: HostIndex, row: Bytes, record: &Record) {
         let tombstones = record.siblings().iter().filter(|sibling| sibling.is_tombstone());
         let writes = tombstones.filter_map(|s| Some((WriteId::of_request(s.request)?, s.dot)));
-        let before = self.tombstones.insert((host, row), writes.collect());
+        let values = record.siblings().iter().filter(|sibling| !sibling.is_tombstone());
+        let expiring =
+            values.filter_map(|s| WriteId::of_request(s.request).zip(record.expiry_of(s)));
+        let held = Collectable { tombstones: writes.collect(), expiring: expiring.collect() };
+        let before = self.rows.insert((host, row), held).unwrap_or_default();
         // If a turn collects a record and then stores a new put, only the put's row is written.
-        let gone = before.into_iter().flatten().filter(|(_, dot)| !record.covers(*dot));
+        let gone = before.tombstones.into_iter().filter(|(_, dot)| !record.covers(*dot));
         self.collected.extend(gone.map(|(write, _)| write));
     }
 
@@ -142,7 +155,7 @@ impl Observer {
     /// Reads a node's disk again. Call it when the process ends or the disk is replaced, because
     /// the rows may then differ from those observed last.
     pub fn disk_may_differ(&mut self, host: HostIndex, disk: &Disk) {
-        self.tombstones.retain(|(of, _), _| *of != host);
+        self.rows.retain(|(of, _), _| *of != host);
         self.reload_hints(host, disk);
         for (row, value) in disk.rows(Column::Objects) {
             if let Some(stored) = value.and_then(|value| StoredRecord::decode(value).ok()) {
@@ -153,18 +166,20 @@ impl Observer {
 
     /// Forgets a row that a disk has silently lost. Its tombstones do not count as collected.
     pub fn vanished(&mut self, host: HostIndex, row: &Bytes) {
-        self.tombstones.remove(&(host, row.clone()));
+        self.rows.remove(&(host, row.clone()));
     }
 
     /// Counts the tombstones of a row as collected, because the node has removed the row.
-    pub fn removed(&mut self, host: HostIndex, row: &Bytes) {
-        let held = self.tombstones.remove(&(host, row.clone()));
-        self.collected.extend(held.into_iter().flatten().map(|(write, _)| write));
+    pub fn removed(&mut self, at: Instant, by: HostIndex, row: &Bytes) {
+        let held = self.rows.remove(&(by, row.clone())).unwrap_or_default();
+        self.collected.extend(held.tombstones.into_iter().map(|(write, _)| write));
+        let removed = |(write, expired_at)| RemovedValue { write, by, at, expired_at };
+        self.removed_values.extend(held.expiring.into_iter().map(removed));
     }
 
     /// Forgets the rows of a partition that a node no longer holds. None counts as collected.
     pub fn wiped(&mut self, host: HostIndex, from: &Bytes, to: &Bytes) {
-        self.tombstones.retain(|(of, row), _| *of != host || row < from || row >= to);
+        self.rows.retain(|(of, row), _| *of != host || row < from || row >= to);
     }
 
     /// The write that a dot of a key belongs to.
@@ -180,7 +195,7 @@ impl Observer {
     #[must_use]
     pub fn held(&self, (partition, key): (PartitionId, KeyIndex), record: &Record) -> HeldRecord {
         let versions: Vec<HeldVersion> =
-            record.siblings().iter().map(|sibling| held_version(key, sibling)).collect();
+            record.writes().map(|sibling| held_version(key, sibling)).collect();
         let here: Vec<WriteId> = versions.iter().filter_map(|version| version.write).collect();
         let mut claims: Vec<WriteId> = self
             .dots_of(partition, key)

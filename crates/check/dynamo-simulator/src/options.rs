@@ -129,6 +129,8 @@ pub struct WorkloadKnobs {
     pub keys_per_bucket: u16,
     /// How many in a thousand values of the first key are large, up to the size limit.
     pub large_per_mille: u32,
+    /// Operations in a thousand that renew a value, if values expire.
+    pub renewals_per_mille: u32,
 }
 
 /// Values that expire, and one node whose wall clock is wrong during the whole run.
@@ -140,7 +142,8 @@ pub struct ExpiryKnobs {
     pub short: Duration,
     /// The index of the node with the wrong clock.
     pub wrong_host: u8,
-    /// That clock's error in microseconds, negative if it is behind. The error exceeds `long`.
+    /// That clock's error in microseconds, negative if it is behind. The error exceeds `long`, or is
+    /// zero where members change.
     pub offset_microseconds: i64,
 }
 
@@ -165,6 +168,8 @@ pub struct SeedOptions {
     pub partitions: PartitionCount,
     /// The state machines' timing.
     pub timing: Timing,
+    /// The state machines' settling period, which is short enough for their points to advance.
+    pub settling_period: Duration,
     /// The state machines' limits.
     pub limits: Limits,
     /// How many requests a state machine handles at once.
@@ -240,6 +245,7 @@ impl SeedOptions {
             replication,
             partitions: PartitionCount::new(partitions).expect("powers of two"),
             timing: Timing { return_window, ..draw_timing(&mut random) },
+            settling_period: milliseconds(Stream::new(seed, "settling").magnitude(300, 5_000)),
             limits: Limits {
                 siblings_max: usize::try_from(random.magnitude(4, 100)).expect("small"),
                 value_bytes_max: large.value_bytes_max,
@@ -274,6 +280,7 @@ impl SeedOptions {
                 hot_per_mille: *random.pick(&[200, 500, 800]),
                 keys_per_bucket: u16::try_from(random.between(1, 5)).expect("small"),
                 large_per_mille: large.per_mille,
+                renewals_per_mille: 150,
             },
             faults,
             fault_pause_max: milliseconds(random.magnitude(400, 6_400)),

@@ -5,7 +5,7 @@ use core::time::Duration;
 use dynamo_types::Replication;
 
 use crate::network::Sites;
-use crate::options::{FaultClass, Programs, SeedOptions};
+use crate::options::{ExpiryKnobs, FaultClass, Programs, SeedOptions};
 use crate::random::Stream;
 
 /// A situation that a seed concentrates on, beside the faults that it has drawn.
@@ -30,13 +30,15 @@ pub enum Theme {
     OlderDisk,
     /// The zones are two or three sites, far apart. Buckets have local quorums, or serve degraded.
     Sites,
+    /// Most operations renew values, which would otherwise expire during a cut. Members may change.
+    Renewals,
 }
 
 /// Themes take turns, so that a small batch has each. The other seeds of a round have none.
 const SEEDS_PER_ROUND: u64 = 16;
 
 impl Theme {
-    const ALL: [Self; 9] = [
+    const ALL: [Self; 10] = [
         Self::TinyCluster,
         Self::ManyReplicas,
         Self::TwoLostDisks,
@@ -46,6 +48,7 @@ impl Theme {
         Self::RaisedQuorums,
         Self::OlderDisk,
         Self::Sites,
+        Self::Renewals,
     ];
 
     pub(crate) fn of_seed(seed: u64) -> Option<Self> {
@@ -106,6 +109,23 @@ impl Theme {
                     options.timing.request_timeout.max(10 * round_trip);
                 options.programs = Programs::New;
                 options.faults.extend([Fault::CutLinks, Fault::SplitGroups, Fault::Isolate]);
+            }
+            Self::Renewals => {
+                let (long, short) =
+                    (Duration::from_secs(3600), Duration::from_secs(random.between(4, 6)));
+                let knobs = ExpiryKnobs { long, short, wrong_host: 0, offset_microseconds: 0 };
+                options.expiry = Some(knobs);
+                options.workload.renewals_per_mille = 850;
+                (options.workload.keys_per_bucket, options.workload.hot_per_mille) = (5, 200);
+                // Only the scrub finds expired values, and it reads one partition at a time.
+                options.timing.background_interval = Duration::from_millis(20);
+                options.timing.scrub_interval = Duration::from_millis(20);
+                options.timing.checkpoint_interval = Duration::from_millis(300);
+                // A power cut excuses the loss of a buffered renewal.
+                options
+                    .faults
+                    .retain(|fault| !matches!(fault, Fault::PowerCut | Fault::PowerCutAll));
+                options.faults.extend([Fault::Isolate, Fault::Isolate, Fault::SplitGroups]);
             }
             Self::RaisedQuorums => {
                 // A node that lost its disk applies the default quorums until it learns the

@@ -179,6 +179,8 @@ pub enum Goal {
     Write(WriteId),
     /// List a page of a bucket's keys.
     List,
+    /// Let the value of this key live longer.
+    Renew(KeyIndex),
 }
 
 /// The state of an attempt.

@@ -10,7 +10,8 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 use dynamo_types::{
-    Bucket, BucketSettings, ClusterId, Key, NodeId, ObjectName, Replication, RequestId, WallTime,
+    Bucket, BucketSettings, ClusterId, Expiry, Format, Key, NodeId, ObjectName, Replication,
+    RequestId, WallTime,
 };
 use dynamo_versioning::{Content, Dot};
 
@@ -22,6 +23,9 @@ pub use change::{
 };
 pub use explanation::{Explanation, HintView, ReplicaState, ReplicaView, SiblingView};
 pub use extras::{EXTRAS_FROM, ReplyExtras, RequestExtras};
+
+/// The format that introduced renewals and the settled point.
+pub const RENEWALS_FROM: Format = Format(3);
 
 /// Options by which one request departs from its bucket's settings.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -48,6 +52,16 @@ pub enum Request {
     },
     /// A put, or a delete, which is a put of a tombstone.
     Mutate(Mutation),
+    /// Lets the only value of an object live longer. It never shortens that life, and may be repeated.
+    /// Only links of format 3 or later carry this request.
+    Renew {
+        /// The object to renew.
+        name: ObjectName,
+        /// The earliest time at which the value expires from now on.
+        expiry: Expiry,
+        /// Options that replace the bucket's settings.
+        options: Options,
+    },
     /// Lists a page of a bucket's keys, in the order of their positions on the ring.
     List {
         /// The bucket to list.
@@ -190,6 +204,20 @@ pub enum Reply {
         context: String,
         /// What the put had reached when the node answered.
         receipt: Receipt,
+    },
+    /// Answers a renewal that reached its quorum.
+    Renewed {
+        /// The value that was renewed, as [`SiblingReply::dot`] names it.
+        version: Dot,
+        /// When that value expires now, if ever.
+        expires_at: Option<WallTime>,
+        /// What the renewal had reached when the node answered.
+        receipt: Receipt,
+    },
+    /// Answers a renewal that found no value, or several, and changed nothing.
+    NotRenewed {
+        /// How many values a get would have shown.
+        values: u32,
     },
     /// Answers a listing.
     Page(ListPage),

@@ -22,6 +22,7 @@ pub mod needs;
 pub mod peer;
 pub mod repair;
 
+pub use client::RENEWALS_FROM;
 pub use client::{
     CHANGES_MAX, ClusterChange, ClusterView, Explanation, Failure, HintView, Invalid, LeftOverView,
     LinkView, ListPage, MemberView, Mutation, ObjectReply, Options, PlanView, PlannedNodeView,

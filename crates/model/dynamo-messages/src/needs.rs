@@ -1,10 +1,12 @@
 //! The format that introduced each message, and which nodes must know it.
 
 use dynamo_types::Format;
+use dynamo_versioning::Record;
 
-use crate::client::{EXTRAS_FROM, Reply};
-use crate::listing::LISTING_FROM;
-use crate::peer::PeerMessage;
+use crate::client::{EXTRAS_FROM, RENEWALS_FROM, Reply};
+use crate::listing::{BucketScanReply, LISTING_FROM};
+use crate::peer::{PeerMessage, ReadOutcome, ReplicaReadReply, ReplicaScanReply};
+use crate::repair::{RepairMessage, StateMessage};
 
 /// The nodes that must know a format before a node may send a message of that format.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -31,7 +33,11 @@ impl PeerMessage {
     /// The nodes that must know the format of this message before a node may send it.
     #[must_use]
     pub fn needs(&self) -> Needs {
+        if self.has_renewals() {
+            return Needs::Cluster(RENEWALS_FROM);
+        }
         match self {
+            Self::SettledPoint { .. } => Needs::Link(RENEWALS_FROM),
             Self::ForwardExtended { .. }
             | Self::ForwardReply { reply: Reply::Extended { .. }, .. }
             | Self::RemovalsForgotten { .. } => Needs::Cluster(EXTRAS_FROM),
@@ -79,6 +85,33 @@ impl PeerMessage {
             Self::FormatInUse { .. } | Self::AskClock { .. } | Self::Clock { .. } => {
                 Needs::Link(Format(2))
             }
+        }
+    }
+
+    /// Whether the message carries a record with a renewal, or answers a renewal.
+    fn has_renewals(&self) -> bool {
+        let any = |pieces: &[Record]| pieces.iter().any(Record::has_renewals);
+        match self {
+            Self::Write(write) => any(&write.pieces),
+            Self::ReadReply(ReplicaReadReply {
+                outcome: ReadOutcome::Piece { record, .. },
+                ..
+            }) => record.has_renewals(),
+            Self::ScanReply(ReplicaScanReply { keys, .. })
+            | Self::BucketScanned(BucketScanReply { keys, .. }) => {
+                keys.iter().any(|key| key.record.has_renewals())
+            }
+            Self::Repair(RepairMessage::State {
+                state: StateMessage::Held { records }, ..
+            }) => records.iter().any(|(_, record)| record.has_renewals()),
+            Self::Repair(RepairMessage::State {
+                state: StateMessage::State { records, .. },
+                ..
+            }) => records.iter().any(|record| any(&record.pieces)),
+            Self::ForwardReply { reply, .. } => {
+                matches!(reply, Reply::Renewed { .. } | Reply::NotRenewed { .. })
+            }
+            _ => false,
         }
     }
 }

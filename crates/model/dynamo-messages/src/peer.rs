@@ -138,6 +138,18 @@ pub enum PeerMessage {
         /// The greatest such version.
         up_to: u64,
     },
+    /// The sender's settled point (protocol rule 5). The receiver may adopt it after its next
+    /// exchange with the sender.
+    SettledPoint {
+        /// The partition that the point belongs to.
+        partition: PartitionId,
+        /// The tag of the sender's partition configuration.
+        register: RegisterTag,
+        /// The sender holds all renewals that were made before this time.
+        time: WallTime,
+        /// The sender holds all versions that are concurrent with these.
+        dots: DotSet,
+    },
     /// Asks which versions the receiver has garbage-collected. The receiver answers with
     /// `Collected`, or with a new `ReadReply` if it has meanwhile stored one of the versions or
     /// what replaced it.

@@ -247,6 +247,17 @@ planted_bugs! {
     FiveCopiesAtMost = "five_copies_at_most" by Simulator,
     /// A forwarded put loses its own expiry.
     ForwardDropsExpiry = "forward_drops_expiry" by Simulator,
+    /// Expired versions are collected by the causally stable set and the present time.
+    CollectsUnsettled = "collects_unsettled" by Simulator,
+    /// A note becomes the settled point without an exchange with the other replicas.
+    SettlesWithoutExchange = "settles_without_exchange" by MachineTests,
+    /// The settled point does not wait for nodes outside the replica set, so collection ignores a
+    /// renewal in their hints.
+    DistantRenewalIgnored = "distant_renewal_ignored" by MachineTests,
+    /// A replica ignores the later settled point of another replica.
+    SettledPointNotAdopted = "settled_point_not_adopted" by MachineTests,
+    /// A renewal puts the value again, with a later expiry.
+    RenewalCopiesValue = "renewal_copies_value" by MachineTests,
     /// Removals of bucket settings are forgotten although a member lacks them.
     RemovalForgottenEarly = "removal_forgotten_early" by MachineTests,
     /// One replica makes a local quorum, however many the zone has.

@@ -111,7 +111,8 @@ impl ClientContext {
     /// put may leave a sibling in place, which another replica will recognise as replaced.
     #[must_use]
     pub fn of_view(record: &Record, fastest: Option<NodeId>) -> Self {
-        let dots = fitting(record.context(), record.dots());
+        let whole = record.context_of_reader();
+        let dots = fitting(&whole, record.dots().filter(|dot| whole.contains(*dot)));
         Self { dots, hlc_max: record.hlc_max(), fastest }
     }
 

@@ -17,14 +17,16 @@ use crate::stored_record::{OwnWrite, StoredRecord};
 /// and its whole context is causally stable. The caller then adds the context to the horizon. An
 /// incoming record that is collectable here and lies in the horizon is acknowledged, but not
 /// stored.
+///
+/// A [renewal](crate::renew) keeps its record while the version that it names may still arrive.
 #[must_use]
 pub fn collectable(record: &Record, wall: WallTime, stable: &DotSet) -> bool {
     if planted(PlantedBug::CollectDotsOnly) {
-        let over = record.siblings().iter().all(|s| s.is_tombstone() || s.is_expired(wall));
-        return over && record.dots().all(|dot| stable.contains(dot));
+        return !record.has_living_value(wall) && record.dots().all(|dot| stable.contains(dot));
     }
-    record.siblings().iter().all(|s| s.is_tombstone() || s.is_expired(wall))
+    !record.has_living_value(wall)
         && record.context().is_subset_of(stable)
+        && record.renewals().all(|(renewal, of)| renewal.is_expired(wall) || stable.contains(of))
 }
 
 /// Shortens the context to the siblings' dots if all of it is causally stable. Returns whether that

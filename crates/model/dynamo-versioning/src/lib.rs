@@ -59,6 +59,7 @@
 //!   their merge and their canonical bytes; [`stored_record`]: a replica's row.
 //! - [`put`]: a put at its coordinator; [`object_size`]: when a put is refused as too large;
 //!   [`dot_clock`] and [`receive`]: how a replica judges a message; [`collect`]: garbage collection.
+//! - [`renew`]: how a value gets a later expiry.
 //! - [`versions_digest`]: whether two replicas hold the same versions.
 //! - [`view`]: what a client sees; [`client_context`]: what a client carries to its next put.
 //!
@@ -83,6 +84,7 @@ pub mod object_size;
 pub mod put;
 pub mod receive;
 pub mod record;
+pub mod renew;
 pub mod sibling;
 pub mod stored_record;
 #[cfg(feature = "testing")]
@@ -102,6 +104,7 @@ pub use object_size::{ObjectTooLarge, check_object_size};
 pub use put::{Applied, Put, TooManySiblings, apply_put};
 pub use receive::{Received, drop_refused, receive_delayed, receive_state};
 pub use record::{DecodeRecordError, Record, RecordPartsError};
+pub use renew::{apply_renewal, later_expiry};
 pub use sibling::{BodyDigest, Content, Sibling};
 pub use stored_record::{DecodeStoredRecordError, OwnWrite, StoredRecord};
 pub use versions::{Versions, WriteVersionError, WriterReused};

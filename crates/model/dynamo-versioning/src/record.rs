@@ -1,7 +1,9 @@
 //! The record of one object: its versions and the context that says what they replaced.
 
 mod encoding;
+mod renewals;
 
+use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
 use bytes::Bytes;
@@ -26,6 +28,8 @@ use crate::versions_digest::VersionsDigest;
 /// A record with several siblings also keeps the *claim* of each: its own dot, and the part of the
 /// context that this version replaced. So a version can travel alone and still name everything that
 /// it replaced, and nothing that only its siblings replaced.
+///
+/// A sibling may be a [renewal](crate::renew), which lets another version live longer.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Record {
     context: DotSet,
@@ -35,6 +39,8 @@ pub struct Record {
     /// sibling's own dot and no other sibling's. The list is empty if a single sibling claims the
     /// whole context.
     claims: Vec<DotSet>,
+    /// The dot of each sibling that is a renewal, with the dot of the version that it renews.
+    renewals: BTreeMap<Dot, Dot>,
 }
 
 /// Why parts do not form a record.
@@ -109,7 +115,7 @@ impl Record {
         if let (Some(first), true) = (siblings.first(), claims.is_empty() && siblings.len() > 1) {
             return Err(RecordPartsError::Claim(first.dot));
         }
-        Ok(Self { context, hlc_max, siblings, claims })
+        Ok(Self { context, hlc_max, siblings, claims, renewals: BTreeMap::new() })
     }
 
     /// The dots of all versions that this record holds or knows to be replaced.
@@ -126,7 +132,8 @@ impl Record {
         self.hlc_max
     }
 
-    /// The concurrent versions, sorted by dot, tombstones and expired ones included.
+    /// The concurrent versions, sorted by dot, tombstones and expired ones included. A renewal looks
+    /// like a tombstone here; [`writes`](Self::writes) leaves renewals out.
     #[must_use]
     pub fn siblings(&self) -> &[Sibling] {
         &self.siblings
@@ -140,10 +147,10 @@ impl Record {
     }
 
     /// The version that counts where the last write wins: the one with the greatest timestamp and
-    /// dot.
+    /// dot. Renewals do not compete.
     #[must_use]
     pub fn newest(&self) -> Option<&Sibling> {
-        self.siblings.iter().max_by_key(|s| (s.hlc, s.dot))
+        self.writes().max_by_key(|s| (s.hlc, s.dot))
     }
 
     /// Whether the record has neither siblings nor a context.
@@ -211,6 +218,7 @@ impl Record {
                     }
                 } else if other.context.contains(our.dot) {
                     changed = true;
+                    self.renewals.remove(&our.dot);
                     continue;
                 }
                 self.siblings.push(our);
@@ -221,6 +229,7 @@ impl Record {
                 changed = true;
                 self.siblings.push(their.clone());
                 self.claims.push(other.claim(place).clone());
+                self.renewals.extend(other.renewals.get_key_value(&their.dot));
             }
         }
         if !other.context.is_subset_of(&self.context) {
@@ -289,6 +298,11 @@ impl Record {
                 hlc_max: self.hlc_max,
                 siblings: alloc::vec![sibling.clone()],
                 claims: Vec::new(),
+                renewals: self
+                    .renews(sibling.dot)
+                    .map(|of| (sibling.dot, of))
+                    .into_iter()
+                    .collect(),
             },
             _ => self.clone(),
         }
@@ -392,6 +406,7 @@ impl Record {
             self.claims.retain(|_| dots.next().is_some_and(&keep));
         }
         self.siblings.retain(|s| keep(s.dot));
+        self.renewals.retain(|dot, _| keep(*dot));
     }
 
     fn leave_out_lone_claim(&mut self) {

@@ -89,7 +89,8 @@ pub struct Sibling {
     pub hlc: Hlc,
     /// The value or tombstone.
     pub content: Content,
-    /// When it expires. From then on it is hidden, and counts as a tombstone for collection.
+    /// When it expires, unless [it was renewed](crate::Record::expiry_of). From then on it is hidden,
+    /// and counts as a tombstone for collection.
     pub expires_at: Option<WallTime>,
     /// The client request that wrote it.
     pub request: RequestId,
@@ -104,7 +105,8 @@ impl Sibling {
         matches!(self.content, Content::Tombstone)
     }
 
-    /// Whether it has expired by a clock that shows `wall`.
+    /// Whether its own expiry has passed by a clock that shows `wall`. Only
+    /// [its record](crate::Record::is_alive) knows of renewals.
     #[must_use]
     pub fn is_expired(&self, wall: WallTime) -> bool {
         self.expires_at.is_some_and(|at| at <= wall)

@@ -28,13 +28,13 @@ pub struct View<'a> {
 impl<'a> View<'a> {
     /// The view of a record at a wall-clock time.
     ///
-    /// Tombstones and expired versions are hidden. Versions with the same request id, body digest
-    /// and content are attempts at one put, so only the one with the smallest dot is shown. If the
+    /// Tombstones, renewals and expired versions are hidden. Versions with the same request id, body
+    /// digest and content are attempts at one put, so only the one with the smallest dot is shown. If the
     /// last write wins, only the version with the greatest timestamp and dot counts; if that version
     /// is hidden, nothing is visible.
     #[must_use]
     pub fn of(record: &'a Record, reconciliation: Reconciliation, wall: WallTime) -> Self {
-        let is_shown = |s: &&Sibling| !s.is_tombstone() && !s.is_expired(wall);
+        let is_shown = |s: &&Sibling| record.is_alive(s, wall);
         let visible: Vec<&Sibling> = match reconciliation {
             Reconciliation::Siblings => {
                 let mut puts = BTreeSet::new();
@@ -43,7 +43,7 @@ impl<'a> View<'a> {
             }
             Reconciliation::LastWriteWins => record.newest().into_iter().filter(is_shown).collect(),
         };
-        let mut context = record.context().clone();
+        let mut context = record.context_of_reader();
         if planted(PlantedBug::ViewCoversWhatItShows) {
             context = visible.iter().map(|sibling| sibling.dot).collect();
         }

@@ -215,7 +215,7 @@ fn view(node: NodeId, answer: &Answer, merged: &Record) -> ReplicaView {
             state: ReplicaState::Present,
             digest: Some(record.versions_digest()),
             behind: !record.same_versions(merged),
-            siblings: record.siblings().iter().map(sibling_view).collect(),
+            siblings: sibling_views(record),
             context_intervals: u32::try_from(record.context().interval_count()).unwrap_or(u32::MAX),
         },
         Answer::Without(state) => {
@@ -232,21 +232,23 @@ fn hint(node: NodeId, answer: &Answer) -> Option<HintView> {
         Answer::Whole(record) => Some(HintView {
             node,
             digest: record.versions_digest(),
-            siblings: record.siblings().iter().map(sibling_view).collect(),
+            siblings: sibling_views(record),
         }),
         Answer::Without(_) | Answer::Waiting(..) => None,
     }
 }
 
-fn sibling_view(sibling: &Sibling) -> SiblingView {
-    SiblingView {
+/// A renewal shows only as the later expiry of its version.
+fn sibling_views(record: &Record) -> Vec<SiblingView> {
+    let view = |sibling: &Sibling| SiblingView {
         dot: sibling.dot,
         tombstone: sibling.is_tombstone(),
         value_bytes: sibling.value_bytes() as u64,
         written_at: sibling.hlc.wall(),
-        expires_at: sibling.expires_at,
+        expires_at: record.expiry_of(sibling),
         request: sibling.request,
-    }
+    };
+    record.writes().map(view).collect()
 }
 
 #[cfg(test)]

@@ -186,6 +186,8 @@ impl Forward {
             // applied the put.
             Reply::Failed(Failure::Invalid { .. } | Failure::OutcomeUnknown { .. })
             | Reply::Stored { .. }
+            | Reply::Renewed { .. }
+            | Reply::NotRenewed { .. }
             | Reply::Extended { .. }
             | Reply::Object(_)
             | Reply::Page(_)

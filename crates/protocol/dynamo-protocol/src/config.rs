@@ -14,6 +14,10 @@ use dynamo_types::{ClusterId, Format, Limits, NodeId};
 use crate::replica::HintCount;
 use crate::rows;
 
+/// The default of [`Node::set_settling_period`](crate::Node::set_settling_period). Fallbacks have
+/// this long to hand over their hints.
+pub const SETTLING_PERIOD_DEFAULT: Duration = Duration::from_secs(600);
+
 /// What people and other nodes need to know of a member.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct MemberInfo {

@@ -75,6 +75,10 @@ dynamo_types::counters! {
     leaves_corrected,
     /// Deleted or expired records that were garbage-collected.
     records_collected,
+    /// How often the oldest settled point of this node's partitions has advanced.
+    settled_advances,
+    /// Renewals that reached their quorum, with this node as their coordinator.
+    renewals_stored,
     /// Contexts that were reduced to the necessary dots.
     contexts_cut,
     /// Versions left out of a get because a replica had garbage-collected them.

@@ -32,7 +32,9 @@ mod registers;
 mod replica;
 pub mod rows;
 
-pub use config::{Announcement, MemberInfo, NodeConfig, Recovered, Timing};
+pub use config::{
+    Announcement, MemberInfo, NodeConfig, Recovered, SETTLING_PERIOD_DEFAULT, Timing,
+};
 pub use counters::Counters;
 pub use dynamo_repair::anti_entropy::AntiEntropyCounters;
 pub use dynamo_repair::budget::BudgetConfig;

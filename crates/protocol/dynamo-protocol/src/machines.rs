@@ -35,6 +35,9 @@ pub(crate) mod reports;
 /// Runs anti-entropy.
 pub(crate) mod exchanges;
 
+/// Advances the settled points, by which expired versions are collected.
+pub(crate) mod settling;
+
 /// Coordinates the requests of clients.
 pub(crate) mod requests;
 

@@ -34,6 +34,7 @@ use crate::machines::membership::{Membership, MembershipState, removed};
 use crate::machines::placement::PlacementState;
 use crate::machines::reports::{Reports, ReportsState};
 use crate::machines::requests::{Requests, RequestsState};
+use crate::machines::settling::{Settling, SettlingState};
 use crate::machines::time::{Time, TimeState, last_write};
 use crate::machines::transfers::{TransferFacts, Transfers, TransfersState};
 use crate::machines::upkeep::{Upkeep, UpkeepState};
@@ -76,6 +77,7 @@ pub struct Node {
     handoff: HandoffState,
     reports: ReportsState,
     exchanges: ExchangesState,
+    settling: SettlingState,
     requests: RequestsState,
     transfers: TransfersState,
     upkeep: UpkeepState,
@@ -126,6 +128,7 @@ impl Node {
             handoff: HandoffState::new(),
             reports: ReportsState::default(),
             exchanges: ExchangesState::new(&config, rng.next_u64()),
+            settling: SettlingState::new(now.monotonic),
             requests: RequestsState::new(&config),
             transfers: TransfersState::new(&config, recovered, now.monotonic),
             upkeep: UpkeepState::new(&config.timing, now.monotonic),
@@ -242,6 +245,13 @@ impl Node {
         self.placement.count_by_zone(self.membership.members());
     }
 
+    /// Sets for how long all nodes must stay reachable before this one takes it that it has all their
+    /// hints (protocol rule 5). Expired versions stay on disk at least that long. If the period is too
+    /// short, a renewal may come too late for its value. Call this before the first event.
+    pub fn set_settling_period(&mut self, period: Duration) {
+        self.settling.set_period(period);
+    }
+
     /// Notes how long a new write waits for the disk of a member, which may be this node. Zero says
     /// that the disk keeps up. Any other delay expires after a second, so repeat it while it lasts.
     pub fn note_disk_delay(&mut self, now: Now, node: NodeId, delay: Duration) {
@@ -275,6 +285,7 @@ impl Node {
             self.raise_format(format);
         }
         self.base.prune_send_windows(|id| self.handoff.awaits(id) || self.transfers.awaits(id));
+        self.settling().tick();
         self.upkeep().collect_and_scrub();
     }
 
@@ -317,6 +328,11 @@ impl Node {
     fn exchanges(&mut self) -> Exchanges<'_> {
         let Self { exchanges: state, base, membership, registers, reports, .. } = self;
         Exchanges { state, base, membership, registers, reports }
+    }
+
+    fn settling(&mut self) -> Settling<'_> {
+        let Self { settling: state, base, membership, registers, placement, exchanges, .. } = self;
+        Settling { state, base, membership, registers, placement, exchanges }
     }
 
     fn requests(&mut self) -> Requests<'_> {

@@ -20,6 +20,7 @@ mod retries;
 mod reverted;
 mod roles;
 mod scrub;
+mod settled_point;
 mod slot;
 mod store_batch;
 mod store_results;
@@ -62,6 +63,7 @@ pub(crate) use jobs::{
 pub(crate) use reports::ReportVerdict;
 pub(crate) use roles::{Role, Standing};
 pub(crate) use scrub::{PAGE_BYTES, PAGE_ROWS};
+pub(crate) use settled_point::NotesWait;
 pub(crate) use slot::Place;
 pub(crate) use sweep::Garbage;
 
@@ -186,6 +188,8 @@ pub(crate) struct Replica {
     /// The number of names in all partitions' `dead`.
     dead_count: usize,
     collection: collection::Round,
+    /// Partitions in which another replica still holds expired versions that this one has collected.
+    lagging: BTreeSet<PartitionId>,
     /// Buckets where the last write wins, as far as this node knows.
     last_write_wins: BTreeSet<Bucket>,
     /// Partitions that were incomplete at the start, until that is durably recorded.
@@ -241,6 +245,7 @@ impl Replica {
             checkpoint_now: BTreeSet::new(),
             dead_count: 0,
             collection: collection::Round::default(),
+            lagging: BTreeSet::new(),
             last_write_wins: BTreeSet::new(),
             unrecorded: BTreeSet::new(),
             slots: BTreeMap::new(),

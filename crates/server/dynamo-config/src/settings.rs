@@ -167,6 +167,8 @@ pub struct Settings {
     pub distinct_zones: bool,
     /// How long things may take.
     pub timing: Timing,
+    /// For how long all nodes must stay reachable before expired data is collected.
+    pub settling_period: Duration,
     /// How long requests in progress may take after the signal to stop.
     pub shutdown_grace: Duration,
 }
@@ -226,6 +228,7 @@ impl Settings {
             retries_remembered_max: 0,
             hint_bytes_max: 0,
             distinct_zones: false,
+            settling_period: dynamo_protocol::SETTLING_PERIOD_DEFAULT,
             timing: Timing::default(),
             shutdown_grace: zero,
         }

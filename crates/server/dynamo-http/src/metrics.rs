@@ -11,7 +11,7 @@ use http::{Method, StatusCode};
 pub(crate) fn route_of(method: &Method, path: &str) -> Route {
     if let Some(rest) = path.strip_prefix("/v1/kv/") {
         return match *method {
-            Method::PUT => Route::Put,
+            Method::PUT | Method::PATCH => Route::Put,
             Method::DELETE => Route::Delete,
             _ if rest.contains('/') => Route::Get,
             _ => Route::List,
@@ -174,6 +174,7 @@ mod tests {
             "dynamo_hint_space_bytes 700",
             "dynamo_incomplete_partitions 0",
             "dynamo_deleted_records 0",
+            "dynamo_settled_age_seconds 0",
             "dynamo_unsettled_partitions 5",
             "dynamo_leftover_partitions 0",
             "dynamo_format 2",

@@ -1,4 +1,4 @@
-//! Objects: get, put, delete, and pages of keys.
+//! Objects: get, put, renew, delete, and pages of keys.
 
 use std::sync::Arc;
 
@@ -11,7 +11,7 @@ use dynamo_messages::{
 };
 use dynamo_service::quota::SMALL_BYTES_MAX;
 use dynamo_types::limits::{CONTENT_TYPE_BYTES_MAX, CONTEXT_TEXT_BYTES_MAX, CONTEXTS_PER_PUT_MAX};
-use dynamo_types::{Key, ObjectName, QuorumMet, RequestId};
+use dynamo_types::{Key, ObjectName, QuorumMet, RequestId, WallTime};
 use dynamo_versioning::Content;
 use http::header::{CONTENT_SECURITY_POLICY, CONTENT_TYPE};
 use http::{HeaderMap, HeaderName, HeaderValue, Request, Response, StatusCode, Uri};
@@ -61,11 +61,7 @@ pub(crate) async fn get(
 fn object_response(state: &HttpState, mut object: ObjectReply) -> Result<Response<Body>, Problem> {
     let count = object.siblings.len();
     let mut response = match count {
-        0 => Problem::new(
-            ProblemKind::NoSuchObject,
-            "the key was never written, was deleted or has expired",
-        )
-        .into_response(),
+        0 => no_such_object().into_response(),
         1 => {
             let sibling = object.siblings.remove(0);
             let content_type = HeaderValue::from_bytes(&sibling.content_type).ok();
@@ -74,10 +70,7 @@ fn object_response(state: &HttpState, mut object: ObjectReply) -> Result<Respons
             let mut response = Response::new(Body::from(memory.tie_to(sibling.value)));
             let content_type = content_type.unwrap_or(DEFAULT_CONTENT_TYPE);
             response.headers_mut().insert(CONTENT_TYPE, content_type);
-            if let Some(moment) = sibling.expires_at {
-                let moment = HeaderValue::try_from(timestamp(moment)).expect("a time is ASCII");
-                response.headers_mut().insert(EXPIRES_AT, moment);
-            }
+            response.headers_mut().extend(sibling.expires_at.map(expiry_header));
             response
         }
         _ => {
@@ -93,6 +86,14 @@ fn object_response(state: &HttpState, mut object: ObjectReply) -> Result<Respons
     // Send the context even without a value: a put after a delete must cover the tombstone.
     headers.insert(CONTEXT, context_value(object.context)?);
     Ok(response)
+}
+
+fn no_such_object() -> Problem {
+    Problem::new(ProblemKind::NoSuchObject, "the key was never written, was deleted or has expired")
+}
+
+fn expiry_header(moment: WallTime) -> (HeaderName, HeaderValue) {
+    (EXPIRES_AT, HeaderValue::try_from(timestamp(moment)).expect("a time is ASCII"))
 }
 
 fn context_value(context: String) -> Result<HeaderValue, Problem> {
@@ -124,6 +125,41 @@ async fn put_object(state: &HttpState, request: Request<Body>) -> Result<Respons
     // A large value may outlive its request: it may wait for its turn, or for a slow replica.
     let bytes = if bytes.len() > SMALL_BYTES_MAX { memory.tie_to(bytes) } else { bytes };
     mutate(state, target, Content::Value { bytes, content_type }).await
+}
+
+/// `PATCH /v1/kv/{bucket}/{key}`.
+pub(crate) async fn renew(
+    State(state): State<Arc<HttpState>>,
+    uri: Uri,
+) -> Result<Response<Body>, Problem> {
+    let name = target::object(uri.path(), target::OBJECTS)?;
+    let mut query = Query::parse(uri.query())?;
+    let mut extras = RequestExtras::default();
+    extras.quorum = query.scope();
+    let expiry = query.expiry()?;
+    let options = query.options(state.facts.replication)?;
+    query.finish()?;
+    let expiry = expiry.ok_or_else(|| {
+        target::invalid("a PATCH renews the expiry; give `expiry_ms` or `expires_at`".to_owned())
+    })?;
+    let (reply, extras) =
+        state.ask(StoreRequest::Renew { name, expiry, options }.with(extras)).await?.into_parts();
+    match reply {
+        Reply::Renewed { expires_at, receipt, .. } => {
+            let mut response = Response::new(Body::empty());
+            *response.status_mut() = StatusCode::NO_CONTENT;
+            response.headers_mut().extend(expires_at.map(expiry_header));
+            response.headers_mut().insert(RECEIPT, receipt_value(receipt, extras.quorum));
+            Ok(response)
+        }
+        Reply::NotRenewed { values: 0 } => Err(no_such_object()),
+        Reply::NotRenewed { values } => Err(Problem::new(
+            ProblemKind::SeveralValues,
+            format!("the key has {values} values; get them, and put one with the new expiry"),
+        )),
+        other if state.settings.distinct_zones => Err(unexpected(other).counted_by_zone()),
+        other => Err(unexpected(other)),
+    }
 }
 
 /// `DELETE /v1/kv/{bucket}/{key}`.

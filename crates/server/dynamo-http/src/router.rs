@@ -33,7 +33,7 @@ pub(crate) fn router(state: &Arc<HttpState>) -> Router {
         .route("/v1/kv/{bucket}", get(objects::list))
         .route(
             "/v1/kv/{bucket}/{*key}",
-            get(objects::get).put(objects::put).delete(objects::delete),
+            get(objects::get).put(objects::put).patch(objects::renew).delete(objects::delete),
         )
         .route("/v1/buckets", get(buckets::list))
         .route(

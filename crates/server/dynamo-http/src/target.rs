@@ -197,7 +197,7 @@ pub(crate) fn encoded(key: &Key) -> String {
     percent_encoding::percent_encode(key.as_bytes(), percent_encoding::NON_ALPHANUMERIC).to_string()
 }
 
-fn invalid(detail: String) -> Problem {
+pub(crate) fn invalid(detail: String) -> Problem {
     Problem::new(ProblemKind::InvalidParameter, detail)
 }
 

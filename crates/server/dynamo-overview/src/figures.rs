@@ -36,6 +36,8 @@ pub struct Figures {
     /// Partitions that the member has not compared with another replica since their link came up.
     pub uncompared_partitions: u64,
     pub unsettled_partitions: Backlog,
+    /// By how much the member's oldest settled point is older than its settling period.
+    pub settling_overdue_seconds: u64,
     /// What the member sees of each zone, by the zone's name.
     pub zones: BTreeMap<String, ZoneView>,
     pub free_bytes: Option<u64>,

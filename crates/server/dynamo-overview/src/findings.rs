@@ -20,6 +20,8 @@ const FAILING_SECONDS: u64 = 10;
 const HANDOFF_SECONDS: u64 = 60;
 const TRANSFER_SECONDS: u64 = 30;
 const REFILL_SECONDS: u64 = 600;
+/// Each restart of a node holds the settled point up, and a rolling restart may take a while.
+const SETTLING_SECONDS: u64 = 3600;
 
 /// How urgent a finding is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
@@ -76,6 +78,7 @@ impl Judge<'_> {
             self.transfer_stalled(),
             self.disk_low(),
             self.refill_stalled(),
+            self.expiry_stalled(),
         ];
         let findings: Vec<Finding> = findings.into_iter().flatten().collect();
         let mut commands = findings.iter().flat_map(|finding| &finding.commands);
@@ -291,6 +294,20 @@ impl Judge<'_> {
             detail: "It makes no progress although all members are up. Its log says why.".into(),
             since: Some(self.facts.time.before(left.stalled_seconds)),
             commands: Vec::new(),
+        })
+    }
+
+    fn expiry_stalled(&self) -> Option<Finding> {
+        let seconds = self.facts.reports().map(|(_, f)| f.settling_overdue_seconds).max()?;
+        let names = self.facts.reporting(|f| f.settling_overdue_seconds >= SETTLING_SECONDS);
+        (!names.is_empty()).then(|| Finding {
+            level: Level::Look,
+            kind: "expiry_stalled",
+            title: format!("Expired data stays on {}", list(&names)),
+            detail: "It goes once all nodes have stayed connected for a while, and transfers have ended."
+                .into(),
+            since: Some(self.facts.time.before(seconds)),
+            commands: self.bring_back(self.away().next()),
         })
     }
 

@@ -276,6 +276,13 @@ fn work_in_progress_is_no_finding_but_holds_up_a_rolling_restart() {
 }
 
 #[test]
+fn a_settled_point_that_is_an_hour_late_is_a_finding() {
+    let late = |seconds| six_nodes(|facts| figures(facts, 2).settling_overdue_seconds = seconds);
+    assert_eq!(titles(&late(3599)), [""; 0]);
+    assert_eq!(titles(&late(3600)), ["Expired data stays on node-2"]);
+}
+
+#[test]
 fn a_rolling_restart_waits_while_clients_are_hurt() {
     let overview = six_nodes(|facts| figures(facts, 2).refuses_puts = true);
     assert_eq!(overview.pending, ["node-2 refuses puts: disks are too slow"]);

@@ -207,6 +207,7 @@ impl EventLoop {
             hint_bytes: self.node.hint_bytes(),
             incomplete_partitions: self.node.incomplete_partitions(),
             deleted_records: self.node.dead_records(),
+            settled_age_seconds: self.node.settled_age().as_secs(),
             unsettled_partitions: self.node.unsettled_partitions(),
             leftover_partitions: self.node.leftover_partitions(),
             index_complete: self.node.is_indexed().into(),

@@ -174,6 +174,7 @@ impl Survey {
         let (free_bytes, stopped) = disk.map_or((None, false), |d| (d.free_bytes, d.stopped));
         let report = shell.disk.report(shell.now.monotonic);
         let free_bytes_min = self.engine.reserved_bytes();
+        let overdue = shell.node.settled_age().saturating_sub(shell.node.settling_period());
         let endpoint = shell.peers.endpoint();
         Figures {
             copies: endpoint.as_deref().map(copies::refused).unwrap_or_default(),
@@ -186,6 +187,7 @@ impl Survey {
             incomplete_copies: Some(shell.node.incomplete_copies().collect()),
             forgotten_promises: shell.node.forgotten_promises().collect(),
             uncompared_partitions: shell.node.uncompared_partitions() as u64,
+            settling_overdue_seconds: overdue.as_secs(),
             zones: crate::zones::views(self.own, shell.node, shell.links),
             hint_bytes: shell.node.hint_bytes(),
             hint_bytes_max: self.hint_bytes_max,

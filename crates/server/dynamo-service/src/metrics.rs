@@ -55,7 +55,7 @@ impl Route {
         match request.plain() {
             Request::Get { .. } => Self::Get,
             Request::Mutate(Mutation { content: Content::Tombstone, .. }) => Self::Delete,
-            Request::Mutate(_) => Self::Put,
+            Request::Mutate(_) | Request::Renew { .. } => Self::Put,
             Request::List { .. } => Self::List,
             _ => Self::Other,
         }

@@ -36,7 +36,7 @@ permissions! {
         | Request::GetBucket { .. } | Request::ListBuckets | Request::BucketSizes { .. }
         | Request::Cluster | Request::Ring | Request::Transfers | Request::Overview,
     Write: _, "/v1/kv/",
-        Request::Mutate(_),
+        Request::Mutate(_) | Request::Renew { .. },
     Admin: _, "/v1/buckets/",
         Request::PutBucket { .. } | Request::RemoveBucket { .. } | Request::DeleteKeys { .. },
     Admin: _, "/v1/cluster/",

@@ -71,6 +71,8 @@ problems! {
     RequestTimeout = REQUEST_TIMEOUT, "request-timeout", "The request did not arrive in time";
     /// A key at its limit of siblings or bytes.
     TooManySiblings = CONFLICT, "too-many-siblings", "The key holds too many siblings";
+    /// A renewal of a key with siblings.
+    SeveralValues = CONFLICT, "several-values", "The key has several values";
     /// A membership change that is not possible, or a plan made before the cluster changed.
     ChangeRefused = CONFLICT, "change-refused", "This membership change is not possible";
     /// A value over the limit.

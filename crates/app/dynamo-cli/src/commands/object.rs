@@ -1,4 +1,4 @@
-//! `put`, `get` and `delete`.
+//! `put`, `get`, `renew` and `delete`.
 
 use std::fs::File;
 use std::io::{self, IsTerminal, Read};
@@ -9,13 +9,17 @@ use std::time::Duration;
 use anyhow::{Context as _, ensure};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use dynamo_client::{Answer, Client, Context, Expiry, Get, Object, QuorumMet, Stored};
+use dynamo_client::{
+    Answer, Client, Context, Expiry, Get, Object, QuorumMet, Receipt, RenewError, Stored,
+};
 use dynamo_json::timestamp;
 use dynamo_types::limits::VALUE_BYTES_CEILING;
 use serde_json::json;
 
 use super::versions;
-use crate::arguments::{DeleteArguments, GetArguments, PutArguments, RequestArguments};
+use crate::arguments::{
+    DeleteArguments, GetArguments, PutArguments, RenewArguments, RequestArguments,
+};
 use crate::{clock, output};
 
 /// How long a put looks for other versions of its key. A warning is not worth a longer wait.
@@ -74,6 +78,49 @@ async fn warn_of_siblings(get: Get) {
             "warning: cannot tell whether the key has other versions: {error}"
         )),
     }
+}
+
+pub(super) async fn renew(client: &Client, arguments: RenewArguments) -> anyhow::Result<ExitCode> {
+    let key = arguments.object.key()?;
+    let expiry = arguments.expiry.map(Expiry::After).or(arguments.expires_at);
+    let expiry = expiry.context("give --expiry or --expires-at")?;
+    let mut renew = client.renew(&arguments.object.bucket, &key, expiry);
+    if let Some(w) = arguments.w {
+        renew = renew.w(w);
+    }
+    if arguments.request.strict {
+        renew = renew.strict();
+    }
+    if let Some(scope) = arguments.request.quorum {
+        renew = renew.quorum(scope);
+    }
+    if let Some(timeout) = arguments.request.timeout {
+        renew = renew.timeout(timeout);
+    }
+    let Answer { result: renewed, quorum, .. } = match renew.answer().await {
+        Err(error @ RenewError::NoValue) => {
+            output::note(&error.to_string());
+            return Ok(ExitCode::from(output::ABSENT));
+        }
+        Err(error @ RenewError::SeveralValues(_)) => {
+            output::note(&format!("{error}; `dynamo put --replace --expiry` replaces them all"));
+            return Ok(ExitCode::from(output::SIBLINGS));
+        }
+        answer => answer?,
+    };
+    let moment = renewed.expires_at.map(timestamp);
+    if arguments.request.json {
+        let json = json!({
+            "dot": renewed.version.to_string(),
+            "expires_at": moment,
+            "receipt": receipt_json(renewed.receipt),
+        });
+        output::json(&with_quorum(json, quorum))?;
+    } else {
+        output::line(&receipt_line(renewed.receipt, quorum))?;
+        output::line(&moment.map_or("never expires".into(), |at| format!("expires at {at}")))?;
+    }
+    Ok(ExitCode::SUCCESS)
 }
 
 pub(super) async fn delete(
@@ -190,33 +237,34 @@ fn with_quorum(mut json: serde_json::Value, quorum: QuorumMet) -> serde_json::Va
 }
 
 fn print_stored(answer: &Answer<Stored>, as_json: bool) -> anyhow::Result<ExitCode> {
-    let stored = &answer.result;
-    let receipt = stored.receipt;
+    let Stored { context, receipt } = &answer.result;
     if as_json {
-        let json = json!({
-            "context": stored.context.as_str(),
-            "receipt": {
-                "copies": receipt.copies,
-                "synced": receipt.synced,
-                "nodes": receipt.nodes,
-                "zones": receipt.zones,
-                "hints": receipt.hints,
-            },
-        });
+        let json = json!({"context": context.as_str(), "receipt": receipt_json(*receipt)});
         output::json(&with_quorum(json, answer.quorum))?;
     } else {
-        let quorum = match answer.quorum {
-            QuorumMet::Local => "; local quorum",
-            QuorumMet::Regular => "",
-            QuorumMet::Degraded => "; degraded: fewer than the quorum",
-        };
-        output::line(&format!(
-            "stored: {} copies, {} synced, on {} nodes in {} zones, {} as hints{quorum}",
-            receipt.copies, receipt.synced, receipt.nodes, receipt.zones, receipt.hints
-        ))?;
-        output::line(&format!("context: {}", stored.context))?;
+        output::line(&receipt_line(*receipt, answer.quorum))?;
+        output::line(&format!("context: {context}"))?;
     }
     Ok(ExitCode::SUCCESS)
+}
+
+fn receipt_json(Receipt { copies, synced, nodes, zones, hints }: Receipt) -> serde_json::Value {
+    json!({"copies": copies, "synced": synced, "nodes": nodes, "zones": zones, "hints": hints})
+}
+
+fn receipt_line(
+    Receipt { copies, synced, nodes, zones, hints }: Receipt,
+    met: QuorumMet,
+) -> String {
+    let quorum = match met {
+        QuorumMet::Local => "; local quorum",
+        QuorumMet::Regular => "",
+        QuorumMet::Degraded => "; degraded: fewer than the quorum",
+    };
+    format!(
+        "stored: {copies} copies, {synced} synced, on {nodes} nodes in {zones} zones, \
+         {hints} as hints{quorum}"
+    )
 }
 
 /// Like the body of an HTTP 300, except that a missing `expires_at` is null instead of absent.

@@ -307,6 +307,7 @@ impl Store {
             Request::BucketSizes { .. } | Request::DeleteKeys { .. } => {
                 panic!("real nodes serve the tests of whole buckets")
             }
+            Request::Renew { .. } => panic!("real nodes serve the tests of renewals"),
             Request::List { .. } if self.unlistable => {
                 Reply::Failed(Failure::Overloaded { retry_after_ms: 1000 })
             }

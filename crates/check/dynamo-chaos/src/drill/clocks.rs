@@ -114,6 +114,7 @@ impl Clocks<'_, '_> {
                 ("LD_PRELOAD".into(), self.library.clone().into()),
                 ("FAKETIME".into(), format!("{ahead:+}").into()),
                 ("FAKETIME_DONT_FAKE_MONOTONIC".into(), "1".into()),
+                ("DYNAMO_TIMING_SETTLING_PERIOD".into(), "2s".into()),
             ]);
             drill.cluster.set_program(*node, &program);
         }

@@ -57,6 +57,7 @@ impl Life {
             ("TIMING_CHECKPOINT_INTERVAL", period(if self == Self::Trickle { 10 } else { 100 })),
             ("TIMING_ANTI_ENTROPY_INTERVAL", background.clone()),
             ("TIMING_SCRUB_INTERVAL", background.clone()),
+            ("TIMING_SETTLING_PERIOD", background.clone()),
             ("TIMING_GOSSIP_PERIOD", background),
             ("TIMING_RETRY_WINDOW", "1s".to_owned()),
             // A stall of a busy machine must not fail a request.

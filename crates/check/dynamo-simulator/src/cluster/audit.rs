@@ -182,7 +182,9 @@ impl Cluster {
     /// reports a record that could never be collected.
     fn uncollected_row(&self, host: HostIndex) -> Option<String> {
         let disk = &self.hosts[host.index()].disk;
-        let expired_by = WallClock::default().at(self.now - CLOCK_SKEW_MAX);
+        // Values that expire soon count too, or their collection would disturb the audit.
+        let soon = self.options.expiry.map(|knobs| knobs.short_renewal_max()).unwrap_or_default();
+        let expired_by = WallClock::default().at(self.now + soon + CLOCK_SKEW_MAX);
         let nothing_was_lost = self.options.theme == Some(Theme::NetworkOnly);
         for (row, value) in disk.rows(Column::Objects) {
             let Some(Ok(StoredRecord { record, .. })) = value.map(StoredRecord::decode) else {
@@ -190,10 +192,11 @@ impl Cluster {
             };
             let key = self.key_of_row.get(row);
             let newest_wins = key.is_some_and(|key| self.history.key(*key).last_write_wins);
-            let is_hidden =
-                record.siblings().iter().all(|s| s.is_tombstone() || s.is_expired(expired_by))
-                    || newest_wins && record.newest().is_some_and(Sibling::is_tombstone);
-            let is_known = self.all_have_incorporated(row, record.context());
+            let is_hidden = !record.has_living_value(expired_by)
+                || newest_wins && record.newest().is_some_and(Sibling::is_tombstone);
+            let mut named: DotSet = record.renewals().map(|(_, version)| version).collect();
+            named.union_with(record.context());
+            let is_known = self.all_have_incorporated(row, &named);
             if is_hidden && is_known {
                 return Some(format!("{host} still holds what was deleted or expired: {row:?}"));
             }
@@ -389,6 +392,9 @@ impl Cluster {
         self.evidence.stored = observer.stored;
         self.evidence.asked = observer.asked;
         self.evidence.collected = observer.collected;
+        observer.removed_values.iter().for_each(|_| self.markers.hit(Marker::ExpiredCollected));
+        self.evidence.removed_values = observer.removed_values;
+        self.evidence.ended = Some(WallClock::default().at(self.now));
         self.evidence.dot_conflicts = observer.conflicts;
         self.evidence.history = core::mem::take(&mut self.history);
     }

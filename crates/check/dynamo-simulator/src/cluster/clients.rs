@@ -49,6 +49,9 @@ impl Cluster {
             return;
         }
         let key = self.draw_key(client);
+        if self.begin_renewal(client, key) {
+            return;
+        }
         let intent = draw_intent(&mut self.clients[client].random);
         self.begin_intent(client, key, intent);
     }
@@ -111,7 +114,7 @@ impl Cluster {
         self.begin_write(client, key, WriteKind::Value, known);
     }
 
-    fn draw_options(&mut self, client: usize, any_quorum: bool) -> Options {
+    pub(super) fn draw_options(&mut self, client: usize, any_quorum: bool) -> Options {
         let n = u64::from(self.options.replication.get());
         let random = &mut self.clients[client].random;
         let quorum = |random: &mut crate::random::Stream| {
@@ -208,7 +211,7 @@ impl Cluster {
         }
     }
 
-    fn begin(&mut self, client: usize, goal: Goal, request: Request) {
+    pub(super) fn begin(&mut self, client: usize, goal: Goal, request: Request) {
         let now = self.now;
         let nodes = u64::from(self.options.nodes);
         let state = &mut self.clients[client];
@@ -448,7 +451,7 @@ impl Cluster {
                 let outcome = if certainly { Outcome::Failed } else { Outcome::Unknown };
                 self.conclude(id, outcome);
             }
-            Goal::Read { .. } | Goal::List => self.operations.failed += 1,
+            Goal::Read { .. } | Goal::List | Goal::Renew(_) => self.operations.failed += 1,
         }
         self.schedule_next_operation(client);
     }
@@ -517,6 +520,10 @@ impl Cluster {
                 }
                 let memory = self.clients[client].memory.entry(key).or_default();
                 memory.put = Some(Known { context, parents });
+                self.schedule_next_operation(client);
+            }
+            (Goal::Renew(key), reply) => {
+                self.note_renewal(host, key, operation.began, reply);
                 self.schedule_next_operation(client);
             }
             (Goal::List, Reply::EmptyPage { .. }) => self.schedule_next_operation(client),

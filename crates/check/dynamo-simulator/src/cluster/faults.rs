@@ -328,6 +328,7 @@ impl Cluster {
         config.joins = self.spare_info(host);
         config.formats = self.choose_program(host);
         let by_zone = self.options.zones.is_some();
+        let settling_period = self.options.settling_period;
         let state = self.host(host);
         config.node = state.id;
         (state.process, state.seed) = (process, seed);
@@ -347,6 +348,7 @@ impl Cluster {
         }
         match Node::new(config, &recovered, state.now(now), seed) {
             Ok(mut machine) => {
+                machine.set_settling_period(settling_period);
                 if by_zone {
                     machine.count_copies_by_zone();
                 }

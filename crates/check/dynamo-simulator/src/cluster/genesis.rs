@@ -40,7 +40,9 @@ impl Cluster {
         let mut markers = Markers::default();
         if let Some(knobs) = &options.expiry {
             expire(&mut buckets, knobs, &mut Stream::new(seed, "expiry of puts"));
-            markers.hit(Marker::WrongClock);
+            if knobs.offset_microseconds != 0 {
+                markers.hit(Marker::WrongClock);
+            }
         }
         if options.network.sites.is_some() {
             spread_over_sites(&mut buckets, &mut Stream::new(seed, "policies"));

@@ -133,7 +133,7 @@ impl Cluster {
             let is_wrong = if listed.contains(&name.key) {
                 self.options.expiry.is_none() && values.next().is_none()
             } else {
-                values.any(|value| value.expires_at.is_none())
+                values.any(|value| record.expiry_of(value).is_none())
             };
             if is_wrong {
                 return Some(format!("{listed:?} is wrong about {name}: {record:?}"));

@@ -38,18 +38,21 @@ impl Cluster {
         }
         if let (QuorumMet::Local, Some(sites)) = (met, self.options.network.sites) {
             let zone = format!("z{}", sites.of(host));
-            if let Goal::Write(id) = operation.goal {
-                self.evidence.local_writes.insert(id, zone);
-            } else {
-                self.evidence.local_reads.insert(self.history.reads.len(), zone);
-            }
+            match operation.goal {
+                Goal::Write(id) => self.evidence.local_writes.insert(id, zone),
+                Goal::Read { .. } => {
+                    self.evidence.local_reads.insert(self.history.reads.len(), zone)
+                }
+                Goal::List | Goal::Renew(_) => None,
+            };
         }
     }
 
     /// The index of a get's or a put's bucket, and the request's options.
     fn bucket_and_options(&self, request: &Request) -> Option<(usize, Options)> {
-        let (Request::Get { name, options } | Request::Mutate(Mutation { name, options, .. })) =
-            request
+        let (Request::Get { name, options }
+        | Request::Renew { name, options, .. }
+        | Request::Mutate(Mutation { name, options, .. })) = request
         else {
             return None;
         };

@@ -268,7 +268,7 @@ impl Cluster {
                 StoreWrite::Delete { column: Column::Objects, key } => {
                     self.object_rows_written += 1;
                     self.markers.hit(Marker::RecordCollected);
-                    self.observer.removed(host, &key);
+                    self.observer.removed(self.now, host, &key);
                 }
                 StoreWrite::Put { column: Column::Meta, key, value } => {
                     self.observe_configuration(&key, &value);
@@ -354,7 +354,7 @@ impl Cluster {
                     self.observe_store(host, column, &key, &value);
                 }
                 StoreWrite::Delete { column: Column::Objects, key } => {
-                    self.observer.removed(host, &key);
+                    self.observer.removed(self.now, host, &key);
                 }
                 StoreWrite::Delete { column: Column::Hints | Column::Meta, .. }
                 | StoreWrite::DeleteRange { .. } => {}

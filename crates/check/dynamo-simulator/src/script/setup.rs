@@ -166,6 +166,7 @@ fn calm(nodes: u8) -> SeedOptions {
             hop_timeout: milliseconds(200),
             ..Timing::default()
         },
+        settling_period: milliseconds(1_000),
         limits: Limits::default(),
         requests_max: 1_000,
         hint_bytes_max: 64 << 20,
@@ -197,6 +198,7 @@ fn calm(nodes: u8) -> SeedOptions {
             hot_per_mille: 0,
             keys_per_bucket: 1,
             large_per_mille: 0,
+            renewals_per_mille: 0,
         },
         faults: Vec::new(),
         fault_pause_max: Duration::ZERO,

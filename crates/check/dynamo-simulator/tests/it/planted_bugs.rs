@@ -7,6 +7,7 @@ use dynamo_types::planted::{Finder, PlantedBug, plant};
 
 use crate::lockstep::{bucket_removals::*, retry_histories::*, sites::*, stores::*};
 use crate::lockstep::{clock_histories::*, journal_histories::*, leaving::*, reports::*};
+use crate::lockstep::{renewals::*, settled_point::*};
 use crate::{collected::*, garbage_collection::*, hints::*, join_speed::*, large::*};
 use crate::{machine_faults::*, member_changes::*, operators::*, transfer_races::*, zones::*};
 
@@ -58,6 +59,11 @@ const PANICS_WITH: &[(PlantedBug, fn())] = &[
     (JumpsAgeJournal, history_33_a_clock_that_jumps_ahead_makes_no_replica_forget_a_put),
     (RefusedSettingsForgotten, settings_that_a_full_disk_refused_are_stored_once_it_has_room),
     (RemovalForgottenEarly, history_60_a_removal_is_forgotten_only_after_every_member_has_it),
+    (CollectsUnsettled, history_63_a_replica_that_is_cut_off_keeps_a_value_that_others_renew),
+    (SettlesWithoutExchange, history_64_a_point_waits_for_an_exchange_with_every_replica),
+    (DistantRenewalIgnored, history_65_a_point_waits_for_a_fallback_with_a_renewal),
+    (SettledPointNotAdopted, a_replica_whose_point_stalls_adopts_that_of_another),
+    (RenewalCopiesValue, history_66_a_renewal_loses_against_a_concurrent_delete_or_put),
     (AnyCopyIsLocal, r_and_w_apply_if_a_replica_of_the_site_stays_silent_or_refuses),
     (LocalAtCoordinator, history_61_a_put_that_another_site_coordinates_is_not_local),
     (DegradedDeleteTrustsHints, history_25_a_degraded_delete_needs_a_replica_and_a_get_only_a_hint),

@@ -13,9 +13,9 @@ use dynamo_types::limits::{
     LIST_LIMIT_MAX,
 };
 use dynamo_types::{
-    ActorId, Bucket, BucketSettings, CheckpointName, ClusterId, Durability, Format, Instant, Key,
-    NodeId, ObjectName, PartitionId, Position, Profile, Reconciliation, RegisterTag, Replication,
-    RequestId, WallTime,
+    ActorId, Bucket, BucketSettings, CheckpointName, ClusterId, Durability, Expiry, Format,
+    Instant, Key, NodeId, ObjectName, PartitionId, Position, Profile, Reconciliation, RegisterTag,
+    Replication, RequestId, WallTime,
 };
 use dynamo_versioning::{BodyDigest, Content, Dot, DotSet, Record, VersionsDigest};
 use rkyv::Archived;
@@ -111,6 +111,12 @@ messages! {
             extras: RequestExtras,
         },
         56 "removals forgotten" => RemovalsForgotten { up_to: u64 },
+        57 "settled point" => SettledPoint {
+            partition: PartitionId,
+            register: RegisterTag,
+            time: WallTime,
+            dots: DotSet,
+        },
     } else |head| {
         Self::ForwardReply { operation, reply } => reply.encode(head.forwarded(*operation)),
         Self::Repair(message) => repair::encode(head, message),
@@ -239,6 +245,7 @@ messages! {
         84 "bucket sizes" => BucketSizes { after: Option<Bucket>, options: Options },
         85 "delete keys" => DeleteKeys { bucket: Bucket, after: Option<Key>, options: Options },
         91 "remove bucket" => RemoveBucket { bucket: Bucket },
+        92 "renew" => Renew { name: ObjectName, expiry: Expiry, options: Options },
     } else |head| {
         Self::Extended { request, extras } => encode_request(head, request, extras),
     }
@@ -286,6 +293,8 @@ messages! {
             next: Option<Bucket>,
         },
         148 "keys deleted" => KeysDeleted { deleted: u32, next: Option<Key> },
+        149 "renewed" => Renewed { version: Dot, expires_at: Option<WallTime>, receipt: Receipt },
+        151 "not renewed" => NotRenewed { values: u32 },
     } else |head| {
         Self::Extended { reply, extras } => encode_reply(head, reply, extras),
     }

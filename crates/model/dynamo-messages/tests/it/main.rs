@@ -11,6 +11,7 @@ mod golden;
 mod junk;
 mod listing_messages;
 mod register_messages;
+mod renewal_messages;
 mod repair_messages;
 mod round_trip;
 mod samples;

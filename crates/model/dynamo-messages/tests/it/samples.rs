@@ -10,7 +10,7 @@ use dynamo_versioning::{BodyDigest, Content, Dot, DotSet, Hlc, Record, Sibling, 
 
 use crate::{
     change_messages, clock_messages, extended_messages, listing_messages, register_messages,
-    repair_messages,
+    renewal_messages, repair_messages,
 };
 
 pub(crate) fn name() -> ObjectName {
@@ -208,6 +208,7 @@ pub(crate) fn peer() -> Vec<(&'static str, PeerMessage)> {
     messages.extend(listing_messages::peer());
     messages.extend(register_messages::samples());
     messages.extend(repair_messages::samples());
+    messages.extend(renewal_messages::peer());
     messages.extend(extended_messages::peer());
     messages
 }
@@ -237,6 +238,7 @@ pub(crate) fn requests() -> Vec<(&'static str, Request)> {
     ];
     requests.extend(listing_messages::requests());
     requests.extend(change_messages::requests());
+    requests.extend(renewal_messages::requests());
     requests.extend(extended_messages::requests());
     requests
 }
@@ -316,6 +318,7 @@ pub(crate) fn replies() -> Vec<(&'static str, Reply)> {
     ];
     replies.extend(listing_messages::replies());
     replies.extend(change_messages::replies());
+    replies.extend(renewal_messages::replies());
     replies.extend(extended_messages::replies());
     replies
 }

@@ -7,12 +7,14 @@
 //!   actor: 8 bytes    counter: varint    timestamp: 8 bytes    flags: 1 byte
 //!   [expiry: 8 bytes] request: 16 bytes  digest: 16 bytes
 //!   [content type: varint and bytes]     [value: varint and bytes]
+//!   [renewed version: an actor of 8 bytes and a counter as a varint]
 //!   [claim: a set of dots]
 //! ```
 //! Claims follow unless a single sibling claims the whole context. Flag 1 means a tombstone,
-//! without content type and value. Flag 2 means that there is an expiry. Fixed numbers are
-//! big-endian. Decoding slices the input and copies no value.
+//! without content type and value. Flag 2 means that there is an expiry. Flag 4, only beside
+//! flag 1, means a renewal. Fixed numbers are big-endian. Decoding slices the input and copies no value.
 
+use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
 use bytes::Bytes;
@@ -29,6 +31,7 @@ use crate::sibling::{BodyDigest, Content, Sibling};
 const VERSION: u8 = 1;
 const TOMBSTONE: u8 = 1;
 const EXPIRES: u8 = 2;
+const RENEWS: u8 = 4;
 
 /// The fewest bytes that a sibling can take, for bounding allocations by the input.
 const SIBLING_BYTES_MIN: usize = 50;
@@ -73,12 +76,14 @@ impl Record {
     pub fn encoded_len(&self) -> usize {
         let siblings: usize = self.siblings.iter().map(sibling_len).sum();
         let claims: usize = self.claims.iter().map(DotSet::encoded_len).sum();
+        let renewed: usize = self.renewals.values().map(|dot| 8 + varint::len(dot.counter)).sum();
         1 + self.context.encoded_len()
             + size_of::<u64>()
             + varint::len(self.siblings.len() as u64)
             + 1
             + siblings
             + claims
+            + renewed
     }
 
     pub(crate) fn encode_into(&self, out: &mut Vec<u8>) {
@@ -88,7 +93,7 @@ impl Record {
         varint::write(out, self.siblings.len() as u64);
         out.push(u8::from(!self.claims.is_empty()));
         for (place, sibling) in self.siblings.iter().enumerate() {
-            encode_sibling(sibling, out);
+            encode_sibling(sibling, self.renews(sibling.dot), out);
             if let Some(claim) = self.claims.get(place) {
                 claim.encode(out);
             }
@@ -116,9 +121,11 @@ impl Record {
         };
         let most = cursor.rest().len() / SIBLING_BYTES_MIN;
         let mut siblings = Vec::with_capacity(usize::try_from(count).unwrap_or(most).min(most));
-        let mut claims = Vec::new();
+        let (mut claims, mut renewals) = (Vec::new(), BTreeMap::new());
         for _ in 0..count {
-            siblings.push(decode_sibling(bytes, &mut cursor)?);
+            let (sibling, renews) = decode_sibling(bytes, &mut cursor)?;
+            renewals.extend(renews.map(|version| (sibling.dot, version)));
+            siblings.push(sibling);
             if has_claims {
                 claims.push(decode_set(&mut cursor)?);
             }
@@ -127,7 +134,10 @@ impl Record {
             return Err(DecodeRecordError::Claims(1));
         }
         match cursor.rest().len() {
-            0 => Ok(Self::from_canonical_parts(context, hlc_max, siblings, claims)?),
+            0 => Ok(Self {
+                renewals,
+                ..Self::from_canonical_parts(context, hlc_max, siblings, claims)?
+            }),
             more => Err(DecodeRecordError::Trailing(more)),
         }
     }
@@ -151,12 +161,12 @@ fn sibling_len(sibling: &Sibling) -> usize {
     8 + varint::len(sibling.dot.counter) + 8 + 1 + expiry + 16 + 16 + content
 }
 
-fn encode_sibling(sibling: &Sibling, out: &mut Vec<u8>) {
-    out.extend_from_slice(&sibling.dot.actor.0.to_be_bytes());
-    varint::write(out, sibling.dot.counter);
+fn encode_sibling(sibling: &Sibling, renews: Option<Dot>, out: &mut Vec<u8>) {
+    encode_dot(sibling.dot, out);
     out.extend_from_slice(&sibling.hlc.0.to_be_bytes());
     let tombstone = if sibling.is_tombstone() { TOMBSTONE } else { 0 };
-    out.push(tombstone | if sibling.expires_at.is_some() { EXPIRES } else { 0 });
+    let expires = if sibling.expires_at.is_some() { EXPIRES } else { 0 };
+    out.push(tombstone | expires | if renews.is_some() { RENEWS } else { 0 });
     if let Some(at) = sibling.expires_at {
         out.extend_from_slice(&at.0.to_be_bytes());
     }
@@ -168,14 +178,25 @@ fn encode_sibling(sibling: &Sibling, out: &mut Vec<u8>) {
             out.extend_from_slice(field);
         }
     }
+    if let Some(version) = renews {
+        encode_dot(version, out);
+    }
 }
 
-fn decode_sibling(bytes: &Bytes, cursor: &mut Cursor<'_>) -> Result<Sibling, DecodeRecordError> {
-    let actor = ActorId(cursor.u64()?);
-    let dot = Dot { actor, counter: cursor.varint()? };
+fn encode_dot(dot: Dot, out: &mut Vec<u8>) {
+    out.extend_from_slice(&dot.actor.0.to_be_bytes());
+    varint::write(out, dot.counter);
+}
+
+/// A sibling, and the version that it renews.
+fn decode_sibling(
+    bytes: &Bytes,
+    cursor: &mut Cursor<'_>,
+) -> Result<(Sibling, Option<Dot>), DecodeRecordError> {
+    let dot = decode_dot(cursor)?;
     let hlc = Hlc(cursor.u64()?);
     let flags = cursor.byte()?;
-    if flags & !(TOMBSTONE | EXPIRES) != 0 {
+    if flags & !(TOMBSTONE | EXPIRES | RENEWS) != 0 || flags & (TOMBSTONE | RENEWS) == RENEWS {
         return Err(DecodeRecordError::Flags(flags));
     }
     let expires_at = if flags & EXPIRES != 0 { Some(WallTime(cursor.u64()?)) } else { None };
@@ -187,7 +208,12 @@ fn decode_sibling(bytes: &Bytes, cursor: &mut Cursor<'_>) -> Result<Sibling, Dec
         let content_type = slice(bytes, cursor)?;
         Content::Value { bytes: slice(bytes, cursor)?, content_type }
     };
-    Ok(Sibling { dot, hlc, content, expires_at, request, digest })
+    let renews = if flags & RENEWS != 0 { Some(decode_dot(cursor)?) } else { None };
+    Ok((Sibling { dot, hlc, content, expires_at, request, digest }, renews))
+}
+
+fn decode_dot(cursor: &mut Cursor<'_>) -> Result<Dot, ReadFieldError> {
+    Ok(Dot { actor: ActorId(cursor.u64()?), counter: cursor.varint()? })
 }
 
 fn slice(bytes: &Bytes, cursor: &mut Cursor<'_>) -> Result<Bytes, ReadFieldError> {

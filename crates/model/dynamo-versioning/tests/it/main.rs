@@ -21,6 +21,7 @@ mod planted_bugs;
 mod played_histories;
 mod random_histories;
 #[cfg(not(planted_bugs))]
+mod renewals;
 mod scripts;
 #[cfg(not(planted_bugs))]
 mod versions;

@@ -110,6 +110,11 @@ impl ExchangesState {
         self.machine.verified_with(node)
     }
 
+    /// See [`AntiEntropy::verified_at`].
+    pub(crate) fn verified_at(&self, node: NodeId, partition: PartitionId) -> Option<Instant> {
+        self.machine.verified_at(node, partition)
+    }
+
     /// See [`AntiEntropy::prefer_sources`].
     pub(crate) fn prefer_sources(&mut self, nodes: BTreeSet<NodeId>) {
         self.machine.prefer_sources(nodes);
@@ -401,7 +406,7 @@ impl Exchanges<'_> {
             LoadedRow::Found(bytes) if let Ok(stored) = StoredRecord::decode(bytes) => {
                 // A record that differs may be dead here and already collected there. After a start,
                 // only the scrub would find it otherwise, and much later.
-                self.base.replica.note_if_collectable(&name, &stored.record, self.base.now.wall);
+                self.base.replica.note_if_collectable(&name, &stored.record);
                 AntiEntropyEvent::RecordRead { read, record: Some(stored.record) }
             }
             LoadedRow::Found(_) | LoadedRow::Damaged => {

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | put, delete | `puts`, `slow_disks`, `forwarding`, `minting`, `replication` |
 //! | get | `gets` |
+//! | renewal | `renewals`, then as a delete without a context |
 //! | listing | `lists` |
 //! | sizes of all buckets | `censuses` |
 //! | deletion of a bucket's keys | `deletions`, `lists`, then as a delete |
@@ -27,6 +28,7 @@ mod lists;
 mod minting;
 mod operations;
 mod puts;
+mod renewals;
 mod replication;
 mod settings;
 mod slow_disks;
@@ -39,7 +41,7 @@ use dynamo_coordination::hedge_budget::HedgeBudget;
 use dynamo_membership::LatencyTracker;
 use dynamo_messages::{Failure, OperationId, Reply};
 use dynamo_repair::ReadRepair;
-use dynamo_types::{Instant, NodeId, ObjectName, PartitionId, RegisterTag};
+use dynamo_types::{Instant, NodeId, ObjectName, PartitionId, RegisterTag, RequestId};
 use dynamo_versioning::{ClientContext, ContextKey};
 
 use crate::config::NodeConfig;
@@ -155,6 +157,12 @@ impl Requests<'_> {
 
     fn fail(&mut self, origin: Origin, failure: Failure) {
         self.answer(origin, Reply::Failed(failure));
+    }
+
+    /// An id for a put that this node makes itself. Operation ids begin at a random number in each
+    /// process, and never repeat in it.
+    fn new_request_id(&mut self) -> RequestId {
+        RequestId(u128::from(self.base.here.0) << 64 | u128::from(self.base.new_operation().0))
     }
 
     /// Seals a context, so that a client can hand it back.

@@ -105,8 +105,7 @@ impl Upkeep<'_> {
     /// Takes in a page of the scrub.
     pub(crate) fn page_scrubbed(&mut self, Page { rows, end, failed, .. }: Page<'_>) {
         self.state.is_scrubbing = false;
-        let now = self.base.now;
-        let rebuilt = self.base.replica.scrubbed(now, rows, end, failed, &mut self.base.counters);
+        let rebuilt = self.base.replica.scrubbed(rows, end, failed, &mut self.base.counters);
         if let Some(partition) = rebuilt {
             // The copy has its hash tree again, so the other members can compare with it now.
             self.exchanges().repair_event(AntiEntropyEvent::Reset { partition });

@@ -28,6 +28,7 @@ impl Node {
         self.handoff().handoff_event(HandoffEvent::Up(node));
         let shared = self.base.replica.shared_with(node);
         self.exchanges().repair_event(AntiEntropyEvent::PeerConnected { node, shared });
+        self.settling().link_changed(node);
         self.reports().report_all(node);
         self.bucket_settings().send_all_buckets(node);
         self.gossip_event(GossipEvent::Connected(node));
@@ -44,6 +45,7 @@ impl Node {
         self.base.link_broke(node);
         self.handoff().handoff_event(HandoffEvent::Down(node));
         self.exchanges().repair_event(AntiEntropyEvent::PeerLost { node });
+        self.settling().link_changed(node);
         self.reports().reports_lost(node);
         self.requests().peer_lost(node);
     }

@@ -27,6 +27,7 @@ impl Node {
             request,
             Request::Get { .. }
                 | Request::Mutate(_)
+                | Request::Renew { .. }
                 | Request::List { .. }
                 | Request::BucketSizes { .. }
                 | Request::DeleteKeys { .. }
@@ -58,6 +59,9 @@ impl Node {
                 self.requests().get_requested(client, name, options, extras.quorum)
             }
             Request::Mutate(mutation) => self.requests().put_requested(client, mutation, extras),
+            Request::Renew { name, expiry, options } => {
+                self.requests().renewal_requested(client, name, expiry, options, extras)?;
+            }
             Request::List { bucket, after, prefix, limit, options } => {
                 self.requests().list_requested(client, bucket, after, prefix, limit, options)?;
             }
@@ -196,6 +200,9 @@ impl Node {
             }
             PeerMessage::ClockReportsStored { number } => {
                 self.reports().reports_confirmed(from, number)
+            }
+            PeerMessage::SettledPoint { partition, register, time, dots } => {
+                self.settling().point_received(from, partition, register, (&dots, time));
             }
             PeerMessage::KnownCheckpoints { known, wanted } => {
                 self.reports().known_checkpoints_received(from, known, wanted);

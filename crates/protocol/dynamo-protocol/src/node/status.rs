@@ -9,7 +9,7 @@ use dynamo_messages::{ClusterView, MemberView, RingView, TransfersView};
 use dynamo_register::Register;
 use dynamo_repair::anti_entropy::AntiEntropyCounters;
 use dynamo_ring::ReplicaSet;
-use dynamo_types::{Format, NodeId, PartitionId};
+use dynamo_types::{Format, NodeId, PartitionId, WallTime};
 use dynamo_versioning::DotSet;
 
 use super::Node;
@@ -291,6 +291,28 @@ impl Node {
     #[must_use]
     pub fn dead_records(&self) -> usize {
         self.base.replica.dead_records()
+    }
+
+    /// A partition's settled point (protocol rule 5): this node holds every version that is concurrent
+    /// with one of these dots, and every renewal from before this time. `None` if nothing is settled.
+    #[must_use]
+    pub fn settled_point(&self, partition: PartitionId) -> Option<(&DotSet, WallTime)> {
+        self.base.replica.settled_point(partition)
+    }
+
+    /// The age of the oldest settled point of this node's partitions, or for how long one has lacked a
+    /// point. Versions that have expired in this time stay on disk. In a healthy cluster it is a
+    /// little more than the [settling period](Self::settling_period).
+    #[must_use]
+    pub fn settled_age(&self) -> Duration {
+        let now = self.base.now.monotonic;
+        now.saturating_since(self.base.replica.settled_as_of().unwrap_or(now))
+    }
+
+    /// See [`set_settling_period`](Self::set_settling_period).
+    #[must_use]
+    pub fn settling_period(&self) -> Duration {
+        self.settling.period()
     }
 
     /// Whether this node's clock of a partition has all of these versions.

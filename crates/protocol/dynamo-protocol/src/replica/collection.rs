@@ -5,7 +5,7 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 use dynamo_messages::WriteOutcome;
 use dynamo_types::planted::{PlantedBug, planted};
-use dynamo_types::{Bucket, Key, ObjectName, PartitionId, Position, Reconciliation, WallTime};
+use dynamo_types::{Bucket, Key, ObjectName, PartitionId, Position, Reconciliation};
 use dynamo_versioning::{
     Dot, DotClock, DotSet, Record, Sibling, collectable, drop_refused, replace_lost,
     settled_history, shrink,
@@ -62,10 +62,25 @@ impl Replica {
     }
 
     /// Whether the record may be collected or shortened once it is causally stable.
-    fn is_dead_or_wasteful(&self, name: &ObjectName, record: &Record, wall: WallTime) -> bool {
-        record.siblings().iter().all(|s| s.is_tombstone() || s.is_expired(wall))
-            || self.is_deleted(name, record)
-            || is_wasteful(record)
+    /// Expired records count only once they can go, or those of a whole settling period would fill the
+    /// table of dead records.
+    fn is_dead_or_wasteful(&self, id: PartitionId, name: &ObjectName, record: &Record) -> bool {
+        self.is_deleted(name, record) || is_wasteful(record) || self.may_collect(id, record)
+    }
+
+    /// Whether a record may be removed. Deletes need only be causally stable. Everything that expires
+    /// must be settled, because another node may hold a renewal of it (history 63).
+    fn may_collect(&self, id: PartitionId, record: &Record) -> bool {
+        let Some(partition) = self.partitions.get(id) else { return false };
+        let mut is_stable_enough =
+            !record.has_renewals() && record.siblings().iter().all(Sibling::is_tombstone);
+        if planted(PlantedBug::CollectsUnsettled) {
+            is_stable_enough = true;
+        }
+        if is_stable_enough {
+            return collectable(record, self.expired_by, &partition.stable);
+        }
+        self.settled_point(id).is_some_and(|(dots, time)| collectable(record, time, dots))
     }
 
     /// Remembers a changed record if it is deleted or has a very long context, and forgets it if not.
@@ -84,16 +99,11 @@ impl Replica {
 
     /// Remembers a record that the scrub, the sweep or an exchange has read, if it may be possible
     /// to collect or shorten it. Returns whether the record is new among the dead ones.
-    pub(crate) fn note_if_collectable(
-        &mut self,
-        name: &ObjectName,
-        record: &Record,
-        wall: WallTime,
-    ) -> bool {
-        if !self.is_dead_or_wasteful(name, record, wall) {
+    pub(crate) fn note_if_collectable(&mut self, name: &ObjectName, record: &Record) -> bool {
+        let id = self.partitions.count.partition_of(Position::of_object(name));
+        if !self.is_dead_or_wasteful(id, name, record) {
             return false;
         }
-        let id = self.partitions.count.partition_of(Position::of_object(name));
         let is_new = self.remember_dead(id, name, record);
         // Try the record even if it was tried before: its slot may have been full, or its row
         // unreadable.
@@ -181,10 +191,10 @@ impl Replica {
     ) {
         let record = &held.stored.record;
         // The record may have been written again since a scan has read it.
-        let wall = at.now.wall.max(self.expired_by);
-        if record.is_empty() || !self.is_dead_or_wasteful(name, record, wall) {
+        if record.is_empty() || !self.is_dead_or_wasteful(at.partition, name, record) {
             return self.forget_dead(at.partition, name);
         }
+        let may_collect = self.may_collect(at.partition, record);
         let partition = self.partitions.get_mut(at.partition);
         if !partition.is_complete() {
             return;
@@ -195,7 +205,7 @@ impl Replica {
             may_replace_lost = false;
         }
         let before = held.stored.record.context().clone();
-        if collectable(&held.stored.record, self.expired_by, &partition.stable) {
+        if may_collect {
             counters.records_collected += 1;
             *held = RowContent::default();
         } else if may_replace_lost
@@ -312,7 +322,7 @@ impl Replica {
             && !piece.is_empty()
             // A version outside the horizon was lost here, not collected.
             && piece.dots().all(|dot| partition.clock.horizon.contains(dot))
-            && collectable(piece, self.expired_by, &partition.stable)
+            && self.may_collect(at.partition, piece)
     }
 }
 

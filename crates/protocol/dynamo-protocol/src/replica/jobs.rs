@@ -66,6 +66,8 @@ pub(crate) struct LocalPut {
     /// The tag of the partition configuration that the coordinator acts on.
     pub(crate) register: RegisterTag,
     pub(crate) put: Put,
+    /// The version that the put renews, if it is a renewal.
+    pub(crate) renews: Option<Dot>,
     pub(crate) durability: Durability,
     /// The job does not start after this time.
     pub(crate) deadline: Instant,

@@ -10,6 +10,7 @@ use dynamo_types::{ActorId, CheckpointName, NodeId, ObjectName, PartitionCount, 
 use dynamo_versioning::{Dot, DotClock, DotMint, DotSet};
 
 use super::roles::{Role, Standing};
+use super::settled_point::SettledPoint;
 use crate::rows::{Checkpoint, RecordChange, Report};
 
 /// The state of a partition. A node that holds hints of a partition has one too, for the mint.
@@ -39,6 +40,8 @@ pub(super) struct Partition {
     pub(super) known_by: BTreeMap<NodeId, Vec<CheckpointName>>,
     /// The causally stable set: the dots that all members have durably incorporated.
     pub(super) stable: DotSet,
+    /// The point by which expired versions are collected.
+    pub(super) settled: SettledPoint,
     /// Deleted records, as far as this process has seen them. `DEAD_MAX` bounds them over all
     /// partitions, and the sweep finds the others later.
     pub(super) dead: BTreeMap<ObjectName, Dead>,
@@ -192,6 +195,9 @@ impl Partition {
     pub(super) fn update_stable_set(&mut self) {
         let stable = self.stable_set();
         if stable != self.stable {
+            if !self.stable.is_subset_of(&stable) {
+                self.settled.reset();
+            }
             self.stable = stable;
             self.collecting = Some(None);
         }
@@ -273,6 +279,7 @@ impl Partition {
         // Collected versions stay collected, because shortened contexts rely on the horizon.
         learned.horizon.union_with(&self.clock.horizon);
         self.durable = None;
+        self.settled.reset();
         // The other members must say again by which checkpoints they know this node.
         self.adopted.clear();
         self.known_by.clear();
@@ -426,6 +433,7 @@ impl Partitions {
             adopted: Vec::new(),
             known_by: BTreeMap::new(),
             stable: DotSet::new(),
+            settled: SettledPoint::new(),
             dead: BTreeMap::new(),
             collecting: None,
             collects_again: false,

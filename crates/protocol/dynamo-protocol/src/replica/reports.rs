@@ -203,6 +203,10 @@ impl Replica {
         known: &[KnownBy],
     ) {
         let partition = self.partitions.get_mut(id);
+        if incomplete {
+            // An exchange with that copy would not show what it has lost.
+            partition.settled.reset();
+        }
         let mut changed = Vec::new();
         if !partition.is_complete() {
             for KnownBy { member, checkpoints } in known {

@@ -90,6 +90,7 @@ impl Replica {
         let begins_anew = begins_anew || is_new && matches!(standing.role, Role::Joiner { .. });
         if is_new {
             partition.tag_is_synced = false;
+            partition.settled.reset();
             for report in partition.reports.values_mut() {
                 report.dots = DotSet::new();
             }
@@ -218,6 +219,7 @@ impl Replica {
         partition.corrupt = BTreeSet::new();
         let dead = core::mem::take(&mut partition.dead);
         self.dead_count -= dead.len();
+        self.forget_settled_point(id);
         self.mark_orphaned(id);
     }
 

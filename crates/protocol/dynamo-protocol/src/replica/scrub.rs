@@ -17,7 +17,7 @@ use alloc::collections::BTreeSet;
 
 use bytes::Bytes;
 use dynamo_merkle::{NodePath, Sum};
-use dynamo_types::{Now, PartitionId};
+use dynamo_types::PartitionId;
 
 use super::digests::{item_digest, record_bytes};
 use super::partition::{CopySize, Recount};
@@ -141,7 +141,6 @@ impl Replica {
     /// Takes a page that was read. Returns the partition if its hash tree is now rebuilt.
     pub(crate) fn scrubbed(
         &mut self,
-        now: Now,
         page: &[ScannedRow],
         end: bool,
         failed: bool,
@@ -174,7 +173,7 @@ impl Replica {
             return None;
         }
         for row in page {
-            self.scrub_row(now, &mut cursor, row, counters);
+            self.scrub_row(&mut cursor, row, counters);
         }
         // Rows found corrupt on this page are in no sum, so the pass need not begin again for them.
         cursor.row_losses = self.partitions.get_mut(id).row_losses;
@@ -201,13 +200,7 @@ impl Replica {
         Some(id)
     }
 
-    fn scrub_row(
-        &mut self,
-        now: Now,
-        cursor: &mut Cursor,
-        row: &ScannedRow,
-        counters: &mut Counters,
-    ) {
+    fn scrub_row(&mut self, cursor: &mut Cursor, row: &ScannedRow, counters: &mut Counters) {
         let Some((position, name)) = rows::parse_object_key(&row.key) else {
             counters.rows_damaged += 1;
             return;
@@ -234,7 +227,7 @@ impl Replica {
         let partition = self.partitions.get_mut(cursor.partition);
         partition.changed |= stored.record.dots().any(|dot| !partition.clock.includes(dot));
         partition.clock.incorporate(&stored.record);
-        self.note_if_collectable(&name, &stored.record, now.wall);
+        self.note_if_collectable(&name, &stored.record);
     }
 
     /// Scrubs this partition next, unless another one is more urgent.
@@ -307,7 +300,7 @@ mod tests {
         let recovered = Recovered { incomplete: true, ..Recovered::default() };
         let registers = Registers::recover(&config, &recovered, counters);
         let standings = Vec::from([(P, registers.standing(P, &BTreeSet::new()))]);
-        let now = Now { monotonic: Instant(1), wall: WallTime(1) };
+        let now = dynamo_types::Now { monotonic: Instant(1), wall: WallTime(1) };
         Replica::new(&config, &recovered, standings, ActorId(5), now, counters)
     }
 
@@ -339,22 +332,18 @@ mod tests {
         let mut names = ["k1", "k2"].map(name);
         names.sort_by_key(Position::of_object);
         let [first, last] = [row(&names[0], 1), row(&names[1], 2)];
-        let now = Now { monotonic: Instant(1), wall: WallTime(1) };
 
         assert!(replica.scrub_page().is_some());
-        assert_eq!(
-            replica.scrubbed(now, core::slice::from_ref(&first), false, false, counters),
-            None
-        );
+        assert_eq!(replica.scrubbed(core::slice::from_ref(&first), false, false, counters), None);
         replica.found_corrupt_row(&names[0], counters);
         assert!(replica.scrub_page().is_some());
-        let end = replica.scrubbed(now, core::slice::from_ref(&last), true, false, counters);
+        let end = replica.scrubbed(core::slice::from_ref(&last), true, false, counters);
         assert_eq!(end, None, "the first row has to be looked at again");
 
         let (from, _) = replica.scrub_page().expect("from the beginning");
         assert!(from <= first.key);
         let corrupt = ScannedRow { value: None, ..first };
-        let end = replica.scrubbed(now, &[corrupt, last], true, false, counters);
+        let end = replica.scrubbed(&[corrupt, last], true, false, counters);
         assert_eq!((end, replica.counted(P).0), (Some(P), 1));
     }
 }

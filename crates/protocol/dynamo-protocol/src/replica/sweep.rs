@@ -11,6 +11,8 @@ use crate::rows;
 pub(crate) enum Garbage {
     /// Less than an eighth.
     Little,
+    /// Less than an eighth, but at least that much has expired and waits for the settled point.
+    Coming,
     /// An eighth or more.
     Much,
     /// Half or more.
@@ -32,25 +34,31 @@ impl Replica {
     /// Notes the records of a page that may be collected. The page may be out of date, because each
     /// record is read again in its slot. Corrupt rows are left to the scrub.
     pub(crate) fn swept(&mut self, page: &[ScannedRow]) -> Garbage {
-        let (mut dead_rows, mut dead_bytes, mut bytes) = (0, 0, 0);
+        let (mut dead, mut expired, mut bytes) = ((0, 0), (0, 0), 0);
         for row in page {
             let size = row.key.len() + row.value.as_ref().map_or(0, Bytes::len);
             bytes += size;
             if let Some((position, name)) = rows::parse_object_key(&row.key)
                 && self.is_complete(self.partitions.count.partition_of(position))
                 && let Some(stored) = row.stored()
-                && self.note_if_collectable(&name, &stored.record, self.expired_by)
             {
-                dead_rows += 1;
-                dead_bytes += size;
+                let record = &stored.record;
+                if self.note_if_collectable(&name, record) {
+                    dead = (dead.0 + 1, dead.1 + size);
+                } else if record.value_bytes() > 0 && !record.has_living_value(self.expired_by) {
+                    expired = (expired.0 + 1, expired.1 + size);
+                }
             }
         }
-        let is_one_in =
-            |n| dead_rows > 0 && (dead_rows * n >= page.len() || dead_bytes * n >= bytes);
-        if is_one_in(2) {
+        let is_one_in = |n: usize, (rows, size): (usize, usize)| {
+            rows > 0 && (rows * n >= page.len() || size * n >= bytes)
+        };
+        if is_one_in(2, dead) {
             Garbage::Most
-        } else if is_one_in(8) {
+        } else if is_one_in(8, dead) {
             Garbage::Much
+        } else if is_one_in(8, expired) {
+            Garbage::Coming
         } else {
             Garbage::Little
         }

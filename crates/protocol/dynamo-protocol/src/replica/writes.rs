@@ -6,10 +6,12 @@ use alloc::vec::Vec;
 use dynamo_messages::{KnownRequest, WriteOutcome};
 use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_versioning::{
-    Dot, DotClock, apply_put, check_object_size, receive_delayed, receive_state,
+    Dot, DotClock, Sibling, apply_put, apply_renewal, check_object_size, receive_delayed,
+    receive_state,
 };
 
 use super::collection::collected_of;
+use super::partition::Partition;
 use super::slot::{Place, RowContent};
 use super::turns::{At, SlotTurn};
 use super::{IncomingWrite, LocalPut, PutRefusal, Replica, ReplicaEffect, ReplyTo};
@@ -54,15 +56,17 @@ impl Replica {
             return self.effects.push_back(refused(PutRefusal::ObjectTooLarge(too_large)));
         }
         let settled = self.settled_history(partition, place, &held.stored.record, &job.put.context);
-        let mint = &mut self.partitions.get_mut(partition).mint;
-        match apply_put(
-            &mut held.stored,
-            mint,
-            &mut self.clock,
-            now.wall,
-            job.put,
-            job.siblings_max,
-        ) {
+        let Partition { mint, clock: known, .. } = self.partitions.get_mut(partition);
+        let (stored, clock) = (&mut held.stored, &mut self.clock);
+        let applied = match job.renews {
+            None => apply_put(stored, mint, clock, now.wall, job.put, job.siblings_max),
+            Some(version) => {
+                // The clock of this node's own copy says nothing about a hint.
+                let known = if place == Place::Own { &*known } else { &DotClock::new() };
+                Ok(apply_renewal(stored, mint, clock, now.wall, job.put, version, known))
+            }
+        };
+        match applied {
             Ok(mut applied) => {
                 applied.reply_context.subtract(&settled);
                 let dot = applied.dot;
@@ -130,6 +134,9 @@ impl Replica {
             if !hint && self.is_collectable_here(at, held, piece) {
                 counters.versions_obsolete += piece.siblings().len() as u64;
                 refused.extend(piece.dots());
+                if job.state_of.is_some() && !piece.siblings().iter().all(Sibling::is_tombstone) {
+                    self.lagging.insert(partition);
+                }
                 continue;
             }
             let own = &*self.partitions.get_mut(partition);

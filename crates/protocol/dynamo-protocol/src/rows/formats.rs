@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use dynamo_membership::BucketRow;
-use dynamo_messages::EXTRAS_FROM;
+use dynamo_messages::{EXTRAS_FROM, RENEWALS_FROM};
 use dynamo_types::Format;
 use dynamo_versioning::StoredRecord;
 
@@ -17,7 +17,11 @@ use crate::effect::Column;
 #[must_use]
 pub fn format_of(column: Column, key: &[u8], value: &Bytes) -> Option<Format> {
     let is_known = match column {
-        Column::Objects => StoredRecord::decode(value).is_ok(),
+        Column::Objects if !StoredRecord::decode(value).ok()?.record.has_renewals() => true,
+        Column::Objects => return Some(RENEWALS_FROM),
+        Column::Hints if Hint::decode(value)?.stored.record.has_renewals() => {
+            return Some(RENEWALS_FROM);
+        }
         Column::Hints if Hint::decode(value)?.minted.is_empty() => true,
         Column::Hints => return Some(Hint::MINTED_FROM),
         Column::Meta if key == [TIME] => return Some(TimeRow::KNOWN_FROM),

@@ -22,8 +22,8 @@ use dynamo_types::{
     PartitionCount, PartitionId, Position, Profile, Replication, RequestId, WallTime, golden,
 };
 use dynamo_versioning::{
-    BodyDigest, ClientContext, Content, ContextKey, Dot, DotClock, DotSet, Hlc, OwnWrite, Record,
-    Sibling, StoredRecord,
+    BodyDigest, ClientContext, Content, ContextKey, Dot, DotClock, DotMint, DotSet, Hlc,
+    HybridClock, OwnWrite, Put, Record, Sibling, StoredRecord, apply_renewal,
 };
 
 /// The seals of the released files, from format 1 on.
@@ -98,6 +98,24 @@ fn siblings() -> Record {
     record
 }
 
+/// A value with a renewal.
+fn renewed() -> StoredRecord {
+    let mut stored = StoredRecord { record: version(2, 0, value(), Some(WallTime(99))), own: None };
+    let put = Put {
+        context: DotSet::new(),
+        context_hlc: Hlc::ZERO,
+        content: Content::Tombstone,
+        expires_at: Some(WallTime(0x0506)),
+        request: RequestId(0x5555),
+        digest: BodyDigest(0x6666),
+        covers_all_held: false,
+        may_extend: false,
+    };
+    let (mint, clock) = (&mut DotMint::new(ActorId(3)), &mut HybridClock::new());
+    apply_renewal(&mut stored, mint, clock, WallTime(0), put, dot(2, 1), &DotClock::new());
+    stored
+}
+
 fn rows() -> Samples {
     let position = Position::of_object(&name());
     let own = OwnWrite { actor: ActorId(1), counter: 201 };
@@ -110,6 +128,8 @@ fn rows() -> Samples {
     vec![
         ("object_key", rows::object_key(&name())),
         ("object", object.encode()),
+        ("object_renewed", renewed().encode()),
+        ("hint_renewed", rows::encode_hint(true, &renewed())),
         ("hint_key", rows::hint_key(NodeId(0x0b0b), position, &name())),
         ("hint_acknowledging", rows::encode_hint(true, &hint)),
         ("hint_best_effort", rows::encode_hint(false, &hint)),

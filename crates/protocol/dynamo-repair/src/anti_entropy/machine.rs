@@ -197,6 +197,12 @@ impl AntiEntropy {
         sharing.iter().map(verified).collect::<Option<Vec<_>>>()?.into_iter().min()
     }
 
+    /// Like [`verified_until`](Self::verified_until), for one other member.
+    #[must_use]
+    pub fn verified_at(&self, node: NodeId, partition: PartitionId) -> Option<Instant> {
+        self.peers.link(node, partition)?.verified
+    }
+
     /// Notes that a write has left neither a copy nor a hint for a member, which may be this node.
     /// The partition counts as uncompared until a later comparison. That is not brought forward:
     /// the member is short of time or of space.

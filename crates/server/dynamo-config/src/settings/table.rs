@@ -492,6 +492,15 @@ pub static SETTINGS: &[Setting] = &[
         apply: |s, g| g.duration(seconds(1)..=HOUR).map(|v| s.timing.retry_window = v),
     },
     Setting {
+        key: "timing.settling_period",
+        kind: Kind::Duration,
+        default: "10min",
+        reason: "For how long all nodes must stay reachable before expired data is collected, so \
+                 that fallbacks hand over their hints first. Expired data stays on disk at least \
+                 that long. If the period is too short, a renewal may come too late.",
+        apply: |s, g| g.duration(MILLISECOND..=HOUR * 24).map(|v| s.settling_period = v),
+    },
+    Setting {
         key: "timing.checkpoint_interval",
         kind: Kind::Duration,
         default: "10s",

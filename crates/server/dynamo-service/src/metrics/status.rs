@@ -47,6 +47,8 @@ node_status! {
         incomplete_partitions: usize,
         /// Deleted records that this node keeps until every replica has stored the delete.
         deleted_records: usize,
+        /// Age of the oldest settled point. What has expired in this time stays on disk.
+        settled_age_seconds: u64,
         /// Partitions in transfer, or not where the committed layout wants them.
         unsettled_partitions: usize,
         /// Partitions that this node no longer owns and still holds records of.

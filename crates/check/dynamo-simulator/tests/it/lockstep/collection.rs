@@ -74,7 +74,7 @@ fn deletes_from_before_a_restart_are_found_faster_than_the_scrub_reads() {
 
 #[test]
 fn sessions_that_expire_faster_than_the_scrub_reads_do_not_pile_up() {
-    let mut script = Script::lockstep(1, 1);
+    let mut script = Script::lockstep_with(1, 1, |options| options.settling_period = SECOND / 10);
     script.expire_after(SECOND);
     // 1,200 sessions a second.
     for tick in 0..160 {

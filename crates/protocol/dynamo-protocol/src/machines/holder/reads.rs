@@ -128,7 +128,9 @@ impl Holder<'_> {
             self.load(read);
             return None;
         }
-        let outcomes = if hints.any {
+        // A renewal without its value would make the key look missing.
+        let has_only_renewals = hints.found.has_renewals() && hints.found.writes().next().is_none();
+        let outcomes = if hints.any && !has_only_renewals {
             pieces(core::mem::take(&mut hints.found), read.question.value_bytes_max)
         } else {
             // Only a replica may say that a key is missing (history 14).

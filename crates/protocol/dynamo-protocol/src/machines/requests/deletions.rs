@@ -12,9 +12,7 @@ use dynamo_messages::{
     EXTRAS_FROM, Failure, Mutation, OperationId, Options, Reply, RequestExtras, ScannedKey,
 };
 use dynamo_types::limits::LIST_LIMIT_MAX;
-use dynamo_types::{
-    Bucket, BucketPolicy, Instant, Key, ObjectName, Position, Reconciliation, RequestId,
-};
+use dynamo_types::{Bucket, BucketPolicy, Instant, Key, ObjectName, Position, Reconciliation};
 use dynamo_versioning::{ClientContext, Content};
 
 use super::lists::{ListPurpose, Listing};
@@ -156,10 +154,7 @@ impl Requests<'_> {
         for ScannedKey { key, record } in keys {
             let name = ObjectName { bucket: bucket.clone(), key };
             let contexts = Vec::from([self.seal(&ClientContext::of_view(&record, None), &name)]);
-            // Operation ids begin at a random number in each process, and never repeat in it.
-            let unique =
-                u128::from(self.base.here.0) << 64 | u128::from(self.base.new_operation().0);
-            let delete = Mutation::new(name, Content::Tombstone, RequestId(unique));
+            let delete = Mutation::new(name, Content::Tombstone, self.new_request_id());
             let delete = Mutation { contexts, options, ..delete };
             self.begin_put(Origin::Deletion(id), delete, RequestExtras::default());
         }

@@ -20,7 +20,8 @@ impl Requests<'_> {
             return Ok(extras);
         }
         let is_put = matches!(request, Request::Mutate(put) if put.content != Content::Tombstone);
-        let is_of_object = matches!(request, Request::Get { .. } | Request::Mutate(_));
+        let is_of_object =
+            matches!(request, Request::Get { .. } | Request::Mutate(_) | Request::Renew { .. });
         let is_of_settings = matches!(request, Request::PutBucket { .. });
         let options = [
             ("an expiry for one object", extras.expiry.is_some(), is_put, "a put"),
@@ -36,10 +37,7 @@ impl Requests<'_> {
                 self.membership.require(EXTRAS_FROM, option)?;
             }
         }
-        if matches!(extras.expiry, Some(Expiry::After(duration)) if duration.as_millis() == 0) {
-            let detail = "an expiry must be at least a millisecond".into();
-            return Err(invalid(Invalid::Option, detail));
-        }
+        extras.expiry.map_or(Ok(()), check_expiry)?;
         self.check_local_quorum(request, extras)?;
         // Older nodes cannot read even those extras that change nothing for them.
         Ok(if self.membership.format() < EXTRAS_FROM { RequestExtras::default() } else { extras })
@@ -59,7 +57,9 @@ impl Requests<'_> {
                           `writes.distinct_zones` forbids; use the quorum `any`, or turn that setting off";
             return Err(invalid(reason, detail.into()));
         }
-        if let Request::Get { options, .. } | Request::Mutate(Mutation { options, .. }) = request
+        if let Request::Get { options, .. }
+        | Request::Renew { options, .. }
+        | Request::Mutate(Mutation { options, .. }) = request
             && names_quorum(options)
         {
             let detail =
@@ -68,4 +68,12 @@ impl Requests<'_> {
         }
         Ok(())
     }
+}
+
+pub(super) fn check_expiry(expiry: Expiry) -> Result<(), Failure> {
+    if matches!(expiry, Expiry::After(duration) if duration.as_millis() == 0) {
+        let detail = "an expiry must be at least a millisecond".into();
+        return Err(invalid(Invalid::Option, detail));
+    }
+    Ok(())
 }

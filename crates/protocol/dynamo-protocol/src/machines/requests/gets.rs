@@ -34,7 +34,8 @@ const NEARLY_IDLE: usize = 1;
 pub(super) enum GetPurpose {
     /// To answer a client.
     Answer(Origin),
-    /// A delete without a context covers what a get sees (protocol rule 7, history 25).
+    /// A delete without a context covers what a get sees (protocol rule 7, history 25), and a renewal
+    /// names the value that it sees.
     CoverForDelete(Box<PutIntent>),
 }
 
@@ -175,15 +176,13 @@ impl Requests<'_> {
                         self.succeed(origin, reply, get.quorum_met());
                     }
                     Some(GetPurpose::CoverForDelete(mut intent)) => {
-                        intent.context.dots.union_with(record.context());
-                        intent.context.hlc_max = intent.context.hlc_max.max(record.hlc_max());
                         intent.has_read_degraded = get.machine.has_degraded();
                         if !get.is_local {
                             // The get may have missed a local write, which `local` would promise
                             // to have deleted.
                             intent.scope = Some(QuorumScope::Any);
                         }
-                        self.mint(*intent);
+                        self.mint_after_get(*intent, &record);
                     }
                     None => {}
                 },
@@ -204,6 +203,15 @@ impl Requests<'_> {
             self.note_silent(core::mem::take(&mut get.asked));
         }
         self.keep(id, Operation::Get(get));
+    }
+
+    fn mint_after_get(&mut self, mut intent: PutIntent, record: &Record) {
+        if intent.is_renewal() {
+            return self.renew(intent, record);
+        }
+        intent.context.dots.union_with(&record.context_of_reader());
+        intent.context.hlc_max = intent.context.hlc_max.max(record.hlc_max());
+        self.mint(intent);
     }
 
     fn ask_for_get(
@@ -281,7 +289,7 @@ impl Requests<'_> {
                     content_type: content_type.clone(),
                     dot: sibling.dot,
                     written_at: sibling.hlc.wall(),
-                    expires_at: sibling.expires_at,
+                    expires_at: record.expiry_of(sibling),
                 }),
                 Content::Tombstone => None,
             })

@@ -125,7 +125,7 @@ impl Requests<'_> {
     }
 
     /// Hands a put to its slot. A delete without a context first reads the key, and covers what it
-    /// saw.
+    /// saw. A renewal reads the key too.
     pub(super) fn cover_and_mint(&mut self, intent: PutIntent) {
         if intent.covers_what_is_read {
             let PutIntent { options, scope, deadline, .. } = intent;
@@ -158,6 +158,7 @@ impl Requests<'_> {
         let put = LocalPut {
             operation: id,
             register,
+            renews: intent.renews,
             put: Put {
                 context: intent.context.dots.clone(),
                 context_hlc: intent.context.hlc_max,

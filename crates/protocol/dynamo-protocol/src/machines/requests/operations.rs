@@ -11,8 +11,8 @@ use dynamo_coordination::known_request::KnownRequestCheck;
 use dynamo_coordination::put::{PutAcknowledgements, PutEvent};
 use dynamo_membership::PeerHealth;
 use dynamo_messages::{Mutation, OperationId, Options, RequestExtras};
-use dynamo_types::{Instant, NodeId, ObjectName, QuorumScope, RegisterTag};
-use dynamo_versioning::Record;
+use dynamo_types::{Instant, NodeId, ObjectName, QuorumScope, RegisterTag, WallTime};
+use dynamo_versioning::{Dot, Record};
 
 use super::censuses::CensusOperation;
 use super::deletions::Deletion;
@@ -82,6 +82,8 @@ pub(super) struct PutOperation {
     pub(super) name: ObjectName,
     /// What was sent, for fallbacks that stand in later.
     pub(super) pieces: Vec<Record>,
+    /// For a renewal: the version that it renews, and the new expiry.
+    pub(super) renewed: Option<(Dot, Option<WallTime>)>,
     pub(super) deadline: Instant,
     pub(super) options: Options,
     pub(super) scope: Option<QuorumScope>,

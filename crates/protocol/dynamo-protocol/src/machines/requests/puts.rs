@@ -11,7 +11,7 @@ use dynamo_messages::{Failure, Invalid, Mutation, Options, RequestExtras};
 use dynamo_types::limits::{CONTENT_TYPE_BYTES_MAX, CONTEXTS_PER_PUT_MAX};
 use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_types::{Expiry, Instant, ObjectName, Position, QuorumScope, RequestId};
-use dynamo_versioning::{BodyDigest, ClientContext, Content};
+use dynamo_versioning::{BodyDigest, ClientContext, Content, Dot};
 
 use super::operations::ForwardOperation;
 use super::{Origin, Requests, enough};
@@ -29,6 +29,8 @@ pub(super) struct PutIntent {
     pub(super) content: Content,
     /// The put's own expiry, which takes the place of the bucket's.
     pub(super) expiry: Option<Expiry>,
+    /// The version that a renewal has chosen by its get.
+    pub(super) renews: Option<Dot>,
     pub(super) request: RequestId,
     /// Digest of what the client sent. It is equal in all attempts.
     pub(super) digest: BodyDigest,
@@ -210,6 +212,7 @@ impl Requests<'_> {
             name: mutation.name,
             content: mutation.content,
             expiry: extras.expiry,
+            renews: None,
             request: mutation.request,
             digest,
             earlier: EarlierAttempts {
@@ -227,7 +230,7 @@ impl Requests<'_> {
         if planted(PlantedBug::RetryMintsAgain) {
             return self.cover_and_mint(intent);
         }
-        if mutation.retry {
+        if mutation.retry && !intent.is_renewal() {
             self.check_known(intent, None);
         } else {
             self.cover_and_mint(intent);

@@ -72,8 +72,10 @@ impl Requests<'_> {
             made_before: made_before || intent.earlier.may_exist(),
         };
         let leeway = self.leeway(&intent.name, &intent.options, intent.scope);
+        let renewal = intent.renews.and_then(|_| pieces.first()?.renewals().next());
         let mut put = PutOperation {
             machine: self.count_copies(plan, leeway),
+            renewed: renewal.map(|(renewal, version)| (version, renewal.expires_at)),
             origin: intent.origin,
             context: self.seal(context, &intent.name),
             name: intent.name,
@@ -180,7 +182,14 @@ impl Requests<'_> {
                 PutEffect::Stored { copies } => {
                     self.base.counters.puts_stored += 1;
                     let context = core::mem::take(&mut put.context);
-                    let reply = Reply::Stored { context, receipt: self.receipt(&copies) };
+                    let receipt = self.receipt(&copies);
+                    let reply = match put.renewed {
+                        None => Reply::Stored { context, receipt },
+                        Some((version, expires_at)) => {
+                            self.base.counters.renewals_stored += 1;
+                            Reply::Renewed { version, expires_at, receipt }
+                        }
+                    };
                     let met = if put.has_read_degraded {
                         QuorumMet::Degraded
                     } else {

@@ -70,11 +70,13 @@ impl Upkeep<'_> {
             None => self.state.sweep.from = self.start_of_next_partition(&self.state.sweep.from),
         }
         let timing = &self.base.config.timing;
+        let doubled = (self.state.sweep.pause * 2).max(timing.background_interval);
         self.state.sweep.pause = match garbage {
             Garbage::Most | Garbage::Much => Duration::ZERO,
-            Garbage::Little => (self.state.sweep.pause * 2)
-                .max(timing.background_interval)
-                .min(timing.scrub_interval.saturating_mul(PAUSE_INTERVALS_MAX)),
+            Garbage::Coming => doubled.min(timing.scrub_interval),
+            Garbage::Little => {
+                doubled.min(timing.scrub_interval.saturating_mul(PAUSE_INTERVALS_MAX))
+            }
         };
         self.state.sweep.due_at = self.base.now.monotonic + self.state.sweep.pause;
         // Otherwise the next page waits for a background tick.

@@ -1,0 +1,127 @@
+//! Renewing the expiry of an object.
+
+use std::future::{Future, IntoFuture};
+use std::pin::Pin;
+use std::time::Duration;
+
+use dynamo_messages::{Options, Receipt, Reply, Request, RequestExtras};
+use dynamo_types::{Expiry, NodeId, ObjectName, QuorumScope, RequestId, WallTime};
+use dynamo_versioning::Dot;
+
+use super::Answer;
+use crate::client::{Attempt, CallOptions, Client, unexpected};
+use crate::error::{PutError, RenewError};
+
+/// A renewal under construction. Await it to send it.
+#[derive(Debug, Clone)]
+#[must_use = "nothing is renewed until it is awaited"]
+pub struct Renew {
+    client: Client,
+    name: ObjectName,
+    expiry: Expiry,
+    options: Options,
+    extras: RequestExtras,
+    call: CallOptions,
+}
+
+/// The result of a renewal that reached its quorum.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Renewed {
+    /// The value that was renewed, as [`SiblingReply::dot`](crate::SiblingReply::dot) names it.
+    pub version: Dot,
+    /// When that value expires now, if ever. A renewal never makes this earlier.
+    pub expires_at: Option<WallTime>,
+    /// What the renewal had reached when the node answered.
+    pub receipt: Receipt,
+}
+
+impl Renew {
+    pub(crate) fn new(client: &Client, name: ObjectName, expiry: Expiry) -> Self {
+        Self {
+            client: client.clone(),
+            expiry,
+            options: Options::default(),
+            extras: RequestExtras::default(),
+            call: CallOptions { name: Some(name.clone()), changes: true, ..CallOptions::default() },
+            name,
+        }
+    }
+
+    /// Sets how many replicas must say which value the key has, instead of the bucket's r.
+    pub fn r(mut self, r: u8) -> Self {
+        self.options.r = Some(r);
+        self
+    }
+
+    /// Sets how many copies to store before the answer, instead of the bucket's w.
+    pub fn w(mut self, w: u8) -> Self {
+        self.options.w = Some(w);
+        self
+    }
+
+    /// Counts only the partition's own replicas, no fallbacks.
+    pub fn strict(mut self) -> Self {
+        self.options.strict = true;
+        self
+    }
+
+    /// Sets whose answers to wait for, instead of the bucket's `quorum`.
+    pub fn quorum(mut self, scope: QuorumScope) -> Self {
+        self.extras.quorum = Some(scope);
+        self
+    }
+
+    /// Sets how long all attempts together may take, instead of the client's timeout.
+    pub fn timeout(mut self, timeout: Duration) -> Self {
+        self.call.timeout = Some(timeout);
+        self
+    }
+
+    /// Sends the request only to this node.
+    pub fn only_at(mut self, node: NodeId) -> Self {
+        self.call.only = Some(node);
+        self
+    }
+
+    /// Sends the renewal and waits until it has reached its quorum.
+    ///
+    /// # Errors
+    /// See [`RenewError`].
+    pub async fn send(self) -> Result<Renewed, RenewError> {
+        self.answer().await.map(|answer| answer.result)
+    }
+
+    /// Like [`send`](Self::send), and also says whether the quorum was local or degraded.
+    ///
+    /// # Errors
+    /// See [`RenewError`].
+    pub async fn answer(self) -> Result<Answer<Renewed>, RenewError> {
+        let Self { client, name, expiry, options, extras, call } = self;
+        let request = |attempt: Attempt| {
+            let options = Options { timeout_ms: Some(attempt.timeout_ms), ..options };
+            Request::Renew { name: name.clone(), expiry, options }.with(attempt.extras(extras))
+        };
+        // A renewal has no request id.
+        let error = |failed| PutError::of(failed, RequestId(0));
+        let (_, reply) = client.call(call, request).await.map_err(error)?;
+        match reply.into_parts() {
+            (Reply::Renewed { version, expires_at, receipt }, extras) => Ok(Answer {
+                result: Renewed { version, expires_at, receipt },
+                quorum: extras.quorum,
+            }),
+            (Reply::NotRenewed { values: 0 }, _) => Err(RenewError::NoValue),
+            (Reply::NotRenewed { values }, _) => Err(RenewError::SeveralValues(values)),
+            _ => Err(error(unexpected()).into()),
+        }
+    }
+}
+
+impl IntoFuture for Renew {
+    type Output = Result<Renewed, RenewError>;
+    type IntoFuture = Pin<Box<dyn Future<Output = Self::Output> + Send>>;
+
+    fn into_future(self) -> Self::IntoFuture {
+        Box::pin(self.send())
+    }
+}
