@@ -31,7 +31,7 @@ const GROWING_TYPES: [(&str, &[&str], &[&str]); 7] = [
     ("dynamo-repair", &["PartitionState"], NEW_FIELD),
     ("dynamo-repair", &["AntiEntropyEvent", "HandoffEvent", "Work"], NEW_VARIANT),
     ("dynamo-coordination", &["GetPlan"], NEW_FIELD),
-    ("dynamo-types", &["PlantedBug"], NEW_VARIANT),
+    ("dynamo-types", &["Finder", "PlantedBug"], NEW_VARIANT),
 ];
 
 /// The lint that a new field of a struct triggers.

@@ -12,7 +12,8 @@ use anyhow::{Context, Result};
 use crate::workspace::{Workspace, must_succeed};
 
 /// The crates whose tests switch planted bugs on.
-const TESTED: [&str; 3] = ["dynamo-repair", "dynamo-register", "dynamo-simulator"];
+const TESTED: [&str; 4] =
+    ["dynamo-datatypes", "dynamo-repair", "dynamo-register", "dynamo-simulator"];
 
 /// Switches on the planted bugs and every `debug_assert!`. The profile's `debug-assertions` would also
 /// check each pointer inside the standard library, which is slow and finds nothing in safe code.

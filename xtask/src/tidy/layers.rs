@@ -22,8 +22,14 @@ const fn row(
 }
 
 const TYPES: &[&str] = &["dynamo-types"];
-const MODEL: &[&str] =
-    &["dynamo-types", "dynamo-ring", "dynamo-versioning", "dynamo-merkle", "dynamo-messages"];
+const MODEL: &[&str] = &[
+    "dynamo-types",
+    "dynamo-ring",
+    "dynamo-versioning",
+    "dynamo-merkle",
+    "dynamo-datatypes",
+    "dynamo-messages",
+];
 const MACHINES: &[&str] =
     &["dynamo-membership", "dynamo-coordination", "dynamo-repair", "dynamo-register"];
 const PROTOCOL: &[&str] = &["dynamo-protocol"];
@@ -55,12 +61,17 @@ const ALL: &[&[&str]] = &[
     &["dynamo-node", "dynamo-cli", "dynamo-checker", "dynamo-simulator", "dynamo-chaos"],
 ];
 
-const TABLE: [Row; 29] = [
+const TABLE: [Row; 30] = [
     row("model", "dynamo-types", &[]),
     row("model", "dynamo-ring", &[TYPES]),
     row("model", "dynamo-versioning", &[TYPES]),
     row("model", "dynamo-merkle", &[TYPES]),
-    row("model", "dynamo-messages", &[TYPES, &["dynamo-versioning", "dynamo-merkle"]]),
+    row("model", "dynamo-datatypes", &[TYPES, &["dynamo-versioning"]]),
+    row(
+        "model",
+        "dynamo-messages",
+        &[TYPES, &["dynamo-versioning", "dynamo-merkle", "dynamo-datatypes"]],
+    ),
     row("protocol", "dynamo-membership", &[MODEL]),
     row("protocol", "dynamo-coordination", &[MODEL]),
     row("protocol", "dynamo-repair", &[MODEL]),
@@ -110,12 +121,13 @@ const CONFINED: [(&str, &str); 5] = [
 ];
 
 /// External crates that use no clock, file or socket, so pure crates may use them.
-const PURE: [&str; 9] = [
+const PURE: [&str; 10] = [
     "base64",
     "blake3",
     "bytes",
     "crc32fast",
     "foca",
+    "num-bigint",
     "rand_core",
     "rand_xoshiro",
     "rkyv",

@@ -163,6 +163,7 @@ fn lane_of(request: &Request) -> Lane {
             Content::Value { bytes, .. } => bytes.len() >= LARGE_VALUE_BYTES,
             Content::Tombstone => false,
         },
+        Request::Update(update) => update.size() >= LARGE_VALUE_BYTES,
         Request::Get { .. }
         | Request::Renew { .. }
         | Request::List { .. }
@@ -172,6 +173,7 @@ fn lane_of(request: &Request) -> Lane {
         | Request::PutBucket { .. }
         | Request::RemoveBucket { .. }
         | Request::ListBuckets
+        | Request::ListFrom { .. }
         | Request::Cluster
         | Request::Ring
         | Request::Overview

@@ -314,7 +314,9 @@ impl Network {
             && self.random.chance(self.knobs.duplicate_per_mille)
             && !matches!(
                 frame.envelope.message,
-                PeerMessage::Forward { .. } | PeerMessage::ForwardExtended { .. }
+                PeerMessage::Forward { .. }
+                    | PeerMessage::ForwardExtended { .. }
+                    | PeerMessage::ForwardUpdate { .. }
             );
         if doubled {
             markers.hit(Marker::MessageDoubled);

@@ -3,6 +3,7 @@
 mod change;
 mod explanation;
 mod extras;
+mod update;
 
 use alloc::boxed::Box;
 use alloc::string::String;
@@ -10,8 +11,8 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 use dynamo_types::{
-    Bucket, BucketSettings, ClusterId, Expiry, Format, Key, NodeId, ObjectName, Replication,
-    RequestId, WallTime,
+    Bucket, BucketSettings, ClusterId, Expiry, Format, Key, NodeId, ObjectName, Position,
+    Replication, RequestId, WallTime,
 };
 use dynamo_versioning::{Content, Dot};
 
@@ -23,6 +24,7 @@ pub use change::{
 };
 pub use explanation::{Explanation, HintView, ReplicaState, ReplicaView, SiblingView};
 pub use extras::{EXTRAS_FROM, ReplyExtras, RequestExtras};
+pub use update::{COMMANDS_MAX, ListedKey, TYPES_FROM, Update, Updated};
 
 /// The format that introduced renewals and the settled point.
 pub const RENEWALS_FROM: Format = Format(3);
@@ -75,6 +77,22 @@ pub enum Request {
         /// Options that replace the bucket's settings.
         options: Options,
     },
+    /// Like `List`, but begins after a position on the ring. Only links of format 3 or later carry
+    /// this request.
+    ListFrom {
+        /// The bucket to list.
+        bucket: Bucket,
+        /// Only keys after this position.
+        after: Option<Position>,
+        /// Only keys that begin with these bytes.
+        prefix: Bytes,
+        /// At most this many keys, 1 to 1,000.
+        limit: u32,
+        /// Options that replace the bucket's settings.
+        options: Options,
+    },
+    /// Reads or changes a typed value. Only links of format 3 or later carry this request.
+    Update(Update),
     /// Reads the settings of one bucket.
     GetBucket {
         /// The bucket to describe.
@@ -227,6 +245,15 @@ pub enum Reply {
         /// The `after` of the next page. It marks a place on the ring, and need not exist.
         next: Key,
     },
+    /// Answers [`Request::ListFrom`].
+    Listed {
+        /// Keys in the order of their positions. There may be none, even before the end.
+        keys: Vec<ListedKey>,
+        /// The `after` of the next page; `None` at the end of the bucket.
+        next: Option<Position>,
+    },
+    /// Answers an update.
+    Updated(Updated),
     /// Answers a request for the sizes of buckets.
     BucketSizes {
         /// The buckets that hold values or may hold some, by name.

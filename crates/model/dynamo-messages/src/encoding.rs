@@ -33,6 +33,7 @@ mod frame;
 mod layouts;
 mod repair;
 mod tables;
+mod updates;
 mod values;
 mod variants;
 

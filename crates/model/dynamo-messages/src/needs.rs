@@ -3,7 +3,7 @@
 use dynamo_types::Format;
 use dynamo_versioning::Record;
 
-use crate::client::{EXTRAS_FROM, RENEWALS_FROM, Reply};
+use crate::client::{EXTRAS_FROM, RENEWALS_FROM, Reply, TYPES_FROM};
 use crate::listing::{BucketScanReply, LISTING_FROM};
 use crate::peer::{PeerMessage, ReadOutcome, ReplicaReadReply, ReplicaScanReply};
 use crate::repair::{RepairMessage, StateMessage};
@@ -30,6 +30,20 @@ impl Needs {
 }
 
 impl PeerMessage {
+    /// Whether the message can make its receiver store or read something of a typed bucket.
+    fn brings_typed_bucket(&self) -> bool {
+        match self {
+            Self::Write(write) => write.name.bucket.is_typed(),
+            Self::Read(read) => read.name.bucket.is_typed(),
+            Self::Buckets { entries, .. } => entries.iter().any(|(bucket, _)| bucket.is_typed()),
+            Self::Repair(RepairMessage::State {
+                state: StateMessage::State { records, .. },
+                ..
+            }) => records.iter().any(|record| record.name.bucket.is_typed()),
+            _ => false,
+        }
+    }
+
     /// The nodes that must know the format of this message before a node may send it.
     #[must_use]
     pub fn needs(&self) -> Needs {
@@ -41,6 +55,10 @@ impl PeerMessage {
             Self::ForwardExtended { .. }
             | Self::ForwardReply { reply: Reply::Extended { .. }, .. }
             | Self::RemovalsForgotten { .. } => Needs::Cluster(EXTRAS_FROM),
+            Self::ForwardUpdate { .. } | Self::ForwardReply { reply: Reply::Updated(_), .. } => {
+                Needs::Cluster(TYPES_FROM)
+            }
+            _ if self.brings_typed_bucket() => Needs::Cluster(TYPES_FROM),
             // The first byte of a bucket's entry is the format that introduced its layout.
             Self::Buckets { entries, .. }
                 if entries.iter().any(|(_, entry)| entry.starts_with(&[3])) =>

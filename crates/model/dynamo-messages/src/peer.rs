@@ -10,7 +10,7 @@ use dynamo_types::{
 };
 use dynamo_versioning::{BodyDigest, Dot, DotSet, Hlc, Record};
 
-use crate::client::{Mutation, Reply, RequestExtras};
+use crate::client::{Mutation, Reply, RequestExtras, Update};
 use crate::listing::{BucketScan, BucketScanReply, CensusReply};
 use crate::repair::RepairMessage;
 
@@ -64,7 +64,21 @@ pub enum PeerMessage {
         /// The put's further options.
         extras: RequestExtras,
     },
-    /// Answers a forwarded put.
+    /// Asks the home of a typed value to coordinate an update.
+    ForwardUpdate {
+        /// The forwarding node's name for the request.
+        operation: OperationId,
+        /// How long the client will still wait, in milliseconds.
+        remaining_ms: u32,
+        /// The update, as the client sent it.
+        update: Update,
+        /// The update's further options.
+        extras: RequestExtras,
+        /// Whether another coordinator may have run the commands, so that the receiver may only
+        /// finish that attempt.
+        only_if_known: bool,
+    },
+    /// Answers a forwarded put or update.
     ForwardReply {
         /// The forwarding node's name for the request.
         operation: OperationId,

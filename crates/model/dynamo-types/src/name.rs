@@ -1,5 +1,6 @@
 //! The name of an object: a bucket and a key.
 
+use alloc::format;
 use alloc::string::String;
 use core::fmt;
 
@@ -8,7 +9,11 @@ use thiserror::Error;
 
 use crate::limits::{BUCKET_BYTES_MAX, KEY_BYTES_MAX};
 
-/// A bucket's name: 1 to 64 bytes of `[A-Za-z0-9._-]`.
+const TYPED_PREFIX: &[u8] = b"@";
+const REDIS_PREFIX: &str = "@redis-";
+
+/// A bucket's name: 1 to 64 bytes of `[A-Za-z0-9._-]`. The name of a typed bucket, which holds
+/// values that merge, has an `@` in front.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Bucket(Bytes);
 
@@ -34,20 +39,54 @@ pub enum BucketError {
 }
 
 impl Bucket {
-    /// Checks a name.
+    /// Checks the name of a plain bucket.
     ///
     /// # Errors
     /// Names the first rule that the name breaks.
     pub fn new(name: impl Into<Bytes>) -> Result<Self, BucketError> {
+        Self::checked(name.into(), 0)
+    }
+
+    /// Checks the name of a plain bucket, or of a typed one.
+    ///
+    /// # Errors
+    /// Names the first rule that the name breaks.
+    pub fn plain_or_typed(name: impl Into<Bytes>) -> Result<Self, BucketError> {
         let name = name.into();
-        if name.is_empty() {
+        let prefix = usize::from(name.starts_with(TYPED_PREFIX));
+        Self::checked(name, prefix)
+    }
+
+    /// The typed bucket that Redis clients choose with `SELECT`.
+    #[must_use]
+    pub fn redis(database: u32) -> Self {
+        Self(format!("{REDIS_PREFIX}{database}").into())
+    }
+
+    /// Whether the bucket holds typed values, which take commands in place of gets and puts.
+    #[must_use]
+    #[inline]
+    pub fn is_typed(&self) -> bool {
+        self.0.starts_with(TYPED_PREFIX)
+    }
+
+    /// Whether Redis clients could choose this bucket.
+    #[must_use]
+    pub fn is_redis(&self) -> bool {
+        let database = self.0.strip_prefix(REDIS_PREFIX.as_bytes());
+        database.is_some_and(|digits| !digits.is_empty() && digits.iter().all(u8::is_ascii_digit))
+    }
+
+    /// Checks all but the first `prefix` bytes.
+    fn checked(name: Bytes, prefix: usize) -> Result<Self, BucketError> {
+        if name.len() == prefix {
             return Err(BucketError::Empty);
         }
         if name.len() > BUCKET_BYTES_MAX {
             return Err(BucketError::TooLong(name.len()));
         }
         let allowed = |b: &u8| b.is_ascii_alphanumeric() || matches!(b, b'.' | b'_' | b'-');
-        match name.iter().position(|b| !allowed(b)) {
+        match (prefix..name.len()).find(|at| !allowed(&name[*at])) {
             Some(at) => Err(BucketError::Alphabet { byte: name[at], at }),
             None => Ok(Self(name)),
         }
@@ -162,6 +201,18 @@ mod tests {
         assert_eq!(Bucket::new("a/b"), Err(BucketError::Alphabet { byte: b'/', at: 1 }));
         assert_eq!(Bucket::new(vec![b'a'; 65]), Err(BucketError::TooLong(65)));
         assert!(Bucket::new(vec![b'a'; 64]).is_ok());
+    }
+
+    #[test]
+    fn only_the_constructor_for_both_sorts_takes_a_typed_name() {
+        assert_eq!(Bucket::new("@a"), Err(BucketError::Alphabet { byte: b'@', at: 0 }));
+        assert_eq!(Bucket::plain_or_typed("@a").map(|bucket| bucket.is_typed()), Ok(true));
+        assert_eq!(Bucket::plain_or_typed("a"), Bucket::new("a"));
+        assert_eq!(Bucket::plain_or_typed("@"), Err(BucketError::Empty));
+        assert_eq!(Bucket::plain_or_typed("@@a"), Err(BucketError::Alphabet { byte: b'@', at: 1 }));
+        assert_eq!(Bucket::plain_or_typed("@redis-12"), Ok(Bucket::redis(12)));
+        assert!(Bucket::redis(0).is_redis());
+        assert!(!Bucket::plain_or_typed("@redis-x").unwrap().is_redis());
     }
 
     #[test]

@@ -23,6 +23,8 @@ pub enum Finder {
     Scripts,
     /// The model check of dynamo-register.
     RegisterModel,
+    /// The random histories of dynamo-datatypes.
+    DatatypeTests,
 }
 
 macro_rules! planted_bugs {
@@ -243,6 +245,32 @@ planted_bugs! {
     RaisedQuorumIgnored = "raised_quorum_ignored" by Simulator,
     /// A node without any link refuses puts, even if it is the whole cluster.
     LoneNodeRefusesPuts = "lone_node_refuses_puts" by Simulator,
+    /// A typed value's run is named by its process alone.
+    RunNamedByActor = "run_named_by_actor" by DatatypeTests,
+    /// A process continues a run that need not end at its last own write.
+    RunContinuesBlindly = "run_continues_blindly" by DatatypeTests,
+    /// A process continues a run after a failed store.
+    RunContinuesBelowFloor = "run_continues_below_floor" by MachineTests,
+    /// A share of a counter is named by its run alone.
+    ShareNamedByRun = "share_named_by_run" by DatatypeTests,
+    /// A removal drops the shares of a counter instead of resetting them.
+    ResetDropsShare = "reset_drops_share" by Simulator,
+    /// An increment moves an idle share into its own in one step.
+    FoldInOneStep = "fold_in_one_step" by DatatypeTests,
+    /// The second step of a fold does not wait until the first is settled.
+    FoldEndsUnsettled = "fold_ends_unsettled" by DatatypeTests,
+    /// An update forgets what was removed, although the removal is not settled.
+    ForgetsUnsettled = "forgets_unsettled" by DatatypeTests,
+    /// An addition to a typed value does not write its deadline again.
+    AdditionKeepsDeadline = "addition_keeps_deadline" by DatatypeTests,
+    /// The delete of a typed value is a tombstone, which does not say what it has removed.
+    DeleteForgetsState = "delete_forgets_state" by MachineTests,
+    /// An incomplete copy or a hint builds an update on its whole row.
+    UpdateTrustsAnyRow = "update_trusts_any_row" by MachineTests,
+    /// The get of an update does not ask whether the replicas know its request.
+    GetIgnoresRequestId = "get_ignores_request_id" by MachineTests,
+    /// An increment is forwarded again although its silent coordinator may have applied it.
+    IncrementForwardedAgain = "increment_forwarded_again" by MachineTests,
     /// A put is sent to five replicas at most.
     FiveCopiesAtMost = "five_copies_at_most" by Simulator,
     /// A forwarded put loses its own expiry.

@@ -135,6 +135,13 @@ impl Forward {
         (!self.done).then_some(at)
     }
 
+    /// Whether a coordinator before the last one that was tried is silent or lost, and so may have
+    /// applied the put.
+    #[must_use]
+    pub fn has_attempt_in_doubt(&self) -> bool {
+        self.uncertain || self.open.len() > 1
+    }
+
     /// The next thing that the owner must do.
     pub fn poll_effect(&mut self) -> Option<ForwardEffect> {
         self.effects.pop_front()
@@ -195,6 +202,8 @@ impl Forward {
             | Reply::BucketSizes { .. }
             | Reply::KeysDeleted { .. }
             | Reply::Plan(_)
+            | Reply::Listed { .. }
+            | Reply::Updated(_)
             | Reply::Cancelled { .. }
             | Reply::Transfers(_)
             | Reply::Bucket { .. }

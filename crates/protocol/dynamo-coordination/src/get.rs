@@ -296,6 +296,12 @@ impl Get {
         self.has_degraded
     }
 
+    /// Whether a complete replica has answered, and not only fallbacks.
+    #[must_use]
+    pub fn has_replica_answer(&self) -> bool {
+        self.whole().any(|(node, _)| !self.is_fallback(node))
+    }
+
     /// Applies an event. Call [`poll_effect`](Self::poll_effect) afterwards.
     pub fn handle(&mut self, now: Instant, event: GetEvent) {
         match event {

@@ -11,6 +11,10 @@ dynamo_types::counters! {
     puts_coordinated,
     /// Puts handed to a replica.
     puts_forwarded,
+    /// Updates of typed values that this node coordinated. They count as puts too.
+    updates_coordinated,
+    /// The commands in those updates.
+    update_commands,
     /// Listings that this node coordinated.
     lists_coordinated,
     /// Explanations that this node coordinated, of what each replica of an object holds.

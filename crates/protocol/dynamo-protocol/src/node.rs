@@ -263,7 +263,12 @@ impl Node {
     ///
     /// False if the put is invalid or lacks replicas anyway, because it then has its own answer.
     pub fn are_disks_too_slow_for(&mut self, now: Now, put: &Mutation) -> bool {
-        self.requests().are_disks_too_slow_for(now, put)
+        self.requests().are_disks_too_slow_for(now, &put.name, &put.options)
+    }
+
+    /// Like [`are_disks_too_slow_for`](Self::are_disks_too_slow_for), for an update that writes.
+    pub fn are_disks_too_slow_for_update(&mut self, now: Now, update: &crate::Update) -> bool {
+        self.requests().are_disks_too_slow_for(now, &update.name, &update.options)
     }
 
     /// Ends a store for which the shell's write queue had no room. Nothing was applied, as with

@@ -26,6 +26,7 @@ mod store_batch;
 mod store_results;
 mod sweep;
 mod turns;
+mod updates;
 mod writes;
 
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -66,6 +67,7 @@ pub(crate) use scrub::{PAGE_BYTES, PAGE_ROWS};
 pub(crate) use settled_point::NotesWait;
 pub(crate) use slot::Place;
 pub(crate) use sweep::Garbage;
+pub(crate) use updates::LocalUpdate;
 
 /// What waits until rows of the `meta` column are synced.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -114,6 +116,12 @@ pub(crate) enum ReplicaEffect {
     Minted {
         operation: OperationId,
         applied: Applied,
+    },
+    /// The commands of an update have run. If they make a version, `Minted` or `Refused` follows.
+    CommandsRan {
+        operation: OperationId,
+        outcomes: Vec<dynamo_datatypes::Outcome>,
+        makes_version: bool,
     },
     /// An earlier attempt made the put. The record holds its version, or what replaced that.
     Known {

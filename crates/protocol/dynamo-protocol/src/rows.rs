@@ -59,7 +59,7 @@ mod time;
 
 pub use checkpoint::Checkpoint;
 pub use checkpoint_names::CheckpointNames;
-pub use formats::format_of;
+pub use formats::{format_of, is_of_typed_bucket};
 pub(crate) use hint::encode_hint_parts;
 pub use hint::{Hint, decode_hint, encode_hint};
 pub use index::{
@@ -97,7 +97,7 @@ pub fn parse_object_key(row: &Bytes) -> Option<(Position, ObjectName)> {
     if row.len() < 17 + bucket_len {
         return None;
     }
-    let bucket = Bucket::new(row.slice(17..17 + bucket_len)).ok()?;
+    let bucket = Bucket::plain_or_typed(row.slice(17..17 + bucket_len)).ok()?;
     let key = Key::new(row.slice(17 + bucket_len..)).ok()?;
     Some((position, ObjectName { bucket, key }))
 }

@@ -182,8 +182,16 @@ impl EffectExecutor {
         let Some((waiter, reading)) = self.waiters.take(client) else {
             return tracing::error!(?client, "no client waits for this reply");
         };
-        if let (Some(reading), Reply::Object(object)) = (reading, reply.plain()) {
-            let bytes = object.siblings.iter().map(|sibling| sibling.value.len()).sum();
+        let bytes = reading.as_ref().and_then(|_| match reply.plain() {
+            Reply::Object(object) => {
+                Some(object.siblings.iter().map(|sibling| sibling.value.len()).sum())
+            }
+            Reply::Updated(updated) => {
+                updated.outcomes.iter().map(dynamo_datatypes::Outcome::size).max()
+            }
+            _ => None,
+        });
+        if let (Some(reading), Some(bytes)) = (reading, bytes) {
             self.large_gets.note_size(&reading.get.name, bytes);
         }
         match waiter {

@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use dynamo_membership::{ClockOffset, Liveness, Member, MemberStatus};
-use dynamo_messages::{Failure, Mutation, PeerMessage, ReplicaWrite, Reply, Request};
+use dynamo_messages::{Failure, Mutation, PeerMessage, ReplicaWrite, Reply, Request, Update};
 use dynamo_protocol::{ClientId, Effect, Event, Node};
 use dynamo_service::clock::Clock;
 use dynamo_service::input::{Input, NodeStatus};
@@ -25,7 +25,7 @@ use tokio::sync::mpsc;
 use crate::clock_warning::ClockWarning;
 use crate::effect_executor::EffectExecutor;
 use crate::large_gets::Get;
-use crate::large_puts::{self, LargePuts};
+use crate::large_puts::{Change, LargePuts, Put};
 use crate::large_requests::Verdict;
 use crate::links::Peer;
 use crate::native;
@@ -398,6 +398,7 @@ impl<'a> Turn<'a> {
         let admission = read_memory.decode(frame).and_then(|envelope| match large {
             Some(frame) => {
                 if let PeerMessage::Write(ReplicaWrite { name, .. })
+                | PeerMessage::ForwardUpdate { update: Update { name, .. }, .. }
                 | PeerMessage::Forward { mutation: Mutation { name, .. }, .. }
                 | PeerMessage::ForwardExtended { mutation: Mutation { name, .. }, .. } =
                     &envelope.message
@@ -451,26 +452,26 @@ impl<'a> Turn<'a> {
         let now = self.now.monotonic;
         let executor = &mut self.event_loop.executor;
         let (request, extras) = request.into_parts();
-        if let Request::Get { name, options } = &request {
-            let get = Get {
-                name: name.clone(),
-                options: *options,
-                extras,
-                arrived: now,
-                was_refused: false,
-            };
+        if let Some(get) = Get::of(&request, extras, now) {
             return self.get(waiter, get, request.with(extras));
         }
         let client = executor.waiters.add(waiter, None);
-        match request {
-            Request::Mutate(put) if LargePuts::applies_to(&put) => {
-                executor.large_gets.note_write(&put.name, large_puts::value_bytes(&put));
-                executor.large_puts.push(now, client, (put, extras));
-                self.start_large_puts();
+        let put = match request {
+            Request::Mutate(mutation) => Put::of_mutation(mutation, extras),
+            Request::Update(update) => {
+                let known_bytes = executor.large_gets.size_of(&update.name);
+                Put::of_update(update, extras, known_bytes)
             }
-            Request::Mutate(put) => self.start_put(client, (put, extras)),
-            request => self.handle(Event::Requested { client, request: request.with(extras) }),
+            request => {
+                return self.handle(Event::Requested { client, request: request.with(extras) });
+            }
+        };
+        if !LargePuts::applies_to(&put) {
+            return self.start_put(client, put);
         }
+        executor.large_gets.note_write(put.target().0, put.bytes);
+        executor.large_puts.push(now, client, put);
+        self.start_large_puts();
     }
 
     fn get(&mut self, waiter: Waiter, get: Get, request: Request) {
@@ -488,14 +489,22 @@ impl<'a> Turn<'a> {
     }
 
     /// Starts a put, or refuses it before any work if the disks could not store it in time.
-    fn start_put(&mut self, client: ClientId, (put, extras): large_puts::Put) {
+    fn start_put(&mut self, client: ClientId, put: Put) {
         let EventLoop { node, executor, .. } = &mut *self.event_loop;
-        if node.are_disks_too_slow_for(self.now, &put) {
+        let (is_too_slow, request) = match put.change {
+            Change::Mutation(put) => {
+                (node.are_disks_too_slow_for(self.now, &put), Request::Mutate(put))
+            }
+            Change::Update(update) => {
+                (node.are_disks_too_slow_for_update(self.now, &update), Request::Update(update))
+            }
+        };
+        if is_too_slow {
             executor.disk.refused_put(self.now.monotonic);
             let retry_after_ms = SLOW_DISK_RETRY_MS;
             return executor.reply(client, Reply::Failed(Failure::Overloaded { retry_after_ms }));
         }
-        self.handle(Event::Requested { client, request: Request::Mutate(put).with(extras) });
+        self.handle(Event::Requested { client, request: request.with(put.extras) });
     }
 
     /// Starts or refuses the large puts whose wait has ended. Returns whether any has started.
@@ -524,9 +533,8 @@ impl<'a> Turn<'a> {
             let executor = &mut self.event_loop.executor;
             let is_unanswered = |client| executor.waiters.contains(client);
             match executor.large_gets.poll(self.now.monotonic, is_unanswered) {
-                Some(Verdict::Start(client, Get { name, options, extras, .. })) => {
-                    let request = Request::Get { name, options }.with(extras);
-                    self.handle(Event::Requested { client, request });
+                Some(Verdict::Start(client, get)) => {
+                    self.handle(Event::Requested { client, request: get.into_request() });
                     has_started = true;
                 }
                 Some(Verdict::Refuse(client)) => {

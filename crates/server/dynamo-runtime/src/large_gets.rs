@@ -7,10 +7,11 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use dynamo_messages::{Options, RequestExtras};
+use dynamo_datatypes::Command;
+use dynamo_messages::{Options, Request, RequestExtras, Update};
 use dynamo_protocol::ClientId;
 use dynamo_types::limits::OBJECT_BYTES_MAX;
-use dynamo_types::{Bucket, Instant, Key, ObjectName};
+use dynamo_types::{Bucket, Instant, Key, ObjectName, RequestId};
 
 use crate::large_requests::{LargeRequests, Timed, Verdict, has_valid_timeout};
 
@@ -30,11 +31,43 @@ const WAITING_MAX: usize = 256;
 #[derive(Debug, Clone)]
 pub(crate) struct Get {
     pub(crate) name: ObjectName,
+    /// For a typed value: the commands that read it.
+    pub(crate) commands: Option<Vec<Command>>,
     pub(crate) options: Options,
     pub(crate) extras: RequestExtras,
     pub(crate) arrived: Instant,
     /// Whether an attempt has found no memory.
     pub(crate) was_refused: bool,
+}
+
+impl Get {
+    /// What to keep of a request, if it only reads one object.
+    pub(crate) fn of(request: &Request, extras: RequestExtras, arrived: Instant) -> Option<Self> {
+        let (name, commands, options) = match request {
+            Request::Get { name, options } => (name, None, options),
+            Request::Update(update) if update.is_read() => {
+                (&update.name, Some(update.commands.clone()), &update.options)
+            }
+            _ => return None,
+        };
+        Some(Self {
+            name: name.clone(),
+            commands,
+            options: *options,
+            extras,
+            arrived,
+            was_refused: false,
+        })
+    }
+
+    pub(crate) fn into_request(self) -> Request {
+        let Self { name, commands, options, extras, .. } = self;
+        let Some(commands) = commands else { return Request::Get { name, options }.with(extras) };
+        // Replicas never see the id of an update that only reads.
+        let mut update = Update::new(name, commands, RequestId(0));
+        update.options = options;
+        Request::Update(update).with(extras)
+    }
 }
 
 impl Timed for Get {
@@ -69,12 +102,17 @@ impl LargeGets {
             return;
         }
         // The name may be a slice of a large frame, which must not stay in memory.
-        let bucket = Bucket::new(name.bucket.as_bytes().to_vec()).expect("a valid name");
+        let bucket = Bucket::plain_or_typed(name.bucket.as_bytes().to_vec()).expect("a valid name");
         let key = Key::new(name.key.as_bytes().to_vec()).expect("a valid key");
         if self.sizes.len() >= KEYS_MAX {
             self.sizes.pop_first();
         }
         self.sizes.insert(ObjectName { bucket, key }, bytes);
+    }
+
+    /// The size of an object, if it is known to be large; else 0.
+    pub(crate) fn size_of(&self, name: &ObjectName) -> usize {
+        self.sizes.get(name).copied().unwrap_or(0)
     }
 
     /// Whether a get has to wait.
@@ -127,7 +165,7 @@ mod tests {
     fn get() -> Get {
         let name = ObjectName { bucket: Bucket::new("b").unwrap(), key: Key::new("k").unwrap() };
         let (options, extras) = Default::default();
-        Get { name, options, extras, arrived: at(0), was_refused: false }
+        Get { name, commands: None, options, extras, arrived: at(0), was_refused: false }
     }
 
     /// The clients whose wait ends, and whether their gets start.

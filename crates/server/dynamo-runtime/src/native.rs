@@ -9,7 +9,7 @@ use dynamo_config::access::Access;
 use dynamo_config::settings::Settings;
 use dynamo_messages::encoding::{ClientFrame, decode_client, encode_client};
 use dynamo_messages::listing::LISTING_FROM;
-use dynamo_messages::{EXTRAS_FROM, Failure, Invalid, Reply, Request};
+use dynamo_messages::{EXTRAS_FROM, Failure, Invalid, Reply, Request, TYPES_FROM, Updated};
 use dynamo_service::clock::Clock;
 use dynamo_service::input::NodeHandle;
 use dynamo_service::metrics::{Protocol, Route};
@@ -108,7 +108,16 @@ impl NativeServer {
             // A client of an older release cannot read extras.
             (reply, _) = reply.into_parts();
         }
-        let is_object = matches!(reply.plain(), Reply::Object(_));
+        if let Reply::Buckets(buckets) = &mut reply
+            && links.client(call.link).is_some_and(|client| client.format < TYPES_FROM)
+        {
+            // Such a client cannot decode the name of a typed bucket.
+            buckets.retain(|(bucket, ..)| !bucket.is_typed());
+        }
+        let is_object = matches!(
+            reply.plain(),
+            Reply::Object(_) | Reply::Updated(Updated { receipt: None, .. })
+        );
         let mut problem = None;
         // The metrics count the reply that was encoded last.
         let mut encode = |reply: Reply| {

@@ -38,8 +38,8 @@ impl PeerWrites {
     /// Counts the large `frame` from which `envelope` was decoded, if it holds a write.
     pub(crate) fn admit(&self, envelope: Envelope, frame: Bytes) -> Result<Admission, DecodeError> {
         let (quota, refusal) = if let PeerMessage::Forward { operation, .. }
-        | PeerMessage::ForwardExtended { operation, .. } =
-            envelope.message
+        | PeerMessage::ForwardExtended { operation, .. }
+        | PeerMessage::ForwardUpdate { operation, .. } = envelope.message
         {
             let reply = native::overloaded();
             (&self.forwarded, Some(PeerMessage::ForwardReply { operation, reply }))

@@ -56,7 +56,9 @@ impl Route {
             Request::Get { .. } => Self::Get,
             Request::Mutate(Mutation { content: Content::Tombstone, .. }) => Self::Delete,
             Request::Mutate(_) | Request::Renew { .. } => Self::Put,
-            Request::List { .. } => Self::List,
+            Request::Update(update) if update.is_read() => Self::Get,
+            Request::Update(_) => Self::Put,
+            Request::List { .. } | Request::ListFrom { .. } => Self::List,
             _ => Self::Other,
         }
     }

@@ -22,6 +22,7 @@ macro_rules! permissions {
         pub fn for_request(request: &Request) -> Permission {
             match request {
                 Request::Extended { request, .. } => for_request(request),
+                Request::Update(update) if update.is_read() => Permission::Read,
                 $($requests => Permission::$permission,)*
             }
         }
@@ -32,11 +33,11 @@ macro_rules! permissions {
 // HTTP request that matches no row needs `Admin`.
 permissions! {
     Read: Method::GET | Method::HEAD | Method::OPTIONS, "",
-        Request::Get { .. } | Request::List { .. } | Request::Explain { .. }
+        Request::Get { .. } | Request::List { .. } | Request::ListFrom { .. } | Request::Explain { .. }
         | Request::GetBucket { .. } | Request::ListBuckets | Request::BucketSizes { .. }
         | Request::Cluster | Request::Ring | Request::Transfers | Request::Overview,
     Write: _, "/v1/kv/",
-        Request::Mutate(_) | Request::Renew { .. },
+        Request::Mutate(_) | Request::Renew { .. } | Request::Update(_),
     Admin: _, "/v1/buckets/",
         Request::PutBucket { .. } | Request::RemoveBucket { .. } | Request::DeleteKeys { .. },
     Admin: _, "/v1/cluster/",

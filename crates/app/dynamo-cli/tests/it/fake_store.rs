@@ -308,6 +308,9 @@ impl Store {
                 panic!("real nodes serve the tests of whole buckets")
             }
             Request::Renew { .. } => panic!("real nodes serve the tests of renewals"),
+            Request::Update(_) | Request::ListFrom { .. } => {
+                panic!("real nodes serve the tests of typed values")
+            }
             Request::List { .. } if self.unlistable => {
                 Reply::Failed(Failure::Overloaded { retry_after_ms: 1000 })
             }

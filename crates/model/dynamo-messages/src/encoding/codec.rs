@@ -61,6 +61,14 @@ impl<'a> Field<'a> {
         DecodeError::Field { message: self.message, field: self.name, source: why.into() }
     }
 
+    /// Refuses bytes that another crate has found malformed.
+    pub(super) fn broken(self, why: &dyn core::fmt::Display) -> DecodeError {
+        DecodeError::Layout {
+            message: self.message,
+            reason: alloc::format!("{}: {why}", self.name),
+        }
+    }
+
     /// Refuses a number that has no meaning in this field.
     pub(super) fn refuse_number(self, number: impl Into<u64>) -> DecodeError {
         self.refuse(FieldError::Number(number.into()))

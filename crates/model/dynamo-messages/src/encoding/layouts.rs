@@ -96,6 +96,13 @@ messages! {
         47 "ask figures" => AskFigures { round: u64 },
         // Figures and the overview are JSON, so a release can add a figure without a new format.
         48 "figures" => Figures { round: u64, json: Text<FIGURES_BYTES_MAX> },
+        58 "forward update" => ForwardUpdate {
+            operation: OperationId,
+            remaining_ms: u32,
+            update: Update,
+            extras: RequestExtras,
+            only_if_known: bool,
+        },
         50 "scan bucket" => ScanBucket(scan: BucketScan),
         51 "bucket scanned" => BucketScanned(reply: BucketScanReply),
         52 "ask census" => AskCensus {
@@ -242,6 +249,14 @@ messages! {
         },
         77 "transfers" => Transfers,
         79 "overview" => Overview,
+        94 "update" => Update(update: Update),
+        95 "list from" => ListFrom {
+            bucket: Bucket,
+            after: Option<Position>,
+            prefix: Bounded<KEY_BYTES_MAX>,
+            limit: u32,
+            options: Options,
+        },
         84 "bucket sizes" => BucketSizes { after: Option<Bucket>, options: Options },
         85 "delete keys" => DeleteKeys { bucket: Bucket, after: Option<Key>, options: Options },
         91 "remove bucket" => RemoveBucket { bucket: Bucket },
@@ -287,6 +302,11 @@ messages! {
         138 "cancelled" => Cancelled { moves: u32 },
         139 "transfers" => Transfers(transfers: TransfersView),
         141 "overview" => Overview(json: Text<OVERVIEW_BYTES_MAX>),
+        152 "updated" => Updated(updated: Updated),
+        153 "listed" => Listed {
+            keys: List<ListedKey, { LIST_LIMIT_MAX as usize }>,
+            next: Option<Position>,
+        },
         146 "empty page" => EmptyPage { next: Key },
         147 "bucket sizes" => BucketSizes {
             sizes: List<BucketSize, BUCKET_SIZES_MAX>,

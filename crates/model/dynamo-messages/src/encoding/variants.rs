@@ -2,6 +2,7 @@
 //! variants; those that it lacks are zero or empty. A number is never reused.
 
 use bytes::Bytes;
+use dynamo_datatypes::Kind;
 use dynamo_types::limits::CONTENT_TYPE_BYTES_MAX;
 use dynamo_types::{Degraded, Durability, NodeId, Profile, QuorumMet, QuorumScope, Reconciliation};
 use dynamo_versioning::{Content, Record};
@@ -43,6 +44,7 @@ numbered! {
     Durability { 1 => Buffered, 2 => Synced }
     QuorumScope { 1 => Any, 2 => Local }
     QuorumMet { 1 => Regular, 2 => Local, 3 => Degraded }
+    Kind { 1 => String, 2 => Set, 3 => Hash, 4 => SortedSet }
     Degraded { 1 => Refuse, 2 => Serve }
     Invalid {
         1 => Option, 2 => Context, 3 => ValueTooLarge, 4 => RequestIdReused, 5 => TooManySiblings,

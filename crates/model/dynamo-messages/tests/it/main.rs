@@ -15,3 +15,4 @@ mod renewal_messages;
 mod repair_messages;
 mod round_trip;
 mod samples;
+mod update_messages;

@@ -205,6 +205,7 @@ pub(crate) fn peer() -> Vec<(&'static str, PeerMessage)> {
         ("format_in_use", PeerMessage::FormatInUse { format: Format(0x0203) }),
     ];
     messages.extend(clock_messages::samples());
+    messages.extend(crate::update_messages::peer());
     messages.extend(listing_messages::peer());
     messages.extend(register_messages::samples());
     messages.extend(repair_messages::samples());
@@ -236,6 +237,7 @@ pub(crate) fn requests() -> Vec<(&'static str, Request)> {
         ("request_ring", Request::Ring),
         ("request_explain", Request::Explain { name: name(), timeout_ms: Some(1200) }),
     ];
+    requests.extend(crate::update_messages::requests());
     requests.extend(listing_messages::requests());
     requests.extend(change_messages::requests());
     requests.extend(renewal_messages::requests());
@@ -316,6 +318,7 @@ pub(crate) fn replies() -> Vec<(&'static str, Reply)> {
         ("reply_failed_disk", Reply::Failed(Failure::StorageFailed)),
         ("reply_explanation", Reply::Explanation(explanation())),
     ];
+    replies.extend(crate::update_messages::replies());
     replies.extend(listing_messages::replies());
     replies.extend(change_messages::replies());
     replies.extend(renewal_messages::replies());

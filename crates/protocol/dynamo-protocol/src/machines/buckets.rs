@@ -13,7 +13,7 @@ use bytes::Bytes;
 use dynamo_membership::{BucketEntry, BucketRow, BucketTable};
 use dynamo_messages::{Failure, Invalid, OperationId, Options, PeerMessage, Reply, ReplyExtras};
 use dynamo_types::planted::{PlantedBug, planted};
-use dynamo_types::{Bucket, BucketPolicy, BucketSettings, NodeId, Quorum, Replication};
+use dynamo_types::{Bucket, BucketPolicy, BucketSettings, Degraded, NodeId, Quorum, Replication};
 
 use crate::config::Recovered;
 use crate::effect::{Column, Lane, StoreWrite};
@@ -59,7 +59,7 @@ impl BucketsState {
     }
 
     pub(crate) fn policy(&self, bucket: &Bucket) -> BucketPolicy {
-        self.table.row(bucket).policy
+        policy_of(bucket, &self.table.row(bucket))
     }
 
     /// r and w of a request: the request's own values, else the bucket's.
@@ -96,7 +96,7 @@ impl Buckets<'_> {
             if key.first() != Some(&rows::BUCKET) {
                 continue;
             }
-            let entry = Bucket::new(key.slice(1..))
+            let entry = Bucket::plain_or_typed(key.slice(1..))
                 .ok()
                 .zip(value.as_ref().and_then(|value| BucketRow::decode(value).ok()));
             match entry {
@@ -274,8 +274,18 @@ impl Buckets<'_> {
 /// Describes a bucket to a client. Removed settings look as if they had never been set.
 pub(crate) fn reply_of(bucket: Bucket, row: &BucketRow) -> Reply {
     let version = if row.is_removal { 0 } else { row.entry.version };
-    let reply = Reply::Bucket { bucket, settings: row.entry.settings, version };
-    reply.with(ReplyExtras::of_policies([row.policy]))
+    let extras = ReplyExtras::of_policies([policy_of(&bucket, row)]);
+    Reply::Bucket { bucket, settings: row.entry.settings, version }.with(extras)
+}
+
+/// Redis clients cannot ask for a lower quorum, so their buckets serve on both sides of a split
+/// unless their settings say otherwise.
+fn policy_of(bucket: &Bucket, row: &BucketRow) -> BucketPolicy {
+    let has_settings = row.entry.version > 0 && !row.is_removal;
+    if bucket.is_redis() && !has_settings {
+        return BucketPolicy::default().with_degraded(Degraded::Serve);
+    }
+    row.policy
 }
 
 /// Makes the disk agree with the table, in which version 0 stands for no row.

@@ -5,6 +5,7 @@
 //! | put, delete | `puts`, `slow_disks`, `forwarding`, `minting`, `replication` |
 //! | get | `gets` |
 //! | renewal | `renewals`, then as a delete without a context |
+//! | update of a typed value | `updates`, `forwarding`, `gets`, `minting`, `replication` |
 //! | listing | `lists` |
 //! | sizes of all buckets | `censuses` |
 //! | deletion of a bucket's keys | `deletions`, `lists`, then as a delete |
@@ -33,6 +34,7 @@ mod replication;
 mod settings;
 mod slow_disks;
 mod timers;
+mod updates;
 
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::string::String;
@@ -59,6 +61,9 @@ use operations::Operation;
 use settings::{GATED_MAX, Gated};
 use slow_disks::SlowDisks;
 use timers::Timers;
+
+pub(crate) use forwarding::Forwarded;
+pub(crate) use lists::ListPurpose;
 
 #[derive(Debug)]
 pub(crate) struct RequestsState {

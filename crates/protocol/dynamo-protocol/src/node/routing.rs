@@ -6,14 +6,15 @@ use dynamo_messages::{
 };
 use dynamo_repair::anti_entropy::AntiEntropyEvent;
 use dynamo_repair::hinted_handoff::HandoffEvent;
-use dynamo_types::NodeId;
 use dynamo_types::planted::{PlantedBug, planted};
+use dynamo_types::{NodeId, Position};
 
 use super::Node;
 use crate::effect::{Effect, Lane, LoadId};
 use crate::event::{ClientId, LoadedRow};
 use crate::machines::base::{Page, ScanOwner, invalid};
 use crate::machines::holder::OwnReply;
+use crate::machines::requests::{Forwarded, ListPurpose};
 use crate::machines::transfers::{Commit, TransferFacts};
 use crate::replica::{CheckOrigin, MetaTag, ReplicaEffect, ReplyTo};
 
@@ -29,6 +30,8 @@ impl Node {
                 | Request::Mutate(_)
                 | Request::Renew { .. }
                 | Request::List { .. }
+                | Request::ListFrom { .. }
+                | Request::Update(_)
                 | Request::BucketSizes { .. }
                 | Request::DeleteKeys { .. }
                 | Request::Explain { .. }
@@ -53,6 +56,7 @@ impl Node {
         request: Request,
         extras: RequestExtras,
     ) -> Result<Option<Reply>, Failure> {
+        self.requests().check_bucket_sort(&request)?;
         let extras = self.requests().checked_extras(&request, extras)?;
         match request {
             Request::Get { name, options } => {
@@ -63,8 +67,15 @@ impl Node {
                 self.requests().renewal_requested(client, name, expiry, options, extras)?;
             }
             Request::List { bucket, after, prefix, limit, options } => {
-                self.requests().list_requested(client, bucket, after, prefix, limit, options)?;
+                let after = after.map(|key| Position::of(&bucket, &key));
+                let purpose = ListPurpose::Answer(client);
+                self.requests().list_requested(purpose, bucket, after, prefix, limit, options)?;
             }
+            Request::ListFrom { bucket, after, prefix, limit, options } => {
+                let purpose = ListPurpose::AnswerWithPosition(client);
+                self.requests().list_requested(purpose, bucket, after, prefix, limit, options)?;
+            }
+            Request::Update(update) => self.requests().update_requested(client, update, extras)?,
             Request::BucketSizes { after, options } => {
                 self.requests().bucket_sizes_requested(client, after, options)?;
             }
@@ -144,11 +155,22 @@ impl Node {
             PeerMessage::Read(read) => self.holder().replica_read_received(from, read),
             PeerMessage::ReadReply(reply) => self.requests().read_reply_received(from, reply),
             PeerMessage::Forward { operation, remaining_ms, mutation } => {
-                let extras = RequestExtras::default();
-                self.requests().forward_received(from, operation, remaining_ms, mutation, extras);
+                let (put, extras) = (Forwarded::Put(mutation), RequestExtras::default());
+                self.requests().forward_received(from, operation, remaining_ms, put, extras);
             }
             PeerMessage::ForwardExtended { operation, remaining_ms, mutation, extras } => {
-                self.requests().forward_received(from, operation, remaining_ms, mutation, extras);
+                let put = Forwarded::Put(mutation);
+                self.requests().forward_received(from, operation, remaining_ms, put, extras);
+            }
+            PeerMessage::ForwardUpdate {
+                operation,
+                remaining_ms,
+                update,
+                extras,
+                only_if_known,
+            } => {
+                let update = Forwarded::Update { update, only_if_known };
+                self.requests().forward_received(from, operation, remaining_ms, update, extras);
             }
             PeerMessage::ForwardReply { operation, reply } => {
                 self.requests().forward_replied(operation, from, reply);
@@ -317,6 +339,9 @@ impl Node {
                 }
                 ReplicaEffect::Minted { operation, applied } => {
                     self.requests().minted(operation, applied)
+                }
+                ReplicaEffect::CommandsRan { operation, outcomes, makes_version } => {
+                    self.requests().commands_ran(operation, outcomes, makes_version);
                 }
                 ReplicaEffect::Known { operation, known, record } => {
                     self.requests().known_here(operation, known, &record);

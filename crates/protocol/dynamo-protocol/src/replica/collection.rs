@@ -337,7 +337,8 @@ fn is_collecting(slot: &Slot) -> bool {
 /// A copy of a name. The original may be a slice of a message, and keep all of that in memory.
 fn detached(name: &ObjectName) -> ObjectName {
     ObjectName {
-        bucket: Bucket::new(Bytes::copy_from_slice(name.bucket.as_bytes())).expect("a valid name"),
+        bucket: Bucket::plain_or_typed(Bytes::copy_from_slice(name.bucket.as_bytes()))
+            .expect("a valid name"),
         key: Key::new(Bytes::copy_from_slice(name.key.as_bytes())).expect("a valid key"),
     }
 }

@@ -1,5 +1,6 @@
 //! The jobs that wait at a key's slot, and the bounds on them. `turns` applies them.
 
+use alloc::boxed::Box;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
@@ -14,7 +15,7 @@ use dynamo_versioning::{
 
 use super::slot::{Place, Slot, SlotKey};
 use super::turns::row_of;
-use super::{Replica, ReplicaEffect};
+use super::{LocalUpdate, Replica, ReplicaEffect};
 use crate::effect::LoadId;
 
 /// Jobs that may wait at one key. All waiting jobs share one sync, so this many take only a few
@@ -74,6 +75,8 @@ pub(crate) struct LocalPut {
     pub(crate) siblings_max: usize,
     /// The format that the stored row may have.
     pub(crate) format: Format,
+    /// For an update: what the slot needs to compute the put's content and context.
+    pub(crate) update: Option<Box<LocalUpdate>>,
 }
 
 /// Versions to merge into a row of this node.
@@ -148,6 +151,10 @@ pub(crate) enum PutRefusal {
     TooManySiblings(TooManySiblings),
     /// The object would take too many bytes.
     ObjectTooLarge(ObjectTooLarge),
+    /// A version of a typed value holds no state that this release can read.
+    UnreadableState(dynamo_datatypes::DecodeError),
+    /// The siblings of a typed value merge into more than a message can carry.
+    MergedStateTooLarge,
     /// The request id was used for a different put.
     RequestIdReused,
     /// The deadline has passed, the key's queue is full, or this node cannot read the row or has
@@ -165,6 +172,7 @@ impl Job {
     /// Bytes that the job holds while it waits: its values, and an estimate for the rest.
     pub(super) fn held_bytes(&self) -> usize {
         let values = match self {
+            Self::Put(LocalPut { update: Some(update), .. }) => update.bytes,
             Self::Put(put) => match &put.put.content {
                 Content::Value { bytes, .. } => bytes.len(),
                 Content::Tombstone => 0,

@@ -23,9 +23,9 @@ impl Replica {
     /// attempt has made its version.
     pub(super) fn mint(
         &mut self,
-        At { now, partition, position, place }: At,
+        at @ At { now, partition, position, place }: At,
         held: &mut RowContent,
-        job: LocalPut,
+        mut job: LocalPut,
         turn: &mut SlotTurn,
     ) {
         let operation = job.operation;
@@ -51,6 +51,13 @@ impl Replica {
             } else {
                 refused(PutRefusal::RequestIdReused)
             });
+        }
+        if let Some(update) = job.update.take() {
+            match self.run_commands(at, held, *update, &mut job) {
+                Ok(true) => {}
+                Ok(false) => return,
+                Err(refusal) => return self.effects.push_back(refused(refusal)),
+            }
         }
         if let Err(too_large) = check_object_size(&held.stored.record, &job.put) {
             return self.effects.push_back(refused(PutRefusal::ObjectTooLarge(too_large)));

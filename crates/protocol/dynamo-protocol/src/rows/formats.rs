@@ -2,8 +2,8 @@
 
 use bytes::Bytes;
 use dynamo_membership::BucketRow;
-use dynamo_messages::{EXTRAS_FROM, RENEWALS_FROM};
-use dynamo_types::Format;
+use dynamo_messages::{EXTRAS_FROM, RENEWALS_FROM, TYPES_FROM};
+use dynamo_types::{Format, NodeId};
 use dynamo_versioning::StoredRecord;
 
 use super::{
@@ -16,6 +16,23 @@ use crate::effect::Column;
 /// once it uses that format, because older programs drop or misread it.
 #[must_use]
 pub fn format_of(column: Column, key: &[u8], value: &Bytes) -> Option<Format> {
+    let format = format_of_value(column, key, value)?;
+    Some(if is_of_typed_bucket(column, key) { format.max(TYPES_FROM) } else { format })
+}
+
+/// Whether a row holds an object, a hint or the settings of a typed bucket.
+#[must_use]
+pub fn is_of_typed_bucket(column: Column, key: &[u8]) -> bool {
+    let object = |key: &[u8]| super::parse_object_key(&Bytes::copy_from_slice(key));
+    let name = match column {
+        Column::Objects => object(key),
+        Column::Hints => key.get(size_of::<NodeId>()..).and_then(object),
+        Column::Meta => return key.starts_with(&[BUCKET, b'@']),
+    };
+    name.is_some_and(|(_, name)| name.bucket.is_typed())
+}
+
+fn format_of_value(column: Column, key: &[u8], value: &Bytes) -> Option<Format> {
     let is_known = match column {
         Column::Objects if !StoredRecord::decode(value).ok()?.record.has_renewals() => true,
         Column::Objects => return Some(RENEWALS_FROM),

@@ -109,6 +109,27 @@ impl Preference<'_> {
         candidates
     }
 
+    /// Nodes that may coordinate an update. The first is the key's **home**: its first healthy
+    /// replica. The order is the same on all nodes that agree on health, so one slot orders the
+    /// updates of all clients.
+    pub(crate) fn homes(&mut self, position: Position) -> Vec<NodeId> {
+        let partition = self.registers.partition_of(position);
+        let here = self.base.here;
+        let mut homes = self.registers.holders(partition);
+        homes.retain(|node| self.base.is_reachable(*node));
+        if !self.registers.remembers_promises(partition) {
+            homes.retain(|node| *node != here);
+        }
+        homes.sort_by_key(|node| !self.base.is_healthy(*node));
+        if homes.first() != Some(&here) || self.base.replica.is_stopped() {
+            homes.extend(self.healthy_fallbacks(partition, COORDINATING_FALLBACKS_MAX));
+        }
+        if self.base.replica.is_stopped() && homes.len() > 1 {
+            homes.retain(|node| *node != here);
+        }
+        homes
+    }
+
     /// Nodes that could keep a copy now, beginning with the read set: at most N. If copies count by
     /// zone, there are only as many as would count.
     pub(crate) fn available_holders(&mut self, position: Position, strict: bool) -> Vec<NodeId> {

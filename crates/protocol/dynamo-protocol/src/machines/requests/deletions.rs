@@ -82,8 +82,9 @@ impl Requests<'_> {
         };
         let deletion = Deletion {
             client,
+            // The delete of a typed value reads it again, and must find what the listing has found.
+            options: Options { r: options.r.or(bucket.is_typed().then_some(listed_by)), ..options },
             bucket,
-            options,
             needed: quorum.w(),
             waiting: VecDeque::new(),
             under_way: 0,
@@ -153,6 +154,10 @@ impl Requests<'_> {
         self.keep(id, Operation::Deletion(deletion));
         for ScannedKey { key, record } in keys {
             let name = ObjectName { bucket: bucket.clone(), key };
+            if bucket.is_typed() {
+                self.delete_typed(Origin::Deletion(id), name, options);
+                continue;
+            }
             let contexts = Vec::from([self.seal(&ClientContext::of_view(&record, None), &name)]);
             let delete = Mutation::new(name, Content::Tombstone, self.new_request_id());
             let delete = Mutation { contexts, options, ..delete };

@@ -1,6 +1,6 @@
 //! Checks the extras of a client's request, before the request begins.
 
-use dynamo_messages::{EXTRAS_FROM, Failure, Invalid, Mutation, Request, RequestExtras};
+use dynamo_messages::{EXTRAS_FROM, Failure, Invalid, Mutation, Request, RequestExtras, Update};
 use dynamo_types::{Expiry, QuorumScope};
 use dynamo_versioning::Content;
 
@@ -20,8 +20,10 @@ impl Requests<'_> {
             return Ok(extras);
         }
         let is_put = matches!(request, Request::Mutate(put) if put.content != Content::Tombstone);
-        let is_of_object =
-            matches!(request, Request::Get { .. } | Request::Mutate(_) | Request::Renew { .. });
+        let is_of_object = matches!(
+            request,
+            Request::Get { .. } | Request::Mutate(_) | Request::Update(_) | Request::Renew { .. }
+        );
         let is_of_settings = matches!(request, Request::PutBucket { .. });
         let options = [
             ("an expiry for one object", extras.expiry.is_some(), is_put, "a put"),
@@ -59,7 +61,8 @@ impl Requests<'_> {
         }
         if let Request::Get { options, .. }
         | Request::Renew { options, .. }
-        | Request::Mutate(Mutation { options, .. }) = request
+        | Request::Mutate(Mutation { options, .. })
+        | Request::Update(Update { options, .. }) = request
             && names_quorum(options)
         {
             let detail =

@@ -1,16 +1,101 @@
-//! Forwards puts to the nodes that coordinate them.
+//! Forwards puts and updates to the nodes that coordinate them.
 
-use dynamo_coordination::forward::{ForwardEffect, ForwardEvent};
-use dynamo_messages::{Failure, Mutation, OperationId, PeerMessage, Reply, RequestExtras};
-use dynamo_types::NodeId;
+use alloc::vec::Vec;
+
+use dynamo_coordination::forward::{Forward, ForwardEffect, ForwardEvent, ForwardPlan};
+use dynamo_datatypes::Command;
+use dynamo_messages::{Failure, Mutation, OperationId, PeerMessage, Reply, RequestExtras, Update};
 use dynamo_types::planted::{PlantedBug, planted};
+use dynamo_types::{Instant, NodeId, ObjectName};
 
 use super::operations::{ForwardOperation, Operation};
 use super::puts::RETRY_AFTER_MS;
 use super::{Origin, Requests};
 use crate::machines::base::lane_of;
 
+/// What a node hands to a coordinator.
+#[derive(Debug, Clone)]
+pub(crate) enum Forwarded {
+    Put(Mutation),
+    Update { update: Update, only_if_known: bool },
+}
+
+impl Forwarded {
+    fn name(&self) -> &ObjectName {
+        match self {
+            Self::Put(Mutation { name, .. }) | Self::Update { update: Update { name, .. }, .. } => {
+                name
+            }
+        }
+    }
+
+    fn is_retry(&self) -> bool {
+        match self {
+            Self::Put(Mutation { retry, .. })
+            | Self::Update { update: Update { retry, .. }, .. } => *retry,
+        }
+    }
+
+    /// The next attempt. An increment must not run again while an earlier attempt `is_in_doubt`: the
+    /// replicas may not know that attempt yet, and it would count twice.
+    fn attempt(&self, retry: bool, mut is_in_doubt: bool) -> Self {
+        if planted(PlantedBug::IncrementForwardedAgain) {
+            is_in_doubt = false;
+        }
+        match self.clone() {
+            Self::Put(mutation) => Self::Put(Mutation { retry, ..mutation }),
+            Self::Update { mut update, .. } => {
+                update.retry = retry;
+                let only_if_known =
+                    is_in_doubt && !update.commands.iter().all(Command::is_idempotent);
+                Self::Update { update, only_if_known }
+            }
+        }
+    }
+
+    fn into_message(
+        self,
+        operation: OperationId,
+        remaining_ms: u32,
+        extras: RequestExtras,
+    ) -> PeerMessage {
+        match self {
+            Self::Put(mutation) if extras == RequestExtras::default() => {
+                PeerMessage::Forward { operation, remaining_ms, mutation }
+            }
+            Self::Put(mutation) => {
+                PeerMessage::ForwardExtended { operation, remaining_ms, mutation, extras }
+            }
+            Self::Update { update, only_if_known } => PeerMessage::ForwardUpdate {
+                operation,
+                remaining_ms,
+                update,
+                extras,
+                only_if_known,
+            },
+        }
+    }
+}
+
 impl Requests<'_> {
+    /// Hands a request to the first of these candidates, and to the next ones if that fails.
+    pub(super) fn forward(
+        &mut self,
+        origin: Origin,
+        request: Forwarded,
+        extras: RequestExtras,
+        candidates: Vec<NodeId>,
+        needed: u8,
+        deadline: Instant,
+    ) {
+        self.base.counters.puts_forwarded += 1;
+        let (hop_timeout, retry) = (self.base.config.timing.hop_timeout, request.is_retry());
+        let plan = ForwardPlan { candidates, hop_timeout, deadline, retry, needed };
+        let machine = Forward::new(plan, self.base.now.monotonic);
+        let id = self.base.new_operation();
+        self.drive_forward(id, ForwardOperation { machine, origin, request, extras, deadline });
+    }
+
     /// Carries out the effects of a forwarded put.
     pub(super) fn drive_forward(&mut self, id: OperationId, mut forward: ForwardOperation) {
         let ForwardOperation { origin, extras, deadline, .. } = forward;
@@ -18,24 +103,15 @@ impl Requests<'_> {
         while let Some(effect) = forward.machine.poll_effect() {
             match effect {
                 ForwardEffect::Try { node, retry } => {
-                    let mutation = Mutation { retry, ..forward.mutation.clone() };
+                    let attempt =
+                        forward.request.attempt(retry, forward.machine.has_attempt_in_doubt());
                     if node == self.base.here {
-                        here = Some(mutation);
+                        here = Some(attempt);
                         continue;
                     }
-                    let remaining_ms = self.base.remaining_ms(deadline);
-                    let lane = lane_of(&mutation.name);
-                    let message = if extras == RequestExtras::default() {
-                        PeerMessage::Forward { operation: id, remaining_ms, mutation }
-                    } else {
-                        PeerMessage::ForwardExtended {
-                            operation: id,
-                            remaining_ms,
-                            mutation,
-                            extras,
-                        }
-                    };
-                    self.base.send(node, lane, message);
+                    let (lane, remaining_ms) =
+                        (lane_of(attempt.name()), self.base.remaining_ms(deadline));
+                    self.base.send(node, lane, attempt.into_message(id, remaining_ms, extras));
                 }
                 ForwardEffect::Reply(reply) => self.answer(origin, reply),
             }
@@ -43,8 +119,23 @@ impl Requests<'_> {
         self.keep(id, Operation::Forward(forward));
         // Coordinate last: the put may be answered at once, and the answer looks up the operation
         // kept above.
-        if let Some(mutation) = here {
-            self.coordinate(Origin::Forward(id), mutation, extras, deadline);
+        if let Some(attempt) = here {
+            self.coordinate_forwarded(Origin::Forward(id), attempt, extras, deadline);
+        }
+    }
+
+    fn coordinate_forwarded(
+        &mut self,
+        origin: Origin,
+        request: Forwarded,
+        extras: RequestExtras,
+        deadline: Instant,
+    ) {
+        match request {
+            Forwarded::Put(mutation) => self.coordinate(origin, mutation, extras, deadline),
+            Forwarded::Update { update, only_if_known } => {
+                self.coordinate_update(origin, update, extras.quorum, only_if_known, deadline);
+            }
         }
     }
 
@@ -53,7 +144,7 @@ impl Requests<'_> {
         from: NodeId,
         operation: OperationId,
         remaining_ms: u32,
-        mutation: Mutation,
+        request: Forwarded,
         mut extras: RequestExtras,
     ) {
         if planted(PlantedBug::ForwardDropsExpiry) {
@@ -67,7 +158,7 @@ impl Requests<'_> {
         }
         // A put is forwarded at most once. A node that is no replica of the key stands in for one.
         let deadline = self.base.deadline_in(remaining_ms);
-        self.coordinate(origin, mutation, extras, deadline);
+        self.coordinate_forwarded(origin, request, extras, deadline);
     }
 
     /// A candidate, which may be this node, answered a forwarded put.

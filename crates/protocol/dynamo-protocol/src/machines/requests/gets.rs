@@ -8,11 +8,15 @@ use dynamo_coordination::explain::ExplainEvent;
 use dynamo_coordination::get::{
     DegradedGet, Get, GetEffect, GetEvent, GetPlan, INLINE_VALUE_BYTES,
 };
+use dynamo_datatypes::Command;
 use dynamo_messages::{
     AskCollected, Failure, KnownRequest, ObjectReply, OperationId, Options, PeerMessage,
     ReadOutcome, ReplicaRead, ReplicaReadReply, Reply, SiblingReply,
 };
-use dynamo_types::{Durability, Instant, NodeId, ObjectName, Position, QuorumMet, QuorumScope};
+use dynamo_types::planted::{PlantedBug, planted};
+use dynamo_types::{
+    Durability, Instant, NodeId, ObjectName, Position, QuorumMet, QuorumScope, RequestId,
+};
 use dynamo_versioning::{ClientContext, Content, Dot, Record, View};
 
 use super::operations::{GetOperation, Operation};
@@ -37,6 +41,29 @@ pub(super) enum GetPurpose {
     /// A delete without a context covers what a get sees (protocol rule 7, history 25), and a renewal
     /// names the value that it sees.
     CoverForDelete(Box<PutIntent>),
+    /// To answer commands that only read.
+    Commands(Origin, Vec<Command>),
+    /// An update runs its commands on what a get sees.
+    Update(Box<PutIntent>),
+}
+
+impl GetPurpose {
+    /// A delete needs only the context of what it covers.
+    fn needs_values(&self) -> bool {
+        !matches!(self, Self::CoverForDelete(_))
+    }
+
+    /// The request whose earlier attempts the replicas shall report. A coordinator that was paused
+    /// would otherwise repeat what its successor has done.
+    fn request(&self) -> Option<RequestId> {
+        if planted(PlantedBug::GetIgnoresRequestId) {
+            return None;
+        }
+        match self {
+            Self::Update(intent) => Some(intent.request),
+            Self::Answer(_) | Self::CoverForDelete(_) | Self::Commands(..) => None,
+        }
+    }
 }
 
 /// What a get reads, and on which terms.
@@ -50,7 +77,7 @@ pub(super) struct Query {
 }
 
 impl GetOperation {
-    fn quorum_met(&self) -> QuorumMet {
+    pub(super) fn quorum_met(&self) -> QuorumMet {
         if self.is_local {
             QuorumMet::Local
         } else if self.machine.has_degraded() {
@@ -94,8 +121,7 @@ impl Requests<'_> {
         let leeway = self.leeway(name, &options, scope);
         let stand_in_delay = self.base.config.timing.stand_in_delay;
         let (mut fallbacks, mut degraded) = (Vec::new(), None);
-        // A delete needs only the context of what it covers.
-        let values = matches!(purpose, GetPurpose::Answer(_));
+        let values = purpose.needs_values();
         if let Some(local) = &leeway.local {
             replicas.retain(|node| local.replicas().contains(node));
             (needed, deadline) = (local.needed(), self.within(deadline, stand_in_delay));
@@ -106,6 +132,11 @@ impl Requests<'_> {
             // A hint may lack most of what a delete must cover (history 25).
             degraded =
                 leeway.may_degrade.then(|| DegradedGet::new(self.degrade_at(deadline), !values));
+            if leeway.may_degrade && matches!(purpose, GetPurpose::Update(_)) {
+                // Additions go on without any answer, and their put needs time too.
+                let degrade_at = self.degrade_at(deadline);
+                deadline = degrade_at + deadline.saturating_since(degrade_at) / 4;
+            }
         }
         let asked: Vec<NodeId> = replicas.iter().chain(&fallbacks).copied().collect();
         if let Err(failure) = enough(&asked, leeway.fewest_nodes().unwrap_or(needed)) {
@@ -132,6 +163,7 @@ impl Requests<'_> {
             purpose: Some(purpose),
             query,
             is_local: leeway.local.is_some(),
+            known: None,
             asked: BTreeMap::new(),
             register: self.registers.tag(partition),
             resent,
@@ -149,7 +181,10 @@ impl Requests<'_> {
     fn get_failed(&mut self, purpose: GetPurpose, failure: Failure) {
         self.base.counters.gets_failed += 1;
         match purpose {
-            GetPurpose::Answer(origin) => self.fail(origin, failure),
+            GetPurpose::Answer(origin) | GetPurpose::Commands(origin, _) => {
+                self.fail(origin, failure)
+            }
+            GetPurpose::Update(intent) => self.update_without_read(*intent, failure),
             GetPurpose::CoverForDelete(intent) => self.refuse(&intent, failure),
         }
     }
@@ -175,6 +210,12 @@ impl Requests<'_> {
                         let reply = self.object_reply(&get.query.name, &record, fastest);
                         self.succeed(origin, reply, get.quorum_met());
                     }
+                    Some(GetPurpose::Commands(origin, commands)) => {
+                        self.answer_commands(origin, &commands, &record, get.quorum_met());
+                    }
+                    Some(GetPurpose::Update(intent)) => {
+                        self.update_after_read(*intent, record, &get)
+                    }
                     Some(GetPurpose::CoverForDelete(mut intent)) => {
                         intent.has_read_degraded = get.machine.has_degraded();
                         if !get.is_local {
@@ -187,6 +228,9 @@ impl Requests<'_> {
                     None => {}
                 },
                 GetEffect::Failed { reached, needed } => match get.purpose.take() {
+                    Some(GetPurpose::Update(intent)) if get.known.is_some() => {
+                        self.check_known(*intent, get.known);
+                    }
                     Some(purpose) if get.is_local => self.widen_get(purpose, &get),
                     Some(purpose) => {
                         self.get_failed(purpose, Failure::NotEnoughReplicas { reached, needed })
@@ -230,7 +274,7 @@ impl Requests<'_> {
             name: get.query.name.clone(),
             register: Some(get.register),
             value_bytes_max,
-            known: None,
+            known: get.purpose.as_ref().and_then(GetPurpose::request),
             remaining_ms: self.base.remaining_ms(get.query.deadline),
         };
         self.holder().ask_replica(node, question);
@@ -345,7 +389,7 @@ impl Requests<'_> {
         let goes_on = get.resent < STALE_MAX && get.purpose.is_some();
         if goes_on && is_same && from != self.base.here {
             get.resent += 1;
-            let reads_values = matches!(get.purpose, Some(GetPurpose::Answer(_)));
+            let reads_values = get.purpose.as_ref().is_some_and(GetPurpose::needs_values);
             let value_bytes_max = if reads_values { u32::MAX } else { INLINE_VALUE_BYTES };
             self.ask_for_get(id, &mut get, from, value_bytes_max);
             return self.keep(id, Operation::Get(get));
@@ -385,6 +429,7 @@ impl Requests<'_> {
                 self.get_was_stale(id, get, from);
             }
             Some(Operation::Get(mut get)) => {
+                get.known = get.known.or(known);
                 // Measure the first piece only: the others arrive with it.
                 if let Some(asked) = get.asked.remove(&from) {
                     let latency = now.saturating_since(asked);

@@ -4,7 +4,7 @@
 use core::time::Duration;
 
 use dynamo_coordination::put::LocalQuorum;
-use dynamo_messages::{Options, Reply, ReplyExtras};
+use dynamo_messages::{Options, Reply, ReplyExtras, Updated};
 use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_types::{Degraded, Instant, NodeId, ObjectName, QuorumMet, QuorumScope};
 
@@ -105,12 +105,14 @@ impl Requests<'_> {
     /// Answers a get or a put that has succeeded, and says with which quorum.
     pub(super) fn succeed(&mut self, origin: Origin, reply: Reply, met: QuorumMet) {
         let counters = &mut self.base.counters;
-        match (met, &reply) {
+        let is_get =
+            matches!(reply, Reply::Object(_) | Reply::Updated(Updated { receipt: None, .. }));
+        match (met, is_get) {
             (QuorumMet::Regular, _) => return self.answer(origin, reply),
-            (QuorumMet::Local, Reply::Object(_)) => counters.gets_local += 1,
-            (QuorumMet::Local, _) => counters.puts_local += 1,
-            (QuorumMet::Degraded, Reply::Object(_)) => counters.gets_degraded += 1,
-            (QuorumMet::Degraded, _) => counters.puts_degraded += 1,
+            (QuorumMet::Local, true) => counters.gets_local += 1,
+            (QuorumMet::Local, false) => counters.puts_local += 1,
+            (QuorumMet::Degraded, true) => counters.gets_degraded += 1,
+            (QuorumMet::Degraded, false) => counters.puts_degraded += 1,
         }
         self.answer(origin, reply.with(ReplyExtras::of_quorum(met)));
     }

@@ -5,13 +5,15 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 use dynamo_coordination::listing::{List, ListEffect, ListPlan, Question};
+use dynamo_datatypes::Kind;
 use dynamo_messages::listing::LISTING_FROM;
 use dynamo_messages::{
-    BucketScan, BucketScanReply, Failure, Invalid, ListPage, OperationId, Options, PeerMessage,
-    ReplicaScan, ReplicaScanReply, Reply, ScannedKey,
+    BucketScan, BucketScanReply, Failure, Invalid, ListPage, ListedKey, OperationId, Options,
+    PeerMessage, ReplicaScan, ReplicaScanReply, Reply, ScannedKey,
 };
 use dynamo_types::limits::LIST_LIMIT_MAX;
 use dynamo_types::{Bucket, Instant, Key, NodeId, PartitionId, Position, Reconciliation};
+use dynamo_versioning::Content;
 
 use super::operations::Operation;
 use super::{Origin, Requests};
@@ -35,8 +37,10 @@ pub(super) struct Listing {
 
 /// What becomes of a page.
 #[derive(Debug, Clone, Copy)]
-pub(super) enum ListPurpose {
+pub(crate) enum ListPurpose {
     Answer(ClientId),
+    /// The client continues after a position, not after a key.
+    AnswerWithPosition(ClientId),
     /// This operation deletes the keys.
     Delete(OperationId),
 }
@@ -52,9 +56,9 @@ pub(super) struct ListOperation {
 impl Requests<'_> {
     pub(crate) fn list_requested(
         &mut self,
-        client: ClientId,
+        purpose: ListPurpose,
         bucket: Bucket,
-        after: Option<Key>,
+        after: Option<Position>,
         prefix: Bytes,
         limit: u32,
         options: Options,
@@ -64,8 +68,8 @@ impl Requests<'_> {
             return Err(invalid(Invalid::Option, detail));
         }
         self.begin_list(Listing {
-            purpose: ListPurpose::Answer(client),
-            after: after.map(|key| Position::of(&bucket, &key)),
+            purpose,
+            after,
             prefix,
             limit,
             reconciliation: self.buckets.get(&bucket).settings.reconciliation,
@@ -136,8 +140,35 @@ impl Requests<'_> {
                 let reply = outcome.map_or_else(Reply::Failed, |(keys, next)| page(keys, next));
                 self.answer(Origin::Client(client), reply);
             }
+            ListPurpose::AnswerWithPosition(client) => {
+                let reply = outcome.map_or_else(Reply::Failed, |(keys, next)| {
+                    self.page_with_position(&list.listing.bucket, keys, next.as_ref())
+                });
+                self.answer(Origin::Client(client), reply);
+            }
             ListPurpose::Delete(deletion) => self.keys_to_delete_listed(deletion, outcome),
         }
+    }
+
+    fn page_with_position(
+        &self,
+        bucket: &Bucket,
+        keys: Vec<ScannedKey>,
+        next: Option<&Key>,
+    ) -> Reply {
+        let now = self.time.cluster_time().likely;
+        let listed = |ScannedKey { key, record }| {
+            let current = record.siblings().iter().filter(|sibling| !sibling.is_expired(now));
+            let kind = match current.max_by_key(|sibling| sibling.hlc).map(|s| &s.content) {
+                Some(Content::Value { content_type, .. }) if bucket.is_typed() => {
+                    Kind::of_content_type(content_type)
+                }
+                Some(_) | None => None,
+            };
+            ListedKey { key, kind }
+        };
+        let next = next.map(|key| Position::of(bucket, key));
+        Reply::Listed { keys: keys.into_iter().map(listed).collect(), next }
     }
 
     fn ask_for_keys(&mut self, operation: OperationId, listing: &Listing, question: &Question) {

@@ -19,6 +19,7 @@ use dynamo_versioning::{ClientContext, Hlc, Put, Record};
 use super::gets::{GetPurpose, Query};
 use super::operations::{Minting, Operation};
 use super::puts::{PutIntent, RETRY_AFTER_MS};
+use super::updates::{unreadable, with_outcomes};
 use super::{Requests, enough};
 use crate::machines::base::invalid;
 use crate::replica::{IncomingWrite, Job, LocalPut, Place, PutRefusal, ReplyTo};
@@ -127,7 +128,9 @@ impl Requests<'_> {
     /// Hands a put to its slot. A delete without a context first reads the key, and covers what it
     /// saw. A renewal reads the key too.
     pub(super) fn cover_and_mint(&mut self, intent: PutIntent) {
-        if intent.covers_what_is_read {
+        if intent.commands.is_some() {
+            self.read_for_update(intent);
+        } else if intent.covers_what_is_read {
             let PutIntent { options, scope, deadline, .. } = intent;
             let query = Query { name: intent.name.clone(), options, scope, deadline };
             self.begin_get(GetPurpose::CoverForDelete(Box::new(intent)), query, 0);
@@ -175,6 +178,7 @@ impl Requests<'_> {
             deadline: intent.deadline,
             siblings_max: self.base.config.limits.siblings_max,
             format: self.membership.format(),
+            update: intent.commands.as_deref().map(|commands| self.local_update(commands)),
         };
         let name = intent.name.clone();
         self.keep(id, Operation::Minting(Minting { intent, place, register }));
@@ -205,6 +209,9 @@ impl Requests<'_> {
             return self.fail(intent.origin, request_id_reused());
         }
         self.base.counters.retries_recognised += 1;
+        if let Err(failure) = self.recall_outcomes(&mut intent, record) {
+            return self.fail(intent.origin, failure);
+        }
         // One piece is enough: the version, or what replaced it.
         let Some(piece) = record.pieces().find(|piece| piece.covers(known.dot)) else {
             return self.answer_without_record(intent, known);
@@ -244,7 +251,11 @@ impl Requests<'_> {
         let here = Some(self.base.here);
         let context = ClientContext::of_known(&intent.context, known.dot, Hlc::ZERO, here);
         let context = self.seal(&context, &intent.name);
-        self.answer(intent.origin, Reply::Stored { context, receipt: self.receipt(&copies) });
+        let reply = Reply::Stored { context, receipt: self.receipt(&copies) };
+        self.answer(
+            intent.origin,
+            with_outcomes(reply, intent.commands.map(|commands| commands.reply)),
+        );
     }
 
     /// The slot refused the put: nothing was applied or sent.
@@ -270,6 +281,12 @@ impl Requests<'_> {
             }
             PutRefusal::ObjectTooLarge(too_large) => {
                 invalid(Invalid::TooManySiblings, too_large.to_string())
+            }
+            PutRefusal::UnreadableState(error) => unreadable(error),
+            PutRefusal::MergedStateTooLarge => {
+                let detail =
+                    "concurrent updates have made this value too large to change; delete the key";
+                invalid(Invalid::ValueTooLarge, detail.into())
             }
             PutRefusal::RequestIdReused => request_id_reused(),
             PutRefusal::Overloaded | PutRefusal::Stale => {

@@ -10,12 +10,13 @@ use dynamo_coordination::get::{Get, GetEvent};
 use dynamo_coordination::known_request::KnownRequestCheck;
 use dynamo_coordination::put::{PutAcknowledgements, PutEvent};
 use dynamo_membership::PeerHealth;
-use dynamo_messages::{Mutation, OperationId, Options, RequestExtras};
+use dynamo_messages::{KnownRequest, OperationId, Options, RequestExtras, Updated};
 use dynamo_types::{Instant, NodeId, ObjectName, QuorumScope, RegisterTag, WallTime};
 use dynamo_versioning::{Dot, Record};
 
 use super::censuses::CensusOperation;
 use super::deletions::Deletion;
+use super::forwarding::Forwarded;
 use super::gets::{GetPurpose, Query};
 use super::lists::ListOperation;
 use super::puts::PutIntent;
@@ -56,6 +57,8 @@ pub(super) struct GetOperation {
     pub(super) query: Query,
     /// Whether the get asks only the replicas of this zone. If they fail, it begins again with all.
     pub(super) is_local: bool,
+    /// For an update: an earlier attempt, if a replica knows one.
+    pub(super) known: Option<KnownRequest>,
     /// When each replica was asked.
     pub(super) asked: BTreeMap<NodeId, Instant>,
     /// The partition configuration that the get acts under.
@@ -97,6 +100,8 @@ pub(super) struct PutOperation {
     pub(super) resent: u8,
     /// The sealed context for the client's next put.
     pub(super) context: String,
+    /// For an update: the reply, still without its receipt.
+    pub(super) updated: Option<Updated>,
     /// When the version was sent to each holder.
     pub(super) sent: BTreeMap<NodeId, Instant>,
 }
@@ -106,7 +111,7 @@ pub(super) struct PutOperation {
 pub(super) struct ForwardOperation {
     pub(super) machine: Forward,
     pub(super) origin: Origin,
-    pub(super) mutation: Mutation,
+    pub(super) request: Forwarded,
     pub(super) extras: RequestExtras,
     pub(super) deadline: Instant,
 }

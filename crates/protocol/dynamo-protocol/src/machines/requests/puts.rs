@@ -3,17 +3,18 @@
 //! The next step is in `forwarding` if another node coordinates, else in `minting`. After that,
 //! `replication` distributes the copies.
 
+use alloc::boxed::Box;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 
-use dynamo_coordination::forward::{Forward, ForwardPlan};
 use dynamo_messages::{Failure, Invalid, Mutation, Options, RequestExtras};
 use dynamo_types::limits::{CONTENT_TYPE_BYTES_MAX, CONTEXTS_PER_PUT_MAX};
 use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_types::{Expiry, Instant, ObjectName, Position, QuorumScope, RequestId};
 use dynamo_versioning::{BodyDigest, ClientContext, Content, Dot};
 
-use super::operations::ForwardOperation;
+use super::forwarding::Forwarded;
+use super::updates::Commands;
 use super::{Origin, Requests, enough};
 use crate::event::ClientId;
 use crate::machines::base::invalid;
@@ -48,6 +49,8 @@ pub(super) struct PutIntent {
     pub(super) deadline: Instant,
     /// Copies needed (w).
     pub(super) needed: u8,
+    /// For an update: its commands. The slot then computes the content and the context.
+    pub(super) commands: Option<Box<Commands>>,
 }
 
 /// How far a coordinator has searched for earlier attempts of a put, without finding one.
@@ -120,17 +123,7 @@ impl Requests<'_> {
         if candidates.first() == Some(&self.base.here) {
             return self.coordinate_checked(origin, mutation, extras, context, needed, deadline);
         }
-        self.base.counters.puts_forwarded += 1;
-        let plan = ForwardPlan {
-            candidates,
-            hop_timeout: self.base.config.timing.hop_timeout,
-            deadline,
-            retry: mutation.retry,
-            needed,
-        };
-        let machine = Forward::new(plan, self.base.now.monotonic);
-        let id = self.base.new_operation();
-        self.drive_forward(id, ForwardOperation { machine, origin, mutation, extras, deadline });
+        self.forward(origin, Forwarded::Put(mutation), extras, candidates, needed, deadline);
     }
 
     /// Checks what a client sent, and opens its contexts.
@@ -226,6 +219,7 @@ impl Requests<'_> {
             scope: self.scope_at_coordinator(origin, extras.quorum),
             deadline,
             needed,
+            commands: None,
         };
         if planted(PlantedBug::RetryMintsAgain) {
             return self.cover_and_mint(intent);
@@ -250,7 +244,13 @@ impl Requests<'_> {
 
     /// Refuses a put that this attempt has not applied. If an earlier attempt may have made the
     /// version, the put as a whole has not failed for certain (protocol rule 7, history 41).
-    fn refuse_put(&mut self, origin: Origin, mut may_exist: bool, needed: u8, failure: Failure) {
+    pub(super) fn refuse_put(
+        &mut self,
+        origin: Origin,
+        mut may_exist: bool,
+        needed: u8,
+        failure: Failure,
+    ) {
         if planted(PlantedBug::RetryFailsForCertain) {
             may_exist = false;
         }

@@ -1,6 +1,7 @@
 //! Sends a minted version to the other holders, and counts the copies that they confirm.
 
 use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::string::String;
 use alloc::vec;
 use alloc::vec::Vec;
 
@@ -20,6 +21,7 @@ use super::leeway::Leeway;
 use super::operations::{Minting, Operation, PutOperation};
 use super::puts::{PutIntent, RETRY_AFTER_MS};
 use super::settings::GatedReply;
+use super::updates::with_outcomes;
 use crate::machines::base::lane_of;
 use crate::replica::{IncomingWrite, Job, Place, ReplyTo};
 
@@ -50,7 +52,7 @@ impl Requests<'_> {
     pub(super) fn replicate(
         &mut self,
         id: OperationId,
-        intent: PutIntent,
+        mut intent: PutIntent,
         place: Place,
         context: &ClientContext,
         pieces: Vec<Record>,
@@ -73,11 +75,17 @@ impl Requests<'_> {
         };
         let leeway = self.leeway(&intent.name, &intent.options, intent.scope);
         let renewal = intent.renews.and_then(|_| pieces.first()?.renewals().next());
+        let updated = intent.commands.take().map(|commands| commands.reply);
         let mut put = PutOperation {
             machine: self.count_copies(plan, leeway),
             renewed: renewal.map(|(renewal, version)| (version, renewal.expires_at)),
             origin: intent.origin,
-            context: self.seal(context, &intent.name),
+            context: if updated.is_some() {
+                String::new()
+            } else {
+                self.seal(context, &intent.name)
+            },
+            updated,
             name: intent.name,
             pieces,
             deadline: intent.deadline,
@@ -190,6 +198,7 @@ impl Requests<'_> {
                             Reply::Renewed { version, expires_at, receipt }
                         }
                     };
+                    let reply = with_outcomes(reply, put.updated.take());
                     let met = if put.has_read_degraded {
                         QuorumMet::Degraded
                     } else {

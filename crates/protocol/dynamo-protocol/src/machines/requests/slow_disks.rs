@@ -8,8 +8,8 @@ use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use dynamo_messages::Mutation;
-use dynamo_types::{Format, Instant, NodeId, Now, Position};
+use dynamo_messages::Options;
+use dynamo_types::{Format, Instant, NodeId, Now, ObjectName, Position};
 
 use super::Requests;
 
@@ -37,31 +37,36 @@ impl Requests<'_> {
     }
 
     /// See [`Node::are_disks_too_slow_for`](crate::Node::are_disks_too_slow_for).
-    pub(crate) fn are_disks_too_slow_for(&mut self, now: Now, put: &Mutation) -> bool {
+    pub(crate) fn are_disks_too_slow_for(
+        &mut self,
+        now: Now,
+        name: &ObjectName,
+        options: &Options,
+    ) -> bool {
         if self.state.slow_disks.0.is_empty() {
             return false;
         }
         self.state.slow_disks.0.retain(|_, (_, until)| now.monotonic < *until);
-        let quorum = self.buckets.quorum(&put.name.bucket, &put.options);
-        let (Ok(quorum), Ok(deadline)) = (quorum, self.base.deadline(&put.options)) else {
+        let quorum = self.buckets.quorum(&name.bucket, options);
+        let (Ok(quorum), Ok(deadline)) = (quorum, self.base.deadline(options)) else {
             return false;
         };
         let patience = deadline.saturating_since(self.base.now.monotonic) / 2;
-        let position = Position::of_object(&put.name);
-        let mut holders = self.preference().available_holders(position, put.options.strict);
+        let position = Position::of_object(name);
+        let mut holders = self.preference().available_holders(position, options.strict);
         let needed = usize::from(quorum.w());
         if holders.len() < needed {
             return false;
         }
         // A fallback stands in for a silent replica, but only after a delay of its own.
         let mut fallbacks = Vec::new();
-        if !put.options.strict && self.base.config.timing.stand_in_delay < patience {
+        if !options.strict && self.base.config.timing.stand_in_delay < patience {
             let partition = self.registers.partition_of(position);
             fallbacks = self.preference().healthy_fallbacks(partition, holders.len());
             fallbacks.retain(|node| !holders.contains(node));
         }
         let is_quick = |node: &NodeId| self.state.slow_disks.delay(*node, now.monotonic) < patience;
-        let local = self.leeway(&put.name, &put.options, None).local;
+        let local = self.leeway(name, options, None).local;
         if local.is_some_and(|local| local.is_met_by(|node| is_quick(&node))) {
             return false;
         }

@@ -1,0 +1,150 @@
+//! Runs the commands of one update in order: conditions, partial states and the bound on results.
+
+use alloc::borrow::Cow;
+use alloc::vec::Vec;
+
+use dynamo_types::WallTime;
+use dynamo_types::limits::OBJECT_BYTES_MAX;
+
+use crate::command::{Access, Command, Condition};
+use crate::editor::{Editor, Writer};
+use crate::outcome::{CommandError, Outcome};
+use crate::state::State;
+use crate::view::View;
+
+/// The most that the [sizes](Command::size) of an update's commands may add up to, and those of its
+/// outcomes. Both then fit into one message.
+pub const BATCH_BYTES_MAX: usize = OBJECT_BYTES_MAX;
+
+/// An outcome of up to this size is never postponed. A message has room for hundreds of them beyond
+/// [`BATCH_BYTES_MAX`].
+const SHORT_BYTES_MAX: usize = 64;
+
+/// The result of [`State::update`].
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Applied {
+    /// One outcome for each command.
+    pub outcomes: Vec<Outcome>,
+    /// Whether the state has changed, and must be stored. If not, the writer's dot is still unused.
+    pub has_changed: bool,
+}
+
+impl State {
+    /// Runs commands in order, as one update.
+    pub fn update(&mut self, writer: Writer<'_>, commands: &[Command]) -> Applied {
+        // Only an update that is stored may remove the hidden parts.
+        let original = match self.visible(writer.now) {
+            Cow::Borrowed(_) => None,
+            Cow::Owned(visible) => Some(core::mem::replace(self, visible)),
+        };
+        let mut editor = Editor::new(self, writer);
+        let outcomes = run_all(commands, |command, done| step(&mut editor, command, done));
+        let has_changed = editor.finish();
+        if let Some(original) = original.filter(|_| !has_changed) {
+            *self = original;
+        }
+        Applied { outcomes, has_changed }
+    }
+
+    /// Answers commands without changing the state.
+    ///
+    /// If some of them write, an earlier attempt has run them, and the answers describe the present
+    /// value: an increment gives the counter, and an addition or removal counts the members that are
+    /// now as it asked. A command that returns what it has removed fails as
+    /// [`ResultLost`](CommandError::ResultLost).
+    #[must_use]
+    pub fn read(&self, now: WallTime, commands: &[Command]) -> Vec<Outcome> {
+        let view = View { state: &self.visible(now), now };
+        let is_repeat = !commands.iter().all(Command::is_read);
+        run_all(commands, |command, done| match command {
+            Command::If { condition, .. } => {
+                // The earlier attempt has changed what the condition looked at.
+                let is_stale = is_repeat && *condition != Condition::Succeeded;
+                Ok(Outcome::Flag(is_stale || view.holds(condition, done.outcomes.last())))
+            }
+            _ => view.answer(command),
+        })
+    }
+}
+
+/// The outcomes so far.
+struct Done {
+    outcomes: Vec<Outcome>,
+    size: usize,
+}
+
+fn run_all(
+    commands: &[Command],
+    mut run: impl FnMut(&Command, &Done) -> Result<Outcome, CommandError>,
+) -> Vec<Outcome> {
+    use CommandError::{Postponed, ResultTooLarge};
+    let mut done = Done { outcomes: Vec::with_capacity(commands.len()), size: 0 };
+    // Commands before these places are skipped, or depend on a condition.
+    let (mut skips_until, mut guards_until) = (0, 0);
+    let mut is_full = false;
+    for (place, command) in commands.iter().enumerate() {
+        let result = match place < skips_until {
+            true => Ok(Outcome::Skipped),
+            false if is_full => Err(Postponed),
+            false => run(command, &done).and_then(|outcome| done.admit(command, outcome)),
+        };
+        is_full |= matches!(result, Err(Postponed | ResultTooLarge));
+        if let Command::If { commands, .. } = command
+            && !is_full
+        {
+            let end = place + 1 + usize::from(*commands);
+            guards_until = guards_until.max(end);
+            if result != Ok(Outcome::Flag(true)) {
+                skips_until = skips_until.max(end);
+            }
+        }
+        done.outcomes.push(match result {
+            Ok(outcome) => outcome,
+            // Sent again, the command would run without its condition.
+            Err(Postponed) if place < guards_until => Outcome::Failed(ResultTooLarge),
+            Err(error) => Outcome::Failed(error),
+        });
+    }
+    done.outcomes
+}
+
+impl Done {
+    /// Counts an outcome, or refuses that of a read if there is no room.
+    fn admit(&mut self, command: &Command, outcome: Outcome) -> Result<Outcome, CommandError> {
+        let size = outcome.size();
+        if command.is_read() && size > BATCH_BYTES_MAX {
+            return Err(CommandError::ResultTooLarge);
+        }
+        if command.is_read() && !self.has_room_for(size) {
+            return Err(CommandError::Postponed);
+        }
+        self.size += size;
+        Ok(outcome)
+    }
+
+    fn has_room_for(&self, size: usize) -> bool {
+        size <= SHORT_BYTES_MAX || self.size == 0 || self.size + size <= BATCH_BYTES_MAX
+    }
+}
+
+fn step(editor: &mut Editor<'_>, command: &Command, done: &Done) -> Result<Outcome, CommandError> {
+    let lacks_data = match command.access() {
+        Access::Adds => false,
+        Access::Reads | Access::Renews => editor.view().state.runs.is_empty(),
+        Access::Removes => true,
+    };
+    if editor.writer.is_partial && lacks_data {
+        return Err(CommandError::Unavailable);
+    }
+    // A write cannot be undone if its result turns out too large, so assume the largest.
+    if command.returns_contents() && !done.has_room_for(editor.size()) {
+        return Err(CommandError::Postponed);
+    }
+    match command {
+        Command::If { condition, .. } => {
+            Ok(Outcome::Flag(editor.view().holds(condition, done.outcomes.last())))
+        }
+        _ => editor.run(command),
+    }
+}

@@ -1,0 +1,347 @@
+//! The changes that all writes are made of, and what an update forgets at its end.
+
+mod folding;
+
+use alloc::collections::BTreeSet;
+use alloc::vec::Vec;
+
+use bytes::Bytes;
+use dynamo_types::planted::{PlantedBug, planted};
+use dynamo_types::{Limits, WallTime};
+use dynamo_versioning::{Dot, DotSet, Hlc};
+
+use crate::contents::Kind;
+use crate::outcome::CommandError;
+use crate::state::{Body, Deadline, Life, NEVER, Part, PartId, Run, Share, State, Sum, Tag};
+use crate::view::View;
+
+/// What a member or field counts towards the size limit besides its own bytes: about what the
+/// state stores with it.
+const ITEM_BYTES: usize = 16;
+/// The same for one run's increments to a field.
+const SHARE_BYTES: usize = 32;
+/// A counter is folded only above this many shares. A share takes about 40 bytes, and a fold makes
+/// the counter depend on the promise behind [`Writer::settled`].
+const FOLDS_ABOVE: usize = 32;
+
+/// What the author of an update knows.
+#[derive(Debug, Clone, Copy)]
+#[non_exhaustive]
+pub struct Writer<'a> {
+    /// The name of the update. No other update of the key may ever have it.
+    pub dot: Dot,
+    /// Orders concurrent writes. It must exceed the timestamps of all updates in the state.
+    pub timestamp: Hlc,
+    /// The time by which keys expire.
+    pub now: WallTime,
+    /// An earlier update of this process, if it is **certain** that no other update has named it
+    /// here. The new update continues its run. With `None` it begins a run, which is always safe but
+    /// makes the state larger.
+    pub previous: Option<Dot>,
+    /// Updates that every replica has, and whose concurrent updates this state has all merged. The
+    /// update forgets what they have removed. `None` forgets nothing.
+    pub settled: Option<&'a DotSet>,
+    /// Whether the state may lack most of the key. Commands that remove or rewrite then fail as
+    /// [`Unavailable`](CommandError::Unavailable), and so do reads if the state knows nothing.
+    pub is_partial: bool,
+    /// The size beyond which the value may not grow, in bytes. A member or field counts 16 more
+    /// than its own.
+    pub bytes_max: usize,
+    /// An increment folds the idle shares of a counter that has more than this many.
+    pub folds_above: usize,
+}
+
+impl Writer<'_> {
+    /// A writer that begins a run, forgets nothing, and allows values of 1 MiB.
+    #[must_use]
+    pub fn new(dot: Dot, timestamp: Hlc, now: WallTime) -> Self {
+        Self {
+            dot,
+            timestamp,
+            now,
+            previous: None,
+            settled: None,
+            is_partial: false,
+            bytes_max: Limits::default().value_bytes_max,
+            folds_above: FOLDS_ABOVE,
+        }
+    }
+
+    fn has_settled(&self, dot: Dot) -> bool {
+        self.settled.is_some_and(|settled| settled.contains(dot))
+    }
+}
+
+/// One update at work on a state without hidden parts.
+pub(crate) struct Editor<'a> {
+    state: &'a mut State,
+    pub(crate) writer: Writer<'a>,
+    run: Dot,
+    /// What the state's parts count towards the size limit.
+    size: usize,
+    has_changed: bool,
+}
+
+impl<'a> Editor<'a> {
+    pub(crate) fn new(state: &'a mut State, writer: Writer<'a>) -> Self {
+        let ends_at_previous =
+            |(name, run): &(&Dot, &Run)| Some(Dot::new(name.actor, run.last)) == writer.previous;
+        let mut run = state.runs.iter().find(ends_at_previous).map(|(name, _)| *name);
+        if planted(PlantedBug::RunNamedByActor) {
+            run = Some(Dot::new(writer.dot.actor, 0));
+        }
+        if planted(PlantedBug::RunContinuesBlindly) {
+            run = state.runs.keys().find(|name| name.actor == writer.dot.actor).copied();
+        }
+        let size = state.parts.iter().map(|(id, part)| size_of_part(id, part)).sum();
+        Self { run: run.unwrap_or(writer.dot), state, writer, size, has_changed: false }
+    }
+
+    pub(crate) fn view(&self) -> View<'_> {
+        View { state: self.state, now: self.writer.now }
+    }
+
+    pub(crate) fn size(&self) -> usize {
+        self.size
+    }
+
+    /// Refuses values that are too large for a key that holds nothing else.
+    pub(crate) fn check_fits(
+        &self,
+        kind: Kind,
+        values: &[(Bytes, Bytes)],
+    ) -> Result<(), CommandError> {
+        self.check_size(values.iter().map(|(name, value)| size_of_value(kind, name, value)).sum())
+    }
+
+    pub(crate) fn check_size(&self, size: usize) -> Result<(), CommandError> {
+        if size > self.writer.bytes_max { Err(CommandError::TooLarge) } else { Ok(()) }
+    }
+
+    /// Writes members or fields with distinct names, unless the value would grow beyond its limit.
+    pub(crate) fn put(
+        &mut self,
+        kind: Kind,
+        values: Vec<(Bytes, Bytes)>,
+    ) -> Result<(), CommandError> {
+        let (mut added, mut freed) = (0, 0);
+        for (name, value) in &values {
+            added += size_of_value(kind, name, value);
+            let replaced = self.state.parts_of(kind, name).filter(|(_, part)| !part.is_share());
+            freed += replaced.map(|(id, part)| size_of_part(id, part)).sum::<usize>();
+        }
+        if added > freed {
+            self.check_size(self.size + added - freed)?;
+        }
+        self.insert(kind, values, NEVER);
+        Ok(())
+    }
+
+    /// Deletes the key, and writes values with distinct names as a new generation.
+    pub(crate) fn replace(&mut self, kind: Kind, values: Vec<(Bytes, Bytes)>, until: WallTime) {
+        self.clear();
+        if until > self.writer.now {
+            self.insert(kind, values, until);
+        }
+    }
+
+    /// Replaces a value of any kind by a string that keeps the key's generation and deadline.
+    pub(crate) fn rewrite_string(&mut self, value: Bytes) {
+        let (generation, life) = self.generation(NEVER);
+        self.clear();
+        self.set_life(generation, life);
+        self.add(Kind::String, Bytes::new(), generation, Body::Value(value));
+    }
+
+    /// Removes everything that the state has seen, and hides older strings that it has not seen.
+    pub(crate) fn clear(&mut self) {
+        self.state.parts.retain(|_, part| part.reset());
+        self.state.deadlines.clear();
+        self.state.cleared = self.state.cleared.max(self.writer.timestamp);
+        self.size = self.state.parts.iter().map(|(id, part)| size_of_part(id, part)).sum();
+        self.has_changed = true;
+    }
+
+    /// Removes members or fields. Returns how many existed.
+    pub(crate) fn remove<'n>(
+        &mut self,
+        kind: Kind,
+        names: impl Iterator<Item = &'n Bytes>,
+    ) -> usize {
+        // Even a removal that finds nothing makes a version: an earlier attempt may have removed
+        // the member on too few replicas.
+        self.has_changed |= !self.state.runs.is_empty();
+        let removed = names.filter(|name| self.remove_name(kind, name)).count();
+        self.state.drop_unused_deadlines();
+        removed
+    }
+
+    /// Gives all generations a new deadline, or deletes the key if it has passed.
+    pub(crate) fn expire(&mut self, until: WallTime) {
+        if until <= self.writer.now {
+            return self.clear();
+        }
+        for (generation, old) in self.state.lives() {
+            let shortenings = old.shortenings.saturating_add(u64::from(until < old.until));
+            self.set_life(generation, Life { shortenings, until });
+        }
+    }
+
+    /// Adds to this run's share of a counter.
+    pub(crate) fn increment(
+        &mut self,
+        kind: Kind,
+        name: &Bytes,
+        by: i64,
+    ) -> Result<(), CommandError> {
+        let (generation, life) = self.generation(NEVER);
+        // A wholly reset share may move to a new generation, so a rate limiter needs only one.
+        let is_usable = |(id, part): &(&PartId, &Part)| {
+            id.tag.run == self.run
+                && part.is_share()
+                && (part.generation == generation || !part.is_live())
+        };
+        let own = self.state.parts_of(kind, name).find(is_usable).map(|(id, _)| id.tag);
+        if own.is_none() && kind != Kind::String {
+            self.check_size(self.size + name.len() + SHARE_BYTES)?;
+        }
+        self.renew(generation, life);
+        let now = self.tag();
+        let mut id = PartId { kind, name: name.clone(), tag: own.unwrap_or(now) };
+        if planted(PlantedBug::ShareNamedByRun) {
+            id.tag.step = 0;
+        }
+        let folded = self.fold(&id, generation);
+        let share = match self.take(&id) {
+            Some(Part { body: Body::Share(share), .. }) => share,
+            Some(_) | None => Share::default(),
+        };
+        let total = share.added.total.wrapping_add(by.into()).wrapping_add(folded);
+        let share = Share { added: Sum { step: now.step, total }, emptied: None, ..share };
+        self.store(id, generation, Body::Share(share));
+        Ok(())
+    }
+
+    /// Ends the update. Returns whether it has changed the state.
+    pub(crate) fn finish(mut self) -> bool {
+        if self.has_changed {
+            // The run must end at this update even if it has only removed.
+            self.tag();
+            self.forget();
+        }
+        self.has_changed
+    }
+
+    /// Marks runs and shares that hold nothing, and drops those whose mark is settled. Until then, a
+    /// concurrent update may still bring the items that they say are removed.
+    fn forget(&mut self) {
+        let State { runs, deadlines, parts, .. } = &mut *self.state;
+        let items = parts.iter().filter(|(_, part)| !part.is_share()).map(|(id, _)| &id.tag);
+        let mut used = BTreeSet::new();
+        used.extend(items.chain(deadlines.keys()).map(|tag| tag.run));
+        let writer = self.writer;
+        let must_stay = |emptied: &mut Option<Dot>| {
+            let mark = *emptied.get_or_insert(writer.dot);
+            if planted(PlantedBug::ForgetsUnsettled) {
+                return mark == writer.dot;
+            }
+            !writer.has_settled(mark)
+        };
+        runs.retain(|name, run| used.contains(name) || must_stay(&mut run.emptied));
+        parts.retain(|_, part| match (part.is_live(), &mut part.body) {
+            (false, Body::Share(share)) => must_stay(&mut share.emptied),
+            (_, Body::Value(_) | Body::Share(_) | Body::Fold(_)) => true,
+        });
+    }
+
+    fn insert(&mut self, kind: Kind, values: Vec<(Bytes, Bytes)>, until: WallTime) {
+        if values.is_empty() {
+            return;
+        }
+        let (generation, life) = self.generation(until);
+        self.renew(generation, life);
+        for (name, value) in values {
+            self.remove_name(kind, &name);
+            self.add(kind, name, generation, Body::Value(value));
+        }
+        self.state.drop_unused_deadlines();
+    }
+
+    /// The generation that takes additions: the one that lives longest. If the key is absent, this
+    /// update begins one that lives `until`.
+    fn generation(&self, until: WallTime) -> (Dot, Life) {
+        let longest = self.state.lives().into_iter().max_by_key(|(name, life)| (life.until, *name));
+        longest.unwrap_or((self.writer.dot, Life { shortenings: 0, until }))
+    }
+
+    /// Writes the deadline again with every addition. A concurrent `DEL` removes the old deadline,
+    /// and the addition that survives it would otherwise live for ever.
+    fn renew(&mut self, generation: Dot, life: Life) {
+        let mut must_write = true;
+        if planted(PlantedBug::AdditionKeepsDeadline) {
+            must_write = !self.state.lives().contains_key(&generation);
+        }
+        if must_write {
+            self.set_life(generation, life);
+        }
+    }
+
+    fn set_life(&mut self, generation: Dot, life: Life) {
+        self.state.deadlines.retain(|_, deadline| deadline.generation != generation);
+        let tag = self.tag();
+        self.state.deadlines.insert(tag, Deadline { generation, life });
+    }
+
+    /// Removes all parts of a member or field. Returns whether it existed.
+    fn remove_name(&mut self, kind: Kind, name: &Bytes) -> bool {
+        let live = self.state.parts_of(kind, name).filter(|(_, part)| part.is_live());
+        let ids: Vec<PartId> = live.map(|(id, _)| id.clone()).collect();
+        ids.iter().for_each(|id| self.remove_part(id));
+        !ids.is_empty()
+    }
+
+    fn remove_part(&mut self, id: &PartId) {
+        if !self.state.parts.get_mut(id).is_some_and(Part::reset) {
+            self.take(id);
+        }
+    }
+
+    fn take(&mut self, id: &PartId) -> Option<Part> {
+        let part = self.state.parts.remove(id)?;
+        self.size -= size_of_part(id, &part);
+        Some(part)
+    }
+
+    fn add(&mut self, kind: Kind, name: Bytes, generation: Dot, body: Body) {
+        let id = PartId { kind, name, tag: self.tag() };
+        self.store(id, generation, body);
+    }
+
+    fn store(&mut self, id: PartId, generation: Dot, body: Body) {
+        let part = Part { generation, written: self.writer.timestamp, body };
+        self.size += size_of_part(&id, &part);
+        self.state.parts.insert(id, part);
+    }
+
+    /// The next step of this update's run.
+    fn tag(&mut self) -> Tag {
+        self.has_changed = true;
+        let run = self.state.runs.entry(self.run).or_default();
+        let step = run.step.saturating_add(1);
+        *run = Run { step, last: self.writer.dot.counter, emptied: None };
+        Tag { run: self.run, step }
+    }
+}
+
+fn size_of_part(id: &PartId, part: &Part) -> usize {
+    match &part.body {
+        Body::Value(value) => size_of_value(id.kind, &id.name, value),
+        Body::Share(_) | Body::Fold(_) if id.kind == Kind::String => 0,
+        Body::Share(_) | Body::Fold(_) => id.name.len() + SHARE_BYTES,
+    }
+}
+
+/// A string may take the whole limit, as a plain value may.
+fn size_of_value(kind: Kind, name: &[u8], value: &[u8]) -> usize {
+    name.len() + value.len() + if kind == Kind::String { 0 } else { ITEM_BYTES }
+}

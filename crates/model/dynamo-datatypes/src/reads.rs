@@ -1,0 +1,213 @@
+//! The outcomes of commands that only read, and of writes that an earlier attempt has run.
+
+use alloc::collections::BTreeSet;
+use alloc::vec::Vec;
+use core::ops::RangeBounds;
+
+use bytes::Bytes;
+use rand_core::{Rng, SeedableRng};
+use rand_xoshiro::Xoshiro256PlusPlus;
+
+use crate::batch::BATCH_BYTES_MAX;
+use crate::codec::ELEMENT_BYTES;
+use crate::command::{Command, Condition, Range, allows};
+use crate::contents::{Kind, Score};
+use crate::numbers::parse_integer;
+use crate::outcome::{CommandError, Outcome};
+use crate::state::NEVER;
+use crate::view::View;
+
+impl View<'_> {
+    /// Answers a command without changing anything. `If` is left to the batch.
+    pub(crate) fn answer(self, command: &Command) -> Result<Outcome, CommandError> {
+        Ok(match command {
+            Command::Describe => Outcome::Summary(self.summary()),
+            Command::Read => Outcome::Snapshot(self.snapshot()),
+            Command::Length { kind: Kind::String } => {
+                Outcome::count(self.string()?.unwrap_or_default().len())
+            }
+            Command::Length { kind } => Outcome::count(self.require(*kind)?.names().count()),
+            Command::Get => Outcome::Value(self.string()?),
+            Command::GetRange { start, end } => {
+                Outcome::Value(Some(substring(&self.string()?.unwrap_or_default(), *start, *end)))
+            }
+            Command::Members { kind } => {
+                Outcome::Members(self.require_collection(*kind)?.names().cloned().collect())
+            }
+            Command::Contains { kind, members } => {
+                self.require_collection(*kind)?;
+                Outcome::Flags(
+                    members.iter().map(|name| self.value(*kind, name).is_some()).collect(),
+                )
+            }
+            Command::RandomMembers { count, seed } => {
+                let members = self.require(Kind::Set)?.names().cloned().collect();
+                Outcome::Members(random(members, *count, *seed)?)
+            }
+            Command::Fields => Outcome::Fields(self.require(Kind::Hash)?.entries()),
+            Command::GetFields { fields } => {
+                self.require(Kind::Hash)?;
+                Outcome::Values(fields.iter().map(|field| self.value(Kind::Hash, field)).collect())
+            }
+            Command::RandomFields { count, seed } => {
+                Outcome::Fields(random(self.require(Kind::Hash)?.entries(), *count, *seed)?)
+            }
+            Command::GetScores { members } => {
+                self.require(Kind::SortedSet)?;
+                Outcome::Scores(members.iter().map(|member| self.score(member)).collect())
+            }
+            Command::Rank { member, reverse } => {
+                let all = self.range(&Range::Ranks { start: 0, stop: -1 }, *reverse)?;
+                let rank = all.iter().position(|(name, _)| name == member);
+                Outcome::Rank(rank.map(|rank| rank as u64))
+            }
+            Command::Range { range, reverse, offset, limit } => {
+                let members = self.range(range, *reverse)?.into_iter().skip(saturated(*offset));
+                Outcome::Scored(members.take(limit.map_or(usize::MAX, saturated)).collect())
+            }
+            Command::CountRange { range } => Outcome::count(self.range(range, false)?.len()),
+            _ => return self.recall(command),
+        })
+    }
+
+    /// What a write has probably answered, judged by the present value.
+    fn recall(self, command: &Command) -> Result<Outcome, CommandError> {
+        let lost = CommandError::ResultLost;
+        let integer =
+            |value: Option<Bytes>| value.and_then(|text| parse_integer(&text)).ok_or(lost);
+        Ok(match command {
+            Command::Delete | Command::Replace { only_if: None, .. } => Outcome::Flag(true),
+            Command::Replace { contents, .. } => {
+                Outcome::Flag(self.snapshot().is_some_and(|now| now.contents == *contents))
+            }
+            Command::Expire { expiry, .. } => {
+                Outcome::Flag(self.exists() || self.moment(*expiry) <= self.now)
+            }
+            Command::Set { value, only_if, returns_old: false, .. } => {
+                Outcome::Flag(only_if.is_none() || self.string() == Ok(Some(value.clone())))
+            }
+            Command::GetAndExpire { .. } | Command::IncrementFloat { .. } => {
+                Outcome::Value(Some(self.string()?.ok_or(lost)?))
+            }
+            Command::Append { .. } | Command::SetRange { .. } => {
+                Outcome::count(self.string()?.ok_or(lost)?.len())
+            }
+            Command::Increment { .. } => Outcome::Integer(integer(self.string()?)?),
+            Command::IncrementField { field, .. } => {
+                Outcome::Integer(integer(self.require(Kind::Hash)?.value(Kind::Hash, field))?)
+            }
+            Command::IncrementFieldFloat { field, .. } => Outcome::Value(Some(
+                self.require(Kind::Hash)?.value(Kind::Hash, field).ok_or(lost)?,
+            )),
+            Command::IncrementScore { member, .. } => {
+                Outcome::Score(self.require(Kind::SortedSet)?.score(member))
+            }
+            Command::Remove { kind, members } => self.count_named(*kind, members.iter(), false)?,
+            Command::AddMembers { members } => self.count_named(Kind::Set, members.iter(), true)?,
+            Command::SetFields { fields, only_if } => {
+                self.require(Kind::Hash)?;
+                let is_set = |(name, value): &&(Bytes, Bytes)| {
+                    only_if.is_none() || self.value(Kind::Hash, name).as_ref() == Some(value)
+                };
+                self.count_named(Kind::Hash, fields.iter().filter(is_set).map(|f| &f.0), true)?
+            }
+            Command::SetScores { members, .. } => {
+                self.count_named(Kind::SortedSet, members.iter().map(|member| &member.0), true)?
+            }
+            _ => return Err(lost),
+        })
+    }
+
+    /// How many of these members are present, or absent.
+    fn count_named<'n>(
+        self,
+        kind: Kind,
+        names: impl Iterator<Item = &'n Bytes>,
+        are_present: bool,
+    ) -> Result<Outcome, CommandError> {
+        self.require_collection(kind)?;
+        let names = names.filter(|name| self.value(kind, name).is_some() == are_present);
+        Ok(Outcome::count(names.collect::<BTreeSet<_>>().len()))
+    }
+
+    pub(crate) fn holds(self, condition: &Condition, previous: Option<&Outcome>) -> bool {
+        match condition {
+            Condition::Key(presence) => allows(Some(*presence), self.exists()),
+            Condition::NeverExpires => self.exists() && self.deadline() == NEVER,
+            Condition::Equals(value) => self.string().ok().flatten().as_ref() == Some(value),
+            Condition::Succeeded => {
+                !matches!(previous, None | Some(Outcome::Skipped | Outcome::Failed(_)))
+            }
+        }
+    }
+
+    /// Some members of a sorted set, in their order.
+    pub(crate) fn range(
+        self,
+        range: &Range,
+        reverse: bool,
+    ) -> Result<Vec<(Bytes, Score)>, CommandError> {
+        let mut members = self.require(Kind::SortedSet)?.ranked();
+        if reverse {
+            members.reverse();
+        }
+        match range {
+            Range::Ranks { start, stop } => {
+                let length = members.len();
+                members.truncate(from_end(*stop, length).map_or(0, |stop| stop.saturating_add(1)));
+                members.drain(..from_end(*start, length).unwrap_or(0).min(members.len()));
+            }
+            Range::Scores { min, max } => members.retain(|(_, score)| (*min, *max).contains(score)),
+            Range::Members { min, max } => {
+                let bounds = (min.as_ref(), max.as_ref());
+                members.retain(|(name, _)| RangeBounds::<Bytes>::contains(&bounds, name));
+            }
+        }
+        Ok(members)
+    }
+}
+
+/// An index that counts from the end if it is negative; `None` if it lies before the beginning.
+fn from_end(index: i64, length: usize) -> Option<usize> {
+    let distance = saturated(index.unsigned_abs());
+    if index < 0 { length.checked_sub(distance) } else { Some(distance) }
+}
+
+/// Unlike a range of ranks, an `end` before the beginning stands for the first byte.
+fn substring(value: &Bytes, start: i64, end: i64) -> Bytes {
+    let [first, last] = [start, end].map(|index| from_end(index, value.len()).unwrap_or(0));
+    let behind = last.saturating_add(1).min(value.len());
+    if first >= behind || (end < start && start < 0) {
+        Bytes::new()
+    } else {
+        value.slice(first..behind)
+    }
+}
+
+pub(crate) fn saturated(number: u64) -> usize {
+    usize::try_from(number).unwrap_or(usize::MAX)
+}
+
+/// At most `count` distinct elements, in random order.
+pub(crate) fn sample<T>(mut all: Vec<T>, count: u64, seed: u64) -> Vec<T> {
+    let (mut rng, count) =
+        (Xoshiro256PlusPlus::seed_from_u64(seed), saturated(count).min(all.len()));
+    for place in 0..count {
+        let chosen = place + saturated(rng.next_u64() % (all.len() - place) as u64);
+        all.swap(place, chosen);
+    }
+    all.truncate(count);
+    all
+}
+
+/// Like [`sample`], but a negative count asks for exactly that many elements, with repetitions.
+fn random<T: Clone>(all: Vec<T>, count: i64, seed: u64) -> Result<Vec<T>, CommandError> {
+    if count >= 0 || all.is_empty() {
+        return Ok(sample(all, count.unsigned_abs(), seed));
+    }
+    if saturated(count.unsigned_abs()) > BATCH_BYTES_MAX / ELEMENT_BYTES {
+        return Err(CommandError::ResultTooLarge);
+    }
+    let mut rng = Xoshiro256PlusPlus::seed_from_u64(seed);
+    Ok((count..0).map(|_| all[saturated(rng.next_u64() % all.len() as u64)].clone()).collect())
+}

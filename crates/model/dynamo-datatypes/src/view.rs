@@ -1,0 +1,180 @@
+//! What a state shows at one moment.
+//!
+//! A merge keeps parts that no reader may see: expired ones, strings below a later `SET` or `DEL`,
+//! and those of another kind than the newest write. Commands work on a state without them.
+
+use alloc::borrow::Cow;
+use alloc::collections::BTreeMap;
+use alloc::string::ToString;
+use alloc::vec::Vec;
+use core::time::Duration;
+
+use bytes::Bytes;
+use dynamo_types::{Expiry, WallTime};
+use dynamo_versioning::Dot;
+
+use crate::contents::{Contents, Kind, Score, Snapshot, Summary};
+use crate::numbers::parse_integer;
+use crate::outcome::CommandError;
+use crate::state::{Body, Life, NEVER, Part, PartId, State};
+
+/// A state without hidden parts, and the time at which they were removed.
+#[derive(Clone, Copy)]
+pub(crate) struct View<'a> {
+    pub(crate) state: &'a State,
+    pub(crate) now: WallTime,
+}
+
+impl State {
+    /// This state with all parts removed that are hidden at `now`.
+    pub(crate) fn visible(&self, now: WallTime) -> Cow<'_, Self> {
+        let lives = self.lives();
+        let is_current = |id: &PartId, part: &Part| {
+            let is_string = id.kind == Kind::String && part.amount().is_none();
+            lives.get(&part.generation).is_none_or(|life| life.until > now)
+                && !(is_string && part.written < self.cleared)
+        };
+        let current = self.live_parts().filter(|(id, part)| is_current(id, part));
+        let kind = current.max_by_key(|(id, part)| (part.written, id.tag)).map(|(id, _)| id.kind);
+        let is_hidden = |id: &PartId, part: &Part| Some(id.kind) != kind || !is_current(id, part);
+        if !self.live_parts().any(|(id, part)| is_hidden(id, part))
+            && lives.keys().all(|generation| self.uses(*generation))
+        {
+            return Cow::Borrowed(self);
+        }
+        let mut visible = self.clone();
+        visible.parts.retain(|id, part| !is_hidden(id, part) || part.reset());
+        visible.drop_unused_deadlines();
+        Cow::Owned(visible)
+    }
+
+    /// The deadline that counts for each generation.
+    pub(crate) fn lives(&self) -> BTreeMap<Dot, Life> {
+        let mut lives = BTreeMap::new();
+        for deadline in self.deadlines.values() {
+            let life = lives.entry(deadline.generation).or_insert(deadline.life);
+            *life = deadline.life.max(*life);
+        }
+        lives
+    }
+
+    pub(crate) fn drop_unused_deadlines(&mut self) {
+        let mut deadlines = core::mem::take(&mut self.deadlines);
+        deadlines.retain(|_, deadline| self.uses(deadline.generation));
+        self.deadlines = deadlines;
+    }
+
+    fn uses(&self, generation: Dot) -> bool {
+        self.live_parts().any(|(_, part)| part.generation == generation)
+    }
+}
+
+impl<'a> View<'a> {
+    /// The kind of the key; `None` if it is absent.
+    pub(crate) fn kind(self) -> Option<Kind> {
+        self.state.live_parts().next().map(|(id, _)| id.kind)
+    }
+
+    pub(crate) fn exists(self) -> bool {
+        self.kind().is_some()
+    }
+
+    /// Refuses a key of another kind.
+    pub(crate) fn require(self, kind: Kind) -> Result<Self, CommandError> {
+        if self.kind().is_none_or(|own| own == kind) {
+            Ok(self)
+        } else {
+            Err(CommandError::WrongKind)
+        }
+    }
+
+    /// Like [`require`](Self::require), for a command that needs members or fields.
+    pub(crate) fn require_collection(self, kind: Kind) -> Result<Self, CommandError> {
+        if kind == Kind::String { Err(CommandError::WrongKind) } else { self.require(kind) }
+    }
+
+    /// When the last generation expires.
+    pub(crate) fn deadline(self) -> WallTime {
+        self.state.lives().values().map(|life| life.until).max().unwrap_or(NEVER)
+    }
+
+    /// The deadline that an expiry stands for, in whole milliseconds.
+    pub(crate) fn moment(self, expiry: Expiry) -> WallTime {
+        expiry.moment(self.now).map_or(NEVER, |at| WallTime(at.0 / 1000 * 1000))
+    }
+
+    pub(crate) fn summary(self) -> Option<Summary> {
+        let expires_at = Some(self.deadline()).filter(|deadline| *deadline != NEVER);
+        let left =
+            |at: WallTime| Duration::from_millis((at.0 / 1000).saturating_sub(self.now.0 / 1000));
+        Some(Summary { kind: self.kind()?, expires_at, expires_in: expires_at.map(left) })
+    }
+
+    pub(crate) fn snapshot(self) -> Option<Snapshot> {
+        let Summary { kind, expires_at, .. } = self.summary()?;
+        let contents = match kind {
+            Kind::String => Contents::String(self.value(kind, &Bytes::new())?),
+            Kind::Set => Contents::Set(self.names().cloned().collect()),
+            Kind::Hash => Contents::Hash(self.entries()),
+            Kind::SortedSet => Contents::SortedSet(self.ranked()),
+        };
+        Some(Snapshot { contents, expires_at })
+    }
+
+    pub(crate) fn string(self) -> Result<Option<Bytes>, CommandError> {
+        Ok(self.require(Kind::String)?.value(Kind::String, &Bytes::new()))
+    }
+
+    /// The value of one member or field.
+    pub(crate) fn value(self, kind: Kind, name: &Bytes) -> Option<Bytes> {
+        value_of(self.state.parts_of(kind, name).filter(|(_, part)| part.is_live()))
+    }
+
+    pub(crate) fn score(self, member: &Bytes) -> Option<Score> {
+        Score::from_bytes(&self.value(Kind::SortedSet, member)?)
+    }
+
+    /// The members or fields, in the order of their bytes.
+    pub(crate) fn names(self) -> impl Iterator<Item = &'a Bytes> {
+        let mut last = None;
+        let names = self.state.live_parts().map(|(id, _)| &id.name);
+        names.filter(move |name| last.replace(*name) != Some(*name))
+    }
+
+    /// The members or fields with their values, in the order of their bytes.
+    pub(crate) fn entries(self) -> Vec<(Bytes, Bytes)> {
+        let parts: Vec<_> = self.state.live_parts().collect();
+        let groups = parts.chunk_by(|a, b| a.0.name == b.0.name);
+        let entry = |group: &[(&PartId, &Part)]| {
+            Some((group[0].0.name.clone(), value_of(group.iter().copied())?))
+        };
+        groups.filter_map(entry).collect()
+    }
+
+    /// The members of a sorted set, by score and then by their bytes.
+    pub(crate) fn ranked(self) -> Vec<(Bytes, Score)> {
+        let scored = |(name, value): (Bytes, Bytes)| Some((name, Score::from_bytes(&value)?));
+        let mut members: Vec<_> = self.entries().into_iter().filter_map(scored).collect();
+        members.sort_by_key(|(_, score)| *score);
+        members
+    }
+}
+
+/// The newest value among the parts of one name, plus their increments. Text hides increments.
+fn value_of<'a>(parts: impl Iterator<Item = (&'a PartId, &'a Part)>) -> Option<Bytes> {
+    let (mut newest, mut sum) = (None, None::<i128>);
+    for (id, part) in parts {
+        if let Body::Value(value) = &part.body {
+            newest = newest.max(Some((part.written, id.tag, value)));
+        }
+        if let Some(amount) = part.amount() {
+            sum = Some(sum.unwrap_or(0).wrapping_add(amount));
+        }
+    }
+    let value = newest.map(|(_, _, value)| value);
+    match (sum, value.map_or(Some(0), |value| parse_integer(value))) {
+        // Concurrent increments may exceed 64 bits together. The text then has the exact sum.
+        (Some(sum), Some(base)) => Some(sum.wrapping_add(base.into()).to_string().into()),
+        (None, _) | (_, None) => value.cloned(),
+    }
+}

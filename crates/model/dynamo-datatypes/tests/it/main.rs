@@ -1,0 +1,12 @@
+//! Tests of typed values: single commands, races, random histories against the specification, and
+//! bytes.
+
+#![expect(clippy::unwrap_used, reason = "a failed test is meant to panic")]
+
+mod bytes;
+mod commands;
+mod histories;
+#[cfg(planted_bugs)]
+mod planted_bugs;
+mod races;
+mod words;

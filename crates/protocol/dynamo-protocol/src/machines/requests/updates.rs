@@ -1,0 +1,344 @@
+//! Updates of typed values: commands that the key's home runs on what it reads.
+//!
+//! An update is a put whose content the slot computes. It first gets the key, and then takes the
+//! path of a put through `minting` and `replication`. Commands that only read end with the get, on
+//! whichever node has received them.
+
+use alloc::boxed::Box;
+use alloc::format;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+
+use bytes::Bytes;
+use dynamo_datatypes::{Command, CommandError, DecodeError, Outcome, State};
+use dynamo_messages::{
+    Failure, Invalid, OperationId, Options, Reply, Request, RequestExtras, TYPES_FROM, Update,
+    Updated,
+};
+use dynamo_types::{
+    Bucket, BucketSettings, Instant, ObjectName, Position, QuorumMet, QuorumScope, Reconciliation,
+};
+use dynamo_versioning::{BodyDigest, ClientContext, Content, DotSet, Record};
+
+use super::forwarding::Forwarded;
+use super::gets::{GetPurpose, Query};
+use super::operations::{GetOperation, Minting, Operation};
+use super::puts::{EarlierAttempts, PutIntent};
+use super::{Origin, Requests, enough};
+use crate::event::ClientId;
+use crate::machines::base::invalid;
+use crate::replica::LocalUpdate;
+
+/// What an update adds to a put.
+#[derive(Debug)]
+pub(super) struct Commands {
+    list: Arc<[Command]>,
+    /// The sum of the commands' sizes.
+    size: usize,
+    atomic: bool,
+    /// Whether this node may only finish an earlier attempt.
+    only_if_known: bool,
+    /// What the get has found, and whether a complete replica has answered it.
+    read: Record,
+    has_read_replica: bool,
+    read_met: QuorumMet,
+    /// The outcomes, once the commands have run.
+    pub(super) reply: Updated,
+}
+
+impl Requests<'_> {
+    /// Refuses a request that does not suit its bucket, and any typed bucket under an older format.
+    pub(crate) fn check_bucket_sort(&self, request: &Request) -> Result<(), Failure> {
+        let Some(bucket) = bucket_of(request).filter(|bucket| bucket.is_typed()) else {
+            return Ok(());
+        };
+        self.membership.require(TYPES_FROM, "a typed bucket")?;
+        if matches!(request, Request::Get { .. } | Request::Mutate(_) | Request::Renew { .. }) {
+            let detail = format!(
+                "{bucket} is a typed bucket, which takes only commands; send those, or use a bucket without `@`"
+            );
+            return Err(invalid(Invalid::Option, detail));
+        }
+        if let Request::PutBucket { settings, .. } = request {
+            check_settings(settings)?;
+        }
+        Ok(())
+    }
+
+    pub(crate) fn update_requested(
+        &mut self,
+        client: ClientId,
+        update: Update,
+        extras: RequestExtras,
+    ) -> Result<(), Failure> {
+        update.check()?;
+        let (origin, deadline) = (Origin::Client(client), self.base.deadline(&update.options)?);
+        if update.is_read() {
+            let Update { name, commands, options, .. } = update;
+            let query = Query { name, options, scope: extras.quorum, deadline };
+            self.begin_get(GetPurpose::Commands(origin, commands), query, 0);
+        } else {
+            self.send_home(origin, update, extras, deadline);
+        }
+        Ok(())
+    }
+
+    /// Deletes one key for a request that empties a typed bucket.
+    pub(super) fn delete_typed(&mut self, origin: Origin, name: ObjectName, options: Options) {
+        let mut delete = Update::new(name, Vec::from([Command::Delete]), self.new_request_id());
+        delete.options = options;
+        match self.base.deadline(&options) {
+            Ok(deadline) => self.send_home(origin, delete, RequestExtras::default(), deadline),
+            Err(failure) => self.fail(origin, failure),
+        }
+    }
+
+    /// Coordinates an update if this node is the key's home, and forwards it if not.
+    fn send_home(
+        &mut self,
+        origin: Origin,
+        update: Update,
+        extras: RequestExtras,
+        deadline: Instant,
+    ) {
+        let needed = match self.buckets.quorum(&update.name.bucket, &update.options) {
+            Ok(quorum) => quorum.w(),
+            Err(failure) => return self.fail(origin, failure),
+        };
+        let position = Position::of_object(&update.name);
+        let holders = self.preference().available_holders(position, update.options.strict);
+        let leeway = self.leeway(&update.name, &update.options, extras.quorum);
+        if let Err(failure) = enough(&holders, leeway.fewest_nodes().unwrap_or(needed)) {
+            return self.refuse_put(origin, update.retry, needed, failure);
+        }
+        let mut homes = self.preference().homes(position);
+        if let Some(local) = &leeway.local {
+            homes.sort_by_key(|node| !local.replicas().contains(node));
+        }
+        if homes.first() == Some(&self.base.here) {
+            return self.coordinate_update(origin, update, extras.quorum, false, deadline);
+        }
+        let update = Forwarded::Update { update, only_if_known: false };
+        self.forward(origin, update, extras, homes, needed, deadline);
+    }
+
+    pub(super) fn coordinate_update(
+        &mut self,
+        origin: Origin,
+        update: Update,
+        scope: Option<QuorumScope>,
+        only_if_known: bool,
+        deadline: Instant,
+    ) {
+        let counters = &mut self.base.counters;
+        counters.puts_coordinated += 1;
+        counters.updates_coordinated += 1;
+        counters.update_commands += update.commands.len() as u64;
+        let quorum =
+            update.check().and_then(|()| self.buckets.quorum(&update.name.bucket, &update.options));
+        let needed = match quorum {
+            Ok(quorum) => quorum.w(),
+            Err(failure) => return self.fail(origin, failure),
+        };
+        let (digest, size) = (digest_of(&update), update.size());
+        let Update { name, commands, request, retry, atomic, options, .. } = update;
+        let commands = Commands {
+            list: commands.into(),
+            size,
+            atomic,
+            only_if_known,
+            read: Record::new(),
+            has_read_replica: false,
+            read_met: QuorumMet::Degraded,
+            reply: Updated::new(Vec::new(), None),
+        };
+        let intent = PutIntent {
+            origin,
+            name,
+            content: Content::Tombstone,
+            expiry: None,
+            renews: None,
+            request,
+            digest,
+            earlier: EarlierAttempts { lacks_answers: retry, ..EarlierAttempts::default() },
+            context: ClientContext::default(),
+            covers_what_is_read: false,
+            has_read_degraded: false,
+            options,
+            scope: self.scope_at_coordinator(origin, scope),
+            deadline,
+            needed,
+            commands: Some(Box::new(commands)),
+        };
+        if retry {
+            self.check_known(intent, None);
+        } else {
+            self.read_for_update(intent);
+        }
+    }
+
+    /// No earlier attempt is known, so the update begins with its get.
+    pub(super) fn read_for_update(&mut self, intent: PutIntent) {
+        let PutIntent { options, scope, deadline, needed, .. } = intent;
+        if intent.commands.as_ref().is_some_and(|commands| commands.only_if_known) {
+            // With this answer, the forwarding node goes on waiting for the attempt in doubt.
+            return self.fail(intent.origin, Failure::NotEnoughReplicas { reached: 0, needed });
+        }
+        let query = Query { name: intent.name.clone(), options, scope, deadline };
+        self.begin_get(GetPurpose::Update(Box::new(intent)), query, 0);
+    }
+
+    pub(super) fn update_after_read(
+        &mut self,
+        mut intent: PutIntent,
+        record: Record,
+        get: &GetOperation,
+    ) {
+        if get.known.is_some() {
+            return self.check_known(intent, get.known);
+        }
+        if let Some(commands) = &mut intent.commands {
+            commands.read = record;
+            commands.has_read_replica = get.machine.has_replica_answer();
+            commands.read_met = get.quorum_met();
+        }
+        intent.has_read_degraded = get.machine.has_degraded();
+        if !get.is_local {
+            // The get may have missed a local write, which `local` would promise to have seen.
+            intent.scope = Some(QuorumScope::Any);
+        }
+        self.mint(intent);
+    }
+
+    /// The get has failed. In a bucket that serves below its quorum, additions go on without it.
+    pub(super) fn update_without_read(&mut self, mut intent: PutIntent, failure: Failure) {
+        if !self.leeway(&intent.name, &intent.options, intent.scope).may_degrade {
+            return self.refuse(&intent, failure);
+        }
+        (intent.has_read_degraded, intent.scope) = (true, Some(QuorumScope::Any));
+        self.mint(intent);
+    }
+
+    pub(super) fn local_update(&self, commands: &Commands) -> Box<LocalUpdate> {
+        Box::new(LocalUpdate {
+            commands: Arc::clone(&commands.list),
+            bytes: commands.size + commands.read.value_bytes(),
+            atomic: commands.atomic,
+            read: commands.read.clone(),
+            has_read_replica: commands.has_read_replica,
+            now: self.time.cluster_time().likely,
+            value_bytes_max: self.base.config.limits.value_bytes_max,
+        })
+    }
+
+    /// The slot has run the commands. If they make a version, the slot mints it next.
+    pub(crate) fn commands_ran(
+        &mut self,
+        id: OperationId,
+        outcomes: Vec<Outcome>,
+        makes_version: bool,
+    ) {
+        let Some(mut minting) = self.take_minting(id) else { return };
+        let Some(commands) = &mut minting.intent.commands else { return self.end(id) };
+        if makes_version {
+            commands.reply.outcomes = outcomes;
+            return self.keep(id, Operation::Minting(minting));
+        }
+        self.end(id);
+        let (met, Minting { intent, .. }) = (commands.read_met, minting);
+        if outcomes.contains(&Outcome::Failed(CommandError::Unavailable)) {
+            // Another coordinator may reach a replica.
+            return self.refuse(&intent, Failure::NotEnoughReplicas { reached: 0, needed: 1 });
+        }
+        self.succeed(intent.origin, Reply::Updated(Updated::new(outcomes, None)), met);
+    }
+
+    /// An earlier attempt has run an update's commands, so its outcomes come from the present value.
+    pub(super) fn recall_outcomes(
+        &self,
+        intent: &mut PutIntent,
+        record: &Record,
+    ) -> Result<(), Failure> {
+        if let Some(commands) = &mut intent.commands {
+            commands.reply.outcomes = self.read_commands(&commands.list, record)?;
+            commands.reply.is_repeat = true;
+        }
+        Ok(())
+    }
+
+    pub(super) fn answer_commands(
+        &mut self,
+        origin: Origin,
+        commands: &[Command],
+        record: &Record,
+        met: QuorumMet,
+    ) {
+        match self.read_commands(commands, record) {
+            Ok(outcomes) => self.succeed(origin, Reply::Updated(Updated::new(outcomes, None)), met),
+            Err(failure) => self.fail(origin, failure),
+        }
+    }
+
+    fn read_commands(
+        &self,
+        commands: &[Command],
+        record: &Record,
+    ) -> Result<Vec<Outcome>, Failure> {
+        let state = State::of_record(record).map_err(unreadable)?;
+        Ok(state.read(self.time.cluster_time().likely, commands))
+    }
+}
+
+/// Turns the reply to a stored put into that of an update, if there are outcomes.
+pub(super) fn with_outcomes(reply: Reply, updated: Option<Updated>) -> Reply {
+    match (reply, updated) {
+        (Reply::Stored { receipt, .. }, Some(mut updated)) => {
+            updated.receipt = Some(receipt);
+            Reply::Updated(updated)
+        }
+        (reply, _) => reply,
+    }
+}
+
+pub(super) fn unreadable(error: DecodeError) -> Failure {
+    let detail = format!(
+        "cannot read this key's value: {error}; upgrade this node if a newer release wrote it"
+    );
+    invalid(Invalid::Unsupported, detail)
+}
+
+/// Tells a retry from another update with the same request id.
+fn digest_of(update: &Update) -> BodyDigest {
+    let content_type = Bytes::from_static(if update.atomic { b"atomic" } else { b"" });
+    let body = Content::Value { bytes: Command::encode_all(&update.commands), content_type };
+    BodyDigest::of(&body, None, &DotSet::new())
+}
+
+fn bucket_of(request: &Request) -> Option<&Bucket> {
+    match request {
+        Request::Get { name, .. } | Request::Renew { name, .. } | Request::Explain { name, .. } => {
+            Some(&name.bucket)
+        }
+        Request::Mutate(mutation) => Some(&mutation.name.bucket),
+        Request::Update(update) => Some(&update.name.bucket),
+        Request::List { bucket, .. }
+        | Request::ListFrom { bucket, .. }
+        | Request::DeleteKeys { bucket, .. }
+        | Request::GetBucket { bucket }
+        | Request::PutBucket { bucket, .. }
+        | Request::RemoveBucket { bucket }
+        | Request::BucketSizes { after: Some(bucket), .. } => Some(bucket),
+        _ => None,
+    }
+}
+
+fn check_settings(settings: &BucketSettings) -> Result<(), Failure> {
+    let detail = if settings.expiry.is_some() {
+        "a typed bucket has no expiry; give each key its deadline with a command"
+    } else if settings.reconciliation == Reconciliation::LastWriteWins {
+        "a typed bucket merges concurrent versions; leave out `last-write-wins` and the profile `timestamp`"
+    } else {
+        return Ok(());
+    };
+    Err(invalid(Invalid::Settings, detail.into()))
+}

@@ -1,0 +1,123 @@
+//! Runs the commands of an update in the key's slot, on the merge of the row and of what the
+//! coordinator has read. The new state becomes an ordinary put that replaces both.
+
+use alloc::sync::Arc;
+
+use dynamo_datatypes::{Command, Outcome, State, Writer};
+use dynamo_types::WallTime;
+use dynamo_types::limits::OBJECT_BYTES_MAX;
+use dynamo_types::planted::{PlantedBug, planted};
+use dynamo_versioning::{Content, Dot, DotMint, Record};
+
+use super::collection::collected_of;
+use super::slot::{Place, RowContent};
+use super::turns::At;
+use super::{LocalPut, PutRefusal, Replica, ReplicaEffect};
+
+/// An update that this node coordinates.
+#[derive(Debug, Clone)]
+pub(crate) struct LocalUpdate {
+    pub(crate) commands: Arc<[Command]>,
+    /// What the commands and the record hold in memory.
+    pub(crate) bytes: usize,
+    pub(crate) atomic: bool,
+    /// What the update's get has found.
+    pub(crate) read: Record,
+    pub(crate) has_read_replica: bool,
+    /// The cluster's time.
+    pub(crate) now: WallTime,
+    pub(crate) value_bytes_max: usize,
+}
+
+impl Replica {
+    /// Runs the commands, and fills in the job's put. Returns whether there is a version to mint.
+    pub(super) fn run_commands(
+        &mut self,
+        at: At,
+        held: &RowContent,
+        update: LocalUpdate,
+        job: &mut LocalPut,
+    ) -> Result<bool, PutRefusal> {
+        // If this machine was reverted, the get may show versions that this process has forgotten.
+        self.check_own_dots(at.partition, update.read.context());
+        let is_complete = at.place == Place::Own && self.is_complete(at.partition);
+        let base = self.base_of(at, &held.stored.record, update.read, is_complete);
+        let mut state = State::of_record(&base).map_err(PutRefusal::UnreadableState)?;
+        // `apply_put` will give the version this dot and this timestamp.
+        let timestamp =
+            self.clock.clone().tick(at.now.wall, base.hlc_max().max(held.stored.record.hlc_max()));
+        let partition = self.partitions.get_mut(at.partition);
+        let dot = Dot::new(partition.mint.actor(), partition.mint.last() + 1);
+        let mut writer = Writer::new(dot, timestamp, update.now);
+        writer.previous = last_own_write(held, at.place, &partition.mint);
+        writer.settled = is_complete.then(|| partition.settled.dots());
+        writer.is_partial = !is_complete && !update.has_read_replica;
+        writer.bytes_max = update.value_bytes_max;
+        let applied = state.update(writer, &update.commands);
+
+        let has_failed =
+            applied.outcomes.iter().any(|outcome| matches!(outcome, Outcome::Failed(_)));
+        let makes_version = applied.has_changed && !(update.atomic && has_failed);
+        if makes_version {
+            (job.put.content, job.put.expires_at) = state.to_version(update.now);
+            if matches!(&job.put.content, Content::Value { bytes, .. } if bytes.len() > OBJECT_BYTES_MAX)
+            {
+                return Err(PutRefusal::MergedStateTooLarge);
+            }
+            if planted(PlantedBug::DeleteForgetsState) {
+                forget_deleted_state(job);
+            }
+            // Without this, each update would bring back what a replica has cut from its context.
+            let history =
+                self.settled_history(at.partition, at.place, &held.stored.record, base.context());
+            job.put.context = base.context().clone();
+            job.put.context.subtract(&history);
+            job.put.context_hlc = base.hlc_max();
+        }
+        let (operation, outcomes) = (job.operation, applied.outcomes);
+        self.effects.push_back(ReplicaEffect::CommandsRan { operation, outcomes, makes_version });
+        Ok(makes_version)
+    }
+
+    /// The versions that an update builds on.
+    fn base_of(&mut self, at: At, row: &Record, mut read: Record, mut is_complete: bool) -> Record {
+        if planted(PlantedBug::UpdateTrustsAnyRow) {
+            is_complete = true;
+        }
+        let partition = self.partitions.get_mut(at.partition);
+        if is_complete {
+            // The get may be older than a collection here.
+            for dot in collected_of(row, &partition.clock, read.dots().collect()) {
+                read.forget(dot);
+            }
+            read.merge(row);
+        } else {
+            // The rest of such a row may be data that was deleted, and whose delete was collected.
+            let own = row.dots().filter(|dot| dot.actor == partition.mint.actor());
+            for version in own.filter_map(|dot| row.version(dot)) {
+                read.merge(&version);
+            }
+        }
+        read
+    }
+}
+
+/// This process's last version in the row, unless a later one may exist that the row does not show.
+fn last_own_write(held: &RowContent, place: Place, mint: &DotMint) -> Option<Dot> {
+    let counter = match place {
+        Place::Own => held.stored.own.filter(|own| own.actor == mint.actor())?.counter,
+        Place::Hint(_) => held.minted.last_interval(mint.actor())?.1,
+    };
+    let mut floor = mint.floor();
+    if planted(PlantedBug::RunContinuesBelowFloor) {
+        floor = 0;
+    }
+    (counter > floor).then(|| Dot::new(mint.actor(), counter))
+}
+
+/// The planted bug that stores an absent key as a tombstone.
+fn forget_deleted_state(job: &mut LocalPut) {
+    if job.put.expires_at == Some(State::DELETED_AT) {
+        (job.put.content, job.put.expires_at) = (Content::Tombstone, None);
+    }
+}
