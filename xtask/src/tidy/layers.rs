@@ -36,6 +36,7 @@ const PROTOCOL: &[&str] = &["dynamo-protocol"];
 const STORAGE: &[&str] = &["dynamo-storage"];
 const TEXT: &[&str] = &["dynamo-text"];
 const TRANSPORT: &[&str] = &["dynamo-transport"];
+const TLS: &[&str] = &["dynamo-tls"];
 const CLIENT: &[&str] = &["dynamo-client"];
 const JSON: &[&str] = &["dynamo-json"];
 const CONFIG: &[&str] = &["dynamo-config"];
@@ -53,6 +54,7 @@ const ALL: &[&[&str]] = &[
     STORAGE,
     TEXT,
     TRANSPORT,
+    TLS,
     CLIENT,
     JSON,
     SEAM,
@@ -61,7 +63,7 @@ const ALL: &[&[&str]] = &[
     &["dynamo-node", "dynamo-cli", "dynamo-checker", "dynamo-simulator", "dynamo-chaos"],
 ];
 
-const TABLE: [Row; 30] = [
+const TABLE: [Row; 31] = [
     row("model", "dynamo-types", &[]),
     row("model", "dynamo-ring", &[TYPES]),
     row("model", "dynamo-versioning", &[TYPES]),
@@ -80,8 +82,9 @@ const TABLE: [Row; 30] = [
     row("io", "dynamo-storage", &[]),
     row("io", "dynamo-text", &[]),
     row("io", "dynamo-transport", &[]),
+    row("io", "dynamo-tls", &[]),
     row("server", "dynamo-json", &[MODEL]),
-    row("server", "dynamo-config", &[MODEL, MACHINES, PROTOCOL, TEXT, TRANSPORT]),
+    row("server", "dynamo-config", &[MODEL, MACHINES, PROTOCOL, TEXT, TRANSPORT, TLS]),
     row("server", "dynamo-overview", &[MODEL, MACHINES, TEXT, JSON]),
     row("server", "dynamo-init", &[MODEL, MACHINES, TEXT, TRANSPORT, CONFIG]),
     row("server", "dynamo-page", &[MODEL, MACHINES, OVERVIEW]),
@@ -92,10 +95,10 @@ const TABLE: [Row; 30] = [
     ),
     row("server", "dynamo-runtime", &[MODEL, PROTOCOL, STORAGE, TRANSPORT, SEAM]),
     // A listener names neither the state machine, nor storage, nor another listener.
-    row("server", "dynamo-http", &[MODEL, TEXT, JSON, SEAM, &["dynamo-page"]]),
+    row("server", "dynamo-http", &[MODEL, TEXT, TLS, JSON, SEAM, &["dynamo-page"]]),
     row("app", "dynamo-client", &[MODEL, TEXT, TRANSPORT]),
-    row("app", "dynamo-bench", &[MODEL, TEXT, TRANSPORT, CLIENT]),
-    row("app", "dynamo-node", &[MODEL, PROTOCOL, STORAGE, TRANSPORT, SEAM, WIRED]),
+    row("app", "dynamo-bench", &[MODEL, TEXT, TRANSPORT, TLS, CLIENT]),
+    row("app", "dynamo-node", &[MODEL, PROTOCOL, STORAGE, TRANSPORT, TLS, SEAM, WIRED]),
     row("app", "dynamo-cli", &[MODEL, TEXT, TRANSPORT, CLIENT, JSON, BENCH]),
     // The checker is independent of the crates that run a cluster.
     row("check", "dynamo-checker", &[MODEL]),
@@ -111,13 +114,14 @@ const ORDER: [&str; 6] = ["model", "protocol", "io", "server", "app", "check"];
 /// The runtime and the listeners meet only in `dynamo-service`, even in their tests.
 const APART: [&str; 2] = ["dynamo-runtime", "dynamo-http"];
 
-/// External crates, each with the only crate of ours that may use it.
-const CONFINED: [(&str, &str); 5] = [
-    ("rocksdb", "dynamo-storage"),
-    ("quinn", "dynamo-transport"),
-    ("rustls", "dynamo-transport"),
-    ("rkyv", "dynamo-messages"),
-    ("axum", "dynamo-http"),
+/// External crates, each with the only crates of ours that may use it.
+const CONFINED: [(&str, &[&str]); 6] = [
+    ("rocksdb", STORAGE),
+    ("quinn", TRANSPORT),
+    ("rustls", &["dynamo-transport", "dynamo-tls"]),
+    ("tokio-rustls", TLS),
+    ("rkyv", &["dynamo-messages"]),
+    ("axum", &["dynamo-http"]),
 ];
 
 /// External crates that use no clock, file or socket, so pure crates may use them.
@@ -198,8 +202,9 @@ fn check_foreign(row: &Row, dependency: &str) -> Option<String> {
             row.name
         ));
     }
-    let (_, owner) = CONFINED.iter().find(|(name, _)| *name == dependency)?;
-    (*owner != row.name)
+    let (_, owners) = CONFINED.iter().find(|(name, _)| *name == dependency)?;
+    let owner = owners.join(" or ");
+    (!owners.contains(&row.name))
         .then(|| format!("only {owner} knows {dependency}: let {} ask {owner} for it", row.name))
 }
 

@@ -21,6 +21,7 @@ use dynamo_config::file_modes;
 use dynamo_config::genesis_file::{self, GenesisFile, GenesisFileError};
 use dynamo_config::identity_files::{self, ClusterSecret, IdentityError, NodeIdentity};
 use dynamo_config::settings::{ListenAddress, Settings};
+use dynamo_config::tls_files::{self, TlsFilesError};
 use dynamo_http::{HttpFacts, HttpServer, HttpState};
 use dynamo_membership::Genesis;
 use dynamo_protocol::{Announcement, MemberInfo, Node, NodeConfig, StartError};
@@ -33,6 +34,7 @@ use dynamo_storage::{
     DirectoryStamp, Durability, OpenError, ScanError, StampError, StorageEngine, WriteError,
     directory,
 };
+use dynamo_tls::{Acceptor, Certificate};
 use dynamo_transport::{BindError, Endpoint, Identity, Trust};
 use dynamo_types::{ClusterId, Format, NodeId};
 use thiserror::Error;
@@ -41,7 +43,7 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 pub use crate::processor::MissingInstructions;
-use crate::reload::{LoadSettings, Reloader};
+use crate::reload::{LoadSettings, Reloader, warn_of_tokens_in_clear};
 use crate::shutdown::StopSignals;
 use crate::{logging, open_files, processor, service_manager};
 pub use machine::check_machine;
@@ -62,6 +64,9 @@ pub enum RunError {
     /// The identity directory cannot be used.
     #[error(transparent)]
     Identity(#[from] IdentityError),
+    /// The files of HTTPS cannot be used.
+    #[error(transparent)]
+    Tls(#[from] TlsFilesError),
     /// The run marker cannot be used, or another process runs with this identity.
     #[error(transparent)]
     RunMarker(#[from] RunMarkerError),
@@ -262,9 +267,15 @@ pub struct Checked {
     secret: ClusterSecret,
     quic: SocketAddr,
     http: SocketAddr,
+    https: Option<Certificate>,
 }
 
 impl Checked {
+    fn verify_https(&self, settings: &Settings) -> Result<(), TlsFilesError> {
+        let now = Clock::start().now().wall;
+        self.https.iter().try_for_each(|https| tls_files::verify(&settings.http.tls, https, now))
+    }
+
     fn stamp(&self) -> DirectoryStamp {
         DirectoryStamp { cluster: self.cluster.to_string(), node: self.node.to_string() }
     }
@@ -277,6 +288,7 @@ impl Checked {
 pub fn check(settings: &Settings) -> Result<Checked, RunError> {
     let checked = read_files(settings)?;
     identity_files::verify(&settings.identity, &checked.identity, &checked.trust)?;
+    checked.verify_https(settings)?;
     Ok(checked)
 }
 
@@ -298,6 +310,8 @@ fn read_files(settings: &Settings) -> Result<Checked, RunError> {
     if !http.ip().is_loopback() && !protected {
         return Err(RunError::OpenHttp { address: http });
     }
+    let https = tls_files::read(&settings.http.tls)?;
+    warn_of_tokens_in_clear(settings, http);
     let cluster = genesis.cluster;
     let marker = run_marker(settings, cluster, node)?;
     let has_run = marker.is_there()?;
@@ -322,6 +336,7 @@ fn read_files(settings: &Settings) -> Result<Checked, RunError> {
         secret,
         quic,
         http,
+        https,
     })
 }
 
@@ -429,6 +444,9 @@ async fn serve_until_stopped(at_start: Settings, load: LoadSettings) -> Result<(
     {
         tracing::warn!("{:#}", anyhow::Error::from(error));
     }
+    if let Err(error) = checked.verify_https(&settings) {
+        tracing::warn!("{error}");
+    }
 
     let claimed = checked.stamp().claim(&settings.data).map_err(directory_error)?;
     let format = DataFormat::begin(claimed, checked.format)?;
@@ -471,20 +489,26 @@ async fn serve_until_stopped(at_start: Settings, load: LoadSettings) -> Result<(
         transport: Some(Box::new(move || counters.counters().iter().collect())),
     };
     let state = HttpState::new(handle.clone(), clock, facts, &settings, sources);
+    let tls = checked.https.map(Acceptor::new);
     let server = HttpServer::bind(http, Arc::clone(&state))
         .await
-        .map_err(|source| RunError::Http { address: http, source })?;
+        .map_err(|source| RunError::Http { address: http, source })?
+        .with_tls(tls.clone());
     announce(&endpoint, &server, &settings).map_err(system("write the ready file"))?;
 
     let mut background = JoinSet::new();
     background.spawn(logging::keep_reporting_repeats());
+    let audit = handle.audit();
+    background.spawn(audit.clone().keep_periods());
     let reloader = Reloader {
         load,
         at_start,
         ca_fingerprint: genesis.ca_fingerprint,
         secret,
         endpoint: Arc::clone(&endpoint),
-        http: Arc::clone(&state),
+        tokens: state.tokens(),
+        tls,
+        http_address: http,
     };
     background.spawn(reloader.run(hangups));
 
@@ -512,6 +536,7 @@ async fn serve_until_stopped(at_start: Settings, load: LoadSettings) -> Result<(
     endpoint.shutdown().await;
     drop(events);
     logging::report_repeats();
+    audit.end_period();
     tracing::info!("stopped");
     Ok(())
 }
@@ -536,7 +561,7 @@ fn node_config(checked: &Checked, settings: &Settings, in_use: Format) -> NodeCo
 /// set.
 fn announce(endpoint: &Endpoint, server: &HttpServer, settings: &Settings) -> io::Result<()> {
     let (quic, http) = (endpoint.local_address()?, server.local_address()?);
-    tracing::info!(%quic, %http, "listening");
+    tracing::info!(%quic, %http, https = settings.http.tls.is_on(), "listening");
     if settings.ready_file.as_os_str().is_empty() {
         return Ok(());
     }

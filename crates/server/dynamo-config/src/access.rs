@@ -1,12 +1,16 @@
-//! Access control: permissions, and the tokens that grant them over HTTP.
+//! Access control: permissions, the credentials that grant them, and the table of tokens.
+
+mod buckets;
 
 use std::collections::BTreeSet;
 use std::fmt;
-use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard};
+use std::sync::{Arc, LazyLock, PoisonError, RwLock, RwLockReadGuard};
 
 use thiserror::Error;
 
-/// What a credential allows.
+pub use buckets::BucketScope;
+
+/// What a credential allows. No permission includes another, except that `Read` includes `Monitor`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Permission {
     /// Reads of objects, listings, settings and the cluster.
@@ -15,9 +19,14 @@ pub enum Permission {
     Write,
     /// Settings of buckets, and changes of the members.
     Admin,
+    /// The metrics and the overview, but no data.
+    Monitor,
 }
 
 impl Permission {
+    /// Every permission.
+    pub const ALL: [Self; 4] = [Self::Read, Self::Write, Self::Admin, Self::Monitor];
+
     /// The name in the configuration.
     #[must_use]
     pub fn name(self) -> &'static str {
@@ -25,32 +34,84 @@ impl Permission {
             Self::Read => "read",
             Self::Write => "write",
             Self::Admin => "admin",
+            Self::Monitor => "monitor",
         }
     }
 
     /// The permission of that name.
     #[must_use]
     pub fn from_name(name: &str) -> Option<Self> {
-        [Self::Read, Self::Write, Self::Admin].into_iter().find(|p| p.name() == name)
+        Self::ALL.into_iter().find(|p| p.name() == name)
     }
 }
 
-/// A token and what its bearer may do. Only the token's digest is kept, so that neither a log line
-/// nor a core file shows it.
+/// Who a client is, and what it may do. Of a token only the digest is kept, so that neither a log
+/// line nor a core file shows it.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Credential {
     /// A name for the log.
     pub principal: String,
-    /// What the bearer may do.
+    /// What the client may do.
     pub permissions: BTreeSet<Permission>,
-    digest: blake3::Hash,
+    buckets: BucketScope,
+    /// `None` if the client needs no token.
+    digest: Option<blake3::Hash>,
+}
+
+/// Why a known client may not make a request. The text is for that client.
+#[derive(Debug, Clone, PartialEq, Eq, Error)]
+pub enum Forbidden {
+    /// The credential lacks this permission.
+    #[error("lacks the permission `{}`", .0.name())]
+    Permission(Permission),
+    /// The credential names other buckets.
+    #[error("may not use this bucket")]
+    Bucket,
+    /// The credential names buckets, and the request concerns all of them.
+    #[error("is limited to some buckets, and may not change the cluster")]
+    Cluster,
 }
 
 impl Credential {
     /// Hashes the token. The credential does not keep the token itself.
     #[must_use]
     pub fn new(principal: String, token: &[u8], permissions: BTreeSet<Permission>) -> Self {
-        Self { principal, permissions, digest: blake3::hash(token) }
+        Self { digest: Some(blake3::hash(token)), ..Self::without_token(principal, permissions) }
+    }
+
+    /// For a client that has proved its name in another way, such as by a certificate.
+    #[must_use]
+    pub fn without_token(principal: String, permissions: BTreeSet<Permission>) -> Self {
+        Self { principal, permissions, buckets: BucketScope::default(), digest: None }
+    }
+
+    /// Limits the credential to these buckets.
+    #[must_use]
+    pub fn limited_to(self, buckets: BucketScope) -> Self {
+        Self { buckets, ..self }
+    }
+
+    /// The buckets that the client may know of. A listener leaves the others out of its answers.
+    #[must_use]
+    pub fn buckets(&self) -> &BucketScope {
+        &self.buckets
+    }
+
+    /// Checks a request, which may name a bucket.
+    ///
+    /// Without a bucket, [`Permission::Admin`] changes the cluster. That can lose the data of any
+    /// bucket, so a credential that is limited to some buckets does not allow it.
+    pub fn check(&self, needed: Permission, bucket: Option<&str>) -> Result<(), Forbidden> {
+        let has = |permission| self.permissions.contains(&permission);
+        let is_permitted = has(needed) || needed == Permission::Monitor && has(Permission::Read);
+        match bucket {
+            _ if !is_permitted => Err(Forbidden::Permission(needed)),
+            Some(bucket) if !self.buckets.contains(bucket) => Err(Forbidden::Bucket),
+            None if needed == Permission::Admin && self.buckets.is_limited() => {
+                Err(Forbidden::Cluster)
+            }
+            Some(_) | None => Ok(()),
+        }
     }
 }
 
@@ -59,6 +120,7 @@ impl fmt::Debug for Credential {
         f.debug_struct("Credential")
             .field("principal", &self.principal)
             .field("permissions", &self.permissions)
+            .field("buckets", &self.buckets)
             .finish_non_exhaustive()
     }
 }
@@ -96,17 +158,22 @@ pub enum Access {
 #[error("cannot remove all of http.tokens while the node runs; restart it to serve without tokens")]
 pub struct LastTokenRemoved;
 
-/// All credentials of a server. Clones share them.
+/// The credential of every client of a node without tokens.
+static ANONYMOUS: LazyLock<Arc<Credential>> = LazyLock::new(|| {
+    Arc::new(Credential::without_token("anonymous".to_owned(), Permission::ALL.into()))
+});
+
+/// All tokens of a node. Clones share them.
 #[derive(Debug, Clone, Default)]
 pub struct AccessTable {
-    credentials: Arc<RwLock<Vec<Credential>>>,
+    credentials: Arc<RwLock<Vec<Arc<Credential>>>>,
 }
 
 impl AccessTable {
     /// Without credentials, the table grants every request.
     #[must_use]
     pub fn new(credentials: Vec<Credential>) -> Self {
-        Self { credentials: Arc::new(RwLock::new(credentials)) }
+        Self { credentials: Arc::new(RwLock::new(credentials.into_iter().map(Arc::new).collect())) }
     }
 
     /// Replaces all credentials at once. Requests that were already admitted continue.
@@ -118,8 +185,24 @@ impl AccessTable {
         if credentials.is_empty() && !current.is_empty() {
             return Err(LastTokenRemoved);
         }
-        *current = credentials;
+        *current = credentials.into_iter().map(Arc::new).collect();
         Ok(())
+    }
+
+    /// The principals whose token or rights [`replace`](Self::replace) would change, for the log.
+    #[must_use]
+    pub fn changes(&self, new: &[Credential]) -> Vec<String> {
+        let old: Vec<_> = self.credentials().iter().map(|old| Credential::clone(old)).collect();
+        let names = |list: &[Credential], entry: &Credential| {
+            list.iter().any(|other| other.principal == entry.principal)
+        };
+        let differing = old.iter().chain(new).filter(|c| !(old.contains(c) && new.contains(c)));
+        let changes = differing.map(|entry| match (names(&old, entry), names(new, entry)) {
+            (false, _) => format!("added {}", entry.principal),
+            (_, false) => format!("removed {}", entry.principal),
+            (true, true) => format!("changed {}", entry.principal),
+        });
+        changes.collect::<BTreeSet<_>>().into_iter().collect()
     }
 
     /// Whether the table has no credentials, and so grants every request.
@@ -128,38 +211,47 @@ impl AccessTable {
         self.credentials().is_empty()
     }
 
-    /// Whether a credential has the permission, and a token whose digest meets the condition.
-    pub fn grants_any(&self, needed: Permission, fits: impl Fn(&blake3::Hash) -> bool) -> bool {
-        let grants =
-            |entry: &Credential| entry.permissions.contains(&needed) && fits(&entry.digest);
-        self.credentials().iter().any(grants)
-    }
-
-    fn credentials(&self) -> RwLockReadGuard<'_, Vec<Credential>> {
-        self.credentials.read().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    /// Decides whether a request may proceed. It compares the token's digest with every entry in
-    /// constant time, so that the duration reveals nothing about any token.
+    /// The credential of a token; `None` if the token is missing or unknown.
     #[must_use]
-    pub fn decide(&self, bearer: Option<&[u8]>, needed: Permission) -> Access {
+    pub fn identify(&self, token: Option<&[u8]>) -> Option<Arc<Credential>> {
+        let digest = token.map(blake3::hash);
+        self.find(|known| Some(*known) == digest)
+    }
+
+    /// What a client that keeps its connection may do now: a reload may have changed or removed its
+    /// token, or closed an open node.
+    #[must_use]
+    pub fn refresh(&self, credential: &Credential) -> Option<Arc<Credential>> {
+        self.find(|known| Some(*known) == credential.digest)
+    }
+
+    /// The last credential whose token has a digest that fits. An open table knows everybody.
+    ///
+    /// Every entry is tried, and digests compare in constant time, so that the duration reveals
+    /// nothing about any token.
+    pub fn find(&self, fits: impl Fn(&blake3::Hash) -> bool) -> Option<Arc<Credential>> {
         let credentials = self.credentials();
-        if credentials.is_empty() {
-            return Access::Granted;
-        }
-        let Some(bearer) = bearer else { return Access::Unknown };
-        let digest = blake3::hash(bearer);
-        let mut found = None;
+        let mut found = credentials.is_empty().then(|| &*ANONYMOUS);
         for credential in credentials.iter() {
-            if credential.digest == digest {
+            if credential.digest.as_ref().is_some_and(&fits) {
                 found = Some(credential);
             }
         }
-        match found {
+        found.cloned()
+    }
+
+    /// [`identify`](Self::identify) and [`Credential::check`] at once, for a request without a bucket.
+    #[must_use]
+    pub fn decide(&self, bearer: Option<&[u8]>, needed: Permission) -> Access {
+        match self.identify(bearer) {
             None => Access::Unknown,
-            Some(credential) if credential.permissions.contains(&needed) => Access::Granted,
+            Some(credential) if credential.check(needed, None).is_ok() => Access::Granted,
             Some(credential) => Access::Forbidden { principal: credential.principal.clone() },
         }
+    }
+
+    fn credentials(&self) -> RwLockReadGuard<'_, Vec<Arc<Credential>>> {
+        self.credentials.read().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -177,6 +269,25 @@ mod tests {
         assert_eq!(table.decide(Some(b"secret"), Permission::Write), forbidden);
         assert_eq!(table.decide(Some(b"secret2"), Permission::Read), Access::Unknown);
         assert_eq!(table.decide(None, Permission::Read), Access::Unknown);
+    }
+
+    #[test]
+    fn a_reload_is_summed_up_and_reaches_clients_that_are_signed_in() {
+        let token = |name: &str, permission| {
+            Credential::new(name.into(), name.as_bytes(), [permission].into())
+        };
+        let table = AccessTable::default();
+        let anonymous = table.identify(None).unwrap();
+        table.replace(["a", "b", "c"].map(|name| token(name, Permission::Read)).into()).unwrap();
+        assert_eq!(table.refresh(&anonymous), None);
+
+        let [b, c] = [b"b", b"c"].map(|name| table.identify(Some(name)).unwrap());
+        let new = [("a", Permission::Read), ("b", Permission::Write), ("d", Permission::Read)];
+        let new = new.map(|(name, permission)| token(name, permission));
+        assert_eq!(table.changes(&new), ["added d", "changed b", "removed c"]);
+        table.replace(new.into()).unwrap();
+        assert_eq!(table.refresh(&b).unwrap().permissions, [Permission::Write].into());
+        assert_eq!(table.refresh(&c), None);
     }
 
     #[test]

@@ -9,7 +9,7 @@ use thiserror::Error;
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
-use crate::access::{Credential, Permission, check_token};
+use crate::access::{BucketScope, Credential, Permission, check_token};
 use crate::settings::{Given, Kind, SETTINGS, Setting, Settings, nearest};
 
 /// Shorter tokens could be guessed.
@@ -212,6 +212,10 @@ impl FileReader<'_> {
             if key == "http.tokens" {
                 settings.http.credentials = self.tokens(value)?;
                 settings.private_files.extend(self.token_files(value));
+            } else if key == "http.tls" && value.get_ref().as_table().is_none_or(|t| t.is_empty()) {
+                // The operator wants HTTPS, and must not get plain HTTP instead.
+                let reason = "expected a table with `certificate` and `key`";
+                return Err(self.refuse(&value.span(), &key, reason));
             } else if let Some(setting) = Setting::find(&key) {
                 let text = self.scalar(setting, value)?;
                 let given = Given { text: &text, base: self.base };
@@ -282,6 +286,7 @@ impl FileReader<'_> {
         let table = entry.get_ref().as_table();
         let table = table.ok_or_else(|| self.refuse(&whole, key, "expected a table"))?;
         let (mut principal, mut token, mut permissions) = (None, None, BTreeSet::new());
+        let mut buckets = BucketScope::default();
         for (name, value) in table {
             let text = value.get_ref().as_str();
             let text = || text.ok_or_else(|| self.refuse(&value.span(), key, "expected a string"));
@@ -296,11 +301,14 @@ impl FileReader<'_> {
                     return Err(self.refuse(&value.span(), key, reason));
                 }
                 "permissions" => permissions = self.permissions(value)?,
+                "buckets" => buckets = self.buckets(value)?,
                 other => {
                     let key = format!("{key}.{other}");
                     let origin = self.origin(&name.span());
-                    let nearest =
-                        nearest(other, ["principal", "token", "token_file", "permissions"]);
+                    let nearest = nearest(
+                        other,
+                        ["principal", "token", "token_file", "permissions", "buckets"],
+                    );
                     return Err(ConfigError::UnknownKey { origin, key, nearest });
                 }
             }
@@ -316,7 +324,7 @@ impl FileReader<'_> {
         if permissions.is_empty() {
             return Err(missing("permissions"));
         }
-        Ok(Credential::new(principal, token.as_bytes(), permissions))
+        Ok(Credential::new(principal, token.as_bytes(), permissions).limited_to(buckets))
     }
 
     fn token_file(&self, path: &str, span: &Range<usize>) -> Result<String, ConfigError> {
@@ -332,13 +340,22 @@ impl FileReader<'_> {
         &self,
         value: &Spanned<DeValue<'_>>,
     ) -> Result<BTreeSet<Permission>, ConfigError> {
-        let reason = "expected a list of \"read\", \"write\" and \"admin\"";
+        let reason = "expected a list of \"read\", \"write\", \"admin\" and \"monitor\"";
         let refused = || self.refuse(&value.span(), "http.tokens.permissions", reason);
         let names = value.get_ref().as_array().ok_or_else(refused)?;
         let permission = |name: &Spanned<DeValue<'_>>| {
             name.get_ref().as_str().and_then(Permission::from_name).ok_or_else(refused)
         };
         names.iter().map(permission).collect()
+    }
+
+    fn buckets(&self, value: &Spanned<DeValue<'_>>) -> Result<BucketScope, ConfigError> {
+        let names = value.get_ref().as_array().and_then(|names| {
+            names.iter().map(|name| name.get_ref().as_str()).collect::<Option<Vec<_>>>()
+        });
+        let names = names.ok_or_else(|| "expected a list of strings".to_owned());
+        let scope = names.and_then(|names| BucketScope::parse(&names));
+        scope.map_err(|reason| self.refuse(&value.span(), "http.tokens.buckets", reason))
     }
 }
 
@@ -415,6 +432,9 @@ mod tests {
             ("[nothing]\n", "dynamo.toml:1:2: there is no setting `nothing`"),
             ("[[http.tokens]]\nprincipal = \"a\"", "dynamo.toml:1:1: http.tokens: `token` is"),
             ("[[http.tokens]]\ntoken = \"short\"\nprincipal = \"a\"", "at least 16 characters"),
+            ("[[http.tokens]]\nbuckets = 'a'", "dynamo.toml:2:11: http.tokens.buckets: expected a"),
+            ("[[http.tokens]]\nbuckets = []", "dynamo.toml:2:11: http.tokens.buckets: name some"),
+            ("[http.tls]\n", "http.tls: expected a table with `certificate` and `key`"),
             ("[[http.tokens]]\ntokn = \"x\"", "dynamo.toml:2:1: there is no setting `http.tokens"),
         ] {
             let refused = load_text(text, &[], &[]).unwrap_err().to_string();

@@ -10,3 +10,4 @@ pub mod file_modes;
 pub mod genesis_file;
 pub mod identity_files;
 pub mod settings;
+pub mod tls_files;

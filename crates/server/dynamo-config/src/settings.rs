@@ -23,7 +23,7 @@ use crate::access::Credential;
 pub use explain::{explain_markdown, explain_text};
 pub use given::Given;
 pub use given::is_host_and_port;
-pub use log_filter::parse_filter;
+pub use log_filter::{AUDIT_TARGET, parse_filter};
 pub(crate) use nearest::nearest;
 pub use table::{Kind, SETTINGS, Setting, WEIGHT_MAX};
 
@@ -80,6 +80,23 @@ pub enum LogFormat {
     Json,
 }
 
+/// The files with which the node serves TLS. Without TLS, both paths are empty.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct TlsSettings {
+    /// The node's certificate, followed by those of intermediate authorities.
+    pub certificate: PathBuf,
+    /// Its private key.
+    pub key: PathBuf,
+}
+
+impl TlsSettings {
+    /// Whether the operator asks for TLS.
+    #[must_use]
+    pub fn is_on(&self) -> bool {
+        *self != Self::default()
+    }
+}
+
 /// The settings of the HTTP server.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct HttpSettings {
@@ -90,6 +107,8 @@ pub struct HttpSettings {
     /// Tokens and their permissions. Without any, everybody may do everything, which only a
     /// loopback address or `insecure` allows.
     pub credentials: Vec<Credential>,
+    /// The certificate and key of HTTPS.
+    pub tls: TlsSettings,
     /// Host names that a node without credentials answers to, besides the advertised ones.
     pub hosts: Vec<String>,
     /// Bytes a second that a client must send or read while a body is in transit.
@@ -203,6 +222,7 @@ impl Settings {
                 address: ListenAddress::FromGenesis,
                 insecure: false,
                 credentials: Vec::new(),
+                tls: TlsSettings::default(),
                 hosts: Vec::new(),
                 body_rate_min: 0,
                 header_timeout: zero,

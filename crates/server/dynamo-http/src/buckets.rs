@@ -6,15 +6,21 @@ use std::fmt::Display;
 use std::sync::Arc;
 use std::time::Duration;
 
+use axum::Extension;
 use axum::body::Body;
 use axum::extract::State;
-use dynamo_json::fields;
+use dynamo_json::{SizeBody, fields};
 use dynamo_messages::{Reply, Request as StoreRequest, RequestExtras};
 use dynamo_types::{Bucket, BucketPolicy, BucketSettings, Quorum, QuorumScope};
 use http::{Request, Response, Uri};
 use serde::{Deserialize, Serialize};
+use utoipa::openapi::{RefOr, Schema};
+use utoipa::{PartialSchema as _, ToSchema};
 
+use crate::access::Client;
 use crate::body;
+use crate::openapi::parameters::{AllBuckets, InBucket, QuorumSizes, StrictQuorum, Timeout};
+use crate::openapi::schemas::{OwnLimits, OwnReplication, QuorumSize};
 use crate::problem::{Problem, ProblemKind};
 use crate::router::{json, unexpected};
 use crate::state::{HttpFacts, HttpState};
@@ -23,7 +29,8 @@ use crate::target::{self, Query};
 /// Bound on the body of a change: far more than all settings take.
 const SETTINGS_BYTES_MAX: usize = 16 << 10;
 
-#[derive(Serialize)]
+#[derive(Serialize, ToSchema)]
+#[schema(as = Bucket)]
 struct BucketBody<'a> {
     #[serde(flatten)]
     bucket: dynamo_json::BucketBody<'a>,
@@ -34,7 +41,8 @@ struct BucketBody<'a> {
     warning: Option<&'static str>,
 }
 
-#[derive(Serialize, Deserialize)]
+#[derive(Serialize, Deserialize, ToSchema)]
+#[schema(as = Limits)]
 #[serde(deny_unknown_fields)]
 struct LimitsBody {
     value_bytes_max: usize,
@@ -61,42 +69,81 @@ impl<'a> BucketBody<'a> {
     }
 }
 
-#[derive(Serialize)]
+/// A list of buckets. It has pages only with `all=true`.
+#[derive(Serialize, ToSchema)]
+#[schema(as = Buckets)]
 struct BucketsBody<'a> {
-    buckets: Vec<BucketBody<'a>>,
+    buckets: Vec<ListedBucketBody<'a>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    more: Option<bool>,
+    /// The `after` parameter of the next page.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    next: Option<&'a str>,
+}
+
+/// A bucket in a list. It has a size only with `all=true`.
+#[derive(Serialize, ToSchema)]
+#[schema(as = ListedBucket)]
+struct ListedBucketBody<'a> {
+    #[serde(flatten)]
+    bucket: BucketBody<'a>,
+    #[serde(flatten)]
+    #[schema(schema_with = optional_size)]
+    size: Option<SizeBody>,
+}
+
+fn optional_size() -> RefOr<Schema> {
+    let mut size = SizeBody::schema();
+    if let RefOr::T(Schema::Object(fields)) = &mut size {
+        fields.required.clear();
+    }
+    size
 }
 
 /// The body of a change. Missing fields take the defaults of the profile.
-#[derive(Deserialize)]
+#[derive(Deserialize, ToSchema)]
+#[schema(as = NewBucketSettings)]
 #[serde(deny_unknown_fields, expecting = "an object with bucket settings")]
 struct ChangeBody {
     #[serde(default, deserialize_with = "fields::profile")]
+    #[schema(value_type = Option<fields::ProfileName>)]
     profile: Option<String>,
     #[serde(default, deserialize_with = "fields::reconciliation")]
+    #[schema(value_type = Option<fields::ReconciliationName>)]
     reconciliation: Option<String>,
     #[serde(default, deserialize_with = "fields::r")]
+    #[schema(value_type = Option<QuorumSize>)]
     r: Option<u8>,
     #[serde(default, deserialize_with = "fields::w")]
+    #[schema(value_type = Option<QuorumSize>)]
     w: Option<u8>,
     #[serde(default, deserialize_with = "fields::durability")]
+    #[schema(value_type = Option<fields::DurabilityName>)]
     durability: Option<String>,
     #[serde(default, deserialize_with = "fields::expiry_ms")]
+    #[schema(minimum = 1)]
     expiry_ms: Option<u64>,
     #[serde(default, deserialize_with = "fields::quorum")]
+    #[schema(value_type = Option<fields::QuorumName>)]
     quorum: Option<String>,
     #[serde(default, deserialize_with = "fields::degraded")]
+    #[schema(value_type = Option<fields::DegradedName>)]
     degraded: Option<String>,
     // A client may send back the body of an answer, which also has the fields below.
     #[serde(default, deserialize_with = "fields::bucket")]
+    #[schema(read_only)]
     bucket: Option<String>,
     #[serde(default, deserialize_with = "fields::n")]
+    #[schema(value_type = Option<OwnReplication>)]
     n: Option<u8>,
     #[serde(default, deserialize_with = "fields::limits")]
+    #[schema(value_type = Option<OwnLimits>)]
     limits: Option<LimitsBody>,
     /// The cluster numbers the versions, so that saved settings can be restored at any time.
     #[serde(rename = "version", default, deserialize_with = "fields::version")]
     _version: Option<u64>,
     #[serde(rename = "warning")]
+    #[schema(value_type = Option<Value>)]
     _warning: Option<serde::de::IgnoredAny>,
 }
 
@@ -124,7 +171,12 @@ impl ChangeBody {
     }
 }
 
-/// `GET /v1/buckets/{bucket}`.
+/// Get the settings of a bucket
+#[utoipa::path(
+    get, path = "/v1/buckets/{bucket}", operation_id = "get_bucket",
+    params(InBucket),
+    responses((status = 200, description = "The defaults, until some are put.", body = BucketBody<'_>)),
+)]
 pub(crate) async fn get(
     State(state): State<Arc<HttpState>>,
     uri: Uri,
@@ -134,7 +186,13 @@ pub(crate) async fn get(
     bucket_response(&state, state.ask(StoreRequest::GetBucket { bucket }).await?, None)
 }
 
-/// `PUT /v1/buckets/{bucket}`.
+/// Replace the settings of a bucket
+#[utoipa::path(
+    put, path = "/v1/buckets/{bucket}", operation_id = "put_bucket",
+    params(InBucket),
+    request_body(content = ChangeBody, example = json!({"profile": "timestamp"})),
+    responses((status = 200, description = "A majority has stored the settings.", body = BucketBody<'_>)),
+)]
 pub(crate) async fn put(
     State(state): State<Arc<HttpState>>,
     request: Request<Body>,
@@ -197,23 +255,35 @@ fn bucket_response(
     }
 }
 
-/// `GET /v1/buckets`.
+/// List buckets
+///
+/// A token that is limited to some buckets gets only those.
+#[utoipa::path(
+    get, path = "/v1/buckets", operation_id = "list_buckets",
+    params(AllBuckets, QuorumSizes, StrictQuorum, Timeout),
+    responses((status = 200, description = "The buckets, sorted by name.", body = BucketsBody<'_>)),
+)]
 pub(crate) async fn list(
     State(state): State<Arc<HttpState>>,
+    Extension(client): Extension<Client>,
     uri: Uri,
 ) -> Result<Response<Body>, Problem> {
+    let scope = client.credential()?.buckets();
     let mut query = Query::parse(uri.query())?;
     if query.flag("all")? {
-        return contents::list_all(&state, query).await;
+        return contents::list_all(&state, scope, query).await;
     }
     query.finish()?;
     let (reply, extras) = state.ask(StoreRequest::ListBuckets).await?.into_parts();
     match reply {
         Reply::Buckets(buckets) => {
-            let bodies = buckets.iter().enumerate().map(|(index, (bucket, settings, version))| {
-                BucketBody::new(&state.facts, bucket, settings, extras.policy(index), *version)
+            let known = buckets.iter().enumerate().filter(|(_, b)| scope.contains(b.0.as_str()));
+            let bodies = known.map(|(index, (bucket, settings, version))| {
+                let policy = extras.policy(index);
+                let bucket = BucketBody::new(&state.facts, bucket, settings, policy, *version);
+                ListedBucketBody { bucket, size: None }
             });
-            Ok(json(&BucketsBody { buckets: bodies.collect() }))
+            Ok(json(&BucketsBody { buckets: bodies.collect(), more: None, next: None }))
         }
         other => Err(unexpected(other)),
     }

@@ -5,11 +5,12 @@ use std::sync::Arc;
 use axum::body::Body;
 use axum::extract::State;
 use bytes::Bytes;
-use dynamo_json::fields;
+use dynamo_json::{CancelledBody, PlanBody, TransfersBody, fields};
 use dynamo_messages::{CHANGES_MAX, ClusterChange, Failure, Reply, Request as StoreRequest};
 use http::{Request, Response, Uri};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
+use utoipa::ToSchema;
 
 use crate::body;
 use crate::problem::{Problem, ProblemKind};
@@ -20,7 +21,8 @@ use crate::target::Query;
 /// Bound on a request body: room for [`CHANGES_MAX`] changes with the longest names.
 const CHANGES_BYTES_MAX: usize = 256 << 10;
 
-#[derive(Debug, Deserialize)]
+#[derive(Debug, Deserialize, ToSchema)]
+#[schema(as = Change)]
 #[serde(rename_all = "lowercase")]
 enum ChangeBody {
     Join(String),
@@ -30,7 +32,8 @@ enum ChangeBody {
     Rezone(RezoneBody),
 }
 
-#[derive(Debug, Deserialize)]
+#[derive(Debug, Deserialize, ToSchema)]
+#[schema(as = Reweight)]
 #[serde(deny_unknown_fields)]
 struct ReweightBody {
     #[serde(deserialize_with = "fields::node")]
@@ -39,7 +42,8 @@ struct ReweightBody {
     weight: u32,
 }
 
-#[derive(Debug, Deserialize)]
+#[derive(Debug, Deserialize, ToSchema)]
+#[schema(as = Rezone)]
 #[serde(deny_unknown_fields)]
 struct RezoneBody {
     #[serde(deserialize_with = "fields::node")]
@@ -60,24 +64,31 @@ impl From<ChangeBody> for ClusterChange {
     }
 }
 
-#[derive(Debug, Deserialize)]
+#[derive(Debug, Deserialize, ToSchema)]
+#[schema(as = PlanRequest)]
 #[serde(deny_unknown_fields)]
 struct PlanRequestBody {
+    #[schema(max_items = 256)]
     changes: Vec<ChangeBody>,
 }
 
-#[derive(Debug, Deserialize)]
+#[derive(Debug, Deserialize, ToSchema)]
+#[schema(as = CommitRequest)]
 #[serde(deny_unknown_fields)]
 struct CommitRequestBody {
+    #[schema(max_items = 256)]
     changes: Vec<ChangeBody>,
     #[serde(deserialize_with = "fields::plan")]
+    #[schema(pattern = "^[0-9a-fA-F]{32}$")]
     plan: String,
 }
 
-#[derive(Debug, Deserialize)]
+#[derive(Debug, Deserialize, ToSchema)]
+#[schema(as = ForceRequest)]
 #[serde(deny_unknown_fields)]
 struct ForceRequestBody {
     #[serde(deserialize_with = "fields::given_up")]
+    #[schema(max_items = 256)]
     given_up: Vec<String>,
     /// If false, the node only answers with the plan and changes nothing.
     #[serde(default, deserialize_with = "fields::commit")]
@@ -85,11 +96,22 @@ struct ForceRequestBody {
 }
 
 /// A request to cancel has no fields.
-#[derive(Debug, Deserialize)]
+#[derive(Debug, Deserialize, ToSchema)]
+#[schema(as = CancelRequest)]
 #[serde(deny_unknown_fields)]
 struct CancelRequestBody {}
 
-/// `POST /v1/cluster/plan`.
+/// Plan a membership change
+///
+/// Nothing changes.
+#[utoipa::path(
+    post, path = "/v1/cluster/plan", operation_id = "plan_change",
+    request_body(content = PlanRequestBody, example = json!({"changes": []})),
+    responses(
+        (status = 200, description = "The effects of the change.", body = PlanBody),
+        (status = 409, description = "The change is not possible, or the plan is outdated."),
+    ),
+)]
 pub(crate) async fn plan(
     State(state): State<Arc<HttpState>>,
     request: Request<Body>,
@@ -100,7 +122,18 @@ pub(crate) async fn plan(
     plan_response(state.ask(StoreRequest::PlanChange { changes }).await?)
 }
 
-/// `POST /v1/cluster/commit`.
+/// Commit a planned change
+#[utoipa::path(
+    post, path = "/v1/cluster/commit", operation_id = "commit_change",
+    request_body(
+        content = CommitRequestBody,
+        example = json!({"changes": [{"join": "d"}], "plan": "6feebf8d2d953b2f7028dbad44511b69"}),
+    ),
+    responses(
+        (status = 200, description = "The change is decided, and its transfers follow.", body = PlanBody),
+        (status = 409, description = "The change is not possible, or the plan is outdated."),
+    ),
+)]
 pub(crate) async fn commit(
     State(state): State<Arc<HttpState>>,
     request: Request<Body>,
@@ -112,7 +145,15 @@ pub(crate) async fn commit(
     plan_response(state.ask(StoreRequest::CommitChange { changes, plan }).await?)
 }
 
-/// `POST /v1/cluster/cancel`.
+/// Cancel the undecided transfers
+#[utoipa::path(
+    post, path = "/v1/cluster/cancel", operation_id = "cancel_transfers",
+    request_body = Option<CancelRequestBody>,
+    responses(
+        (status = 200, description = "The transfers are cancelled.", body = CancelledBody),
+        (status = 409, description = "The change is not possible, or the plan is outdated."),
+    ),
+)]
 pub(crate) async fn cancel(
     State(state): State<Arc<HttpState>>,
     request: Request<Body>,
@@ -127,7 +168,17 @@ pub(crate) async fn cancel(
     }
 }
 
-/// `POST /v1/cluster/force`.
+/// Give up nodes
+///
+/// With `commit`, this can lose acknowledged writes.
+#[utoipa::path(
+    post, path = "/v1/cluster/force", operation_id = "force_change",
+    request_body(content = ForceRequestBody, example = json!({"given_up": []})),
+    responses(
+        (status = 200, description = "The effects.", body = PlanBody),
+        (status = 409, description = "The change is not possible, or the plan is outdated."),
+    ),
+)]
 pub(crate) async fn force(
     State(state): State<Arc<HttpState>>,
     request: Request<Body>,
@@ -140,7 +191,11 @@ pub(crate) async fn force(
     plan_response(state.ask(StoreRequest::ForceMoves { given_up, commit }).await?)
 }
 
-/// `GET /v1/transfers`.
+/// List the transfers in progress
+#[utoipa::path(
+    get, path = "/v1/transfers", operation_id = "list_transfers",
+    responses((status = 200, description = "As the answering node sees them.", body = TransfersBody)),
+)]
 pub(crate) async fn transfers(
     State(state): State<Arc<HttpState>>,
     uri: Uri,

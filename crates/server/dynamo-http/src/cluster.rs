@@ -7,16 +7,18 @@ use axum::extract::State;
 use dynamo_messages::{Reply, Request as StoreRequest};
 use http::{Response, Uri};
 use serde::Serialize;
+use utoipa::ToSchema;
 
 use crate::problem::Problem;
 use crate::router::{json, unexpected};
 use crate::state::HttpState;
 use crate::target::Query;
 
-#[derive(Serialize)]
-struct ClusterBody<T> {
+#[derive(Serialize, ToSchema)]
+#[schema(as = Cluster)]
+struct ClusterBody {
     #[serde(flatten)]
-    cluster: T,
+    cluster: dynamo_json::ClusterBody,
     /// The format that this node stores and sends.
     format: u16,
     /// Absent if this release knows no newer format.
@@ -25,7 +27,8 @@ struct ClusterBody<T> {
 }
 
 /// The format that the cluster will use next, and what it waits for.
-#[derive(Serialize)]
+#[derive(Serialize, ToSchema)]
+#[schema(as = NextFormat)]
 struct NextFormatBody {
     format: u16,
     /// Members that cannot be reached or run an older release.
@@ -34,7 +37,11 @@ struct NextFormatBody {
     seconds: u64,
 }
 
-/// `GET /v1/cluster`.
+/// List the members
+#[utoipa::path(
+    get, path = "/v1/cluster", operation_id = "get_cluster",
+    responses((status = 200, description = "As the answering node sees them.", body = ClusterBody)),
+)]
 pub(crate) async fn members(
     State(state): State<Arc<HttpState>>,
     uri: Uri,
@@ -42,7 +49,11 @@ pub(crate) async fn members(
     ask(&state, &uri, StoreRequest::Cluster).await
 }
 
-/// `GET /v1/ring`.
+/// Get the partition table
+#[utoipa::path(
+    get, path = "/v1/ring", operation_id = "get_ring",
+    responses((status = 200, description = "The replicas of each partition.", body = dynamo_json::RingBody)),
+)]
 pub(crate) async fn ring(
     State(state): State<Arc<HttpState>>,
     uri: Uri,

@@ -4,15 +4,24 @@ use std::sync::Arc;
 
 use axum::body::Body;
 use axum::extract::State;
+use dynamo_json::ExplanationBody;
 use dynamo_messages::{Reply, Request as StoreRequest};
 use http::{Response, Uri};
 
+use crate::openapi::parameters::{InBucket, OfKey, Timeout};
 use crate::problem::Problem;
 use crate::router::{json, unexpected};
 use crate::state::HttpState;
 use crate::target::{self, Query};
 
-/// `GET /v1/explain/{bucket}/{key}`.
+/// Explain a key
+///
+/// Shows what each replica holds, and repairs nothing.
+#[utoipa::path(
+    get, path = "/v1/explain/{bucket}/{key}", operation_id = "explain_key",
+    params(InBucket, OfKey, Timeout),
+    responses((status = 200, description = "The versions, without their values.", body = ExplanationBody<'_>)),
+)]
 pub(crate) async fn explain(
     State(state): State<Arc<HttpState>>,
     uri: Uri,

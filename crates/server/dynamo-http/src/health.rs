@@ -11,6 +11,7 @@ use dynamo_types::NodeId;
 use http::header::CONTENT_TYPE;
 use http::{HeaderValue, Response};
 use serde::Serialize;
+use utoipa::ToSchema;
 
 use crate::problem::{Problem, ProblemKind};
 use crate::router::json;
@@ -20,12 +21,14 @@ use crate::state::HttpState;
 /// or to be judged down.
 const READY_RETRY_MS: u32 = 1_000;
 
-#[derive(Serialize)]
+#[derive(Serialize, ToSchema)]
+#[schema(as = Liveness)]
 struct AliveBody {
     status: &'static str,
 }
 
-#[derive(Serialize)]
+#[derive(Serialize, ToSchema)]
+#[schema(as = Readiness)]
 struct ReadyBody {
     status: &'static str,
     /// This node's membership status.
@@ -37,13 +40,23 @@ struct ReadyBody {
     disk: &'static str,
 }
 
-/// `GET /healthz`: the process serves HTTP.
+/// Ask whether the process is alive
+#[utoipa::path(
+    get, path = "/healthz", operation_id = "get_liveness",
+    responses((status = 200, description = "The process serves HTTP.", body = AliveBody)),
+)]
 pub(crate) async fn alive() -> Response<Body> {
     std::future::ready(json(&AliveBody { status: "alive" })).await
 }
 
-/// `GET /readyz`: 200 once every other member has been connected or judged down. 503 before that,
-/// and when this node is stopping or has left the cluster.
+/// Ask whether clients should use the node
+///
+/// The answer is 503 until every other member has been connected or judged down, and when this node
+/// is stopping or has left the cluster.
+#[utoipa::path(
+    get, path = "/readyz", operation_id = "get_readiness",
+    responses((status = 200, description = "The node is ready.", body = ReadyBody)),
+)]
 pub(crate) async fn ready(State(state): State<Arc<HttpState>>) -> Result<Response<Body>, Problem> {
     readiness(&state).await
 }
@@ -103,7 +116,11 @@ fn disk_state(state: &HttpState, report: &DiskReport) -> &'static str {
     }
 }
 
-/// `GET /metrics`.
+/// Get the metrics
+#[utoipa::path(
+    get, path = "/metrics", operation_id = "get_metrics",
+    responses((status = 200, description = "The text format of Prometheus.", body = String)),
+)]
 pub(crate) async fn metrics(
     State(state): State<Arc<HttpState>>,
 ) -> Result<Response<Body>, Problem> {

@@ -1,18 +1,24 @@
 //! The HTTP/1.1 interface, for programs that do not use the native client.
 //!
-//! - Start with `router`, which lists the routes. `objects`, `buckets`, `cluster`, `changes`, `explain`
-//!   and `health` serve them. `page` serves the page for people.
+//! - Start with `routes`, which lists the routes and their permissions. `objects`, `buckets`,
+//!   `cluster`, `changes`, `explain` and `health` serve them, and `openapi` describes them. `page`
+//!   serves the page for people.
+//! - `router` takes each request through the common checks. `access` checks its token, and `audit`
+//!   writes its line of the audit log.
 //! - `problem` defines all errors and their bodies. `target` parses paths and queries, `body`
 //!   receives request bodies, and `limits` answers those that find no room.
 //! - `browsers` keeps foreign web pages out, `write_headers` refuses headers that a write cannot
 //!   honour, and `pace` gives up on slow clients.
-//! - `server` accepts connections. `watched` adds a problem body to the refusals that the HTTP
-//!   library sends by itself. `abandoned` finishes the requests of clients that have given up.
+//! - `server` accepts connections, with or without TLS. `watched` adds a problem body to the
+//!   refusals that the HTTP library sends by itself. `abandoned` finishes the requests of clients
+//!   that have given up.
 //!
 //! This crate knows nothing of replication: it converts a request to a
 //! [`dynamo_messages::Request`], and its reply to a response.
 
 mod abandoned;
+mod access;
+mod audit;
 mod body;
 mod browsers;
 mod buckets;
@@ -23,10 +29,12 @@ mod health;
 mod limits;
 mod metrics;
 mod objects;
+mod openapi;
 mod pace;
 mod page;
 pub mod problem;
 mod router;
+mod routes;
 mod server;
 mod siblings;
 mod state;

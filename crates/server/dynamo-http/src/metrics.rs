@@ -73,6 +73,10 @@ impl HttpMetrics {
         } else {
             "broken"
         };
+        self.count_connection_error(kind);
+    }
+
+    pub(crate) fn count_connection_error(&self, kind: &'static str) {
         let mut counts = self.counts.lock().unwrap_or_else(PoisonError::into_inner);
         *counts.connection_errors.entry(kind).or_default() += 1;
     }

@@ -16,10 +16,16 @@ use dynamo_versioning::Content;
 use http::header::{CONTENT_SECURITY_POLICY, CONTENT_TYPE};
 use http::{HeaderMap, HeaderName, HeaderValue, Request, Response, StatusCode, Uri};
 use serde::Serialize;
+use utoipa::ToSchema;
 
+use crate::openapi::parameters::{
+    AfterKey, Expiry, InBucket, ObjectQuorum, OfKey, PageOfKeys, QuorumSizes, Replaces, Retries,
+    StrictQuorum, Timeout,
+};
+use crate::openapi::schemas::AnyBytes;
 use crate::problem::{Problem, ProblemKind};
 use crate::router::{json_response, unexpected};
-use crate::siblings::SiblingsBody;
+use crate::siblings::{Siblings, SiblingsBody};
 use crate::state::HttpState;
 use crate::target::{self, Query};
 use crate::{body, browsers};
@@ -33,11 +39,29 @@ const ATTEMPT: HeaderName = HeaderName::from_static("dynamo-attempt");
 const IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempotency-key");
 
 /// A longer idempotency key is a mistake: a UUID has 36 characters.
-const IDEMPOTENCY_KEY_BYTES_MAX: usize = 255;
+pub(crate) const IDEMPOTENCY_KEY_BYTES_MAX: usize = 255;
 
 const DEFAULT_CONTENT_TYPE: HeaderValue = HeaderValue::from_static("application/octet-stream");
 
-/// `GET /v1/kv/{bucket}/{key}`.
+/// Get an object
+#[utoipa::path(
+    get, path = "/v1/kv/{bucket}/{key}", operation_id = "get_object",
+    params(InBucket, OfKey, QuorumSizes, ObjectQuorum, Timeout),
+    responses(
+        (status = 200, description = "The value, with the content type of its put.",
+            body = AnyBytes, content_type = "*/*",
+            headers(
+                ("Dynamo-Context" = String, description = "Send it with the next write."),
+                ("Dynamo-Siblings" = u32, description = "The number of values."),
+                ("Dynamo-Expires-At" = String, description = "When the value expires, if it does."),
+                ("Dynamo-Quorum" = String, description = "`local` or `degraded`, if it was."),
+            )),
+        (status = 300, description = "Several values that did not see each other.", body = Siblings,
+            headers(("Dynamo-Context" = String, description = "Send it with the next write."))),
+        (status = 404, description = "The key has no value.",
+            headers(("Dynamo-Context" = String, description = "Send it with the next write."))),
+    ),
+)]
 pub(crate) async fn get(
     State(state): State<Arc<HttpState>>,
     uri: Uri,
@@ -101,7 +125,23 @@ fn context_value(context: String) -> Result<HeaderValue, Problem> {
         .map_err(|_| Problem::new(ProblemKind::Internal, "the context is not a valid header value"))
 }
 
-/// `PUT /v1/kv/{bucket}/{key}`.
+/// Put an object
+///
+/// The value replaces the versions that the context covers. All others stay as siblings.
+#[utoipa::path(
+    put, path = "/v1/kv/{bucket}/{key}", operation_id = "put_object",
+    params(InBucket, OfKey, QuorumSizes, ObjectQuorum, Timeout, Expiry, Replaces, Retries),
+    request_body(content = Option<AnyBytes>, content_type = "*/*", description = "Any bytes, or none."),
+    responses(
+        (status = 204, description = "The value is stored.",
+            headers(
+                ("Dynamo-Context" = String, description = "Send it with the next write."),
+                ("Dynamo-Receipt" = String, description = "What was stored where."),
+            )),
+        (status = 409, description = "The key holds too many siblings."),
+        (status = 422, description = "The Idempotency-Key was used for another write."),
+    ),
+)]
 pub(crate) async fn put(
     State(state): State<Arc<HttpState>>,
     request: Request<Body>,
@@ -127,7 +167,22 @@ async fn put_object(state: &HttpState, request: Request<Body>) -> Result<Respons
     mutate(state, target, Content::Value { bytes, content_type }).await
 }
 
-/// `PATCH /v1/kv/{bucket}/{key}`.
+/// Renew the expiry of an object
+///
+/// The request needs `expiry_ms` or `expires_at`.
+#[utoipa::path(
+    patch, path = "/v1/kv/{bucket}/{key}", operation_id = "renew_object",
+    params(InBucket, OfKey, QuorumSizes, ObjectQuorum, Timeout, Expiry),
+    responses(
+        (status = 204, description = "The new expiry is stored.",
+            headers(
+                ("Dynamo-Expires-At" = String, description = "When the value expires, if it does."),
+                ("Dynamo-Receipt" = String, description = "What was stored where."),
+            )),
+        (status = 404, description = "The key has no value."),
+        (status = 409, description = "The key has several values."),
+    ),
+)]
 pub(crate) async fn renew(
     State(state): State<Arc<HttpState>>,
     uri: Uri,
@@ -162,7 +217,22 @@ pub(crate) async fn renew(
     }
 }
 
-/// `DELETE /v1/kv/{bucket}/{key}`.
+/// Delete an object
+///
+/// Without a context, the node first reads the key, and deletes what it finds.
+#[utoipa::path(
+    delete, path = "/v1/kv/{bucket}/{key}", operation_id = "delete_object",
+    params(InBucket, OfKey, QuorumSizes, ObjectQuorum, Timeout, Replaces, Retries),
+    responses(
+        (status = 204, description = "The delete is stored, whether or not there was a value.",
+            headers(
+                ("Dynamo-Context" = String, description = "Send it with the next write."),
+                ("Dynamo-Receipt" = String, description = "What was stored where."),
+            )),
+        (status = 409, description = "The key holds too many siblings."),
+        (status = 422, description = "The Idempotency-Key was used for another write."),
+    ),
+)]
 pub(crate) async fn delete(
     State(state): State<Arc<HttpState>>,
     uri: Uri,
@@ -310,7 +380,14 @@ fn request_id(
     Ok(RequestId(u128::from_be_bytes(id)))
 }
 
-/// `GET /v1/kv/{bucket}`.
+/// List keys
+///
+/// Keys are ordered by their position on the ring. Only `more` says whether the listing has ended.
+#[utoipa::path(
+    get, path = "/v1/kv/{bucket}", operation_id = "list_keys",
+    params(InBucket, PageOfKeys, AfterKey, QuorumSizes, StrictQuorum, Timeout),
+    responses((status = 200, description = "A page of keys.", body = PageBody<'_>)),
+)]
 pub(crate) async fn list(
     State(state): State<Arc<HttpState>>,
     uri: Uri,
@@ -333,7 +410,8 @@ pub(crate) async fn list(
     Ok(json_response(state.door.reserve_reply(body.len())?.tie_to(body).into()))
 }
 
-#[derive(Serialize)]
+#[derive(Serialize, ToSchema)]
+#[schema(as = PageOfKeys)]
 struct PageBody<'a> {
     keys: Vec<KeyBody<'a>>,
     more: bool,

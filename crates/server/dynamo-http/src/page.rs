@@ -7,16 +7,22 @@ mod session;
 
 use std::sync::Arc;
 
+use axum::Extension;
 use axum::body::Body;
 use axum::extract::State;
 use bytes::Bytes;
+use dynamo_config::access::{Credential, Permission};
 use dynamo_messages::{Reply, Request};
-use dynamo_overview::Overview;
-use dynamo_page::{FoundKey, Search, View};
+use dynamo_overview::{AgedOverview, Overview};
+use dynamo_page::{FoundKey, Reader, Search, View};
+use dynamo_service::audit::Occasion;
 use dynamo_types::{Bucket, Key, ObjectName};
 use http::header::{CONTENT_SECURITY_POLICY, CONTENT_TYPE, LOCATION, REFERRER_POLICY, SET_COOKIE};
 use http::{HeaderMap, Response, StatusCode, Uri};
+use utoipa::ToSchema;
 
+use crate::access::Client;
+use crate::audit::Note;
 use crate::problem::{Problem, ProblemKind};
 use crate::router::{json, unexpected};
 use crate::state::HttpState;
@@ -31,70 +37,141 @@ const FORM_BYTES_MAX: usize = 8 << 10;
 /// How long a search waits for replicas, so that a silent one does not delay the next refresh.
 const EXPLAIN_MS: u32 = 1_000;
 
-/// `GET /v1/overview`.
+#[derive(ToSchema)]
+#[expect(dead_code, reason = "it only describes the form that `sign_in` parses")]
+struct SignInForm {
+    /// A token with the permission `read` or `monitor`.
+    token: String,
+}
+
+/// Get the state of the whole cluster
+///
+/// For a token that is limited to some buckets, the overview names no others.
+#[utoipa::path(
+    get, path = "/v1/overview", operation_id = "get_overview",
+    tag = "cluster",
+    responses((status = 200, description = "The findings and their figures.", body = AgedOverview<'_>)),
+)]
 pub(crate) async fn overview(
     State(state): State<Arc<HttpState>>,
+    Extension(client): Extension<Client>,
     uri: Uri,
 ) -> Result<Response<Body>, Problem> {
     Query::parse(uri.query())?.finish()?;
-    let overview = ask(&state).await?;
+    let overview = ask(&state, client.credential()?).await?;
     Ok(json(&overview.aged(state.clock.monotonic())))
 }
 
-/// `GET /`. The parameter `q` searches, and `refresh` leaves out style and script. Others are
-/// ignored, since mail and chat programs add their own to links.
+/// Get the page for people
+///
+/// Unknown parameters are ignored, since mail and chat programs add their own to links.
+#[utoipa::path(
+    get, path = "/", operation_id = "get_page",
+    params(
+        ("q" = Option<String>, Query, description = "A node, or `bucket/key`."),
+        ("refresh" = Option<String>, Query, description = "Leaves out style and script."),
+    ),
+    responses((status = 200, description = "The page, or without a session the sign-in form.",
+        body = String, content_type = "text/html")),
+)]
 pub(crate) async fn page(
     State(state): State<Arc<HttpState>>,
     uri: Uri,
     headers: HeaderMap,
 ) -> Result<Response<Body>, Problem> {
     let mut query = Query::parse(uri.query())?;
-    let view = if Sessions::of(&state).admits(&headers) {
-        let overview = ask(&state).await?;
-        let text = query.take("q").unwrap_or_default();
-        let search = search(&state, &text).await;
-        let may_sign_out = !state.access.is_open();
-        let buckets = census::buckets(&state).await;
-        dynamo_page::cluster(
-            &overview,
-            &buckets,
-            &String::from_utf8_lossy(&text),
-            &search,
-            may_sign_out,
-        )
-    } else {
-        signed_out(&state, false).await
+    let is_refresh = query.take("refresh").is_some();
+    let Some(credential) = Sessions::of(&state).reader(&headers) else {
+        return respond(StatusCode::OK, &signed_out(&state, false).await, is_refresh);
     };
-    respond(StatusCode::OK, &view, query.take("refresh").is_some())
+    let overview = ask(&state, &credential).await?;
+    let text = query.take("q").unwrap_or_default();
+    let (search, refusal) = match check_search(&credential, &text) {
+        Ok(()) => (search(&state, &text).await, None),
+        Err(reason) => {
+            let note = Note::of_reader(Occasion::Refusal, Some(&credential.principal));
+            (Search::Failed(reason), Some(note))
+        }
+    };
+    let buckets = census::buckets(&state, &credential).await;
+    let reader =
+        Reader { may_sign_out: !state.access.is_open(), uses_https: state.tls.get().is_some() };
+    let text = String::from_utf8_lossy(&text);
+    let view = dynamo_page::cluster(&overview, &buckets, &text, &search, reader);
+    let mut response = respond(StatusCode::OK, &view, is_refresh)?;
+    if let Some(note) = refusal {
+        response.extensions_mut().insert(note);
+    }
+    Ok(response)
 }
 
-/// `POST /sign-in`, with the token in a form.
+/// Sign in to the page
+#[utoipa::path(
+    post, path = "/sign-in", operation_id = "sign_in",
+    request_body(content = SignInForm, content_type = "application/x-www-form-urlencoded"),
+    responses(
+        (status = 303, description = "Sets the cookie of a session, and leads to the page."),
+        (status = 403, description = "The token is unknown, or may not see the page.",
+            body = String, content_type = "text/html"),
+    ),
+)]
 pub(crate) async fn sign_in(
     State(state): State<Arc<HttpState>>,
     request: http::Request<Body>,
 ) -> Result<Response<Body>, Problem> {
+    let is_secure = session::is_secure(&state, request.headers());
     let form = body::receive(&state, request, FORM_BYTES_MAX).await?;
     // Drop the parser's error, because it could quote the token.
     let form = Query::parse(str::from_utf8(&form).ok()).ok();
     let token = form.and_then(|mut form| form.take("token"));
-    match token.and_then(|token| Sessions::of(&state).begin(token.trim_ascii())) {
-        Some(cookie) => Ok(back_to_page(&cookie)),
-        None => respond(StatusCode::FORBIDDEN, &signed_out(&state, true).await, false),
+    let token = token.unwrap_or_default();
+    let token = token.trim_ascii();
+    let (mut response, occasion) = match Sessions::of(&state).begin(token, is_secure) {
+        Some(cookie) => (back_to_page(&cookie), Occasion::SignIn),
+        None => {
+            let view = signed_out(&state, true).await;
+            (respond(StatusCode::FORBIDDEN, &view, false)?, Occasion::Refusal)
+        }
+    };
+    let credential = state.access.identify(Some(token));
+    let principal = credential.as_ref().map(|credential| credential.principal.as_str());
+    response.extensions_mut().insert(Note::of_reader(occasion, principal));
+    Ok(response)
+}
+
+/// Sign out of the page
+#[utoipa::path(
+    post, path = "/sign-out", operation_id = "sign_out",
+    responses((status = 303, description = "Removes the cookie, and leads to the page.")),
+)]
+pub(crate) async fn sign_out(
+    State(state): State<Arc<HttpState>>,
+    headers: HeaderMap,
+) -> Response<Body> {
+    std::future::ready(back_to_page(&session::end(session::is_secure(&state, &headers)))).await
+}
+
+/// The overview, without the names of buckets that the reader may not know.
+async fn ask(state: &HttpState, reader: &Credential) -> Result<Arc<Overview>, Problem> {
+    let overview = state.node.overview().await.map_err(|error| Problem::of_ask(error, false))?;
+    let scope = reader.buckets();
+    if !scope.is_limited() {
+        return Ok(overview);
     }
-}
-
-/// `POST /sign-out`.
-pub(crate) async fn sign_out() -> Response<Body> {
-    std::future::ready(back_to_page(&session::end())).await
-}
-
-async fn ask(state: &HttpState) -> Result<Arc<Overview>, Problem> {
-    state.node.overview().await.map_err(|error| Problem::of_ask(error, false))
+    Ok(Arc::new(overview.naming_only(|bucket| scope.contains(bucket))))
 }
 
 async fn signed_out(state: &HttpState, was_refused: bool) -> View {
     let problem = health::readiness(state).await.err();
     dynamo_page::signed_out(problem.map(|problem| problem.detail), was_refused)
+}
+
+/// The search for a key needs what `/v1/explain` needs. The error is a reason for people.
+fn check_search(reader: &Credential, text: &[u8]) -> Result<(), String> {
+    let text = String::from_utf8_lossy(text);
+    let Some((bucket, _)) = text.split_once('/') else { return Ok(()) };
+    let checked = reader.check(Permission::Read, Some(bucket));
+    checked.map_err(|forbidden| format!("The token of {} {forbidden}.", reader.principal))
 }
 
 async fn search(state: &HttpState, text: &Bytes) -> Search {

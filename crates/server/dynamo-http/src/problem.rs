@@ -6,6 +6,7 @@ use dynamo_service::input::AskError;
 use http::header::{ALLOW, CONTENT_TYPE, RETRY_AFTER, WWW_AUTHENTICATE};
 use http::{HeaderName, HeaderValue, Response};
 use serde::Serialize;
+use utoipa::ToSchema;
 
 pub use dynamo_service::problem::ProblemKind;
 
@@ -26,8 +27,11 @@ pub struct Problem {
     pub headers: Vec<(HeaderName, HeaderValue)>,
 }
 
-#[derive(Serialize)]
-struct ProblemBody<'a> {
+/// An error (RFC 9457).
+#[derive(Serialize, ToSchema)]
+#[schema(as = Problem)]
+pub(crate) struct ProblemBody<'a> {
+    /// `urn:dynamo:problem:` and a name that never changes.
     r#type: String,
     title: &'a str,
     status: u16,

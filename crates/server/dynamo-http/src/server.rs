@@ -6,6 +6,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use dynamo_tls::{AcceptError, Acceptor, Stream};
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
@@ -17,7 +18,8 @@ use tokio::task::JoinSet;
 use crate::limits::too_many_connections;
 use crate::pace::Pace;
 use crate::problem::{Problem, ProblemKind};
-use crate::router::{Admission, router, serve};
+use crate::router::{Admission, Peer, serve};
+use crate::routes::router;
 use crate::state::HttpState;
 use crate::watched::{ConnectionPhase, WatchedBody, WatchedIo, closing_response};
 
@@ -56,6 +58,15 @@ impl HttpServer {
         Ok(Self { listener: std::future::ready(listener).await?, state })
     }
 
+    /// With an acceptor, the server speaks only HTTPS. The first acceptor of a state stays.
+    #[must_use]
+    pub fn with_tls(self, acceptor: Option<Acceptor>) -> Self {
+        if let Some(acceptor) = acceptor {
+            self.state.tls.get_or_init(|| acceptor);
+        }
+        self
+    }
+
     /// The address that the server is bound to, with the real port if port 0 was asked for.
     ///
     /// # Errors
@@ -69,12 +80,12 @@ impl HttpServer {
     pub async fn run(self, mut stop: watch::Receiver<bool>) {
         let app = router(&self.state);
         let stop_connection = stop.clone();
-        let task = |socket, admission| {
+        let task = |(socket, address), admission| {
             serve_connection(
                 Arc::clone(&self.state),
                 app.clone(),
                 socket,
-                admission,
+                Peer { address, admission },
                 stop_connection.clone(),
             )
         };
@@ -87,12 +98,14 @@ impl HttpServer {
                 Some(ended) = connections.join_next() => report_panic(ended),
                 Some(ended) = reserved.join_next() => report_panic(ended),
                 accepted = self.listener.accept() => match accepted {
-                    Ok((socket, _)) if connections.len() < connections_max => {
-                        connections.spawn(task(socket, Admission::Regular));
+                    Ok(accepted) if connections.len() < connections_max => {
+                        connections.spawn(task(accepted, Admission::Regular));
                     }
-                    Ok((socket, _)) if reserved.len() < RESERVED_CONNECTIONS_MAX => {
-                        reserved.spawn(task(socket, Admission::HealthOnly));
+                    Ok(accepted) if reserved.len() < RESERVED_CONNECTIONS_MAX => {
+                        reserved.spawn(task(accepted, Admission::HealthOnly));
                     }
+                    // An answer over TLS needs a handshake, for which there is no room.
+                    Ok(_) if self.state.tls.get().is_some() => {}
                     Ok((socket, _)) => refuse(&socket),
                     Err(error) => {
                         tracing::warn!(%error, "cannot accept a connection");
@@ -143,11 +156,32 @@ fn refuse(socket: &TcpStream) {
     }
 }
 
+/// Carries out the TLS handshake, if the server speaks HTTPS. A handshake holds a connection's
+/// place, so `http.connections_max` bounds their number.
+async fn open(state: &HttpState, socket: TcpStream, timeout: Duration) -> Option<Stream> {
+    let Some(tls) = state.tls.get() else { return Some(Stream::plain(socket)) };
+    match tls.accept(socket, timeout).await {
+        Ok(stream) => return Some(stream),
+        Err(AcceptError::Closed) => {}
+        Err(AcceptError::NotTls(socket)) => {
+            state.metrics.count_connection_error("not_tls");
+            let detail = "the request came in clear; use https:// instead of http://";
+            let response = closing_response(&Problem::new(ProblemKind::HttpsRequired, detail));
+            close_within(CLOSING_TIME, socket, &response).await;
+        }
+        Err(error @ (AcceptError::TimedOut | AcceptError::Failed(_))) => {
+            tracing::debug!(%error, "a TLS handshake failed");
+            state.metrics.count_connection_error("tls_handshake");
+        }
+    }
+    None
+}
+
 async fn serve_connection(
     state: Arc<HttpState>,
     app: axum::Router,
     socket: TcpStream,
-    admission: Admission,
+    peer: Peer,
     mut stop: watch::Receiver<bool>,
 ) {
     if let Err(error) = socket.set_nodelay(true) {
@@ -155,7 +189,14 @@ async fn serve_connection(
     }
     let phase = Arc::new(ConnectionPhase::default());
     let http = &state.settings.http;
-    let is_regular = admission == Admission::Regular;
+    let is_regular = peer.admission == Admission::Regular;
+    let handshake_time = if is_regular { http.header_timeout } else { RESERVED_HEAD_TIME };
+    let opened = tokio::select! {
+        biased;
+        opened = open(&state, socket, handshake_time) => opened,
+        () = stop_requested(&mut stop) => None,
+    };
+    let Some(socket) = opened else { return };
     let pace = Pace::new(http, state.clock);
     let socket = WatchedIo::new(socket, Arc::clone(&phase), http.header_timeout, pace);
     let service_phase = Arc::clone(&phase);
@@ -163,7 +204,7 @@ async fn serve_connection(
     let service = service_fn(move |request| {
         service_phase.request();
         let phase = Arc::clone(&service_phase);
-        let served = serve(Arc::clone(&service_state), app.clone(), admission, request);
+        let served = serve(Arc::clone(&service_state), app.clone(), peer, request);
         // Boxed, because `poll_without_shutdown` needs a future that is `Unpin`.
         Box::pin(async move {
             served.await.map(|response| response.map(|body| WatchedBody { body, phase }))
@@ -207,8 +248,15 @@ async fn serve_connection(
     let socket = connection.into_parts().io.into_inner();
     // Many clients read a refusal only after they have sent their whole body.
     let upload_time = if is_regular { http.body_timeout } else { Duration::ZERO };
-    match tokio::time::timeout(CLOSING_TIME.max(upload_time), close(socket, &final_response)).await
-    {
+    close_within(CLOSING_TIME.max(upload_time), socket, &final_response).await;
+}
+
+async fn close_within(
+    time: Duration,
+    socket: impl AsyncRead + AsyncWrite + Unpin,
+    final_response: &[u8],
+) {
+    match tokio::time::timeout(time, close(socket, final_response)).await {
         Ok(Ok(())) => {}
         Ok(Err(error)) => tracing::debug!(%error, "cannot close a connection cleanly"),
         Err(_) => tracing::debug!("a peer did not close its side"),

@@ -17,12 +17,36 @@ use dynamo_service::Door;
 use dynamo_service::quota::Share;
 use hyper::body::{Body, Frame, SizeHint};
 use serde_json::json;
+use utoipa::ToSchema;
 
 use crate::problem::Problem;
 
 /// A chunk ends once it has this length, and a value is encoded in slices of it. A multiple of
 /// three, so that base64 pads only the end of a value.
 const CHUNK_BYTES: usize = 48 << 10;
+
+/// The values of a key that did not see each other.
+#[derive(ToSchema)]
+#[expect(dead_code, reason = "it only describes the JSON that `SiblingsBody` writes")]
+pub(crate) struct Siblings {
+    /// A put with this context leaves one value.
+    context: String,
+    siblings: Vec<Sibling>,
+}
+
+#[derive(ToSchema)]
+#[expect(dead_code, reason = "it only describes the JSON that `SiblingsBody` writes")]
+struct Sibling {
+    #[schema(content_encoding = "base64")]
+    value: String,
+    content_type: String,
+    /// The name of the version.
+    dot: String,
+    #[schema(format = DateTime)]
+    written_at: String,
+    #[schema(format = DateTime, nullable = false)]
+    expires_at: Option<String>,
+}
 
 /// The rest of a body.
 pub(crate) struct SiblingsBody {

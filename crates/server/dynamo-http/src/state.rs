@@ -1,8 +1,9 @@
 //! The state that all HTTP requests share.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 
+use bytes::Bytes;
 use dynamo_config::access::{AccessTable, Credential, LastTokenRemoved, Permission};
 use dynamo_config::identity_files::ClusterSecret;
 use dynamo_config::settings::Settings;
@@ -10,10 +11,13 @@ use dynamo_messages::{Reply, Request};
 use dynamo_service::clock::Clock;
 use dynamo_service::input::{NodeHandle, NodeStatus};
 use dynamo_service::metrics::{NodeSources, Protocol};
+use dynamo_service::permissions::Operation;
 use dynamo_service::quota::Quota;
-use dynamo_service::{Door, MemberNames, permissions};
+use dynamo_service::{Door, MemberNames};
+use dynamo_tls::Acceptor;
 use dynamo_types::{Limits, NodeId, Replication};
 
+use crate::audit;
 use crate::metrics::HttpMetrics;
 use crate::page::LastCensus;
 use crate::problem::Problem;
@@ -40,6 +44,8 @@ pub struct HttpState {
     pub(crate) clock: Clock,
     pub(crate) facts: HttpFacts,
     pub(crate) access: AccessTable,
+    /// Set before the server runs, if it serves HTTPS.
+    pub(crate) tls: OnceLock<Acceptor>,
     pub(crate) door: Door,
     /// The places of `http.requests_max`, which all connections share.
     pub(crate) places: Quota,
@@ -47,6 +53,8 @@ pub struct HttpState {
     pub(crate) metrics: HttpMetrics,
     pub(crate) sources: NodeSources,
     pub(crate) last_census: LastCensus,
+    /// The OpenAPI description, once a client has asked for it.
+    pub(crate) description: OnceLock<Bytes>,
     /// Set by the first `/readyz` that found every member connected or judged down.
     pub(crate) was_ready: AtomicBool,
     stopping: AtomicBool,
@@ -67,17 +75,25 @@ impl HttpState {
         Arc::new(Self {
             node,
             clock,
-            door: door.with_tokens(access.clone()),
+            door,
             access,
+            tls: OnceLock::new(),
             places: Quota::new(settings.http.requests_max),
             metrics: HttpMetrics::default(),
             sources,
             last_census: LastCensus::default(),
+            description: OnceLock::new(),
             facts,
             settings: settings.clone(),
             was_ready: AtomicBool::new(false),
             stopping: AtomicBool::new(false),
         })
+    }
+
+    /// The tokens, for other listeners to share. Replacing them there replaces them here.
+    #[must_use]
+    pub fn tokens(&self) -> AccessTable {
+        self.access.clone()
     }
 
     /// Replaces all tokens, also for further requests on open connections.
@@ -102,7 +118,9 @@ impl HttpState {
             request,
             Request::PlanChange { .. } | Request::ForceMoves { commit: false, .. }
         );
-        let mutates = !only_plans && permissions::for_request(&request) != Permission::Read;
+        let needs = Operation::of(&request).needs;
+        let mutates = !only_plans && matches!(needs, Permission::Write | Permission::Admin);
+        audit::note(&request);
         self.node.ask(request).await.map_err(|error| Problem::of_ask(error, mutates))
     }
 

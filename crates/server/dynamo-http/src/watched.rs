@@ -19,6 +19,9 @@ use tokio::time::Sleep;
 use crate::pace::Pace;
 use crate::problem::{Problem, ProblemKind};
 
+/// The most that a flush sends. A peer that lets a flush end has read about as much.
+const TLS_BUFFER_BYTES: usize = 64 << 10;
+
 /// What a connection is doing.
 #[derive(Debug, Default)]
 pub(crate) struct ConnectionPhase(AtomicU8);
@@ -111,6 +114,8 @@ pub(crate) struct WatchedIo<T> {
     head_timer: Option<Pin<Box<Sleep>>>,
     /// How fast the peer reads responses.
     pace: Pace,
+    /// Whether a flush waits for the peer.
+    is_flushing: bool,
 }
 
 impl<T> WatchedIo<T> {
@@ -120,8 +125,16 @@ impl<T> WatchedIo<T> {
         head_timeout: Duration,
         pace: Pace,
     ) -> Self {
-        let substitute = Vec::new();
-        Self { socket, phase, substitute, substituted: 0, head_timeout, head_timer: None, pace }
+        Self {
+            socket,
+            phase,
+            substitute: Vec::new(),
+            substituted: 0,
+            head_timeout,
+            head_timer: None,
+            pace,
+            is_flushing: false,
+        }
     }
 }
 
@@ -176,9 +189,10 @@ fn refusal_of(bytes: &[u8]) -> Option<Problem> {
     let (kind, detail) = match status.get(..3)? {
         b"431" => (ProblemKind::HeadersTooLarge, "the head exceeds 128 KiB or 100 headers"),
         b"414" => (ProblemKind::UriTooLong, "the path and query exceed 64 KiB"),
-        b"400" => {
-            (ProblemKind::MalformedRequest, "cannot parse the request; use HTTP/1.1 without TLS")
-        }
+        b"400" => (
+            ProblemKind::MalformedRequest,
+            "cannot parse the request; use HTTP/1.1, and https:// only if the node has http.tls",
+        ),
         _ => return None,
     };
     Some(Problem::new(kind, detail))
@@ -262,7 +276,15 @@ impl<T: AsyncWrite + Unpin> AsyncWrite for WatchedIo<T> {
 
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         ready!(self.poll_substitute(cx))?;
-        ready!(Pin::new(&mut self.socket).poll_flush(cx))?;
+        // TLS buffers the end of a response, so a slow peer can also stall the flush.
+        let Poll::Ready(flushed) = Pin::new(&mut self.socket).poll_flush(cx) else {
+            self.is_flushing = true;
+            return self.watch_pace(cx, Poll::Pending).map_ok(drop);
+        };
+        flushed?;
+        if std::mem::take(&mut self.is_flushing) {
+            self.pace.advance(TLS_BUFFER_BYTES);
+        }
         self.phase.change(ANSWERED, IDLE);
         Poll::Ready(Ok(()))
     }

@@ -6,15 +6,28 @@ use std::time::Duration;
 use dynamo_messages::ClusterView;
 use dynamo_types::{Bucket, BucketPolicy, BucketSettings, QuorumScope};
 use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
 
 use crate::fields;
 
 /// A bucket with its settings.
-#[derive(Debug, Serialize)]
+#[derive(Debug, Serialize, ToSchema)]
+#[schema(as = BucketSettings)]
 pub struct BucketBody<'a> {
     bucket: &'a str,
-    #[serde(flatten)]
-    settings: SettingsBody,
+    #[schema(value_type = fields::ProfileName)]
+    profile: &'static str,
+    #[schema(value_type = fields::ReconciliationName)]
+    reconciliation: &'static str,
+    r: u8,
+    w: u8,
+    #[schema(value_type = fields::DurabilityName)]
+    durability: &'static str,
+    expiry_ms: Option<u64>,
+    #[schema(value_type = fields::QuorumName)]
+    quorum: &'static str,
+    #[schema(value_type = fields::DegradedName)]
+    degraded: &'static str,
     version: u64,
 }
 
@@ -26,12 +39,18 @@ impl<'a> BucketBody<'a> {
         policy: BucketPolicy,
         version: u64,
     ) -> Self {
-        let settings = SettingsBody {
-            quorum: Some(policy.quorum.name().to_owned()),
-            degraded: Some(policy.degraded.name().to_owned()),
-            ..SettingsBody::new(settings, policy)
-        };
-        Self { bucket: bucket.as_str(), settings, version }
+        Self {
+            bucket: bucket.as_str(),
+            profile: settings.profile.name(),
+            reconciliation: settings.reconciliation.name(),
+            r: settings.r,
+            w: settings.w,
+            durability: settings.durability.name(),
+            expiry_ms: expiry_ms(settings),
+            quorum: policy.quorum.name(),
+            degraded: policy.degraded.name(),
+            version,
+        }
     }
 }
 
@@ -83,7 +102,7 @@ impl SettingsBody {
             r: settings.r,
             w: settings.w,
             durability: settings.durability.name().to_owned(),
-            expiry_ms: settings.expiry.map(|e| u64::try_from(e.as_millis()).unwrap_or(u64::MAX)),
+            expiry_ms: expiry_ms(settings),
             quorum: named(policy.quorum.name()),
             degraded: named(policy.degraded.name()),
         }
@@ -101,4 +120,8 @@ impl SettingsBody {
         };
         Ok((settings, fields::policy(self.quorum.as_deref(), self.degraded.as_deref())?))
     }
+}
+
+fn expiry_ms(settings: BucketSettings) -> Option<u64> {
+    settings.expiry.map(|expiry| u64::try_from(expiry.as_millis()).unwrap_or(u64::MAX))
 }

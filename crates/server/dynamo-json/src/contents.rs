@@ -2,9 +2,11 @@
 
 use dynamo_types::Bucket;
 use serde::Serialize;
+use utoipa::ToSchema;
 
 /// The size of a bucket.
-#[derive(Debug, Serialize)]
+#[derive(Debug, Serialize, ToSchema)]
+#[schema(as = BucketSize)]
 pub struct SizeBody {
     /// Keys that have a value.
     pub keys: u64,
@@ -20,7 +22,8 @@ impl SizeBody {
 }
 
 /// The result of deleting a bucket, or a page of it.
-#[derive(Debug, Serialize)]
+#[derive(Debug, Serialize, ToSchema)]
+#[schema(as = BucketDeletion)]
 pub struct DeletionBody<'a> {
     bucket: &'a str,
     deleted: u64,

@@ -7,6 +7,8 @@ use dynamo_types::{BucketPolicy, Degraded, Durability, Profile, QuorumScope, Rec
 use serde::de::{DeserializeOwned, Error as _};
 use serde::{Deserialize, Deserializer};
 use serde_json::Value;
+use utoipa::openapi::{ObjectBuilder, RefOr, Schema, Type};
+use utoipa::{PartialSchema, ToSchema};
 
 /// A field that takes one of a few names.
 #[derive(Debug)]
@@ -65,6 +67,31 @@ impl<T: Copy> Choice<T> {
         let names: Vec<_> = self.all.iter().map(|value| (self.name)(*value)).collect();
         format!("one of {}", names.join(", "))
     }
+}
+
+macro_rules! schemas {
+    ($($schema:ident: $choice:ident,)*) => {$(
+        #[doc = concat!("Stands for the names of `", stringify!($choice), "` in the OpenAPI description.")]
+        #[derive(Debug)]
+        pub struct $schema;
+
+        impl ToSchema for $schema {}
+
+        impl PartialSchema for $schema {
+            fn schema() -> RefOr<Schema> {
+                let names = $choice.all.iter().map(|value| ($choice.name)(*value));
+                ObjectBuilder::new().schema_type(Type::String).enum_values(Some(names)).into()
+            }
+        }
+    )*};
+}
+
+schemas! {
+    ProfileName: PROFILE,
+    ReconciliationName: RECONCILIATION,
+    DurabilityName: DURABILITY,
+    QuorumName: QUORUM,
+    DegradedName: DEGRADED,
 }
 
 macro_rules! fields {

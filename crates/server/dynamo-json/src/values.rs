@@ -5,12 +5,14 @@ use std::time::{Duration, UNIX_EPOCH};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use dynamo_messages::{ClusterView, Explanation, MemberView};
-use dynamo_types::{Expiry, Key, WallTime};
+use dynamo_types::{Expiry, Key, NodeId, WallTime};
 use serde::Serialize;
+use utoipa::ToSchema;
 
 /// A key in JSON: a string if the key is UTF-8, else an object with its base64, so that the two
 /// forms cannot be confused.
-#[derive(Debug, Serialize)]
+#[derive(Debug, Serialize, ToSchema)]
+#[schema(as = Key)]
 #[serde(untagged)]
 pub enum KeyBody<'a> {
     /// A key that is UTF-8.
@@ -67,6 +69,10 @@ pub fn share(view: &ClusterView, member: &MemberView) -> f64 {
 pub fn parse_plan_id(text: &str) -> Option<u128> {
     let is_valid = text.len() == 32 && text.bytes().all(|byte| byte.is_ascii_hexdigit());
     u128::from_str_radix(text, 16).ok().filter(|_| is_valid)
+}
+
+pub(crate) fn ids(nodes: &[NodeId]) -> Vec<String> {
+    nodes.iter().map(NodeId::to_string).collect()
 }
 
 fn before(moment: WallTime, milliseconds: u64) -> WallTime {

@@ -3,9 +3,11 @@
 use std::path::Path;
 
 use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
 
 /// A command for a shell, and what it is good for.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, ToSchema)]
+#[schema(as = Advice)]
 pub struct Command {
     pub purpose: String,
     pub command: String,
@@ -15,7 +17,7 @@ pub struct Command {
 
 /// Each thing that a finding may advise. The tests of `dynamo-node` follow every one of them in a
 /// real cluster, and do not compile if one is missing.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Remedy {
     /// Start a node again.

@@ -1,13 +1,16 @@
 //! The overview as clients get it. `docs/operate/admin-api.md` describes its fields.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use dynamo_membership::MemberStatus;
 use dynamo_types::{Instant, NodeId};
 use serde::Serialize;
+use utoipa::ToSchema;
 
 use crate::facts::{Event, Facts, Time};
 use crate::findings::{Finding, Judge, Level};
+use crate::reach::BUCKET_NAMES_MAX;
 use crate::sites::{self, Site};
 use crate::summary::Summary;
 use crate::words::{clause, count};
@@ -16,7 +19,8 @@ use crate::words::{clause, count};
 const SMALL_CLUSTER_MAX: usize = 50;
 
 /// The state of the whole cluster, as one node sees and judges it.
-#[derive(Debug, Serialize)]
+#[derive(Debug, Serialize, ToSchema)]
+#[schema(as = ClusterState)]
 pub struct Overview {
     pub answered_by: String,
     pub time: Time,
@@ -39,11 +43,13 @@ pub struct Overview {
     #[serde(skip)]
     pub awaiting_force: Vec<String>,
     #[serde(skip)]
-    pub facts: Facts,
+    pub facts: Arc<Facts>,
 }
 
-#[derive(Serialize)]
-struct Aged<'a> {
+/// An overview with the age of the members' reports.
+#[derive(Debug, Serialize, ToSchema)]
+#[schema(as = Overview)]
+pub struct AgedOverview<'a> {
     age_ms: u128,
     #[serde(flatten)]
     overview: &'a Overview,
@@ -53,6 +59,29 @@ impl Overview {
     /// Sums the facts up and judges them.
     pub fn of(facts: Facts) -> Self {
         let summary = Summary::of(&facts);
+        Self::judge(Arc::new(facts), summary)
+    }
+
+    /// The overview for a reader who may know only some buckets. It names no other bucket, but the
+    /// findings and `may_stop` still take all buckets into account.
+    #[must_use]
+    pub fn naming_only(&self, is_known: impl Fn(&str) -> bool) -> Self {
+        let mut summary = Summary::of(&self.facts);
+        let mut counts = vec![0];
+        // The default quorum comes first, and the others follow in the order of the facts.
+        for (quorum, names) in summary.quorums[1..].iter_mut().zip(self.facts.buckets.values()) {
+            let known = names.iter().filter(|name| is_known(name));
+            counts.push(known.clone().count());
+            quorum.buckets = known.take(BUCKET_NAMES_MAX).cloned().collect();
+        }
+        let mut overview = Self::judge(Arc::clone(&self.facts), summary);
+        let quorums = &mut overview.summary.quorums;
+        quorums.iter_mut().zip(counts).for_each(|(quorum, count)| quorum.bucket_count = count);
+        quorums.retain(|quorum| quorum.is_default || quorum.bucket_count > 0);
+        overview
+    }
+
+    fn judge(facts: Arc<Facts>, summary: Summary) -> Self {
         let judge = Judge { facts: &facts, summary: &summary };
         let findings = judge.findings();
         let (lost, _) = judge.without_voters().unwrap_or_default();
@@ -79,8 +108,11 @@ impl Overview {
     }
 
     /// The overview with the time that has passed since the members were asked.
-    pub fn aged(&self, now: Instant) -> impl Serialize {
-        Aged { age_ms: now.saturating_since(self.facts.asked_at).as_millis(), overview: self }
+    pub fn aged(&self, now: Instant) -> AgedOverview<'_> {
+        AgedOverview {
+            age_ms: now.saturating_since(self.facts.asked_at).as_millis(),
+            overview: self,
+        }
     }
 }
 

@@ -9,6 +9,7 @@ use dynamo_types::{
     BucketPolicy, BucketSettings, Degraded, Instant, NodeId, QuorumScope, WallTime,
 };
 use serde::{Serialize, Serializer};
+use utoipa::ToSchema;
 
 use crate::advice::Tools;
 use crate::figures::{CopyRefusal, Figures, Traffic};
@@ -120,14 +121,15 @@ impl Facts {
 }
 
 /// A recent change that the answering node has seen.
-#[derive(Debug, Clone, Serialize)]
+#[derive(Debug, Clone, Serialize, ToSchema)]
 pub struct Event {
     pub time: Time,
     pub text: String,
 }
 
 /// A time that is written as in RFC 3339.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, ToSchema)]
+#[schema(value_type = String, format = DateTime)]
 pub struct Time(pub WallTime);
 
 impl Time {

@@ -5,6 +5,7 @@
 
 use dynamo_membership::MemberStatus;
 use serde::Serialize;
+use utoipa::ToSchema;
 
 use crate::advice::Command;
 use crate::copies;
@@ -24,7 +25,7 @@ const REFILL_SECONDS: u64 = 600;
 const SETTLING_SECONDS: u64 = 3600;
 
 /// How urgent a finding is.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Level {
     /// Nothing is wrong.
@@ -36,7 +37,7 @@ pub enum Level {
 }
 
 /// One thing that is wrong, and the commands that help.
-#[derive(Debug, Clone, Serialize)]
+#[derive(Debug, Clone, Serialize, ToSchema)]
 pub struct Finding {
     pub level: Level,
     /// Names the rule for programs. The words may change between releases.

@@ -31,4 +31,4 @@ pub mod testing;
 mod tests;
 pub mod words;
 
-pub use document::Overview;
+pub use document::{AgedOverview, Overview};

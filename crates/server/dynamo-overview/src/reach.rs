@@ -6,15 +6,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use dynamo_membership::MemberStatus;
 use dynamo_types::NodeId;
 use serde::Serialize;
+use utoipa::ToSchema;
 
 use crate::facts::{Facts, Member, Needs};
 use crate::figures::Figures;
 
 /// Names of buckets that one [`Quorum`] lists. A cluster may have thousands.
-const BUCKET_NAMES_MAX: usize = 100;
+pub(crate) const BUCKET_NAMES_MAX: usize = 100;
 
 /// The buckets that share an r and a w, and the partitions in which their requests fail.
-#[derive(Debug, Serialize)]
+#[derive(Debug, Serialize, ToSchema)]
 pub struct Quorum {
     pub r: usize,
     pub w: usize,

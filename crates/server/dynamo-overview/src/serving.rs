@@ -161,8 +161,8 @@ fn buckets(quorums: &[&Quorum]) -> String {
     match (quorums.iter().any(|quorum| quorum.is_default), named) {
         (true, 0) => "buckets without settings".into(),
         (true, _) => format!("buckets without settings and {named} more"),
+        (false, _) if named != names.len() => count(named as u64, "bucket"),
         (false, 1) => format!("bucket {}", list(&names)),
-        (false, _) if named == names.len() => format!("buckets {}", list(&names)),
-        (false, _) => count(named as u64, "bucket"),
+        (false, _) => format!("buckets {}", list(&names)),
     }
 }

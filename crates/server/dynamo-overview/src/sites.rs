@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use serde::Serialize;
+use utoipa::ToSchema;
 
 use crate::facts::Facts;
 use crate::summary::{NodeSummary, Summary};
@@ -13,7 +14,7 @@ pub const ZONES_MAX: usize = 12;
 const FAR_MS: f64 = 10.0;
 
 /// One zone, as the members that answered see it.
-#[derive(Debug, Serialize)]
+#[derive(Debug, Serialize, ToSchema)]
 pub struct Site {
     pub name: String,
     pub nodes: usize,

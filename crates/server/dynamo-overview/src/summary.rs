@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use dynamo_membership::MemberStatus;
 use dynamo_types::NodeId;
 use serde::Serialize;
+use utoipa::ToSchema;
 
 use crate::facts::{Facts, Member, Time};
 use crate::figures::Traffic;
@@ -14,7 +15,7 @@ use crate::reach::{Quorum, Reach};
 pub(crate) const CUT_SECONDS: u64 = 10;
 
 /// The facts in the form that the rules and the page read.
-#[derive(Debug, Serialize)]
+#[derive(Debug, Serialize, ToSchema)]
 pub struct Summary {
     pub totals: Totals,
     pub ring: Ring,
@@ -26,7 +27,7 @@ pub struct Summary {
 }
 
 /// The figures of all members that answered.
-#[derive(Debug, Serialize)]
+#[derive(Debug, Serialize, ToSchema)]
 pub struct Totals {
     pub requests_per_second: f64,
     pub failed_per_second: f64,
@@ -36,7 +37,7 @@ pub struct Totals {
 }
 
 /// The partitions, and how many of their copies are within reach.
-#[derive(Debug, Serialize)]
+#[derive(Debug, Serialize, ToSchema)]
 pub struct Ring {
     version: u64,
     pub replication: usize,
@@ -46,7 +47,7 @@ pub struct Ring {
 }
 
 /// One row of the table of nodes.
-#[derive(Debug, Serialize)]
+#[derive(Debug, Serialize, ToSchema)]
 pub struct NodeSummary {
     #[serde(skip)]
     pub node: NodeId,
@@ -70,7 +71,7 @@ pub struct NodeSummary {
 }
 
 /// Whether a node takes part, as the answering node sees it.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Presence {
     /// The answering node reaches the node.
@@ -84,7 +85,7 @@ pub enum Presence {
 }
 
 /// The partitions that one node has yet to get.
-#[derive(Debug, Serialize)]
+#[derive(Debug, Serialize, ToSchema)]
 pub struct Transfer {
     pub to: String,
     /// The nodes that give these partitions up.

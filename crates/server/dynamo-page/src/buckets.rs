@@ -22,10 +22,13 @@ pub enum Buckets {
     },
     /// The buckets cannot be listed now, for this reason.
     Unknown(String),
+    /// The reader may know none of them.
+    Hidden,
 }
 
 pub(crate) fn section(buckets: &Buckets) -> Html {
     let body = match buckets {
+        Buckets::Hidden => return html!("<section class=buckets></section>"),
         Buckets::Unknown(why) => html!("<p class=quiet>Not known now: {}</p>", why),
         Buckets::Found { sizes, more: false } if sizes.is_empty() => {
             html!("<p class=quiet>No bucket holds a value.</p>")

@@ -32,6 +32,21 @@ pub enum Search {
     Failed(String),
 }
 
+/// How the reader has reached the page.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct Reader {
+    /// Whether the reader has signed in.
+    pub may_sign_out: bool,
+    /// Whether this node serves HTTPS. The links to other nodes assume that they do the same.
+    pub uses_https: bool,
+}
+
+impl Reader {
+    pub(crate) fn scheme(self) -> &'static str {
+        if self.uses_https { "https" } else { "http" }
+    }
+}
+
 /// A page, without its style and script.
 #[derive(Debug)]
 pub struct View {
@@ -76,14 +91,14 @@ pub fn cluster(
     buckets: &Buckets,
     text: &str,
     search: &Search,
-    may_sign_out: bool,
+    reader: Reader,
 ) -> View {
     if overview.facts.copy_refusal().is_some() {
         return refused_copy(overview);
     }
     let (result, key) = match search {
         Search::Nothing => (None, None),
-        Search::Nodes => (Some(nodes::search(overview, text.trim())), None),
+        Search::Nodes => (Some(nodes::search(overview, text.trim(), reader)), None),
         Search::Key(key) => (Some(key.section(overview)), Some(key)),
         Search::Failed(why) => {
             (Some(html!("<h2>Cannot look up {}</h2><p>{}</p>", text, why)), None)
@@ -104,7 +119,7 @@ pub fn cluster(
         overview.answered_by,
         time(overview.time),
         text,
-        unanswered(overview),
+        unanswered(overview, reader),
         top,
         all(result),
         transfers(overview),
@@ -113,7 +128,7 @@ pub fn cluster(
         buckets::section(buckets),
         ring::figure(overview, key),
         events(&overview.events),
-        footer(overview, may_sign_out)
+        footer(overview, reader.may_sign_out)
     );
     let (title, level) = (overview.verdict.title.clone(), overview.verdict.level);
     View { title, level, refresh_seconds: Some(overview.refresh_seconds), body }
@@ -135,11 +150,12 @@ fn refused_copy(overview: &Overview) -> View {
 /// The sign-in form. It tells no more than `/readyz`.
 pub fn signed_out(not_ready: Option<String>, was_refused: bool) -> View {
     let level = if not_ready.is_some() { Level::Look } else { Level::Ok };
-    let refusal = html!("<p class=alarm role=alert>This token is unknown, or may not read.</p>");
+    let refusal =
+        html!("<p class=alarm role=alert>This token is unknown, or lacks the permission.</p>");
     let body = html!(
         "<header><div><p><a href='./'>Dynamo</a></p></div></header>\
          <main class=sign-in><h1>Sign in to see the cluster</h1><p>This node is {}.</p>\
-         <label for=token>A token with the permission <code>read</code></label>\
+         <label for=token>A token with the permission <code>read</code> or <code>monitor</code></label>\
          <form method=post action=sign-in>\
          <input id=token name=token type=password required autofocus><button>Sign in</button></form>\
          {}<p class='alarm unencrypted'>Over plain HTTP, others on the network can read the token.</p>\
@@ -192,10 +208,11 @@ fn brief_verdict(verdict: &Finding) -> Html {
 }
 
 /// The verdict that the script reveals when this node stops answering.
-fn unanswered(overview: &Overview) -> Html {
+fn unanswered(overview: &Overview, reader: Reader) -> Html {
     let others =
         overview.summary.nodes.iter().filter(|n| n.is_up() && n.node != overview.facts.own);
-    let links = others.map(|n| html!(" <a href='http://{}/'>{}</a>", n.http_address, n.name));
+    let links = others
+        .map(|n| html!(" <a href='{}://{}/'>{}</a>", reader.scheme(), n.http_address, n.name));
     html!(
         "<section id=unanswered class='verdict act' role=alert data-icon='{}' hidden>\
          {}<h1>{} does not answer</h1><p>Below is what it saw at {}. Ask another node:{}</p></section>",

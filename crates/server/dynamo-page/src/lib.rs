@@ -16,4 +16,4 @@ mod tests;
 
 pub use buckets::Buckets;
 pub use key::FoundKey;
-pub use layout::{Search, View, cluster, signed_out};
+pub use layout::{Reader, Search, View, cluster, signed_out};

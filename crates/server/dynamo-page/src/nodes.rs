@@ -9,6 +9,7 @@ use dynamo_overview::words::{count, decimal, duration, gigabytes, number};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 
 use crate::html::{Html, all, html};
+use crate::layout::Reader;
 
 /// This many rows fit beside the ring.
 const ROWS_MAX: usize = 12;
@@ -43,10 +44,10 @@ pub(crate) fn zones(overview: &Overview, max: usize) -> Option<BTreeMap<&str, Ve
 }
 
 /// The node of this name or id, or else all whose name, zone or address contains the text.
-pub(crate) fn search(overview: &Overview, text: &str) -> Html {
+pub(crate) fn search(overview: &Overview, text: &str, reader: Reader) -> Html {
     let nodes = &overview.summary.nodes;
     if let Some(node) = nodes.iter().find(|node| node.name == text || node.id == text) {
-        return details(overview, node);
+        return details(overview, node, reader);
     }
     let fits =
         |n: &&NodeSummary| [&n.name, &n.zone, &n.http_address].iter().any(|f| f.contains(text));
@@ -62,7 +63,7 @@ pub(crate) fn search(overview: &Overview, text: &str) -> Html {
     )
 }
 
-fn details(overview: &Overview, node: &NodeSummary) -> Html {
+fn details(overview: &Overview, node: &NodeSummary, reader: Reader) -> Html {
     let advice = match (node.is_up(), node.may_stop) {
         (true, true) => "It may stop: reads and writes go on.",
         (true, false) => "Keep it running, or some keys cannot be read.",
@@ -70,14 +71,15 @@ fn details(overview: &Overview, node: &NodeSummary) -> Html {
     };
     html!(
         "<h2>{0}</h2><p>{1}</p>{2}<p>Zone {3}, version {4}, id <code>{5}</code>.<br>\
-         <a href='http://{6}/'>The cluster as {0} sees it, at {6}</a></p>",
+         <a href='{7}://{6}/'>The cluster as {0} sees it, at {6}</a></p>",
         node.name,
         advice,
         table(overview, &[node]),
         node.zone,
         node.version.as_deref().unwrap_or("unknown"),
         node.id,
-        node.http_address
+        node.http_address,
+        reader.scheme()
     )
 }
 

@@ -12,7 +12,8 @@ use crate::layout::{self, Search};
 
 fn page(facts: Facts, text: &str, search: &Search) -> String {
     let buckets = crate::Buckets::Found { sizes: Vec::new(), more: false };
-    layout::cluster(&Overview::of(facts), &buckets, text, search, false).document(None)
+    layout::cluster(&Overview::of(facts), &buckets, text, search, layout::Reader::default())
+        .document(None)
 }
 
 /// A key whose replicas hold these versions, and are stale or not.

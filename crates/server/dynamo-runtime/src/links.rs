@@ -1,13 +1,16 @@
 //! The open links: one to each reachable member, and those of unknown nodes and native clients.
 
 use std::collections::BTreeMap;
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use bytes::Bytes;
+use dynamo_config::access::Credential;
 use dynamo_messages::{Envelope, PeerMessage, encode_peer};
 use dynamo_service::metrics::LinkCounters;
+use dynamo_service::permissions;
 use dynamo_service::quota::Quota;
-use dynamo_transport::{Lane, Link, LinkId, LinkSender, Role};
+use dynamo_transport::{Lane, Link, LinkId, LinkSender};
 use dynamo_types::{Format, NodeId};
 use dynamo_versioning::Hlc;
 
@@ -18,7 +21,8 @@ const SENDING_BYTES_MIN: usize = 8 * dynamo_types::limits::OBJECT_BYTES_MAX;
 #[derive(Debug)]
 pub(crate) struct ClientLink {
     pub(crate) sender: LinkSender,
-    pub(crate) role: Role,
+    pub(crate) credential: Credential,
+    pub(crate) address: SocketAddr,
     /// The newest format that both ends know.
     pub(crate) format: Format,
     /// The places of `native.requests_max`, for this client alone.
@@ -68,9 +72,13 @@ impl Links {
                 Peer::Node(node)
             }
             None => {
-                let (role, places) = (link.peer.role, Quota::new(self.client_requests_max));
-                let format = Format(link.version);
-                let client = ClientLink { sender: link.sender, role, format, places };
+                let client = ClientLink {
+                    credential: permissions::of_certificate(&link.peer, link.is_read_only()),
+                    address: link.remote_address,
+                    sender: link.sender,
+                    format: Format(link.version),
+                    places: Quota::new(self.client_requests_max),
+                };
                 self.clients.insert(link.id, client);
                 Peer::Client
             }

@@ -1,20 +1,24 @@
 //! Native clients: requests in frames over QUIC, many at once on one link.
 //!
-//! A client's certificate says what it may do: role `client` reads and writes objects, and role
-//! `admin` also changes the settings of buckets and the members. The node closes the link of a
-//! client that sends an undecodable frame.
+//! A client's certificate says what it may do: `read`, also `write`, or as `admin` also change the
+//! settings of buckets and the members. The node closes the link of a client that sends an
+//! undecodable frame.
+
+use std::net::SocketAddr;
 
 use bytes::Bytes;
-use dynamo_config::access::Access;
+use dynamo_config::access::Permission;
 use dynamo_config::settings::Settings;
 use dynamo_messages::encoding::{ClientFrame, decode_client, encode_client};
 use dynamo_messages::listing::LISTING_FROM;
 use dynamo_messages::{EXTRAS_FROM, Failure, Invalid, Reply, Request, TYPES_FROM, Updated};
+use dynamo_service::audit::{self, Entry, Occasion};
 use dynamo_service::clock::Clock;
 use dynamo_service::input::NodeHandle;
 use dynamo_service::metrics::{Protocol, Route};
+use dynamo_service::permissions::Operation;
 use dynamo_service::problem::ProblemKind;
-use dynamo_service::{Caller, Door, Ticket, permissions};
+use dynamo_service::{Door, Ticket};
 use dynamo_transport::{Lane, LinkId, SendError};
 use dynamo_types::Instant;
 
@@ -44,6 +48,18 @@ pub(crate) struct Call {
     /// The client's own id for the request.
     id: u64,
     ticket: Ticket,
+    /// Only the few requests that the audit log records have a note.
+    note: Option<Box<AuditNote>>,
+}
+
+/// What the audit log needs once the reply is known. The link may be gone by then.
+#[derive(Debug)]
+struct AuditNote {
+    occasion: Occasion,
+    principal: String,
+    address: SocketAddr,
+    operation: &'static str,
+    details: Option<String>,
 }
 
 impl NativeServer {
@@ -75,15 +91,25 @@ impl NativeServer {
                 return None;
             }
         };
-        let mut call = Call { link, id, ticket: Ticket::new(Route::of_native(&request), now) };
         let client = links.client(link)?;
-        let (caller, needed) =
-            (Caller::Certificate(client.role), permissions::for_request(&request));
-        let refusal = if call.ticket.take_place(&client.places).is_err() {
+        let operation = Operation::of(&request);
+        let is_allowed = client.credential.check(operation.needs, None).is_ok();
+        let note = (!is_allowed || operation.needs == Permission::Admin).then(|| {
+            Box::new(AuditNote {
+                occasion: if is_allowed { Occasion::Administration } else { Occasion::Refusal },
+                principal: client.credential.principal.clone(),
+                address: client.address,
+                operation: operation.name,
+                details: is_allowed.then(|| audit::details(&request)).flatten(),
+            })
+        });
+        let mut call =
+            Call { link, id, ticket: Ticket::new(Route::of_native(&request), now), note };
+        let refusal = if !is_allowed {
+            forbidden(&request)
+        } else if call.ticket.take_place(&client.places).is_err() {
             links.counters.client_requests_over_cap += 1;
             overloaded()
-        } else if self.door.authorize(caller, needed) != Access::Granted {
-            forbidden(&request)
         } else if !has_room {
             overloaded()
         } else {
@@ -143,6 +169,19 @@ impl NativeServer {
         if !matches!(sent, Some(Ok(()))) {
             links.counters.replies_lost += 1;
         }
+        if let Some(note) = call.note {
+            if note.occasion == Occasion::Refusal {
+                problem = Some(ProblemKind::Forbidden);
+            }
+            self.door.audit(&Entry {
+                occasion: note.occasion,
+                principal: Some(&note.principal),
+                address: note.address,
+                operation: note.operation,
+                details: note.details.as_deref(),
+                problem,
+            });
+        }
         self.door.finish(call.ticket, problem);
     }
 }
@@ -174,17 +213,19 @@ pub(crate) fn overloaded() -> Reply {
     Reply::Failed(Failure::Overloaded { retry_after_ms: RETRY_AFTER_MS })
 }
 
-/// The answer to a client that lacks the role `admin`.
+/// The answer to a client whose role does not allow the request. Released clients know no failure
+/// for that, so it is the nearest kind of invalid request.
 fn forbidden(request: &Request) -> Reply {
-    let (reason, what) =
-        if matches!(request.plain(), Request::PutBucket { .. } | Request::RemoveBucket { .. }) {
+    let needs = Operation::of(request).needs;
+    let (reason, what) = match request.plain() {
+        _ if needs != Permission::Admin => (Invalid::Option, "this request"),
+        Request::PutBucket { .. } | Request::RemoveBucket { .. } => {
             (Invalid::Settings, "changing bucket settings")
-        } else if matches!(request.plain(), Request::DeleteKeys { .. }) {
-            (Invalid::Settings, "deleting a bucket")
-        } else {
-            (Invalid::Change, "a membership change")
-        };
-    let detail = format!("{what} needs a certificate of role admin");
+        }
+        Request::DeleteKeys { .. } => (Invalid::Settings, "deleting a bucket"),
+        _ => (Invalid::Change, "a membership change"),
+    };
+    let detail = format!("{what} needs a certificate of role {}", needs.name());
     Reply::Failed(Failure::Invalid { reason, detail })
 }
 

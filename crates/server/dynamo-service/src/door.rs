@@ -1,11 +1,10 @@
-//! What every listener does with a request besides parsing it: permission, room and counting.
+//! What every listener does with a request besides parsing it: room, counting and auditing.
 
 use std::time::Duration;
 
-use dynamo_config::access::{Access, AccessTable, Permission};
-use dynamo_transport::Role;
 use dynamo_types::Instant;
 
+use crate::audit::{Audit, Entry};
 use crate::clock::Clock;
 use crate::input::NodeHandle;
 use crate::metrics::{Protocol, RequestMetrics, Route};
@@ -20,21 +19,10 @@ pub struct Door {
     protocol: Protocol,
     clock: Clock,
     metrics: RequestMetrics,
-    /// `None` if the listener accepts no tokens.
-    tokens: Option<AccessTable>,
+    audit: Audit,
     request_bytes: Quota,
     /// Separate from `request_bytes`, so that slow readers cannot block writes.
     reply_bytes: Quota,
-}
-
-/// How a client identifies itself.
-#[derive(Clone, Copy)]
-#[expect(missing_debug_implementations, reason = "no log line may show a token")]
-pub enum Caller<'a> {
-    /// By a token, if the client has sent one.
-    Token(Option<&'a [u8]>),
-    /// By a certificate with this role, which TLS has verified.
-    Certificate(Role),
 }
 
 /// The bound that a request has reached. The client may try again soon.
@@ -61,28 +49,13 @@ impl Door {
     /// Requests may hold `bytes_max` of memory, and replies as much again.
     pub fn new(node: &NodeHandle, protocol: Protocol, clock: Clock, bytes_max: usize) -> Self {
         let (request_bytes, reply_bytes) = (Quota::new(bytes_max), Quota::new(bytes_max));
-        let metrics = node.metrics.clone();
-        Self { protocol, clock, metrics, tokens: None, request_bytes, reply_bytes }
+        let (metrics, audit) = (node.metrics.clone(), node.audit());
+        Self { protocol, clock, metrics, audit, request_bytes, reply_bytes }
     }
 
-    /// Accepts the tokens of this table. Without a table, every [`Caller::Token`] is unknown.
-    #[must_use]
-    pub fn with_tokens(self, tokens: AccessTable) -> Self {
-        Self { tokens: Some(tokens), ..self }
-    }
-
-    /// Decides whether the caller has the permission. Only the role `admin` has [`Permission::Admin`].
-    #[must_use]
-    pub fn authorize(&self, caller: Caller<'_>, needed: Permission) -> Access {
-        match caller {
-            Caller::Token(token) => {
-                self.tokens.as_ref().map_or(Access::Unknown, |tokens| tokens.decide(token, needed))
-            }
-            Caller::Certificate(role) if needed == Permission::Admin && role != Role::Admin => {
-                Access::Forbidden { principal: format!("*{}", role.suffix()) }
-            }
-            Caller::Certificate(_) => Access::Granted,
-        }
+    /// Writes a line of the audit log.
+    pub fn audit(&self, entry: &Entry<'_>) {
+        self.audit.record(self.protocol, entry);
     }
 
     /// Reserves memory for a body, before the listener reads it.
@@ -162,10 +135,5 @@ mod tests {
         assert!(door.reserve_frame(1).is_ok() && door.reserve_reply(SMALL_BYTES_MAX + 1).is_ok());
         drop(alone);
         assert!(door.reserve_body(100).is_ok());
-    }
-
-    #[test]
-    fn a_door_without_a_table_accepts_no_token() {
-        assert_eq!(door().authorize(Caller::Token(None), Permission::Read), Access::Unknown);
     }
 }

@@ -8,6 +8,7 @@ use dynamo_types::Instant;
 use thiserror::Error;
 use tokio::sync::{mpsc, oneshot};
 
+use crate::audit::Audit;
 use crate::metrics::RequestMetrics;
 pub use crate::metrics::status::NodeStatus;
 use dynamo_overview::Overview;
@@ -66,6 +67,7 @@ pub struct NodeHandle {
     is_copy: Arc<AtomicBool>,
     /// Shared by all listeners, which each count their own clients.
     pub(crate) metrics: RequestMetrics,
+    audit: Audit,
 }
 
 impl NodeHandle {
@@ -73,7 +75,14 @@ impl NodeHandle {
     #[must_use]
     pub fn channel(inputs_max: usize) -> (Self, mpsc::Receiver<Input>) {
         let (inputs, receiver) = mpsc::channel(inputs_max.max(1));
-        (Self { inputs, is_copy: Arc::default(), metrics: RequestMetrics::default() }, receiver)
+        let (is_copy, metrics, audit) = Default::default();
+        (Self { inputs, is_copy, metrics, audit }, receiver)
+    }
+
+    /// The audit log that the doors of all listeners write to.
+    #[must_use]
+    pub fn audit(&self) -> Audit {
+        self.audit.clone()
     }
 
     /// Sends a request and waits for the reply, which the node gives within the request's timeout.

@@ -12,20 +12,24 @@
 //! 2. Its address and limits in `settings/table.rs` of `dynamo-config`, which generates the manual.
 //! 3. A variant of [`metrics::Protocol`], also in `Protocol::ALL`.
 //! 4. A start and a stop in the `run.rs` of `dynamo-node`, which hands it an [`input::NodeHandle`],
-//!    the [`clock::Clock`] and the settings. From these it makes its [`Door`]. If it accepts tokens,
-//!    `reload.rs` must replace them. Beyond loopback, refuse to start without tokens, as HTTP does.
+//!    the [`clock::Clock`] and the settings. From these it makes its [`Door`]. It also gets clones of
+//!    the node's table of tokens and of its `dynamo_tls::Acceptor`, which every reload updates.
+//!    Beyond loopback, refuse to start without tokens, as HTTP does.
 //!
 //! For each request:
 //!
 //! 1. [`Ticket::new`] notes its arrival.
-//! 2. [`Door::authorize`] checks the permission that [`permissions::for_request`] names.
+//! 2. The table of tokens, or [`permissions::of_certificate`], gives the client's `Credential`. That
+//!    checks the bucket, and the permission that [`permissions::Operation`] names.
 //! 3. [`Ticket::take_place`] and [`Door::reserve_body`] reserve room, before the body is read.
 //! 4. [`input::NodeHandle::ask`] turns a `Request` into a `Reply`. A new operation is a new variant
 //!    of both, with a row in [`permissions`].
 //! 5. [`Door::reserve_reply`] reserves room for a reply that holds values.
 //! 6. [`Door::finish`] counts the request, with the [`problem::ProblemKind`] of a refusal or failure.
 //!    A listener waits for the reply and counts it even if the client has given up.
+//! 7. [`Door::audit`] logs a refusal, a sign-in, or a request that needs the permission `admin`.
 
+pub mod audit;
 pub mod clock;
 mod door;
 pub mod input;
@@ -35,5 +39,5 @@ pub mod permissions;
 pub mod problem;
 pub mod quota;
 
-pub use door::{Caller, Door, NoRoom, Ticket};
+pub use door::{Door, NoRoom, Ticket};
 pub use member_names::MemberNames;

@@ -1,46 +1,68 @@
-//! The permission that each request needs, over HTTP and from native clients.
+//! The permission that each request needs, and those that a client's certificate grants.
+//!
+//! A test keeps `docs/operate/permissions.md` equal to what a node answers to each operation.
 
-use dynamo_config::access::Permission;
+use dynamo_config::access::{Credential, Permission};
 use dynamo_messages::Request;
-use http::Method;
+use dynamo_transport::{PeerIdentity, Role};
 
-/// Paths that need no token, because they tell nothing about the data or check a cookie instead.
-const OPEN_PATHS: &[&str] = &["/healthz", "/readyz", "/", "/sign-in", "/sign-out"];
+/// A kind of request.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Operation {
+    /// Its name in the audit log and in the manual.
+    pub name: &'static str,
+    /// The permission that it needs.
+    pub needs: Permission,
+}
 
-macro_rules! permissions {
-    ($($permission:ident: $methods:pat, $prefix:literal, $requests:pat,)*) => {
-        /// The permission that an HTTP request needs; `None` if everyone may make it.
-        pub fn for_http(method: &Method, path: &str) -> Option<Permission> {
-            match *method {
-                _ if OPEN_PATHS.contains(&path) => None,
-                $($methods if path.starts_with($prefix) => Some(Permission::$permission),)*
-                _ => Some(Permission::Admin),
-            }
-        }
+macro_rules! operations {
+    ($($needs:ident $name:literal: $request:pat $(if $condition:expr)?,)*) => {
+        impl Operation {
+            /// Every kind of request.
+            pub const ALL: &'static [Self] = &[$(Self { name: $name, needs: Permission::$needs },)*];
 
-        /// The permission that a decoded request needs.
-        pub fn for_request(request: &Request) -> Permission {
-            match request {
-                Request::Extended { request, .. } => for_request(request),
-                Request::Update(update) if update.is_read() => Permission::Read,
-                $($requests => Permission::$permission,)*
+            /// The kind of a decoded request. The first row that matches decides.
+            pub fn of(request: &Request) -> Self {
+                match request {
+                    Request::Extended { request, .. } => Self::of(request),
+                    $($request $(if $condition)? => Self { name: $name, needs: Permission::$needs },)*
+                }
             }
         }
     };
 }
 
-// Permission: HTTP methods, path prefix, native requests. The first matching row decides, and an
-// HTTP request that matches no row needs `Admin`.
-permissions! {
-    Read: Method::GET | Method::HEAD | Method::OPTIONS, "",
-        Request::Get { .. } | Request::List { .. } | Request::ListFrom { .. } | Request::Explain { .. }
-        | Request::GetBucket { .. } | Request::ListBuckets | Request::BucketSizes { .. }
-        | Request::Cluster | Request::Ring | Request::Transfers | Request::Overview,
-    Write: _, "/v1/kv/",
-        Request::Mutate(_) | Request::Renew { .. } | Request::Update(_),
-    Admin: _, "/v1/buckets/",
-        Request::PutBucket { .. } | Request::RemoveBucket { .. } | Request::DeleteKeys { .. },
-    Admin: _, "/v1/cluster/",
-        Request::PlanChange { .. } | Request::CommitChange { .. }
-        | Request::CancelMoves | Request::ForceMoves { .. },
+operations! {
+    Read "Get": Request::Get { .. },
+    Read "List": Request::List { .. },
+    Read "ListFrom": Request::ListFrom { .. },
+    Read "Explain": Request::Explain { .. },
+    Write "Mutate": Request::Mutate(_),
+    Write "Renew": Request::Renew { .. },
+    Read "Update (reading)": Request::Update(update) if update.is_read(),
+    Write "Update": Request::Update(_),
+    Read "GetBucket": Request::GetBucket { .. },
+    Read "ListBuckets": Request::ListBuckets,
+    Read "BucketSizes": Request::BucketSizes { .. },
+    Admin "PutBucket": Request::PutBucket { .. },
+    Admin "DeleteKeys": Request::DeleteKeys { .. },
+    Admin "RemoveBucket": Request::RemoveBucket { .. },
+    Monitor "Overview": Request::Overview,
+    Read "Cluster": Request::Cluster,
+    Read "Ring": Request::Ring,
+    Read "Transfers": Request::Transfers,
+    Admin "PlanChange": Request::PlanChange { .. },
+    Admin "CommitChange": Request::CommitChange { .. },
+    Admin "CancelMoves": Request::CancelMoves,
+    Admin "ForceMoves": Request::ForceMoves { .. },
+}
+
+/// What a native client may do. Its principal is the name in its certificate.
+pub fn of_certificate(peer: &PeerIdentity, is_read_only: bool) -> Credential {
+    let permissions = match peer.role {
+        _ if is_read_only => [Permission::Read].into(),
+        Role::Client | Role::Node => [Permission::Read, Permission::Write].into(),
+        Role::Admin => Permission::ALL.into(),
+    };
+    Credential::without_token(peer.dns_name(), permissions)
 }

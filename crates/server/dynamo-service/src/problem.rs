@@ -53,6 +53,8 @@ problems! {
     InvalidSettings = BAD_REQUEST, "invalid-settings", "The bucket settings are invalid";
     /// A malformed membership change.
     InvalidChange = BAD_REQUEST, "invalid-change", "The membership change is malformed";
+    /// Plain HTTP at a port that serves HTTPS.
+    HttpsRequired = BAD_REQUEST, "https-required", "This port serves only HTTPS";
     /// No credential, or an unknown one.
     Unauthorized = UNAUTHORIZED, "unauthorized", "A valid credential is needed";
     /// A credential that does not allow this.

@@ -63,7 +63,8 @@ const COLUMNS: &str = "| key | form | default | meaning, and the reason for the 
 |---|---|---|---|";
 
 const TOKENS: &str = "Who may use HTTP: each entry has `principal` (a name for the log), `token` \
-or `token_file`, and `permissions`, some of \"read\", \"write\", \"admin\".";
+or `token_file`, and `permissions`, some of \"read\", \"write\", \"admin\", \"monitor\". \
+`buckets` limits it to some buckets.";
 
 const HEAD: &str = r#"# Configure a node
 
@@ -99,14 +100,14 @@ An unknown variable causes only a warning, because Kubernetes sets `DYNAMO_PORT`
 
 ## Reload
 
-At SIGHUP, or `systemctl reload dynamo`, a node reads `http.tokens` with their files, `log.filter` and its certificate
-again. Connections stay open. The log reports the result:
+At SIGHUP, or `systemctl reload dynamo`, a node reads `http.tokens` with their files, `log.filter` and its certificates
+again, also that of `http.tls`. Connections stay open. The log reports the result:
 
 | the log says | meaning |
 |---|---|
 | `reloaded tokens, certificate and log filter` | All three are in use. |
-| `cannot reload` | Nothing has changed. A file is invalid, the key or the cluster secret differs, or the last token was removed. |
-| `other settings have changed too` | Those settings apply after a restart. |
+| `cannot reload` | Nothing has changed. A file is invalid or expired, the node's key or the cluster secret differs, or the last token was removed. |
+| `other settings have changed too` | Those settings apply after a restart. So does turning HTTPS on or off. |
 
 ## Files
 
@@ -150,17 +151,26 @@ To give an application a token of its own:
 [[http.tokens]]
 principal = "shop"              # a name for the log
 token_file = "shop-token"       # or token = "…"; at least 16 characters
-permissions = ["read", "write"] # some of read, write, admin
+permissions = ["read", "write"] # some of read, write, admin, monitor
+buckets = ["carts", "shop-*"]   # without this line, all buckets
 ```
 
 Once there is an entry, every request to `/v1/…` and `/metrics` needs the header `Authorization: Bearer TOKEN`.
 
 | permission | allows |
 |---|---|
-| `read` | GET and HEAD |
-| `write` | PUT and DELETE of objects |
+| `monitor` | `/metrics`, `/v1/overview` and the page, without its keys and its table of buckets |
+| `read` | the same, and every other GET and HEAD |
+| `write` | PUT, PATCH and DELETE of objects |
 | `admin` | changes of bucket settings, the deletion of a bucket, and everything below `/v1/cluster/`, which changes the members |
 
-`/healthz` and `/readyz` need no token: they tell nothing about the data. Without an entry, a node on a loopback address
-serves everyone on its machine, and a node on any other address starts only with `http.insecure = true`.
+`write` and `admin` include no other permission. [Permissions](permissions.md) has every route.
+
+A token with `buckets` uses only those: each entry is a name, such as `carts` or `@redis-0`, or the beginning of names and
+a `*`. The lists of buckets, the overview and the page name no other bucket. Such a token cannot change the members, even
+with `admin`.
+
+`/healthz`, `/readyz` and `/v1/openapi.json` need no token: they tell nothing about the data. Without an entry, a node on
+a loopback address serves everyone on its machine, and a node on any other address starts only with
+`http.insecure = true`. Beyond loopback, a node warns if it takes tokens without [HTTPS](deploy.md#https).
 "#;

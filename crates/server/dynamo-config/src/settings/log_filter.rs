@@ -3,8 +3,12 @@
 use tracing_subscriber::EnvFilter;
 use tracing_subscriber::filter::LevelFilter;
 
+/// The target of the audit log. It does not begin with `dynamo`, so `dynamo=warn` leaves it alone.
+pub const AUDIT_TARGET: &str = "audit";
+
 /// Name prefixes of the crates that log. `EnvFilter` takes any unknown word for a crate.
-const TARGETS: [&str; 7] = ["dynamo", "quinn", "rustls", "foca", "hyper", "axum", "tokio"];
+const TARGETS: [&str; 8] =
+    [AUDIT_TARGET, "dynamo", "quinn", "rustls", "foca", "hyper", "axum", "tokio"];
 
 /// The modules of `dynamo-node` that released filters may name, each with a place of its code now.
 const MOVED: [(&str, &str); 6] = [
@@ -17,6 +21,7 @@ const MOVED: [(&str, &str); 6] = [
 ];
 
 /// Targets that the filter does not name log warnings and errors, unless it has a level for all.
+/// The audit log stays on, unless the filter names it or is `off`.
 pub fn parse_filter(text: &str) -> Result<EnvFilter, String> {
     let refused = || {
         format!(
@@ -34,6 +39,10 @@ pub fn parse_filter(text: &str) -> Result<EnvFilter, String> {
     }
     if !parts.iter().any(is_level) {
         parts.push("warn");
+    }
+    let audit = format!("{AUDIT_TARGET}=info");
+    if !parts.iter().any(|part| part.parse::<LevelFilter>().is_ok_and(|l| l == LevelFilter::OFF)) {
+        parts.insert(0, &audit);
     }
     // Of two directives for one target the later wins. So the translations come first, and among
     // them those of the shorter, less specific targets.
@@ -119,11 +128,12 @@ mod tests {
     #[test]
     fn only_a_level_for_all_targets_hides_warnings() {
         for (text, expected) in [
-            ("", "warn"),
+            ("", "audit=info,warn"),
             ("OFF", "off"),
-            ("level=debug", "level=debug,warn"),
-            ("dynamo_transport", "dynamo_transport=trace,warn"),
-            ("error, quinn=debug", "quinn=debug,error"),
+            ("level=debug", "level=debug,audit=info,warn"),
+            ("dynamo_transport", "dynamo_transport=trace,audit=info,warn"),
+            ("error, quinn=debug", "quinn=debug,audit=info,error"),
+            ("info,audit=off", "audit=off,info"),
         ] {
             assert_eq!(parse_filter(text).unwrap().to_string(), expected);
         }

@@ -212,6 +212,28 @@ pub static SETTINGS: &[Setting] = &[
         apply: |s, g| g.boolean().map(|v| s.http.insecure = v),
     },
     Setting {
+        key: "http.tls.certificate",
+        kind: Kind::Path,
+        default: "",
+        reason: "A PEM file with the certificate for HTTPS, followed by those of intermediate \
+                 authorities. With this and `http.tls.key`, `http.address` serves only HTTPS.",
+        apply: |s, g| {
+            s.http.tls.certificate = g.path_or_none();
+            Ok(())
+        },
+    },
+    Setting {
+        key: "http.tls.key",
+        kind: Kind::Path,
+        default: "",
+        reason: "A PEM file with the private key of that certificate, without a passphrase. ECDSA \
+                 P-256 costs the node least in a handshake.",
+        apply: |s, g| {
+            s.http.tls.key = g.path_or_none();
+            Ok(())
+        },
+    },
+    Setting {
         key: "http.hosts",
         kind: Kind::List,
         default: "",
@@ -224,7 +246,7 @@ pub static SETTINGS: &[Setting] = &[
         kind: Kind::Duration,
         default: "10s",
         reason: "How long the head of a request may take from its first byte, so that half-sent \
-                 requests do not pile up.",
+                 requests do not pile up. A TLS handshake may take as long.",
         apply: |s, g| g.duration(MILLISECOND..=HOUR).map(|v| s.http.header_timeout = v),
     },
     Setting {
@@ -361,7 +383,8 @@ pub static SETTINGS: &[Setting] = &[
         reason: "Which lines are logged: `off`, `error`, `warn`, `info`, `debug` or `trace`, and \
                  `target=level` pairs, separated by commas. Without a level for all targets, the \
                  others log at `warn`. A warning or error appears at most 30 times a minute, and \
-                 one line counts the rest.",
+                 one line counts the rest. The audit log stays on unless the filter is `off` or has \
+                 `audit=off`.",
         apply: |s, g| g.log_filter().map(|v| s.log_filter = v),
     },
     Setting {

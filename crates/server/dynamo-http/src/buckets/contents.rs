@@ -5,34 +5,18 @@ use std::sync::Arc;
 
 use axum::body::Body;
 use axum::extract::State;
+use dynamo_config::access::BucketScope;
 use dynamo_json::{DeletionBody, SizeBody};
 use dynamo_messages::{BucketSize, Options, Reply, Request};
 use dynamo_types::{Bucket, BucketPolicy, BucketSettings, Key, Profile};
 use http::{Response, Uri};
-use serde::Serialize;
 
-use super::BucketBody;
+use super::{BucketBody, BucketsBody, ListedBucketBody};
+use crate::openapi::parameters::{AfterKey, InBucket, QuorumSizes, StrictQuorum, Timeout};
 use crate::problem::Problem;
 use crate::router::{json, unexpected};
 use crate::state::HttpState;
 use crate::target::{self, Query};
-
-#[derive(Serialize)]
-struct AllBucketsBody<'a> {
-    buckets: Vec<SizedBucketBody<'a>>,
-    more: bool,
-    /// The `after` parameter of the next page.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    next: Option<&'a str>,
-}
-
-#[derive(Serialize)]
-struct SizedBucketBody<'a> {
-    #[serde(flatten)]
-    bucket: BucketBody<'a>,
-    #[serde(flatten)]
-    size: SizeBody,
-}
 
 /// A page of the buckets that hold values, and the bucket after which the next page begins.
 pub(crate) async fn sizes(
@@ -46,40 +30,72 @@ pub(crate) async fn sizes(
     }
 }
 
+/// Like [`sizes`], but only with the buckets of the scope. The page's end must not name another
+/// bucket either, so a page that would be empty goes on to the next.
+async fn sizes_within(
+    state: &HttpState,
+    scope: &BucketScope,
+    mut after: Option<Bucket>,
+    options: Options,
+) -> Result<(Vec<BucketSize>, Option<Bucket>), Problem> {
+    loop {
+        let (mut sizes, next) = sizes(state, after, options).await?;
+        sizes.retain(|size| scope.contains(size.bucket.as_str()));
+        if next.as_ref().is_none_or(|next| scope.contains(next.as_str())) {
+            return Ok((sizes, next));
+        }
+        if let Some(last) = sizes.iter().map(|size| &size.bucket).max().cloned() {
+            return Ok((sizes, Some(last)));
+        }
+        after = next;
+    }
+}
+
 /// `GET /v1/buckets?all=true`.
 pub(super) async fn list_all(
     state: &HttpState,
+    scope: &BucketScope,
     mut query: Query,
 ) -> Result<Response<Body>, Problem> {
     let after = query.after(Bucket::new)?;
     let options = query.options(state.facts.replication)?;
     query.finish()?;
-    let (sizes, next) = sizes(state, after.clone(), options).await?;
+    let (sizes, next) = sizes_within(state, scope, after.clone(), options).await?;
     let (reply, extras) = state.ask(Request::ListBuckets).await?.into_parts();
     let Reply::Buckets(with_settings) = reply else { return Err(unexpected(reply)) };
 
     let defaults = BucketSettings::of_profile(Profile::default(), state.facts.replication);
     let mut buckets = BTreeMap::new();
     for (index, (bucket, settings, version)) in with_settings.iter().enumerate() {
-        if Some(bucket) > after.as_ref() && next.as_ref().is_none_or(|last| bucket <= last) {
+        let is_on_page =
+            Some(bucket) > after.as_ref() && next.as_ref().is_none_or(|last| bucket <= last);
+        if is_on_page && scope.contains(bucket.as_str()) {
             let body =
                 BucketBody::new(&state.facts, bucket, settings, extras.policy(index), *version);
-            buckets.insert(bucket, SizedBucketBody { bucket: body, size: SizeBody::EMPTY });
+            buckets.insert(bucket, ListedBucketBody { bucket: body, size: Some(SizeBody::EMPTY) });
         }
     }
     for BucketSize { bucket, keys, bytes, is_exact } in &sizes {
-        let plain = || SizedBucketBody {
+        let plain = || ListedBucketBody {
             bucket: BucketBody::new(&state.facts, bucket, &defaults, BucketPolicy::default(), 0),
-            size: SizeBody::EMPTY,
+            size: None,
         };
         let size = SizeBody { keys: *keys, bytes: *bytes, exact: *is_exact };
-        buckets.entry(bucket).or_insert_with(plain).size = size;
+        buckets.entry(bucket).or_insert_with(plain).size = Some(size);
     }
     let (buckets, next) = (buckets.into_values().collect(), next.as_ref().map(Bucket::as_str));
-    Ok(json(&AllBucketsBody { buckets, more: next.is_some(), next }))
+    Ok(json(&BucketsBody { buckets, more: Some(next.is_some()), next }))
 }
 
-/// `DELETE /v1/buckets/{bucket}`: deletes a page of keys, and after the last page the settings.
+/// Delete a bucket
+///
+/// One call deletes a page of keys. After the last page, it also removes the settings.
+#[utoipa::path(
+    delete, path = "/v1/buckets/{bucket}", operation_id = "delete_bucket",
+    params(InBucket, AfterKey, QuorumSizes, StrictQuorum, Timeout),
+    tag = "buckets",
+    responses((status = 200, description = "Call again while `more` is true.", body = DeletionBody<'_>)),
+)]
 pub(crate) async fn delete(
     State(state): State<Arc<HttpState>>,
     uri: Uri,

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use dynamo_config::access::{Credential, Permission};
 use dynamo_messages::Options;
 use dynamo_page::Buckets;
 use dynamo_types::Instant;
@@ -22,7 +23,27 @@ const RETRY_AFTER: Duration = Duration::from_secs(10);
 #[derive(Debug, Default)]
 pub(crate) struct LastCensus(Mutex<Option<(Arc<Buckets>, Instant)>>);
 
-pub(super) async fn buckets(state: &HttpState) -> Arc<Buckets> {
+/// The buckets that this reader may know.
+pub(super) async fn buckets(state: &HttpState, reader: &Credential) -> Arc<Buckets> {
+    if reader.check(Permission::Read, None).is_err() {
+        return Arc::new(Buckets::Hidden);
+    }
+    let (all, scope) = (all_buckets(state).await, reader.buckets());
+    match &*all {
+        Buckets::Found { sizes, more } if scope.is_limited() => {
+            let known = sizes.iter().filter(|size| scope.contains(size.bucket.as_str()));
+            let (sizes, more) = (known.cloned().collect::<Vec<_>>(), *more);
+            Arc::new(if sizes.is_empty() {
+                Buckets::Hidden
+            } else {
+                Buckets::Found { sizes, more }
+            })
+        }
+        Buckets::Found { .. } | Buckets::Unknown(_) | Buckets::Hidden => all,
+    }
+}
+
+async fn all_buckets(state: &HttpState) -> Arc<Buckets> {
     let mut last = state.last_census.0.lock().await;
     let began = state.clock.monotonic();
     if let Some((buckets, _)) = last.as_ref().filter(|(_, due_at)| began < *due_at) {

@@ -4,9 +4,11 @@
 //! under a key from the cluster secret. So every node with that token accepts the cookie, none stores
 //! it, and removing the token ends the session.
 
-use dynamo_config::access::{Access, AccessTable, Permission};
+use std::sync::Arc;
+
+use dynamo_config::access::{Access, AccessTable, Credential, Permission};
 use http::HeaderMap;
-use http::header::COOKIE;
+use http::header::{COOKIE, ORIGIN};
 
 use crate::state::HttpState;
 
@@ -27,24 +29,23 @@ impl<'a> Sessions<'a> {
         Self { access: &state.access, key, now: state.clock.now().wall.0 / 1_000_000 }
     }
 
-    /// The value of `Set-Cookie`, if the token may read.
-    pub(super) fn begin(&self, token: &[u8]) -> Option<String> {
-        (self.access.decide(Some(token), Permission::Read) == Access::Granted).then(|| {
+    /// The value of `Set-Cookie`, if the token may see the page.
+    pub(super) fn begin(&self, token: &[u8], is_secure: bool) -> Option<String> {
+        (self.access.decide(Some(token), Permission::Monitor) == Access::Granted).then(|| {
             let end = self.now + LIFETIME_SECONDS;
-            cookie(&format!("{end}.{}", self.seal(end, &blake3::hash(token))), LIFETIME_SECONDS)
+            let value = format!("{end}.{}", self.seal(end, &blake3::hash(token)));
+            cookie(&value, LIFETIME_SECONDS, is_secure)
         })
     }
 
-    /// Whether a request with these headers may see the page.
-    pub(super) fn admits(&self, headers: &HeaderMap) -> bool {
+    /// The credential with which a request may see the page, as it is now.
+    pub(super) fn reader(&self, headers: &HeaderMap) -> Option<Arc<Credential>> {
         let lines = headers.get_all(COOKIE).iter().map(|line| line.as_bytes());
         let mut cookies = lines.flat_map(|line| line.split(|byte| *byte == b';'));
-        self.access.is_open()
-            || cookies.find_map(parse).is_some_and(|(end, seal)| {
-                // `Hash` compares in constant time.
-                let fits = |digest: &blake3::Hash| self.seal(end, digest) == seal;
-                self.now < end && self.access.grants_any(Permission::Read, fits)
-            })
+        let session = cookies.find_map(parse).filter(|(end, _)| self.now < *end);
+        // `Hash` compares in constant time.
+        let fits = |digest: &_| session.is_some_and(|(end, seal)| self.seal(end, digest) == seal);
+        self.access.find(fits).filter(|found| found.check(Permission::Monitor, None).is_ok())
     }
 
     fn seal(&self, end: u64, token: &blake3::Hash) -> blake3::Hash {
@@ -53,12 +54,19 @@ impl<'a> Sessions<'a> {
 }
 
 /// The value of `Set-Cookie` that makes a browser forget its session.
-pub(super) fn end() -> String {
-    cookie("", 0)
+pub(super) fn end(is_secure: bool) -> String {
+    cookie("", 0, is_secure)
 }
 
-fn cookie(value: &str, seconds: u64) -> String {
-    format!("{PREFIX}{value}; Max-Age={seconds}; Path=/; HttpOnly; SameSite=Strict")
+/// Whether the browser uses HTTPS, to this node or to a proxy in front of it.
+pub(super) fn is_secure(state: &HttpState, headers: &HeaderMap) -> bool {
+    let origin = headers.get(ORIGIN).map(|origin| origin.as_bytes());
+    state.tls.get().is_some() || origin.is_some_and(|origin| origin.starts_with(b"https://"))
+}
+
+fn cookie(value: &str, seconds: u64, is_secure: bool) -> String {
+    let secure = if is_secure { "; Secure" } else { "" };
+    format!("{PREFIX}{value}; Max-Age={seconds}; Path=/; HttpOnly; SameSite=Strict{secure}")
 }
 
 fn parse(cookie: &[u8]) -> Option<(u64, blake3::Hash)> {
@@ -68,8 +76,6 @@ fn parse(cookie: &[u8]) -> Option<(u64, blake3::Hash)> {
 
 #[cfg(test)]
 mod tests {
-    use dynamo_config::access::Credential;
-
     use super::*;
 
     fn table(token: &str, permission: Permission) -> AccessTable {
@@ -81,15 +87,15 @@ mod tests {
         let reader = table("secret", Permission::Read);
         let at = |access, key, now| Sessions { access, key: [key; 32], now };
         let sent = |text: &str| HeaderMap::from_iter([(COOKIE, text.parse().unwrap())]);
-        let cookie = format!("other=1; {}", at(&reader, 1, 0).begin(b"secret").unwrap());
-        assert!(at(&reader, 1, LIFETIME_SECONDS - 1).admits(&sent(&cookie)));
-        assert!(!at(&reader, 1, LIFETIME_SECONDS).admits(&sent(&cookie)));
-        assert!(!at(&reader, 2, 0).admits(&sent(&cookie)), "another cluster");
-        assert!(!at(&reader, 1, 0).admits(&sent(&cookie.replace("=43200.", "=99999."))));
+        let cookie = format!("other=1; {}", at(&reader, 1, 0).begin(b"secret", false).unwrap());
+        assert!(at(&reader, 1, LIFETIME_SECONDS - 1).reader(&sent(&cookie)).is_some());
+        assert!(at(&reader, 1, LIFETIME_SECONDS).reader(&sent(&cookie)).is_none());
+        assert!(at(&reader, 2, 0).reader(&sent(&cookie)).is_none(), "another cluster");
+        assert!(at(&reader, 1, 0).reader(&sent(&cookie.replace("=43200.", "=99999."))).is_none());
         let changed = [table("another", Permission::Read), table("secret", Permission::Write)];
         for access in &changed {
-            assert!(!at(access, 1, 0).admits(&sent(&cookie)));
-            assert_eq!(at(access, 1, 0).begin(b"secret"), None);
+            assert!(at(access, 1, 0).reader(&sent(&cookie)).is_none());
+            assert_eq!(at(access, 1, 0).begin(b"secret", false), None);
         }
     }
 }

@@ -25,7 +25,7 @@ pub enum Protocol {
 impl Protocol {
     const ALL: [Self; 2] = [Self::Http, Self::Native];
 
-    fn name(self) -> &'static str {
+    pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Http => "http",
             Self::Native => "native",

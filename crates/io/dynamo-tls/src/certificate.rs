@@ -1,0 +1,101 @@
+//! A server's certificate chain with its private key.
+
+use std::fmt;
+use std::sync::Arc;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use rustls::crypto::{CryptoProvider, ring};
+use rustls::pki_types::pem::PemObject as _;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::{CipherSuite, InconsistentKeys, ServerConfig};
+use thiserror::Error;
+use x509_parser::time::ASN1Time;
+
+/// A certificate chain, and the private key that belongs to its first certificate.
+#[derive(Clone)]
+pub struct Certificate {
+    pub(crate) config: Arc<ServerConfig>,
+    valid_from: SystemTime,
+    expires_at: SystemTime,
+}
+
+/// Why certificates or a key cannot be used. The errors of the PEM parser are left out, because
+/// they can quote a key.
+#[derive(Debug, Error)]
+pub enum CertificateError {
+    /// The text holds no certificate, or a malformed one.
+    #[error("found no valid X.509 certificate in PEM form")]
+    Certificate,
+    /// The text holds no private key.
+    #[error("found no private key in PEM form; a key with a passphrase must be decrypted first")]
+    Key,
+    /// The key belongs to another certificate.
+    #[error("the key does not belong to the first certificate, which must be the server's own")]
+    OtherKey,
+    /// The key or a certificate is of an unsupported kind.
+    #[error("TLS needs X.509 version 3, and ECDSA P-256, P-384, Ed25519 or RSA 2048 to 4096")]
+    Unsupported(#[source] rustls::Error),
+}
+
+impl Certificate {
+    /// The chain begins with the server's own certificate. One text may hold both chain and key.
+    pub fn from_pem(chain: &str, key: &str) -> Result<Self, CertificateError> {
+        let chain = read_certificates(chain)?;
+        let (_, own) = x509_parser::parse_x509_certificate(&chain[0])
+            .map_err(|_| CertificateError::Certificate)?;
+        let [valid_from, expires_at] =
+            [own.validity().not_before, own.validity().not_after].map(system_time);
+        let key =
+            PrivateKeyDer::from_pem_slice(key.as_bytes()).map_err(|_| CertificateError::Key)?;
+        let config = ServerConfig::builder_with_provider(provider())
+            .with_safe_default_protocol_versions()
+            .expect("the provider speaks TLS 1.2 and 1.3")
+            .with_no_client_auth()
+            .with_single_cert(chain, key);
+        match config {
+            Ok(config) => Ok(Self { config: config.into(), valid_from, expires_at }),
+            Err(rustls::Error::InconsistentKeys(InconsistentKeys::KeyMismatch)) => {
+                Err(CertificateError::OtherKey)
+            }
+            Err(error) => Err(CertificateError::Unsupported(error)),
+        }
+    }
+
+    /// When clients begin to accept the server's own certificate.
+    #[must_use]
+    pub fn valid_from(&self) -> SystemTime {
+        self.valid_from
+    }
+
+    /// When clients begin to refuse the server's own certificate.
+    #[must_use]
+    pub fn expires_at(&self) -> SystemTime {
+        self.expires_at
+    }
+}
+
+impl fmt::Debug for Certificate {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Certificate").field("expires_at", &self.expires_at).finish_non_exhaustive()
+    }
+}
+
+/// Returns at least one certificate.
+pub(crate) fn read_certificates(
+    pem: &str,
+) -> Result<Vec<CertificateDer<'static>>, CertificateError> {
+    let found = CertificateDer::pem_slice_iter(pem.as_bytes()).collect::<Result<Vec<_>, _>>();
+    found.ok().filter(|found| !found.is_empty()).ok_or(CertificateError::Certificate)
+}
+
+pub(crate) fn provider() -> Arc<CryptoProvider> {
+    let mut provider = ring::default_provider();
+    // Prefer AES-128, as the links between nodes do: it is faster than AES-256, and strong enough.
+    provider.cipher_suites.sort_by_key(|s| s.suite() != CipherSuite::TLS13_AES_128_GCM_SHA256);
+    provider.into()
+}
+
+/// Times before 1970 become 1970.
+fn system_time(time: ASN1Time) -> SystemTime {
+    UNIX_EPOCH + Duration::from_secs(time.timestamp().try_into().unwrap_or(0))
+}

@@ -1,0 +1,114 @@
+//! The OpenAPI description, which utoipa derives from the handlers and their types.
+//!
+//! A handler describes its parameters, its bodies, and the error statuses that only it has. This module
+//! adds what follows from the list of routes: the token, the common problems, and HEAD.
+
+pub(crate) mod parameters;
+pub(crate) mod schemas;
+
+use std::sync::Arc;
+
+use axum::body::Body;
+use axum::extract::State;
+use dynamo_config::access::Permission;
+use http::Response;
+use utoipa::openapi::path::Operation;
+use utoipa::openapi::security::{Http, HttpAuthScheme, SecurityRequirement, SecurityScheme};
+use utoipa::openapi::{ComponentsBuilder, Content, Info, OpenApi, Paths, Ref, RefOr};
+use utoipa::{ToSchema, openapi};
+
+use crate::problem::{Problem, ProblemBody, ProblemKind};
+use crate::router::json_response;
+use crate::routes::{self, Route};
+use crate::state::HttpState;
+use crate::target::Query;
+
+/// The content type of all problems.
+const PROBLEM: &str = "application/problem+json";
+/// The name of the security scheme.
+const TOKEN: &str = "token";
+
+/// The statuses of the problems that any request can end with.
+const PROBLEMS: [u16; 7] = [400, 403, 408, 414, 431, 500, 503];
+/// The further statuses of requests that change something.
+const WRITE_PROBLEMS: [u16; 5] = [413, 415, 501, 504, 507];
+
+/// Describe this API
+///
+/// The description is in OpenAPI 3.1, and holds the limits of the answering node.
+#[utoipa::path(
+    get, path = "/v1/openapi.json", operation_id = "get_description",
+    responses((status = 200, description = "This document.", body = Object)),
+)]
+pub(crate) async fn description(
+    State(state): State<Arc<HttpState>>,
+    uri: http::Uri,
+) -> Result<Response<Body>, Problem> {
+    Query::parse(uri.query())?.finish()?;
+    let json = || describe(&state).to_json().expect("a description is plain data").into();
+    let json = state.description.get_or_init(json).clone();
+    std::future::ready(Ok(json_response(json.into()))).await
+}
+
+fn describe(state: &HttpState) -> OpenApi {
+    let mut api = OpenApi::new(Info::new("Dynamo", env!("CARGO_PKG_VERSION")), Paths::new());
+    let about = "A leaderless, replicated key-value store. Any node accepts any request.";
+    api.info.description = Some(about.to_owned());
+    let components = ComponentsBuilder::new()
+        .schema_from::<ProblemBody<'_>>()
+        .security_scheme(TOKEN, SecurityScheme::Http(Http::new(HttpAuthScheme::Bearer)));
+    // Merging keeps the first schema of each name, so these replace their placeholders.
+    api.components = Some(components.schemas_from_iter(schemas::of_node(&state.facts)).build());
+    for Route { mut description, needs, .. } in routes::all() {
+        for item in description.paths.paths.values_mut() {
+            let writes = [&mut item.put, &mut item.post, &mut item.patch, &mut item.delete];
+            for operation in writes.into_iter().flatten() {
+                add_problems(operation, &WRITE_PROBLEMS);
+                add_common_parts(operation, needs);
+            }
+            if let Some(get) = &mut item.get {
+                add_common_parts(get, needs);
+                item.head = Some(head_of(get));
+            }
+        }
+        api.merge(description);
+    }
+    api
+}
+
+fn add_common_parts(operation: &mut Operation, needs: Option<Permission>) {
+    add_problems(operation, &PROBLEMS);
+    if let Some(needs) = needs {
+        add_problems(operation, &[401]);
+        operation.security = Some(vec![SecurityRequirement::new(TOKEN, [needs.name()])]);
+    }
+    // Every error has the same body.
+    for (_, response) in operation.responses.responses.range_mut("400".to_owned()..) {
+        if let RefOr::T(response) = response {
+            let schema = Ref::from_schema_name(ProblemBody::name());
+            response.content.insert(PROBLEM.to_owned(), Content::new(Some(schema)));
+        }
+    }
+}
+
+fn add_problems(operation: &mut Operation, statuses: &[u16]) {
+    for status in statuses {
+        let kinds = ProblemKind::ALL.iter().filter(|kind| kind.status() == *status);
+        let kinds: Vec<_> = kinds.map(|kind| format!("`{}`", kind.slug())).collect();
+        let described = openapi::Response::new(format!("Problem {}.", kinds.join(", ")));
+        operation.responses.responses.entry(status.to_string()).or_insert(described.into());
+    }
+}
+
+/// The router answers HEAD as it answers GET, without the body.
+fn head_of(get: &Operation) -> Operation {
+    let mut head = get.clone();
+    head.operation_id = get.operation_id.as_ref().map(|id| format!("{id}_head"));
+    head.summary = get.summary.as_ref().map(|summary| format!("{summary}, without the body"));
+    for response in head.responses.responses.values_mut() {
+        if let RefOr::T(response) = response {
+            response.content.clear();
+        }
+    }
+    head
+}

@@ -1,0 +1,99 @@
+//! The parameters that routes share. `target` and `objects` parse them.
+
+use dynamo_types::limits::{BUCKET_BYTES_MAX, KEY_BYTES_MAX, LIST_LIMIT_MAX, TIMEOUT_MS_MAX};
+use utoipa::openapi::path::ParameterIn::{self, Header, Path, Query};
+use utoipa::openapi::path::{Parameter, ParameterBuilder};
+use utoipa::openapi::{ObjectBuilder, Ref, RefOr, Required, Schema, Type};
+use utoipa::{IntoParams, ToSchema as _};
+
+use super::schemas::{QuorumSize, number, text};
+use crate::objects::IDEMPOTENCY_KEY_BYTES_MAX;
+
+/// Declares groups of parameters for the `params` of `#[utoipa::path]`.
+macro_rules! groups {
+    ($($group:ident { $($place:ident $name:literal: $schema:expr, $about:literal;)* })*) => {$(
+        pub(crate) struct $group;
+
+        impl IntoParams for $group {
+            fn into_params(_: impl Fn() -> Option<ParameterIn>) -> Vec<Parameter> {
+                vec![$(parameter($place, $name, $schema.into(), $about),)*]
+            }
+        }
+    )*};
+}
+
+groups! {
+    InBucket {
+        Path "bucket": bucket(), "A bucket exists as soon as it is used.";
+    }
+    OfKey {
+        Path "key": key(), "Any bytes, percent-encoded. The limit on its length counts bytes.";
+    }
+    Timeout {
+        Query "timeout_ms": number(1, TIMEOUT_MS_MAX.into()), "How long the client waits.";
+    }
+    QuorumSizes {
+        Query "r": quorum_size(), "The answers that a read waits for, instead of the bucket's.";
+        Query "w": quorum_size(), "The copies that a write waits for, instead of the bucket's.";
+    }
+    ObjectQuorum {
+        Query "quorum": one_of(&["strict", "local", "any"]),
+            "`strict` counts no fallbacks. `local` and `any` replace the bucket's setting.";
+    }
+    StrictQuorum {
+        Query "quorum": one_of(&["strict"]), "Counts no fallbacks.";
+    }
+    AfterKey {
+        Query "after": key(), "Begin after this key: the `next` of the page before.";
+    }
+    PageOfKeys {
+        Query "prefix": text().max_length(Some(KEY_BYTES_MAX)), "Only keys that begin with it.";
+        Query "limit": number(1, LIST_LIMIT_MAX.into()), "Keys in a page; 100 by default.";
+    }
+    AllBuckets {
+        Query "all": ObjectBuilder::new().schema_type(Type::Boolean),
+            "Also list buckets without settings, and all sizes. The other parameters need it.";
+        Query "after": bucket(), "Begin after this bucket: the `next` of the page before.";
+    }
+    Expiry {
+        Query "expiry_ms": number(1, u64::MAX), "The value expires this long after the write.";
+        Query "expires_at": text().pattern(Some(EXPIRES_AT)),
+            "A time in UTC (RFC 3339), or `never`. It excludes `expiry_ms`.";
+    }
+    Replaces {
+        Header "Dynamo-Context": text(),
+            "The context of an earlier answer for this key. The write replaces what it covers.";
+    }
+    Retries {
+        Header "Idempotency-Key":
+            text().min_length(Some(1)).max_length(Some(IDEMPOTENCY_KEY_BYTES_MAX)),
+            "The same for all attempts at one write, which then takes effect once.";
+        Header "Dynamo-Attempt": number(1, u32::MAX.into()),
+            "The number of this attempt. 1 promises that no earlier attempt exists.";
+    }
+}
+
+const EXPIRES_AT: &str = "^(never|(19[7-9][0-9]|[2-9][0-9]{3})-(0[1-9]|1[0-2])-(0[1-9]|[12][0-9]|3[01])\
+                          T([01][0-9]|2[0-3]):[0-5][0-9]:[0-5][0-9](\\.[0-9]{1,9})?Z)$";
+
+fn parameter(place: ParameterIn, name: &str, schema: RefOr<Schema>, about: &str) -> Parameter {
+    let required = if place == Path { Required::True } else { Required::False };
+    let parameter = ParameterBuilder::new().name(name).parameter_in(place).required(required);
+    parameter.schema(Some(schema)).description(Some(about)).build()
+}
+
+fn bucket() -> ObjectBuilder {
+    text().pattern(Some(format!("^[A-Za-z0-9._-]{{1,{BUCKET_BYTES_MAX}}}$")))
+}
+
+fn key() -> ObjectBuilder {
+    text().min_length(Some(1)).max_length(Some(KEY_BYTES_MAX))
+}
+
+fn quorum_size() -> Ref {
+    Ref::from_schema_name(QuorumSize::name())
+}
+
+fn one_of(names: &[&str]) -> ObjectBuilder {
+    text().enum_values(Some(names.iter().copied()))
+}

@@ -1,0 +1,143 @@
+//! The list of routes, each with the permission that it needs.
+//!
+//! A row takes its method and path from the handler's `#[utoipa::path]`, so no route can be served
+//! without being described. A test asks every described route with every role, and compares the
+//! answers with `docs/operate/permissions.md`.
+
+use std::sync::{Arc, LazyLock};
+
+use axum::Router;
+use axum::body::Body;
+use axum::extract::{Request, State};
+use axum::handler::Handler;
+use axum::routing::{MethodFilter, MethodRouter, on};
+use dynamo_config::access::Permission::{self, Admin, Monitor, Read, Write};
+use http::Response;
+use utoipa::OpenApi;
+
+use crate::access::Rule;
+use crate::problem::{Problem, ProblemKind};
+use crate::state::HttpState;
+use crate::{audit, buckets, changes, cluster, explain, health, objects, openapi, page, target};
+
+macro_rules! routes {
+    ($($($handler:ident)::+ => $needs:expr,)*) => {
+        pub(crate) fn all() -> Vec<Route> {
+            vec![$({
+                #[derive(OpenApi)]
+                #[openapi(paths($($handler)::+))]
+                struct Description;
+                Route::new(Description::openapi(), $needs, $($handler)::+)
+            },)*]
+        }
+    };
+}
+
+// A path with `{bucket}` also needs a token that may use this bucket. A handler that shows several
+// buckets leaves out the others by itself.
+routes! {
+    objects::list => Some(Read),
+    objects::get => Some(Read),
+    objects::put => Some(Write),
+    objects::renew => Some(Write),
+    objects::delete => Some(Write),
+    explain::explain => Some(Read),
+    buckets::list => Some(Read),
+    buckets::get => Some(Read),
+    buckets::put => Some(Admin),
+    buckets::contents::delete => Some(Admin),
+    cluster::members => Some(Read),
+    cluster::ring => Some(Read),
+    changes::transfers => Some(Read),
+    changes::plan => Some(Admin),
+    changes::commit => Some(Admin),
+    changes::cancel => Some(Admin),
+    changes::force => Some(Admin),
+    page::overview => Some(Monitor),
+    health::metrics => Some(Monitor),
+    // These tell nothing about the data.
+    health::alive => None,
+    health::ready => None,
+    openapi::description => None,
+    // The page checks a cookie instead.
+    page::page => None,
+    page::sign_in => None,
+    page::sign_out => None,
+}
+
+/// One method of one path.
+pub(crate) struct Route {
+    /// Holds this operation alone, and the schemas that it uses.
+    pub(crate) description: utoipa::openapi::OpenApi,
+    /// `None` if the route needs no token.
+    pub(crate) needs: Option<Permission>,
+    path: String,
+    service: MethodRouter<Arc<HttpState>>,
+}
+
+impl Route {
+    fn new<T: 'static>(
+        description: utoipa::openapi::OpenApi,
+        needs: Option<Permission>,
+        handler: impl Handler<T, Arc<HttpState>>,
+    ) -> Self {
+        let (path, item) = description.paths.paths.iter().next().expect("a handler has a path");
+        let methods = [
+            (MethodFilter::GET, &item.get),
+            (MethodFilter::PUT, &item.put),
+            (MethodFilter::POST, &item.post),
+            (MethodFilter::PATCH, &item.patch),
+            (MethodFilter::DELETE, &item.delete),
+        ];
+        let method = methods.iter().find(|(_, operation)| operation.is_some());
+        let (method, _) = method.expect("a handler has one of these methods");
+        let rule = Rule::new(needs, path);
+        let guarded = move |State(state): State<Arc<HttpState>>, request: Request| async move {
+            match rule.check(&request) {
+                Err(problem) => problem.into_response(),
+                Ok(()) if needs == Some(Admin) => audit::noting(handler.call(request, state)).await,
+                Ok(()) => handler.call(request, state).await,
+            }
+        };
+        let (path, service) = (path.clone(), on(*method, guarded));
+        Self { description, needs, path, service }
+    }
+}
+
+/// Whether the path has a route that needs no token.
+pub(crate) fn is_public(path: &str) -> bool {
+    static PUBLIC: LazyLock<Vec<String>> = LazyLock::new(|| {
+        all().into_iter().filter(|route| route.needs.is_none()).map(|route| route.path).collect()
+    });
+    PUBLIC.iter().any(|public| public == path)
+}
+
+/// Assigns a handler to each path and method.
+pub(crate) fn router(state: &Arc<HttpState>) -> Router {
+    // OpenAPI has no way to say that a key may hold slashes.
+    let add = |router: Router<_>, route: Route| {
+        router.route(&route.path.replace("{key}", "{*key}"), route.service)
+    };
+    let router = all().into_iter().fold(Router::new(), add);
+    let router = router.method_not_allowed_fallback(method_not_allowed).fallback(no_such_path);
+    router.with_state(Arc::clone(state))
+}
+
+/// The router adds the `Allow` header.
+async fn method_not_allowed(request: Request) -> Response<Body> {
+    let detail = format!("this path does not support {}; see `Allow`", request.method());
+    std::future::ready(Problem::new(ProblemKind::MethodNotAllowed, detail).into_response()).await
+}
+
+/// Answers paths without a route. These include objects with an empty bucket or key, which get the
+/// problem for that.
+async fn no_such_path(request: Request) -> Response<Body> {
+    let path = request.uri().path();
+    let prefixes = [target::OBJECTS, target::EXPLAIN];
+    let below = prefixes.into_iter().find(|prefix| path.starts_with(prefix) && path != *prefix);
+    let problem = below.and_then(|prefix| target::object(path, prefix).err());
+    let problem = problem.unwrap_or_else(|| {
+        Problem::new(ProblemKind::NotFound, format!("no route matches `{path}`"))
+    });
+    std::future::ready(problem.into_response()).await
+}

@@ -1,0 +1,162 @@
+//! The audit log: who administered the node, who signed in, and who was refused.
+//!
+//! Its lines have the target `audit` and the level `info`, so the log's limit on repeated warnings
+//! does not apply. An administrative operation always gets its line. Anybody can cause refusals, so
+//! they have limits of their own. No line holds a token, a query, a key or a value.
+
+mod details;
+mod limit;
+
+use std::net::SocketAddr;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use dynamo_config::settings::AUDIT_TARGET;
+
+use crate::metrics::Protocol;
+use crate::problem::ProblemKind;
+use limit::Limit;
+
+pub use details::details;
+
+/// The period within which refusals and sign-ins are limited.
+const PERIOD: Duration = Duration::from_secs(60);
+/// The longest principal or operation: more than any valid one.
+const NAME_BYTES_MAX: usize = 200;
+/// The longest details: room for a change of a hundred members.
+const DETAILS_BYTES_MAX: usize = 4 << 10;
+/// The principal of a client without a valid credential.
+const UNKNOWN: &str = "unknown";
+
+/// Why the audit log takes note of a request.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Occasion {
+    /// The request needs the permission `admin`, and has it.
+    Administration,
+    /// The client has exchanged its token for a session.
+    SignIn,
+    /// The client is unknown, or may not make the request.
+    Refusal,
+}
+
+/// One line of the audit log. Its texts may come from users: the log shortens and escapes them.
+#[derive(Debug, Clone, Copy)]
+pub struct Entry<'a> {
+    /// The message of the line.
+    pub occasion: Occasion,
+    /// `None` if the client is unknown. Never a name that the client merely claims, which may be a
+    /// token in the wrong place.
+    pub principal: Option<&'a str>,
+    /// The other end of the connection.
+    pub address: SocketAddr,
+    /// What the client asked for, without keys and values.
+    pub operation: &'a str,
+    /// What the operation changes, if its name does not say so.
+    pub details: Option<&'a str>,
+    /// `None` if the request succeeded.
+    pub problem: Option<ProblemKind>,
+}
+
+/// The audit log of a node. Clones share its limits.
+#[derive(Debug, Clone, Default)]
+pub struct Audit {
+    limit: Arc<Mutex<Limit>>,
+}
+
+impl Audit {
+    pub(crate) fn record(&self, protocol: Protocol, entry: &Entry<'_>) {
+        let Entry { occasion, principal, address, operation, details, problem } = *entry;
+        let address = SocketAddr::new(address.ip().to_canonical(), address.port());
+        let principal = printable(principal.unwrap_or(UNKNOWN), NAME_BYTES_MAX);
+        if occasion != Occasion::Administration && !self.limit().admits(address.ip(), &principal) {
+            return;
+        }
+        let message = match occasion {
+            Occasion::Administration => "administration",
+            Occasion::SignIn => "sign-in",
+            Occasion::Refusal => "refusal",
+        };
+        let status = problem.filter(|_| protocol == Protocol::Http).map(|p| p.status().as_u16());
+        tracing::info!(
+            target: AUDIT_TARGET,
+            principal,
+            %address,
+            protocol = protocol.name(),
+            operation = printable(operation, NAME_BYTES_MAX),
+            details = details.map(|details| printable(details, DETAILS_BYTES_MAX)),
+            outcome = problem.map_or("ok", ProblemKind::slug),
+            status,
+            "{message}"
+        );
+    }
+
+    /// Begins a new period once a minute, until the future is dropped.
+    pub async fn keep_periods(self) {
+        loop {
+            tokio::time::sleep(PERIOD).await;
+            self.end_period();
+        }
+    }
+
+    /// Logs how many lines the limits have left out, and for whom.
+    pub fn end_period(&self) {
+        const MESSAGE: &str = "suppressed refusals and sign-ins";
+        let ended = std::mem::take(&mut *self.limit());
+        for (source, count) in ended.suppressed() {
+            let (address, principal) = source.unzip();
+            let address = address.map(tracing::field::display);
+            tracing::info!(target: AUDIT_TARGET, principal, address, count, "{MESSAGE}");
+        }
+    }
+
+    fn limit(&self) -> MutexGuard<'_, Limit> {
+        self.limit.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Logs a reload with its changes of tokens; `None` if the reload failed.
+pub fn record_reload(token_changes: Option<&[String]>) {
+    let details = token_changes
+        .filter(|changes| !changes.is_empty())
+        .map(|changes| printable(&format!("tokens: {}", changes.join(", ")), DETAILS_BYTES_MAX));
+    tracing::info!(
+        target: AUDIT_TARGET,
+        principal = "system",
+        address = "local",
+        protocol = "signal",
+        operation = "reload",
+        details,
+        outcome = if token_changes.is_some() { "ok" } else { "failed" },
+        "administration"
+    );
+}
+
+/// Escapes everything except printable ASCII, and cuts the result at about `bytes_max`.
+///
+/// Both formats of the log quote their strings, but JSON leaves characters such as U+2028 as they
+/// are, which some readers take for the end of a line.
+fn printable(text: &str, bytes_max: usize) -> String {
+    let mut escaped = String::new();
+    for character in text.chars() {
+        if escaped.len() >= bytes_max {
+            return escaped + "...";
+        }
+        match character {
+            ' '..='~' => escaped.push(character),
+            _ => escaped.extend(character.escape_default()),
+        }
+    }
+    escaped
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn text_of_users_becomes_one_short_line_of_ascii() {
+        let hostile = "a\r\n\u{1b}[2J\u{85}\u{2028}\u{202e}";
+        assert_eq!(printable(hostile, 100), r"a\r\n\u{1b}[2J\u{85}\u{2028}\u{202e}");
+        assert_eq!(printable(&"x".repeat(1 << 20), 3), "xxx...");
+    }
+}

@@ -1,0 +1,59 @@
+//! Says what an administrative request changes.
+
+use dynamo_config::access::Permission;
+use dynamo_messages::{ClusterChange, Request};
+use dynamo_types::{BucketPolicy, BucketSettings};
+
+use crate::permissions::Operation;
+
+/// What the request changes, in words; `None` unless it needs the permission `admin`.
+pub fn details(request: &Request) -> Option<String> {
+    if Operation::of(request).needs != Permission::Admin {
+        return None;
+    }
+    let policy = if let Request::Extended { extras, .. } = request { extras.policy } else { None };
+    Some(match request.plain() {
+        Request::PutBucket { bucket, settings } => {
+            format!("set bucket {bucket}: {}", settings_text(settings, policy))
+        }
+        Request::DeleteKeys { bucket, .. } => format!("delete keys of bucket {bucket}"),
+        Request::RemoveBucket { bucket } => format!("remove the settings of bucket {bucket}"),
+        Request::PlanChange { changes } => format!("plan: {}", changes_text(changes)),
+        Request::CommitChange { changes, plan } => {
+            format!("commit plan {plan:032x}: {}", changes_text(changes))
+        }
+        Request::CancelMoves => "cancel transfers".to_owned(),
+        Request::ForceMoves { given_up, commit } => {
+            let step = if *commit { "force" } else { "plan to force" };
+            format!("{step}, giving up [{}]", given_up.join(", "))
+        }
+        // A new administrative request appears in full until it has words of its own.
+        other => format!("{other:?}"),
+    })
+}
+
+fn settings_text(settings: &BucketSettings, policy: Option<BucketPolicy>) -> String {
+    let BucketSettings { profile, reconciliation, r, w, durability, expiry } = *settings;
+    let mut parts = vec![
+        format!("profile {}", profile.name()),
+        format!("reconciliation {}", reconciliation.name()),
+        format!("r {r}, w {w}"),
+        format!("durability {}", durability.name()),
+    ];
+    parts.extend(expiry.map(|expiry| format!("expiry {} ms", expiry.as_millis())));
+    parts.extend(policy.map(|policy| format!("quorum {}", policy.quorum.name())));
+    parts.extend(policy.map(|policy| format!("degraded {}", policy.degraded.name())));
+    parts.join(", ")
+}
+
+fn changes_text(changes: &[ClusterChange]) -> String {
+    let words = |change: &ClusterChange| match change {
+        ClusterChange::Join { node } => format!("join {node}"),
+        ClusterChange::Leave { node } => format!("leave {node}"),
+        ClusterChange::Remove { node } => format!("remove {node}"),
+        ClusterChange::Reweight { node, weight } => format!("reweight {node} to {weight}"),
+        ClusterChange::Rezone { node, zone } => format!("rezone {node} to {zone}"),
+    };
+    let changes: Vec<String> = changes.iter().map(words).collect();
+    if changes.is_empty() { "no change of members".to_owned() } else { changes.join(", ") }
+}
