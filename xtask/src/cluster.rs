@@ -24,6 +24,7 @@ mod directory;
 mod http;
 mod logs;
 pub(crate) mod process;
+mod redis;
 mod remove;
 mod sites;
 mod status;

@@ -9,6 +9,9 @@ use serde::{Deserialize, Serialize};
 
 use super::sites::Sites;
 
+pub(super) const HTTP_BASE: u16 = 8100;
+const REDIS_BASE: u16 = 6400;
+
 /// A cluster's sizes and addresses, and the nodes that were added or removed.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Description {
@@ -30,6 +33,9 @@ pub(super) struct Description {
     pub(super) quic_base: u16,
     /// Node `i` serves HTTP on this port plus `i`.
     pub(super) http_base: u16,
+    /// Node `i` serves Redis clients on this port plus `i`, if the user has chosen a base.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) redis_base: Option<u16>,
     /// The sites, if a proxy stands between the nodes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) sites: Option<Sites>,
@@ -73,7 +79,9 @@ impl Description {
         if !partitions.is_power_of_two() {
             bail!("--partitions is a power of two, not {partitions}");
         }
-        for (option, base) in [("--quic-base", self.quic_base), ("--http-base", self.http_base)] {
+        let redis = self.redis_base.map(|base| ("--redis-base", base));
+        let bases = [("--quic-base", self.quic_base), ("--http-base", self.http_base)];
+        for (option, base) in bases.into_iter().chain(redis) {
             if u32::from(base) + nodes > u32::from(u16::MAX) {
                 bail!("{option} {base} leaves no ports for {nodes} nodes");
             }
@@ -82,6 +90,9 @@ impl Description {
         // QUIC is UDP and HTTP is TCP, so equal ports would work, and would confuse everybody.
         if apart < nodes {
             bail!("--quic-base and --http-base must be at least {nodes} apart");
+        }
+        if self.redis_base.is_some_and(|base| u32::from(base.abs_diff(self.http_base)) < nodes) {
+            bail!("--redis-base and --http-base must be at least {nodes} apart");
         }
         self.sites.as_ref().map_or(Ok(()), |sites| sites.check(self))
     }
@@ -111,9 +122,16 @@ impl Description {
         self.address(self.quic_base, node)
     }
 
+    /// Where a node serves Redis clients. The default moves with `--http-base`, so that clusters side
+    /// by side need no further option.
+    pub(super) fn redis(&self, node: u32) -> SocketAddr {
+        let moved = self.http_base.wrapping_sub(HTTP_BASE - REDIS_BASE);
+        self.address(self.redis_base.unwrap_or(moved), node)
+    }
+
     fn address(&self, base: u16, node: u32) -> SocketAddr {
         let offset = u16::try_from(node).expect("`check` keeps all ports in range");
-        SocketAddr::new(self.host, base + offset)
+        SocketAddr::new(self.host, base.wrapping_add(offset))
     }
 
     /// The text of `cluster.json`.
@@ -145,6 +163,7 @@ mod tests {
             host: "127.0.0.1".parse().unwrap(),
             quic_base: 7100,
             http_base: 8100,
+            redis_base: None,
             sites: None,
             complete: true,
             programs: Some(super::Programs::Profile("dev".to_owned())),
@@ -183,6 +202,9 @@ mod tests {
     fn ports_count_from_the_bases() {
         assert_eq!(five().http(1).to_string(), "127.0.0.1:8101");
         assert_eq!(five().quic(5).to_string(), "127.0.0.1:7105");
+        assert_eq!(five().redis(1).to_string(), "127.0.0.1:6401");
+        assert_eq!(Description { http_base: 8200, ..five() }.redis(1).port(), 6501);
+        assert_eq!(Description { redis_base: Some(9000), ..five() }.redis(1).port(), 9001);
     }
 
     #[test]
@@ -200,6 +222,8 @@ mod tests {
             Description { partitions: 0, ..five() },
             Description { quic_base: 65_533, ..five() },
             Description { quic_base: 8098, ..five() },
+            Description { redis_base: Some(8098), ..five() },
+            Description { redis_base: Some(65_533), ..five() },
             Description { sites: Some(Sites::new(6, 40)), ..five() },
             Description { sites: Some(Sites::new(2, 40)), added: 12, ..five() },
         ] {

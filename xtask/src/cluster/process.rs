@@ -53,6 +53,7 @@ impl Process {
         program: &Path,
         subcommand: &str,
         config: &Path,
+        variable: Option<(&str, String)>,
         log: &Path,
     ) -> Result<(Self, Child)> {
         let log_file = File::options().create(true).append(true).open(log)?.into_file();
@@ -63,6 +64,7 @@ impl Process {
             .arg(program)
             .args([subcommand, "--config"])
             .arg(config)
+            .envs(variable)
             .stdin(Stdio::null())
             .stdout(log_file)
             .stderr(errors)

@@ -1,11 +1,13 @@
 //! `status`: what each node is doing, for people and for programs.
 
+use std::net::SocketAddr;
+
 use anyhow::Result;
 use serde_json::{Value, json};
 
 use super::directory::{Directory, node_directory};
 use super::process::{Process, State};
-use super::{Description, http, nothing_there};
+use super::{Description, http, nothing_there, redis};
 use crate::console::{say, table};
 
 /// One node, as it is now.
@@ -14,6 +16,7 @@ struct NodeStatus {
     pid: Option<i32>,
     state: State,
     ready: bool,
+    redis: Option<SocketAddr>,
 }
 
 /// Prints every node; a directory without a cluster has none.
@@ -40,13 +43,14 @@ pub(super) fn run(directory: &Directory, json: bool) -> Result<()> {
 }
 
 fn look(directory: &Directory, description: &Description, node: u32) -> Result<NodeStatus> {
-    let process = Process::read(&node_directory(directory.path(), node).join("pid"))?;
+    let home = node_directory(directory.path(), node);
+    let process = Process::read(&home.join("pid"))?;
     let state = process.map_or(State::Dead, |process| process.state());
     // A paused node takes connections and never answers: asking it only costs the wait.
     let ready =
         state == State::Running && http::status(description.http(node), "/readyz") == Some(200);
     let pid = process.filter(|_| state != State::Dead).map(|process| process.pid());
-    Ok(NodeStatus { node, pid, state, ready })
+    Ok(NodeStatus { node, pid, state, ready, redis: redis::address(&home) })
 }
 
 /// The state in the table. For a removed node, it names the process only if that is alive.
@@ -69,11 +73,12 @@ fn as_json(description: &Description, status: &NodeStatus) -> Value {
         "ready": status.ready,
         "http": description.http(status.node).to_string(),
         "quic": description.quic(status.node).to_string(),
+        "redis": status.redis.map(|address| address.to_string()),
     })
 }
 
 fn rows(description: &Description, nodes: &[NodeStatus]) -> Vec<Vec<String>> {
-    let heading = ["node", "state", "ready", "pid", "http", "quic"];
+    let heading = ["node", "state", "ready", "pid", "http", "quic", "redis"];
     let mut rows = vec![heading.map(ToOwned::to_owned).to_vec()];
     rows.extend(nodes.iter().map(|status| {
         vec![
@@ -83,6 +88,7 @@ fn rows(description: &Description, nodes: &[NodeStatus]) -> Vec<Vec<String>> {
             status.pid.map_or_else(|| "-".to_owned(), |pid| pid.to_string()),
             format!("http://{}", description.http(status.node)),
             description.quic(status.node).to_string(),
+            status.redis.map_or_else(|| "-".to_owned(), |address| address.to_string()),
         ]
     }));
     rows

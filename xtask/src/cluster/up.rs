@@ -10,11 +10,11 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
 
-use super::description::Programs;
+use super::description::{HTTP_BASE, Programs};
 use super::directory::{Directory, Locked};
 use super::process::{Process, State};
 use super::sites::{self, Sites};
-use super::{Description, http, logs, stop};
+use super::{Description, http, logs, redis, stop};
 use crate::console::{progress, say, table};
 use crate::programs::{COMMAND, NODE};
 use crate::workspace::{Workspace, must_succeed};
@@ -25,7 +25,6 @@ const REPLICATION: u32 = 3;
 const ROUND_TRIP_MS: u64 = 40;
 const PARTITIONS: u32 = 1024;
 const QUIC_BASE: u16 = 7100;
-const HTTP_BASE: u16 = 8100;
 /// How much of a dead node's log is worth showing.
 const LOG_LINES_SHOWN: usize = 20;
 
@@ -92,6 +91,10 @@ pub(super) struct Options {
     /// Node I serves HTTP on this port plus I [default: 8100].
     #[arg(long)]
     http_base: Option<u16>,
+    /// Node I serves Redis clients on this port plus I; a later `up` may change it for the nodes that
+    /// it starts [default: 6400, moved as far as --http-base].
+    #[arg(long)]
+    redis_base: Option<u16>,
     /// Deal the nodes out to this many sites, with a slow network between them.
     #[arg(long, value_parser = clap::value_parser!(u32).range(2..=8))]
     sites: Option<u32>,
@@ -118,6 +121,7 @@ impl Options {
             host: self.host.unwrap_or(IpAddr::V4(Ipv4Addr::LOCALHOST)),
             quic_base: self.quic_base.unwrap_or(QUIC_BASE),
             http_base: self.http_base.unwrap_or(HTTP_BASE),
+            redis_base: self.redis_base,
             sites: self.sites.map(|count| Sites::new(count, round_trip_ms)),
             complete: false,
             programs: None,
@@ -148,7 +152,7 @@ impl Options {
         if let Some(wanted) = self.host.filter(|wanted| *wanted != found.host) {
             bail!("the existing cluster has --host {}, not {wanted}", found.host);
         }
-        Ok(())
+        Description { redis_base: self.redis_base, ..found.clone() }.check()
     }
 }
 
@@ -172,6 +176,7 @@ pub(super) fn run(workspace: &Workspace, directory: &Directory, options: &Option
     let mut cluster = directory.lock_or_begin(options.description())?;
     options.check_against(&cluster.description)?;
     cluster.description.programs = Some(chosen);
+    cluster.description.redis_base = options.redis_base.or(cluster.description.redis_base);
     if let Some((sites, round_trip_ms)) = cluster.description.sites.as_mut().zip(options.round_trip)
     {
         sites.round_trip_ms = round_trip_ms;
@@ -284,8 +289,10 @@ fn start(cluster: &Locked, node: u32, programs: &Path) -> Result<Child> {
         listen_behind_proxy(&cluster.description, node, &config)?;
     }
     let program = programs.join("dynamo-node");
-    let (process, child) = Process::start(&program, "run", &config, &directory.join("log"))
-        .with_context(|| format!("cannot start node {node}"))?;
+    let variable = redis::choose(&cluster.description, node, &directory, &program)?;
+    let (process, child) =
+        Process::start(&program, "run", &config, variable, &directory.join("log"))
+            .with_context(|| format!("cannot start node {node}"))?;
     process.save(&directory.join("pid"))?;
     Ok(child)
 }
@@ -353,7 +360,7 @@ fn death(cluster: &Locked, node: u32) -> anyhow::Error {
 
 fn print_cluster(cluster: &Locked, programs: &Path, directory: &Directory) {
     let description = &cluster.description;
-    let mut rows = vec![["node", "http", "quic", "log"].map(ToOwned::to_owned).to_vec()];
+    let mut rows = vec![["node", "http", "quic", "redis", "log"].map(ToOwned::to_owned).to_vec()];
     let members = description.members();
     for node in &members {
         let node = *node;
@@ -361,6 +368,8 @@ fn print_cluster(cluster: &Locked, programs: &Path, directory: &Directory) {
             node.to_string(),
             format!("http://{}", description.http(node)),
             description.quic(node).to_string(),
+            redis::address(&cluster.node(node))
+                .map_or("-".to_owned(), |address| address.to_string()),
             short(&cluster.node(node).join("log")),
         ]);
     }
@@ -378,6 +387,9 @@ All {nodes} nodes are ready. Try:
 ",
         nodes = members.len()
     ));
+    if let Some(address) = members.iter().find_map(|node| redis::address(&cluster.node(*node))) {
+        say(&format!("  redis-cli -h {} -p {} INCR visits\n", address.ip(), address.port()));
+    }
     let dynamo = programs.join("dynamo");
     if dynamo.is_file() {
         // The command finds the usual cluster by itself.

@@ -42,7 +42,7 @@ const JSON: &[&str] = &["dynamo-json"];
 const CONFIG: &[&str] = &["dynamo-config"];
 const OVERVIEW: &[&str] = &["dynamo-overview"];
 /// The crates that only `dynamo-node` brings together.
-const WIRED: &[&str] = &["dynamo-init", "dynamo-runtime", "dynamo-http"];
+const WIRED: &[&str] = &["dynamo-init", "dynamo-runtime", "dynamo-http", "dynamo-redis"];
 /// What the runtime and the listeners share.
 const SEAM: &[&str] = &["dynamo-membership", "dynamo-config", "dynamo-overview", "dynamo-service"];
 const BENCH: &[&str] = &["dynamo-bench"];
@@ -63,7 +63,7 @@ const ALL: &[&[&str]] = &[
     &["dynamo-node", "dynamo-cli", "dynamo-checker", "dynamo-simulator", "dynamo-chaos"],
 ];
 
-const TABLE: [Row; 31] = [
+const TABLE: [Row; 32] = [
     row("model", "dynamo-types", &[]),
     row("model", "dynamo-ring", &[TYPES]),
     row("model", "dynamo-versioning", &[TYPES]),
@@ -96,6 +96,7 @@ const TABLE: [Row; 31] = [
     row("server", "dynamo-runtime", &[MODEL, PROTOCOL, STORAGE, TRANSPORT, SEAM]),
     // A listener names neither the state machine, nor storage, nor another listener.
     row("server", "dynamo-http", &[MODEL, TEXT, TLS, JSON, SEAM, &["dynamo-page"]]),
+    row("server", "dynamo-redis", &[MODEL, TLS, SEAM]),
     row("app", "dynamo-client", &[MODEL, TEXT, TRANSPORT]),
     row("app", "dynamo-bench", &[MODEL, TEXT, TRANSPORT, TLS, CLIENT]),
     row("app", "dynamo-node", &[MODEL, PROTOCOL, STORAGE, TRANSPORT, TLS, SEAM, WIRED]),
@@ -112,7 +113,7 @@ const TABLE: [Row; 31] = [
 const ORDER: [&str; 6] = ["model", "protocol", "io", "server", "app", "check"];
 
 /// The runtime and the listeners meet only in `dynamo-service`, even in their tests.
-const APART: [&str; 2] = ["dynamo-runtime", "dynamo-http"];
+const APART: [&str; 3] = ["dynamo-runtime", "dynamo-http", "dynamo-redis"];
 
 /// External crates, each with the only crates of ours that may use it.
 const CONFINED: [(&str, &[&str]); 6] = [

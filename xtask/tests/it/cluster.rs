@@ -209,3 +209,20 @@ fn a_directory_with_something_else_in_it_is_left_alone() {
     here.must("wipe");
     assert!(here.directory().join("thesis.tex").exists());
 }
+
+#[test]
+fn a_taken_redis_port_stops_a_node_only_if_the_user_has_chosen_it() {
+    let here = Playground::new();
+    let shown = here.must("up --nodes 3");
+    let address = here.status()[0]["redis"].as_str().unwrap().to_owned();
+    let (host, port) = address.split_once(':').unwrap();
+    assert!(shown.contains(&format!("redis-cli -h {host} -p {port} ")), "{shown}");
+    assert_eq!(fs::read_to_string(here.node(1).join("variable")).unwrap(), address);
+    here.must("kill 1");
+    let _taken = std::net::TcpListener::bind(&address).unwrap();
+    assert!(here.cluster("up").stderr.contains("node 1 cannot serve Redis clients"));
+    assert!(here.status()[0]["redis"].is_null() && here.states() == [READY; 3]);
+    here.must("kill 1");
+    let error = here.must_fail(&format!("up --redis-base {}", port.parse::<u16>().unwrap() - 1));
+    assert!(error.contains("node 1 cannot serve Redis clients"), "{error}");
+}

@@ -28,6 +28,7 @@ fn main() -> Outcome {
     match command.as_str() {
         "init" => init(&options),
         "add-node" => add_node(&options),
+        "config" => Ok(writeln!(std::io::stdout(), "redis.address = \"\"")?),
         "run" => run(Path::new(options["config"])),
         other => Err(format!("no such command: {other}").into()),
     }
@@ -70,6 +71,7 @@ fn run(config: &Path) -> Outcome {
     let address: SocketAddr = fs::read_to_string(config)?.parse()?;
     let listener = TcpListener::bind(address)?;
     writeln!(std::io::stdout(), "serving {address}")?;
+    fs::write(home.join("variable"), std::env::var("DYNAMO_REDIS_ADDRESS").unwrap_or_default())?;
     for connection in listener.incoming() {
         // A client that hangs up early is no reason to stop.
         let _ = answer(&connection?, home);

@@ -14,14 +14,17 @@ pub(crate) fn fit(settings: &mut Settings) -> std::io::Result<()> {
     let tables = settings.open_tables_max.min(available / 2);
     settings.open_tables_max = tables;
     let connections_max = usize::try_from(available - tables).unwrap_or(usize::MAX);
-    if connections_max < settings.http.connections_max {
+    let redis = if settings.redis.address.is_some() { settings.redis.connections_max } else { 0 };
+    let wanted = settings.http.connections_max + redis;
+    if connections_max < wanted {
         tracing::warn!(
             limit,
             connections_max,
-            "the limit on open files allows fewer connections than `http.connections_max`; raise \
-             it with `ulimit -n` or LimitNOFILE="
+            "the limit on open files allows fewer connections than `http.connections_max` and \
+             `redis.connections_max`; raise it with `ulimit -n` or LimitNOFILE="
         );
-        settings.http.connections_max = connections_max;
+        settings.redis.connections_max = connections_max * redis / wanted;
+        settings.http.connections_max = connections_max - settings.redis.connections_max;
     }
     Ok(())
 }

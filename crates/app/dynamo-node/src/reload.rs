@@ -91,10 +91,13 @@ impl Reloader {
     }
 }
 
-/// Warns if others on the network can read the tokens that clients send to this address.
-pub(crate) fn warn_of_tokens_in_clear(settings: &Settings, address: SocketAddr) {
-    let http = &settings.http;
-    if !http.credentials.is_empty() && !http.tls.is_on() && !address.ip().is_loopback() {
+/// Warns if others on the network can read the tokens that clients send to a listener.
+pub(crate) fn warn_of_tokens_in_clear(settings: &Settings, http_address: SocketAddr) {
+    if settings.http.credentials.is_empty() || settings.http.tls.is_on() {
+        return;
+    }
+    let addresses = [http_address].into_iter().chain(settings.redis.address);
+    for address in addresses.filter(|address| !address.ip().is_loopback()) {
         tracing::warn!(
             "tokens travel in clear to {address}, which is not loopback; turn on HTTPS with \
              `http.tls.certificate` and `http.tls.key`"

@@ -25,6 +25,7 @@ use dynamo_config::tls_files::{self, TlsFilesError};
 use dynamo_http::{HttpFacts, HttpServer, HttpState};
 use dynamo_membership::Genesis;
 use dynamo_protocol::{Announcement, MemberInfo, Node, NodeConfig, StartError};
+use dynamo_redis::RedisServer;
 use dynamo_runtime::formats::{DataFormat, FormatError};
 use dynamo_runtime::run_marker::{RunMarker, RunMarkerError};
 use dynamo_runtime::{Disk, Runtime, bind_quic, database};
@@ -125,6 +126,15 @@ pub enum RunError {
         /// The address.
         address: SocketAddr,
     },
+    /// The listener for Redis clients would be open to everybody who can reach this machine.
+    #[error(
+        "`redis.address` {address}, which is not loopback, needs credentials: set `http.tokens`, or \
+         `http.insecure = true` if everybody may read and write everything"
+    )]
+    OpenRedis {
+        /// The address.
+        address: SocketAddr,
+    },
     /// The data directory belongs to another node, is in use, or cannot be read or written.
     #[error("the data directory cannot be used")]
     Directory(#[from] StampError),
@@ -152,6 +162,14 @@ pub enum RunError {
     /// The HTTP server cannot listen.
     #[error("HTTP cannot listen on {address}")]
     Http {
+        /// The address.
+        address: SocketAddr,
+        /// The cause.
+        source: io::Error,
+    },
+    /// The listener for Redis clients cannot listen.
+    #[error("cannot listen for Redis clients on {address}")]
+    Redis {
         /// The address.
         address: SocketAddr,
         /// The cause.
@@ -221,6 +239,14 @@ impl RunError {
                 PermissionDenied => Some(PRIVILEGED),
                 AddrNotAvailable => {
                     Some("this machine does not have that address: set `http.address`")
+                }
+                _ => None,
+            },
+            Self::Redis { source, .. } => match source.kind() {
+                AddrInUse => Some("stop the program that uses the port, or change `redis.address`"),
+                PermissionDenied => Some(PRIVILEGED),
+                AddrNotAvailable => {
+                    Some("this machine does not have that address: change `redis.address`")
                 }
                 _ => None,
             },
@@ -309,6 +335,10 @@ fn read_files(settings: &Settings) -> Result<Checked, RunError> {
     let protected = settings.http.insecure || !settings.http.credentials.is_empty();
     if !http.ip().is_loopback() && !protected {
         return Err(RunError::OpenHttp { address: http });
+    }
+    if let Some(address) = settings.redis.address.filter(|at| !at.ip().is_loopback() && !protected)
+    {
+        return Err(RunError::OpenRedis { address });
     }
     let https = tls_files::read(&settings.http.tls)?;
     warn_of_tokens_in_clear(settings, http);
@@ -494,7 +524,13 @@ async fn serve_until_stopped(at_start: Settings, load: LoadSettings) -> Result<(
         .await
         .map_err(|source| RunError::Http { address: http, source })?
         .with_tls(tls.clone());
-    announce(&endpoint, &server, &settings).map_err(system("write the ready file"))?;
+    let redis = settings.redis.address.map(|address| {
+        RedisServer::bind(address, handle.clone(), clock, replication, &settings, state.tokens())
+            .map_err(|source| RunError::Redis { address, source })
+    });
+    let redis = redis.transpose()?.map(|redis| redis.with_tls(tls.clone()));
+    announce(&endpoint, &server, redis.as_ref(), &settings)
+        .map_err(system("write the ready file"))?;
 
     let mut background = JoinSet::new();
     background.spawn(logging::keep_reporting_repeats());
@@ -513,7 +549,11 @@ async fn serve_until_stopped(at_start: Settings, load: LoadSettings) -> Result<(
     background.spawn(reloader.run(hangups));
 
     let (stop, stopped) = watch::channel(false);
-    let server = tokio::spawn(server.run(stopped));
+    let mut listeners = JoinSet::new();
+    if let Some(redis) = redis {
+        listeners.spawn(redis.run(stopped.clone()));
+    }
+    listeners.spawn(server.run(stopped));
     service_manager::ready();
     let stopping = tokio::spawn(async move {
         let signal = signals.next().await;
@@ -522,9 +562,11 @@ async fn serve_until_stopped(at_start: Settings, load: LoadSettings) -> Result<(
         let by = clock.monotonic() + settings.shutdown_grace;
         state.begin_stopping();
         stop.send_replace(true);
-        // Stop HTTP first, because its last requests still need the state machine.
-        if let Err(error) = server.await {
-            tracing::error!(%error, "the HTTP server failed");
+        // Stop the listeners first, because their last requests still need the state machine.
+        while let Some(ended) = listeners.join_next().await {
+            if let Err(error) = ended {
+                tracing::error!(%error, "a listener failed");
+            }
         }
         handle.stop(by).await;
     });
@@ -559,15 +601,23 @@ fn node_config(checked: &Checked, settings: &Settings, in_use: Format) -> NodeCo
 
 /// Reports the addresses on which the node listens: in the log, and in the ready file if one is
 /// set.
-fn announce(endpoint: &Endpoint, server: &HttpServer, settings: &Settings) -> io::Result<()> {
+fn announce(
+    endpoint: &Endpoint,
+    server: &HttpServer,
+    redis: Option<&RedisServer>,
+    settings: &Settings,
+) -> io::Result<()> {
     let (quic, http) = (endpoint.local_address()?, server.local_address()?);
-    tracing::info!(%quic, %http, https = settings.http.tls.is_on(), "listening");
+    let redis = redis.map(RedisServer::local_address).transpose()?;
+    let https = settings.http.tls.is_on();
+    tracing::info!(%quic, %http, https, redis = redis.map(tracing::field::display), "listening");
     if settings.ready_file.as_os_str().is_empty() {
         return Ok(());
     }
     // Write another file and rename it, so that nobody ever reads a part of the ready file.
     let draft: &Path = &settings.ready_file.with_extension("new");
-    std::fs::write(draft, format!("quic = \"{quic}\"\nhttp = \"{http}\"\n"))?;
+    let redis = redis.map(|address| format!("redis = \"{address}\"\n")).unwrap_or_default();
+    std::fs::write(draft, format!("quic = \"{quic}\"\nhttp = \"{http}\"\n{redis}"))?;
     // The program that waits for the file may run as another user.
     std::fs::set_permissions(draft, std::fs::Permissions::from_mode(0o644))?;
     std::fs::rename(draft, &settings.ready_file)

@@ -125,6 +125,20 @@ pub struct HttpSettings {
     pub requests_max: usize,
 }
 
+/// The settings of the listener for Redis clients. It shares the tokens, the certificate and the
+/// timeouts for slow clients with [`HttpSettings`].
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct RedisSettings {
+    /// Where the listener listens; `None` turns it off.
+    pub address: Option<SocketAddr>,
+    /// How long a connection may stay open without a command; zero for ever.
+    pub idle_timeout: Duration,
+    /// Connections served at once.
+    pub connections_max: usize,
+    /// Operations on keys that pipelines have in progress, beyond the first of each connection.
+    pub requests_max: usize,
+}
+
 /// All settings of one node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Settings {
@@ -150,6 +164,8 @@ pub struct Settings {
     pub listen: ListenAddress,
     /// The HTTP server.
     pub http: HttpSettings,
+    /// The listener for Redis clients.
+    pub redis: RedisSettings,
     /// A QUIC connection without any packet for this long is dead.
     pub quic_idle_timeout: Duration,
     /// A quiet QUIC connection is probed this often.
@@ -231,6 +247,7 @@ impl Settings {
                 connections_max: 0,
                 requests_max: 0,
             },
+            redis: RedisSettings::default(),
             quic_idle_timeout: zero,
             quic_keep_alive: zero,
             quic_window_bytes: 0,

@@ -4,6 +4,7 @@ use std::future::poll_fn;
 
 use axum::body::Body;
 use bytes::{Bytes, BytesMut};
+use dynamo_service::pace::Pace;
 use http::header::{CONNECTION, EXPECT};
 use http::{HeaderValue, Request};
 use http_body_util::BodyExt as _;
@@ -11,7 +12,6 @@ use hyper::body::Body as _;
 use serde::de::DeserializeOwned;
 
 use crate::abandoned::Abandoned;
-use crate::pace::Pace;
 use crate::problem::{Problem, ProblemKind};
 use crate::state::HttpState;
 

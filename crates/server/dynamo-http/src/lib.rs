@@ -7,8 +7,8 @@
 //!   writes its line of the audit log.
 //! - `problem` defines all errors and their bodies. `target` parses paths and queries, `body`
 //!   receives request bodies, and `limits` answers those that find no room.
-//! - `browsers` keeps foreign web pages out, `write_headers` refuses headers that a write cannot
-//!   honour, and `pace` gives up on slow clients.
+//! - `browsers` keeps foreign web pages out, and `write_headers` refuses headers that a write
+//!   cannot honour.
 //! - `server` accepts connections, with or without TLS. `watched` adds a problem body to the
 //!   refusals that the HTTP library sends by itself. `abandoned` finishes the requests of clients
 //!   that have given up.
@@ -30,7 +30,6 @@ mod limits;
 mod metrics;
 mod objects;
 mod openapi;
-mod pace;
 mod page;
 pub mod problem;
 mod router;

@@ -3,6 +3,7 @@
 use axum::body::Body;
 use dynamo_messages::Failure;
 use dynamo_service::input::AskError;
+use dynamo_service::problem::describe;
 use http::header::{ALLOW, CONTENT_TYPE, RETRY_AFTER, WWW_AUTHENTICATE};
 use http::{HeaderName, HeaderValue, Response};
 use serde::Serialize;
@@ -60,29 +61,15 @@ impl Problem {
     /// The problem for a failure that the state machine reports.
     #[must_use]
     pub fn of_failure(failure: Failure) -> Self {
-        let kind = ProblemKind::of_failure(&failure);
+        let (kind, detail) = (ProblemKind::of_failure(&failure), describe(&failure));
         match failure {
-            Failure::Invalid { detail, .. } => Self::new(kind, detail),
-            Failure::NotEnoughReplicas { reached, needed } => {
-                let detail = format!("reached {reached} of {needed} replicas; nothing was applied");
+            Failure::NotEnoughReplicas { reached, needed }
+            | Failure::OutcomeUnknown { reached, needed } => {
                 Self::new(kind, detail).counts(reached, needed)
             }
-            Failure::OutcomeUnknown { reached, needed } => {
-                let detail = format!(
-                    "{reached} of {needed} copies were confirmed; the change may take effect"
-                );
-                Self::new(kind, detail).counts(reached, needed)
-            }
-            Failure::Overloaded { retry_after_ms } => {
-                let detail =
-                    "the node is busy or leaving and did not apply this request; try again";
-                Self::retry(kind, detail, retry_after_ms)
-            }
-            Failure::StorageFull => {
-                Self::new(kind, "a disk, or the space for hints, is full; nothing was applied")
-            }
-            Failure::StorageFailed => {
-                Self::new(kind, "the node cannot use its disk; nothing was applied")
+            Failure::Overloaded { retry_after_ms } => Self::retry(kind, detail, retry_after_ms),
+            Failure::Invalid { .. } | Failure::StorageFull | Failure::StorageFailed => {
+                Self::new(kind, detail)
             }
         }
     }
@@ -91,15 +78,12 @@ impl Problem {
     /// have changed something, so that its outcome may be unknown.
     #[must_use]
     pub fn of_ask(error: AskError, mutates: bool) -> Self {
-        match error {
-            AskError::Overloaded => Self::retry(ProblemKind::Overloaded, error.to_string(), 50),
-            AskError::Copy => Self::new(ProblemKind::NotReady, error.to_string()),
-            AskError::Abandoned if mutates => {
-                Self::new(ProblemKind::OutcomeUnknown, error.to_string())
+        match ProblemKind::of_ask(error, mutates) {
+            kind @ ProblemKind::Overloaded => Self::retry(kind, error.to_string(), 50),
+            kind @ ProblemKind::Stopping => {
+                Self::retry(kind, "the node is stopping; ask another one", 0)
             }
-            AskError::Stopping | AskError::Abandoned => {
-                Self::retry(ProblemKind::Stopping, "the node is stopping; ask another one", 0)
-            }
+            kind => Self::new(kind, error.to_string()),
         }
     }
 

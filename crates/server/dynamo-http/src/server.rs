@@ -6,17 +6,17 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use dynamo_service::pace::Pace;
+use dynamo_service::sockets::{self, report_panic, stop_requested};
 use dynamo_tls::{AcceptError, Acceptor, Stream};
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
-use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
-use tokio::net::{TcpListener, TcpSocket, TcpStream};
+use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 use crate::limits::too_many_connections;
-use crate::pace::Pace;
 use crate::problem::{Problem, ProblemKind};
 use crate::router::{Admission, Peer, serve};
 use crate::routes::router;
@@ -33,13 +33,6 @@ const RESERVED_CONNECTIONS_MAX: usize = 16;
 /// How long a reserved connection may take to send its request. A health check sends it at once.
 const RESERVED_HEAD_TIME: Duration = Duration::from_secs(1);
 
-/// How long to wait for a silent peer to close its side of a connection.
-const CLOSING_TIME: Duration = Duration::from_secs(1);
-
-/// The pause after the system could not accept a connection, for example without a free file
-/// descriptor.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
-
 /// A server that listens but does not yet accept.
 #[derive(Debug)]
 pub struct HttpServer {
@@ -53,8 +46,10 @@ impl HttpServer {
     /// # Errors
     /// The address is in use or not available.
     pub async fn bind(address: SocketAddr, state: Arc<HttpState>) -> io::Result<Self> {
-        let listener =
-            listen(address, state.settings.http.connections_max + RESERVED_CONNECTIONS_MAX);
+        let listener = sockets::listen(
+            address,
+            state.settings.http.connections_max + RESERVED_CONNECTIONS_MAX,
+        );
         Ok(Self { listener: std::future::ready(listener).await?, state })
     }
 
@@ -97,54 +92,21 @@ impl HttpServer {
                 () = stop_requested(&mut stop) => break,
                 Some(ended) = connections.join_next() => report_panic(ended),
                 Some(ended) = reserved.join_next() => report_panic(ended),
-                accepted = self.listener.accept() => match accepted {
-                    Ok(accepted) if connections.len() < connections_max => {
+                accepted = sockets::accept(&self.listener) => match accepted {
+                    _ if connections.len() < connections_max => {
                         connections.spawn(task(accepted, Admission::Regular));
                     }
-                    Ok(accepted) if reserved.len() < RESERVED_CONNECTIONS_MAX => {
+                    _ if reserved.len() < RESERVED_CONNECTIONS_MAX => {
                         reserved.spawn(task(accepted, Admission::HealthOnly));
                     }
                     // An answer over TLS needs a handshake, for which there is no room.
-                    Ok(_) if self.state.tls.get().is_some() => {}
-                    Ok((socket, _)) => refuse(&socket),
-                    Err(error) => {
-                        tracing::warn!(%error, "cannot accept a connection");
-                        tokio::time::sleep(ACCEPT_PAUSE).await;
-                    }
+                    _ if self.state.tls.get().is_some() => {}
+                    (socket, _) => refuse(&socket),
                 },
             }
         }
         drop(self.listener);
-        let grace = self.state.settings.shutdown_grace;
-        let all_end = async {
-            while let Some(ended) = connections.join_next().await {
-                report_panic(ended);
-            }
-        };
-        if tokio::time::timeout(grace, all_end).await.is_err() {
-            tracing::warn!("closing the remaining connections: timing.shutdown_grace has passed");
-        }
-    }
-}
-
-/// Listens with room for all clients to connect at once, as they do after a restart. Beyond the
-/// backlog, the system drops connections, and their clients try again only after a second.
-fn listen(address: SocketAddr, backlog: usize) -> io::Result<TcpListener> {
-    let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
-    // A restarted node must get its port while the old connections are still closing.
-    socket.set_reuseaddr(true)?;
-    socket.bind(address)?;
-    socket.listen(u32::try_from(backlog).unwrap_or(u32::MAX))
-}
-
-/// Waits for the order to stop. A dropped sender counts as this order.
-async fn stop_requested(stop: &mut watch::Receiver<bool>) {
-    let _stopped = stop.wait_for(|stop| *stop).await;
-}
-
-fn report_panic(ended: Result<(), tokio::task::JoinError>) {
-    if let Err(error) = ended {
-        tracing::error!(%error, "the task of a connection panicked");
+        sockets::finish(connections, self.state.settings.shutdown_grace).await;
     }
 }
 
@@ -167,7 +129,7 @@ async fn open(state: &HttpState, socket: TcpStream, timeout: Duration) -> Option
             state.metrics.count_connection_error("not_tls");
             let detail = "the request came in clear; use https:// instead of http://";
             let response = closing_response(&Problem::new(ProblemKind::HttpsRequired, detail));
-            close_within(CLOSING_TIME, socket, &response).await;
+            sockets::close(socket, &response, Duration::ZERO).await;
         }
         Err(error @ (AcceptError::TimedOut | AcceptError::Failed(_))) => {
             tracing::debug!(%error, "a TLS handshake failed");
@@ -248,44 +210,5 @@ async fn serve_connection(
     let socket = connection.into_parts().io.into_inner();
     // Many clients read a refusal only after they have sent their whole body.
     let upload_time = if is_regular { http.body_timeout } else { Duration::ZERO };
-    close_within(CLOSING_TIME.max(upload_time), socket, &final_response).await;
-}
-
-async fn close_within(
-    time: Duration,
-    socket: impl AsyncRead + AsyncWrite + Unpin,
-    final_response: &[u8],
-) {
-    match tokio::time::timeout(time, close(socket, final_response)).await {
-        Ok(Ok(())) => {}
-        Ok(Err(error)) => tracing::debug!(%error, "cannot close a connection cleanly"),
-        Err(_) => tracing::debug!("a peer did not close its side"),
-    }
-}
-
-/// Sends the final response and waits for the peer to close its side. Closing a socket with unread
-/// bytes resets the connection, and the peer might lose that response.
-async fn close(
-    mut socket: impl AsyncRead + AsyncWrite + Unpin,
-    final_response: &[u8],
-) -> io::Result<()> {
-    socket.flush().await?;
-    socket.write_all(final_response).await?;
-    socket.shutdown().await?;
-    let mut discarded = vec![0; 16 << 10];
-    while tokio::time::timeout(CLOSING_TIME, socket.read(&mut discarded)).await?? > 0 {}
-    Ok(())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[tokio::test]
-    async fn more_connections_than_the_usual_backlog_can_wait_to_be_accepted() {
-        let listener = listen(([127, 0, 0, 1], 0).into(), 300).unwrap();
-        let address = listener.local_addr().unwrap();
-        let connect = |_| std::net::TcpStream::connect_timeout(&address, Duration::from_secs(30));
-        (0..300).map(connect).collect::<io::Result<Vec<_>>>().unwrap();
-    }
+    sockets::close(socket, &final_response, upload_time).await;
 }

@@ -12,11 +12,11 @@ use std::sync::atomic::{AtomicU8, Ordering};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
+use dynamo_service::pace::Pace;
 use hyper::body::{Body, Frame, SizeHint};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::Sleep;
 
-use crate::pace::Pace;
 use crate::problem::{Problem, ProblemKind};
 
 /// The most that a flush sends. A peer that lets a flush end has read about as much.

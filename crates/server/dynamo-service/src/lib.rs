@@ -10,11 +10,13 @@
 //! 1. A crate in `crates/server/`, listed in the code map of the architecture. In
 //!    `xtask/src/tidy/layers.rs` it needs a row, and a place in `WIRED` and `APART`.
 //! 2. Its address and limits in `settings/table.rs` of `dynamo-config`, which generates the manual.
-//! 3. A variant of [`metrics::Protocol`], also in `Protocol::ALL`.
+//! 3. A variant of [`metrics::Protocol`], also in `Protocol::ALL`. Metrics of its own are a
+//!    [`metrics::ListenerMetrics`].
 //! 4. A start and a stop in the `run.rs` of `dynamo-node`, which hands it an [`input::NodeHandle`],
 //!    the [`clock::Clock`] and the settings. From these it makes its [`Door`]. It also gets clones of
 //!    the node's table of tokens and of its `dynamo_tls::Acceptor`, which every reload updates.
 //!    Beyond loopback, refuse to start without tokens, as HTTP does.
+//! 5. Over TCP, [`sockets`] opens and closes its connections, and [`pace`] gives up on slow clients.
 //!
 //! For each request:
 //!
@@ -35,9 +37,11 @@ mod door;
 pub mod input;
 mod member_names;
 pub mod metrics;
+pub mod pace;
 pub mod permissions;
 pub mod problem;
 pub mod quota;
+pub mod sockets;
 
 pub use door::{Door, NoRoom, Ticket};
 pub use member_names::MemberNames;

@@ -30,7 +30,7 @@ use dynamo_versioning::Content;
 pub use disk::DiskReport;
 pub use histogram::Histogram;
 pub use links::LinkCounters;
-pub use requests::{Outcome, Protocol, RequestMetrics, Series};
+pub use requests::{ListenerMetrics, Outcome, Protocol, RequestMetrics, Series};
 use status::NodeStatus;
 pub use text::TextFormat;
 

@@ -5,6 +5,8 @@
 use dynamo_messages::{Failure, Invalid};
 use http::StatusCode;
 
+use crate::input::AskError;
+
 macro_rules! problems {
     ($($(#[$doc:meta])* $kind:ident = $status:ident, $slug:literal, $title:literal;)*) => {
         /// The kind of a problem, with a stable name, a status and a title.
@@ -123,6 +125,39 @@ impl ProblemKind {
             Failure::StorageFull => Self::StorageFull,
             Failure::StorageFailed => Self::StorageFailed,
         }
+    }
+
+    /// The kind for a request that the node did not answer. `mutates` says that the request may
+    /// have changed something, so that its outcome may be unknown.
+    #[must_use]
+    pub fn of_ask(error: AskError, mutates: bool) -> Self {
+        match error {
+            AskError::Overloaded => Self::Overloaded,
+            AskError::Copy => Self::NotReady,
+            AskError::Abandoned if mutates => Self::OutcomeUnknown,
+            AskError::Stopping | AskError::Abandoned => Self::Stopping,
+        }
+    }
+}
+
+/// Explains a failure to people, with what became of the request.
+#[must_use]
+pub fn describe(failure: &Failure) -> String {
+    match failure {
+        Failure::Invalid { detail, .. } => detail.clone(),
+        Failure::NotEnoughReplicas { reached, needed } => {
+            format!("reached {reached} of {needed} replicas; nothing was applied")
+        }
+        Failure::OutcomeUnknown { reached, needed } => {
+            format!("{reached} of {needed} copies were confirmed; the change may take effect")
+        }
+        Failure::Overloaded { .. } => {
+            "the node is busy or leaving and did not apply this request; try again".to_owned()
+        }
+        Failure::StorageFull => {
+            "a disk, or the space for hints, is full; nothing was applied".to_owned()
+        }
+        Failure::StorageFailed => "the node cannot use its disk; nothing was applied".to_owned(),
     }
 }
 

@@ -37,6 +37,10 @@ pub fn check_machine(settings: &Settings, checked: &Checked) -> Result<(), RunEr
     };
     unless_own(UdpSocket::bind(checked.quic).map(drop))
         .map_err(|source| BindError::Socket { address: checked.quic, source })?;
+    if let Some(address) = settings.redis.address {
+        unless_own(TcpListener::bind(address).map(drop))
+            .map_err(|source| RunError::Redis { address, source })?;
+    }
     unless_own(TcpListener::bind(checked.http).map(drop))
         .map_err(|source| RunError::Http { address: checked.http, source })
 }

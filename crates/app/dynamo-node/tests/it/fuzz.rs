@@ -2,6 +2,7 @@
 //! reach all parsers. `cargo xtask fuzz` runs them for longer.
 
 mod bytes;
+mod redis;
 mod text;
 
 use std::cell::Cell;

@@ -32,6 +32,7 @@ mod native_clients;
 mod overview;
 mod paths;
 mod policies;
+mod redis;
 mod released_data;
 mod reloading;
 mod remedies;

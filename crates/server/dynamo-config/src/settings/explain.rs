@@ -49,6 +49,7 @@ fn heading(key: &'static str) -> &'static str {
         None => "Files and address",
         Some(("advertise" | "join", _)) => "What the node tells the cluster",
         Some(("http", _)) => "HTTP",
+        Some(("redis", _)) => "Redis",
         Some(("quic" | "native", _)) => "QUIC",
         Some(("storage", _)) => "Storage",
         Some(("log", _)) => "Log",

@@ -47,6 +47,12 @@ impl Given<'_> {
         })
     }
 
+    /// An address with its port, or `None` for an empty text.
+    pub(super) fn address_or_none(&self) -> Result<Option<SocketAddr>, String> {
+        let refused = |_| format!("`{}` is not an address like 127.0.0.1:6379", self.text);
+        (!self.text.is_empty()).then(|| self.text.parse().map_err(refused)).transpose()
+    }
+
     /// A member's name, or `None` for an empty text.
     pub(super) fn name_or_none(&self) -> Result<Option<String>, String> {
         if self.text.len() > TEXT_BYTES_MAX || self.text.chars().any(char::is_control) {

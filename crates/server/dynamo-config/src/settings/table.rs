@@ -289,6 +289,39 @@ pub static SETTINGS: &[Setting] = &[
         apply: |s, g| g.count(1..=100_000).map(|v| s.http.requests_max = v),
     },
     Setting {
+        key: "redis.address",
+        kind: Kind::Address,
+        default: "",
+        reason: "If set, the node serves Redis clients there; port 0 takes any free port. The \
+                 listener shares `http.tokens`, `http.insecure`, `http.tls` and the timeouts for slow \
+                 clients with HTTP.",
+        apply: |s, g| g.address_or_none().map(|v| s.redis.address = v),
+    },
+    Setting {
+        key: "redis.idle_timeout",
+        kind: Kind::Duration,
+        default: "0s",
+        reason: "How long a connection may stay open without a command. 0 means for ever, as in \
+                 Redis: some clients report a closed connection as an error.",
+        apply: |s, g| g.duration(Duration::ZERO..=HOUR * 720).map(|v| s.redis.idle_timeout = v),
+    },
+    Setting {
+        key: "redis.connections_max",
+        kind: Kind::Count,
+        default: "1024",
+        reason: "Connections served at once. Each takes about 20 KiB and an open file.",
+        apply: |s, g| g.count(1..=100_000).map(|v| s.redis.connections_max = v),
+    },
+    Setting {
+        key: "redis.requests_max",
+        kind: Kind::Count,
+        default: "2048",
+        reason: "Operations on keys that all pipelines together have in progress, beyond the first \
+                 of each connection. Further ones wait. Half of `limits.requests_max` leaves room \
+                 for other clients.",
+        apply: |s, g| g.count(1..=100_000).map(|v| s.redis.requests_max = v),
+    },
+    Setting {
         key: "quic.idle_timeout",
         kind: Kind::Duration,
         default: "3s",
@@ -411,7 +444,7 @@ pub static SETTINGS: &[Setting] = &[
         key: "limits.requests_max",
         kind: Kind::Count,
         default: "4096",
-        reason: "Client requests that the node handles at once, HTTP and native together. At 100 \
+        reason: "Client requests that the node handles at once, over all protocols. At 100 \
                  us each, the last of so many already waits 0.4 s.",
         apply: |s, g| g.count(1..=1_000_000).map(|v| s.requests_max = v),
     },

@@ -54,6 +54,7 @@ fn an_invalid_value_is_refused_with_the_reason() {
     let mut settings = Settings::defaults(Path::new("/"));
     for (key, text, expected) in [
         ("http.address", "nowhere", "neither `genesis` nor an address"),
+        ("redis.address", "6379", "not an address like 127.0.0.1:6379"),
         ("limits.value_bytes_max", "17MiB", "is not from 1 bytes to 16777216 bytes"),
         ("limits.siblings_max", "-1", "not a whole number"),
         ("timing.request_timeout", "2", "not a duration"),

@@ -1,8 +1,9 @@
-//! Latency and outcome of reads and writes, over HTTP and from native clients.
+//! Latency and outcome of reads and writes, over every protocol.
 //!
 //! A request counts once, at the node that its client asked. Refused requests count too.
 
 use std::collections::BTreeMap;
+use std::fmt::Debug;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
@@ -20,15 +21,18 @@ pub enum Protocol {
     Http,
     /// Frames over QUIC.
     Native,
+    /// RESP2 or RESP3.
+    Redis,
 }
 
 impl Protocol {
-    const ALL: [Self; 2] = [Self::Http, Self::Native];
+    const ALL: [Self; 3] = [Self::Http, Self::Native, Self::Redis];
 
     pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Http => "http",
             Self::Native => "native",
+            Self::Redis => "redis",
         }
     }
 }
@@ -71,7 +75,7 @@ impl Outcome {
 pub struct Series {
     /// `get`, `put`, `delete` or `list`.
     pub operation: &'static str,
-    /// `http` or `native`.
+    /// `http`, `native` or `redis`.
     pub protocol: &'static str,
     /// The class of `problem`.
     pub outcome: Outcome,
@@ -81,11 +85,25 @@ pub struct Series {
 
 type Histograms = BTreeMap<(Route, Protocol, Option<ProblemKind>), Histogram>;
 
+/// The metrics that only one listener has.
+pub trait ListenerMetrics: Debug + Send + Sync {
+    /// Appends them to the page.
+    fn render(&self, page: &mut TextFormat);
+}
+
 /// All reads and writes since the start of the process. Clones share the figures.
 #[derive(Debug, Clone, Default)]
-pub struct RequestMetrics(Arc<Mutex<Histograms>>);
+pub struct RequestMetrics {
+    histograms: Arc<Mutex<Histograms>>,
+    listeners: Arc<Mutex<Vec<Arc<dyn ListenerMetrics>>>>,
+}
 
 impl RequestMetrics {
+    /// Shows a listener's own metrics on the page, which another listener serves.
+    pub fn add_listener(&self, metrics: Arc<dyn ListenerMetrics>) {
+        self.listeners.lock().unwrap_or_else(PoisonError::into_inner).push(metrics);
+    }
+
     /// Counts an answered request, if it reads or writes objects.
     pub(crate) fn record(
         &self,
@@ -96,14 +114,14 @@ impl RequestMetrics {
     ) {
         if OPERATIONS.contains(&route) {
             let problem = problem.filter(|kind| *kind != ProblemKind::NoSuchObject);
-            let mut histograms = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut histograms = self.histograms.lock().unwrap_or_else(PoisonError::into_inner);
             histograms.entry((route, protocol, problem)).or_default().record(took);
         }
     }
 
     /// A snapshot of every series that has counted a request.
     pub fn each(&self) -> impl Iterator<Item = (Series, Histogram)> {
-        let histograms = self.0.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let histograms = self.histograms.lock().unwrap_or_else(PoisonError::into_inner).clone();
         histograms.into_iter().map(|((route, protocol, problem), histogram)| {
             let (operation, protocol) = (route.name(), protocol.name());
             (Series { operation, protocol, outcome: Outcome::of(problem), problem }, histogram)
@@ -141,6 +159,8 @@ impl RequestMetrics {
                 [("operation", operation), ("protocol", protocol), ("outcome", outcome.name())];
             histogram.render(page, name, &labels);
         }
+        let listeners = self.listeners.lock().unwrap_or_else(PoisonError::into_inner);
+        listeners.iter().for_each(|listener| listener.render(page));
     }
 }
 

@@ -9,12 +9,14 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use dynamo_config::settings::HttpSettings;
-use dynamo_service::clock::Clock;
 use dynamo_types::Instant;
 use tokio::time::Sleep;
 
+use crate::clock::Clock;
+
 /// The credit of one client in one direction.
-pub(crate) struct Pace {
+#[derive(Debug)]
+pub struct Pace {
     clock: Clock,
     rate_min: u64,
     credit_max: Duration,
@@ -24,19 +26,21 @@ pub(crate) struct Pace {
 }
 
 impl Pace {
-    pub(crate) fn new(settings: &HttpSettings, clock: Clock) -> Self {
+    /// A client with its full credit.
+    #[must_use]
+    pub fn new(settings: &HttpSettings, clock: Clock) -> Self {
         let (rate_min, credit) = (settings.body_rate_min.max(1), settings.body_timeout);
         Self { clock, rate_min, credit_max: credit, credit, waiting: None }
     }
 
     /// Waits for the client. Ready once its credit is used up.
-    pub(crate) fn poll_exhausted(&mut self, cx: &mut Context<'_>) -> Poll<()> {
+    pub fn poll_exhausted(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         let begin = || (self.clock.monotonic(), Box::pin(tokio::time::sleep(self.credit)));
         self.waiting.get_or_insert_with(begin).1.as_mut().poll(cx)
     }
 
     /// Ends the current wait, because the client has sent or read these bytes.
-    pub(crate) fn advance(&mut self, bytes: usize) {
+    pub fn advance(&mut self, bytes: usize) {
         let waited =
             self.waiting.take().map(|(since, _)| self.clock.monotonic().saturating_since(since));
         self.settle(waited.unwrap_or_default(), bytes);

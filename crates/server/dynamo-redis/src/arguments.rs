@@ -1,0 +1,89 @@
+//! The arguments of a command, read from left to right.
+
+use std::vec;
+
+use bytes::Bytes;
+use dynamo_datatypes::parse_integer;
+use dynamo_types::{Bucket, Key, ObjectName};
+
+use crate::error::Error;
+
+/// The longest option of any command. A longer word is no option, and need not be looked at.
+const OPTION_BYTES_MAX: usize = 16;
+
+/// The words after the name of a command. A missing word is a syntax error, as in Redis.
+#[derive(Debug)]
+pub(crate) struct Arguments {
+    /// The command's name in lower case, for errors.
+    pub(crate) command: &'static str,
+    /// The bucket of the selected database.
+    pub(crate) bucket: Bucket,
+    words: vec::IntoIter<Bytes>,
+}
+
+impl Arguments {
+    pub(crate) fn new(command: &'static str, bucket: Bucket, words: vec::IntoIter<Bytes>) -> Self {
+        Self { command, bucket, words }
+    }
+
+    /// The words that are left.
+    pub(crate) fn left(&self) -> &[Bytes] {
+        self.words.as_slice()
+    }
+
+    pub(crate) fn word(&mut self) -> Result<Bytes, Error> {
+        self.words.next().ok_or(Error::SYNTAX)
+    }
+
+    pub(crate) fn integer(&mut self) -> Result<i64, Error> {
+        integer(&self.word()?)
+    }
+
+    pub(crate) fn key(&mut self) -> Result<ObjectName, Error> {
+        let key = Key::new(self.word()?)?;
+        Ok(ObjectName { bucket: self.bucket.clone(), key })
+    }
+
+    /// The next word in lower case, and as the client sent it.
+    pub(crate) fn option(&mut self) -> Option<(String, Bytes)> {
+        let word = self.words.next()?;
+        let option = str::from_utf8(&word).ok().filter(|text| text.len() <= OPTION_BYTES_MAX);
+        Some((option.unwrap_or_default().to_ascii_lowercase(), word))
+    }
+
+    /// Consumes the next word if it is this option.
+    pub(crate) fn take(&mut self, option: &str) -> bool {
+        let is_next = |word: &Bytes| word.eq_ignore_ascii_case(option.as_bytes());
+        self.left().first().is_some_and(is_next) && self.words.next().is_some()
+    }
+
+    pub(crate) fn rest(&mut self) -> Vec<Bytes> {
+        self.words.by_ref().collect()
+    }
+
+    /// Reads all remaining words, a few at a time.
+    pub(crate) fn repeat<T>(
+        &mut self,
+        mut read: impl FnMut(&mut Self) -> Result<T, Error>,
+    ) -> Result<Vec<T>, Error> {
+        let mut all = Vec::new();
+        while !self.left().is_empty() {
+            all.push(read(self)?);
+        }
+        Ok(all)
+    }
+
+    /// Checks that the remaining words come in pairs.
+    pub(crate) fn expect_pairs(&self) -> Result<(), Error> {
+        if self.left().len().is_multiple_of(2) { Ok(()) } else { Err(Error::arity(self.command)) }
+    }
+
+    /// Checks that at most this many words are left.
+    pub(crate) fn expect_at_most(&self, count: usize) -> Result<(), Error> {
+        if self.left().len() <= count { Ok(()) } else { Err(Error::SYNTAX) }
+    }
+}
+
+pub(crate) fn integer(word: &[u8]) -> Result<i64, Error> {
+    parse_integer(word).ok_or(Error::NOT_INTEGER)
+}

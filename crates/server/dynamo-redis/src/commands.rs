@@ -1,0 +1,259 @@
+//! Turns a request into a plan: finds its command, checks it, and reads its arguments.
+//!
+//! The checks come in the order in which Redis makes them, so a request with two mistakes gets the
+//! same error. To add a command, give it a row in `table` and one in `docs/use/redis.md`.
+
+mod connection;
+mod expiry;
+mod hashes;
+mod keys;
+mod listing;
+mod members;
+mod multi;
+mod refused;
+mod scripts;
+mod server;
+mod sets;
+mod sorted_sets;
+mod strings;
+mod table;
+
+use std::collections::BTreeMap;
+use std::sync::LazyLock;
+
+use bytes::Bytes;
+use dynamo_config::access::Permission;
+use dynamo_service::metrics::Route;
+use dynamo_service::problem::ProblemKind;
+
+use crate::arguments::Arguments;
+use crate::error::{Error, QUOTED_BYTES_MAX, quoted};
+use crate::pipeline::Envelope;
+use crate::plan::Plan;
+use crate::reply::Reply;
+use crate::request::{Request, Skipped};
+use crate::session::Session;
+use table::COMMANDS;
+
+/// The commands whose second word names a subcommand.
+const CONTAINERS: [&str; 4] = ["client", "command", "config", "script"];
+
+static BY_NAME: LazyLock<BTreeMap<&str, &Spec>> =
+    LazyLock::new(|| COMMANDS.iter().map(|spec| (spec.name, spec)).collect());
+
+type Planned = Result<Plan, Error>;
+type Handler = fn(&mut Session, Arguments) -> Planned;
+
+/// One command.
+struct Spec {
+    /// In lower case. A subcommand is written `client|id`.
+    name: &'static str,
+    /// The number of words, the name included. A negative number is a minimum.
+    arity: i8,
+    class: Class,
+    plan: Handler,
+}
+
+/// What a command needs of its client.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Class {
+    /// Nothing.
+    Handshake,
+    /// A valid token.
+    Connection,
+    /// A valid token; the command begins or ends a transaction.
+    Control,
+    /// The permission to read the selected database.
+    Read,
+    /// The same; the command walks through its keys.
+    List,
+    /// The permission to write to the selected database.
+    Write,
+    /// The permission `admin`, which the deletion of a bucket needs over HTTP too.
+    Flush,
+}
+
+/// Plans a request, or queues it in the open transaction.
+pub(crate) fn receive(session: &mut Session, request: Request) -> (Plan, Envelope) {
+    session.refresh();
+    let queued_before = session.queued_bytes();
+    let (mut route, mut bytes) = (None, request.bytes);
+    let found = find(&request.words);
+    if let Ok(spec) = found {
+        session.shared.metrics.count_command(spec.name);
+        route = spec.route().filter(|_| session.transaction.is_none() || !spec.waits_for_exec());
+    }
+    let plan = match found.and_then(|spec| spec.check_access(session).map(|()| spec)) {
+        Err(error) if request.words[0].eq_ignore_ascii_case(b"exec") => {
+            session.transaction = None;
+            let reason = format!("{} {}", error.code, error.text);
+            let reason = reason.strip_prefix("ERR ").unwrap_or(&reason);
+            let text = format!("Transaction discarded because of: {reason}").into();
+            Plan::reply(Error { code: "EXECABORT", text, ..error })
+        }
+        Err(error) => refuse(session, error),
+        Ok(spec) if session.transaction.is_some() && spec.waits_for_exec() => {
+            bytes = 0;
+            queue(session, request)
+        }
+        Ok(spec) => {
+            let plan = run(session, spec, request.words);
+            if matches!(plan, Plan::Sequence(_)) {
+                bytes += queued_before;
+                route = Some(if plan.writes() { Route::Put } else { Route::Get });
+            }
+            plan
+        }
+    };
+    (plan, Envelope { version: session.version, route, bytes })
+}
+
+/// Answers a request that the parser has passed over.
+pub(crate) fn receive_skipped(session: &mut Session, reason: Skipped) -> (Plan, Envelope) {
+    let error = match reason {
+        Skipped::TooLarge => too_large("request", session),
+        Skipped::NoRoom => Error::no_room("requests"),
+    };
+    (
+        refuse(session, error),
+        Envelope { version: session.version, route: Some(Route::Put), bytes: 0 },
+    )
+}
+
+fn find(words: &[Bytes]) -> Result<&'static Spec, Error> {
+    let mut name = quoted(&words[0]).to_ascii_lowercase();
+    let container = CONTAINERS.into_iter().find(|container| *container == name);
+    if let Some((container, subcommand)) = container.zip(words.get(1)) {
+        name = format!("{container}|{}", quoted(subcommand).to_ascii_lowercase());
+    }
+    // A subcommand takes two words, so `client|id` as one word is no command.
+    let found = BY_NAME.get(name.as_str()).filter(|_| !words[0].contains(&b'|'));
+    let Some(spec) = found else {
+        return Err(refused::refusal(&name).unwrap_or_else(|| unknown(container, words)));
+    };
+    let needed = usize::from(spec.arity.unsigned_abs());
+    if words.len() == needed || (spec.arity < 0 && words.len() > needed) {
+        return Ok(spec);
+    }
+    Err(Error::arity(spec.name))
+}
+
+fn unknown(container: Option<&str>, words: &[Bytes]) -> Error {
+    match (container, words) {
+        (Some(container), [_, subcommand, ..]) => {
+            let (subcommand, container) = (quoted(subcommand), container.to_ascii_uppercase());
+            Error::naming(format!("unknown subcommand '{subcommand}'. Try {container} HELP."))
+        }
+        (Some(container), _) => Error::arity(container),
+        (None, _) => {
+            let mut beginning = String::new();
+            for word in &words[1..] {
+                let room = QUOTED_BYTES_MAX.saturating_sub(beginning.len());
+                if room == 0 {
+                    break;
+                }
+                beginning += &format!("'{}' ", quoted(&word[..word.len().min(room)]));
+            }
+            let name = quoted(&words[0]);
+            Error::naming(format!(
+                "unknown command '{name}', with args beginning with: {beginning}"
+            ))
+        }
+    }
+}
+
+/// A refused command makes its transaction fail.
+fn refuse(session: &mut Session, error: Error) -> Plan {
+    if let Some(transaction) = &mut session.transaction {
+        transaction.abort();
+    }
+    Plan::reply(error)
+}
+
+fn queue(session: &mut Session, request: Request) -> Plan {
+    if session.queued_bytes() + request.bytes > session.shared.request_bytes_max() {
+        return refuse(session, too_large("transaction", session));
+    }
+    session.transaction.as_mut().expect("a transaction is open").queue(request);
+    Plan::reply(Reply::Status("QUEUED"))
+}
+
+fn too_large(what: &str, session: &Session) -> Error {
+    let (limit, value) = (session.shared.request_bytes_max(), session.shared.settings.limits);
+    let detail = format!(
+        "a {what} has at most {limit} bytes, and a value {}; nothing was applied",
+        value.value_bytes_max
+    );
+    Error::problem(ProblemKind::ValueTooLarge, detail)
+}
+
+fn run(session: &mut Session, spec: &Spec, words: Vec<Bytes>) -> Plan {
+    let mut words = words.into_iter();
+    let _name = words.nth(usize::from(spec.name.contains('|')));
+    let arguments = Arguments::new(spec.name, session.bucket().clone(), words);
+    (spec.plan)(session, arguments).unwrap_or_else(Plan::reply)
+}
+
+/// `CLIENT HELP` and the like: the subcommands that exist here.
+fn help(_: &mut Session, arguments: Arguments) -> Planned {
+    let container = arguments.command.trim_end_matches("help");
+    let names = COMMANDS.iter().map(|spec| spec.name).filter(|name| name.starts_with(container));
+    Ok(Plan::reply(Reply::array(names.map(|name| name.replace('|', " ").to_ascii_uppercase()))))
+}
+
+impl Spec {
+    fn check_access(&self, session: &Session) -> Result<(), Error> {
+        let needed = match self.class {
+            Class::Handshake => return Ok(()),
+            Class::Connection | Class::Control => return session.credential(self.name).map(drop),
+            Class::Read | Class::List => Permission::Read,
+            Class::Write => Permission::Write,
+            Class::Flush => Permission::Admin,
+        };
+        session.authorize(self.name, needed, session.bucket())
+    }
+
+    fn waits_for_exec(&self) -> bool {
+        self.class != Class::Control && !matches!(self.name, "quit" | "reset")
+    }
+
+    fn route(&self) -> Option<Route> {
+        match self.class {
+            Class::Handshake | Class::Connection | Class::Control | Class::Flush => None,
+            Class::Read => Some(Route::Get),
+            Class::List => Some(Route::List),
+            Class::Write => Some(Route::Put),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use super::*;
+
+    /// The commands that the first column of a section's tables names.
+    fn documented(heading: &str) -> BTreeSet<String> {
+        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../docs/use/redis.md");
+        let page = std::fs::read_to_string(path).unwrap();
+        let section = page.split("\n## ").find(|section| section.starts_with(heading)).unwrap();
+        let cells = section.lines().filter_map(|line| line.strip_prefix("| ")?.split(" |").next());
+        let names = cells.flat_map(|cell| cell.split('`').skip(1).step_by(2));
+        names.map(|name| name.to_ascii_lowercase().replace(' ', "|")).collect()
+    }
+
+    #[test]
+    fn the_page_lists_exactly_the_commands_there_are() {
+        assert_eq!(BY_NAME.len(), COMMANDS.len(), "a command has two rows");
+        assert_eq!(documented("Commands"), BY_NAME.keys().map(ToString::to_string).collect());
+    }
+
+    #[test]
+    fn the_page_lists_exactly_the_refused_commands() {
+        let refused = refused::REFUSED.iter().flat_map(|(_, names)| names.split_whitespace());
+        let refused: BTreeSet<_> = refused.map(ToOwned::to_owned).collect();
+        assert!(refused.iter().all(|name| !BY_NAME.contains_key(name.as_str())));
+        assert_eq!(documented("What is refused"), refused);
+    }
+}

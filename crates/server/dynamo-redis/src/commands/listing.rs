@@ -1,0 +1,271 @@
+//! Commands that walk through the keys of a database, and the scans of one key's members.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use dynamo_config::access::Permission;
+use dynamo_datatypes::{Command, Kind, Outcome, Range};
+use dynamo_messages::{self as messages, ListedKey, Options, Request};
+use dynamo_service::audit::{Entry, Occasion};
+use dynamo_service::problem::ProblemKind;
+use dynamo_types::limits::{KEY_BYTES_MAX, LIST_LIMIT_MAX};
+use dynamo_types::{Bucket, Key, ObjectName, Position};
+
+use super::keys::type_name;
+use super::{Planned, Session};
+use crate::arguments::Arguments;
+use crate::error::Error;
+use crate::plan::{Plan, unexpected};
+use crate::reply::Reply;
+use crate::room::Room;
+use crate::shared::Shared;
+use crate::{glob, numbers};
+
+/// The smallest page of `SCAN`. Each page asks several nodes, so Redis's ten keys would waste rounds.
+const PAGE_KEYS_MIN: u32 = 100;
+/// The longest pattern. Matching takes up to its length times that of a name, on the node's thread.
+const PATTERN_BYTES_MAX: usize = KEY_BYTES_MAX;
+/// The memory of a key in a reply, besides its bytes.
+const KEY_OVERHEAD: usize = 128;
+/// The largest reply of `KEYS`. It is encoded at once, on the node's only thread.
+const KEYS_BYTES_MAX: usize = 64 << 20;
+/// Deletes that one command has in flight.
+const DELETES_MAX: usize = 64;
+
+/// The cursor is the top half of the position at which the next page begins, so it is valid on every
+/// node and after a restart.
+pub(super) fn scan(session: &mut Session, mut arguments: Arguments) -> Planned {
+    let cursor = cursor(&mut arguments)?;
+    let Filter { pattern, count, kind } = Filter::read(&mut arguments, true)?;
+    let mut pages = Pages::new(session, arguments.bucket, pattern)?;
+    pages.after = (u128::from(cursor) << 64).checked_sub(1).map(Position);
+    pages.limit = count.clamp(PAGE_KEYS_MIN, LIST_LIMIT_MAX);
+    let has_kind = move |listed: &ListedKey| {
+        let name = listed.kind.map_or("", type_name);
+        kind.as_ref().is_none_or(|wanted| wanted.eq_ignore_ascii_case(name.as_bytes()))
+    };
+    Ok(Plan::alone(async move {
+        let keys = pages.next().await?.unwrap_or_default().into_iter().filter(has_kind);
+        let next = pages.after.map_or(0, |last| ((last.0 >> 64) as u64).wrapping_add(1));
+        let keys = Reply::array(keys.map(|listed| listed.key.as_bytes().clone()));
+        Ok(Reply::Array(vec![next.to_string().into(), keys]))
+    }))
+}
+
+/// `SSCAN`, `HSCAN` and `ZSCAN`. A key is read as a whole, so the first page is the only one.
+pub(super) fn scan_members(mut arguments: Arguments, kind: Kind) -> Planned {
+    let (name, _cursor) = (arguments.key()?, cursor(&mut arguments)?);
+    let filter = Filter::read(&mut arguments, false);
+    let command = match kind {
+        Kind::String | Kind::Set => Command::Members { kind },
+        Kind::Hash => Command::Fields,
+        Kind::SortedSet => {
+            let range = Range::Ranks { start: 0, stop: -1 };
+            Command::Range { range, reverse: false, offset: 0, limit: None }
+        }
+    };
+    let page = |outcome| -> Result<Reply, Error> {
+        let entries: Vec<(Bytes, Option<Bytes>)> = match outcome {
+            Outcome::Members(members) => members.into_iter().map(|one| (one, None)).collect(),
+            Outcome::Fields(fields) => fields.into_iter().map(|(f, v)| (f, Some(v))).collect(),
+            Outcome::Scored(members) => {
+                let text = |score| Some(numbers::score_text(score).into());
+                members.into_iter().map(|(member, score)| (member, text(score))).collect()
+            }
+            other => return Err(unexpected(&other)),
+        };
+        // Redis looks at the options only if the key exists.
+        let pattern = if entries.is_empty() { Bytes::new() } else { filter?.pattern };
+        let matching = entries.into_iter().filter(|(name, _)| glob::matches(&pattern, name));
+        let flat = matching.flat_map(|(name, value)| [Some(name), value]).flatten();
+        Ok(Reply::Array(vec!["0".into(), Reply::array(flat)]))
+    };
+    Ok(Plan::one_with(name, command, |outcome| page(outcome).into()))
+}
+
+pub(super) fn keys(session: &mut Session, mut arguments: Arguments) -> Planned {
+    let pattern = arguments.word()?;
+    let mut pages = Pages::new(session, arguments.bucket, pattern)?;
+    Ok(Plan::alone(async move {
+        let (mut keys, mut bytes, mut room) = (Vec::new(), 0, Room::for_replies());
+        while let Some(page) = pages.next().await? {
+            for ListedKey { key, .. } in page {
+                bytes += key.as_bytes().len() + KEY_OVERHEAD;
+                // A copy, because the key may share the memory of a whole page.
+                keys.push(Bytes::copy_from_slice(key.as_bytes()).into());
+            }
+            if bytes > KEYS_BYTES_MAX {
+                let detail = "too many keys match for one reply; use SCAN";
+                return Err(Error::problem(ProblemKind::ValueTooLarge, detail));
+            }
+            if !room.fit(&pages.shared.door, bytes) {
+                return Err(Error::no_room("replies"));
+            }
+        }
+        Ok(Reply::Array(keys))
+    }))
+}
+
+pub(super) fn dbsize(session: &mut Session, arguments: Arguments) -> Planned {
+    let mut pages = Pages::new(session, arguments.bucket, "*".into())?;
+    Ok(Plan::alone(async move {
+        let mut count = 0;
+        while let Some(page) = pages.next().await? {
+            count += page.len();
+        }
+        Ok(Reply::count(count))
+    }))
+}
+
+/// `FLUSHDB` and `FLUSHALL`. `ASYNC` waits too, because later commands must not see old keys.
+pub(super) fn flush(
+    session: &mut Session,
+    mut arguments: Arguments,
+    buckets: Vec<Bucket>,
+) -> Planned {
+    let _has_mode = arguments.take("sync") || arguments.take("async");
+    arguments.expect_at_most(0)?;
+    let operation = arguments.command;
+    for bucket in &buckets {
+        session.authorize(operation, Permission::Admin, bucket)?;
+    }
+    let principal = session.credential(operation)?.principal.clone();
+    let (shared, address) = (Arc::clone(&session.shared), session.peer);
+    Ok(Plan::alone(async move {
+        let flushed = delete_all(&shared, &buckets).await;
+        shared.door.audit(&Entry {
+            occasion: Occasion::Administration,
+            principal: Some(&principal),
+            address,
+            operation,
+            details: Some(&buckets.iter().map(Bucket::as_str).collect::<Vec<_>>().join(" ")),
+            problem: flushed.as_ref().err().map(|error| error.kind),
+        });
+        flushed.map(|()| Reply::OK)
+    }))
+}
+
+/// Deletes the keys that match a pattern, and replies with their number.
+pub(super) fn delete_matching(session: &Session, bucket: Bucket, pattern: Bytes) -> Planned {
+    let mut pages = Pages::new(session, bucket, pattern)?;
+    let delete = async move {
+        let mut count = 0;
+        while let Some(page) = pages.next().await? {
+            for keys in page.chunks(DELETES_MAX) {
+                let delete = |listed: &ListedKey| {
+                    let name = ObjectName { bucket: pages.bucket.clone(), key: listed.key.clone() };
+                    pages.shared.queues.run(name, Command::Delete)
+                };
+                let deletes: Vec<_> = keys.iter().map(delete).collect();
+                for deleted in deletes {
+                    count += usize::from(deleted.await? == Outcome::Flag(true));
+                }
+            }
+        }
+        Ok(Reply::count(count))
+    };
+    Ok(Plan::alone(async { delete.await.map_err(partly_deleted) }))
+}
+
+async fn delete_all(shared: &Shared, buckets: &[Bucket]) -> Result<(), Error> {
+    // By default every replica must answer, since a degraded write may have a single copy. Then one
+    // stopped node would fail every flush, and a majority finds all that a get would find.
+    let majority = shared.replication.get() / 2 + 1;
+    let options = Options { r: Some(majority), ..Options::default() };
+    for bucket in buckets {
+        let mut after: Option<Key> = None;
+        loop {
+            let request =
+                || Request::DeleteKeys { bucket: bucket.clone(), after: after.clone(), options };
+            match shared.store.ask(true, request).await.map_err(partly_deleted)? {
+                messages::Reply::KeysDeleted { next: None, .. } => break,
+                messages::Reply::KeysDeleted { next, .. } => after = next,
+                _ => return Err(Error::mismatch()),
+            }
+        }
+    }
+    Ok(())
+}
+
+fn partly_deleted(error: Error) -> Error {
+    error.after("some keys may be deleted")
+}
+
+fn cursor(arguments: &mut Arguments) -> Result<u64, Error> {
+    numbers::cursor(&arguments.word()?).ok_or(Error::mistake("invalid cursor"))
+}
+
+fn checked_pattern(pattern: Bytes) -> Result<Bytes, Error> {
+    if pattern.len() > PATTERN_BYTES_MAX {
+        let detail = format!("a pattern has at most {PATTERN_BYTES_MAX} bytes");
+        return Err(Error::problem(ProblemKind::InvalidParameter, detail));
+    }
+    Ok(pattern)
+}
+
+/// The options of a scan.
+struct Filter {
+    pattern: Bytes,
+    count: u32,
+    kind: Option<Bytes>,
+}
+
+impl Filter {
+    fn read(arguments: &mut Arguments, knows_kinds: bool) -> Result<Self, Error> {
+        let mut filter = Self { pattern: "*".into(), count: PAGE_KEYS_MIN, kind: None };
+        while let Some((option, _)) = arguments.option() {
+            match option.as_str() {
+                "match" => filter.pattern = checked_pattern(arguments.word()?)?,
+                "type" if knows_kinds => filter.kind = Some(arguments.word()?),
+                "count" => match arguments.integer()? {
+                    ..=0 => return Err(Error::SYNTAX),
+                    count => filter.count = u32::try_from(count).unwrap_or(u32::MAX),
+                },
+                _ => return Err(Error::SYNTAX),
+            }
+        }
+        Ok(filter)
+    }
+}
+
+/// The keys of a database that match a pattern, page by page.
+struct Pages {
+    shared: Arc<Shared>,
+    bucket: Bucket,
+    pattern: Bytes,
+    /// The keys of a page before the pattern filters them.
+    limit: u32,
+    /// Where the next page begins; `None` before the first and after the last.
+    after: Option<Position>,
+    has_ended: bool,
+}
+
+impl Pages {
+    fn new(session: &Session, bucket: Bucket, pattern: Bytes) -> Result<Self, Error> {
+        let (shared, pattern) = (Arc::clone(&session.shared), checked_pattern(pattern)?);
+        Ok(Self { shared, bucket, pattern, limit: LIST_LIMIT_MAX, after: None, has_ended: false })
+    }
+
+    /// The next page, which may be empty; `None` after the last.
+    async fn next(&mut self) -> Result<Option<Vec<ListedKey>>, Error> {
+        if self.has_ended {
+            return Ok(None);
+        }
+        let request = || Request::ListFrom {
+            bucket: self.bucket.clone(),
+            after: self.after,
+            // The replicas skip the keys without this prefix, so those never cross the network.
+            prefix: self.pattern.slice(..glob::prefix(&self.pattern).len()),
+            limit: self.limit,
+            options: Options::default(),
+        };
+        let messages::Reply::Listed { mut keys, next } =
+            self.shared.store.ask(false, request).await?
+        else {
+            return Err(Error::mismatch());
+        };
+        (self.after, self.has_ended) = (next, next.is_none());
+        keys.retain(|listed| glob::matches(&self.pattern, listed.key.as_bytes()));
+        Ok(Some(keys))
+    }
+}

@@ -1,0 +1,327 @@
+//! Serves one connection: reads requests, and writes their replies.
+//!
+//! A connection reads only while it can begin further commands, so TCP slows down a client that
+//! sends too fast.
+
+use std::future::poll_fn;
+use std::io;
+use std::pin::{Pin, pin};
+use std::sync::Arc;
+use std::task::{Context, Poll, ready};
+
+use bytes::{Buf as _, BytesMut};
+use dynamo_service::pace::Pace;
+use dynamo_service::problem::ProblemKind;
+use dynamo_service::quota::SMALL_BYTES_MAX;
+use dynamo_service::sockets::{self, stop_requested};
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite};
+use tokio::sync::watch;
+use tokio::time::Sleep;
+
+use crate::commands;
+use crate::error::Error;
+use crate::metrics::Closure;
+use crate::pipeline::{Envelope, Pipeline};
+use crate::plan::Plan;
+use crate::reply::{Reply, Version};
+use crate::request::{Parsed, Parser, Request};
+use crate::room::Room;
+use crate::session::Session;
+use crate::shared::Shared;
+
+/// The free space that a read gets.
+const READ_BYTES: usize = 16 << 10;
+/// Unread replies that a connection keeps, and as many bytes of requests behind them. Many clients
+/// send a whole pipeline before they read, and would wait for ever if the node stopped reading.
+const BUFFERED_BYTES_MAX: usize = 32 << 20;
+/// After this many reads, writes and replies, a busy connection lets the node and other clients run.
+const EVENTS_PER_TURN: u32 = 512;
+
+/// One client.
+pub(crate) struct Connection<S> {
+    shared: Arc<Shared>,
+    socket: S,
+    session: Session,
+    parser: Parser,
+    pipeline: Pipeline,
+    phase: Phase,
+    input: BytesMut,
+    output: BytesMut,
+    /// Covers the input, and all requests that have no reply yet.
+    request_room: Room,
+    /// Covers the output, and the reply that is being collected.
+    reply_room: Room,
+    /// Whether the parser has consumed all that it can.
+    needs_input: bool,
+    /// Whether the client has closed its side. The requests that it has sent still run.
+    has_input_ended: bool,
+    /// Whether TLS may still hold written bytes.
+    needs_flush: bool,
+    pace: Pace,
+    /// Ends the connection, if it is idle and has a timeout.
+    idle_timer: Option<Pin<Box<Sleep>>>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Phase {
+    Open,
+    /// No further command begins. Those in progress get their replies.
+    Closing,
+    /// The client is gone. Commands in progress still end, so that none stays half done.
+    Abandoned,
+}
+
+impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
+    pub(crate) fn new(socket: S, session: Session) -> Self {
+        let shared = Arc::clone(&session.shared);
+        Self {
+            socket,
+            session,
+            parser: Parser::new(shared.request_bytes_max()),
+            pipeline: Pipeline::new(Arc::clone(&shared)),
+            phase: Phase::Open,
+            input: BytesMut::new(),
+            output: BytesMut::new(),
+            request_room: Room::for_requests(),
+            reply_room: Room::for_replies(),
+            needs_input: true,
+            has_input_ended: false,
+            needs_flush: false,
+            pace: Pace::new(&shared.settings.http, shared.store.clock),
+            idle_timer: None,
+            shared,
+        }
+    }
+
+    /// Serves until the client leaves or the node stops.
+    pub(crate) async fn run(mut self, mut stop: watch::Receiver<bool>) {
+        let mut stopped = pin!(stop_requested(&mut stop));
+        let mut events = 0;
+        loop {
+            self.begin_commands();
+            if self.phase != Phase::Open && self.pipeline.is_empty() && !self.has_output() {
+                break;
+            }
+            tokio::select! {
+                biased;
+                () = stopped.as_mut(), if self.phase == Phase::Open => {
+                    if self.pipeline.is_empty() && !self.has_output() && self.is_between_requests() {
+                        // The client misses nothing, and an idle one might never close its side.
+                        return;
+                    }
+                    self.phase = Phase::Closing;
+                }
+                event = poll_fn(|cx| self.poll_event(cx)) => {
+                    if let Err(closure) = event {
+                        self.abandon(closure);
+                    }
+                }
+            }
+            events = (events + 1) % EVENTS_PER_TURN;
+            if events == 0 {
+                tokio::task::yield_now().await;
+            }
+        }
+        if self.phase == Phase::Closing {
+            let patience = self.shared.settings.http.body_timeout;
+            sockets::close(self.into_socket(), &[], patience).await;
+        }
+    }
+
+    /// Frees the buffers and their shares.
+    fn into_socket(self) -> S {
+        self.socket
+    }
+
+    /// Hands the requests in the input to the pipeline, while it takes them.
+    fn begin_commands(&mut self) {
+        while self.phase == Phase::Open && !self.needs_input && self.pipeline.is_open() {
+            let held = self.input.len() + self.held_request_bytes();
+            let has_room = |bytes| self.request_room.fit(&self.shared.door, held + bytes);
+            let is_anonymous = self.session.is_anonymous();
+            let (plan, envelope) = match self.parser.parse(&mut self.input, is_anonymous, has_room)
+            {
+                Ok(Parsed::Request(request)) if is_from_a_browser(&request) => {
+                    let peer = self.session.peer;
+                    tracing::warn!(%peer, "closing a Redis connection that speaks HTTP");
+                    return self.abandon(Closure::Malformed);
+                }
+                Ok(Parsed::Request(request)) => commands::receive(&mut self.session, request),
+                Ok(Parsed::Skipped(reason)) => commands::receive_skipped(&mut self.session, reason),
+                Ok(Parsed::Incomplete) => {
+                    self.needs_input = true;
+                    break;
+                }
+                // The commands in progress will give memory back.
+                Ok(Parsed::Waiting) if !self.pipeline.is_empty() => break,
+                Ok(Parsed::Waiting) => {
+                    self.parser.skip();
+                    continue;
+                }
+                Err(error) => {
+                    self.shared.metrics.count_closure(Closure::Malformed);
+                    self.phase = Phase::Closing;
+                    let envelope =
+                        Envelope { version: self.session.version, route: None, bytes: 0 };
+                    (Plan::reply(Error::naming(format!("Protocol error: {error}"))), envelope)
+                }
+            };
+            self.pipeline.push(plan, envelope);
+            self.needs_input = self.is_between_requests();
+            if self.session.has_quit {
+                self.phase = Phase::Closing;
+            }
+        }
+        if self.phase == Phase::Open && self.has_input_ended && self.needs_input {
+            self.phase = Phase::Closing;
+        }
+        release_if_large(&mut self.input);
+        self.fit_requests(0);
+    }
+
+    /// Does the next thing that is possible. Replies come first, so that one write carries many.
+    fn poll_event(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), Closure>> {
+        if self.poll_reply(cx).is_ready() {
+            return Poll::Ready(Ok(()));
+        }
+        let transferred = match self.poll_write(cx) {
+            Poll::Pending => self.poll_read(cx),
+            written @ Poll::Ready(_) => written,
+        };
+        let Poll::Ready(transferred) = transferred else { return self.poll_timeouts(cx).map(Err) };
+        self.idle_timer = None;
+        Poll::Ready(transferred.map(|bytes| self.pace.advance(bytes)).map_err(|error| {
+            tracing::debug!(%error, "a Redis connection has failed");
+            Closure::Broken
+        }))
+    }
+
+    fn poll_reply(&mut self, cx: &mut Context<'_>) -> Poll<()> {
+        let (door, buffered) = (&self.shared.door, self.output.len());
+        let fits = self.reply_room.fit(door, buffered + self.pipeline.outcome_bytes());
+        if buffered > SMALL_BYTES_MAX && !(fits && self.may_buffer(buffered)) {
+            return Poll::Pending;
+        }
+        let has_room = |bytes| self.reply_room.fit(door, buffered + bytes);
+        let (mut reply, version) = ready!(self.pipeline.poll_reply(cx, has_room));
+        // go-redis repeats a whole pipeline if its first command is told to try again.
+        if !self.pipeline.is_empty() || !self.is_between_requests() {
+            reply = reply.without_retry();
+        }
+        if self.phase != Phase::Abandoned {
+            self.put(reply, version);
+        }
+        Poll::Ready(())
+    }
+
+    /// Appends a reply to the output, or an error if the reply is large and finds no memory.
+    fn put(&mut self, reply: Reply, version: Version) {
+        if let Reply::Sequence(replies) = reply {
+            return replies.into_iter().for_each(|reply| self.put(reply, version));
+        }
+        let before = self.output.len();
+        reply.encode(version, &mut self.output);
+        let is_large = self.output.len() - before > SMALL_BYTES_MAX;
+        if is_large && !self.reply_room.fit(&self.shared.door, self.output.len()) {
+            self.output = BytesMut::from(&self.output[..before]);
+            let detail = "the command has run, but the replies in progress have reached \
+                          limits.bytes_in_flight_max";
+            let error = Error::problem(ProblemKind::OutcomeUnknown, detail);
+            Reply::Error(error).encode(version, &mut self.output);
+        }
+    }
+
+    fn poll_write(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<usize>> {
+        if !self.has_output() {
+            return Poll::Pending;
+        }
+        let mut written = 0;
+        if self.output.is_empty() {
+            ready!(Pin::new(&mut self.socket).poll_flush(cx))?;
+        } else {
+            written = ready!(Pin::new(&mut self.socket).poll_write(cx, &self.output))?;
+            if written == 0 {
+                return Poll::Ready(Err(io::ErrorKind::WriteZero.into()));
+            }
+            self.output.advance(written);
+            release_if_large(&mut self.output);
+        }
+        self.needs_flush = written > 0;
+        Poll::Ready(Ok(written))
+    }
+
+    fn poll_read(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<usize>> {
+        let reads_ahead = self.has_output() && self.may_buffer(self.input.len());
+        let may_read = self.needs_input || (reads_ahead && self.fit_requests(READ_BYTES));
+        if self.phase != Phase::Open || self.has_input_ended || !may_read {
+            return Poll::Pending;
+        }
+        self.input.reserve(READ_BYTES);
+        let bytes = match ready!(pin!(self.socket.read_buf(&mut self.input)).poll(cx)) {
+            // Most clients close TLS without a word.
+            Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => 0,
+            read => read?,
+        };
+        (self.has_input_ended, self.needs_input) = (bytes == 0, false);
+        Poll::Ready(Ok(bytes))
+    }
+
+    fn poll_timeouts(&mut self, cx: &mut Context<'_>) -> Poll<Closure> {
+        if self.has_output() || (self.pipeline.is_empty() && !self.is_between_requests()) {
+            return self.pace.poll_exhausted(cx).map(|()| Closure::Slow);
+        }
+        if !self.pipeline.is_empty() {
+            return Poll::Pending;
+        }
+        let settings = &self.shared.settings;
+        let is_anonymous = self.session.is_anonymous();
+        let timeout =
+            if is_anonymous { settings.http.header_timeout } else { settings.redis.idle_timeout };
+        if timeout.is_zero() {
+            return Poll::Pending;
+        }
+        let timer = self.idle_timer.get_or_insert_with(|| Box::pin(tokio::time::sleep(timeout)));
+        timer.as_mut().poll(cx).map(|()| Closure::Idle)
+    }
+
+    fn abandon(&mut self, closure: Closure) {
+        tracing::debug!(peer = %self.session.peer, kind = closure.name(), "closing a connection");
+        self.shared.metrics.count_closure(closure);
+        (self.phase, self.needs_flush) = (Phase::Abandoned, false);
+        (self.input, self.output) = (BytesMut::new(), BytesMut::new());
+    }
+
+    fn has_output(&self) -> bool {
+        !self.output.is_empty() || self.needs_flush
+    }
+
+    fn is_between_requests(&self) -> bool {
+        self.input.is_empty() && self.parser.is_idle()
+    }
+
+    /// Whether a buffer of this size may grow. A client without a token gets no shared memory.
+    fn may_buffer(&self, bytes: usize) -> bool {
+        bytes < BUFFERED_BYTES_MAX && !self.session.is_anonymous()
+    }
+
+    fn held_request_bytes(&self) -> usize {
+        self.pipeline.request_bytes() + self.session.queued_bytes()
+    }
+
+    fn fit_requests(&mut self, further_bytes: usize) -> bool {
+        let bytes = self.input.len() + self.parser.bytes() + self.held_request_bytes();
+        self.request_room.fit(&self.shared.door, bytes + further_bytes)
+    }
+}
+
+/// A web page can make a browser send HTTP to this port, and the lines of its body would be commands.
+fn is_from_a_browser(request: &Request) -> bool {
+    [&b"post"[..], b"host:"].iter().any(|word| request.words[0].eq_ignore_ascii_case(word))
+}
+
+/// Gives back the memory of an empty buffer that once was large.
+fn release_if_large(buffer: &mut BytesMut) {
+    if buffer.is_empty() && buffer.try_reclaim(SMALL_BYTES_MAX + 1) {
+        *buffer = BytesMut::new();
+    }
+}

@@ -1,0 +1,207 @@
+//! The commands of one connection that have no reply yet.
+//!
+//! Steps enter their keys' queues in the order of their commands, and then run in parallel. Replies
+//! leave in the order of the commands.
+
+use std::collections::VecDeque;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll, ready};
+use std::vec;
+
+use dynamo_service::Ticket;
+use dynamo_service::metrics::Route;
+use dynamo_service::quota::Share;
+use tokio::sync::oneshot;
+
+use crate::error::Error;
+use crate::plan::{Finish, Plan, Task};
+use crate::queues::{Answer, Outcomes, Step};
+use crate::reply::{Reply, Version};
+use crate::shared::Shared;
+
+/// Commands, and steps, that one connection has in progress: two full updates of a key, so that the
+/// next is ready when one ends.
+const WINDOW_MAX: usize = 512;
+/// A connection begins no further command while its requests in progress have this size, or while it
+/// expects replies of this size.
+const WINDOW_BYTES_MAX: usize = 4 << 20;
+/// The size that a new connection expects of an answer.
+const FIRST_ANSWER_BYTES: usize = 128 << 10;
+
+/// The commands in progress, oldest first.
+pub(crate) struct Pipeline {
+    shared: Arc<Shared>,
+    calls: VecDeque<Call>,
+    /// How many of the first calls have submitted all their steps.
+    started: usize,
+    steps_in_flight: usize,
+    request_bytes: usize,
+    /// The size of the outcomes that the first call has collected.
+    outcome_bytes: usize,
+    /// The size of recent answers. It rises at once and falls slowly.
+    answer_bytes: usize,
+}
+
+/// What the pipeline keeps of a request besides its plan.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Envelope {
+    pub(crate) version: Version,
+    /// How the metrics count the request, if it reads or writes keys.
+    pub(crate) route: Option<Route>,
+    /// The memory that the request is charged with.
+    pub(crate) bytes: usize,
+}
+
+struct Call {
+    work: Work,
+    version: Version,
+    ticket: Option<Ticket>,
+    bytes: usize,
+}
+
+enum Work {
+    Done(Reply),
+    Steps(Steps),
+    Alone(Task),
+}
+
+struct Steps {
+    unsent: vec::IntoIter<Step>,
+    /// Each with its place of `redis.requests_max`.
+    sent: VecDeque<(oneshot::Receiver<Answer>, Share)>,
+    answered: Vec<Outcomes>,
+    finish: Finish,
+}
+
+impl Pipeline {
+    pub(crate) fn new(shared: Arc<Shared>) -> Self {
+        Self {
+            shared,
+            calls: VecDeque::new(),
+            started: 0,
+            steps_in_flight: 0,
+            request_bytes: 0,
+            outcome_bytes: 0,
+            answer_bytes: FIRST_ANSWER_BYTES,
+        }
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.calls.is_empty()
+    }
+
+    /// Whether the connection may add another command.
+    pub(crate) fn is_open(&self) -> bool {
+        self.started == self.calls.len()
+            && self.calls.len() < WINDOW_MAX
+            && self.request_bytes < WINDOW_BYTES_MAX
+    }
+
+    /// The memory of the requests in progress.
+    pub(crate) fn request_bytes(&self) -> usize {
+        self.request_bytes
+    }
+
+    /// The memory of the reply that is being collected.
+    pub(crate) fn outcome_bytes(&self) -> usize {
+        self.outcome_bytes
+    }
+
+    /// Adds a command, and submits its steps if the window allows.
+    pub(crate) fn push(&mut self, plan: Plan, envelope: Envelope) {
+        let work = match plan {
+            Plan::Reply(reply) => Work::Done(reply),
+            Plan::Alone(task) => Work::Alone(task),
+            Plan::Steps(steps, finish) => {
+                let (sent, answered) = (VecDeque::new(), Vec::with_capacity(steps.len()));
+                Work::Steps(Steps { unsent: steps.into_iter(), sent, answered, finish })
+            }
+            Plan::Sequence(mut plans) => {
+                // The last part stands for the request, in the metrics and in memory.
+                let last = plans.pop();
+                for plan in plans {
+                    self.push(plan, Envelope { route: None, bytes: 0, ..envelope });
+                }
+                return last.into_iter().for_each(|plan| self.push(plan, envelope));
+            }
+        };
+        let Envelope { version, route, bytes } = envelope;
+        let ticket = route.map(|route| Ticket::new(route, self.shared.store.clock.monotonic()));
+        self.request_bytes += bytes;
+        self.calls.push_back(Call { work, version, ticket, bytes });
+        self.submit_steps();
+    }
+
+    /// The reply of the oldest command. `has_room` is asked before its outcomes grow to a size.
+    ///
+    /// An empty pipeline is pending, and wakes nobody.
+    pub(crate) fn poll_reply(
+        &mut self,
+        cx: &mut Context<'_>,
+        mut has_room: impl FnMut(usize) -> bool,
+    ) -> Poll<(Reply, Version)> {
+        while let Some(Call { work: Work::Steps(steps), .. }) = self.calls.front_mut()
+            && let Some((answered, _)) = steps.sent.front_mut()
+        {
+            let answer = ready!(Pin::new(answered).poll(cx)).unwrap_or_else(|_| Answer::lost());
+            steps.sent.pop_front();
+            let Answer { mut outcomes, bytes, is_read, share } = answer;
+            drop(share);
+            if has_room(self.outcome_bytes + bytes) || !is_read {
+                self.outcome_bytes += bytes;
+            } else {
+                outcomes = Err(Error::no_room("replies"));
+            }
+            steps.answered.push(outcomes);
+            self.steps_in_flight -= 1;
+            self.answer_bytes = bytes.max((3 * self.answer_bytes + bytes) / 4);
+            self.submit_steps();
+        }
+        if let Some(Call { work, .. }) = self.calls.front_mut()
+            && let Work::Alone(task) = work
+        {
+            *work = Work::Done(ready!(task.as_mut().poll(cx)).into());
+        }
+        let Some(call) = self.calls.pop_front() else { return Poll::Pending };
+        let reply = match call.work {
+            Work::Done(reply) => reply,
+            Work::Steps(steps) => (steps.finish)(steps.answered),
+            Work::Alone(_) => unreachable!("the task has just been replaced by its reply"),
+        };
+        if let Some(ticket) = call.ticket {
+            self.shared.door.finish(ticket, reply.problem());
+        }
+        self.started = self.started.saturating_sub(1);
+        self.request_bytes -= call.bytes;
+        self.outcome_bytes = 0;
+        self.submit_steps();
+        Poll::Ready((reply, call.version))
+    }
+
+    /// Submits waiting steps in order. A connection's first step needs no place, so the oldest call
+    /// always has a step in flight until it has all its answers.
+    fn submit_steps(&mut self) {
+        let window = (WINDOW_BYTES_MAX / self.answer_bytes.max(1)).min(WINDOW_MAX);
+        while let Some(call) = self.calls.get_mut(self.started) {
+            match &mut call.work {
+                Work::Done(_) => {}
+                Work::Alone(_) => return,
+                Work::Steps(steps) => {
+                    while steps.unsent.len() > 0 {
+                        let place = match self.steps_in_flight {
+                            0 => Some(Share::default()),
+                            count if count < window => self.shared.places.take(1),
+                            _ => None,
+                        };
+                        let Some(place) = place else { return };
+                        let step = steps.unsent.next().expect("a step is left");
+                        steps.sent.push_back((self.shared.queues.submit(step), place));
+                        self.steps_in_flight += 1;
+                    }
+                }
+            }
+            self.started += 1;
+        }
+    }
+}

@@ -1,0 +1,262 @@
+//! One queue for each busy key, shared by all connections.
+//!
+//! A key has one update in flight, and the steps that wait meanwhile form the next. So a key's
+//! commands run in the order of their arrival, and a hot key costs one write for many commands.
+//!
+//! The queues need no bound of their own: each step has a place of `redis.requests_max`, or is the
+//! only one of its connection.
+
+use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use dynamo_datatypes::{Command, CommandError, Outcome};
+use dynamo_messages::{COMMANDS_MAX, Reply, Request, Update};
+use dynamo_service::Door;
+use dynamo_service::problem::ProblemKind;
+use dynamo_service::quota::Share;
+use dynamo_types::{Instant, ObjectName};
+use tokio::sync::oneshot;
+
+use crate::error::Error;
+use crate::metrics::Metrics;
+use crate::store::Store;
+
+/// Steps join an update up to this size. A larger one would hold up the node's only thread, and save
+/// little.
+const UPDATE_BYTES_MAX: usize = 1 << 20;
+
+/// Commands for one key, which run in one update.
+#[derive(Debug)]
+pub(crate) struct Step {
+    pub(crate) name: ObjectName,
+    pub(crate) commands: Vec<Command>,
+}
+
+/// One outcome for each command of a step.
+pub(crate) type Outcomes = Result<Vec<Outcome>, Error>;
+
+/// What became of a step.
+#[derive(Debug)]
+pub(crate) struct Answer {
+    pub(crate) outcomes: Outcomes,
+    /// The size of the outcomes.
+    pub(crate) bytes: usize,
+    /// Whether the outcomes may be dropped for lack of memory, because nothing has changed.
+    pub(crate) is_read: bool,
+    /// The memory of the outcomes, until the connection takes them over.
+    pub(crate) share: Share,
+}
+
+/// The queues of all keys that have an update in flight.
+#[derive(Debug)]
+pub(crate) struct Queues {
+    store: Arc<Store>,
+    door: Arc<Door>,
+    metrics: Arc<Metrics>,
+    waiting: Mutex<BTreeMap<ObjectName, VecDeque<Job>>>,
+}
+
+/// A step in a queue.
+#[derive(Debug)]
+struct Job {
+    /// The commands that have no outcome yet.
+    commands: Vec<Command>,
+    outcomes: Vec<Outcome>,
+    effect: Effect,
+    /// Whether the job may share an update only with jobs of the same effect.
+    is_apart: bool,
+    arrived: Instant,
+    answer: oneshot::Sender<Answer>,
+}
+
+/// A node may refuse one of these and still serve those before it, for example on a full disk.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Effect {
+    Reads,
+    Removes,
+    Writes,
+}
+
+impl Queues {
+    pub(crate) fn new(store: Arc<Store>, door: Arc<Door>, metrics: Arc<Metrics>) -> Arc<Self> {
+        Arc::new(Self { store, door, metrics, waiting: Mutex::default() })
+    }
+
+    /// Puts the step behind all earlier steps of its key. It runs even if the receiver is dropped.
+    pub(crate) fn submit(self: &Arc<Self>, step: Step) -> oneshot::Receiver<Answer> {
+        let (answer, answered) = oneshot::channel();
+        let job = Job::new(step.commands, self.store.clock.monotonic(), answer);
+        match self.waiting().entry(step.name) {
+            Entry::Occupied(queue) => queue.into_mut().push_back(job),
+            Entry::Vacant(queue) => {
+                // The task starts when the connection has queued all that it has read.
+                tokio::spawn(Arc::clone(self).serve(queue.key().clone()));
+                queue.insert(VecDeque::from([job]));
+            }
+        }
+        answered
+    }
+
+    /// Runs one command, and returns its outcome unless that is a failure.
+    pub(crate) fn run(
+        self: &Arc<Self>,
+        name: ObjectName,
+        command: Command,
+    ) -> impl Future<Output = Result<Outcome, Error>> + use<> {
+        let answered = self.submit(Step { name, commands: vec![command] });
+        async {
+            match answered.await.unwrap_or_else(|_| Answer::lost()).outcomes?.pop() {
+                Some(Outcome::Failed(error)) => Err(error.into()),
+                outcome => outcome.ok_or_else(Error::mismatch),
+            }
+        }
+    }
+
+    fn waiting(&self) -> MutexGuard<'_, BTreeMap<ObjectName, VecDeque<Job>>> {
+        self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Sends one update after the other, until the key's queue is empty.
+    async fn serve(self: Arc<Self>, name: ObjectName) {
+        let mut unfinished = Vec::new();
+        while let Some(batch) = self.next_batch(&name, unfinished) {
+            unfinished = match self.update(&name, &batch).await {
+                Ok(outcomes) => self.deliver(batch, outcomes),
+                Err(error) => self.fail(&name, batch, &error),
+            };
+        }
+    }
+
+    /// Takes the jobs of the next update, beginning with the unfinished ones of the last. Removes
+    /// an empty queue.
+    fn next_batch(&self, name: &ObjectName, unfinished: Vec<Job>) -> Option<Vec<Job>> {
+        let mut waiting = self.waiting();
+        let queue = waiting.get_mut(name)?;
+        unfinished.into_iter().rev().for_each(|job| queue.push_front(job));
+        let Some(first) = queue.front() else {
+            waiting.remove(name);
+            return None;
+        };
+        let (mut commands, mut bytes) = (0, 0);
+        let fits = |job: &&Job| {
+            commands += job.commands.len();
+            bytes += job.commands.iter().map(Command::size).sum::<usize>();
+            let may_join = !first.is_apart || job.effect == first.effect;
+            may_join && commands <= COMMANDS_MAX && bytes <= UPDATE_BYTES_MAX
+        };
+        let count = queue.iter().take_while(fits).count().max(1);
+        Some(queue.drain(..count).collect())
+    }
+
+    async fn update(&self, name: &ObjectName, batch: &[Job]) -> Outcomes {
+        let commands = || batch.iter().flat_map(|job| &job.commands);
+        let (id, count) = (self.store.request_id(), commands().count());
+        let update =
+            || Request::Update(Update::new(name.clone(), commands().cloned().collect(), id));
+        self.metrics.count_update(count);
+        let writes = batch.iter().any(|job| job.effect != Effect::Reads);
+        match self.store.ask(writes, update).await? {
+            Reply::Updated(updated) if updated.outcomes.len() == count => Ok(updated.outcomes),
+            _ => Err(Error::mismatch()),
+        }
+    }
+
+    /// Answers the jobs, and returns those whose commands the node has postponed.
+    fn deliver(&self, batch: Vec<Job>, outcomes: Vec<Outcome>) -> Vec<Job> {
+        // The first outcome always counts, so every update makes progress.
+        let has_run = |(place, outcome): &(usize, Outcome)| {
+            *place == 0 || !matches!(outcome, Outcome::Failed(CommandError::Postponed))
+        };
+        let mut outcomes = outcomes.into_iter().enumerate().take_while(has_run).fuse();
+        let mut unfinished = Vec::new();
+        for mut job in batch {
+            let before = job.outcomes.len();
+            job.outcomes.extend(outcomes.by_ref().take(job.commands.len()).map(|(_, one)| one));
+            job.commands.drain(..job.outcomes.len() - before);
+            if job.commands.is_empty() {
+                job.succeed(&self.door);
+            } else {
+                unfinished.push(job);
+            }
+        }
+        unfinished
+    }
+
+    /// Answers the jobs of a failed update, and returns those that get another chance.
+    fn fail(&self, name: &ObjectName, mut batch: Vec<Job>, error: &Error) -> Vec<Job> {
+        let now = self.store.clock.monotonic();
+        let is_overdue = |job: &Job| now.saturating_since(job.arrived) >= self.store.patience;
+        let not_applied = if error.is_uncertain() {
+            let detail = "an update of this key has failed; this command was not applied";
+            Error::problem(ProblemKind::NotEnoughReplicas, detail)
+        } else {
+            error.clone()
+        };
+        // Each update may take a whole timeout to fail, so a long queue would outlast its clients.
+        if let Some(queue) = self.waiting().get_mut(name) {
+            while let Some(job) = queue.pop_front_if(|job| is_overdue(job)) {
+                job.fail(not_applied.clone());
+            }
+        }
+        let is_mixed = batch.iter().any(|job| job.effect != batch[0].effect);
+        if is_mixed && !error.is_uncertain() && !is_overdue(&batch[0]) {
+            // A read must not fail only because it shared its update with a write.
+            batch.iter_mut().for_each(|job| job.is_apart = true);
+            return batch;
+        }
+        for job in batch {
+            let error = if job.effect == Effect::Reads { &not_applied } else { error };
+            job.fail(error.clone());
+        }
+        Vec::new()
+    }
+}
+
+impl Job {
+    fn new(commands: Vec<Command>, arrived: Instant, answer: oneshot::Sender<Answer>) -> Self {
+        let effect = commands.iter().map(Effect::of).max().unwrap_or(Effect::Reads);
+        Self { commands, outcomes: Vec::new(), effect, is_apart: false, arrived, answer }
+    }
+
+    fn succeed(self, door: &Door) {
+        let is_read = self.effect == Effect::Reads;
+        let bytes = self.outcomes.iter().map(Outcome::size).sum();
+        let share = match door.reserve_reply(bytes) {
+            Err(_) if is_read => return self.fail(Error::no_room("replies")),
+            // A write has happened, so its client gets the outcome even beyond the bound.
+            reserved => reserved.unwrap_or_default(),
+        };
+        // The client may have gone.
+        let _sent = self.answer.send(Answer { outcomes: Ok(self.outcomes), bytes, is_read, share });
+    }
+
+    fn fail(self, error: Error) {
+        let has_written = self.effect != Effect::Reads && !self.outcomes.is_empty();
+        let error = if has_written { error.after("some of the commands have run") } else { error };
+        let _sent = self.answer.send(Answer::failed(error));
+    }
+}
+
+impl Effect {
+    fn of(command: &Command) -> Self {
+        if command.is_read() {
+            Self::Reads
+        } else if command.is_removal() {
+            Self::Removes
+        } else {
+            Self::Writes
+        }
+    }
+}
+
+impl Answer {
+    /// The answer of a queue whose task has ended with the process.
+    pub(crate) fn lost() -> Self {
+        Self::failed(Error::problem(ProblemKind::OutcomeUnknown, "the node has stopped"))
+    }
+
+    fn failed(error: Error) -> Self {
+        Self { outcomes: Err(error), bytes: 0, is_read: false, share: Share::default() }
+    }
+}

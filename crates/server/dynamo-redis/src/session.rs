@@ -1,0 +1,149 @@
+//! What a connection remembers between commands, and what its client may do.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use dynamo_config::access::{Credential, Permission};
+use dynamo_service::audit::{Entry, Occasion};
+use dynamo_service::problem::ProblemKind;
+use dynamo_types::Bucket;
+
+use crate::error::Error;
+use crate::reply::Version;
+use crate::shared::Shared;
+use crate::transaction::Transaction;
+
+/// The user that clients name if they have only a password.
+const DEFAULT_USER: &[u8] = b"default";
+
+/// The state of one client.
+#[derive(Debug)]
+pub(crate) struct Session {
+    pub(crate) shared: Arc<Shared>,
+    pub(crate) id: u64,
+    pub(crate) peer: SocketAddr,
+    pub(crate) version: Version,
+    pub(crate) database: usize,
+    pub(crate) name: Option<Bytes>,
+    pub(crate) transaction: Option<Transaction>,
+    pub(crate) has_quit: bool,
+    /// `None` if the node has tokens, and the client has shown none that is still valid.
+    credential: Option<Arc<Credential>>,
+}
+
+impl Session {
+    pub(crate) fn new(shared: Arc<Shared>, id: u64, peer: SocketAddr) -> Self {
+        Self {
+            credential: shared.tokens.identify(None),
+            shared,
+            id,
+            peer,
+            version: Version::Resp2,
+            database: 0,
+            name: None,
+            transaction: None,
+            has_quit: false,
+        }
+    }
+
+    /// Forgets everything, the token included.
+    pub(crate) fn reset(&mut self) {
+        *self = Self::new(Arc::clone(&self.shared), self.id, self.peer);
+    }
+
+    /// The bucket of the selected database.
+    pub(crate) fn bucket(&self) -> &Bucket {
+        &self.shared.databases[self.database]
+    }
+
+    /// The memory of the open transaction.
+    pub(crate) fn queued_bytes(&self) -> usize {
+        self.transaction.as_ref().map_or(0, |transaction| transaction.bytes)
+    }
+
+    pub(crate) fn is_anonymous(&self) -> bool {
+        self.credential.is_none()
+    }
+
+    /// Applies what a reload has changed about the client's token.
+    pub(crate) fn refresh(&mut self) {
+        self.credential = self.credential.take().and_then(|old| self.shared.tokens.refresh(&old));
+    }
+
+    /// Takes a token. A user, if the client names one, must be the token's principal. After a
+    /// refusal the client keeps its earlier token, as in Redis.
+    pub(crate) fn authenticate(&mut self, user: Option<&[u8]>, token: &[u8]) -> Result<(), Error> {
+        let is_open = self.shared.tokens.is_open();
+        if is_open && user.is_none() {
+            return Err(Error::mistake(
+                "AUTH <password> called without any password configured for the default user. \
+                 Are you sure your configuration is correct?",
+            ));
+        }
+        let is_named = |credential: &Arc<Credential>| {
+            user.is_none_or(|user| user == DEFAULT_USER || user == credential.principal.as_bytes())
+        };
+        let Some(credential) = self.shared.tokens.identify(Some(token)).filter(is_named) else {
+            let text = "invalid username-password pair or user is disabled.";
+            return Err(self.refuse("auth", None, "WRONGPASS", text.to_owned()));
+        };
+        if !is_open {
+            self.shared.door.audit(&Entry {
+                occasion: Occasion::SignIn,
+                principal: Some(&credential.principal),
+                address: self.peer,
+                operation: "auth",
+                details: None,
+                problem: None,
+            });
+        }
+        self.credential = Some(credential);
+        Ok(())
+    }
+
+    /// The client's credential, which every command but the handshake needs.
+    pub(crate) fn credential(&self, command: &str) -> Result<&Credential, Error> {
+        let refusal =
+            || self.refuse(command, None, "NOAUTH", "Authentication required.".to_owned());
+        self.credential.as_deref().ok_or_else(refusal)
+    }
+
+    /// Checks that the client has a permission for a database.
+    pub(crate) fn authorize(
+        &self,
+        command: &str,
+        needed: Permission,
+        bucket: &Bucket,
+    ) -> Result<(), Error> {
+        let credential = self.credential(command)?;
+        credential.check(needed, Some(bucket.as_str())).map_err(|reason| {
+            let principal = &credential.principal;
+            let text = format!(
+                "this user has no permissions to run the '{command}' command in {bucket}: \
+                 `{principal}` {reason}"
+            );
+            self.refuse(command, Some(principal), "NOPERM", text)
+        })
+    }
+
+    /// Logs a refusal, and makes its error.
+    fn refuse(
+        &self,
+        command: &str,
+        principal: Option<&str>,
+        code: &'static str,
+        text: String,
+    ) -> Error {
+        let kind = principal.map_or(ProblemKind::Unauthorized, |_| ProblemKind::Forbidden);
+        self.shared.door.audit(&Entry {
+            occasion: Occasion::Refusal,
+            principal,
+            address: self.peer,
+            operation: command,
+            details: None,
+            problem: Some(kind),
+        });
+        Error { code, text: text.into(), kind }
+    }
+}

@@ -1,0 +1,74 @@
+//! The state that all connections share.
+
+use std::sync::Arc;
+
+use dynamo_config::access::AccessTable;
+use dynamo_config::settings::Settings;
+use dynamo_service::Door;
+use dynamo_service::clock::Clock;
+use dynamo_service::input::NodeHandle;
+use dynamo_service::metrics::Protocol;
+use dynamo_service::quota::Quota;
+use dynamo_types::{Bucket, Replication};
+
+use crate::known_scripts::Scripts;
+use crate::metrics::Metrics;
+use crate::queues::Queues;
+use crate::store::Store;
+
+/// As many databases as Redis has by default.
+const DATABASES: u32 = 16;
+/// What a request may hold beside one value of the largest size: enough for an `MSET` or a
+/// transaction of 10,000 values of 1 KiB.
+const REQUEST_BYTES_MAX: usize = 16 << 20;
+
+#[derive(Debug)]
+pub(crate) struct Shared {
+    pub(crate) settings: Settings,
+    pub(crate) replication: Replication,
+    pub(crate) tokens: AccessTable,
+    pub(crate) door: Arc<Door>,
+    pub(crate) store: Arc<Store>,
+    pub(crate) queues: Arc<Queues>,
+    /// The places of `redis.requests_max`.
+    pub(crate) places: Quota,
+    /// The bucket of each database.
+    pub(crate) databases: Vec<Bucket>,
+    pub(crate) scripts: Scripts,
+    pub(crate) metrics: Arc<Metrics>,
+}
+
+impl Shared {
+    /// `first_id` must be random.
+    pub(crate) fn new(
+        node: NodeHandle,
+        clock: Clock,
+        replication: Replication,
+        settings: &Settings,
+        tokens: AccessTable,
+        first_id: u128,
+    ) -> Self {
+        let door = Arc::new(Door::new(&node, Protocol::Redis, clock, settings.bytes_in_flight_max));
+        let store = Arc::new(Store::new(node, clock, settings.timing.request_timeout, first_id));
+        let places = Quota::new(settings.redis.requests_max);
+        let metrics = Arc::new(Metrics::new(places.clone()));
+        door.metrics().add_listener(metrics.clone());
+        Self {
+            settings: settings.clone(),
+            replication,
+            tokens,
+            queues: Queues::new(Arc::clone(&store), Arc::clone(&door), Arc::clone(&metrics)),
+            door,
+            store,
+            places,
+            databases: (0..DATABASES).map(Bucket::redis).collect(),
+            scripts: Scripts::default(),
+            metrics,
+        }
+    }
+
+    /// The largest request, and the largest transaction.
+    pub(crate) fn request_bytes_max(&self) -> usize {
+        REQUEST_BYTES_MAX + self.settings.limits.value_bytes_max
+    }
+}

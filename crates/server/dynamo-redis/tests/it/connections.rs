@@ -1,0 +1,123 @@
+//! Bad input, bounds, slow clients and the stop.
+
+use std::time::Duration;
+
+use tokio::io::AsyncWriteExt as _;
+
+use crate::stage::{soon, start, start_serving, with_large_word};
+
+#[tokio::test]
+async fn a_handshake_switches_the_protocol_between_pipelined_commands() {
+    let stage = start_serving(|_| {});
+    let mut client = stage.connect().await;
+    client.check("GET k|HELLO 3|GET k|", "$-1|%7|$6|server|$5|redis|$7|version|").await;
+    assert!(client.lines(20).await.ends_with("$7|modules|*0|_|"));
+    client.check("HELLO 4|", "-NOPROTO unsupported protocol version|").await;
+    client.check("CLIENT SETINFO LIB-NAME x|CONFIG GET nosuch|", "+OK|%0|").await;
+    let unknown = "-ERR unknown subcommand 'MAINT_NOTIFICATIONS'. Try CLIENT HELP.|";
+    client.check("CLIENT MAINT_NOTIFICATIONS ON|", unknown).await;
+    client.check("INFO persistence|", "=30|txt:# Persistence|loading:0||").await;
+    client.check("LPUSH k a|", "-ERR unsupported ('lpush' is refused: lists need a leader").await;
+    client.check("RESET|GET k|QUIT|PING|", "+RESET|$-1|+OK|").await;
+    assert_eq!(client.drain().await, 0);
+}
+
+#[tokio::test]
+async fn malformed_input_ends_the_connection_after_the_earlier_replies() {
+    let stage = start_serving(|_| {});
+    let mut client = stage.connect().await;
+    client.check("GET k|*1|$x|PING|", "$-1|-ERR Protocol error: invalid bulk length|").await;
+    assert_eq!(client.drain().await, 0);
+}
+
+#[tokio::test]
+async fn a_browser_cannot_send_commands() {
+    let (stage, mut node) = start(|_| {});
+    for head in ["POST / HTTP/1.1|", "PUT / HTTP/1.1|Host: localhost|"] {
+        let mut client = stage.connect().await;
+        client.send(&format!("{head}|SET k 1|")).await;
+        assert_eq!(client.drain().await, 0);
+    }
+    assert!(node.arrived().await.is_empty());
+}
+
+#[tokio::test]
+async fn an_oversized_request_is_refused_and_the_connection_goes_on() {
+    let stage = start_serving(|_| {});
+    let mut client = stage.connect().await;
+    client.check(&with_large_word(&["SET", "k"], 18 << 20), "-ERR value-too-large").await;
+    client.check(&with_large_word(&["GET"], 1025), "-ERR invalid-key").await;
+    client.check("GET k|", "$-1|").await;
+}
+
+#[tokio::test]
+async fn a_large_request_is_refused_while_another_holds_the_memory_but_a_small_one_is_not() {
+    let (stage, mut node) = start(|settings| settings.bytes_in_flight_max = 1 << 20);
+    let (mut first, mut second) = (stage.connect().await, stage.connect().await);
+    first.send(&with_large_word(&["SET", "k"], 900_000)).await;
+    let held = node.next().await;
+    second.check(&with_large_word(&["ECHO"], 200_000), "-TRYAGAIN overloaded").await;
+    second.check("PING|", "+PONG|").await;
+    node.serve(held);
+    first.expect("+OK|").await;
+    second.check(&with_large_word(&["ECHO"], 200_000), "$200000|").await;
+}
+
+#[tokio::test]
+async fn a_client_may_send_more_than_the_sockets_hold_before_it_reads() {
+    let stage = start_serving(|_| {});
+    let mut client = stage.connect().await;
+    client.send(&with_large_word(&["ECHO"], 1 << 20).repeat(48)).await;
+    client.0.shutdown().await.unwrap();
+    assert_eq!(client.drain().await, 48 * "$1048576\r\n\r\n".len() + (48 << 20));
+}
+
+#[tokio::test]
+async fn a_client_that_does_not_read_is_disconnected() {
+    let stage = start_serving(|settings| {
+        settings.bytes_in_flight_max = 1 << 20;
+        settings.http.body_timeout = Duration::from_millis(50);
+    });
+    let mut client = stage.connect().await;
+    client.send(&with_large_word(&["SET", "k"], 50_000)).await;
+    let gets = "GET k\r\n".repeat(1000);
+    soon(async { while client.0.write_all(gets.as_bytes()).await.is_ok() {} }).await;
+}
+
+#[tokio::test]
+async fn a_silent_client_is_disconnected_inside_a_request_or_after_the_idle_timeout() {
+    let short = Duration::from_millis(20);
+    let stage = start_serving(|s| s.http.body_timeout = short);
+    let mut client = stage.connect().await;
+    client.send("*2|$3|GET|").await;
+    assert_eq!(client.drain().await, 0);
+    let stage = start_serving(|s| s.redis.idle_timeout = short);
+    let mut client = stage.connect().await;
+    assert_eq!(client.drain().await, 0);
+}
+
+#[tokio::test]
+async fn a_connection_beyond_the_bound_is_told_why() {
+    let stage = start_serving(|settings| settings.redis.connections_max = 1);
+    let mut first = stage.connect().await;
+    first.check("PING|", "+PONG|").await;
+    stage.connect().await.expect("-ERR max number of clients reached|").await;
+}
+
+#[tokio::test]
+async fn a_stop_closes_idle_connections_and_answers_the_commands_in_progress() {
+    let (stage, mut node) = start(|settings| settings.shutdown_grace = Duration::from_secs(600));
+    let (mut idle, mut busy) = (stage.connect().await, stage.connect().await);
+    idle.check("PING|", "+PONG|").await;
+    busy.send("SET k 1|").await;
+    let asked = node.next().await;
+    stage.stop.send_replace(true);
+    assert_eq!(idle.drain().await, 0);
+    busy.send("SET k 2|").await;
+    node.serve(asked);
+    busy.expect("+OK|").await;
+    assert_eq!(busy.drain().await, 0);
+    drop(busy);
+    soon(stage.server).await.unwrap();
+    assert!(node.arrived().await.is_empty());
+}

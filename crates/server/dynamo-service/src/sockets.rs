@@ -1,0 +1,103 @@
+//! How the listeners for TCP open and close their connections.
+
+use std::io;
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
+use tokio::net::{TcpListener, TcpSocket, TcpStream};
+use tokio::sync::watch;
+use tokio::task::{JoinError, JoinSet};
+
+/// How long to wait for a silent peer to close its side of a connection.
+const CLOSING_TIME: Duration = Duration::from_secs(1);
+
+/// The pause after the system could not accept a connection, for example without a free file
+/// descriptor.
+const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
+
+/// Listens with room for all clients to connect at once, as they do after a restart. Beyond the
+/// backlog, the system drops connections, and their clients try again only after a second.
+pub fn listen(address: SocketAddr, backlog: usize) -> io::Result<TcpListener> {
+    let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
+    // A restarted node must get its port while the old connections are still closing.
+    socket.set_reuseaddr(true)?;
+    socket.bind(address)?;
+    socket.listen(u32::try_from(backlog).unwrap_or(u32::MAX))
+}
+
+/// The next connection. Dropping the future loses none.
+pub async fn accept(listener: &TcpListener) -> (TcpStream, SocketAddr) {
+    loop {
+        match listener.accept().await {
+            Ok(accepted) => return accepted,
+            Err(error) => tracing::warn!(%error, "cannot accept a connection"),
+        }
+        tokio::time::sleep(ACCEPT_PAUSE).await;
+    }
+}
+
+/// Waits for the order to stop. A dropped sender counts as this order.
+pub async fn stop_requested(stop: &mut watch::Receiver<bool>) {
+    let _stopped = stop.wait_for(|stop| *stop).await;
+}
+
+/// Logs a connection whose task did not end by itself.
+pub fn report_panic(ended: Result<(), JoinError>) {
+    if let Err(error) = ended {
+        tracing::error!(%error, "the task of a connection panicked");
+    }
+}
+
+/// Gives the tasks of the connections this long to end, and then drops them.
+pub async fn finish(mut connections: JoinSet<()>, grace: Duration) {
+    let all_end = async {
+        while let Some(ended) = connections.join_next().await {
+            report_panic(ended);
+        }
+    };
+    if tokio::time::timeout(grace, all_end).await.is_err() {
+        tracing::warn!("closing the remaining connections: timing.shutdown_grace has passed");
+    }
+}
+
+/// Sends the final response and waits for the peer to close its side. Closing a socket with unread
+/// bytes resets the connection, and the peer might lose that response. A peer that is still sending
+/// gets `upload_time` to finish.
+pub async fn close(
+    socket: impl AsyncRead + AsyncWrite + Unpin,
+    final_response: &[u8],
+    upload_time: Duration,
+) {
+    match tokio::time::timeout(CLOSING_TIME.max(upload_time), linger(socket, final_response)).await
+    {
+        Ok(Ok(())) => {}
+        Ok(Err(error)) => tracing::debug!(%error, "cannot close a connection cleanly"),
+        Err(_) => tracing::debug!("a peer did not close its side"),
+    }
+}
+
+async fn linger(
+    mut socket: impl AsyncRead + AsyncWrite + Unpin,
+    final_response: &[u8],
+) -> io::Result<()> {
+    socket.flush().await?;
+    socket.write_all(final_response).await?;
+    socket.shutdown().await?;
+    let mut discarded = vec![0; 16 << 10];
+    while tokio::time::timeout(CLOSING_TIME, socket.read(&mut discarded)).await?? > 0 {}
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn more_connections_than_the_usual_backlog_can_wait_to_be_accepted() {
+        let listener = listen(([127, 0, 0, 1], 0).into(), 300).unwrap();
+        let address = listener.local_addr().unwrap();
+        let connect = |_| std::net::TcpStream::connect_timeout(&address, Duration::from_secs(30));
+        (0..300).map(connect).collect::<io::Result<Vec<_>>>().unwrap();
+    }
+}
