@@ -191,3 +191,14 @@ tests:
       - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
         eval_time: 80m
         exp_samples: [{labels: '{alertname="DynamoNodeLagging", instance="bad"}', value: 1}]
+
+  - name: DynamoCertificateExpires
+    interval: 1m
+    input_series:
+      # The test's clock begins at 0. After 80 minutes, a minute less and a minute more than 30 days are left.
+      - {series: 'dynamo_certificate_expiry_timestamp_seconds{job="dynamo", instance="bad", certificate="https"}', values: '2596740x90'}
+      - {series: 'dynamo_certificate_expiry_timestamp_seconds{job="dynamo", instance="good", certificate="https"}', values: '2596860x90'}
+    promql_expr_test:
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 80m
+        exp_samples: [{labels: '{alertname="DynamoCertificateExpires", instance="bad"}', value: 1}]

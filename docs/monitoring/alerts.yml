@@ -159,3 +159,11 @@ groups:
           summary: "{{ $labels.instance }} runs late or misses answers."
           reason: The node detects failures more slowly, and the others may judge it down.
           first_step: Check the machine for CPU overload, swapping and packet loss.
+
+      - alert: DynamoCertificateExpires
+        expr: dynamo_certificate_expiry_timestamp_seconds - time() < 30 * 86400
+        labels: {severity: warning}
+        annotations:
+          summary: "The {{ $labels.certificate }} certificate of {{ $labels.instance }} expires within 30 days."
+          reason: New connections fail once it has expired.
+          first_step: Renew the certificate or replace the authority with dynamo-node renew, and reload the node.

@@ -375,6 +375,25 @@ pub enum ClusterCommand {
     Cancel(JsonArguments),
     /// Gives up nodes that are lost for good and held the majority of a partition's replicas.
     Force(ForceArguments),
+    /// Asks, and then shuts a client or a removed node out for good.
+    ///
+    /// All members close its links, and refuse every certificate of its key, renewed ones included.
+    Revoke(RevokeArguments),
+    /// Lists the revoked certificates.
+    Revocations(JsonArguments),
+}
+
+/// `dynamo cluster revoke`.
+#[derive(Debug, Args)]
+pub struct RevokeArguments {
+    /// The file with the certificate, such as cluster/shop/certificate.pem.
+    pub certificate: PathBuf,
+    /// Does not ask.
+    #[arg(long)]
+    pub yes: bool,
+    /// Prints JSON.
+    #[arg(long)]
+    pub json: bool,
 }
 
 /// Changes of the members. A node is named by its name or id, and every option can be repeated.

@@ -16,6 +16,7 @@ mod object;
 mod reading;
 mod restore;
 mod retries;
+mod revocations;
 mod transfers;
 mod verify;
 mod versions;

@@ -2,6 +2,7 @@
 
 mod attempts;
 mod buckets;
+mod revocations;
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -26,6 +27,7 @@ use crate::retry::RetryBudget;
 use crate::upkeep::{Cluster, Upkeep};
 
 pub(crate) use attempts::{Attempt, CallOptions};
+pub use revocations::{Revocable, Revoked};
 
 /// How long [`Client::connect`] waits for connections to all members after the first one. Slower
 /// members are connected in the background.

@@ -116,6 +116,8 @@ impl NodeLink {
             && !matches!(
                 request,
                 Request::RemoveBucket { .. }
+                    | Request::Revoke { .. }
+                    | Request::Revocations
                     | Request::BucketSizes { .. }
                     | Request::DeleteKeys { .. }
                     | Request::Renew { .. }
@@ -180,6 +182,8 @@ fn lane_of(request: &Request) -> Lane {
         | Request::PlanChange { .. }
         | Request::CommitChange { .. }
         | Request::CancelMoves
+        | Request::Revoke { .. }
+        | Request::Revocations
         | Request::ForceMoves { .. }
         | Request::Transfers
         | Request::Explain { .. } => false,

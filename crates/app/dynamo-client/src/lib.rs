@@ -45,7 +45,7 @@ mod retry;
 mod routing;
 mod upkeep;
 
-pub use client::Client;
+pub use client::{Client, Revocable, Revoked};
 pub use config::ClientConfig;
 pub use error::{
     ChangeError, ConnectError, DeleteBucketError, DeleteError, DescribeError, GetError, ListError,
@@ -58,8 +58,8 @@ pub use operation::{
 
 pub use dynamo_messages::{
     CHANGES_MAX, ClusterChange, ClusterView, Explanation, HintView, Invalid, LeftOverView,
-    LinkView, MemberView, PlanView, PlannedNodeView, Receipt, ReplicaState, ReplicaView, RingView,
-    SiblingReply, SiblingView, TransferView, TransfersView,
+    LinkView, MemberView, PlanView, PlannedNodeView, Receipt, ReplicaState, ReplicaView,
+    Revocation, RingView, SiblingReply, SiblingView, TransferView, TransfersView,
 };
 pub use dynamo_transport::identity::CertificateError;
 pub use dynamo_transport::{

@@ -17,6 +17,7 @@ use dynamo_types::{
 use dynamo_versioning::{Content, Dot};
 
 use crate::listing::BucketSize;
+use crate::revocation::Revocation;
 
 pub use change::{
     CHANGES_MAX, ClusterChange, LeftOverView, LinkView, PlanView, PlannedNodeView, TRANSFERS_MAX,
@@ -156,6 +157,16 @@ pub enum Request {
         /// Whether to do it. If `false`, the reply only shows what it would do.
         commit: bool,
     },
+    /// Revokes all certificates of a key. Repeating it does no harm. Only links of format 3 or later
+    /// carry this request.
+    Revoke {
+        /// As in [`Revocation`].
+        key: [u8; 32],
+        /// As in [`Revocation`].
+        holder: String,
+    },
+    /// Lists the revocations. Only links of format 3 or later carry this request.
+    Revocations,
     /// Lists the transfers in progress.
     Transfers,
     /// Shows what each replica of an object has. This repairs nothing and needs no quorum.
@@ -294,6 +305,15 @@ pub enum Reply {
         /// decided.
         moves: u32,
     },
+    /// Answers a revocation once the connected members have stored it, or have had their time.
+    Revoked {
+        /// The revocation, which may be older than the request.
+        revocation: Revocation,
+        /// The names of the members that have not confirmed it. They get it by gossip.
+        unconfirmed: Vec<String>,
+    },
+    /// The revocations that the answering node knows, oldest first.
+    Revocations(Vec<Revocation>),
     /// The transfers in progress.
     Transfers(TransfersView),
     /// What each replica of an object has.

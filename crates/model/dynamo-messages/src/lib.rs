@@ -21,6 +21,7 @@ pub mod listing;
 pub mod needs;
 pub mod peer;
 pub mod repair;
+pub mod revocation;
 
 pub use client::RENEWALS_FROM;
 pub use client::{
@@ -44,5 +45,6 @@ pub use peer::{
     ReplicaScanReply, ReplicaWrite, ReplicaWriteReply, ScannedKey, WriteOutcome,
 };
 pub use repair::RepairMessage;
+pub use revocation::{REVOCATIONS_FROM, Revocation};
 
 pub use dynamo_datatypes as datatypes;

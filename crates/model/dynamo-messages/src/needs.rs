@@ -7,6 +7,7 @@ use crate::client::{EXTRAS_FROM, RENEWALS_FROM, Reply, TYPES_FROM};
 use crate::listing::{BucketScanReply, LISTING_FROM};
 use crate::peer::{PeerMessage, ReadOutcome, ReplicaReadReply, ReplicaScanReply};
 use crate::repair::{RepairMessage, StateMessage};
+use crate::revocation::REVOCATIONS_FROM;
 
 /// The nodes that must know a format before a node may send a message of that format.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -65,6 +66,9 @@ impl PeerMessage {
             {
                 Needs::Cluster(Format(3))
             }
+            Self::RevocationsFingerprint { .. }
+            | Self::Revocations { .. }
+            | Self::RevocationsStored { .. } => Needs::Cluster(REVOCATIONS_FROM),
             Self::AskFigures { .. } | Self::Figures { .. } => Needs::Link(Format(2)),
             Self::ScanBucket(_)
             | Self::BucketScanned(_)

@@ -13,6 +13,7 @@ use dynamo_versioning::{BodyDigest, Dot, DotSet, Hlc, Record};
 use crate::client::{Mutation, Reply, RequestExtras, Update};
 use crate::listing::{BucketScan, BucketScanReply, CensusReply};
 use crate::repair::RepairMessage;
+use crate::revocation::Revocation;
 
 /// The largest number of partition configurations in one [`PeerMessage::Registers`]. Each takes
 /// about 250 bytes, so the message stays far below the size of a frame.
@@ -128,6 +129,23 @@ pub enum PeerMessage {
     Gossip {
         /// One gossip message.
         bytes: Bytes,
+    },
+    /// A fingerprint of the sender's revocations. A node without any sends none.
+    RevocationsFingerprint {
+        /// Equal on nodes that know the same revocations.
+        fingerprint: u128,
+    },
+    /// All revocations that the sender knows, or one that an operator has just made.
+    Revocations {
+        /// Present for an operator's revocation. The receiver answers with `RevocationsStored`.
+        acknowledge: Option<OperationId>,
+        /// The revocations to merge.
+        entries: Vec<Revocation>,
+    },
+    /// Confirms that the revocation sent under this operation is synced.
+    RevocationsStored {
+        /// The operation of the node that sent the revocation.
+        operation: OperationId,
     },
     /// A fingerprint of all bucket settings that the sender knows.
     BucketsFingerprint {

@@ -225,6 +225,14 @@ planted_bugs! {
     ReplacedLostOnTheWay = "replaced_lost_on_the_way" by Scripts,
     /// A removed node confirms membership changes, although the other nodes ignore them.
     RemovedNodeDecides = "removed_node_decides" by MachineTests,
+    /// Members merge what a removed node says about members.
+    RemovedNodeGossips = "removed_node_gossips" by MachineTests,
+    /// A removed node still reads and changes settings and revocations.
+    RemovedNodeServes = "removed_node_serves" by MachineTests,
+    /// A revocation reaches only the members that are connected when it is made.
+    RevocationsSentOnce = "revocations_sent_once" by MachineTests,
+    /// A member confirms a revocation that its disk has refused.
+    RevocationConfirmedUnstored = "revocation_confirmed_unstored" by MachineTests,
     /// A node that reaches no majority of the members removes one without force.
     MinorityRemoves = "minority_removes" by Scripts,
     /// Force overlooks the partitions of which other replicas have forgotten their promises.

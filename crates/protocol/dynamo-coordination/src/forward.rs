@@ -211,6 +211,8 @@ impl Forward {
             | Reply::Cluster(_)
             | Reply::Overview(_)
             | Reply::Ring(_)
+            | Reply::Revoked { .. }
+            | Reply::Revocations(_)
             | Reply::Explanation(_) => self.finish(reply),
         }
     }

@@ -27,6 +27,7 @@ use alloc::vec::Vec;
 use core::time::Duration;
 
 use bytes::Bytes;
+use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_types::{Instant, NodeId};
 use rand_core::{Rng, SeedableRng};
 use rand_xoshiro::Xoshiro256PlusPlus;
@@ -192,7 +193,14 @@ impl Gossip {
                 }
             }
             GossipMessage::Summary(theirs) => self.answer_summary(from, theirs),
-            GossipMessage::Entries { entries, wanted } => {
+            GossipMessage::Entries { mut entries, wanted } => {
+                // A removed node may learn about the members, but has no say in them (history 91).
+                let status = self.members.get(from).map(|member| member.status);
+                let mut has_say = status != Some(MemberStatus::Removed);
+                if planted(PlantedBug::RemovedNodeGossips) {
+                    has_say = true;
+                }
+                entries.retain(|_| has_say);
                 check_plausible(&entries, &self.members)?;
                 let mut is_new = false;
                 for (node, member) in &entries {

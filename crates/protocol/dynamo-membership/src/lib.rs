@@ -21,7 +21,7 @@
 //!
 //! Reading order: [`genesis`], [`members`], [`gossip`], [`bucket_entry`], [`bucket_row`],
 //! [`bucket_table`], [`wanted_layout`], [`cluster_change`], [`peer_health`], [`latency_tracker`],
-//! [`swim`], [`cluster_clock`], [`format_upgrade`].
+//! [`swim`], [`cluster_clock`], [`format_upgrade`], [`revocations`].
 //!
 //! **Not here:** sending any of this (the protocol crate), the text of a genesis file (the node),
 //! and the partition configurations by which a partition is transferred (`dynamo-register`).
@@ -43,6 +43,7 @@ pub mod gossip;
 pub mod latency_tracker;
 pub mod members;
 pub mod peer_health;
+pub mod revocations;
 pub mod swim;
 pub mod wanted_layout;
 
@@ -60,6 +61,7 @@ pub use gossip::{DecodeGossipError, Gossip, GossipConfig, GossipEffect, GossipEv
 pub use latency_tracker::LatencyTracker;
 pub use members::{Member, MemberDetails, MemberStatus, Members, Stamp};
 pub use peer_health::PeerHealth;
+pub use revocations::RevocationList;
 pub use swim::{
     DecodeSwimError, Liveness, Swim, SwimConfig, SwimEffect, SwimEvent, SwimIdentity, SwimRefusal,
 };

@@ -14,6 +14,9 @@ pub(crate) mod base;
 /// The members, their liveness and the format that they use.
 pub(crate) mod membership;
 
+/// The revoked certificates.
+pub(crate) mod revocations;
+
 /// The target layout, and the nodes that hold a key now.
 pub(crate) mod placement;
 

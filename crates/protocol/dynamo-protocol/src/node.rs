@@ -34,6 +34,7 @@ use crate::machines::membership::{Membership, MembershipState, removed};
 use crate::machines::placement::PlacementState;
 use crate::machines::reports::{Reports, ReportsState};
 use crate::machines::requests::{Requests, RequestsState};
+use crate::machines::revocations::{Revocations, RevocationsState};
 use crate::machines::settling::{Settling, SettlingState};
 use crate::machines::time::{Time, TimeState, last_write};
 use crate::machines::transfers::{TransferFacts, Transfers, TransfersState};
@@ -69,6 +70,7 @@ pub enum StartError {
 pub struct Node {
     base: Base,
     membership: MembershipState,
+    revocations: RevocationsState,
     registers: Registers,
     placement: PlacementState,
     buckets: BucketsState,
@@ -120,6 +122,7 @@ impl Node {
         let replica = Replica::new(&config, recovered, standings, actor, started, &mut counters);
         let mut node = Self {
             membership,
+            revocations: RevocationsState::recover(recovered, &mut counters),
             registers,
             placement: PlacementState::recover(&config, recovered, &mut counters),
             buckets: BucketsState::new(config.layout.replication()),
@@ -200,6 +203,7 @@ impl Node {
         self.handoff().handoff_timeout();
         self.exchanges().repair_timeout();
         self.gossip_timeout();
+        self.revocations().revocations_timeout();
         self.time().clocks_timeout();
         self.swim_timeout();
         self.transfers_timeout();
@@ -212,6 +216,7 @@ impl Node {
     pub fn poll_timeout(&self) -> Option<Instant> {
         let occasional = [
             self.membership.poll_timeout(),
+            self.revocations.poll_timeout(),
             self.handoff.poll_timeout(),
             self.exchanges.poll_timeout(),
             self.requests.poll_timeout(),
@@ -304,6 +309,11 @@ impl Node {
 impl Node {
     fn membership(&mut self) -> Membership<'_> {
         Membership { state: &mut self.membership, base: &mut self.base }
+    }
+
+    fn revocations(&mut self) -> Revocations<'_> {
+        let Self { revocations: state, base, membership, .. } = self;
+        Revocations { state, base, membership }
     }
 
     fn bucket_settings(&mut self) -> Buckets<'_> {

@@ -14,6 +14,7 @@
 //! | meta | `g`, partition (2) | configuration and promises, as `dynamo-register` writes them |
 //! | meta | `l`, partition (2) | empty: the node may hold orphaned data of this partition |
 //! | meta | `t` | [`TimeRow`] |
+//! | meta | `V` | the revoked keys, as `dynamo-membership` writes them |
 //! | meta | `w` | the target layout, as `dynamo-membership` writes it |
 //! | meta | `xb` | [`IndexBuild`] |
 //! | meta | `xp` | empty: the index may have rows of deleted copies |
@@ -43,6 +44,8 @@ pub const REGISTER: u8 = b'g';
 pub const LEFTOVER: u8 = b'l';
 /// The only byte in the key of the row with the target layout.
 pub const WANTED_LAYOUT: u8 = b'w';
+/// The only byte in the key of the row with the revoked keys.
+pub const REVOCATIONS: u8 = b'V';
 /// The only byte in the key of the row with the cluster's time.
 pub const TIME: u8 = b't';
 /// The only byte in the key of the row that says which removals of bucket settings are forgotten.

@@ -1,6 +1,7 @@
 //! A node's identity directory: certificate, key and cluster secret.
 
 use std::path::{Path, PathBuf};
+use std::time::SystemTime;
 
 use dynamo_transport::certificates::{Certificate, IssueError, PeerKey};
 use dynamo_transport::identity::CertificateError;
@@ -8,6 +9,7 @@ use dynamo_transport::{Identity, Role, Trust, public_key_digest};
 use dynamo_types::NodeId;
 use thiserror::Error;
 
+use crate::expiry::Expiries;
 use crate::file_modes::warn_if_exposed;
 
 /// Bytes of a cluster secret.
@@ -108,6 +110,8 @@ pub struct NodeIdentity {
     pub trust: Trust,
     /// The cluster's secret.
     pub secret: ClusterSecret,
+    /// When the certificate and the authority expire. The caller adds the expiry for HTTPS.
+    pub expiries: Expiries,
 }
 
 /// The cluster's secret; not shown in logs.
@@ -160,17 +164,24 @@ pub fn read(directory: &Path, ca_fingerprint: &[u8; 32]) -> Result<NodeIdentity,
         let found = peer.dns_name();
         return Err(IdentityError::OtherName { path: certificate_path, found, expected: node });
     }
-    let retired_path = directory.join(names::RETIRED_AUTHORITIES);
-    let has_first = |path: &Path| -> Result<bool, IdentityError> {
-        let authorities = read_certificates(path)?;
-        Ok(authorities.iter().any(|authority| authority.public_key_digest() == *ca_fingerprint))
+    let authorities = parse(&authority_path, &authority)?;
+    let retired = if directory.join(names::RETIRED_AUTHORITIES).exists() {
+        let (path, text) = read_file(directory, names::RETIRED_AUTHORITIES)?;
+        parse(&path, &text)?
+    } else {
+        Vec::new()
     };
-    if !(has_first(&authority_path)? || retired_path.exists() && has_first(&retired_path)?) {
+    if !authorities.iter().chain(&retired).any(|own| own.public_key_digest() == *ca_fingerprint) {
         return Err(IdentityError::OtherAuthority { path: authority_path });
     }
     let trust = Trust::from_pem(&authority).map_err(invalid(&authority_path))?;
     let secret = parse_secret(&secret).ok_or(IdentityError::Secret { path: secret_path })?;
-    Ok(NodeIdentity { node, identity, trust, secret })
+    let expiries = Expiries {
+        node: first_expiry(&parse(&certificate_path, &certificate)?),
+        authority: first_expiry(&authorities),
+        https: None,
+    };
+    Ok(NodeIdentity { node, identity, trust, secret, expiries })
 }
 
 /// Checks that peers would accept the certificate of this directory now.
@@ -179,15 +190,13 @@ pub fn verify(directory: &Path, identity: &Identity, trust: &Trust) -> Result<()
     trust.verify(identity).map_err(|source| IdentityError::Invalid { path, source })
 }
 
-/// Reads the certificates of a file, of which there is at least one.
-///
-/// # Errors
-/// The file cannot be read, or holds no certificate or a malformed one.
-pub fn read_certificates(path: &Path) -> Result<Vec<Certificate>, IdentityError> {
-    let text = dynamo_text::read(path)
-        .map_err(|source| IdentityError::Read { path: path.to_owned(), source })?;
-    Certificate::all_from_pem(&text)
+fn parse(path: &Path, text: &[u8]) -> Result<Vec<Certificate>, IdentityError> {
+    Certificate::all_from_pem(&String::from_utf8_lossy(text))
         .map_err(|source| IdentityError::Certificate { path: path.to_owned(), source })
+}
+
+fn first_expiry(certificates: &[Certificate]) -> SystemTime {
+    certificates.iter().map(Certificate::expires_at).min().expect("a file has a certificate")
 }
 
 fn read_file(directory: &Path, name: &str) -> Result<(PathBuf, Vec<u8>), IdentityError> {

@@ -6,6 +6,7 @@
 pub mod access;
 pub mod addresses;
 pub mod config_file;
+pub mod expiry;
 pub mod file_modes;
 pub mod genesis_file;
 pub mod identity_files;

@@ -52,6 +52,8 @@ pub struct Figures {
     pub disk_behind: bool,
     /// Whether the member has lately refused a put because disks were too slow, its own or others.
     pub refuses_puts: bool,
+    /// The seconds left to each certificate near its end: `node`, `https` or `authority`.
+    pub expiring_certificates: BTreeMap<String, u64>,
 }
 
 impl Figures {

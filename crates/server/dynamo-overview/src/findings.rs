@@ -8,12 +8,12 @@ use serde::Serialize;
 use utoipa::ToSchema;
 
 use crate::advice::Command;
-use crate::copies;
 use crate::facts::{Facts, Time};
 use crate::figures::Figures;
 use crate::reach::Quorum;
 use crate::summary::{CUT_SECONDS, Presence, Summary};
 use crate::words::{clause, count, gigabytes, list, percent};
+use crate::{certificates, copies};
 
 /// The loss of a node can fail requests for a few seconds, until its links time out.
 const FAILING_SECONDS: u64 = 10;
@@ -67,6 +67,7 @@ impl Judge<'_> {
             self.disk_failed(),
             self.disk_full(),
             self.puts_refused(),
+            certificates::expired(self.facts),
             self.network_cut(),
             self.defaults_unmet(),
             self.absent(Presence::Down, "node_down", "is down", "are down"),
@@ -80,6 +81,7 @@ impl Judge<'_> {
             self.disk_low(),
             self.refill_stalled(),
             self.expiry_stalled(),
+            certificates::expiring(self.facts),
         ];
         let findings: Vec<Finding> = findings.into_iter().flatten().collect();
         let mut commands = findings.iter().flat_map(|finding| &finding.commands);

@@ -16,6 +16,7 @@
 
 mod absence;
 pub mod advice;
+mod certificates;
 mod copies;
 mod document;
 pub mod facts;

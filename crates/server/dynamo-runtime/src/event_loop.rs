@@ -213,6 +213,8 @@ impl EventLoop {
             index_complete: self.node.is_indexed().into(),
             own_status: self.own_status(),
             is_retiring: self.node.is_retiring(),
+            revocations: self.node.revoked().iter().len(),
+            expiries: self.survey.expiries.get(),
             format: self.node.format().0,
             format_wait: self.node.format_wait(),
         }
@@ -567,6 +569,8 @@ impl<'a> Turn<'a> {
     /// Carries out effects until the state machine has no more, which closes its batch.
     fn execute_effects(&mut self) {
         let EventLoop { node, executor, .. } = &mut *self.event_loop;
+        // Before the stores, so that a revoked link is closed by the time that this node confirms.
+        executor.peers.refuse(node.revoked());
         let mut deferred = VecDeque::new();
         loop {
             while let Some(effect) = node.poll_effect() {

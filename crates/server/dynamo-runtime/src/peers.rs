@@ -11,7 +11,7 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use dynamo_membership::{Member, MemberStatus};
+use dynamo_membership::{Member, MemberStatus, RevocationList};
 use dynamo_service::MemberNames;
 use dynamo_transport::{Endpoint, PeerName};
 use dynamo_types::NodeId;
@@ -41,12 +41,14 @@ pub(crate) struct Peers {
     known: BTreeMap<NodeId, Known>,
     /// The status of this node that was last logged.
     own_status: Option<MemberStatus>,
+    /// The fingerprint of the revocations that the transport has.
+    refused: u128,
 }
 
 impl Peers {
     /// Starts without members. All clones of `names` see later changes.
     pub(crate) fn new(own: NodeId, endpoint: Weak<Endpoint>, names: MemberNames) -> Self {
-        Self { own, endpoint, names, known: BTreeMap::new(), own_status: None }
+        Self { own, endpoint, names, known: BTreeMap::new(), own_status: None, refused: 0 }
     }
 
     pub(crate) fn own(&self) -> NodeId {
@@ -77,6 +79,16 @@ impl Peers {
             return None;
         }
         self.known.keys().find_map(|node| Some((*node, endpoint.refusal(&peer_name(*node))?)))
+    }
+
+    /// Makes the transport close and refuse the links of these keys. Costs nothing without news.
+    pub(crate) fn refuse(&mut self, revoked: &RevocationList) {
+        if std::mem::replace(&mut self.refused, revoked.fingerprint()) != revoked.fingerprint()
+            && let Some(endpoint) = self.endpoint.upgrade()
+        {
+            tracing::info!(count = revoked.iter().len(), "refusing the revoked certificates");
+            endpoint.revoke(revoked.iter().map(|revocation| revocation.key));
+        }
     }
 
     /// Takes in what has changed about a member. Must be called within the runtime.

@@ -7,9 +7,9 @@ use std::{fmt, io};
 use dynamo_config::settings::Settings;
 use dynamo_membership::Genesis;
 use dynamo_protocol::Node;
-use dynamo_service::MemberNames;
 use dynamo_service::clock::Clock;
 use dynamo_service::input::NodeHandle;
+use dynamo_service::{MemberNames, SharedExpiries};
 use dynamo_storage::StorageEngine;
 use dynamo_transport::{BindError, Endpoint, EndpointConfig, Events, HelloConfig, Identity, Trust};
 use dynamo_types::{Format, NodeId};
@@ -44,6 +44,8 @@ pub struct Runtime {
     pub handle: NodeHandle,
     /// The members' names, which the runtime keeps current.
     pub names: MemberNames,
+    /// The expiries that metrics and findings show. The caller keeps them current.
+    pub expiries: SharedExpiries,
     event_loop: EventLoop,
     sources: Sources,
     /// The tasks that watch the seeds and wait for a refusal as a copy.
@@ -65,10 +67,13 @@ impl Runtime {
     ) -> io::Result<Self> {
         disk.format.require_of(endpoint);
         let names = MemberNames::default();
-        let peers = Peers::new(own, Arc::downgrade(endpoint), names.clone());
+        let mut peers = Peers::new(own, Arc::downgrade(endpoint), names.clone());
+        // The endpoint has had no chance yet to accept a connection.
+        peers.refuse(machine.revoked());
         let (handle, inputs) = NodeHandle::channel(INPUTS_MAX);
         let native = NativeServer::new(&handle, settings, clock);
         let survey = Survey::new(own, Arc::clone(&disk.engine), settings);
+        let expiries = survey.expiries.clone();
         let (executor, results) = EffectExecutor::start(disk, settings, native, peers)?;
         let event_loop = EventLoop::new(machine, clock, executor, survey);
         let watch = |seed: &String| seeds::watch(Arc::clone(endpoint), seed.clone());
@@ -77,6 +82,7 @@ impl Runtime {
         Ok(Self {
             handle,
             names,
+            expiries,
             event_loop,
             sources: Sources { inputs, results, events },
             watchers,

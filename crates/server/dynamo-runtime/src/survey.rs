@@ -18,6 +18,7 @@ use dynamo_overview::facts::{Facts, Member, Needs, Time};
 use dynamo_overview::figures::{Figures, Traffic, UNBOUNDED};
 use dynamo_overview::words::natural_order;
 use dynamo_protocol::Node;
+use dynamo_service::SharedExpiries;
 use dynamo_service::metrics::Outcome;
 use dynamo_storage::StorageEngine;
 use dynamo_types::{Format, Instant, NodeId, Now};
@@ -77,6 +78,7 @@ pub(crate) struct Survey {
     engine: Arc<dyn StorageEngine>,
     tools: Tools,
     hint_bytes_max: u64,
+    pub(crate) expiries: SharedExpiries,
     history: History,
     round: Option<Round>,
     latest: Option<Arc<Overview>>,
@@ -97,6 +99,7 @@ impl Survey {
             engine,
             tools: Tools::of(&settings.genesis),
             hint_bytes_max: settings.hint_bytes_max,
+            expiries: SharedExpiries::default(),
             history: History::default(),
             round: None,
             latest: None,
@@ -176,7 +179,11 @@ impl Survey {
         let free_bytes_min = self.engine.reserved_bytes();
         let overdue = shell.node.settled_age().saturating_sub(shell.node.settling_period());
         let endpoint = shell.peers.endpoint();
+        let expiring = self.expiries.get().into_iter().flat_map(|all| all.near(shell.now.wall));
         Figures {
+            expiring_certificates: expiring
+                .map(|(name, left)| (name.into(), left.as_secs()))
+                .collect(),
             copies: endpoint.as_deref().map(copies::refused).unwrap_or_default(),
             copy_refusal: endpoint.as_deref().and_then(copies::refusal),
             disk_full: report.is_full(free_bytes, free_bytes_min),

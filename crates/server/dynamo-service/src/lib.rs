@@ -34,6 +34,7 @@
 pub mod audit;
 pub mod clock;
 mod door;
+mod expiries;
 pub mod input;
 mod member_names;
 pub mod metrics;
@@ -44,4 +45,5 @@ pub mod quota;
 pub mod sockets;
 
 pub use door::{Door, NoRoom, Ticket};
+pub use expiries::SharedExpiries;
 pub use member_names::MemberNames;

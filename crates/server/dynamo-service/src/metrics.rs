@@ -21,7 +21,9 @@ mod zones;
 
 use std::fmt;
 use std::sync::Arc;
+use std::time::{SystemTime, UNIX_EPOCH};
 
+use dynamo_config::expiry::Expiries;
 use dynamo_messages::{Mutation, Request};
 use dynamo_protocol::{AntiEntropyCounters, Counters, HintCount};
 use dynamo_storage::{Backlog, StorageEngine};
@@ -138,6 +140,7 @@ pub fn render(sources: &NodeSources, figures: &Figures<'_>) -> TextFormat {
     let help = "Members that keep the cluster from using the next format: they cannot be reached or \
                 run an older release.";
     page.gauge("dynamo_format_awaited_members", help, awaited);
+    render_expiries(&mut page, status.expiries);
     render_hints(&mut page, figures);
     zones::render(&mut page, &status.zones);
     disk::render(&mut page, &status.disk);
@@ -156,6 +159,13 @@ pub fn render(sources: &NodeSources, figures: &Figures<'_>) -> TextFormat {
     figures.requests.render(&mut page);
     process::render(&mut page);
     page
+}
+
+fn render_expiries(page: &mut TextFormat, expiries: Option<Expiries>) {
+    let seconds = |at: SystemTime| at.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
+    let each = expiries.into_iter().flat_map(Expiries::each).map(|(name, at)| (name, seconds(at)));
+    let help = "When a certificate in use expires, in seconds since 1970.";
+    page.family("dynamo_certificate_expiry_timestamp_seconds", "gauge", help, "certificate", each);
 }
 
 fn render_hints(page: &mut TextFormat, figures: &Figures<'_>) {

@@ -22,6 +22,10 @@ pub(super) async fn run(client: &Client, command: ClusterCommand) -> anyhow::Res
         ClusterCommand::Commit(arguments) => commit(client, arguments).await,
         ClusterCommand::Cancel(arguments) => cancel(client, &arguments).await,
         ClusterCommand::Force(arguments) => force(client, arguments).await,
+        ClusterCommand::Revoke(arguments) => super::revocations::revoke(client, arguments).await,
+        ClusterCommand::Revocations(arguments) => {
+            super::revocations::list(client, &arguments).await
+        }
     }
 }
 

@@ -304,6 +304,7 @@ impl Store {
                     reply
                 }
             },
+            Request::Revoke { .. } | Request::Revocations => panic!("real nodes serve revocations"),
             Request::BucketSizes { .. } | Request::DeleteKeys { .. } => {
                 panic!("real nodes serve the tests of whole buckets")
             }

@@ -23,6 +23,7 @@ pub(crate) mod renewals;
 pub(crate) mod reports;
 mod restarts;
 pub(crate) mod retry_histories;
+pub(crate) mod revocations;
 pub(crate) mod settled_point;
 pub(crate) mod sites;
 mod slow_disks;

@@ -5,6 +5,7 @@ use std::panic::catch_unwind;
 use dynamo_types::planted::PlantedBug::*;
 use dynamo_types::planted::{Finder, PlantedBug, plant};
 
+use crate::lockstep::revocations::*;
 use crate::lockstep::{bucket_removals::*, retry_histories::*, sites::*, stores::*};
 use crate::lockstep::{clock_histories::*, journal_histories::*, leaving::*, reports::*};
 use crate::lockstep::{renewals::*, settled_point::*};
@@ -50,6 +51,10 @@ const PANICS_WITH: &[(PlantedBug, fn())] = &[
     (ForceOverlooksForgetful, one_force_at_any_node_mends_two_lost_disks_at_once),
     (RefilledFromOne, a_write_with_three_copies_survives_two_lost_disks),
     (JournalGrowsWithRate, the_journal_holds_the_remembered_puts_and_no_more),
+    (RevocationsSentOnce, history_90_a_revocation_reaches_a_member_that_was_away),
+    (RevocationConfirmedUnstored, a_full_disk_confirms_no_revocation_and_stores_it_later),
+    (RemovedNodeGossips, history_91_members_ignore_what_a_removed_node_decides),
+    (RemovedNodeServes, history_91_a_removed_node_sends_clients_elsewhere),
     (RemovedNodeDecides, a_removed_node_refuses_changes_of_the_members),
     (UnaskedNodesIgnored, history_41_a_node_that_returns_during_the_questions_is_asked_too),
     (UnaskedNodesIgnored, history_41_a_retry_at_a_full_key_finds_the_attempt_at_a_distant_fallback),

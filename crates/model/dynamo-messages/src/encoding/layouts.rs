@@ -28,11 +28,12 @@ use super::extras::{encode_reply, encode_request};
 use super::frame::{Head, Message};
 use super::repair;
 use super::tables::{codec, messages, read_fields, structures, tuples};
-use super::values::OptionalTag;
+use super::values::{KeyDigest, OptionalTag};
 use super::variants::OptionalHint;
 use crate::client::*;
 use crate::listing::*;
 use crate::peer::*;
+use crate::revocation::*;
 
 /// The kind of [`PeerMessage::ForwardReply`], whose archive is that of its reply.
 pub(super) const FORWARD_REPLY: u8 = 6;
@@ -124,6 +125,12 @@ messages! {
             time: WallTime,
             dots: DotSet,
         },
+        60 "revocations fingerprint" => RevocationsFingerprint { fingerprint: u128 },
+        61 "revocations" => Revocations {
+            acknowledge: Option<OperationId>,
+            entries: List<Revocation, REVOCATIONS_MAX>,
+        },
+        62 "revocations stored" => RevocationsStored { operation: OperationId },
     } else |head| {
         Self::ForwardReply { operation, reply } => reply.encode(head.forwarded(*operation)),
         Self::Repair(message) => repair::encode(head, message),
@@ -211,6 +218,7 @@ structures! {
         dots: DotSet,
     }
     CheckpointName { process: ActorId, number: u64 }
+    Revocation { key: KeyDigest, revoked_at: WallTime, holder: Text<HOLDER_BYTES_MAX> }
 }
 
 tuples! {
@@ -261,6 +269,8 @@ messages! {
         85 "delete keys" => DeleteKeys { bucket: Bucket, after: Option<Key>, options: Options },
         91 "remove bucket" => RemoveBucket { bucket: Bucket },
         92 "renew" => Renew { name: ObjectName, expiry: Expiry, options: Options },
+        110 "revoke" => Revoke { key: KeyDigest, holder: Text<HOLDER_BYTES_MAX> },
+        111 "revocations" => Revocations,
     } else |head| {
         Self::Extended { request, extras } => encode_request(head, request, extras),
     }
@@ -315,6 +325,11 @@ messages! {
         148 "keys deleted" => KeysDeleted { deleted: u32, next: Option<Key> },
         149 "renewed" => Renewed { version: Dot, expires_at: Option<WallTime>, receipt: Receipt },
         151 "not renewed" => NotRenewed { values: u32 },
+        170 "revoked" => Revoked {
+            revocation: Revocation,
+            unconfirmed: List<Text<NAME_BYTES_MAX>, MEMBERS_MAX>,
+        },
+        171 "revocations" => Revocations(revocations: List<Revocation, REVOCATIONS_MAX>),
     } else |head| {
         Self::Extended { reply, extras } => encode_reply(head, reply, extras),
     }

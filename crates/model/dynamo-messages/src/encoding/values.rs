@@ -119,6 +119,25 @@ impl Codec for OptionalTag {
     }
 }
 
+/// The 32 bytes of a public key's digest, in their order.
+pub(super) struct KeyDigest;
+
+impl Codec for KeyDigest {
+    type Value = [u8; 32];
+    type Flat = (u128, u128);
+
+    fn write(digest: &Self::Value) -> Self::Flat {
+        let (halves, _) = digest.as_chunks();
+        (u128::from_le_bytes(halves[0]), u128::from_le_bytes(halves[1]))
+    }
+
+    fn read(halves: &Archived<Self::Flat>, _: Field<'_>) -> Read<Self::Value> {
+        let (first, second) = halves.unpack();
+        let halves = [first, second].map(|half| half.to_native().to_le_bytes());
+        Ok(halves.as_flattened().try_into().expect("two halves have 32 bytes"))
+    }
+}
+
 // Names are copied, because they may live long. A slice would keep its whole frame in memory, and
 // perhaps other frames that arrived with it.
 

@@ -13,6 +13,7 @@ mod listing_messages;
 mod register_messages;
 mod renewal_messages;
 mod repair_messages;
+mod revocation_messages;
 mod round_trip;
 mod samples;
 mod update_messages;

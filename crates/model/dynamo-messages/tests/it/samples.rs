@@ -210,6 +210,7 @@ pub(crate) fn peer() -> Vec<(&'static str, PeerMessage)> {
     messages.extend(register_messages::samples());
     messages.extend(repair_messages::samples());
     messages.extend(renewal_messages::peer());
+    messages.extend(crate::revocation_messages::peer());
     messages.extend(extended_messages::peer());
     messages
 }
@@ -239,6 +240,7 @@ pub(crate) fn requests() -> Vec<(&'static str, Request)> {
     ];
     requests.extend(crate::update_messages::requests());
     requests.extend(listing_messages::requests());
+    requests.extend(crate::revocation_messages::requests());
     requests.extend(change_messages::requests());
     requests.extend(renewal_messages::requests());
     requests.extend(extended_messages::requests());
@@ -320,6 +322,7 @@ pub(crate) fn replies() -> Vec<(&'static str, Reply)> {
     ];
     replies.extend(crate::update_messages::replies());
     replies.extend(listing_messages::replies());
+    replies.extend(crate::revocation_messages::replies());
     replies.extend(change_messages::replies());
     replies.extend(renewal_messages::replies());
     replies.extend(extended_messages::replies());

@@ -25,6 +25,7 @@ impl Node {
         self.base.health.connected(node, self.base.now.monotonic);
         // Ask for the clock first: the expiry of new versions depends on the cluster's time.
         self.time().ask_clock(node);
+        self.revocations().send_fingerprint(node);
         self.handoff().handoff_event(HandoffEvent::Up(node));
         let shared = self.base.replica.shared_with(node);
         self.exchanges().repair_event(AntiEntropyEvent::PeerConnected { node, shared });
@@ -64,16 +65,18 @@ impl Node {
         if self.membership().begin_gossip_round() {
             self.drive_gossip(true);
             self.membership().save_refused_members();
+            self.revocations().save_refused();
         }
     }
 
-    /// Passes on the news of gossip. A periodic round also compares the format, the bucket settings
-    /// and the partition configurations.
+    /// Passes on the news of gossip. A periodic round also compares the format, the revocations,
+    /// the bucket settings and the partition configurations.
     fn drive_gossip(&mut self, is_periodic: bool) {
         while let Some(news) = self.membership().poll_gossip() {
             match news {
                 GossipNews::SentTo(node) if is_periodic => {
                     self.membership().tell_format(node);
+                    self.revocations().send_fingerprint(node);
                     self.bucket_settings().send_fingerprint(node);
                     self.transfers().send_registers_fingerprint(node);
                 }

@@ -37,7 +37,8 @@ impl Node {
                 | Request::Explain { .. }
         );
         let is_full = self.base.requests_under_way() >= self.base.config.requests_max;
-        if is_full || is_data && self.transfer_facts().refuses_clients() {
+        if is_full || is_data && self.transfer_facts().refuses_clients() || self.is_barred(&request)
+        {
             self.base.counters.requests_refused_overload += 1;
             return self.base.emit(Effect::Reply { client, reply: Reply::Failed(BUSY) });
         }
@@ -47,6 +48,28 @@ impl Node {
             Ok(Some(reply)) => self.base.reply(client, reply),
             Err(failure) => self.base.reply(client, Reply::Failed(failure)),
         }
+    }
+
+    /// Whether this node is removed, and must send the client elsewhere (history 91). It still
+    /// describes the members, and refuses changes of them with the reason.
+    fn is_barred(&self, request: &Request) -> bool {
+        if planted(PlantedBug::RemovedNodeServes) {
+            return false;
+        }
+        let is_about_members = || {
+            matches!(
+                request,
+                Request::Cluster
+                    | Request::Ring
+                    | Request::Transfers
+                    | Request::Overview
+                    | Request::PlanChange { .. }
+                    | Request::CommitChange { .. }
+                    | Request::CancelMoves
+                    | Request::ForceMoves { .. }
+            )
+        };
+        self.membership.is_removed(self.base.here) && !is_about_members()
     }
 
     /// Returns the reply to a request, or `None` if a machine has taken the request over.
@@ -94,6 +117,10 @@ impl Node {
             Request::Extended { .. } => unreachable!("`into_parts` removes every wrapper"),
             Request::GetBucket { bucket } => return Ok(Some(self.buckets.bucket_reply(&bucket))),
             Request::ListBuckets => return Ok(Some(self.buckets.buckets_reply())),
+            Request::Revoke { key, holder } => {
+                self.revocations().revoke_requested(client, key, holder)?;
+            }
+            Request::Revocations => return Ok(Some(self.revocations.list_reply())),
             Request::Cluster => return Ok(Some(Reply::Cluster(self.cluster_view()))),
             Request::Ring => return Ok(Some(Reply::Ring(self.ring_view()))),
             Request::Transfers => return Ok(Some(Reply::Transfers(self.transfers_view()))),
@@ -203,6 +230,15 @@ impl Node {
             }
             PeerMessage::Gossip { bytes } => {
                 self.gossip_event(GossipEvent::Received { from, bytes })
+            }
+            PeerMessage::RevocationsFingerprint { fingerprint } => {
+                self.revocations().fingerprint_received(from, fingerprint);
+            }
+            PeerMessage::Revocations { acknowledge, entries } => {
+                self.revocations().revocations_received(from, acknowledge, entries);
+            }
+            PeerMessage::RevocationsStored { operation } => {
+                self.revocations().confirmed(from, operation);
             }
             PeerMessage::BucketsFingerprint { fingerprint } => {
                 self.bucket_settings().buckets_fingerprint_received(from, fingerprint);
@@ -412,6 +448,7 @@ impl Node {
             }
             MetaTag::Index(step) => self.upkeep().index_step_ended(step, stored),
             MetaTag::Time => self.time.time_stored(stored),
+            MetaTag::Revocations(awaited_by) => self.revocations().saved(awaited_by, stored),
             MetaTag::Members => self.membership.members_saved(stored),
             MetaTag::Register(id, number) => self.transfers().register_stored(id, number, stored),
             MetaTag::TargetLayout(number) => self.transfers().target_layout_stored(number, stored),

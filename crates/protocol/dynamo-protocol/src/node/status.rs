@@ -31,6 +31,13 @@ impl Node {
         self.membership.members()
     }
 
+    /// The revoked keys. After each turn, the shell must close their links and refuse new ones. The
+    /// list's fingerprint tells it cheaply whether anything has changed.
+    #[must_use]
+    pub fn revoked(&self) -> &dynamo_membership::RevocationList {
+        self.revocations.list()
+    }
+
     /// The settings of all buckets, as this node knows them.
     #[must_use]
     pub fn buckets(&self) -> &BucketTable {

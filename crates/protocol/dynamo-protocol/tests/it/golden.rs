@@ -280,6 +280,9 @@ fn memberships() -> Samples {
     let mut table = BucketTable::new(genesis.replication);
     let settings = BucketSettings::of_profile(Profile::Timestamp, genesis.replication);
     let bucket: BucketEntry = table.set(&name().bucket, settings).unwrap();
+    let mut revoked = dynamo_membership::RevocationList::default();
+    let (key, holder) = ([7; 32], "shop.client.dynamo".into());
+    revoked.merge([dynamo_messages::Revocation { key, revoked_at: WallTime(99), holder }]);
     let groups = table.groups().iter().flat_map(|group| group.to_be_bytes());
     vec![
         ("genesis_fingerprint", Bytes::copy_from_slice(&genesis.fingerprint())),
@@ -290,6 +293,8 @@ fn memberships() -> Samples {
         ("gossip_entries", entries),
         ("bucket", bucket.encode()),
         ("bucket_removal", table.clone().remove(&name().bucket).unwrap().encode()),
+        ("revocations", revoked.encode()),
+        ("revocations_fingerprint", number(revoked.fingerprint())),
         ("bucket_groups", groups.collect()),
         ("buckets_fingerprint", number(table.fingerprint())),
     ]

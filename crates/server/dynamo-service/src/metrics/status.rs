@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use dynamo_config::expiry::Expiries;
 use dynamo_membership::{ClockOffset, MemberStatus};
 use dynamo_overview::figures::ZoneView;
 use dynamo_protocol::{FormatWait, HintCount};
@@ -55,6 +56,8 @@ node_status! {
         leftover_partitions: usize,
         /// 1 if the index of names covers all records. At 0, listings read all buckets.
         index_complete: u8,
+        /// Revoked certificates that this node knows.
+        revocations: usize,
         /// The format that this node stores and sends.
         format: u16,
     }
@@ -83,6 +86,8 @@ node_status! {
         pub hints: Vec<(NodeId, HintCount)>,
         /// What this node sees of each zone, by name.
         pub zones: BTreeMap<String, ZoneView>,
+        /// When the certificates in use expire.
+        pub expiries: Option<Expiries>,
         /// Bytes of all hints.
         pub hint_bytes: u64,
         /// This node's membership status, as far as this node knows.

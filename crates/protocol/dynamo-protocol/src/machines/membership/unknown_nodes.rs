@@ -43,7 +43,7 @@ impl MembershipState {
             PeerMessage::Gossip { .. } => is_known || self.unknown_nodes.contains(&from),
             // Only a joining node adopts the format of a node that it does not know yet.
             PeerMessage::FormatInUse { .. } => {
-                self.status_of(self.here) == Some(MemberStatus::Joining)
+                !is_known && self.status_of(self.here) == Some(MemberStatus::Joining)
             }
             PeerMessage::Write(write) => {
                 is_known && write.register.is_none() && write.hint.is_none()
