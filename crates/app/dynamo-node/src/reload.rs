@@ -5,11 +5,12 @@ use std::sync::Arc;
 
 use anyhow::{Result, ensure};
 use dynamo_config::access::AccessTable;
+use dynamo_config::expiry::Expiries;
 use dynamo_config::identity_files::{self, ClusterSecret, NodeIdentity};
 use dynamo_config::settings::{Settings, TlsSettings};
 use dynamo_config::tls_files;
-use dynamo_service::audit;
 use dynamo_service::clock::Clock;
+use dynamo_service::{SharedExpiries, audit};
 use dynamo_tls::{Acceptor, Certificate};
 use dynamo_transport::Endpoint;
 use tokio::signal::unix::Signal;
@@ -27,6 +28,7 @@ pub(crate) struct Reloader {
     pub(crate) secret: ClusterSecret,
     pub(crate) endpoint: Arc<Endpoint>,
     pub(crate) tokens: AccessTable,
+    pub(crate) expiries: SharedExpiries,
     pub(crate) tls: Option<Acceptor>,
     pub(crate) http_address: SocketAddr,
 }
@@ -49,7 +51,8 @@ impl Reloader {
 
     /// Returns the changes of the tokens.
     async fn reload(&self) -> Result<Vec<String>> {
-        let (settings, NodeIdentity { identity, trust, secret, .. }, https) = self.read().await?;
+        let (settings, NodeIdentity { identity, trust, secret, expiries, .. }, https) =
+            self.read().await?;
         ensure!(
             identity.peer() == self.endpoint.identity() && secret.0 == self.secret.0,
             "the key or the cluster secret in {} has changed; restore it",
@@ -67,7 +70,11 @@ impl Reloader {
         if let Some((tls, https)) = self.tls.as_ref().zip(https) {
             tls.replace(https);
         }
+        let https = self.tls.as_ref().map(|tls| tls.certificate().expires_at());
+        let expiries = Expiries { https, ..expiries };
+        self.expiries.set(expiries);
         logging::replace_filter(&settings);
+        expiries.warn(Clock::start().now().wall);
         if self.tls.is_none() {
             warn_of_tokens_in_clear(&settings, self.http_address);
         }

@@ -17,6 +17,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use dynamo_config::addresses::{NoMachine, check_announced};
+use dynamo_config::expiry::Expiries;
 use dynamo_config::file_modes;
 use dynamo_config::genesis_file::{self, GenesisFile, GenesisFileError};
 use dynamo_config::identity_files::{self, ClusterSecret, IdentityError, NodeIdentity};
@@ -294,6 +295,7 @@ pub struct Checked {
     quic: SocketAddr,
     http: SocketAddr,
     https: Option<Certificate>,
+    expiries: Expiries,
 }
 
 impl Checked {
@@ -323,7 +325,7 @@ fn read_files(settings: &Settings) -> Result<Checked, RunError> {
         file_modes::warn_if_exposed(path);
     }
     let GenesisFile { genesis, format } = genesis_file::read_whole(&settings.genesis)?;
-    let NodeIdentity { node, identity, trust, secret } =
+    let NodeIdentity { node, identity, trust, secret, expiries } =
         identity_files::read(&settings.identity, &genesis.ca_fingerprint)?;
     let own = genesis.members.iter().find(|member| member.node == node);
     let joins = if own.is_some() { None } else { Some(joining_member(node, settings)?) };
@@ -341,6 +343,8 @@ fn read_files(settings: &Settings) -> Result<Checked, RunError> {
         return Err(RunError::OpenRedis { address });
     }
     let https = tls_files::read(&settings.http.tls)?;
+    let expiries = Expiries { https: https.as_ref().map(Certificate::expires_at), ..expiries };
+    expiries.warn(Clock::start().now().wall);
     warn_of_tokens_in_clear(settings, http);
     let cluster = genesis.cluster;
     let marker = run_marker(settings, cluster, node)?;
@@ -367,6 +371,7 @@ fn read_files(settings: &Settings) -> Result<Checked, RunError> {
         quic,
         http,
         https,
+        expiries,
     })
 }
 
@@ -511,6 +516,7 @@ async fn serve_until_stopped(at_start: Settings, load: LoadSettings) -> Result<(
     let runtime = Runtime::start(node, machine, disk, (&endpoint, events), &settings, clock)
         .map_err(system("start the storage threads"))?;
 
+    runtime.expiries.set(checked.expiries);
     let handle = runtime.handle.clone();
     let facts = HttpFacts { node, names: runtime.names.clone(), replication, limits, secret };
     let counters = Arc::clone(&endpoint);
@@ -543,6 +549,7 @@ async fn serve_until_stopped(at_start: Settings, load: LoadSettings) -> Result<(
         secret,
         endpoint: Arc::clone(&endpoint),
         tokens: state.tokens(),
+        expiries: runtime.expiries.clone(),
         tls,
         http_address: http,
     };

@@ -32,6 +32,7 @@ mod objects;
 mod openapi;
 mod page;
 pub mod problem;
+mod revocations;
 mod router;
 mod routes;
 mod server;

@@ -18,7 +18,9 @@ use utoipa::OpenApi;
 use crate::access::Rule;
 use crate::problem::{Problem, ProblemKind};
 use crate::state::HttpState;
-use crate::{audit, buckets, changes, cluster, explain, health, objects, openapi, page, target};
+use crate::{
+    audit, buckets, changes, cluster, explain, health, objects, openapi, page, revocations, target,
+};
 
 macro_rules! routes {
     ($($($handler:ident)::+ => $needs:expr,)*) => {
@@ -53,6 +55,8 @@ routes! {
     changes::commit => Some(Admin),
     changes::cancel => Some(Admin),
     changes::force => Some(Admin),
+    revocations::list => Some(Read),
+    revocations::revoke => Some(Admin),
     page::overview => Some(Monitor),
     health::metrics => Some(Monitor),
     // These tell nothing about the data.

@@ -8,6 +8,7 @@ mod cluster;
 mod contents;
 mod explanation;
 pub mod fields;
+mod revocations;
 mod transfers;
 mod values;
 
@@ -15,5 +16,6 @@ pub use buckets::{BucketBody, SettingsBody, policy_warning};
 pub use cluster::{ClusterBody, RingBody, cluster, ring};
 pub use contents::{DeletionBody, SizeBody};
 pub use explanation::{ExplanationBody, explanation};
+pub use revocations::{RevocationBody, RevocationsBody, RevokedBody};
 pub use transfers::{CancelledBody, PlanBody, TransfersBody, cancelled, plan, transfers};
 pub use values::{KeyBody, parse_expires_at, parse_plan_id, share, timestamp, verified_until};

@@ -23,6 +23,8 @@ pub(crate) struct ClientLink {
     pub(crate) sender: LinkSender,
     pub(crate) credential: Credential,
     pub(crate) address: SocketAddr,
+    /// The digest of the public key in the client's certificate.
+    pub(crate) key: [u8; 32],
     /// The newest format that both ends know.
     pub(crate) format: Format,
     /// The places of `native.requests_max`, for this client alone.
@@ -75,6 +77,7 @@ impl Links {
                 let client = ClientLink {
                     credential: permissions::of_certificate(&link.peer, link.is_read_only()),
                     address: link.remote_address,
+                    key: link.public_key_digest(),
                     sender: link.sender,
                     format: Format(link.version),
                     places: Quota::new(self.client_requests_max),

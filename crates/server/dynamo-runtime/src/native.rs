@@ -107,6 +107,8 @@ impl NativeServer {
             Call { link, id, ticket: Ticket::new(Route::of_native(&request), now), note };
         let refusal = if !is_allowed {
             forbidden(&request)
+        } else if matches!(request.plain(), Request::Revoke { key, .. } if *key == client.key) {
+            own_revocation()
         } else if call.ticket.take_place(&client.places).is_err() {
             links.counters.client_requests_over_cap += 1;
             overloaded()
@@ -213,6 +215,13 @@ pub(crate) fn overloaded() -> Reply {
     Reply::Failed(Failure::Overloaded { retry_after_ms: RETRY_AFTER_MS })
 }
 
+/// Refusing this keeps the last administrator from locking everybody out.
+fn own_revocation() -> Reply {
+    let detail = "a client cannot revoke its own certificate; make another one with `dynamo-node \
+                  add-client --role admin`, and use that";
+    Reply::Failed(Failure::Invalid { reason: Invalid::Change, detail: detail.into() })
+}
+
 /// The answer to a client whose role does not allow the request. Released clients know no failure
 /// for that, so it is the nearest kind of invalid request.
 fn forbidden(request: &Request) -> Reply {
@@ -223,6 +232,7 @@ fn forbidden(request: &Request) -> Reply {
             (Invalid::Settings, "changing bucket settings")
         }
         Request::DeleteKeys { .. } => (Invalid::Settings, "deleting a bucket"),
+        Request::Revoke { .. } => (Invalid::Change, "revoking a certificate"),
         _ => (Invalid::Change, "a membership change"),
     };
     let detail = format!("{what} needs a certificate of role {}", needs.name());

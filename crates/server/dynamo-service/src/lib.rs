@@ -42,8 +42,10 @@ pub mod pace;
 pub mod permissions;
 pub mod problem;
 pub mod quota;
+mod revocation;
 pub mod sockets;
 
 pub use door::{Door, NoRoom, Ticket};
 pub use expiries::SharedExpiries;
 pub use member_names::MemberNames;
+pub use revocation::revocation_of;

@@ -55,6 +55,8 @@ operations! {
     Admin "CommitChange": Request::CommitChange { .. },
     Admin "CancelMoves": Request::CancelMoves,
     Admin "ForceMoves": Request::ForceMoves { .. },
+    Read "Revocations": Request::Revocations,
+    Admin "Revoke": Request::Revoke { .. },
 }
 
 /// What a native client may do. Its principal is the name in its certificate.

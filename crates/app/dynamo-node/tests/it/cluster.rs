@@ -50,14 +50,14 @@ pub(crate) fn errors(output: &Output) -> String {
 }
 
 /// Runs a subcommand that makes files in a directory. Spaces separate the words of `line`.
-fn make(line: &str, directory: &Path) {
+pub(crate) fn make(line: &str, directory: &Path) {
     let made = program().args(line.split(' ')).arg("--dir").arg(directory).output().unwrap();
     assert!(made.status.success(), "{}", errors(&made));
 }
 
 impl Cluster {
     /// Chooses addresses for a cluster that has no files yet.
-    fn plan(nodes: usize) -> Self {
+    pub(crate) fn plan(nodes: usize) -> Self {
         let process = std::process::id();
         let [_, high, middle, low] = process.to_be_bytes();
         let host = format!("127.{}.{middle}.{low}", 64 + (high & 0x3f));
@@ -101,7 +101,7 @@ impl Cluster {
     }
 
     /// The option of `init` that names a node and its machine.
-    fn machine(&self, number: usize) -> String {
+    pub(crate) fn machine(&self, number: usize) -> String {
         let (quic, http) = (self.quic(number).port(), self.http(number).port());
         format!("--node node-{number}={},quic={quic},http={http}", self.host)
     }

@@ -5,6 +5,7 @@
 
 mod backups;
 mod bucket_contents;
+mod certificates;
 mod cluster;
 mod expiry;
 mod fake_node;

@@ -112,7 +112,7 @@ fn start_cluster(directory: &Path) -> [TestNode; 3] {
 
 async fn serve(settings: Settings, engine: Arc<dyn StorageEngine>, started: Sender<NodeHandle>) {
     let GenesisFile { genesis, format } = genesis_file::read_whole(&settings.genesis).unwrap();
-    let NodeIdentity { node, identity, trust, secret } =
+    let NodeIdentity { node, identity, trust, secret, .. } =
         identity_files::read(&settings.identity, &genesis.ca_fingerprint).unwrap();
     let stamp = DirectoryStamp { cluster: genesis.cluster.to_string(), node: node.to_string() };
     let format = DataFormat::begin(stamp.claim(&settings.data).unwrap(), format).unwrap();

@@ -22,6 +22,10 @@ pub fn details(request: &Request) -> Option<String> {
         Request::CommitChange { changes, plan } => {
             format!("commit plan {plan:032x}: {}", changes_text(changes))
         }
+        Request::Revoke { key, holder } => {
+            let key: String = key.iter().map(|byte| format!("{byte:02x}")).collect();
+            format!("revoke {holder}, key {key}")
+        }
         Request::CancelMoves => "cancel transfers".to_owned(),
         Request::ForceMoves { given_up, commit } => {
             let step = if *commit { "force" } else { "plan to force" };
