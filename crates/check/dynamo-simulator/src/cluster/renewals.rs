@@ -33,7 +33,11 @@ impl Cluster {
         let expiry = match random.below(20) {
             0 => Expiry::Never,
             1 => Expiry::After(knobs.long),
-            _ => Expiry::After(random.duration(knobs.short / 2, knobs.short_renewal_max())),
+            _ => {
+                // Only whole milliseconds travel.
+                let time = random.duration(knobs.short / 2, knobs.short_renewal_max());
+                Expiry::After(Duration::new(time.as_secs(), time.subsec_millis() * 1_000_000))
+            }
         };
         let (name, options) =
             (self.keys[usize::from(key.0)].0.clone(), self.draw_options(client, true));

@@ -204,3 +204,9 @@ fn seed_1557_the_link_to_a_dead_process_ends_although_its_successor_is_refused()
 fn seed_792_the_only_copy_of_a_local_put_is_not_damaged() {
     holds(792);
 }
+
+/// Forwarded renewals pass through their encoding, which keeps only whole milliseconds.
+#[test]
+fn seed_25_renewals_come_out_of_their_encoding_unchanged() {
+    holds(25);
+}
