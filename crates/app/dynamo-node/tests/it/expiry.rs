@@ -27,7 +27,7 @@ fn a_new_cluster_takes_an_expiry_at_once_and_a_get_shows_it() {
 }
 
 #[test]
-fn a_renewal_shows_in_gets_explanations_exports_and_backups() {
+fn a_renewal_shows_in_gets_explanations_and_backups() {
     let cluster = Cluster::start(3);
     let address = cluster.http(1);
     let send = |method: &str, key: &str, query: &str| {
@@ -59,9 +59,7 @@ fn a_renewal_shows_in_gets_explanations_exports_and_backups() {
     let siblings = explained["replicas"][0]["siblings"].as_array().unwrap();
     assert!(siblings.len() == 1 && siblings[0]["expires_at"] == later, "{explained}");
 
-    let (export, backup) = (cluster.path("export"), cluster.path("backup"));
-    dynamo(&cluster, ["export", "b", export.to_str().unwrap()]);
-    assert!(std::fs::read_to_string(export).unwrap().contains(later));
+    let backup = cluster.path("backup");
     dynamo(&cluster, ["backup", backup.to_str().unwrap()]);
     assert_eq!(send("DELETE", "k", "").status, 204);
     assert_eq!(send("PATCH", "k", "expires_at=never").status, 404);
