@@ -127,11 +127,25 @@ fn renewals_do_not_grow_a_record() {
 }
 
 #[test]
-fn a_renewal_replaces_those_of_replaced_versions_even_in_a_shortened_context() {
+fn renewals_between_puts_grow_neither_the_record_nor_a_chained_context() {
     let (mut a, _, mut version) = pair();
+    let mut context = a.record().context_of_reader();
+    for _ in 0..10_000 {
+        a.renew(version, 50);
+        let put = a.put(context, 10);
+        (version, context) = (put.dot, put.reply_context);
+        assert!(context.interval_count() == 1 && a.record().encoded_len() < 100, "{a:?}");
+    }
+}
+
+#[test]
+fn a_renewal_replaces_those_of_replaced_versions_even_in_a_shortened_context() {
+    let (mut a, mut b, mut version) = pair();
     for round in 0..10 {
         a.renew(version, 50);
-        version = a.put(DotSet::from_iter([version]), 10).dot;
+        let concurrent = b.put(DotSet::from_iter([version]), 10);
+        a.receive(&concurrent.write);
+        version = concurrent.dot;
         if round % 2 == 0 {
             let context = a.record().context().clone();
             assert!(shrink(&mut a.stored.record, &context));

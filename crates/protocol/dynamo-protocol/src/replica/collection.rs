@@ -56,9 +56,12 @@ impl Replica {
     /// Whether a delete hides the whole record: all its versions are tombstones, or the newest one
     /// is, and the last write wins.
     fn is_deleted(&self, name: &ObjectName, record: &Record) -> bool {
-        record.siblings().iter().all(Sibling::is_tombstone)
-            || record.newest().is_some_and(Sibling::is_tombstone)
-                && self.last_write_wins.contains(&name.bucket)
+        if record.siblings().iter().all(Sibling::is_tombstone) {
+            // With a renewal, the record waits for the settled point like an expired one.
+            return !record.has_renewals();
+        }
+        record.newest().is_some_and(Sibling::is_tombstone)
+            && self.last_write_wins.contains(&name.bucket)
     }
 
     /// Whether the record may be collected or shortened once it is causally stable.
