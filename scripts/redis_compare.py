@@ -279,7 +279,9 @@ def free_port(kind: socket.SocketKind) -> int:
 
 def start_nodes(stack: ExitStack, program: Path, directory: Path) -> list[Callable[[], Client]]:
     names = [f"node-{number}" for number in range(NODES)]
-    machines = [f"--node={name}=127.0.0.1,quic={free_port(socket.SOCK_DGRAM)},http={1 + i}" for i, name in enumerate(names)]
+    machines = [
+        f"--node={name}=127.0.0.1,quic={free_port(socket.SOCK_DGRAM)},http={1 + i}" for i, name in enumerate(names)
+    ]
     init: list[str | Path] = [program, "init", "--dir", directory, "--partitions=16", "--data=data", *machines]
     subprocess.run(init, check=True, stdout=subprocess.DEVNULL)
     settings = ["http.address=127.0.0.1:0", "redis.address=127.0.0.1:0", "log.filter=error,audit=off"]

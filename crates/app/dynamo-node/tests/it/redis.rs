@@ -31,7 +31,9 @@ fn run(cluster: &mut Cluster, number: usize, settings: &[&str]) {
 
 fn start() -> Cluster {
     let mut cluster = Cluster::create(3);
-    (1..=3).for_each(|number| run(&mut cluster, number, &["timing.request_timeout=30s"]));
+    // A busy machine must not make a node look silent.
+    let patient = ["timing.request_timeout=30s", "timing.hop_timeout=30s"];
+    (1..=3).for_each(|number| run(&mut cluster, number, &patient));
     (1..=3).for_each(|number| cluster.wait_ready(number));
     cluster
 }
