@@ -5,7 +5,7 @@
 //! 1. `server` accepts the connection, and `connection` reads from it. [`request`] parses the bytes.
 //! 2. `commands` checks the request against the `session`, and turns it into a `plan`: steps, each
 //!    for one key, and the way from their outcomes to the reply. `transaction` joins several plans.
-//! 3. `pipeline` hands the steps to `queues`, as far as its window allows.
+//! 3. `pipeline` hands the steps to `queues`, as far as its `window` allows.
 //! 4. `queues` joins the waiting steps of a key into one update, and `store` asks the node.
 //! 5. `pipeline` collects the outcomes in the order of the requests, and `reply` encodes them.
 //!
@@ -30,5 +30,6 @@ mod session;
 mod shared;
 mod store;
 mod transaction;
+mod window;
 
 pub use server::RedisServer;

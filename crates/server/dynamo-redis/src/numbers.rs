@@ -50,6 +50,13 @@ pub(crate) fn score_text(score: Score) -> String {
     }
 }
 
+/// Writes a score for `ZSCAN`, where Redis shows whole numbers up to 2^62 without an exponent.
+pub(crate) fn scanned_score_text(score: Score) -> String {
+    let number = score.get();
+    let is_large_integer = (1e17..=(1_u64 << 62) as f64).contains(&number.abs());
+    if is_large_integer { format!("{number:.0}") } else { score_text(score) }
+}
+
 fn without_zeros(decimal: &str) -> &str {
     if decimal.contains('.') {
         decimal.trim_end_matches('0').trim_end_matches('.')

@@ -19,15 +19,7 @@ use crate::plan::{Finish, Plan, Task};
 use crate::queues::{Answer, Outcomes, Step};
 use crate::reply::{Reply, Version};
 use crate::shared::Shared;
-
-/// Commands, and steps, that one connection has in progress: two full updates of a key, so that the
-/// next is ready when one ends.
-const WINDOW_MAX: usize = 512;
-/// A connection begins no further command while its requests in progress have this size, or while it
-/// expects replies of this size.
-const WINDOW_BYTES_MAX: usize = 4 << 20;
-/// The size that a new connection expects of an answer.
-const FIRST_ANSWER_BYTES: usize = 128 << 10;
+use crate::window::{self, Window};
 
 /// The commands in progress, oldest first.
 pub(crate) struct Pipeline {
@@ -39,8 +31,7 @@ pub(crate) struct Pipeline {
     request_bytes: usize,
     /// The size of the outcomes that the first call has collected.
     outcome_bytes: usize,
-    /// The size of recent answers. It rises at once and falls slowly.
-    answer_bytes: usize,
+    window: Window,
 }
 
 /// What the pipeline keeps of a request besides its plan.
@@ -77,13 +68,13 @@ struct Steps {
 impl Pipeline {
     pub(crate) fn new(shared: Arc<Shared>) -> Self {
         Self {
+            window: Window::new(shared.settings.timing.hop_timeout),
             shared,
             calls: VecDeque::new(),
             started: 0,
             steps_in_flight: 0,
             request_bytes: 0,
             outcome_bytes: 0,
-            answer_bytes: FIRST_ANSWER_BYTES,
         }
     }
 
@@ -94,8 +85,8 @@ impl Pipeline {
     /// Whether the connection may add another command.
     pub(crate) fn is_open(&self) -> bool {
         self.started == self.calls.len()
-            && self.calls.len() < WINDOW_MAX
-            && self.request_bytes < WINDOW_BYTES_MAX
+            && self.calls.len() < window::STEPS_MAX
+            && self.request_bytes < window::BYTES_MAX
     }
 
     /// The memory of the requests in progress.
@@ -146,7 +137,7 @@ impl Pipeline {
         {
             let answer = ready!(Pin::new(answered).poll(cx)).unwrap_or_else(|_| Answer::lost());
             steps.sent.pop_front();
-            let Answer { mut outcomes, bytes, is_read, share } = answer;
+            let Answer { mut outcomes, bytes, is_read, took, share } = answer;
             drop(share);
             if has_room(self.outcome_bytes + bytes) || !is_read {
                 self.outcome_bytes += bytes;
@@ -155,7 +146,7 @@ impl Pipeline {
             }
             steps.answered.push(outcomes);
             self.steps_in_flight -= 1;
-            self.answer_bytes = bytes.max((3 * self.answer_bytes + bytes) / 4);
+            self.window.note(bytes, is_read, took);
             self.submit_steps();
         }
         if let Some(Call { work, .. }) = self.calls.front_mut()
@@ -182,7 +173,7 @@ impl Pipeline {
     /// Submits waiting steps in order. A connection's first step needs no place, so the oldest call
     /// always has a step in flight until it has all its answers.
     fn submit_steps(&mut self) {
-        let window = (WINDOW_BYTES_MAX / self.answer_bytes.max(1)).min(WINDOW_MAX);
+        let window = self.window.steps();
         while let Some(call) = self.calls.get_mut(self.started) {
             match &mut call.work {
                 Work::Done(_) => {}

@@ -9,6 +9,7 @@
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
 use dynamo_datatypes::{Command, CommandError, Outcome};
 use dynamo_messages::{COMMANDS_MAX, Reply, Request, Update};
@@ -44,6 +45,8 @@ pub(crate) struct Answer {
     pub(crate) bytes: usize,
     /// Whether the outcomes may be dropped for lack of memory, because nothing has changed.
     pub(crate) is_read: bool,
+    /// How long the node took, if the step had an update to itself and succeeded.
+    pub(crate) took: Option<Duration>,
     /// The memory of the outcomes, until the connection takes them over.
     pub(crate) share: Share,
 }
@@ -121,8 +124,9 @@ impl Queues {
     async fn serve(self: Arc<Self>, name: ObjectName) {
         let mut unfinished = Vec::new();
         while let Some(batch) = self.next_batch(&name, unfinished) {
+            let began = self.store.clock.monotonic();
             unfinished = match self.update(&name, &batch).await {
-                Ok(outcomes) => self.deliver(batch, outcomes),
+                Ok(outcomes) => self.deliver(batch, outcomes, began),
                 Err(error) => self.fail(&name, batch, &error),
             };
         }
@@ -163,7 +167,8 @@ impl Queues {
     }
 
     /// Answers the jobs, and returns those whose commands the node has postponed.
-    fn deliver(&self, batch: Vec<Job>, outcomes: Vec<Outcome>) -> Vec<Job> {
+    fn deliver(&self, batch: Vec<Job>, outcomes: Vec<Outcome>, began: Instant) -> Vec<Job> {
+        let took = (batch.len() == 1).then(|| self.store.clock.monotonic().saturating_since(began));
         // The first outcome always counts, so every update makes progress.
         let has_run = |(place, outcome): &(usize, Outcome)| {
             *place == 0 || !matches!(outcome, Outcome::Failed(CommandError::Postponed))
@@ -175,7 +180,7 @@ impl Queues {
             job.outcomes.extend(outcomes.by_ref().take(job.commands.len()).map(|(_, one)| one));
             job.commands.drain(..job.outcomes.len() - before);
             if job.commands.is_empty() {
-                job.succeed(&self.door);
+                job.succeed(&self.door, took);
             } else {
                 unfinished.push(job);
             }
@@ -219,7 +224,7 @@ impl Job {
         Self { commands, outcomes: Vec::new(), effect, is_apart: false, arrived, answer }
     }
 
-    fn succeed(self, door: &Door) {
+    fn succeed(self, door: &Door, took: Option<Duration>) {
         let is_read = self.effect == Effect::Reads;
         let bytes = self.outcomes.iter().map(Outcome::size).sum();
         let share = match door.reserve_reply(bytes) {
@@ -228,7 +233,8 @@ impl Job {
             reserved => reserved.unwrap_or_default(),
         };
         // The client may have gone.
-        let _sent = self.answer.send(Answer { outcomes: Ok(self.outcomes), bytes, is_read, share });
+        let _sent =
+            self.answer.send(Answer { outcomes: Ok(self.outcomes), bytes, is_read, took, share });
     }
 
     fn fail(self, error: Error) {
@@ -257,6 +263,6 @@ impl Answer {
     }
 
     fn failed(error: Error) -> Self {
-        Self { outcomes: Err(error), bytes: 0, is_read: false, share: Share::default() }
+        Self { outcomes: Err(error), bytes: 0, is_read: false, took: None, share: Share::default() }
     }
 }

@@ -69,7 +69,7 @@ pub(super) fn scan_members(mut arguments: Arguments, kind: Kind) -> Planned {
             Outcome::Members(members) => members.into_iter().map(|one| (one, None)).collect(),
             Outcome::Fields(fields) => fields.into_iter().map(|(f, v)| (f, Some(v))).collect(),
             Outcome::Scored(members) => {
-                let text = |score| Some(numbers::score_text(score).into());
+                let text = |score| Some(numbers::scanned_score_text(score).into());
                 members.into_iter().map(|(member, score)| (member, text(score))).collect()
             }
             other => return Err(unexpected(&other)),
