@@ -86,10 +86,11 @@ const CART_PRINTED: [&str; 3] =
 const CART_STORED: [&str; 4] = ["+ bread", "+ eggs", "+ milk", "- milk"];
 
 /// What each of [`EXAMPLES`] prints.
-const RUST_PRINTED: [[&str; 2]; 3] = [
-    [r#"1 cart: {"bread", "butter", "milk"}"#, "2 carts side by side"],
-    ["after signing out: gone", "the session: page=2"],
-    ["merged: 1 version", "read: 2 versions"],
+const RUST_PRINTED: [&[&str]; 4] = [
+    &[r#"1 cart: {"bread", "butter", "milk"}"#, "2 carts side by side"],
+    &["after signing out: gone", "the session: page=2"],
+    &["merged: 1 version", "read: 2 versions"],
+    &["best seller: bread, 340", r#"cart: [b"bread", b"eggs"]"#, "visits: 11"],
 ];
 
 /// Runs every example whose language is installed.
@@ -143,7 +144,7 @@ fn run_all(
     for (example, expected) in EXAMPLES.iter().zip(RUST_PRINTED) {
         let mut command = Command::new(programs.join("examples").join(example));
         command.arg(&cluster.directory).args(cluster.addresses(cluster.quic_base));
-        must_print(&mut command, &expected)?;
+        must_print(&mut command, expected)?;
         say(&format!("Rust: {example}.rs works"));
     }
     Ok(())

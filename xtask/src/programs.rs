@@ -19,7 +19,8 @@ pub(crate) const RELEASE: &str = "release";
 /// The profile of the tests.
 pub(crate) const DEV: &str = "dev";
 /// The examples of the Rust client. In [`DEV`] they are built with every program.
-pub(crate) const EXAMPLES: [&str; 3] = ["shopping_cart", "session_store", "first_steps"];
+pub(crate) const EXAMPLES: [&str; 4] =
+    ["shopping_cart", "session_store", "first_steps", "typed_values"];
 
 /// Builds programs, and returns their directory.
 pub(crate) fn build(workspace: &Workspace, programs: &[Program], profile: &str) -> Result<PathBuf> {

@@ -1,6 +1,8 @@
 //! The command line: every subcommand, argument and option. The doc comments are its help texts.
 
 mod backups;
+mod imports;
+mod typed;
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -12,9 +14,13 @@ use clap_complete::Shell;
 use dynamo_bench::BenchArguments;
 use dynamo_client::{Bucket, Degraded, Durability, Key, Profile, QuorumScope, Reconciliation};
 
-use crate::import_file::formats::Format;
-
 pub use backups::{BackupArguments, ReadArguments, RestoreArguments};
+pub use imports::{ExportArguments, ImportArguments, Origin, SourceArguments, VerifyArguments};
+pub(crate) use typed::score;
+pub use typed::{
+    HashCommand, MembersArguments, SetCommand, SortedSetCommand, TypedChange, TypedCommand,
+    TypedTarget,
+};
 
 /// Reads and writes objects of a Dynamo cluster, and manages its members.
 #[derive(Debug, Parser)]
@@ -39,12 +45,13 @@ pub enum Command {
     ///
     /// Versions that are there already stay beside it, unless --replace or --context says
     /// otherwise. Prints how many copies were stored, and a context with which the next put replaces
-    /// this version.
+    /// this version. In a typed bucket, whose name begins with @, it replaces the key with a string.
     Put(PutArguments),
     /// Prints an object's value.
     ///
     /// If the object has several versions, all are printed, as JSON or, on a terminal, as text, and
-    /// the exit code is 3. If it has none, the exit code is 4.
+    /// the exit code is 3. If it has none, the exit code is 4. A set, hash or sorted set is printed
+    /// with one entry a line.
     Get(GetArguments),
     /// Lets an object's value live longer, without writing it again.
     ///
@@ -55,6 +62,9 @@ pub enum Command {
     ///
     /// Deletes the versions that are there now, or those that --context covers.
     Delete(DeleteArguments),
+    /// Changes counters, sets, hashes and sorted sets.
+    #[command(flatten)]
+    Typed(TypedCommand),
     /// Prints the keys of a bucket, in the order of the ring.
     List(ListArguments),
     /// Shows or changes the settings of buckets.
@@ -68,7 +78,7 @@ pub enum Command {
     Ring(JsonArguments),
     /// Shows which versions each replica of an object holds, and which replicas are stale.
     Explain(ExplainArguments),
-    /// Writes a file into a bucket: an export, a table, or the data of another store.
+    /// Writes into a bucket: an export, a table, the file of another store, or a Redis database.
     ///
     /// Each object of the file ends up with the values of the file and no others: versions with other
     /// values are replaced. An object that holds these values already is not written, so an import
@@ -497,80 +507,6 @@ pub struct ExplainArguments {
     pub json: bool,
 }
 
-/// `dynamo import`.
-#[derive(Debug, Args)]
-pub struct ImportArguments {
-    /// The bucket.
-    #[arg(value_parser = bucket)]
-    pub bucket: Bucket,
-    /// The file, or `-` for stdin.
-    pub file: PathBuf,
-    /// The format of the file.
-    #[command(flatten)]
-    pub format: FormatArguments,
-    /// Writes without reading first: faster, but versions that are there already stay beside the new
-    /// ones.
-    #[arg(long)]
-    pub blind: bool,
-    /// Objects to write at once.
-    #[arg(long, value_name = "COUNT", default_value_t = 64, value_parser = clap::value_parser!(u16).range(1..=1024))]
-    pub concurrency: u16,
-}
-
-/// The options of `import` and `verify` for the files of other programs.
-#[derive(Debug, Args)]
-pub struct FormatArguments {
-    /// The format of the file, unless it is that of `dynamo export`. The whole file is checked first.
-    #[arg(long, value_name = "FORMAT", ignore_case = true)]
-    pub from: Option<Format>,
-    /// The column or field that holds the key; `_id` by default for mongodb. If it is repeated, the
-    /// key is the values of all these fields, joined by `:`.
-    #[arg(long, value_name = "FIELD", requires = "from")]
-    pub key: Vec<String>,
-}
-
-/// `dynamo export`.
-#[derive(Debug, Args)]
-pub struct ExportArguments {
-    /// The bucket.
-    #[arg(value_parser = bucket)]
-    pub bucket: Bucket,
-    /// The file to write; stdout if it is left out. Only a complete export replaces an existing
-    /// file.
-    pub file: Option<PathBuf>,
-    /// Begins with a line that holds the bucket's settings, which `dynamo import` restores.
-    #[arg(long)]
-    pub settings: bool,
-    /// Replaces an existing file even if the bucket is empty.
-    #[arg(long)]
-    pub allow_empty: bool,
-    /// Objects to read at once.
-    #[arg(long, value_name = "COUNT", default_value_t = 64, value_parser = clap::value_parser!(u16).range(1..=1024))]
-    pub concurrency: u16,
-    /// Options of the requests.
-    #[command(flatten)]
-    pub read: ReadArguments,
-}
-
-/// `dynamo verify`.
-#[derive(Debug, Args)]
-pub struct VerifyArguments {
-    /// The bucket.
-    #[arg(value_parser = bucket)]
-    pub bucket: Bucket,
-    /// The file that was imported, or `-` for stdin.
-    pub file: PathBuf,
-    /// The format of the file.
-    #[command(flatten)]
-    pub format: FormatArguments,
-    /// Objects to read at once, each from every node.
-    #[arg(long, value_name = "COUNT", default_value_t = 64, value_parser = clap::value_parser!(u16).range(1..=256))]
-    pub concurrency: u16,
-    /// Leaves out nodes that cannot be reached; without it, such a node is an error.
-    #[arg(long)]
-    pub reachable: bool,
-}
-
 /// Accepts these names, which help and completions show.
 fn one_of<T: Clone + Send + Sync + 'static, const N: usize>(
     names: [&'static str; N],
@@ -602,12 +538,15 @@ fn plan_id(text: &str) -> Result<u128, &'static str> {
 }
 
 fn bucket(text: &str) -> Result<Bucket, dynamo_types::BucketError> {
-    Bucket::new(text.to_owned())
+    Bucket::plain_or_typed(text.to_owned())
 }
 
 impl Command {
     /// The value of `--timeout`, if the command is a single request and has one.
     pub(crate) fn timeout_mut(&mut self) -> Option<&mut Duration> {
+        if let Self::Typed(command) = self {
+            return command.request_mut().timeout.as_mut();
+        }
         let (Self::Put(PutArguments { request, .. })
         | Self::Get(GetArguments { request, .. })
         | Self::Renew(RenewArguments { request, .. })

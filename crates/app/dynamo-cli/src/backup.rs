@@ -7,6 +7,7 @@
 pub(crate) mod check;
 pub(crate) mod manifest;
 pub(crate) mod part;
+mod typed;
 pub(crate) mod writer;
 
 #[cfg(test)]

@@ -18,6 +18,7 @@ mod restore;
 mod retries;
 mod revocations;
 mod transfers;
+mod typed;
 mod verify;
 mod versions;
 mod writing;
@@ -97,6 +98,7 @@ pub async fn run(mut arguments: Arguments) -> anyhow::Result<ExitCode> {
         Command::Get(get) => object::get(&client, get, arguments.config.as_deref()).await,
         Command::Renew(renew) => object::renew(&client, renew).await,
         Command::Delete(delete) => object::delete(&client, delete).await,
+        Command::Typed(command) => typed::run(&client, command).await,
         Command::List(list) => list::list(&client, list).await,
         Command::Bucket(command) => bucket::run(&client, command).await,
         Command::Cluster(arguments) => match arguments.command {

@@ -16,6 +16,7 @@ use dynamo_client::Key;
 
 use crate::ndjson::{self, LineError, Value};
 use crate::saved_settings::SavedSettings;
+use crate::typed_value::TypedValue;
 use records::{RECORD_BYTES_MAX, Records};
 use siblings::Siblings;
 pub(crate) use text::GZIP_SIGNATURE;
@@ -42,7 +43,18 @@ impl Object {
     }
 }
 
-/// What a file holds next.
+/// A string, set, hash or sorted set for a typed bucket.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct TypedObject {
+    /// The number of its line, unless it comes from a server.
+    pub line: Option<u64>,
+    /// A later object with the same key replaces this one.
+    pub key: Key,
+    /// Its contents and its deadline.
+    pub value: TypedValue,
+}
+
+/// What a source holds next.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Entry {
     /// The settings of the exported bucket.
@@ -51,6 +63,15 @@ pub enum Entry {
     Object(Object),
     /// An unusable record. The message names its line and the cause.
     Bad(String),
+    /// A typed value.
+    Typed(TypedObject),
+    /// Keys of a type that Dynamo does not have.
+    Skipped {
+        /// How many there are.
+        count: u64,
+        /// Names their type and some of them.
+        message: String,
+    },
 }
 
 /// Passes each entry of a file to `take`. Objects with siblings come last, because their lines may
@@ -98,7 +119,15 @@ pub fn read(
                     Some(Err(error)) => {
                         bail!("line {line}: unusable settings: {}", shortened(&error))
                     }
-                    None => entries.push(bad(&cause(&text, error))),
+                    None => match ndjson::typed::read_line(&text) {
+                        Some(Ok((key, snapshot))) => {
+                            let (line, value) = (Some(line), snapshot.into());
+                            entries.push(Entry::Typed(TypedObject { line, key, value }));
+                            is_recognised = true;
+                        }
+                        Some(Err(error)) => entries.push(bad(&shortened(&format!("{error:#}")))),
+                        None => entries.push(bad(&cause(&text, error))),
+                    },
                 },
             }
         }

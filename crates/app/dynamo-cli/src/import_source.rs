@@ -10,11 +10,13 @@ use std::io::{self, Read, Seek as _};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, bail, ensure};
+use dynamo_client::Bucket;
 
-use crate::arguments::FormatArguments;
+use crate::arguments::{Origin, SourceArguments};
 use crate::import_file::formats::Reader;
 use crate::import_file::{self, Entry, Object};
 use crate::output;
+use crate::redis_source::{RedisSource, RedisUrl};
 
 /// Keys that the check remembers to find repetitions, at about 50 bytes each.
 const KEYS_REMEMBERED_MAX: usize = 1_000_000;
@@ -24,36 +26,72 @@ const PROBLEMS_MAX: usize = 10;
 /// An opened source of objects.
 #[derive(Debug)]
 pub struct Source {
-    path: PathBuf,
+    /// The file or the database, for messages.
+    name: String,
     kind: Kind,
 }
 
 #[derive(Debug)]
 enum Kind {
     /// The format of `dynamo export`, from a file or else from stdin.
-    Export(Option<File>),
+    Export(Option<(File, PathBuf)>),
     /// A file of another format that passed the check.
     Checked { file: File, reader: Reader, objects: u64 },
+    /// A database of a running server.
+    Redis(Box<RedisSource>),
 }
 
 impl Source {
-    /// Opens a file, or stdin for `-`. With `--from`, reads all of it and prints its warnings.
+    /// Opens a file, stdin for `-`, or a server. Reads all of a file of another format, and prints its
+    /// warnings. Also returns the bucket.
     ///
     /// # Errors
-    /// The file cannot be read, the options do not fit its format, or the check finds a problem.
-    pub async fn open(path: &Path, format: FormatArguments) -> anyhow::Result<Self> {
-        let reader = format.from.map(|from| Reader::new(from, format.key)).transpose()?;
-        let owned = path.to_owned();
-        let kind = tokio::task::spawn_blocking(move || Kind::open(&owned, reader)).await??;
-        Ok(Self { path: path.to_owned(), kind })
+    /// The source cannot be read, the options do not fit it, or the check finds a problem.
+    pub async fn open(arguments: SourceArguments) -> anyhow::Result<(Bucket, Self)> {
+        let SourceArguments { bucket, file, from, key } = arguments;
+        let reader = match from {
+            Some(Origin::Redis(url)) => {
+                ensure!(file.is_none() && key.is_empty(), "a server needs no file and no --key");
+                return Self::connect(url, bucket).await;
+            }
+            Some(Origin::File(format)) => Some(Reader::new(format, key)?),
+            None => None,
+        };
+        let (bucket, path) = bucket.zip(file).context("name the bucket and the file")?;
+        let name = path.display().to_string();
+        ensure!(!name.contains("://") || path.exists(), "put --from before the URL of a server");
+        let kind = tokio::task::spawn_blocking(move || Kind::open(&path, reader)).await??;
+        Ok((bucket, Self { name, kind }))
+    }
+
+    async fn connect(url: RedisUrl, bucket: Option<Bucket>) -> anyhow::Result<(Bucket, Self)> {
+        let (name, bucket) = (url.name()?, bucket.map_or_else(|| url.bucket(), Ok)?);
+        ensure!(bucket.is_typed(), "the values of Redis need a typed bucket, such as @{bucket}");
+        let source = tokio::task::spawn_blocking(move || RedisSource::open(&url)).await?;
+        let source = source.with_context(|| format!("cannot use {name}"))?;
+        output::note(&format!("reading {} keys of {name} for {bucket}", source.count()));
+        Ok((bucket, Self { name, kind: Kind::Redis(Box::new(source)) }))
+    }
+
+    /// The file or the database, for messages.
+    #[must_use]
+    pub fn name(&self) -> &str {
+        &self.name
+    }
+
+    /// What messages call the source's records.
+    #[must_use]
+    pub fn unit(&self) -> &'static str {
+        if matches!(self.kind, Kind::Redis(_)) { "keys" } else { "lines" }
     }
 
     /// About how many objects there are, if that is known.
     #[must_use]
     pub fn count(&self) -> Option<u64> {
         match &self.kind {
-            Kind::Export(_) => count_lines(&self.path),
+            Kind::Export(file) => count_lines(&file.as_ref()?.1),
             Kind::Checked { objects, .. } => Some(*objects),
+            Kind::Redis(source) => Some(source.count()),
         }
     }
 
@@ -63,11 +101,12 @@ impl Source {
     /// The rest of the source cannot be read, or `take` fails.
     pub fn read(self, take: impl FnMut(Entry) -> anyhow::Result<()>) -> anyhow::Result<()> {
         match self.kind {
-            Kind::Export(Some(file)) => import_file::read(file, take),
+            Kind::Export(Some((file, _))) => import_file::read(file, take),
             Kind::Export(None) => import_file::read(io::stdin(), take),
             Kind::Checked { file, reader, .. } => reader.read(file, take).map(drop),
+            Kind::Redis(source) => source.read(take),
         }
-        .with_context(|| format!("cannot use {}", self.path.display()))
+        .with_context(|| format!("cannot use {}", self.name))
     }
 }
 
@@ -80,7 +119,9 @@ impl Kind {
         );
         let file = (path != Path::new("-")).then(|| File::open(path)).transpose();
         let file = file.with_context(|| format!("cannot read {name}"))?;
-        let Some(reader) = reader else { return Ok(Self::Export(file)) };
+        let Some(reader) = reader else {
+            return Ok(Self::Export(file.map(|file| (file, path.to_owned()))));
+        };
         let mut file = match file {
             Some(file) if file.metadata()?.is_file() => file,
             Some(pipe) => spool(pipe)?,
@@ -116,7 +157,7 @@ fn check(reader: &Reader, file: &File) -> anyhow::Result<u64> {
                 problems.extend(keys.conflict(&object));
             }
             Entry::Bad(problem) => problems.push(problem),
-            Entry::Settings(_) => {}
+            Entry::Settings(_) | Entry::Typed(_) | Entry::Skipped { .. } => {}
         }
         ensure!(problems.len() < PROBLEMS_MAX, "the check stopped after {PROBLEMS_MAX} problems");
         Ok(())

@@ -6,6 +6,7 @@
 //! - [`ndjson`] is the format of `import`, `export` and `verify`. [`import_file`] reads such a
 //!   file, and `export_file` replaces one safely.
 //! - [`import_source`] opens what `import` and `verify` read, and checks the files of other stores.
+//!   [`redis_source`] reads a Redis server instead, as [`typed_value`]s.
 //! - `backup` is the format of `backup` and `restore`. Both formats hold [`saved_settings`].
 //! - [`help`] writes shell completions and man pages.
 //! - [`output`] prints results and messages. [`progress`] shows the progress of long commands.
@@ -24,7 +25,9 @@ pub mod import_source;
 pub mod ndjson;
 pub mod output;
 pub mod progress;
+pub mod redis_source;
 pub mod saved_settings;
+pub mod typed_value;
 
 use std::process::ExitCode;
 
@@ -36,7 +39,7 @@ use crate::arguments::Arguments;
 /// Runs the command line; the process ends with what this returns.
 #[must_use]
 pub fn run() -> ExitCode {
-    let arguments = Arguments::parse();
+    let arguments = Arguments::try_parse().unwrap_or_else(|error| exit_with(&error));
     tracing_subscriber::fmt()
         .with_env_filter(
             EnvFilter::try_from_env("DYNAMO_LOG").unwrap_or_else(|_| EnvFilter::new("error")),
@@ -54,4 +57,15 @@ pub fn run() -> ExitCode {
         Ok(code) => code,
         Err(error) => output::failure(&error),
     }
+}
+
+/// Prints help or the parser's error, which quotes a misplaced URL with its password.
+fn exit_with(error: &clap::Error) -> ! {
+    let message = error.to_string();
+    let harmless = redis_source::without_passwords(message.clone(), std::env::args_os());
+    if harmless == message {
+        error.exit()
+    }
+    output::note(&harmless);
+    std::process::exit(error.exit_code())
 }

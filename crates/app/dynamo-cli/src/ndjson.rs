@@ -10,8 +10,11 @@
 //! | `sibling` | 0, 1, 2 …, if the key has several versions |
 //!
 //! A line with the field `settings` holds the [settings of the bucket](crate::saved_settings).
+//! A line with the field `type` holds a typed value.
 //!
 //! [`read_line`] gives back exactly what [`write_line`] was given, byte for byte.
+
+pub(crate) mod typed;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -108,14 +111,7 @@ fn present<'de: 'a, 'a, D: Deserializer<'de>>(
 /// See [`LineError`].
 pub fn read_line(line: &[u8]) -> Result<Line, LineError> {
     let json: LineJson<'_> = serde_json::from_slice(line)?;
-    let decode = |field, text: &str| {
-        STANDARD.decode(text).map_err(|source| LineError::Base64 { field, source })
-    };
-    let key = match (json.key, json.key_base64) {
-        (Some(text), None) => text.into_bytes(),
-        (None, Some(base64)) => decode("key_base64", &base64)?,
-        _ => return Err(LineError::OneOf("key")),
-    };
+    let key = read_key(json.key, json.key_base64)?;
     let (bytes, content_type) = match (json.value, json.value_base64) {
         (Some(raw), None) if raw.get().starts_with('"') => {
             (serde_json::from_str::<String>(raw.get())?.into_bytes(), TEXT)
@@ -129,17 +125,34 @@ pub fn read_line(line: &[u8]) -> Result<Line, LineError> {
         None => json.content_type.unwrap_or_else(|| content_type.to_owned()).into_bytes(),
     };
     let value = Value { bytes: bytes.into(), content_type: content_type.into() };
-    Ok(Line { key: Key::new(key)?, value, sibling: json.sibling })
+    Ok(Line { key, value, sibling: json.sibling })
+}
+
+fn read_key(text: Option<String>, base64: Option<String>) -> Result<Key, LineError> {
+    Ok(Key::new(match (text, base64) {
+        (Some(text), None) => text.into_bytes(),
+        (None, Some(base64)) => decode("key_base64", &base64)?,
+        _ => return Err(LineError::OneOf("key")),
+    })?)
+}
+
+fn decode(field: &'static str, text: &str) -> Result<Vec<u8>, LineError> {
+    STANDARD.decode(text).map_err(|source| LineError::Base64 { field, source })
+}
+
+/// The fields `key` and `key_base64`, of which a line has one.
+fn key_fields(key: &Key) -> (Option<String>, Option<String>) {
+    match str::from_utf8(key.as_bytes()) {
+        Ok(text) => (Some(text.to_owned()), None),
+        Err(_) => (None, Some(STANDARD.encode(key.as_bytes()))),
+    }
 }
 
 /// Formats a line, without the line break at its end.
 #[must_use]
 pub fn write_line(line: &Line) -> String {
-    let mut json = LineJson { sibling: line.sibling, ..LineJson::default() };
-    match std::str::from_utf8(line.key.as_bytes()) {
-        Ok(text) => json.key = Some(text.to_owned()),
-        Err(_) => json.key_base64 = Some(STANDARD.encode(line.key.as_bytes())),
-    }
+    let (key, key_base64) = key_fields(&line.key);
+    let mut json = LineJson { key, key_base64, sibling: line.sibling, ..LineJson::default() };
     let Value { bytes, content_type } = &line.value;
     let declared = std::str::from_utf8(content_type).ok();
     let raw = std::str::from_utf8(bytes).ok().and_then(|text| as_raw(text, declared));

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use dynamo_messages::{
     CHANGES_MAX, ClusterChange, ClusterView, Explanation, Failure, Invalid, PlanView, Reply,
-    Request, RingView, TransfersView,
+    Request, RingView, TransfersView, TypedVersion,
 };
 use dynamo_transport::{Endpoint, EndpointConfig, HelloConfig, Limits};
 use dynamo_types::{Bucket, Format, Key, NodeId, ObjectName};
@@ -21,7 +21,9 @@ use crate::clock;
 use crate::config::ClientConfig;
 use crate::connections::Connections;
 use crate::error::{ChangeError, ConnectError, DescribeError, UnknownZone};
-use crate::operation::{AllBuckets, Delete, DeleteBucket, Get, List, PlannedChange, Put, Renew};
+use crate::operation::{
+    AllBuckets, Delete, DeleteBucket, Get, List, PlannedChange, Put, Renew, TypedKey,
+};
 use crate::outcome::{AttemptError, Failed};
 use crate::retry::RetryBudget;
 use crate::upkeep::{Cluster, Upkeep};
@@ -158,6 +160,13 @@ impl Client {
         Delete::new(self, name(bucket, key))
     }
 
+    /// Names a key of a typed bucket, for commands on its string, counter, set, hash or sorted set.
+    /// They are refused as [`Invalid::Unsupported`] until the cluster uses format 3.
+    #[must_use]
+    pub fn typed(&self, bucket: &Bucket, key: &Key) -> TypedKey {
+        TypedKey::new(self, name(bucket, key))
+    }
+
     /// Lists the keys of a bucket, in the order of the ring, page by page.
     #[must_use]
     pub fn list(&self, bucket: &Bucket) -> List {
@@ -214,14 +223,26 @@ impl Client {
     /// # Errors
     /// See [`DescribeError`].
     pub async fn explain(&self, bucket: &Bucket, key: &Key) -> Result<Explanation, DescribeError> {
+        self.explain_typed(bucket, key).await.map(|(explanation, _)| explanation)
+    }
+
+    /// Like [`explain`](Self::explain), and also says what each version of a typed value holds.
+    ///
+    /// # Errors
+    /// See [`DescribeError`].
+    pub async fn explain_typed(
+        &self,
+        bucket: &Bucket,
+        key: &Key,
+    ) -> Result<(Explanation, Vec<TypedVersion>), DescribeError> {
         let name = name(bucket, key);
         let options = CallOptions { name: Some(name.clone()), ..CallOptions::default() };
         let request = |attempt: Attempt| Request::Explain {
             name: name.clone(),
             timeout_ms: Some(attempt.timeout_ms),
         };
-        match self.call(options, request).await?.1 {
-            Reply::Explanation(explanation) => Ok(explanation),
+        match self.call(options, request).await?.1.into_parts() {
+            (Reply::Explanation(explanation), extras) => Ok((explanation, extras.typed)),
             _ => Err(DescribeError::Unexpected),
         }
     }

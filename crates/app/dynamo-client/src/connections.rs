@@ -113,6 +113,7 @@ impl NodeLink {
         }
         let (request, extras) = request.into_parts();
         if extras.suit_older_formats()
+            && request.typed_bucket().is_none()
             && !matches!(
                 request,
                 Request::RemoveBucket { .. }
@@ -121,6 +122,8 @@ impl NodeLink {
                     | Request::BucketSizes { .. }
                     | Request::DeleteKeys { .. }
                     | Request::Renew { .. }
+                    | Request::Update(_)
+                    | Request::ListFrom { .. }
             )
         {
             return Ok(request);

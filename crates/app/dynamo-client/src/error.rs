@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use dynamo_datatypes::CommandError;
 use dynamo_messages::{Failure, Invalid};
 use dynamo_transport::{BindError, DialError};
 use dynamo_types::RequestId;
@@ -275,6 +276,42 @@ pub enum RenewError {
     /// request id.
     #[error(transparent)]
     Write(#[from] PutError),
+}
+
+/// Why commands for a typed value failed, or were not confirmed.
+#[derive(Debug, Clone, PartialEq, Eq, Error)]
+#[non_exhaustive]
+pub enum UpdateError {
+    /// Not applied. A command does not fit the value, so none of the commands has taken effect.
+    #[error("not applied: {error}")]
+    Command {
+        /// The place of the command in its list, from 0.
+        index: usize,
+        /// Why it does not fit.
+        error: CommandError,
+    },
+    /// The commands only read, and the read failed.
+    #[error(transparent)]
+    Read(GetError),
+    /// The change was not written, or not confirmed. Repeat an increment with an
+    /// [unknown outcome](PutError::OutcomeUnknown) only through [`again_as`](crate::Update::again_as).
+    #[error(transparent)]
+    Write(#[from] PutError),
+    /// Applied, by an earlier attempt. The key has changed since, and no longer tells the result.
+    #[error("applied by an earlier attempt, whose result is lost")]
+    ResultLost,
+}
+
+impl UpdateError {
+    /// Whether it is certain that nothing was applied.
+    #[must_use]
+    pub fn is_not_applied(&self) -> bool {
+        match self {
+            Self::Command { .. } | Self::Read(_) => true,
+            Self::Write(error) => error.is_not_applied(),
+            Self::ResultLost => false,
+        }
+    }
 }
 
 /// Why the deletion of a bucket stopped. What it has deleted stays deleted.

@@ -22,7 +22,8 @@
 //! attempt whose outcome is unknown ([`ChangeError::OutcomeUnknown`]).
 //!
 //! # Map, in reading order
-//! - [`client`]: connections and all operations; [`operation`]: gets, puts, deletes, listings.
+//! - [`client`]: connections and all operations; [`operation`]: gets, puts, deletes, listings, and
+//!   commands for typed values.
 //! - [`error`]: one enumeration of errors for each operation; `outcome`: what is known after
 //!   several attempts.
 //! - `routing`: the choice of the node to ask; `retry`: the retry budget and the pauses. Both do no
@@ -31,7 +32,8 @@
 //!   reconnects.
 //!
 //! # What it does not do
-//! The client does not merge siblings, because only the application knows how. It caches no values,
+//! The client does not merge siblings, because only the application knows how; the values of a
+//! [`TypedKey`] merge in the cluster. The client caches no values,
 //! leaves the reconciliation of reads to the replicas, and does not speak HTTP.
 
 pub mod client;
@@ -49,17 +51,21 @@ pub use client::{Client, Revocable, Revoked};
 pub use config::ClientConfig;
 pub use error::{
     ChangeError, ConnectError, DeleteBucketError, DeleteError, DescribeError, GetError, ListError,
-    PutError, RenewError, SettingsError, UnknownZone,
+    PutError, RenewError, SettingsError, UnknownZone, UpdateError,
 };
 pub use operation::{
     AllBuckets, Answer, BucketDetails, BucketInfo, BucketUsage, Context, Delete, DeleteBucket, Get,
-    List, Object, PlannedChange, Put, Renew, Renewed, Stored,
+    List, Object, PlannedChange, Put, Renew, Renewed, Stored, TypedKey, Update,
 };
 
+pub use dynamo_datatypes::{
+    self as datatypes, Command, CommandError, Contents, Kind, Outcome, Score, Snapshot,
+};
 pub use dynamo_messages::{
     CHANGES_MAX, ClusterChange, ClusterView, Explanation, HintView, Invalid, LeftOverView,
     LinkView, MemberView, PlanView, PlannedNodeView, Receipt, ReplicaState, ReplicaView,
-    Revocation, RingView, SiblingReply, SiblingView, TransferView, TransfersView,
+    Revocation, RingView, SiblingReply, SiblingView, TransferView, TransfersView, TypedVersion,
+    Updated,
 };
 pub use dynamo_transport::identity::CertificateError;
 pub use dynamo_transport::{

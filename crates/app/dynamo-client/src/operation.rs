@@ -1,11 +1,13 @@
-//! Requests under construction: [`Get`], [`Put`], [`Renew`], [`Delete`] and [`List`]. Awaiting any of
-//! them but a listing sends it.
+//! Requests under construction: [`Get`], [`Put`], [`Renew`], [`Delete`], [`List`], and the [`Update`]
+//! of a [`TypedKey`]. Awaiting any of them but a listing sends it.
 
 mod contents;
 mod get;
 mod list;
 mod put;
 mod renew;
+mod typed;
+mod update;
 
 use dynamo_messages::{ClusterChange, PlanView, Receipt, SiblingReply};
 use dynamo_types::{Bucket, BucketPolicy, BucketSettings, NodeId, QuorumMet};
@@ -16,6 +18,8 @@ pub use get::Get;
 pub use list::List;
 pub use put::{Delete, Put};
 pub use renew::{Renew, Renewed};
+pub use typed::TypedKey;
+pub use update::Update;
 
 /// What a client has seen of an object. Pass it to the next put. It is opaque, and valid for one
 /// key of one cluster.

@@ -23,7 +23,9 @@ pub use change::{
     CHANGES_MAX, ClusterChange, LeftOverView, LinkView, PlanView, PlannedNodeView, TRANSFERS_MAX,
     TransferView, TransfersView, WAITING_PER_TRANSFER,
 };
-pub use explanation::{Explanation, HintView, ReplicaState, ReplicaView, SiblingView};
+pub use explanation::{
+    Explanation, HintView, ReplicaState, ReplicaView, SiblingView, TypedVersion,
+};
 pub use extras::{EXTRAS_FROM, ReplyExtras, RequestExtras};
 pub use update::{COMMANDS_MAX, ListedKey, TYPES_FROM, Update, Updated};
 

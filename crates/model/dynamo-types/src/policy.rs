@@ -1,5 +1,7 @@
 //! How a bucket's requests behave across sites and during faults.
 
+use crate::name::Bucket;
+
 /// The settings of a bucket that go beyond [`BucketSettings`](crate::BucketSettings). Both are
 /// stored together, under one version. Any policy but the default needs format 3.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -12,6 +14,14 @@ pub struct BucketPolicy {
 }
 
 impl BucketPolicy {
+    /// The policy of a bucket without settings. Redis clients cannot ask for a lower quorum, so their
+    /// buckets serve on both sides of a split.
+    #[must_use]
+    pub fn default_for(bucket: &Bucket) -> Self {
+        let degraded = if bucket.is_redis() { Degraded::Serve } else { Degraded::Refuse };
+        Self::default().with_degraded(degraded)
+    }
+
     /// This policy with another `quorum`.
     #[must_use]
     pub fn with_quorum(self, quorum: QuorumScope) -> Self {

@@ -4,13 +4,16 @@
 //! for all answers, but for one second at most, because operators need it most when some nodes do
 //! not answer. It uses no quorum, shows every version and repairs nothing, so it changes no data.
 
-use alloc::collections::VecDeque;
+use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use dynamo_messages::{Explanation, HintView, ReadOutcome, ReplicaState, ReplicaView, SiblingView};
+use dynamo_messages::datatypes::{Command, Kind, Outcome, State};
+use dynamo_messages::{
+    Explanation, HintView, ReadOutcome, ReplicaState, ReplicaView, SiblingView, TypedVersion,
+};
 use dynamo_types::{Instant, NodeId, PartitionId};
-use dynamo_versioning::{Record, Sibling};
+use dynamo_versioning::{Content, Dot, Record, Sibling};
 
 use crate::pieces::PieceTally;
 
@@ -78,6 +81,8 @@ pub struct Explain {
     replicas: Vec<(NodeId, Answer)>,
     /// The hints that other nodes keep.
     others: Vec<(NodeId, Answer)>,
+    /// The versions of all answers, once the explanation is complete.
+    versions: BTreeMap<Dot, Sibling>,
     verified_ms_ago: Option<u64>,
     ends: Instant,
     done: bool,
@@ -100,6 +105,7 @@ impl Explain {
             partition: plan.partition,
             replicas: plan.replicas.into_iter().map(&mut ask).collect(),
             others: plan.others.into_iter().map(|node| ask((node, true))).collect(),
+            versions: BTreeMap::new(),
             verified_ms_ago: plan.verified_ms_ago,
             ends: plan.deadline.min(now + WAIT_MAX),
             done: false,
@@ -138,6 +144,12 @@ impl Explain {
     /// The next thing that the owner must do.
     pub fn poll_effect(&mut self) -> Option<ExplainEffect> {
         self.effects.pop_front()
+    }
+
+    /// What the explained versions hold, if they are those of a typed value.
+    #[must_use]
+    pub fn typed_versions(&self) -> Vec<TypedVersion> {
+        self.versions.values().filter_map(typed_version).collect()
     }
 
     /// Whether the explanation is complete and taken.
@@ -187,6 +199,11 @@ impl Explain {
         for (_, answer) in &self.replicas {
             if let Answer::Whole(record) = answer {
                 merged.merge(record);
+            }
+        }
+        for (_, answer) in self.replicas.iter().chain(&self.others) {
+            if let Answer::Whole(record) = answer {
+                self.versions.extend(record.writes().map(|version| (version.dot, version.clone())));
             }
         }
         let replicas = core::mem::take(&mut self.replicas);
@@ -249,6 +266,14 @@ fn sibling_views(record: &Record) -> Vec<SiblingView> {
         request: sibling.request,
     };
     record.writes().map(view).collect()
+}
+
+fn typed_version(version: &Sibling) -> Option<TypedVersion> {
+    let Content::Value { bytes, content_type } = &version.content else { return None };
+    let kind = Kind::of_content_type(content_type)?;
+    let outcomes = State::decode(bytes).ok()?.read(version.hlc.wall(), &[Command::Length { kind }]);
+    let [Outcome::Integer(length)] = outcomes[..] else { return None };
+    Some(TypedVersion { dot: version.dot, kind, length: length.unsigned_abs() })
 }
 
 #[cfg(test)]

@@ -237,7 +237,8 @@ fn parse_settings(
         return Err("expiry_ms must be at least 1, or null".to_owned());
     }
     settings.expiry = body.expiry_ms.map(Duration::from_millis);
-    Ok((settings, fields::policy(body.quorum.as_deref(), body.degraded.as_deref())?))
+    let (quorum, degraded) = (body.quorum.as_deref(), body.degraded.as_deref());
+    Ok((settings, fields::policy(BucketPolicy::default_for(bucket), quorum, degraded)?))
 }
 
 fn bucket_response(

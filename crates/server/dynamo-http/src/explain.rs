@@ -31,11 +31,8 @@ pub(crate) async fn explain(
     let timeout_ms = query.timeout_ms()?;
     query.finish()?;
     let asked = StoreRequest::Explain { name: name.clone(), timeout_ms };
-    match state.ask(asked).await? {
-        Reply::Explanation(explanation) => {
-            let now = state.clock.now().wall;
-            Ok(json(&dynamo_json::explanation(&name, &explanation, |id| state.name_of(id), now)))
-        }
-        other => Err(unexpected(other)),
-    }
+    let (reply, extras) = state.ask(asked).await?.into_parts();
+    let Reply::Explanation(explanation) = reply else { return Err(unexpected(reply)) };
+    let (name_of, now) = (|id| state.name_of(id), state.clock.now().wall);
+    Ok(json(&dynamo_json::explanation(&name, &explanation, &extras.typed, name_of, now)))
 }

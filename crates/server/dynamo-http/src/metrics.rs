@@ -11,7 +11,7 @@ use http::{Method, StatusCode};
 pub(crate) fn route_of(method: &Method, path: &str) -> Route {
     if let Some(rest) = path.strip_prefix("/v1/kv/") {
         return match *method {
-            Method::PUT | Method::PATCH => Route::Put,
+            Method::PUT | Method::PATCH | Method::POST => Route::Put,
             Method::DELETE => Route::Delete,
             _ if rest.contains('/') => Route::Get,
             _ => Route::List,

@@ -1,4 +1,6 @@
-//! Objects: get, put, renew, delete, and pages of keys.
+//! Objects: get, put, renew, delete, and pages of keys. `typed` serves typed buckets.
+
+pub(crate) mod typed;
 
 use std::sync::Arc;
 
@@ -19,8 +21,8 @@ use serde::Serialize;
 use utoipa::ToSchema;
 
 use crate::openapi::parameters::{
-    AfterKey, Expiry, InBucket, ObjectQuorum, OfKey, PageOfKeys, QuorumSizes, Replaces, Retries,
-    StrictQuorum, Timeout,
+    AfterKey, Expiry, InBucket, InPlainBucket, ObjectQuorum, OfKey, PageOfKeys, QuorumSizes,
+    Replaces, Retries, StrictQuorum, Timeout,
 };
 use crate::openapi::schemas::AnyBytes;
 use crate::problem::{Problem, ProblemKind};
@@ -44,6 +46,8 @@ pub(crate) const IDEMPOTENCY_KEY_BYTES_MAX: usize = 255;
 const DEFAULT_CONTENT_TYPE: HeaderValue = HeaderValue::from_static("application/octet-stream");
 
 /// Get an object
+///
+/// In a typed bucket, the body is JSON with `type`, `value` and `expires_at`, and there is no context.
 #[utoipa::path(
     get, path = "/v1/kv/{bucket}/{key}", operation_id = "get_object",
     params(InBucket, OfKey, QuorumSizes, ObjectQuorum, Timeout),
@@ -72,6 +76,9 @@ pub(crate) async fn get(
     extras.quorum = query.scope();
     let options = query.options(state.facts.replication)?;
     query.finish()?;
+    if name.bucket.is_typed() {
+        return typed::get(&state, name, options, extras).await;
+    }
     let (reply, extras) =
         state.ask(StoreRequest::Get { name, options }.with(extras)).await?.into_parts();
     let Reply::Object(object) = reply else { return Err(unexpected(reply)) };
@@ -130,7 +137,7 @@ fn context_value(context: String) -> Result<HeaderValue, Problem> {
 /// The value replaces the versions that the context covers. All others stay as siblings.
 #[utoipa::path(
     put, path = "/v1/kv/{bucket}/{key}", operation_id = "put_object",
-    params(InBucket, OfKey, QuorumSizes, ObjectQuorum, Timeout, Expiry, Replaces, Retries),
+    params(InPlainBucket, OfKey, QuorumSizes, ObjectQuorum, Timeout, Expiry, Replaces, Retries),
     request_body(content = Option<AnyBytes>, content_type = "*/*", description = "Any bytes, or none."),
     responses(
         (status = 204, description = "The value is stored.",
@@ -138,6 +145,7 @@ fn context_value(context: String) -> Result<HeaderValue, Problem> {
                 ("Dynamo-Context" = String, description = "Send it with the next write."),
                 ("Dynamo-Receipt" = String, description = "What was stored where."),
             )),
+        (status = 405, description = "The bucket is typed."),
         (status = 409, description = "The key holds too many siblings."),
         (status = 422, description = "The Idempotency-Key was used for another write."),
     ),
@@ -153,6 +161,9 @@ pub(crate) async fn put(
 
 async fn put_object(state: &HttpState, request: Request<Body>) -> Result<Response<Body>, Problem> {
     let target = MutationTarget::of(state, request.uri(), request.headers())?;
+    if target.name.bucket.is_typed() {
+        return Err(typed::put_refused());
+    }
     let content_type = request.headers().get(CONTENT_TYPE).map_or(&b""[..], HeaderValue::as_bytes);
     if content_type.len() > CONTENT_TYPE_BYTES_MAX {
         let detail = format!("Content-Type exceeds {CONTENT_TYPE_BYTES_MAX} bytes");
@@ -197,6 +208,9 @@ pub(crate) async fn renew(
     let expiry = expiry.ok_or_else(|| {
         target::invalid("a PATCH renews the expiry; give `expiry_ms` or `expires_at`".to_owned())
     })?;
+    if name.bucket.is_typed() {
+        return typed::renew(&state, name, expiry, options, extras).await;
+    }
     let (reply, extras) =
         state.ask(StoreRequest::Renew { name, expiry, options }.with(extras)).await?.into_parts();
     match reply {
@@ -239,6 +253,7 @@ pub(crate) async fn delete(
     headers: HeaderMap,
 ) -> Result<Response<Body>, Problem> {
     let deleted = match MutationTarget::of(&state, &uri, &headers) {
+        Ok(target) if target.name.bucket.is_typed() => typed::delete(&state, target).await,
         Ok(target) => mutate(&state, target, Content::Tombstone).await,
         Err(problem) => Err(problem),
     };
@@ -354,13 +369,7 @@ fn request_id(
     headers: &HeaderMap,
 ) -> Result<RequestId, Problem> {
     let mut given = headers.get_all(IDEMPOTENCY_KEY).iter();
-    let Some(key) = given.next() else {
-        let mut id = [0; 16];
-        getrandom::fill(&mut id).map_err(|error| {
-            Problem::new(ProblemKind::Internal, format!("cannot generate a request id: {error}"))
-        })?;
-        return Ok(RequestId(u128::from_be_bytes(id)));
-    };
+    let Some(key) = given.next() else { return random_request_id() };
     let key = key.as_bytes();
     if given.next().is_some() || !(1..=IDEMPOTENCY_KEY_BYTES_MAX).contains(&key.len()) {
         let detail = format!("send one Idempotency-Key of 1 to {IDEMPOTENCY_KEY_BYTES_MAX} bytes");
@@ -377,6 +386,14 @@ fn request_id(
     }
     let mut id = [0; 16];
     id.copy_from_slice(&hasher.finalize().as_bytes()[..16]);
+    Ok(RequestId(u128::from_be_bytes(id)))
+}
+
+fn random_request_id() -> Result<RequestId, Problem> {
+    let mut id = [0; 16];
+    getrandom::fill(&mut id).map_err(|error| {
+        Problem::new(ProblemKind::Internal, format!("cannot generate a request id: {error}"))
+    })?;
     Ok(RequestId(u128::from_be_bytes(id)))
 }
 

@@ -3,6 +3,7 @@
 //! A handler describes its parameters, its bodies, and the error statuses that only it has. This module
 //! adds what follows from the list of routes: the token, the common problems, and HEAD.
 
+mod commands;
 pub(crate) mod parameters;
 pub(crate) mod schemas;
 
@@ -73,6 +74,7 @@ fn describe(state: &HttpState) -> OpenApi {
         }
         api.merge(description);
     }
+    api.components.iter_mut().for_each(commands::tighten);
     api
 }
 

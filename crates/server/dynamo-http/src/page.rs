@@ -188,13 +188,15 @@ async fn search(state: &HttpState, text: &Bytes) -> Search {
 /// The error is a reason for people.
 async fn explain(state: &HttpState, bucket: Bytes, key: Bytes) -> Result<FoundKey, String> {
     let name = ObjectName {
-        bucket: Bucket::new(bucket).map_err(|error| error.to_string())?,
+        bucket: Bucket::plain_or_typed(bucket).map_err(|error| error.to_string())?,
         key: Key::new(key).map_err(|error| error.to_string())?,
     };
     let request = Request::Explain { name: name.clone(), timeout_ms: Some(EXPLAIN_MS) };
-    match state.node.ask(request).await.map_err(|error| error.to_string())? {
-        Reply::Explanation(explanation) => Ok(FoundKey { name, explanation }),
-        other => Err(unexpected(other).detail),
+    match state.node.ask(request).await.map_err(|error| error.to_string())?.into_parts() {
+        (Reply::Explanation(explanation), extras) => {
+            Ok(FoundKey { name, explanation, typed: extras.typed })
+        }
+        (other, _) => Err(unexpected(other).detail),
     }
 }
 

@@ -43,6 +43,8 @@ routes! {
     objects::put => Some(Write),
     objects::renew => Some(Write),
     objects::delete => Some(Write),
+    // Commands that change the value also need `Write`.
+    objects::typed::update => Some(Read),
     explain::explain => Some(Read),
     buckets::list => Some(Read),
     buckets::get => Some(Read),

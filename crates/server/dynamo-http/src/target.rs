@@ -45,7 +45,8 @@ pub(crate) fn bucket(path: &str, prefix: &str) -> Result<Bucket, Problem> {
 fn parse_bucket(encoded: &str) -> Result<Bucket, Problem> {
     let name = percent_decode(encoded, false)
         .ok_or_else(|| Problem::new(ProblemKind::InvalidBucket, BROKEN_ESCAPE))?;
-    Bucket::new(name).map_err(|error| Problem::new(ProblemKind::InvalidBucket, error.to_string()))
+    Bucket::plain_or_typed(name)
+        .map_err(|error| Problem::new(ProblemKind::InvalidBucket, error.to_string()))
 }
 
 /// Undoes percent-encoding; `None` for a `%` without two hexadecimal digits after it.

@@ -118,7 +118,8 @@ impl SettingsBody {
             durability: fields::DURABILITY.find(&self.durability)?,
             expiry: self.expiry_ms.map(Duration::from_millis),
         };
-        Ok((settings, fields::policy(self.quorum.as_deref(), self.degraded.as_deref())?))
+        let (quorum, degraded) = (self.quorum.as_deref(), self.degraded.as_deref());
+        Ok((settings, fields::policy(BucketPolicy::default(), quorum, degraded)?))
     }
 }
 

@@ -1,6 +1,6 @@
 //! What the replicas and fallbacks hold of one key.
 
-use dynamo_messages::{Explanation, HintView, ReplicaView, SiblingView};
+use dynamo_messages::{Explanation, HintView, ReplicaView, SiblingView, TypedVersion};
 use dynamo_types::{NodeId, ObjectName, WallTime};
 use serde::Serialize;
 use utoipa::ToSchema;
@@ -61,22 +61,31 @@ struct VersionBody {
     #[schema(format = DateTime)]
     expires_at: Option<String>,
     request_id: String,
+    /// Only in a typed bucket, and not for a delete: `string`, `set`, `hash` or `sorted-set`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    r#type: Option<&'static str>,
+    /// With `type`: the bytes of a string, or the members or fields.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    length: Option<u64>,
 }
 
 /// The explanation of a key, by the clock that shows `now`.
 pub fn explanation<'a>(
     name: &'a ObjectName,
     explanation: &Explanation,
+    typed: &[TypedVersion],
     name_of: impl Fn(NodeId) -> String,
     now: WallTime,
 ) -> ExplanationBody<'a> {
     let version = |sibling: &SiblingView| VersionBody {
         dot: sibling.dot.to_string(),
-        tombstone: sibling.tombstone,
+        tombstone: sibling.is_delete(&name.bucket),
         bytes: sibling.value_bytes,
         written_at: timestamp(sibling.written_at),
         expires_at: sibling.expires_at.map(timestamp),
         request_id: sibling.request.to_string(),
+        r#type: TypedVersion::of(sibling, typed).map(|typed| typed.kind.name()),
+        length: TypedVersion::of(sibling, typed).map(|typed| typed.length),
     };
     let replica = |replica: &ReplicaView| ReplicaBody {
         node: replica.node.to_string(),

@@ -3,6 +3,7 @@
 //! Serde's own errors name a Rust type and no field. Each function here suits
 //! `#[serde(deserialize_with = "…")]`; an optional field also needs `default`.
 
+use dynamo_datatypes::Kind;
 use dynamo_types::{BucketPolicy, Degraded, Durability, Profile, QuorumScope, Reconciliation};
 use serde::de::{DeserializeOwned, Error as _};
 use serde::{Deserialize, Deserializer};
@@ -36,6 +37,9 @@ pub const DURABILITY: Choice<Durability> = Choice {
     name: Durability::name,
 };
 
+/// The type of a typed value.
+pub(crate) const KIND: Choice<Kind> = Choice { field: "type", all: &Kind::ALL, name: Kind::name };
+
 const QUORUM: Choice<QuorumScope> = Choice {
     field: "quorum",
     all: &[QuorumScope::Any, QuorumScope::Local],
@@ -48,11 +52,15 @@ const DEGRADED: Choice<Degraded> = Choice {
     name: Degraded::name,
 };
 
-/// The policy with these names. A field that is left out has its default.
-pub fn policy(quorum: Option<&str>, degraded: Option<&str>) -> Result<BucketPolicy, String> {
-    let quorum = quorum.map(|name| QUORUM.find(name)).transpose()?.unwrap_or_default();
-    let degraded = degraded.map(|name| DEGRADED.find(name)).transpose()?.unwrap_or_default();
-    Ok(BucketPolicy::default().with_quorum(quorum).with_degraded(degraded))
+/// The policy with these names. A field that is left out is that of `default`.
+pub fn policy(
+    default: BucketPolicy,
+    quorum: Option<&str>,
+    degraded: Option<&str>,
+) -> Result<BucketPolicy, String> {
+    let quorum = quorum.map_or(Ok(default.quorum), |name| QUORUM.find(name))?;
+    let degraded = degraded.map_or(Ok(default.degraded), |name| DEGRADED.find(name))?;
+    Ok(default.with_quorum(quorum).with_degraded(degraded))
 }
 
 impl<T: Copy> Choice<T> {
@@ -126,6 +134,9 @@ fields! {
     plan: "the id of a plan",
     given_up: "a list of the names or ids of nodes",
     commit: "true or false",
+    by: "a whole number of at most 64 bits",
+    offset: "a whole number from 0",
+    limit: "a whole number from 0",
 }
 
 /// A value for an error message. Lists and objects may be long, so it only names their kind.

@@ -10,6 +10,7 @@ mod explanation;
 pub mod fields;
 mod revocations;
 mod transfers;
+pub mod typed;
 mod values;
 
 pub use buckets::{BucketBody, SettingsBody, policy_warning};

@@ -2,7 +2,7 @@
 
 use std::cmp::Reverse;
 
-use dynamo_messages::{Explanation, ReplicaState, ReplicaView, SiblingView};
+use dynamo_messages::{Explanation, ReplicaState, ReplicaView, SiblingView, TypedVersion};
 use dynamo_overview::Overview;
 use dynamo_overview::facts::Time;
 use dynamo_overview::words::{clause, count, list, number};
@@ -17,6 +17,8 @@ pub struct FoundKey {
     pub name: ObjectName,
     /// What each replica holds of the key.
     pub explanation: Explanation,
+    /// What the versions hold, if the bucket is typed.
+    pub typed: Vec<TypedVersion>,
 }
 
 impl FoundKey {
@@ -29,9 +31,11 @@ impl FoundKey {
         let name = |node| overview.facts.name(node);
         let versions = self.versions();
         let values = versions.iter().filter(|version| {
-            !self.is_replaced(version) && without_value(version, overview.time).is_none()
+            !self.is_replaced(version) && self.without_value(version, overview.time).is_none()
         });
-        let values = values.count() as u64;
+        let values: Vec<_> = values.collect();
+        let only = if let [only] = values[..] { TypedVersion::of(only, &self.typed) } else { None };
+        let values = values.len() as u64;
         let stale: Vec<_> = self.explanation.behind().map(name).collect();
         let silent = replicas.iter().filter(|replica| !has_answered(replica));
         let silent: Vec<_> = silent.map(|replica| name(replica.node)).collect();
@@ -42,12 +46,19 @@ impl FoundKey {
             0 if !silent.is_empty() => "has no value within reach".into(),
             0 => "has no value".into(),
             2.. if self.current().is_none() => format!("has up to {values} versions"),
-            _ => format!("has {}", count(values, "version")),
+            _ => match only {
+                Some(typed) => format!("is a {typed}"),
+                None => format!("has {}", count(values, "version")),
+            },
         };
-        let siblings = (values > 1 && self.current().is_some()).then_some(
+        let merging = if self.name.bucket.is_typed() {
+            " The writers did not see each other’s changes. Every read merges the versions, and the \
+             next change replaces them."
+        } else {
             " The writers did not see each other’s puts. A reader gets all versions, or the latest \
-             if the bucket says so, and replaces them with its next put.",
-        );
+             if the bucket says so, and replaces them with its next put."
+        };
+        let siblings = (values > 1 && self.current().is_some()).then_some(merging);
         let sentence = |names: &[String], singular, plural| {
             all((!names.is_empty()).then(|| html!("{}. ", clause(names, singular, plural))))
         };
@@ -89,7 +100,9 @@ impl FoundKey {
     }
 
     fn table(&self, owners: &[String], versions: &[&SiblingView], now: Time) -> Html {
+        let is_typed = self.name.bucket.is_typed();
         let row = |version: &&SiblingView| {
+            let typed = TypedVersion::of(version, &self.typed).map(|typed| typed.to_string());
             let is_replaced = self.is_replaced(version);
             let cell = |replica: &ReplicaView| match (holds(replica, version), is_replaced) {
                 _ if !has_answered(replica) => html!("<td class=quiet>{}", replica.state.name()),
@@ -99,19 +112,31 @@ impl FoundKey {
                 (false, true) => html!("<td>replaced"),
             };
             html!(
-                "<tr class='{}'><td>{}<td class=number>{}{}</tr>",
+                "<tr class='{}'><td>{}{}<td class=number>{}{}</tr>",
                 if is_replaced { "quiet" } else { "" },
                 time(Time(version.written_at)),
-                without_value(version, now).map_or_else(|| number(version.value_bytes), Into::into),
+                all(is_typed.then(|| html!("<td>{}", typed.unwrap_or_default()))),
+                self.without_value(version, now)
+                    .map_or_else(|| number(version.value_bytes), Into::into),
                 all(self.explanation.replicas.iter().map(cell))
             )
         };
         html!(
-            "<div class=versions><table><thead><tr><th>Written<th class=number>Bytes{}</thead>\
+            "<div class=versions><table><thead><tr><th>Written{}<th class=number>Bytes{}</thead>\
              <tbody>{}</table></div>",
+            all(is_typed.then(|| html!("<th>{}", "Holds"))),
             all(owners.iter().map(|name| html!("<th>{}", name))),
             all(versions.iter().map(row))
         )
+    }
+
+    /// Why readers get no value from a version.
+    fn without_value(&self, version: &SiblingView, now: Time) -> Option<&'static str> {
+        let has_expired = version.expires_at.is_some_and(|at| Time(at) <= now);
+        version
+            .is_delete(&self.name.bucket)
+            .then_some("deleted")
+            .or(has_expired.then_some("expired"))
     }
 
     fn read_command(&self, overview: &Overview) -> Html {
@@ -131,10 +156,4 @@ fn has_answered(replica: &ReplicaView) -> bool {
 
 fn holds(replica: &ReplicaView, version: &SiblingView) -> bool {
     replica.siblings.iter().any(|held| held.dot == version.dot)
-}
-
-/// Why readers get no value from a version.
-fn without_value(version: &SiblingView, now: Time) -> Option<&'static str> {
-    let has_expired = version.expires_at.is_some_and(|at| Time(at) <= now);
-    version.tombstone.then_some("deleted").or(has_expired.then_some("expired"))
 }

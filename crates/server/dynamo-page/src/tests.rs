@@ -42,6 +42,7 @@ fn key(key: &'static str, held: [(&[u64], bool); 3]) -> Search {
             hints: Vec::new(),
             verified_ms_ago: None,
         },
+        typed: Vec::new(),
     })
 }
 

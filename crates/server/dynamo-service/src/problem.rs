@@ -57,6 +57,8 @@ problems! {
     InvalidChange = BAD_REQUEST, "invalid-change", "The membership change is malformed";
     /// Plain HTTP at a port that serves HTTPS.
     HttpsRequired = BAD_REQUEST, "https-required", "This port serves only HTTPS";
+    /// Malformed commands for a typed value.
+    InvalidCommand = BAD_REQUEST, "invalid-command", "A command is malformed";
     /// No credential, or an unknown one.
     Unauthorized = UNAUTHORIZED, "unauthorized", "A valid credential is needed";
     /// A credential that does not allow this.
@@ -77,6 +79,8 @@ problems! {
     TooManySiblings = CONFLICT, "too-many-siblings", "The key holds too many siblings";
     /// A renewal of a key with siblings.
     SeveralValues = CONFLICT, "several-values", "The key has several values";
+    /// A command that does not fit the typed value of its key.
+    CommandRefused = CONFLICT, "command-refused", "A command does not fit the value";
     /// A membership change that is not possible, or a plan made before the cluster changed.
     ChangeRefused = CONFLICT, "change-refused", "This membership change is not possible";
     /// A value over the limit.

@@ -141,20 +141,15 @@ impl Objects {
     }
 
     fn object(&mut self) -> Option<SavedObject> {
-        let key = Key::new(self.field()?).ok()?;
+        let key = Key::new(take_field(&mut self.rest)?).ok()?;
         let mut versions = Vec::with_capacity(1);
         for _ in 0..self.rest.try_get_u32().ok()? {
             let moment = self.rest.try_get_u64().ok()?;
-            let (content_type, bytes) = (self.field()?, self.field()?);
+            let (content_type, bytes) = (take_field(&mut self.rest)?, take_field(&mut self.rest)?);
             let expires_at = (moment != NEVER).then_some(WallTime(moment));
             versions.push((Value { bytes, content_type }, expires_at));
         }
         Some(SavedObject { key, versions })
-    }
-
-    fn field(&mut self) -> Option<Bytes> {
-        let length = usize::try_from(self.rest.try_get_u32().ok()?).ok()?;
-        (length <= self.rest.len()).then(|| self.rest.split_to(length))
     }
 }
 
@@ -162,7 +157,12 @@ pub(super) fn path(directory: &Path, number: u64) -> PathBuf {
     directory.join(format!("{number:08}.lz4"))
 }
 
-fn put_field(out: &mut Vec<u8>, bytes: &[u8]) {
+pub(super) fn take_field(rest: &mut Bytes) -> Option<Bytes> {
+    let length = usize::try_from(rest.try_get_u32().ok()?).ok()?;
+    (length <= rest.len()).then(|| rest.split_to(length))
+}
+
+pub(super) fn put_field(out: &mut Vec<u8>, bytes: &[u8]) {
     put_count(out, bytes.len());
     out.extend_from_slice(bytes);
 }

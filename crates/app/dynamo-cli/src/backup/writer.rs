@@ -148,7 +148,7 @@ impl Saved {
             Entry::Start(_) | Entry::End { .. } => {}
             Entry::Bucket { name, .. } => {
                 self.buckets += 1;
-                (self.bucket, self.key) = (Some(Bucket::new(name.clone())?), None);
+                (self.bucket, self.key) = (Some(Bucket::plain_or_typed(name.clone())?), None);
             }
             Entry::Part(part) => {
                 self.parts = part.number;

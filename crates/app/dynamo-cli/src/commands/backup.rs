@@ -172,6 +172,10 @@ impl Backup<'_> {
                     draft.add(saved_object(key, siblings));
                     self.progress.step();
                 }
+                Found::Typed(snapshot) => {
+                    draft.add(SavedObject::of_typed(key, snapshot));
+                    self.progress.step();
+                }
                 Found::Refused(message) => {
                     draft.add_missing(key);
                     self.progress.problem(&message);

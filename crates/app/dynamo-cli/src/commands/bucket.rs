@@ -46,7 +46,8 @@ async fn set(client: &Client, arguments: BucketSetArguments) -> anyhow::Result<B
     let (current, cluster) = (client.bucket_details(&bucket).await?, client.cluster().await?);
     let (before, mut policy) = match profile {
         Some(profile) => {
-            (BucketSettings::of_profile(profile, cluster.replication), BucketPolicy::default())
+            let settings = BucketSettings::of_profile(profile, cluster.replication);
+            (settings, BucketPolicy::default_for(&bucket))
         }
         None => (current.settings, current.policy),
     };

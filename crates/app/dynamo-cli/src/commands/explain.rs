@@ -2,7 +2,9 @@
 
 use std::process::ExitCode;
 
-use dynamo_client::{Client, Explanation, HintView, ReplicaState, ReplicaView, SiblingView};
+use dynamo_client::{
+    Client, Explanation, HintView, ReplicaState, ReplicaView, SiblingView, TypedVersion,
+};
 use dynamo_json::{timestamp, verified_until};
 use dynamo_types::ObjectName;
 
@@ -15,12 +17,18 @@ pub(super) async fn explain(
     arguments: ExplainArguments,
 ) -> anyhow::Result<ExitCode> {
     let key = arguments.object.key()?;
-    let explanation = client.explain(&arguments.object.bucket, &key).await?;
+    let (explanation, typed) = client.explain_typed(&arguments.object.bucket, &key).await?;
     let names = Names::new(client.cluster().await?);
     if arguments.json {
         let name = ObjectName { bucket: arguments.object.bucket, key };
         let name_of = |node| names.of(node);
-        output::json(&dynamo_json::explanation(&name, &explanation, name_of, clock::wall()))?;
+        output::json(&dynamo_json::explanation(
+            &name,
+            &explanation,
+            &typed,
+            name_of,
+            clock::wall(),
+        ))?;
         return Ok(ExitCode::SUCCESS);
     }
     output::line(&format!(
@@ -30,8 +38,14 @@ pub(super) async fn explain(
         explanation.partition.0
     ))?;
     let head = ["node", "state", "digest", "dot", "version", "bytes", "written at"];
-    let replicas = explanation.replicas.iter().flat_map(|replica| replica_rows(replica, &names));
-    let hints = explanation.hints.iter().flat_map(|hint| hint_rows(hint, &names));
+    let holds = |version: &SiblingView| match TypedVersion::of(version, &typed) {
+        Some(typed) => typed.to_string(),
+        None if version.is_delete(&arguments.object.bucket) => "deleted".to_owned(),
+        None => "value".to_owned(),
+    };
+    let replicas =
+        explanation.replicas.iter().flat_map(|replica| replica_rows(replica, &names, &holds));
+    let hints = explanation.hints.iter().flat_map(|hint| hint_rows(hint, &names, &holds));
     let rows: Vec<Vec<String>> = replicas.chain(hints).collect();
     output::table(&head, &rows)?;
     output::line(&verdict(&explanation, &names))?;
@@ -44,18 +58,25 @@ pub(super) async fn explain(
 /// Stands for a missing value.
 const DASH: &str = "-";
 
+/// Says what a version holds.
+type Holds<'a> = &'a dyn Fn(&SiblingView) -> String;
+
 /// One row for each version, or a single row for a replica that showed none.
-fn replica_rows(replica: &ReplicaView, names: &Names) -> Vec<Vec<String>> {
+fn replica_rows(replica: &ReplicaView, names: &Names, holds: Holds<'_>) -> Vec<Vec<String>> {
     // A few digits are enough to compare replicas. `--json` prints all of them.
     let digest =
         replica.digest.map_or_else(|| DASH.to_owned(), |digest| short(&digest.to_string()));
-    rows([names.of(replica.node), replica.state.name().to_owned(), digest], &replica.siblings)
+    rows(
+        [names.of(replica.node), replica.state.name().to_owned(), digest],
+        &replica.siblings,
+        holds,
+    )
 }
 
 /// The same rows for a node that keeps a hint of the key.
-fn hint_rows(hint: &HintView, names: &Names) -> Vec<Vec<String>> {
+fn hint_rows(hint: &HintView, names: &Names, holds: Holds<'_>) -> Vec<Vec<String>> {
     let digest = short(&hint.digest.to_string());
-    rows([names.of(hint.node), "hint".to_owned(), digest], &hint.siblings)
+    rows([names.of(hint.node), "hint".to_owned(), digest], &hint.siblings, holds)
 }
 
 fn short(digest: &str) -> String {
@@ -63,7 +84,7 @@ fn short(digest: &str) -> String {
 }
 
 /// Only the first row of a node has its name, state and digest.
-fn rows(begin: [String; 3], siblings: &[SiblingView]) -> Vec<Vec<String>> {
+fn rows(begin: [String; 3], siblings: &[SiblingView], holds: Holds<'_>) -> Vec<Vec<String>> {
     if siblings.is_empty() {
         let mut row = begin.to_vec();
         row.resize(row.len() + 4, DASH.to_owned());
@@ -73,7 +94,7 @@ fn rows(begin: [String; 3], siblings: &[SiblingView]) -> Vec<Vec<String>> {
         let mut row = if place == 0 { begin.to_vec() } else { vec![String::new(); begin.len()] };
         row.extend([
             sibling.dot.to_string(),
-            if sibling.tombstone { "deleted" } else { "value" }.to_owned(),
+            holds(sibling),
             sibling.value_bytes.to_string(),
             timestamp(sibling.written_at),
         ]);

@@ -11,7 +11,7 @@ use super::comparing::follows_expiry;
 use super::reading::{Found, ReadOptions, Reading};
 use super::retries::SHORT_PATIENCE;
 use crate::arguments::ExportArguments;
-use crate::ndjson::{Line, Value, write_line};
+use crate::ndjson::{Line, Value, typed, write_line};
 use crate::progress::Progress;
 use crate::saved_settings::SavedSettings;
 use crate::{export_file, output};
@@ -88,6 +88,10 @@ async fn write_all(
                 let is_usual = |sibling| follows_expiry(sibling, settings.expiry);
                 with_own_expiry += u64::from(!siblings.iter().all(is_usual));
                 write_object(&mut out, &key, siblings)?;
+                progress.step();
+            }
+            Found::Typed(snapshot) => {
+                writeln!(out, "{}", typed::write_line(&key, &snapshot))?;
                 progress.step();
             }
             Found::Refused(message) => {

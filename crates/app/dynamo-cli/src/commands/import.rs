@@ -10,9 +10,9 @@ use dynamo_client::{BucketSettings, Client, Reconciliation, SiblingReply};
 
 use super::bucket;
 use super::comparing::{is_fresh, same_values};
-use super::job::{self, Jobs};
-use super::retries::SHORT_PATIENCE;
-use super::writing::{Destination, Outcome, WriteError};
+use super::job::{self, Item, Jobs};
+use super::retries::{ObjectError, SHORT_PATIENCE};
+use super::writing::{Destination, Outcome};
 use crate::arguments::ImportArguments;
 use crate::import_file::Object;
 use crate::import_source::Source;
@@ -34,6 +34,8 @@ struct Import {
     repeated: u64,
     with_siblings: u64,
     unchanged: u64,
+    expired: u64,
+    skipped: u64,
     failed: u64,
 }
 
@@ -41,8 +43,9 @@ pub(super) async fn import(
     client: &Client,
     arguments: ImportArguments,
 ) -> anyhow::Result<ExitCode> {
-    let ImportArguments { bucket, file, format, blind, concurrency } = arguments;
-    let source = Source::open(&file, format).await?;
+    let ImportArguments { source, blind, concurrency } = arguments;
+    let (bucket, source) = Source::open(source).await?;
+    let (name, unit) = (source.name().to_owned(), source.unit());
     let BucketSettings { r, w, expiry, .. } = client.bucket(&bucket).await?.settings;
     let mut import = Import {
         expiry,
@@ -60,18 +63,22 @@ pub(super) async fn import(
         repeated: 0,
         with_siblings: 0,
         unchanged: 0,
+        expired: 0,
+        skipped: 0,
         failed: 0,
     };
-    let read = job::run(source, concurrency, &mut import).await;
-    let Import { progress, repeated, with_siblings, unchanged, failed, .. } = import;
+    let read = job::run(source, &bucket, concurrency, &mut import).await;
+    let Import { progress, repeated, with_siblings, unchanged, expired, skipped, failed, .. } =
+        import;
     progress.finish();
-    let written = progress.done() - unchanged;
+    let written = progress.done() - unchanged - expired;
     read.with_context(|| format!("the import stopped after writing {written} objects"))?;
-    if progress.done() + failed == 0 {
-        output::note(&format!("warning: {} holds no objects", file.display()));
+    if progress.done() + skipped + failed == 0 {
+        output::note(&format!("warning: {name} holds no objects"));
     }
     if repeated > 0 {
-        let effect = if blind { "with --blind all values stay" } else { "the last one counts" };
+        let all_stay = blind && !bucket.is_typed();
+        let effect = if all_stay { "with --blind all values stay" } else { "the last one counts" };
         output::note(&format!("warning: {repeated} objects repeat an earlier key; {effect}"));
     }
     if with_siblings > 0
@@ -82,9 +89,14 @@ pub(super) async fn import(
              see `dynamo bucket set --reconciliation siblings`"
         ));
     }
+    let left_out = [(expired, "expired"), (skipped, "skipped")].map(|(count, what)| match count {
+        0 => String::new(),
+        _ => format!("{count} {what}, "),
+    });
     output::note(&format!(
-        "{written} objects written, {unchanged} unchanged, {failed} lines failed, in {:.1} s: \
+        "{written} objects written, {unchanged} unchanged, {}{failed} {unit} failed, in {:.1} s: \
          {:.0} objects/s",
+        left_out.concat(),
         progress.elapsed().as_secs_f64(),
         progress.rate(),
     ));
@@ -92,7 +104,7 @@ pub(super) async fn import(
 }
 
 impl Jobs for Import {
-    type Outcome = Result<Outcome, WriteError>;
+    type Outcome = Result<Outcome, ObjectError>;
 
     async fn settings(&mut self, saved: SavedSettings) -> anyhow::Result<()> {
         let Destination { client, bucket, .. } = &self.destination;
@@ -109,10 +121,20 @@ impl Jobs for Import {
         self.progress.problem(message);
     }
 
-    fn job(&self, object: Object) -> impl Future<Output = Self::Outcome> + Send + 'static {
+    fn skipped(&mut self, count: u64, message: &str) {
+        self.skipped += count;
+        self.progress.note(&format!("warning: {message}"));
+    }
+
+    fn job(&self, item: Item) -> impl Future<Output = Self::Outcome> + Send + 'static {
         let (destination, blind, expiry) = (self.destination.clone(), self.blind, self.expiry);
-        let Object { key, values, .. } = object;
         async move {
+            let Object { key, values, .. } = match item {
+                Item::Plain(object) => object,
+                Item::Typed(object) => {
+                    return destination.replace_typed(&object.key, &object.value, !blind).await;
+                }
+            };
             let versions = values.iter().map(|value| (value.clone(), None)).collect();
             if blind {
                 return destination.add(&key, versions).await;
@@ -125,18 +147,24 @@ impl Jobs for Import {
         }
     }
 
-    fn ended(&mut self, object: &Object, outcome: Self::Outcome) {
+    fn ended(&mut self, item: &Item, outcome: Self::Outcome) {
         match outcome {
             Ok(Outcome::Written) => {}
             Ok(Outcome::Unchanged) => self.unchanged += 1,
-            Err(error) => return self.bad_line(&format!("line {}: {error:#}", object.line)),
+            Ok(Outcome::Expired) => self.expired += 1,
+            Err(error) => {
+                let key = || format!("`{}`", output::harmless(item.key().as_bytes()));
+                let place = item.line().map_or_else(key, |line| format!("line {line}"));
+                return self.bad_line(&format!("{place}: {error:#}"));
+            }
         }
-        let hash = self.hasher.hash_one(&object.key);
+        let hash = self.hasher.hash_one(item.key());
         self.repeated += u64::from(self.key_hashes.contains(&hash));
         if self.key_hashes.len() < KEYS_REMEMBERED_MAX {
             self.key_hashes.insert(hash);
         }
-        self.with_siblings += u64::from(object.values.len() > 1);
+        self.with_siblings +=
+            u64::from(matches!(item, Item::Plain(object) if object.values.len() > 1));
         self.progress.step();
     }
 }

@@ -5,19 +5,45 @@
 use std::collections::BTreeSet;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 
-use dynamo_client::Key;
+use anyhow::ensure;
+use dynamo_client::{Bucket, Key};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
-use crate::import_file::{Entry, Object};
+use crate::import_file::{Entry, Object, TypedObject};
 use crate::import_source::Source;
 use crate::saved_settings::SavedSettings;
+use crate::typed_value::memory_of;
 
 /// Bound on the objects that are read ahead: enough to keep all workers busy.
 const READ_AHEAD_MAX: usize = 256;
 /// Bound on the bytes of all objects that are read and not finished, unless one alone is larger.
 /// A link of 20 Mbit/s carries them within the timeout of an attempt.
 const BYTES_MAX: usize = 8 << 20;
+
+/// An object for a plain or a typed bucket.
+#[derive(Clone)]
+pub(super) enum Item {
+    Plain(Object),
+    Typed(Arc<TypedObject>),
+}
+
+impl Item {
+    pub(super) fn key(&self) -> &Key {
+        match self {
+            Self::Plain(object) => &object.key,
+            Self::Typed(object) => &object.key,
+        }
+    }
+
+    /// The number of its first line, unless it comes from a server.
+    pub(super) fn line(&self) -> Option<u64> {
+        match self {
+            Self::Plain(object) => Some(object.line),
+            Self::Typed(object) => object.line,
+        }
+    }
+}
 
 /// What a command does with the entries of a file.
 pub(super) trait Jobs {
@@ -26,13 +52,15 @@ pub(super) trait Jobs {
     /// Runs before the job of any later object begins.
     async fn settings(&mut self, saved: SavedSettings) -> anyhow::Result<()>;
     fn bad_line(&mut self, message: &str);
-    fn job(&self, object: Object) -> impl Future<Output = Self::Outcome> + Send + 'static;
-    fn ended(&mut self, object: &Object, outcome: Self::Outcome);
+    fn skipped(&mut self, count: u64, message: &str);
+    fn job(&self, item: Item) -> impl Future<Output = Self::Outcome> + Send + 'static;
+    fn ended(&mut self, item: &Item, outcome: Self::Outcome);
 }
 
 /// Reads a source and runs its jobs. Jobs of one key run in the order of the source.
 pub(super) async fn run(
     source: Source,
+    bucket: &Bucket,
     concurrency: u16,
     jobs: &mut impl Jobs,
 ) -> anyhow::Result<()> {
@@ -40,36 +68,64 @@ pub(super) async fn run(
     let reading = tokio::task::spawn_blocking(move || {
         let memory = Arc::new(Memory::default());
         source.read(|entry| {
-            let bytes = if let Entry::Object(object) = &entry { object.value_bytes() } else { 0 };
+            let bytes = match &entry {
+                Entry::Object(object) => object.value_bytes(),
+                Entry::Typed(object) => memory_of(object.value.contents()),
+                Entry::Settings(_) | Entry::Bad(_) | Entry::Skipped { .. } => 0,
+            };
             Ok(sender.blocking_send((entry, memory.share(bytes)))?)
         })
     });
     let (mut running, mut keys) = (JoinSet::new(), BTreeSet::<Key>::new());
-    let mut waiting: Option<(Object, Share)> = None;
+    let mut waiting: Option<(Item, Share)> = None;
     loop {
         let has_room = running.len() < usize::from(concurrency);
-        if let Some((object, share)) =
-            waiting.take_if(|(object, _)| has_room && !keys.contains(&object.key))
+        if let Some((item, share)) =
+            waiting.take_if(|(item, _)| has_room && !keys.contains(item.key()))
         {
-            keys.insert(object.key.clone());
-            let job = jobs.job(object.clone());
-            running.spawn(async move { (job.await, object, share) });
+            keys.insert(item.key().clone());
+            let job = jobs.job(item.clone());
+            running.spawn(async move { (job.await, item, share) });
         }
         tokio::select! {
             Some(ended) = running.join_next() => {
-                let (outcome, object, _share) = ended?;
-                keys.remove(&object.key);
-                jobs.ended(&object, outcome);
+                let (outcome, item, _share) = ended?;
+                keys.remove(item.key());
+                jobs.ended(&item, outcome);
             }
-            Some((entry, share)) = entries.recv(), if waiting.is_none() => match entry {
-                Entry::Object(object) => waiting = Some((object, share)),
-                Entry::Settings(settings) => jobs.settings(settings).await?,
-                Entry::Bad(message) => jobs.bad_line(&message),
-            },
+            Some((entry, share)) = entries.recv(), if waiting.is_none() => {
+                waiting = accept(entry, bucket, jobs).await?.map(|item| (item, share));
+            }
             else => break,
         }
     }
     reading.await?
+}
+
+/// Returns the entry's object, or else hands the entry to `jobs`.
+async fn accept(
+    entry: Entry,
+    bucket: &Bucket,
+    jobs: &mut impl Jobs,
+) -> anyhow::Result<Option<Item>> {
+    match entry {
+        Entry::Object(object) => {
+            let line = object.line;
+            ensure!(
+                !bucket.is_typed(),
+                "line {line} has no `type`, so it needs a bucket without @"
+            );
+            return Ok(Some(Item::Plain(object)));
+        }
+        Entry::Typed(object) => {
+            ensure!(bucket.is_typed(), "typed values need a typed bucket, such as @{bucket}");
+            return Ok(Some(Item::Typed(Arc::new(object))));
+        }
+        Entry::Settings(settings) => jobs.settings(settings).await?,
+        Entry::Bad(message) => jobs.bad_line(&message),
+        Entry::Skipped { count, message } => jobs.skipped(count, &message),
+    }
+    Ok(None)
 }
 
 /// Counts the bytes of the objects that are read and not finished.

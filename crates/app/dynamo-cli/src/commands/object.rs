@@ -10,13 +10,13 @@ use anyhow::{Context as _, ensure};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use dynamo_client::{
-    Answer, Client, Context, Expiry, Get, Object, QuorumMet, Receipt, RenewError, Stored,
+    Answer, Client, Context, Expiry, Get, Object, QuorumMet, Receipt, RenewError, Stored, WallTime,
 };
 use dynamo_json::timestamp;
 use dynamo_types::limits::VALUE_BYTES_CEILING;
 use serde_json::json;
 
-use super::versions;
+use super::{typed, versions};
 use crate::arguments::{
     DeleteArguments, GetArguments, PutArguments, RenewArguments, RequestArguments,
 };
@@ -28,7 +28,11 @@ const SIBLINGS_TIMEOUT: Duration = Duration::from_secs(2);
 pub(super) async fn put(client: &Client, arguments: PutArguments) -> anyhow::Result<ExitCode> {
     let key = arguments.object.key()?;
     // On another thread, so that the connections stay alive while stdin is slow.
-    let value = tokio::task::spawn_blocking(move || read_value(&arguments.value)).await??;
+    let given = arguments.value.clone();
+    let value = tokio::task::spawn_blocking(move || read_value(&given)).await??;
+    if arguments.object.bucket.is_typed() {
+        return typed::put(client, arguments, value).await;
+    }
     let began = clock::now();
     let time_left = || Some(arguments.request.timeout?.saturating_sub(clock::now() - began));
     let is_blind = !arguments.replace && arguments.context.is_empty();
@@ -84,6 +88,9 @@ pub(super) async fn renew(client: &Client, arguments: RenewArguments) -> anyhow:
     let key = arguments.object.key()?;
     let expiry = arguments.expiry.map(Expiry::After).or(arguments.expires_at);
     let expiry = expiry.context("give --expiry or --expires-at")?;
+    if arguments.object.bucket.is_typed() {
+        return typed::renew(client, arguments, expiry).await;
+    }
     let mut renew = client.renew(&arguments.object.bucket, &key, expiry);
     if let Some(w) = arguments.w {
         renew = renew.w(w);
@@ -108,17 +115,16 @@ pub(super) async fn renew(client: &Client, arguments: RenewArguments) -> anyhow:
         }
         answer => answer?,
     };
-    let moment = renewed.expires_at.map(timestamp);
     if arguments.request.json {
         let json = json!({
             "dot": renewed.version.to_string(),
-            "expires_at": moment,
+            "expires_at": renewed.expires_at.map(timestamp),
             "receipt": receipt_json(renewed.receipt),
         });
         output::json(&with_quorum(json, quorum))?;
     } else {
         output::line(&receipt_line(renewed.receipt, quorum))?;
-        output::line(&moment.map_or("never expires".into(), |at| format!("expires at {at}")))?;
+        output::line(&expiry_line(renewed.expires_at))?;
     }
     Ok(ExitCode::SUCCESS)
 }
@@ -127,6 +133,9 @@ pub(super) async fn delete(
     client: &Client,
     arguments: DeleteArguments,
 ) -> anyhow::Result<ExitCode> {
+    if arguments.object.bucket.is_typed() {
+        return typed::delete(client, arguments).await;
+    }
     let key = arguments.object.key()?;
     let mut delete = client.delete(&arguments.object.bucket, &key);
     for context in arguments.context {
@@ -154,17 +163,16 @@ pub(super) async fn get(
     arguments: GetArguments,
     config: Option<&Path>,
 ) -> anyhow::Result<ExitCode> {
+    if arguments.object.bucket.is_typed() {
+        return typed::get(client, arguments).await;
+    }
     let key = arguments.object.key()?;
     let mut get = with_options(client.get(&arguments.object.bucket, &key), &arguments.request);
     if let Some(r) = arguments.r {
         get = get.r(r);
     }
     let Answer { result: object, quorum, .. } = get.answer().await?;
-    if quorum == QuorumMet::Degraded {
-        output::note(
-            "warning: fewer replicas answered than the quorum needs; the value may be old",
-        );
-    }
+    warn_if_degraded(quorum);
     let code = match object.siblings.len() {
         0 => output::ABSENT,
         1 => 0,
@@ -193,6 +201,14 @@ pub(super) async fn get(
         _ => output::json(&with_quorum(object_json(&object), quorum))?,
     }
     Ok(ExitCode::from(code))
+}
+
+pub(super) fn warn_if_degraded(quorum: QuorumMet) {
+    if quorum == QuorumMet::Degraded {
+        output::note(
+            "warning: fewer replicas answered than the quorum needs; the value may be old",
+        );
+    }
 }
 
 /// Applies the options of the request to a get.
@@ -252,7 +268,11 @@ fn receipt_json(Receipt { copies, synced, nodes, zones, hints }: Receipt) -> ser
     json!({"copies": copies, "synced": synced, "nodes": nodes, "zones": zones, "hints": hints})
 }
 
-fn receipt_line(
+pub(super) fn expiry_line(expires_at: Option<WallTime>) -> String {
+    expires_at.map_or("never expires".into(), |at| format!("expires at {}", timestamp(at)))
+}
+
+pub(super) fn receipt_line(
     Receipt { copies, synced, nodes, zones, hints }: Receipt,
     met: QuorumMet,
 ) -> String {

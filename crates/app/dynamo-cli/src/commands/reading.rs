@@ -4,11 +4,12 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use anyhow::Context as _;
-use dynamo_client::{Bucket, Client, Get, GetError, Key, List, ListError, Object, SiblingReply};
+use dynamo_client::{Bucket, Client, Key, List, ListError, SiblingReply, Snapshot};
 use tokio::task::JoinHandle;
 
-use super::retries::{RequestError as _, Retries, repeat};
+use super::retries::{ObjectError, RequestError as _, Retries, repeat};
 use crate::output;
+use crate::typed_value::memory_of;
 
 /// Bytes of the objects that are read at once: half of what a node lets wait for one client.
 const IN_FLIGHT_BYTES_MAX: usize = 16 << 20;
@@ -26,6 +27,8 @@ pub(super) struct ReadOptions {
 pub(super) enum Found {
     /// At least one sibling.
     Object(Vec<SiblingReply>),
+    /// The value of a key in a typed bucket.
+    Typed(Snapshot),
     /// The nodes refuse to return the object. The message names it and the cause.
     Refused(String),
 }
@@ -39,11 +42,13 @@ pub(super) struct Reading {
     keys: std::vec::IntoIter<Key>,
     /// The next page, which is fetched meanwhile.
     page: Option<JoinHandle<PageResult>>,
-    reads: VecDeque<(Key, JoinHandle<Result<Object, GetError>>)>,
+    reads: VecDeque<(Key, JoinHandle<ReadResult>)>,
     /// A guess of the next object's size: that of the last one, but at least half of the last guess.
     typical_bytes: usize,
 }
 
+/// `None` if the key was deleted or has expired since the listing.
+type ReadResult = Result<Option<Found>, ObjectError>;
 type PageResult = Result<Option<(Vec<Key>, List)>, ListError>;
 
 impl Reading {
@@ -78,12 +83,10 @@ impl Reading {
             }
             let name = || format!("{}/{}", self.bucket, output::harmless(key.as_bytes()));
             let found = match object {
-                // The key was deleted or has expired since the listing.
-                Ok(object) if object.siblings.is_empty() => continue,
-                Ok(Object { siblings, .. }) => {
-                    let bytes = siblings.iter().map(|sibling| sibling.value.len()).sum();
-                    self.typical_bytes = (self.typical_bytes / 2).max(bytes);
-                    Found::Object(siblings)
+                Ok(None) => continue,
+                Ok(Some(found)) => {
+                    self.typical_bytes = (self.typical_bytes / 2).max(found.bytes());
+                    found
                 }
                 Err(error) if error.is_refusal() => Found::Refused(format!("{}: {error}", name())),
                 Err(error) => return Err(error).context(format!("cannot read {}", name())),
@@ -95,7 +98,7 @@ impl Reading {
     async fn begin_reads(&mut self) -> anyhow::Result<()> {
         while self.has_room() {
             if let Some(key) = self.keys.next() {
-                let read = tokio::spawn(self.get(&key).into_future());
+                let read = tokio::spawn(self.get(&key));
                 self.reads.push_back((key, read));
                 continue;
             }
@@ -116,8 +119,26 @@ impl Reading {
         reads == 0 || fits && reads < usize::from(self.options.concurrency)
     }
 
-    fn get(&self, key: &Key) -> Get {
-        self.client.get(&self.bucket, key).r(self.options.r)
+    fn get(&self, key: &Key) -> impl Future<Output = ReadResult> + use<> {
+        let (client, bucket, key) = (self.client.clone(), self.bucket.clone(), key.clone());
+        let r = self.options.r;
+        async move {
+            if bucket.is_typed() {
+                return Ok(client.typed(&bucket, &key).read().r(r).await?.map(Found::Typed));
+            }
+            let siblings = client.get(&bucket, &key).r(r).await?.siblings;
+            Ok((!siblings.is_empty()).then_some(Found::Object(siblings)))
+        }
+    }
+}
+
+impl Found {
+    fn bytes(&self) -> usize {
+        match self {
+            Self::Object(siblings) => siblings.iter().map(|sibling| sibling.value.len()).sum(),
+            Self::Typed(snapshot) => memory_of(&snapshot.contents),
+            Self::Refused(_) => 0,
+        }
     }
 }
 

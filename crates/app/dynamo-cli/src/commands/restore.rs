@@ -13,14 +13,15 @@ use tokio::task::JoinSet;
 
 use super::bucket;
 use super::comparing::same_versions;
-use super::retries::{LONG_PATIENCE, RequestError as _, repeat};
-use super::writing::{Destination, Outcome, WriteError};
+use super::retries::{LONG_PATIENCE, ObjectError, RequestError as _, repeat};
+use super::writing::{Destination, Outcome};
 use crate::arguments::RestoreArguments;
 use crate::backup::check::{self, Report, Selection};
 use crate::backup::manifest::Entry;
 use crate::backup::part::{Objects, SavedObject};
 use crate::progress::Progress;
 use crate::saved_settings::SavedSettings;
+use crate::typed_value::{TypedValue, memory_of};
 use crate::{clock, output};
 use present_keys::PresentKeys;
 
@@ -62,7 +63,7 @@ struct Ended {
     destination: Arc<Destination>,
     key: Key,
     bytes: usize,
-    result: Result<Outcome, WriteError>,
+    result: Result<Outcome, ObjectError>,
 }
 
 /// `restore --check`.
@@ -159,7 +160,7 @@ fn read(
         let step = match entries.next() {
             Ok(Some(Entry::Start(_))) => continue,
             Ok(Some(Entry::Bucket { name, settings })) => {
-                Step::Bucket(Bucket::new(name)?, settings)
+                Step::Bucket(Bucket::plain_or_typed(name)?, settings)
             }
             Ok(Some(Entry::Part(part))) => match part.objects(directory) {
                 Err(_) if skips_damage => continue,
@@ -237,6 +238,10 @@ impl Restore<'_> {
         target: &mut Target,
         object: SavedObject,
     ) -> anyhow::Result<()> {
+        let typed = target.destination.bucket.is_typed().then(|| {
+            object.typed().map(TypedValue::from).context("a part holds a malformed typed value")
+        });
+        let typed = typed.transpose()?;
         let SavedObject { key, versions: mut saved } = object;
         saved.retain(|(_, expires_at)| expires_at.is_none_or(|moment| moment > clock::wall()));
         if saved.is_empty() {
@@ -244,7 +249,10 @@ impl Restore<'_> {
             self.progress.step();
             return Ok(());
         }
-        let bytes = saved.iter().map(|(value, _)| value.bytes.len()).sum();
+        let bytes = match &typed {
+            Some(value) => memory_of(value.contents()),
+            None => saved.iter().map(|(value, _)| value.bytes.len()).sum(),
+        };
         while !self.has_room(bytes)
             && let Some(ended) = self.writes.join_next().await
         {
@@ -258,7 +266,9 @@ impl Restore<'_> {
         let versions = saved.iter().map(|(value, at)| (value.clone(), expiry(*at))).collect();
         self.in_flight_bytes += bytes;
         self.writes.spawn(async move {
-            let result = if may_exist {
+            let result = if let Some(value) = typed {
+                destination.replace_typed(&key, &value, may_exist).await
+            } else if may_exist {
                 destination.replace(&key, versions, |found| same_versions(&saved, found)).await
             } else {
                 destination.add(&key, versions).await
@@ -279,6 +289,7 @@ impl Restore<'_> {
         match result {
             Ok(Outcome::Written) => self.written += 1,
             Ok(Outcome::Unchanged) => self.unchanged += 1,
+            Ok(Outcome::Expired) => self.expired += 1,
             // The cluster's limits exclude this object, but the others can be restored.
             Err(error) if error.is_refusal() => {
                 self.refused += 1;

@@ -3,7 +3,8 @@
 
 use std::time::{Duration, Instant};
 
-use dynamo_client::{DescribeError, GetError, ListError, PutError};
+use dynamo_client::{CommandError, DescribeError, GetError, ListError, PutError, UpdateError};
+use thiserror::Error;
 
 use crate::clock;
 
@@ -32,6 +33,38 @@ macro_rules! request_errors {
     )*};
 }
 request_errors!(DescribeError, GetError, ListError, PutError);
+
+impl RequestError for UpdateError {
+    fn is_refusal(&self) -> bool {
+        match self {
+            Self::Read(error) => error.is_refusal(),
+            Self::Write(error) => error.is_refusal(),
+            Self::Command { error, .. } => *error != CommandError::Unavailable,
+            _ => false,
+        }
+    }
+}
+
+/// Why a key of a plain or a typed bucket could not be read or written.
+#[derive(Debug, Error)]
+pub(super) enum ObjectError {
+    #[error(transparent)]
+    Get(#[from] GetError),
+    #[error(transparent)]
+    Put(#[from] PutError),
+    #[error(transparent)]
+    Update(#[from] UpdateError),
+}
+
+impl RequestError for ObjectError {
+    fn is_refusal(&self) -> bool {
+        match self {
+            Self::Get(error) => error.is_refusal(),
+            Self::Put(error) => error.is_refusal(),
+            Self::Update(error) => error.is_refusal(),
+        }
+    }
+}
 
 /// The repetitions of one request.
 pub(super) struct Retries {

@@ -5,12 +5,13 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::bail;
-use dynamo_client::{Bucket, BucketSettings, Client, GetError, Key, NodeId, Replication};
+use dynamo_client::{Bucket, BucketSettings, Client, Key, NodeId, Replication};
 
 use super::comparing::{follows_expiry, same_values};
-use super::job::{self, Jobs};
+use super::job::{self, Item, Jobs};
+use super::retries::ObjectError;
 use crate::arguments::VerifyArguments;
-use crate::import_file::Object;
+use crate::import_file::{Object, TypedObject};
 use crate::import_source::Source;
 use crate::output;
 use crate::progress::Progress;
@@ -27,7 +28,7 @@ enum Difference {
     Values(usize),
     /// The values are right, but an import would give them another lifetime.
     Expiry,
-    Unreadable(GetError),
+    Unreadable(ObjectError),
 }
 
 struct Verification {
@@ -41,7 +42,7 @@ struct Verification {
     progress: Progress,
     names: BTreeMap<NodeId, String>,
     /// Differences with their line. They count unless a later line repeats the key.
-    pending: BTreeMap<Key, (u64, Differences)>,
+    pending: BTreeMap<Key, (Option<u64>, Differences)>,
     pending_bytes: usize,
     has_overflowed: bool,
     /// Per node: objects that differ or could not be read.
@@ -54,8 +55,9 @@ pub(super) async fn verify(
     client: &Client,
     arguments: VerifyArguments,
 ) -> anyhow::Result<ExitCode> {
-    let VerifyArguments { bucket, file, format, concurrency, reachable } = arguments;
-    let source = Source::open(&file, format).await?;
+    let VerifyArguments { source, concurrency, reachable } = arguments;
+    let (bucket, source) = Source::open(source).await?;
+    let unit = source.unit();
     let view = client.cluster().await?;
     // Joining and leaving nodes count while they hold data.
     let present = view.members.into_iter().filter(|member| {
@@ -78,7 +80,7 @@ pub(super) async fn verify(
         replication: view.replication,
         r,
         expiry,
-        bucket,
+        bucket: bucket.clone(),
         progress: Progress::new("objects", source.count()),
         names,
         pending: BTreeMap::new(),
@@ -88,9 +90,9 @@ pub(super) async fn verify(
         settings_differ: false,
         bad_lines: 0,
     };
-    job::run(source, concurrency, &mut verification).await?;
+    job::run(source, &bucket, concurrency, &mut verification).await?;
     verification.count_pending();
-    verification.report()
+    verification.report(unit)
 }
 
 impl Jobs for Verification {
@@ -109,39 +111,43 @@ impl Jobs for Verification {
         self.progress.problem(message);
     }
 
-    fn job(&self, object: Object) -> impl Future<Output = Differences> + Send + 'static {
-        let get = self.client.get(&self.bucket, &object.key).r(self.r);
+    fn skipped(&mut self, _: u64, message: &str) {
+        self.progress.note(&format!("warning: {message}"));
+    }
+
+    fn job(&self, item: Item) -> impl Future<Output = Differences> + Send + 'static {
+        let (client, bucket) = (self.client.clone(), self.bucket.clone());
         let nodes: Vec<NodeId> = self.names.keys().copied().collect();
-        let expiry = self.expiry;
+        let (r, expiry) = (self.r, self.expiry);
         async move {
             let mut differences = Vec::new();
             for node in nodes {
-                let difference = match get.clone().only_at(node).await.map(|found| found.siblings) {
-                    Err(error) => Difference::Unreadable(error),
-                    Ok(found) if !same_values(&object.values, &found) => {
-                        Difference::Values(found.len())
-                    }
-                    Ok(found) if found.iter().all(|one| follows_expiry(one, expiry)) => continue,
-                    Ok(_) => Difference::Expiry,
+                let probe = Probe { client: &client, bucket: &bucket, r, node };
+                let compared = match &item {
+                    Item::Plain(object) => probe.plain(object, expiry).await,
+                    Item::Typed(object) => probe.typed(object).await,
                 };
-                differences.push((node, difference));
+                let difference =
+                    compared.unwrap_or_else(|error| Some(Difference::Unreadable(error)));
+                differences.extend(difference.map(|difference| (node, difference)));
             }
             differences
         }
     }
 
-    fn ended(&mut self, object: &Object, differences: Differences) {
+    fn ended(&mut self, item: &Item, differences: Differences) {
+        let key = item.key();
         let bytes = |differences: &Differences| {
-            size_of::<(Key, u64, Differences)>()
-                + object.key.as_bytes().len()
+            size_of::<(Key, Option<u64>, Differences)>()
+                + key.as_bytes().len()
                 + size_of_val(&differences[..])
         };
-        if let Some((_, outdated)) = self.pending.remove(&object.key) {
+        if let Some((_, outdated)) = self.pending.remove(key) {
             self.pending_bytes -= bytes(&outdated);
         }
         if !differences.is_empty() {
             self.pending_bytes += bytes(&differences);
-            self.pending.insert(object.key.clone(), (object.line, differences));
+            self.pending.insert(key.clone(), (item.line(), differences));
         }
         if self.pending_bytes > PENDING_BYTES_MAX {
             self.has_overflowed = true;
@@ -151,11 +157,48 @@ impl Jobs for Verification {
     }
 }
 
+/// How to read a key at one node.
+#[derive(Clone, Copy)]
+struct Probe<'a> {
+    client: &'a Client,
+    bucket: &'a Bucket,
+    r: u8,
+    node: NodeId,
+}
+
+impl Probe<'_> {
+    async fn plain(
+        self,
+        object: &Object,
+        expiry: Option<Duration>,
+    ) -> Result<Option<Difference>, ObjectError> {
+        let get = self.client.get(self.bucket, &object.key);
+        let found = get.r(self.r).only_at(self.node).await?.siblings;
+        if !same_values(&object.values, &found) {
+            return Ok(Some(Difference::Values(found.len())));
+        }
+        Ok((!found.iter().all(|one| follows_expiry(one, expiry))).then_some(Difference::Expiry))
+    }
+
+    async fn typed(self, object: &TypedObject) -> Result<Option<Difference>, ObjectError> {
+        let TypedObject { key, value, .. } = object;
+        let read = self.client.typed(self.bucket, key).read();
+        Ok(match read.r(self.r).only_at(self.node).await? {
+            // An import leaves such a value out.
+            _ if value.expiry().is_none() => None,
+            None => Some(Difference::Values(0)),
+            Some(found) if found.contents != *value.contents() => Some(Difference::Values(1)),
+            Some(found) => (!value.has_deadline(found.expires_at)).then_some(Difference::Expiry),
+        })
+    }
+}
+
 impl Verification {
     fn count_pending(&mut self) {
         self.pending_bytes = 0;
         for (key, (line, differences)) in std::mem::take(&mut self.pending) {
             let key = output::harmless(key.as_bytes());
+            let line = line.map_or_else(String::new, |line| format!("line {line}: "));
             for (node, difference) in differences {
                 *self.differences.entry(node).or_default() += 1;
                 let found = match difference {
@@ -165,18 +208,17 @@ impl Verification {
                     Difference::Expiry => "has another expiry than an import gives it".to_owned(),
                     Difference::Unreadable(error) => format!("cannot be read: {error}"),
                 };
-                self.progress
-                    .problem(&format!("{}: line {line}: {key} {found}", self.names[&node]));
+                self.progress.problem(&format!("{}: {line}{key} {found}", self.names[&node]));
             }
         }
     }
 
-    fn report(&self) -> anyhow::Result<ExitCode> {
+    fn report(&self, unit: &str) -> anyhow::Result<ExitCode> {
         self.progress.finish();
         let nodes = self.names.len();
         let different = self.differences.values().sum::<u64>() + u64::from(self.settings_differ);
         output::line(&format!(
-            "{} objects compared at {nodes} nodes: {different} differences, {} bad lines",
+            "{} objects compared at {nodes} nodes: {different} differences, {} bad {unit}",
             self.progress.done(),
             self.bad_lines
         ))?;

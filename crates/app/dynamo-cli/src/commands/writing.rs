@@ -1,14 +1,12 @@
-//! Writes an object with all its siblings, for `import` and `restore`.
+//! Writes an object with all its siblings, or a typed value, for `import` and `restore`.
 
 use std::time::Duration;
 
-use dynamo_client::{
-    Bucket, Client, Context, Expiry, GetError, Key, PutError, RequestId, SiblingReply,
-};
-use thiserror::Error;
+use dynamo_client::{Bucket, Client, Context, Expiry, Key, PutError, RequestId, SiblingReply};
 
-use super::retries::{RequestError, Retries, repeat};
+use super::retries::{ObjectError, Retries, repeat};
 use crate::ndjson::Value;
+use crate::typed_value::TypedValue;
 
 /// A bucket, and how to write to it.
 #[derive(Clone)]
@@ -27,23 +25,8 @@ pub(super) type Version = (Value, Option<Expiry>);
 pub(super) enum Outcome {
     Written,
     Unchanged,
-}
-
-#[derive(Debug, Error)]
-pub(super) enum WriteError {
-    #[error(transparent)]
-    Read(#[from] GetError),
-    #[error(transparent)]
-    Put(#[from] PutError),
-}
-
-impl RequestError for WriteError {
-    fn is_refusal(&self) -> bool {
-        match self {
-            Self::Read(error) => error.is_refusal(),
-            Self::Put(error) => error.is_refusal(),
-        }
-    }
+    /// The value's deadline has passed, so the key stays as it is.
+    Expired,
 }
 
 impl Destination {
@@ -53,7 +36,7 @@ impl Destination {
         key: &Key,
         versions: Vec<Version>,
         is_equal: impl FnOnce(&[SiblingReply]) -> bool,
-    ) -> Result<Outcome, WriteError> {
+    ) -> Result<Outcome, ObjectError> {
         let seen = repeat(self.patience, || self.client.get(&self.bucket, key).r(self.r)).await?;
         if is_equal(&seen.siblings) {
             return Ok(Outcome::Unchanged);
@@ -66,8 +49,34 @@ impl Destination {
         &self,
         key: &Key,
         versions: Vec<Version>,
-    ) -> Result<Outcome, WriteError> {
+    ) -> Result<Outcome, ObjectError> {
         self.write(key, versions, None).await
+    }
+
+    /// Gives a key of a typed bucket this value. With `compares`, it reads the key first, and leaves
+    /// an equal value alone.
+    pub(super) async fn replace_typed(
+        &self,
+        key: &Key,
+        value: &TypedValue,
+        compares: bool,
+    ) -> Result<Outcome, ObjectError> {
+        let typed = self.client.typed(&self.bucket, key);
+        if compares {
+            let found = repeat(self.patience, || typed.read().r(self.r)).await?;
+            if found.is_some_and(|found| value.is_held_by(&found)) {
+                return Ok(Outcome::Unchanged);
+            }
+        }
+        let mut retries = Retries::new(self.patience);
+        // Each attempt has an id of its own: replacing a value twice does no harm.
+        while let Some(expiry) = value.expiry() {
+            match typed.replace(value.contents().clone(), expiry).r(self.r).w(self.w).await {
+                Ok(()) => return Ok(Outcome::Written),
+                Err(error) => retries.after(error).await?,
+            }
+        }
+        Ok(Outcome::Expired)
     }
 
     async fn write(
@@ -75,7 +84,7 @@ impl Destination {
         key: &Key,
         versions: Vec<Version>,
         mut context: Option<Context>,
-    ) -> Result<Outcome, WriteError> {
+    ) -> Result<Outcome, ObjectError> {
         // The first version replaces what was seen, and the others stand beside it.
         for version in versions {
             self.put(key, version, context.take()).await?;

@@ -8,10 +8,12 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
 use std::sync::{Arc, Mutex};
 
+use dynamo_messages::datatypes::Replica;
 use dynamo_messages::{
     ClusterChange, ClusterView, Explanation, Failure, HintView, Invalid, LeftOverView, LinkView,
     ListPage, MemberView, Mutation, ObjectReply, PlanView, PlannedNodeView, Receipt, ReplicaState,
     ReplicaView, Reply, Request, RingView, SiblingReply, SiblingView, TransferView, TransfersView,
+    Updated,
 };
 use dynamo_transport::certificates::Authority;
 use dynamo_transport::{PeerName, Role};
@@ -35,6 +37,7 @@ pub(crate) struct FakeStore {
 #[derive(Default)]
 struct Store {
     objects: BTreeMap<ObjectName, Vec<SiblingReply>>,
+    typed: BTreeMap<ObjectName, Replica>,
     buckets: BTreeMap<Bucket, (BucketSettings, u64)>,
     puts: u64,
     /// The replies to all puts. On a slow machine the client may retry a put, which counts once.
@@ -305,12 +308,15 @@ impl Store {
                 }
             },
             Request::Revoke { .. } | Request::Revocations => panic!("real nodes serve revocations"),
-            Request::BucketSizes { .. } | Request::DeleteKeys { .. } => {
+            Request::BucketSizes { .. } | Request::DeleteKeys { .. } | Request::ListFrom { .. } => {
                 panic!("real nodes serve the tests of whole buckets")
             }
             Request::Renew { .. } => panic!("real nodes serve the tests of renewals"),
-            Request::Update(_) | Request::ListFrom { .. } => {
-                panic!("real nodes serve the tests of typed values")
+            Request::Update(update) => {
+                let new = || Replica::new(ActorId(1));
+                let value = self.typed.entry(update.name).or_insert_with(new);
+                let outcomes = value.run_all(dynamo_cli::clock::wall(), &update.commands);
+                Reply::Updated(Updated::new(outcomes, None))
             }
             Request::List { .. } if self.unlistable => {
                 Reply::Failed(Failure::Overloaded { retry_after_ms: 1000 })
@@ -319,9 +325,10 @@ impl Store {
                 Reply::Failed(Failure::OutcomeUnknown { reached: 1, needed: 2 })
             }
             Request::List { bucket, after, limit, .. } => {
-                let keys: Vec<Key> = (self.objects.iter())
-                    .filter(|(name, siblings)| name.bucket == bucket && !siblings.is_empty())
-                    .map(|(name, _)| name.key.clone())
+                let plain = self.objects.iter().filter(|(_, siblings)| !siblings.is_empty());
+                let keys: Vec<Key> = (plain.map(|(name, _)| name).chain(self.typed.keys()))
+                    .filter(|name| name.bucket == bucket)
+                    .map(|name| name.key.clone())
                     .filter(|key| after.as_ref().is_none_or(|after| key > after))
                     .collect();
                 let more = keys.len() > limit as usize;

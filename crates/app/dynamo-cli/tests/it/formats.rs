@@ -27,7 +27,7 @@ fn read(format: Format, file: impl Read) -> Vec<String> {
                 format!("{}={}", text(object.key.as_bytes()), text(&object.values[0].bytes))
             }
             Entry::Bad(message) => message,
-            Entry::Settings(_) => panic!("only an export has settings"),
+            other => panic!("these formats hold only plain objects: {other:?}"),
         });
         Ok(())
     });

@@ -7,6 +7,7 @@ mod changes;
 #[path = "../../../dynamo-client/tests/it/fake_node.rs"]
 #[expect(dead_code, reason = "the fake store answers every request")]
 mod fake_node;
+mod fake_redis;
 mod fake_store;
 mod files;
 mod formats;
@@ -14,4 +15,6 @@ mod health;
 mod help;
 mod large;
 mod objects;
+mod redis_imports;
 mod saved_files;
+mod typed;

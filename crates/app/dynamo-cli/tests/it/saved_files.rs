@@ -31,6 +31,7 @@ fn entries(file: impl Read) -> Vec<String> {
             }
             Entry::Bad(message) => message,
             Entry::Settings(settings) => format!("{settings:?}"),
+            other @ (Entry::Typed(_) | Entry::Skipped { .. }) => format!("{other:?}"),
         });
         Ok(())
     });

@@ -25,15 +25,16 @@ impl Client {
         details(reply).ok_or(DescribeError::Unexpected)
     }
 
-    /// Returns all buckets that have settings of their own.
+    /// Returns all plain buckets that have settings of their own.
     ///
     /// # Errors
     /// See [`DescribeError`].
     pub async fn buckets(&self) -> Result<Vec<BucketInfo>, DescribeError> {
-        Ok(self.all_bucket_details().await?.into_iter().map(BucketInfo::from).collect())
+        let all = self.all_bucket_details().await?.into_iter();
+        Ok(all.filter(|details| !details.bucket.is_typed()).map(BucketInfo::from).collect())
     }
 
-    /// Like [`buckets`](Self::buckets), with the buckets' policies.
+    /// Like [`buckets`](Self::buckets), with the buckets' policies, and with typed buckets.
     ///
     /// # Errors
     /// See [`DescribeError`].

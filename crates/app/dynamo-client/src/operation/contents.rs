@@ -94,7 +94,8 @@ impl AllBuckets {
             };
             for BucketSize { bucket, keys, bytes, is_exact } in sizes {
                 let info = BucketInfo { bucket: bucket.clone(), settings, version: 0 };
-                let usage = all.entry(bucket).or_insert(BucketUsage::empty(info, <_>::default()));
+                let empty = BucketUsage::empty(info, BucketPolicy::default_for(&bucket));
+                let usage = all.entry(bucket).or_insert(empty);
                 (usage.keys, usage.bytes, usage.is_exact) = (keys, bytes, is_exact);
             }
             if next.is_none() {

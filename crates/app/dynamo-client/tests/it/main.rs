@@ -10,3 +10,4 @@ mod outcomes;
 mod repeated_calls;
 mod routing;
 mod timeouts;
+mod updates;

@@ -42,3 +42,4 @@ mod restarts;
 mod restores;
 mod service;
 mod starting;
+mod typed_values;

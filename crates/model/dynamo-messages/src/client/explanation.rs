@@ -1,8 +1,10 @@
 //! What each replica of an object has. This explains to people why a read returned what it did.
 
 use alloc::vec::Vec;
+use core::fmt;
 
-use dynamo_types::{NodeId, PartitionId, RequestId, WallTime};
+use dynamo_datatypes::{Kind, State};
+use dynamo_types::{Bucket, NodeId, PartitionId, RequestId, WallTime};
 use dynamo_versioning::{Dot, VersionsDigest};
 
 /// The replicas of an object, and what each of them has.
@@ -110,4 +112,45 @@ pub struct SiblingView {
     pub expires_at: Option<WallTime>,
     /// The request id of the put that made the version.
     pub request: RequestId,
+}
+
+/// What one version of a typed value holds, without its contents.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct TypedVersion {
+    /// The name of the version.
+    pub dot: Dot,
+    /// The kind of the value.
+    pub kind: Kind,
+    /// The bytes of a string, or the members or fields, when the version was written.
+    pub length: u64,
+}
+
+impl TypedVersion {
+    /// Finds what a version holds among the [typed versions](super::ReplyExtras::typed) of a reply.
+    #[must_use]
+    pub fn of(version: &SiblingView, all: &[Self]) -> Option<Self> {
+        all.iter().copied().find(|typed| typed.dot == version.dot)
+    }
+}
+
+impl fmt::Display for TypedVersion {
+    /// Writes, for example, `set of 3 members`.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (kind, unit) = match self.kind {
+            Kind::String => ("string", "byte"),
+            Kind::Set => ("set", "member"),
+            Kind::Hash => ("hash", "field"),
+            Kind::SortedSet => ("sorted set", "member"),
+        };
+        write!(f, "{kind} of {} {unit}{}", self.length, if self.length == 1 { "" } else { "s" })
+    }
+}
+
+impl SiblingView {
+    /// Whether the version marks a delete. In a typed bucket, that is a value which has always been
+    /// expired.
+    #[must_use]
+    pub fn is_delete(&self, bucket: &Bucket) -> bool {
+        self.tombstone || bucket.is_typed() && self.expires_at == Some(State::DELETED_AT)
+    }
 }

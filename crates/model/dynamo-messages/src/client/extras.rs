@@ -8,7 +8,7 @@ use alloc::vec::Vec;
 
 use dynamo_types::{BucketPolicy, Expiry, Format, QuorumMet, QuorumScope};
 
-use super::{Reply, Request};
+use super::{Reply, Request, TypedVersion};
 
 /// The format that introduced extras, and the removal of a bucket's settings.
 pub const EXTRAS_FROM: Format = Format(3);
@@ -44,6 +44,8 @@ pub struct ReplyExtras {
     pub quorum: QuorumMet,
     /// The policies of the reply's buckets, in their order. Read them with [`policy`](Self::policy).
     pub(crate) policies: Vec<BucketPolicy>,
+    /// For the explanation of a typed value: what its versions hold, except those of deletes.
+    pub typed: Vec<TypedVersion>,
 }
 
 impl ReplyExtras {

@@ -3,10 +3,10 @@
 use alloc::format;
 use alloc::vec::Vec;
 
-use dynamo_datatypes::{BATCH_BYTES_MAX, Command, Kind, Outcome};
-use dynamo_types::{Format, Key, ObjectName, RequestId};
+use dynamo_datatypes::{BATCH_BYTES_MAX, Command, CommandError, Kind, Outcome};
+use dynamo_types::{Bucket, Format, Key, ObjectName, RequestId};
 
-use super::{Failure, Invalid, Options, Receipt};
+use super::{Failure, Invalid, Options, Receipt, Request};
 
 /// The format that introduced typed buckets.
 pub const TYPES_FROM: Format = Format(3);
@@ -77,6 +77,29 @@ impl Update {
     }
 }
 
+impl Request {
+    /// The typed bucket that the request names, if any. Such a request needs [`TYPES_FROM`].
+    #[must_use]
+    pub fn typed_bucket(&self) -> Option<&Bucket> {
+        let bucket = match self.plain() {
+            Self::Get { name, .. } | Self::Renew { name, .. } | Self::Explain { name, .. } => {
+                &name.bucket
+            }
+            Self::Mutate(mutation) => &mutation.name.bucket,
+            Self::Update(update) => &update.name.bucket,
+            Self::List { bucket, .. }
+            | Self::ListFrom { bucket, .. }
+            | Self::DeleteKeys { bucket, .. }
+            | Self::GetBucket { bucket }
+            | Self::PutBucket { bucket, .. }
+            | Self::RemoveBucket { bucket }
+            | Self::BucketSizes { after: Some(bucket), .. } => bucket,
+            _ => return None,
+        };
+        bucket.is_typed().then_some(bucket)
+    }
+}
+
 /// The results of an [`Update`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
@@ -95,6 +118,16 @@ impl Updated {
     #[must_use]
     pub fn new(outcomes: Vec<Outcome>, receipt: Option<Receipt>) -> Self {
         Self { outcomes, receipt, is_repeat: false }
+    }
+
+    /// The place and the error of the first command that failed. A repeat has none: its commands
+    /// have run, even if the present value no longer fits them.
+    #[must_use]
+    pub fn first_failure(&self) -> Option<(usize, CommandError)> {
+        self.outcomes.iter().enumerate().find_map(|(place, outcome)| match outcome {
+            Outcome::Failed(error) if !self.is_repeat => Some((place, *error)),
+            _ => None,
+        })
     }
 }
 

@@ -5,16 +5,18 @@ use alloc::boxed::Box;
 use core::time::Duration;
 
 use bytes::Bytes;
+use dynamo_datatypes::Kind;
 use dynamo_types::{BucketPolicy, Degraded, Expiry, QuorumMet, QuorumScope, WallTime};
+use dynamo_versioning::Dot;
 use rkyv::Archived;
 
 use super::archive::{self, Unpack};
-use super::bounds::BUCKETS_MAX;
+use super::bounds::{BUCKETS_MAX, SIBLINGS_MAX};
 use super::codec::{Codec, Field, List, Read};
 use super::error::DecodeError;
 use super::frame::{HEAD_BYTES, Head, Message};
 use super::tables::{codec, read_fields, structures};
-use crate::client::{Reply, ReplyExtras, Request, RequestExtras};
+use crate::client::{Reply, ReplyExtras, Request, RequestExtras, TypedVersion};
 
 structures! {
     RequestExtras {
@@ -22,7 +24,12 @@ structures! {
         quorum: Option<QuorumScope>,
         policy: Option<BucketPolicy>,
     }
-    ReplyExtras { quorum: QuorumMet, policies: List<BucketPolicy, BUCKETS_MAX> }
+    ReplyExtras {
+        quorum: QuorumMet,
+        policies: List<BucketPolicy, BUCKETS_MAX>,
+        typed: List<TypedVersion, SIBLINGS_MAX>,
+    }
+    TypedVersion { dot: Dot, kind: Kind, length: u64 }
 }
 
 codec! {

@@ -51,7 +51,17 @@ pub(crate) fn requests() -> Vec<(&'static str, Request)> {
 pub(crate) fn replies() -> Vec<(&'static str, Reply)> {
     let bucket = Reply::Bucket { bucket: name().bucket, settings: settings(), version: 9 };
     let policies = ReplyExtras::of_policies([policy().with_degraded(Degraded::Serve)]);
-    vec![("reply_stored_extended", stored()), ("reply_bucket_policy", bucket.with(policies))]
+    let mut typed = ReplyExtras::default();
+    let dot = dynamo_versioning::Dot::new(ActorId(0x0a), 0x0b);
+    typed.typed.push(TypedVersion { dot, kind: datatypes::Kind::Hash, length: 0x0c });
+    let (replicas, hints) = (Vec::new(), Vec::new());
+    let explanation =
+        Explanation { partition: PartitionId(7), replicas, hints, verified_ms_ago: None };
+    vec![
+        ("reply_stored_extended", stored()),
+        ("reply_bucket_policy", bucket.with(policies)),
+        ("reply_explanation_typed", Reply::Explanation(explanation).with(typed)),
+    ]
 }
 
 #[test]

@@ -13,7 +13,7 @@ use bytes::Bytes;
 use dynamo_membership::{BucketEntry, BucketRow, BucketTable};
 use dynamo_messages::{Failure, Invalid, OperationId, Options, PeerMessage, Reply, ReplyExtras};
 use dynamo_types::planted::{PlantedBug, planted};
-use dynamo_types::{Bucket, BucketPolicy, BucketSettings, Degraded, NodeId, Quorum, Replication};
+use dynamo_types::{Bucket, BucketPolicy, BucketSettings, NodeId, Quorum, Replication};
 
 use crate::config::Recovered;
 use crate::effect::{Column, Lane, StoreWrite};
@@ -278,14 +278,9 @@ pub(crate) fn reply_of(bucket: Bucket, row: &BucketRow) -> Reply {
     Reply::Bucket { bucket, settings: row.entry.settings, version }.with(extras)
 }
 
-/// Redis clients cannot ask for a lower quorum, so their buckets serve on both sides of a split
-/// unless their settings say otherwise.
 fn policy_of(bucket: &Bucket, row: &BucketRow) -> BucketPolicy {
     let has_settings = row.entry.version > 0 && !row.is_removal;
-    if bucket.is_redis() && !has_settings {
-        return BucketPolicy::default().with_degraded(Degraded::Serve);
-    }
-    row.policy
+    if has_settings { row.policy } else { BucketPolicy::default_for(bucket) }
 }
 
 /// Makes the disk agree with the table, in which version 0 stands for no row.

@@ -57,7 +57,7 @@ pub(super) async fn list_all(
     scope: &BucketScope,
     mut query: Query,
 ) -> Result<Response<Body>, Problem> {
-    let after = query.after(Bucket::new)?;
+    let after = query.after(Bucket::plain_or_typed)?;
     let options = query.options(state.facts.replication)?;
     query.finish()?;
     let (sizes, next) = sizes_within(state, scope, after.clone(), options).await?;
@@ -77,7 +77,13 @@ pub(super) async fn list_all(
     }
     for BucketSize { bucket, keys, bytes, is_exact } in &sizes {
         let plain = || ListedBucketBody {
-            bucket: BucketBody::new(&state.facts, bucket, &defaults, BucketPolicy::default(), 0),
+            bucket: BucketBody::new(
+                &state.facts,
+                bucket,
+                &defaults,
+                BucketPolicy::default_for(bucket),
+                0,
+            ),
             size: None,
         };
         let size = SizeBody { keys: *keys, bytes: *bytes, exact: *is_exact };

@@ -24,7 +24,13 @@ macro_rules! groups {
 
 groups! {
     InBucket {
-        Path "bucket": bucket(), "A bucket exists as soon as it is used.";
+        Path "bucket": bucket(), "A bucket exists as soon as it is used. With `@`, it is typed.";
+    }
+    InPlainBucket {
+        Path "bucket": name_after(""), "A bucket exists as soon as it is used.";
+    }
+    InTypedBucket {
+        Path "bucket": name_after("@"), "A typed bucket. It exists as soon as it is used.";
     }
     OfKey {
         Path "key": key(), "Any bytes, percent-encoded. The limit on its length counts bytes.";
@@ -73,7 +79,7 @@ groups! {
     }
 }
 
-const EXPIRES_AT: &str = "^(never|(19[7-9][0-9]|[2-9][0-9]{3})-(0[1-9]|1[0-2])-(0[1-9]|[12][0-9]|3[01])\
+pub(super) const EXPIRES_AT: &str = "^(never|(19[7-9][0-9]|[2-9][0-9]{3})-(0[1-9]|1[0-2])-(0[1-9]|[12][0-9]|3[01])\
                           T([01][0-9]|2[0-3]):[0-5][0-9]:[0-5][0-9](\\.[0-9]{1,9})?Z)$";
 
 fn parameter(place: ParameterIn, name: &str, schema: RefOr<Schema>, about: &str) -> Parameter {
@@ -83,7 +89,11 @@ fn parameter(place: ParameterIn, name: &str, schema: RefOr<Schema>, about: &str)
 }
 
 fn bucket() -> ObjectBuilder {
-    text().pattern(Some(format!("^[A-Za-z0-9._-]{{1,{BUCKET_BYTES_MAX}}}$")))
+    name_after("@?")
+}
+
+fn name_after(prefix: &str) -> ObjectBuilder {
+    text().pattern(Some(format!("^{prefix}[A-Za-z0-9._-]+$"))).max_length(Some(BUCKET_BYTES_MAX))
 }
 
 fn key() -> ObjectBuilder {

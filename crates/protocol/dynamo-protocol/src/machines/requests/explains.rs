@@ -2,7 +2,7 @@
 //! replica.
 
 use dynamo_coordination::explain::{Explain, ExplainEffect, ExplainEvent, ExplainPlan};
-use dynamo_messages::{OperationId, Options, ReplicaRead, Reply};
+use dynamo_messages::{OperationId, Options, ReplicaRead, Reply, ReplyExtras};
 use dynamo_types::ObjectName;
 
 use super::operations::{ExplainOperation, Operation};
@@ -57,7 +57,11 @@ impl Requests<'_> {
                     self.holder().ask_replica(node, question);
                 }
                 ExplainEffect::Explained(explanation) => {
-                    self.answer(explain.origin, Reply::Explanation(explanation));
+                    let mut extras = ReplyExtras::default();
+                    if explain.name.bucket.is_typed() {
+                        extras.typed = explain.machine.typed_versions();
+                    }
+                    self.answer(explain.origin, Reply::Explanation(explanation).with(extras));
                 }
             }
         }

@@ -16,7 +16,7 @@ use dynamo_messages::{
     Updated,
 };
 use dynamo_types::{
-    Bucket, BucketSettings, Instant, ObjectName, Position, QuorumMet, QuorumScope, Reconciliation,
+    BucketSettings, Instant, ObjectName, Position, QuorumMet, QuorumScope, Reconciliation,
 };
 use dynamo_versioning::{BodyDigest, ClientContext, Content, DotSet, Record};
 
@@ -49,7 +49,7 @@ pub(super) struct Commands {
 impl Requests<'_> {
     /// Refuses a request that does not suit its bucket, and any typed bucket under an older format.
     pub(crate) fn check_bucket_sort(&self, request: &Request) -> Result<(), Failure> {
-        let Some(bucket) = bucket_of(request).filter(|bucket| bucket.is_typed()) else {
+        let Some(bucket) = request.typed_bucket() else {
             return Ok(());
         };
         self.membership.require(TYPES_FROM, "a typed bucket")?;
@@ -312,24 +312,6 @@ fn digest_of(update: &Update) -> BodyDigest {
     let content_type = Bytes::from_static(if update.atomic { b"atomic" } else { b"" });
     let body = Content::Value { bytes: Command::encode_all(&update.commands), content_type };
     BodyDigest::of(&body, None, &DotSet::new())
-}
-
-fn bucket_of(request: &Request) -> Option<&Bucket> {
-    match request {
-        Request::Get { name, .. } | Request::Renew { name, .. } | Request::Explain { name, .. } => {
-            Some(&name.bucket)
-        }
-        Request::Mutate(mutation) => Some(&mutation.name.bucket),
-        Request::Update(update) => Some(&update.name.bucket),
-        Request::List { bucket, .. }
-        | Request::ListFrom { bucket, .. }
-        | Request::DeleteKeys { bucket, .. }
-        | Request::GetBucket { bucket }
-        | Request::PutBucket { bucket, .. }
-        | Request::RemoveBucket { bucket }
-        | Request::BucketSizes { after: Some(bucket), .. } => Some(bucket),
-        _ => None,
-    }
 }
 
 fn check_settings(settings: &BucketSettings) -> Result<(), Failure> {

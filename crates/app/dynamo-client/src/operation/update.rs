@@ -1,0 +1,163 @@
+//! Running commands on a typed value.
+
+use std::future::{Future, IntoFuture};
+use std::pin::Pin;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use dynamo_datatypes::Command;
+use dynamo_messages::{Options, Reply, Request, RequestExtras, Updated};
+use dynamo_types::{Expiry, NodeId, ObjectName, QuorumScope, RequestId};
+
+use super::Answer;
+use crate::client::{Attempt, CallOptions, Client, unexpected};
+use crate::error::{PutError, UpdateError};
+use crate::outcome::{AttemptError, Failed};
+
+/// Commands for one key, under construction. Await them to send them.
+///
+/// They run in order, and all of them take effect or none. All attempts carry one request id, so an
+/// increment counts once as long as a reachable replica remembers the earlier attempt.
+#[derive(Debug, Clone)]
+#[must_use = "nothing is sent until it is awaited"]
+pub struct Update<T> {
+    client: Client,
+    update: dynamo_messages::Update,
+    extras: RequestExtras,
+    call: CallOptions,
+    result: Reader<T>,
+}
+
+/// Makes the caller's result of the reply.
+pub(super) type Reader<T> = fn(Updated) -> Result<T, UpdateError>;
+
+impl<T> Update<T> {
+    pub(super) fn new(
+        client: &Client,
+        name: ObjectName,
+        commands: Vec<Command>,
+        result: Reader<T>,
+    ) -> Self {
+        let call = CallOptions { name: Some(name.clone()), ..CallOptions::default() };
+        let mut update = dynamo_messages::Update::new(name, commands, RequestId(rand::random()));
+        update.atomic = true;
+        Self { client: client.clone(), update, extras: RequestExtras::default(), call, result }
+    }
+
+    /// Also sets when the key expires, in the same step.
+    pub fn expiry(mut self, expiry: Expiry) -> Self {
+        self.update.commands.push(Command::expire(expiry));
+        self
+    }
+
+    /// Sets how many replicas must answer before the commands run, instead of the bucket's r.
+    pub fn r(mut self, r: u8) -> Self {
+        self.update.options.r = Some(r);
+        self
+    }
+
+    /// Sets how many copies to store before the answer, instead of the bucket's w.
+    pub fn w(mut self, w: u8) -> Self {
+        self.update.options.w = Some(w);
+        self
+    }
+
+    /// Counts only the partition's own replicas, no fallbacks.
+    pub fn strict(mut self) -> Self {
+        self.update.options.strict = true;
+        self
+    }
+
+    /// Sets whose answers to wait for, instead of the bucket's `quorum`.
+    pub fn quorum(mut self, scope: QuorumScope) -> Self {
+        self.extras.quorum = Some(scope);
+        self
+    }
+
+    /// Sets how long all attempts together may take, instead of the client's timeout.
+    pub fn timeout(mut self, timeout: Duration) -> Self {
+        self.call.timeout = Some(timeout);
+        self
+    }
+
+    /// Sends the commands under this id, which no other call has used. An application that stores
+    /// the id first can repeat the call after a crash: see [`again_as`](Self::again_as).
+    pub fn request_id(mut self, request: RequestId) -> Self {
+        self.update.request = request;
+        self
+    }
+
+    /// Repeats an earlier call whose outcome is unknown, under its request id and with the same
+    /// commands. If that call has run them, the result describes the present value.
+    pub fn again_as(mut self, request: RequestId) -> Self {
+        (self.update.request, self.update.retry) = (request, true);
+        self
+    }
+
+    /// Sends the commands only to this node.
+    pub fn only_at(mut self, node: NodeId) -> Self {
+        self.call.only = Some(node);
+        self
+    }
+
+    /// Sends the commands, and waits until they have reached their quorum.
+    ///
+    /// # Errors
+    /// See [`UpdateError`].
+    pub async fn send(self) -> Result<T, UpdateError> {
+        self.answer().await.map(|answer| answer.result)
+    }
+
+    /// Like [`send`](Self::send), and also says whether the quorum was local or degraded.
+    ///
+    /// # Errors
+    /// See [`UpdateError`].
+    pub async fn answer(self) -> Result<Answer<T>, UpdateError> {
+        let Self { client, update, extras, call, result } = self;
+        let changes = !update.is_read();
+        let error = |failed: Failed| match (changes, update.retry) {
+            (false, _) => UpdateError::Read(failed.into()),
+            (true, false) => PutError::of(failed, update.request).into(),
+            (true, true) => PutError::of(failed.repeated(), update.request).into(),
+        };
+        if let Err(failure) = update.check() {
+            let mut failed = Failed::none_yet();
+            failed.add(AttemptError::Refused(failure));
+            return Err(error(failed));
+        }
+        let was_retry = AtomicBool::new(false);
+        let request = |attempt: Attempt| {
+            let mut update = update.clone();
+            update.retry = changes && (update.retry || attempt.is_retry);
+            update.options = Options { timeout_ms: Some(attempt.timeout_ms), ..update.options };
+            was_retry.store(update.retry, Ordering::Relaxed);
+            Request::Update(update).with(attempt.extras(extras))
+        };
+        let (_, reply) =
+            client.call(CallOptions { changes, ..call }, request).await.map_err(error)?;
+        let (Reply::Updated(updated), extras) = reply.into_parts() else {
+            return Err(error(unexpected()));
+        };
+        if updated.outcomes.len() != update.commands.len() {
+            return Err(error(unexpected()));
+        }
+        match updated.first_failure() {
+            None => Ok(Answer { result: result(updated)?, quorum: extras.quorum }),
+            // The earlier attempt may have met another value, on nodes that cannot be reached now.
+            Some(_) if was_retry.load(Ordering::Relaxed) => {
+                Err(PutError::OutcomeUnknown { reached: 0, needed: 0, request: update.request }
+                    .into())
+            }
+            Some((index, error)) => Err(UpdateError::Command { index, error }),
+        }
+    }
+}
+
+impl<T: Send + 'static> IntoFuture for Update<T> {
+    type Output = Result<T, UpdateError>;
+    type IntoFuture = Pin<Box<dyn Future<Output = Self::Output> + Send>>;
+
+    fn into_future(self) -> Self::IntoFuture {
+        Box::pin(self.send())
+    }
+}

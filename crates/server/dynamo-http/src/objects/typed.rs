@@ -1,0 +1,267 @@
+//! Typed values: commands in a POST, and what GET, DELETE and PATCH mean in a typed bucket.
+
+use std::sync::Arc;
+
+use axum::body::Body;
+use axum::extract::{Extension, State};
+use bytes::Bytes;
+use dynamo_config::access::Permission;
+use dynamo_json::typed::{ResultsBody, SnapshotBody, UpdateBody};
+use dynamo_messages::datatypes::{Command, CommandError, Comparison, Outcome};
+use dynamo_messages::{Options, Reply, Request as StoreRequest, RequestExtras, Update, Updated};
+use dynamo_service::NoRoom;
+use dynamo_types::{Expiry, ObjectName, QuorumMet, RequestId, WallTime};
+use http::{HeaderValue, Method, Request, Response, StatusCode};
+use serde::Serialize;
+
+use super::{
+    MutationTarget, QUORUM, RECEIPT, expiry_header, may_be_retry, no_such_object,
+    random_request_id, receipt_value,
+};
+use crate::access::Client;
+use crate::body;
+use crate::openapi::parameters::{
+    InTypedBucket, ObjectQuorum, OfKey, QuorumSizes, Retries, Timeout,
+};
+use crate::problem::{Problem, ProblemKind};
+use crate::router::{json_response, unexpected};
+use crate::state::HttpState;
+use crate::target;
+
+/// A body may have twice the bytes of a value, for base64 and escapes, and this much for the rest.
+const BODY_MARGIN_BYTES: usize = 64 << 10;
+/// Strings and numbers in a body. Each takes over a hundred bytes while it is parsed, and a value of
+/// the default size holds fewer.
+const JSON_VALUES_MAX: usize = 250_000;
+
+/// Run commands on a typed value
+///
+/// The commands run in order, and all of them take effect or none. Commands that change the value
+/// also need the permission `write`.
+#[utoipa::path(
+    post, path = "/v1/kv/{bucket}/{key}", operation_id = "update_value",
+    params(InTypedBucket, OfKey, QuorumSizes, ObjectQuorum, Timeout, Retries),
+    request_body(content = UpdateBody, example = json!({"commands": [{"op": "increment"}]})),
+    responses(
+        (status = 200, description = "The commands have run.", body = ResultsBody,
+            headers(
+                ("Dynamo-Receipt" = String, description = "What was stored where, if anything."),
+                ("Dynamo-Quorum" = String, description = "`local` or `degraded`, if it was."),
+            )),
+        (status = 405, description = "The bucket is not typed."),
+        (status = 409, description = "A command does not fit the value."),
+        (status = 422, description = "The Idempotency-Key was used for another write."),
+    ),
+)]
+pub(crate) async fn update(
+    State(state): State<Arc<HttpState>>,
+    Extension(client): Extension<Client>,
+    request: Request<Body>,
+) -> Result<Response<Body>, Problem> {
+    let may_be_retry = may_be_retry(request.headers());
+    let answered = update_value(&state, &client, request).await;
+    if may_be_retry { answered.map_err(Problem::of_retry) } else { answered }
+}
+
+async fn update_value(
+    state: &HttpState,
+    client: &Client,
+    request: Request<Body>,
+) -> Result<Response<Body>, Problem> {
+    let bucket = target::object(request.uri().path(), target::OBJECTS)?.bucket;
+    if !bucket.is_typed() {
+        let mut problem = Problem::method_not_allowed(&Method::POST, "GET,HEAD,PUT,PATCH,DELETE");
+        problem.detail += &format!("; commands need a typed bucket, such as @{bucket}");
+        return Err(problem);
+    }
+    let target = MutationTarget::of(state, request.uri(), request.headers())?;
+    let commands = receive_commands(state, request).await?;
+    let (update, extras) = update_of(target, commands)?;
+    if !update.is_read() {
+        client.require(Permission::Write, Some(bucket.as_str()))?;
+    }
+    let _memory = state.door.reserve_body(update.size())?;
+    let (updated, quorum) = run(state, update, extras).await?;
+    let response = json(state, &ResultsBody::new(&updated.outcomes, updated.is_repeat));
+    let response = response.map_err(|full| match updated.receipt {
+        // `overloaded` would say that nothing was applied.
+        Some(_) => {
+            let detail = "the commands were applied, but the node has no memory for their results";
+            Problem::new(ProblemKind::OutcomeUnknown, detail)
+        }
+        None => full.into(),
+    })?;
+    Ok(with_headers(response, &updated, quorum))
+}
+
+/// The answer to a PUT.
+pub(super) fn put_refused() -> Problem {
+    let mut problem = Problem::method_not_allowed(&Method::PUT, "GET,HEAD,POST,PATCH,DELETE");
+    problem.detail +=
+        r#"; a typed bucket takes commands: POST {"commands": [{"op": "set", "value": "…"}]}"#;
+    problem
+}
+
+pub(super) async fn get(
+    state: &HttpState,
+    name: ObjectName,
+    options: Options,
+    extras: RequestExtras,
+) -> Result<Response<Body>, Problem> {
+    let mut update = Update::new(name, vec![Command::Read], RequestId(0));
+    update.options = options;
+    let (updated, quorum) = run(state, update, extras).await?;
+    let response = match &updated.outcomes[..] {
+        [Outcome::Snapshot(Some(snapshot))] => {
+            with_deadline(json(state, &SnapshotBody::new(snapshot))?, snapshot.expires_at)
+        }
+        [Outcome::Snapshot(None)] => no_such_object().into_response(),
+        _ => return Err(unexpected(Reply::Updated(updated))),
+    };
+    Ok(with_headers(response, &updated, quorum))
+}
+
+/// Lengthens the life of a value, as the renewal of a plain object does.
+pub(super) async fn renew(
+    state: &HttpState,
+    name: ObjectName,
+    expiry: Expiry,
+    options: Options,
+    extras: RequestExtras,
+) -> Result<Response<Body>, Problem> {
+    let lengthen = Command::Expire { expiry, only_if: None, comparison: Some(Comparison::Greater) };
+    let mut update = Update::new(name, vec![lengthen, Command::Describe], random_request_id()?);
+    update.options = options;
+    let (updated, quorum) = run(state, update, extras).await?;
+    let [_, Outcome::Summary(Some(summary))] = updated.outcomes[..] else {
+        return Err(no_such_object());
+    };
+    Ok(with_headers(with_deadline(no_content(), summary.expires_at), &updated, quorum))
+}
+
+pub(super) async fn delete(
+    state: &HttpState,
+    target: MutationTarget,
+) -> Result<Response<Body>, Problem> {
+    let (update, extras) = update_of(target, vec![Command::Delete])?;
+    let (updated, quorum) = run(state, update, extras).await?;
+    Ok(with_headers(no_content(), &updated, quorum))
+}
+
+async fn receive_commands(
+    state: &HttpState,
+    request: Request<Body>,
+) -> Result<Vec<Command>, Problem> {
+    let bytes_max = 2 * state.facts.limits.value_bytes_max + BODY_MARGIN_BYTES;
+    let _memory = state.door.reserve_body(body::expected_bytes(request.body(), bytes_max))?;
+    let bytes = body::receive(state, request, bytes_max).await?;
+    if dynamo_text::decode(&bytes).is_ok_and(|text| count_commas(&text) >= JSON_VALUES_MAX) {
+        let detail = format!("the body has over {JSON_VALUES_MAX} values; send several requests");
+        return Err(Problem::new(ProblemKind::ValueTooLarge, detail));
+    }
+    let commands = body::parse_json(&bytes).and_then(UpdateBody::decode);
+    commands.map_err(|detail| Problem::new(ProblemKind::InvalidCommand, detail))
+}
+
+/// Counts the commas outside of strings.
+fn count_commas(json: &str) -> usize {
+    let (mut commas, mut in_string, mut bytes) = (0, false, json.bytes());
+    while let Some(byte) = bytes.next() {
+        match byte {
+            b'\\' => _ = bytes.next(),
+            b'"' => in_string = !in_string,
+            b',' if !in_string => commas += 1,
+            _ => {}
+        }
+    }
+    commas
+}
+
+fn update_of(
+    target: MutationTarget,
+    commands: Vec<Command>,
+) -> Result<(Update, RequestExtras), Problem> {
+    let MutationTarget { name, contexts, request, retry, options, extras } = target;
+    if !contexts.is_empty() {
+        let detail = "typed values merge by themselves; leave out Dynamo-Context";
+        return Err(Problem::new(ProblemKind::InvalidContext, detail));
+    }
+    if extras.expiry.is_some() {
+        let detail = "a typed value takes its expiry from a command, such as `expire`";
+        return Err(Problem::new(ProblemKind::InvalidParameter, detail));
+    }
+    let mut update = Update::new(name, commands, request);
+    (update.retry, update.atomic, update.options) = (retry && !update.is_read(), true, options);
+    Ok((update, extras))
+}
+
+/// Asks the node. A command that fails is a problem, because it keeps the others from taking effect.
+async fn run(
+    state: &HttpState,
+    update: Update,
+    extras: RequestExtras,
+) -> Result<(Updated, QuorumMet), Problem> {
+    let (is_retry, changes) = (update.retry, !update.is_read());
+    let (reply, extras) = state.ask(StoreRequest::Update(update).with(extras)).await?.into_parts();
+    let updated = match reply {
+        Reply::Updated(updated) => updated,
+        other if changes && state.settings.distinct_zones => {
+            return Err(unexpected(other).counted_by_zone());
+        }
+        other => return Err(unexpected(other)),
+    };
+    let Some((index, error)) = updated.first_failure() else { return Ok((updated, extras.quorum)) };
+    let kind = match error {
+        CommandError::Unavailable if is_retry => ProblemKind::OutcomeUnknown,
+        CommandError::Unavailable => ProblemKind::NotEnoughReplicas,
+        CommandError::TooLarge | CommandError::ResultTooLarge => ProblemKind::ValueTooLarge,
+        CommandError::Postponed => {
+            let detail = "the results together are too large; send fewer commands at once";
+            return Err(Problem::new(ProblemKind::ValueTooLarge, detail));
+        }
+        _ => ProblemKind::CommandRefused,
+    };
+    Err(Problem::new(kind, format!("commands[{index}]: {error}")))
+}
+
+fn json(state: &HttpState, body: &impl Serialize) -> Result<Response<Body>, NoRoom> {
+    let bytes = serde_json::to_vec(body).expect("strings and finite numbers can be written");
+    // Give spare capacity back, because a response counts by its length.
+    let bytes = Bytes::from(bytes.into_boxed_slice());
+    Ok(json_response(state.door.reserve_reply(bytes.len())?.tie_to(bytes).into()))
+}
+
+fn no_content() -> Response<Body> {
+    let mut response = Response::new(Body::empty());
+    *response.status_mut() = StatusCode::NO_CONTENT;
+    response
+}
+
+fn with_deadline(mut response: Response<Body>, expires_at: Option<WallTime>) -> Response<Body> {
+    response.headers_mut().extend(expires_at.map(expiry_header));
+    response
+}
+
+fn with_headers(
+    mut response: Response<Body>,
+    updated: &Updated,
+    quorum: QuorumMet,
+) -> Response<Body> {
+    if let Some(receipt) = updated.receipt {
+        response.headers_mut().insert(RECEIPT, receipt_value(receipt, quorum));
+    }
+    if quorum != QuorumMet::Regular {
+        response.headers_mut().insert(QUORUM, HeaderValue::from_static(quorum.name()));
+    }
+    response
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn commas_in_strings_do_not_count() {
+        assert_eq!(count_commas(r#"["a,b", "\",", "\\", 1]"#), 3);
+    }
+}

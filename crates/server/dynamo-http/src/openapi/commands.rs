@@ -1,0 +1,43 @@
+//! Makes the derived schemas of commands as strict as their parser.
+
+use utoipa::openapi::schema::{AdditionalProperties, ArrayItems};
+use utoipa::openapi::{Components, RefOr, Schema};
+
+use super::parameters::EXPIRES_AT;
+
+/// The schemas of `dynamo_json::typed` that have variants with fields, or pairs.
+const LOOSE: [&str; 4] = ["Command", "TextOrBytes", "Fields", "Scores"];
+
+/// Forbids unknown fields, short pairs, and an `expires_at` that is no time.
+pub(super) fn tighten(components: &mut Components) {
+    for name in LOOSE {
+        tighten_part(components.schemas.get_mut(name).expect("the body with commands uses it"));
+    }
+}
+
+fn tighten_part(part: &mut RefOr<Schema>) {
+    if let RefOr::T(schema) = part {
+        tighten_schema(schema);
+    }
+}
+
+fn tighten_schema(schema: &mut Schema) {
+    match schema {
+        Schema::OneOf(variants) => variants.items.iter_mut().for_each(tighten_part),
+        Schema::Object(object) if !object.properties.is_empty() => {
+            object.additional_properties = Some(AdditionalProperties::FreeForm(false).into());
+            if let Some(RefOr::T(Schema::Object(moment))) = object.properties.get_mut("expires_at")
+            {
+                moment.pattern = Some(EXPIRES_AT.to_owned());
+            }
+        }
+        Schema::Array(array) => match &mut array.items {
+            ArrayItems::RefOrSchema(element) => tighten_part(element),
+            ArrayItems::False => {
+                array.min_items = Some(array.prefix_items.len());
+                array.prefix_items.iter_mut().for_each(tighten_schema);
+            }
+        },
+        _ => {}
+    }
+}
