@@ -212,6 +212,8 @@ pub struct Evidence {
     /// Keys whose values expire during the run, with how long they live. At the end of the run all
     /// of them have expired, unless they were renewed. Values of other keys must not expire.
     pub times_to_live: BTreeMap<KeyIndex, Duration>,
+    /// The histories of typed values.
+    pub typed_keys: Vec<crate::typed::TypedKey>,
     /// Renewals that were acknowledged.
     pub renewals: Vec<Renewal>,
     /// Values with an expiry that replicas have removed.

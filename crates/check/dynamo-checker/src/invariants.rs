@@ -12,6 +12,7 @@
 //! | a dot names one version | [`no_dot_twice`] |
 //! | a deleted value stays deleted | [`deleted_stays_deleted`] |
 //! | no renewed value expires early | [`renewed_values_last`] |
+//! | typed values merge as specified, and lose no update | [`typed_values_merge`] |
 //! | a site reads its own writes | [`local_reads_see_local_writes`] |
 //! | a healed cluster serves every request | [`healed_cluster_serves`] |
 //! | a fallback removes a hint only when its target has the data | [`hints_are_handed_over`] |
@@ -40,6 +41,7 @@ pub mod one_version_per_put;
 pub mod renewed_values_last;
 pub mod replicas_converge;
 pub mod siblings_bounded;
+pub mod typed_values_merge;
 
 /// How many lines [`Violation::describe`] shows from the beginning of a key's history, and how many
 /// from its end.
@@ -104,8 +106,9 @@ impl fmt::Debug for Invariant {
 }
 
 /// All invariants, in the order in which a run checks them.
-pub const ALL: [Invariant; 14] = [
+pub const ALL: [Invariant; 15] = [
     Invariant { name: no_dot_twice::NAME, check: no_dot_twice::check },
+    Invariant { name: typed_values_merge::NAME, check: typed_values_merge::check },
     Invariant { name: no_invention::NAME, check: no_invention::check },
     Invariant { name: failed_means_not_applied::NAME, check: failed_means_not_applied::check },
     Invariant { name: one_version_per_put::NAME, check: one_version_per_put::check },

@@ -11,6 +11,7 @@
 //! # Map, in reading order
 //! - [`value`]: what clients write. [`history`]: what clients asked and were told.
 //! - [`causality`]: the true order of the writes. [`evidence`]: all that the checks may look at.
+//! - [`typed`]: the history of a typed value.
 //! - [`invariants`]: what must hold, one file per promise.
 //!
 //! # What it does not do
@@ -21,4 +22,5 @@ pub mod causality;
 pub mod evidence;
 pub mod history;
 pub mod invariants;
+pub mod typed;
 pub mod value;

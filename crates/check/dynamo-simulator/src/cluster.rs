@@ -19,6 +19,7 @@ mod renewals;
 mod sites;
 mod snapshots;
 mod turn;
+mod typed;
 
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -291,6 +292,7 @@ impl Cluster {
         self.start_all();
         self.advance_to(Instant(2_000_000_000));
         self.declare_buckets();
+        self.declare_typed_keys();
         let ends = self.now + self.options.duration;
         self.begin_storm();
         self.advance_to(ends);

@@ -158,6 +158,12 @@ markers! {
     RepairedAfterHealing = "repair after healing", at_least 100;
     /// A message went through its encoding and came out equal.
     Encoded = "message encoded and decoded", at_least 1000;
+    /// Commands for a typed value were answered.
+    Updated = "update", at_least 10000;
+    /// A repeated update was answered without running again.
+    UpdateRecognised = "update recognised", at_least 50;
+    /// Commands ran on concurrent versions of a typed value.
+    StatesMerged = "states merged", at_least 100;
     /// A listing was answered.
     Listed = "listing", at_least 200;
     /// Requests were refused for overload.

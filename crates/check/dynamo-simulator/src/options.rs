@@ -131,6 +131,8 @@ pub struct WorkloadKnobs {
     pub large_per_mille: u32,
     /// Operations in a thousand that renew a value, if values expire.
     pub renewals_per_mille: u32,
+    /// Operations in a thousand that send commands for a typed value.
+    pub updates_per_mille: u32,
 }
 
 /// Values that expire, and one node whose wall clock is wrong during the whole run.
@@ -281,6 +283,7 @@ impl SeedOptions {
                 keys_per_bucket: u16::try_from(random.between(1, 5)).expect("small"),
                 large_per_mille: large.per_mille,
                 renewals_per_mille: 150,
+                updates_per_mille: 0,
             },
             faults,
             fault_pause_max: milliseconds(random.magnitude(400, 6_400)),

@@ -32,13 +32,15 @@ pub enum Theme {
     Sites,
     /// Most operations renew values, which would otherwise expire during a cut. Members may change.
     Renewals,
+    /// Most operations are commands for typed values, in one site or in several.
+    TypedValues,
 }
 
 /// Themes take turns, so that a small batch has each. The other seeds of a round have none.
 const SEEDS_PER_ROUND: u64 = 16;
 
 impl Theme {
-    const ALL: [Self; 10] = [
+    const ALL: [Self; 11] = [
         Self::TinyCluster,
         Self::ManyReplicas,
         Self::TwoLostDisks,
@@ -49,6 +51,7 @@ impl Theme {
         Self::OlderDisk,
         Self::Sites,
         Self::Renewals,
+        Self::TypedValues,
     ];
 
     pub(crate) fn of_seed(seed: u64) -> Option<Self> {
@@ -126,6 +129,34 @@ impl Theme {
                     .faults
                     .retain(|fault| !matches!(fault, Fault::PowerCut | Fault::PowerCutAll));
                 options.faults.extend([Fault::Isolate, Fault::Isolate, Fault::SplitGroups]);
+            }
+            Self::TypedValues => {
+                if random.chance(350) {
+                    Self::Sites.arrange(options);
+                }
+                options.workload.updates_per_mille = 800;
+                (options.programs, options.expiry) = (Programs::New, None);
+                // Deadlines and the order of concurrent writes need clocks that roughly agree.
+                options.clock_offset_max = options.clock_offset_max.min(Duration::from_millis(100));
+                // The limits on damage to single rows know only plain keys.
+                let damage =
+                    [Fault::DamagedRow, Fault::DamagedHint, Fault::VanishedRow, Fault::DamagedMeta];
+                options
+                    .faults
+                    .retain(|fault| *fault != Fault::ClockJump && !damage.contains(fault));
+                options.faults.extend([Fault::Isolate, Fault::SplitGroups, Fault::Crash]);
+                // Settled points advance only between faults, and once in a round of anti-entropy.
+                options.fault_pause_max = Duration::from_secs(random.between(2, 16));
+                options.settling_period = options.settling_period.min(Duration::from_secs(2));
+                let timing = &mut options.timing;
+                timing.anti_entropy_interval =
+                    timing.anti_entropy_interval.min(Duration::from_millis(1_500));
+                timing.anti_entropy_pause =
+                    timing.anti_entropy_pause.min(Duration::from_millis(200));
+                timing.checkpoint_interval = Duration::from_millis(300);
+                // Only the scrub finds expired values, and it reads one partition at a time.
+                timing.background_interval = Duration::from_millis(50);
+                timing.scrub_interval = Duration::from_millis(20);
             }
             Self::RaisedQuorums => {
                 // A node that lost its disk applies the default quorums until it learns the

@@ -181,6 +181,13 @@ pub enum Goal {
     List,
     /// Let the value of this key live longer.
     Renew(KeyIndex),
+    /// Run commands on a typed value.
+    Update {
+        /// The key's place among the typed keys.
+        key: usize,
+        /// The update's id; none if it only reads.
+        request: Option<dynamo_types::RequestId>,
+    },
 }
 
 /// The state of an attempt.

@@ -16,7 +16,8 @@
 //! - `registers` keeps the configuration of every partition: which nodes replicate it, and the
 //!   stage of a change.
 //! - [`rows`] defines the rows on disk, byte by byte.
-//! - [`config`], [`event`], [`effect`] and [`counters`] form the interface to the shell.
+//! - [`config`], [`event`], [`effect`] and [`counters`] form the interface to the shell, and [`trace`]
+//!   that to a checker.
 #![no_std]
 
 extern crate alloc;
@@ -31,6 +32,7 @@ pub mod node;
 mod registers;
 mod replica;
 pub mod rows;
+pub mod trace;
 
 pub use config::{
     Announcement, MemberInfo, NodeConfig, Recovered, SETTLING_PERIOD_DEFAULT, Timing,

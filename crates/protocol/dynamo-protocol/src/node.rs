@@ -257,6 +257,17 @@ impl Node {
         self.settling.set_period(period);
     }
 
+    /// Makes the node keep a trace of what it does with typed values, for a checker. The trace grows
+    /// until the shell takes it with [`take_type_traces`](Self::take_type_traces).
+    pub fn trace_types(&mut self) {
+        self.base.replica.traces.get_or_insert_default();
+    }
+
+    /// The traces since the last call, oldest first.
+    pub fn take_type_traces(&mut self) -> Vec<crate::trace::TypeTrace> {
+        self.base.replica.traces.as_mut().map(core::mem::take).unwrap_or_default()
+    }
+
     /// Notes how long a new write waits for the disk of a member, which may be this node. Zero says
     /// that the disk keeps up. Any other delay expires after a second, so repeat it while it lasts.
     pub fn note_disk_delay(&mut self, now: Now, node: NodeId, delay: Duration) {

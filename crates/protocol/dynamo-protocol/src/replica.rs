@@ -200,6 +200,8 @@ pub(crate) struct Replica {
     collection: collection::Round,
     /// Partitions in which another replica still holds expired versions that this one has collected.
     lagging: BTreeSet<PartitionId>,
+    /// Kept only for a checker, which takes them after every turn.
+    pub(crate) traces: Option<Vec<crate::trace::TypeTrace>>,
     /// Buckets where the last write wins, as far as this node knows.
     last_write_wins: BTreeSet<Bucket>,
     /// Partitions that were incomplete at the start, until that is durably recorded.
@@ -256,6 +258,7 @@ impl Replica {
             dead_count: 0,
             collection: collection::Round::default(),
             lagging: BTreeSet::new(),
+            traces: None,
             last_write_wins: BTreeSet::new(),
             unrecorded: BTreeSet::new(),
             slots: BTreeMap::new(),

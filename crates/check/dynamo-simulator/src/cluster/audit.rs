@@ -90,6 +90,7 @@ impl Cluster {
         self.compare_listings();
         self.inspect_disks();
         self.write_everywhere();
+        self.audit_typed_keys();
     }
 
     fn read_repairs(&self) -> u64 {
@@ -316,6 +317,9 @@ impl Cluster {
                 .map(|(key, value)| (key.clone(), value.cloned()))
                 .collect();
             for (row, value) in rows {
+                if rows::is_of_typed_bucket(Column::Objects, &row) {
+                    continue;
+                }
                 let Some(key) = self.key_of_row.get(&row).copied() else {
                     self.evidence
                         .strays
@@ -347,8 +351,9 @@ impl Cluster {
         let mut on_disk: BTreeMap<PartitionId, (u64, u64)> = BTreeMap::new();
         for (row, value) in state.disk.rows(Column::Objects) {
             let stored = value.and_then(|value| StoredRecord::decode(value).ok());
-            if let (Some(key), Some(stored)) = (self.key_of_row.get(row), stored) {
-                let (records, bytes) = on_disk.entry(self.keys[usize::from(key.0)].2).or_default();
+            if let (Some((position, _)), Some(stored)) = (rows::parse_object_key(row), stored) {
+                let (records, bytes) =
+                    on_disk.entry(self.options.partitions.partition_of(position)).or_default();
                 *records += 1;
                 *bytes += (row.len() + stored.record.encoded_len()) as u64;
             }

@@ -6,6 +6,7 @@ use dynamo_checker::evidence::RefusedRetry;
 use dynamo_checker::history::{
     HostIndex, KeyIndex, Outcome, Read, Seen, Write, WriteId, WriteKind, seconds,
 };
+use dynamo_checker::typed::End;
 use dynamo_checker::value::{self, Provenance};
 use dynamo_messages::{
     Failure, Invalid, Mutation, ObjectReply, Options, Reply, Request, RequestExtras,
@@ -46,6 +47,9 @@ impl Cluster {
 
     pub(super) fn client_wakes(&mut self, client: usize) {
         if !self.clients_work || self.clients[client].current.is_some() {
+            return;
+        }
+        if self.begin_update(client) {
             return;
         }
         let key = self.draw_key(client);
@@ -222,7 +226,7 @@ impl Cluster {
         state.serial += 1;
         let serial = state.serial;
         let attempts_max = usize::try_from(state.random.between(1, 3)).expect("small");
-        let doubles = matches!(goal, Goal::Write(_))
+        let doubles = matches!(goal, Goal::Write(_) | Goal::Update { .. })
             && state.random.chance(self.options.workload.double_per_mille);
         state.current = Some(Operation {
             serial,
@@ -254,6 +258,11 @@ impl Cluster {
                 self.markers.hit(Marker::RetriedLate);
             }
         }
+        let is_retry = !operation.certainly_failed();
+        if let Request::Update(update) = &mut request {
+            update.retry = is_retry;
+        }
+        let goal = operation.goal.clone();
         operation.attempts.insert(attempt, Standing::Open);
         let serial = operation.serial;
         if let Goal::Write(id) = operation.goal {
@@ -263,6 +272,9 @@ impl Cluster {
         }
         if let Goal::Write(id) = operation.goal {
             self.observer.asked(now, id, host);
+        }
+        if let Some(update) = self.client_update(&goal) {
+            update.was_retried |= is_retry;
         }
         let scope =
             self.clients[client].current.as_ref().and_then(|current| self.scope_of(current));
@@ -451,6 +463,13 @@ impl Cluster {
                 let outcome = if certainly { Outcome::Failed } else { Outcome::Unknown };
                 self.conclude(id, outcome);
             }
+            Goal::Update { .. } if !certainly => self.operations.unknown += 1,
+            Goal::Update { .. } => {
+                self.operations.failed += 1;
+                if let Some(update) = self.client_update(&operation.goal) {
+                    update.end = End::Failed;
+                }
+            }
             Goal::Read { .. } | Goal::List | Goal::Renew(_) => self.operations.failed += 1,
         }
         self.schedule_next_operation(client);
@@ -520,6 +539,10 @@ impl Cluster {
                 }
                 let memory = self.clients[client].memory.entry(key).or_default();
                 memory.put = Some(Known { context, parents });
+                self.schedule_next_operation(client);
+            }
+            (goal @ Goal::Update { .. }, reply) => {
+                self.note_update_answered(host, &goal, reply);
                 self.schedule_next_operation(client);
             }
             (Goal::Renew(key), reply) => {

@@ -349,6 +349,7 @@ impl Cluster {
         match Node::new(config, &recovered, state.now(now), seed) {
             Ok(mut machine) => {
                 machine.set_settling_period(settling_period);
+                machine.trace_types();
                 if by_zone {
                     machine.count_copies_by_zone();
                 }

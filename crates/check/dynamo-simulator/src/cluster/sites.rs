@@ -43,7 +43,7 @@ impl Cluster {
                 Goal::Read { .. } => {
                     self.evidence.local_reads.insert(self.history.reads.len(), zone)
                 }
-                Goal::List | Goal::Renew(_) => None,
+                Goal::List | Goal::Renew(_) | Goal::Update { .. } => None,
             };
         }
     }

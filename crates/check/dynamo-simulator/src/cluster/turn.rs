@@ -77,6 +77,7 @@ impl Cluster {
                 machine.check_invariants();
             }
             effects.extend(core::iter::from_fn(|| machine.poll_effect()));
+            self.observe_types(host);
             if !self.do_effects(host, &mut effects, &mut events) {
                 return;
             }
@@ -383,7 +384,12 @@ impl Cluster {
             }
             Column::Meta => return None,
         };
-        let key = self.key_of_row.get(&object).copied()?;
+        let Some(key) = self.key_of_row.get(&object).copied() else {
+            if let (Column::Objects, Some(stored)) = (column, &stored) {
+                self.observe_typed_row(&object, &stored.record);
+            }
+            return None;
+        };
         let partition = self.keys[usize::from(key.0)].2;
         let Some(stored) = stored else {
             self.report_anomaly(format!("{host} stores a row that does not decode"));

@@ -199,6 +199,7 @@ fn calm(nodes: u8) -> SeedOptions {
             keys_per_bucket: 1,
             large_per_mille: 0,
             renewals_per_mille: 0,
+            updates_per_mille: 0,
         },
         faults: Vec::new(),
         fault_pause_max: Duration::ZERO,

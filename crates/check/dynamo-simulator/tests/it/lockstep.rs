@@ -29,6 +29,7 @@ pub(crate) mod sites;
 mod slow_disks;
 mod steering;
 pub(crate) mod stores;
+pub(crate) mod updates;
 mod version_skew;
 mod zones;
 

@@ -8,7 +8,7 @@ use dynamo_types::planted::{Finder, PlantedBug, plant};
 use crate::lockstep::revocations::*;
 use crate::lockstep::{bucket_removals::*, retry_histories::*, sites::*, stores::*};
 use crate::lockstep::{clock_histories::*, journal_histories::*, leaving::*, reports::*};
-use crate::lockstep::{renewals::*, settled_point::*};
+use crate::lockstep::{renewals::*, settled_point::*, updates::*};
 use crate::{collected::*, garbage_collection::*, hints::*, join_speed::*, large::*};
 use crate::{machine_faults::*, member_changes::*, operators::*, transfer_races::*, zones::*};
 
@@ -69,6 +69,12 @@ const PANICS_WITH: &[(PlantedBug, fn())] = &[
     (DistantRenewalIgnored, history_65_a_point_waits_for_a_fallback_with_a_renewal),
     (SettledPointNotAdopted, a_replica_whose_point_stalls_adopts_that_of_another),
     (RenewalCopiesValue, history_66_a_renewal_loses_against_a_concurrent_delete_or_put),
+    (RunContinuesBelowFloor, history_70_a_run_ends_at_a_store_that_failed),
+    (DeleteForgetsState, history_71_a_delete_remembers_the_members_that_it_removed),
+    (CollectsUnsettled, history_71_a_delete_remembers_the_members_that_it_removed),
+    (UpdateTrustsAnyRow, history_72_an_incomplete_copy_builds_on_no_deleted_member),
+    (GetIgnoresRequestId, history_73_a_slow_coordinator_does_not_repeat_its_successor),
+    (IncrementForwardedAgain, history_74_an_increment_in_doubt_is_not_forwarded_again),
     (AnyCopyIsLocal, r_and_w_apply_if_a_replica_of_the_site_stays_silent_or_refuses),
     (LocalAtCoordinator, history_61_a_put_that_another_site_coordinates_is_not_local),
     (DegradedDeleteTrustsHints, history_25_a_degraded_delete_needs_a_replica_and_a_get_only_a_hint),

@@ -17,6 +17,7 @@ use super::turns::{At, SlotTurn};
 use super::{CheckOrigin, CheckVerdict, Job, Place, Replica, ReplicaEffect, ReplyTo};
 use crate::counters::Counters;
 use crate::rows::JournalEntry;
+use crate::trace::TypeTrace;
 
 /// Dead records that are remembered by name, over all partitions, at about 200 bytes each plus the
 /// name. The sweep finds further ones later.
@@ -210,6 +211,11 @@ impl Replica {
         let before = held.stored.record.context().clone();
         if may_collect {
             counters.records_collected += 1;
+            if let Some(traces) = self.traces.as_mut().filter(|_| name.bucket.is_typed()) {
+                let (name, base) = (name.clone(), held.stored.record.dots().collect());
+                let settled = partition.settled.dots().clone();
+                traces.push(TypeTrace { name, base, settled, is_complete: true, run: None });
+            }
             *held = RowContent::default();
         } else if may_replace_lost
             && let Some(dot) =

@@ -4,19 +4,21 @@
 use alloc::sync::Arc;
 
 use dynamo_datatypes::{Command, Outcome, State, Writer};
-use dynamo_types::WallTime;
 use dynamo_types::limits::OBJECT_BYTES_MAX;
 use dynamo_types::planted::{PlantedBug, planted};
+use dynamo_types::{ObjectName, WallTime};
 use dynamo_versioning::{Content, Dot, DotMint, Record};
 
 use super::collection::collected_of;
 use super::slot::{Place, RowContent};
 use super::turns::At;
 use super::{LocalPut, PutRefusal, Replica, ReplicaEffect};
+use crate::trace::{CommandRun, TypeTrace};
 
 /// An update that this node coordinates.
 #[derive(Debug, Clone)]
 pub(crate) struct LocalUpdate {
+    pub(crate) name: ObjectName,
     pub(crate) commands: Arc<[Command]>,
     /// What the commands and the record hold in memory.
     pub(crate) bytes: usize,
@@ -73,6 +75,18 @@ impl Replica {
             job.put.context = base.context().clone();
             job.put.context.subtract(&history);
             job.put.context_hlc = base.hlc_max();
+        }
+        if let Some(traces) = &mut self.traces {
+            let run = CommandRun {
+                request: Some(job.put.request),
+                commands: update.commands.to_vec(),
+                now: update.now,
+                outcomes: applied.outcomes.clone(),
+                version: makes_version.then_some((dot, timestamp, state)),
+            };
+            let settled = self.partitions.get_mut(at.partition).settled.dots().clone();
+            let (name, base) = (update.name, base.dots().collect());
+            traces.push(TypeTrace { name, base, settled, is_complete, run: Some(run) });
         }
         let (operation, outcomes) = (job.operation, applied.outcomes);
         self.effects.push_back(ReplicaEffect::CommandsRan { operation, outcomes, makes_version });

@@ -211,7 +211,7 @@ impl Requests<'_> {
                         self.succeed(origin, reply, get.quorum_met());
                     }
                     Some(GetPurpose::Commands(origin, commands)) => {
-                        self.answer_commands(origin, &commands, &record, get.quorum_met());
+                        self.answer_commands(origin, commands, &record, &get);
                     }
                     Some(GetPurpose::Update(intent)) => {
                         self.update_after_read(*intent, record, &get)

@@ -178,7 +178,10 @@ impl Requests<'_> {
             deadline: intent.deadline,
             siblings_max: self.base.config.limits.siblings_max,
             format: self.membership.format(),
-            update: intent.commands.as_deref().map(|commands| self.local_update(commands)),
+            update: intent
+                .commands
+                .as_deref()
+                .map(|commands| self.local_update(&intent.name, commands)),
         };
         let name = intent.name.clone();
         self.keep(id, Operation::Minting(Minting { intent, place, register }));

@@ -28,6 +28,7 @@ use super::{Origin, Requests, enough};
 use crate::event::ClientId;
 use crate::machines::base::invalid;
 use crate::replica::LocalUpdate;
+use crate::trace::{CommandRun, TypeTrace};
 
 /// What an update adds to a put.
 #[derive(Debug)]
@@ -219,8 +220,9 @@ impl Requests<'_> {
         self.mint(intent);
     }
 
-    pub(super) fn local_update(&self, commands: &Commands) -> Box<LocalUpdate> {
+    pub(super) fn local_update(&self, name: &ObjectName, commands: &Commands) -> Box<LocalUpdate> {
         Box::new(LocalUpdate {
+            name: name.clone(),
             commands: Arc::clone(&commands.list),
             bytes: commands.size + commands.read.value_bytes(),
             atomic: commands.atomic,
@@ -266,17 +268,25 @@ impl Requests<'_> {
         Ok(())
     }
 
+    /// Answers commands that only read, from what their get has found.
     pub(super) fn answer_commands(
         &mut self,
         origin: Origin,
-        commands: &[Command],
+        commands: Vec<Command>,
         record: &Record,
-        met: QuorumMet,
+        get: &GetOperation,
     ) {
-        match self.read_commands(commands, record) {
-            Ok(outcomes) => self.succeed(origin, Reply::Updated(Updated::new(outcomes, None)), met),
-            Err(failure) => self.fail(origin, failure),
+        let outcomes = match self.read_commands(&commands, record) {
+            Ok(outcomes) => outcomes,
+            Err(failure) => return self.fail(origin, failure),
+        };
+        if let Some(traces) = &mut self.base.replica.traces {
+            let (now, outcomes) = (self.time.cluster_time().likely, outcomes.clone());
+            let run = Some(CommandRun { request: None, commands, now, outcomes, version: None });
+            let (name, base) = (get.query.name.clone(), record.dots().collect());
+            traces.push(TypeTrace { name, base, settled: DotSet::new(), is_complete: false, run });
         }
+        self.succeed(origin, Reply::Updated(Updated::new(outcomes, None)), get.quorum_met());
     }
 
     fn read_commands(

@@ -1,0 +1,369 @@
+//! Typed values merge as specified, and lose no update.
+//!
+//! 1. Every outcome, every new version and every row of a replica matches the specification for the
+//!    updates that it knows.
+//! 2. After healing, all replicas show what the surviving updates specify. Every acknowledged update
+//!    is among them, and no failed one. An increment is there once, unless its client sent it again.
+//! 3. No removed item returns: a complete copy shows the same with and without the updates that some
+//!    replica has collected.
+//!
+//! One exemption holds for a difference from the specification. A node has relied on a settled
+//! version, and a concurrent one reached its first replica more than a settling period later: a very
+//! late hint can undo a removal.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use dynamo_datatypes::specification::{Effect, Specification};
+use dynamo_datatypes::{Command, CommandError, Outcome, State};
+use dynamo_types::{ActorId, Instant, RequestId, WallTime};
+use dynamo_versioning::{Dot, DotSet, Hlc};
+
+use super::Violation;
+use crate::evidence::Evidence;
+use crate::history::seconds;
+use crate::typed::{ClientUpdate, End, Run, Step, TypedKey};
+
+/// The name of this invariant.
+pub const NAME: &str = "typed_values_merge";
+
+/// Updates, by their places in [`Replay::versions`].
+type Known = BTreeSet<usize>;
+
+/// Checks all typed keys. Returns how many outcomes, rows and updates it has judged.
+///
+/// # Errors
+/// The first difference.
+pub fn check(evidence: &Evidence) -> Result<u64, Violation> {
+    let mut checked = 0;
+    for key in &evidence.typed_keys {
+        let mut replay = Replay::new(key);
+        let difference = replay.compare_with_specification().err();
+        let finding = match difference {
+            Some(_) if replay.has_late_version() => continue,
+            Some(difference) => Some(difference),
+            None => replay.judge_updates(evidence.lost_disks.len()).err(),
+        };
+        if let Some(finding) = finding {
+            return Err(Violation {
+                invariant: NAME,
+                key: None,
+                detail: format!("{}: {finding}", key.name),
+            });
+        }
+        checked += replay.checked;
+    }
+    Ok(checked)
+}
+
+struct Version<'a> {
+    dot: Dot,
+    request: Option<RequestId>,
+    state: &'a State,
+    effect: Effect,
+    /// The version itself, and all that it was built on.
+    known: Known,
+    /// What replicas had collected when a complete copy made it.
+    collected: Known,
+}
+
+struct Replay<'a> {
+    key: &'a TypedKey,
+    versions: Vec<Version<'a>>,
+    places: BTreeMap<Dot, usize>,
+    collected: Known,
+    /// Each step that relied on settled versions: those versions, and all that the step knew.
+    reliances: Vec<(&'a DotSet, Known)>,
+    checked: u64,
+}
+
+impl<'a> Replay<'a> {
+    fn new(key: &'a TypedKey) -> Self {
+        let (versions, places, collected, reliances) = Default::default();
+        Self { key, versions, places, collected, reliances, checked: 0 }
+    }
+
+    fn compare_with_specification(&mut self) -> Result<(), String> {
+        // All steps are replayed even after a difference, because the exemption looks at them.
+        let mut first = Ok(());
+        for step in &self.key.steps {
+            let result = self.replay(step).map_err(|why| format!("at {}, {why}", seconds(step.at)));
+            first = first.and(result);
+        }
+        first?;
+        let merges: BTreeSet<_> =
+            self.key.rows.iter().map(|(_, row)| row).filter(|row| row.len() > 1).collect();
+        for row in merges {
+            let newest = row.iter().filter_map(|dot| self.time_of(*dot)).max();
+            self.compare("a row", row, &self.known_by(row), newest.unwrap_or(WallTime(0)))?;
+        }
+        let Some((now, rows)) = &self.key.healed else { return Ok(()) };
+        let surviving = self.surviving();
+        rows.iter().try_for_each(|row| self.compare("a healed replica", row, &surviving, *now))
+    }
+
+    fn replay(&mut self, step: &'a Step) -> Result<(), String> {
+        let known = self.known_by(&step.base);
+        let collected = if step.is_complete { self.collected.clone() } else { Known::new() };
+        if !step.settled.is_empty() {
+            self.reliances.push((&step.settled, &known | &collected));
+        }
+        let Some(run) = &step.run else {
+            self.collected.extend(known);
+            return Ok(());
+        };
+        let mut result = Ok(());
+        if !collected.is_subset(&known) {
+            result = self.compare("a complete copy", &step.base, &(&known | &collected), run.now);
+        }
+        let (commands, outcomes) = available(run, step.is_complete);
+        let unused = (Dot::new(ActorId(0), 0), Hlc(u64::MAX));
+        let (dot, timestamp) = run.version.as_ref().map_or(unused, |(dot, hlc, _)| (*dot, *hlc));
+        let (wanted, effect) = self.specified(&known).update(dot, timestamp, run.now, &commands);
+        self.checked += 1;
+        if outcomes != wanted {
+            let base = &step.base;
+            result = result
+                .and(Err(format!("{commands:?} on {base:?} give {outcomes:?}, not {wanted:?}")));
+        }
+        if let Some((_, _, state)) = &run.version {
+            let mut known = known;
+            known.insert(self.versions.len());
+            self.places.insert(dot, self.versions.len());
+            let request = run.request;
+            self.versions.push(Version {
+                dot,
+                request,
+                state,
+                effect,
+                known: known.clone(),
+                collected,
+            });
+            result = result.and(self.compare("a new version", &[dot], &known, run.now));
+        }
+        result
+    }
+
+    /// Compares the merge of some versions with the specification for the `known` updates.
+    fn compare(
+        &mut self,
+        what: &str,
+        dots: &[Dot],
+        known: &Known,
+        now: WallTime,
+    ) -> Result<(), String> {
+        let mut state = State::default();
+        for dot in dots {
+            let place = self.places.get(dot).ok_or_else(|| format!("no node has made {dot}"))?;
+            state.merge(self.versions[*place].state);
+        }
+        let found = state.read(now, &[Command::Read]);
+        let wanted = [Outcome::Snapshot(self.specified(known).snapshot(now))];
+        self.checked += 1;
+        if found == wanted {
+            Ok(())
+        } else {
+            Err(format!("{what} with {dots:?} shows {found:?}, not {wanted:?}"))
+        }
+    }
+
+    fn judge_updates(&mut self, lost_disks: usize) -> Result<(), String> {
+        if self.key.healed.is_none() {
+            return Ok(());
+        }
+        let surviving = self.surviving();
+        for (request, ClientUpdate { is_idempotent, was_retried, end }) in &self.key.updates {
+            let is_own = |place: &&usize| self.versions[**place].request == Some(*request);
+            let versions = surviving.iter().filter(is_own).count();
+            let finding = match end {
+                _ if versions > 1 && !is_idempotent && !was_retried => "counts twice",
+                End::Failed if versions > 0 => "has failed, but counts",
+                End::Answered(answer)
+                    if !answer.is_repeat && !self.has_given(*request, &answer.outcomes) =>
+                {
+                    "was answered with outcomes that no node has computed"
+                }
+                // Each lost disk may cost one copy.
+                End::Answered(answer)
+                    if versions == 0
+                        && answer
+                            .receipt
+                            .is_some_and(|receipt| usize::from(receipt.synced) > lost_disks) =>
+                {
+                    "was acknowledged, but is lost"
+                }
+                End::Answered(_) | End::Failed | End::Unknown => {
+                    self.checked += 1;
+                    continue;
+                }
+            };
+            return Err(format!("the update {request} {finding}"));
+        }
+        Ok(())
+    }
+
+    fn has_given(&self, request: RequestId, outcomes: &[Outcome]) -> bool {
+        self.runs().any(|run| run.request == Some(request) && run.outcomes == outcomes)
+    }
+
+    /// Whether a version missed the wait of a settled point that a node has relied on.
+    fn has_late_version(&self) -> bool {
+        let mut arrivals: BTreeMap<usize, Instant> = BTreeMap::new();
+        for (at, row) in &self.key.rows {
+            self.known_by(row)
+                .into_iter()
+                .for_each(|place| _ = arrivals.entry(place).or_insert(*at));
+        }
+        let is_late_for = |place: usize, settled: usize| {
+            let version = &self.versions[place];
+            let due = arrivals.get(&settled).map(|at| *at + self.key.settling_period);
+            !version.known.contains(&settled)
+                && !version.collected.contains(&settled)
+                && due.is_some_and(|due| arrivals.get(&place).is_none_or(|at| *at > due))
+                && self.is_used(place, &arrivals)
+        };
+        self.reliances.iter().any(|(dots, known)| {
+            let settled = || known.iter().filter(|place| dots.contains(self.versions[**place].dot));
+            let mut unknown = (0..self.versions.len()).filter(|place| !known.contains(place));
+            unknown.any(|place| settled().any(|settled| is_late_for(place, *settled)))
+        })
+    }
+
+    /// Whether a version has reached a replica, or any step. A lost one can change nothing.
+    fn is_used(&self, place: usize, arrivals: &BTreeMap<usize, Instant>) -> bool {
+        let dot = self.versions[place].dot;
+        arrivals.contains_key(&place) || self.key.steps.iter().any(|step| step.base.contains(&dot))
+    }
+
+    /// The updates that replicas hold after healing, or have collected.
+    fn surviving(&self) -> Known {
+        let rows = self.key.healed.iter().flat_map(|(_, rows)| rows);
+        rows.fold(self.collected.clone(), |all, row| &all | &self.known_by(row))
+    }
+
+    fn known_by(&self, dots: &[Dot]) -> Known {
+        let places = dots.iter().filter_map(|dot| self.places.get(dot));
+        places.flat_map(|place| &self.versions[*place].known).copied().collect()
+    }
+
+    fn specified(&self, known: &Known) -> Specification {
+        Specification::after(known.iter().map(|place| &self.versions[*place].effect))
+    }
+
+    fn time_of(&self, dot: Dot) -> Option<WallTime> {
+        let has_made = |run: &&Run| run.version.as_ref().is_some_and(|version| version.0 == dot);
+        self.runs().find(has_made).map(|run| run.now)
+    }
+
+    fn runs(&self) -> impl Iterator<Item = &'a Run> {
+        self.key.steps.iter().filter_map(|step| step.run.as_ref())
+    }
+}
+
+/// The commands with their outcomes, except those that a node without a complete copy has refused.
+fn available(run: &Run, is_complete: bool) -> (Vec<Command>, Vec<Outcome>) {
+    let pairs = run.commands.iter().cloned().zip(run.outcomes.iter().cloned());
+    pairs
+        .filter(|(_, outcome)| {
+            is_complete || *outcome != Outcome::Failed(CommandError::Unavailable)
+        })
+        .unzip()
+}
+
+#[cfg(test)]
+mod tests {
+    use core::time::Duration;
+
+    use dynamo_datatypes::Writer;
+    use dynamo_messages::{Receipt, Updated};
+    use dynamo_types::{Bucket, Key, ObjectName};
+
+    use super::*;
+
+    fn at(second: u64) -> Instant {
+        Duration::from_secs(second).into()
+    }
+
+    fn dot(number: u64) -> Dot {
+        Dot::new(ActorId(number), 1)
+    }
+
+    fn add(member: &'static str) -> Command {
+        Command::AddMembers { members: vec![member.into()] }
+    }
+
+    fn key() -> TypedKey {
+        let name = ObjectName { bucket: Bucket::redis(0), key: Key::new("k").unwrap() };
+        TypedKey::new(name, Duration::from_secs(10))
+    }
+
+    /// Makes version `number` from version `base`. It is acknowledged, and stored at `second`.
+    fn update(key: &mut TypedKey, number: u64, base: Option<u64>, command: Command, second: u64) {
+        let versions = key.steps.iter().filter_map(|step| step.run.as_ref()?.version.clone());
+        let parent = versions.into_iter().find(|version| Some(version.0) == base.map(dot));
+        let mut state = parent.map(|version| version.2).unwrap_or_default();
+        let (request, now, commands) = (RequestId(number.into()), WallTime(1), vec![command]);
+        let outcomes = state.update(Writer::new(dot(number), Hlc(number), now), &commands).outcomes;
+        let answer =
+            Updated::new(outcomes.clone(), Some(Receipt { synced: 2, ..Receipt::default() }));
+        let is_idempotent = commands[0].is_idempotent();
+        key.updates.insert(
+            request,
+            ClientUpdate { is_idempotent, was_retried: false, end: End::Answered(answer) },
+        );
+        let version = Some((dot(number), Hlc(number), state));
+        let run = Some(Run { request: Some(request), commands, now, outcomes, version });
+        let base = base.map(dot).into_iter().collect();
+        key.steps.push(Step { at: at(0), base, settled: DotSet::new(), is_complete: true, run });
+        key.rows.push((at(second), vec![dot(number)]));
+    }
+
+    fn verdict(mut key: TypedKey, healed: &[u64]) -> Result<u64, String> {
+        key.healed = Some((WallTime(1), vec![healed.iter().copied().map(dot).collect()]));
+        check(&Evidence { typed_keys: vec![key], ..Evidence::default() })
+            .map_err(|found| found.detail)
+    }
+
+    fn two_increments() -> TypedKey {
+        let mut key = key();
+        (1..=2).for_each(|number| update(&mut key, number, None, Command::Increment { by: 1 }, 1));
+        key
+    }
+
+    #[test]
+    fn every_acknowledged_update_counts_once_and_no_failed_one() {
+        assert!(verdict(two_increments(), &[1, 2]).unwrap() > 0);
+        assert!(verdict(two_increments(), &[1]).unwrap_err().contains("is lost"));
+        let mut failed = two_increments();
+        failed.updates.get_mut(&RequestId(2)).unwrap().end = End::Failed;
+        assert!(verdict(failed, &[1, 2]).unwrap_err().contains("has failed"));
+        let mut twice = two_increments();
+        twice.steps[1].run.as_mut().unwrap().request = Some(RequestId(1));
+        assert!(verdict(twice, &[1, 2]).unwrap_err().contains("counts twice"));
+    }
+
+    #[test]
+    fn a_wrong_outcome_is_found() {
+        let mut key = two_increments();
+        key.steps[0].run.as_mut().unwrap().outcomes = vec![Outcome::Integer(2)];
+        assert!(verdict(key, &[1, 2]).unwrap_err().contains("not [Integer(1)]"));
+    }
+
+    #[test]
+    fn a_removed_member_may_return_only_with_a_version_that_missed_the_settling_period() {
+        for (second, is_excused) in [(11, false), (13, true)] {
+            let mut key = key();
+            update(&mut key, 1, None, add("a"), 1);
+            update(&mut key, 2, Some(1), Command::Delete, 2);
+            update(&mut key, 3, Some(1), add("b"), second);
+            let settled = [1, 2].map(dot).into_iter().collect();
+            key.steps.push(Step {
+                at: at(12),
+                base: vec![dot(2)],
+                settled,
+                is_complete: true,
+                run: None,
+            });
+            assert_eq!(verdict(key, &[3]).is_ok(), is_excused);
+        }
+    }
+}

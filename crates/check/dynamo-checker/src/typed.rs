@@ -1,0 +1,87 @@
+//! The history of a typed value: what clients asked, and what each node saw when it ran commands.
+
+use core::time::Duration;
+use std::collections::BTreeMap;
+
+use dynamo_datatypes::{Command, Outcome, State};
+use dynamo_messages::Updated;
+use dynamo_types::{Instant, ObjectName, RequestId, WallTime};
+use dynamo_versioning::{Dot, DotSet, Hlc};
+
+/// All that is known of one key in a typed bucket.
+#[derive(Debug, Clone)]
+pub struct TypedKey {
+    /// The key.
+    pub name: ObjectName,
+    /// The nodes' settling period.
+    pub settling_period: Duration,
+    /// The clients' updates that write.
+    pub updates: BTreeMap<RequestId, ClientUpdate>,
+    /// What the nodes have done, in order.
+    pub steps: Vec<Step>,
+    /// The versions in each row that a replica has stored, in order, with the time.
+    pub rows: Vec<(Instant, Vec<Dot>)>,
+    /// What a right clock showed after healing, and the versions that each replica held then.
+    pub healed: Option<(WallTime, Vec<Vec<Dot>>)>,
+}
+
+impl TypedKey {
+    /// The history of a key that nobody has used.
+    #[must_use]
+    pub fn new(name: ObjectName, settling_period: Duration) -> Self {
+        let (updates, steps, rows) = Default::default();
+        Self { name, settling_period, updates, steps, rows, healed: None }
+    }
+}
+
+/// An update as its client saw it.
+#[derive(Debug, Clone)]
+pub struct ClientUpdate {
+    /// Whether running its commands twice does no harm.
+    pub is_idempotent: bool,
+    /// Whether the client has sent it again while an attempt was in doubt.
+    pub was_retried: bool,
+    /// How it ended.
+    pub end: End,
+}
+
+/// What a client has learned of an update.
+#[derive(Debug, Clone)]
+pub enum End {
+    /// Nothing.
+    Unknown,
+    /// All attempts have failed for certain.
+    Failed,
+    /// A node has answered.
+    Answered(Updated),
+}
+
+/// A node runs commands on some versions, or collects them.
+#[derive(Debug, Clone)]
+pub struct Step {
+    /// When it does so.
+    pub at: Instant,
+    /// The versions that it has merged.
+    pub base: Vec<Dot>,
+    /// The settled versions that it relies on.
+    pub settled: DotSet,
+    /// Whether the base includes the row of a complete copy.
+    pub is_complete: bool,
+    /// `None` for a collection.
+    pub run: Option<Run>,
+}
+
+/// Commands, and what became of them.
+#[derive(Debug, Clone)]
+pub struct Run {
+    /// The update's id; `None` if it only reads.
+    pub request: Option<RequestId>,
+    /// The commands, in their order.
+    pub commands: Vec<Command>,
+    /// The node's time.
+    pub now: WallTime,
+    /// One outcome for each command.
+    pub outcomes: Vec<Outcome>,
+    /// The new version, if there is one.
+    pub version: Option<(Dot, Hlc, State)>,
+}

@@ -1,0 +1,244 @@
+//! Clients that send commands for typed values, and the evidence by which the checker judges them.
+
+use core::time::Duration;
+
+use bytes::Bytes;
+use dynamo_checker::history::HostIndex;
+use dynamo_checker::typed::{ClientUpdate, End, Run, Step, TypedKey};
+use dynamo_datatypes::{Command, Kind, Presence};
+use dynamo_messages::{Options, Reply, Request, RequestExtras, Update};
+use dynamo_protocol::trace::{CommandRun, TypeTrace};
+use dynamo_protocol::{Column, rows};
+use dynamo_types::{
+    Bucket, BucketPolicy, BucketSettings, Degraded, Expiry, Key, ObjectName, Position, Profile,
+    QuorumScope, RequestId,
+};
+use dynamo_versioning::{Record, StoredRecord};
+
+use super::Cluster;
+use crate::markers::Marker;
+use crate::random::Stream;
+use crate::wall_clock::WallClock;
+use crate::workload::Goal;
+
+/// What the clients use each key for. A key's number selects its entry.
+const USES: [Use; 6] = [Use::Counter, Use::Limiter, Use::Set, Use::Hash, Use::Session, Use::Any];
+/// Tells the request ids of updates from all others.
+const REQUEST_PREFIX: u128 = 0x7e << 120;
+/// How long replicas may take to collect a deleted key, in settling periods and rounds of
+/// anti-entropy.
+const COLLECTION_ROUNDS_MAX: u32 = 12;
+
+#[derive(Clone, Copy)]
+enum Use {
+    Counter,
+    Limiter,
+    Set,
+    Hash,
+    Session,
+    Any,
+}
+
+impl Cluster {
+    /// Names the typed keys of a seed that has any. They are in a bucket of Redis, which serves
+    /// degraded, and in another one, which has local quorums if there are sites.
+    pub(super) fn declare_typed_keys(&mut self) {
+        if self.options.workload.updates_per_mille == 0 {
+            return;
+        }
+        let buckets = [Bucket::redis(0), Bucket::plain_or_typed("@carts").expect("a good name")];
+        let mut random = Stream::new(self.options.seed, "typed keys");
+        for number in 0..USES.len() {
+            let key = Key::new(format!("k{number}")).expect("a short key");
+            let name = ObjectName { bucket: random.pick(&buckets).clone(), key };
+            self.evidence.typed_keys.push(TypedKey::new(name, self.options.settling_period));
+        }
+        if self.options.network.sites.is_some() {
+            let [_, bucket] = buckets;
+            let settings = BucketSettings::of_profile(Profile::default(), self.options.replication);
+            let mut extras = RequestExtras::default();
+            let policy = BucketPolicy::default().with_quorum(QuorumScope::Local);
+            extras.policy = Some(policy.with_degraded(Degraded::Serve));
+            let reply =
+                self.ask_one(HostIndex(0), Request::PutBucket { bucket, settings }.with(extras));
+            if !matches!(reply.as_ref().map(Reply::plain), Some(Reply::Bucket { .. })) {
+                self.report_anomaly(format!("a typed bucket takes no settings: {reply:?}"));
+            }
+        }
+    }
+
+    /// Begins an update, if the client draws one. Returns whether it has.
+    pub(super) fn begin_update(&mut self, client: usize) -> bool {
+        let (random, keys) = (&mut self.clients[client].random, &mut self.evidence.typed_keys);
+        if keys.is_empty() || !random.chance(self.options.workload.updates_per_mille) {
+            return false;
+        }
+        let number = random.index(keys.len());
+        let count = *random.pick(&[1, 1, 1, 3]);
+        let commands = (0..count).flat_map(|_| draw_commands(random, USES[number])).collect();
+        let key = &mut keys[number];
+        let request = RequestId(REQUEST_PREFIX | key.updates.len() as u128);
+        let mut update = Update::new(key.name.clone(), commands, request);
+        if !update.is_read() {
+            let is_idempotent = update.commands.iter().all(Command::is_idempotent);
+            key.updates.insert(
+                request,
+                ClientUpdate { is_idempotent, was_retried: false, end: End::Unknown },
+            );
+        }
+        update.options = self.draw_options(client, true);
+        let goal =
+            Goal::Update { key: number, request: Some(request).filter(|_| !update.is_read()) };
+        self.begin(client, goal, Request::Update(update));
+        true
+    }
+
+    /// The record of a client's update; `None` if the update only reads.
+    pub(super) fn client_update(&mut self, goal: &Goal) -> Option<&mut ClientUpdate> {
+        let Goal::Update { key, request } = goal else { return None };
+        self.evidence.typed_keys[*key].updates.get_mut(request.as_ref()?)
+    }
+
+    pub(super) fn note_update_answered(&mut self, host: HostIndex, goal: &Goal, reply: Reply) {
+        let Reply::Updated(updated) = reply else {
+            return self.report_anomaly(format!("{host} answers an update with {reply:?}"));
+        };
+        self.operations.ok += 1;
+        self.markers.hit(if updated.is_repeat {
+            Marker::UpdateRecognised
+        } else {
+            Marker::Updated
+        });
+        if let Some(update) = self.client_update(goal) {
+            update.end = End::Answered(updated);
+        }
+    }
+
+    /// Takes what a node has done with typed values, before any of its effects is carried out.
+    pub(super) fn observe_types(&mut self, host: HostIndex) {
+        let Some(machine) = &mut self.hosts[host.index()].machine else { return };
+        for TypeTrace { name, base, settled, is_complete, run, .. } in machine.take_type_traces() {
+            self.trace.line(self.now, || format!("{host} takes {base:?} of {name}: {run:?}"));
+            if base.len() > 1 {
+                self.markers.hit(Marker::StatesMerged);
+            }
+            let run =
+                run.map(|CommandRun { request, commands, now, outcomes, version, .. }| Run {
+                    request,
+                    commands,
+                    now,
+                    outcomes,
+                    version,
+                });
+            if let Some(key) = self.evidence.typed_keys.iter_mut().find(|key| key.name == name) {
+                key.steps.push(Step { at: self.now, base, settled, is_complete, run });
+            }
+        }
+    }
+
+    /// Notes a replica's new row, if it is that of a typed key.
+    pub(super) fn observe_typed_row(&mut self, row: &Bytes, record: &Record) {
+        let Some((_, name)) = rows::parse_object_key(row) else { return };
+        if let Some(key) = self.evidence.typed_keys.iter_mut().find(|key| key.name == name) {
+            key.rows.push((self.now, record.dots().collect()));
+        }
+    }
+
+    /// Notes what the healed replicas hold. Then deletes every typed key, and waits until no disk has
+    /// it.
+    pub(super) fn audit_typed_keys(&mut self) {
+        let names: Vec<ObjectName> =
+            self.evidence.typed_keys.iter().map(|key| key.name.clone()).collect();
+        for (number, name) in names.iter().enumerate() {
+            let held = |host| self.own_record(host, name).unwrap_or_default().dots().collect();
+            let rows = self.typed_replicas(name).into_iter().map(held).collect();
+            self.evidence.typed_keys[number].healed =
+                Some((WallClock::default().at(self.now), rows));
+        }
+        // What follows has no part in the histories.
+        let histories = core::mem::take(&mut self.evidence.typed_keys);
+        for name in &names {
+            let host = *self.random.pick(&self.serving_hosts());
+            let mut delete = Update::new(name.clone(), vec![Command::Delete], RequestId(1));
+            delete.options =
+                Options { strict: true, timeout_ms: Some(5_000), ..Options::default() };
+            let reply = self.ask_one(host, Request::Update(delete));
+            if !matches!(reply, Some(Reply::Updated(_))) {
+                let failure = format!("{host} answers the delete of {name} with {reply:?}");
+                self.evidence.failures_after_healing.push(failure);
+            }
+        }
+        let round = self.options.settling_period
+            + self.options.timing.anti_entropy_interval
+            + Duration::from_secs(1);
+        let until = self.now + round * COLLECTION_ROUNDS_MAX;
+        while let Some(why) = names.iter().find_map(|name| self.uncollected(name)) {
+            if self.now >= until {
+                self.evidence.failures_after_healing.push(why);
+                break;
+            }
+            self.advance_to(self.now + Duration::from_secs(1));
+        }
+        self.evidence.typed_keys = histories;
+    }
+
+    /// Describes a row that is left of a deleted key. A record stays for good if its context has a
+    /// dot whose version was lost everywhere.
+    fn uncollected(&self, name: &ObjectName) -> Option<String> {
+        let partition = self.options.partitions.partition_of(Position::of_object(name));
+        let replicas = self.typed_replicas(name);
+        self.host_indices().find_map(|host| {
+            let row =
+                self.hosts[host.index()].disk.peek(Column::Objects, &rows::object_key(name))?;
+            let record = StoredRecord::decode(row).ok()?.record;
+            let mut machines =
+                replicas.iter().filter_map(|at| self.hosts[at.index()].machine.as_ref());
+            let is_known = machines.all(|node| node.has_incorporated(partition, record.context()));
+            (is_known || !replicas.contains(&host))
+                .then(|| format!("{host} still holds {name}: {record:?}"))
+        })
+    }
+
+    fn typed_replicas(&self, name: &ObjectName) -> Vec<HostIndex> {
+        let partition = self.options.partitions.partition_of(Position::of_object(name));
+        let serving = self.serving_hosts();
+        let machine = serving.iter().find_map(|host| self.hosts[host.index()].machine.as_ref());
+        let set = machine.expect("a healed cluster has a member").replica_set(partition);
+        set.iter().filter_map(|node| self.index_of(node)).collect()
+    }
+}
+
+fn draw_commands(random: &mut Stream, mut of: Use) -> Vec<Command> {
+    while matches!(of, Use::Any) {
+        of = *random.pick(&USES);
+    }
+    let name = Bytes::from(*random.pick(&["a", "b", "c"]));
+    let by = i64::try_from(random.below(7)).expect("small") - 2;
+    let expiry = Expiry::After(Duration::from_millis(random.magnitude(300, 8_000)));
+    let command = match (of, random.below(14)) {
+        (_, 0..2) => Command::Read,
+        (_, 2) => Command::Delete,
+        (Use::Limiter, _) => {
+            let once =
+                Command::Expire { expiry, only_if: Some(Presence::Absent), comparison: None };
+            return vec![Command::Increment { by: 1 }, once];
+        }
+        (Use::Counter | Use::Any, _) => Command::Increment { by },
+        (_, 3) => Command::expire(*random.pick(&[expiry, Expiry::Never])),
+        (Use::Set, 4..9) => Command::AddMembers { members: vec![name] },
+        (Use::Set, _) => Command::Remove { kind: Kind::Set, members: vec![name] },
+        (Use::Hash, 4..6) => Command::SetFields {
+            fields: vec![(name, Bytes::from(*random.pick(&["10", "x"])))],
+            only_if: None,
+        },
+        (Use::Hash, 6..11) => Command::IncrementField { field: name, by },
+        (Use::Hash, _) => Command::Remove { kind: Kind::Hash, members: vec![name] },
+        (Use::Session, 4..8) => Command::expire(expiry),
+        (Use::Session, choice) => {
+            let (expiry, only_if) =
+                ((choice > 8).then_some(expiry), (choice > 11).then_some(Presence::Absent));
+            Command::Set { value: by.to_string().into(), expiry, only_if, returns_old: false }
+        }
+    };
+    vec![command]
+}
