@@ -10,6 +10,7 @@ mod news;
 mod routing;
 mod status;
 
+use alloc::vec::Vec;
 use core::time::Duration;
 
 use dynamo_membership::{DecodeGossipError, SwimEvent};

@@ -54,7 +54,8 @@ impl Typed {
     }
 
     fn of(mut script: Script) -> Self {
-        let (_, set) = script.config().layout.replicas_of(Position::of_object(&name("k")));
+        let layout = script.config().layout.clone();
+        let (_, set) = layout.replicas_of(Position::of_object(&name("k")));
         let replicas: Vec<HostIndex> = set.iter().map(|id| script.host_of(id)).collect();
         let others = script.hosts().into_iter().filter(|at| !replicas.contains(at)).collect();
         Self { script, replicas, others, requests: 0 }
