@@ -61,6 +61,8 @@ pub enum End {
 pub struct Step {
     /// When it does so.
     pub at: Instant,
+    /// What a right clock shows then. The node's own time may be behind.
+    pub wall: WallTime,
     /// The versions that it has merged.
     pub base: Vec<Dot>,
     /// The settled versions that it relies on.

@@ -325,6 +325,17 @@ impl Command {
         Self::Expire { expiry, only_if: None, comparison: None }
     }
 
+    /// The expiry that the command gives its key, if it names one.
+    pub fn expiry_mut(&mut self) -> Option<&mut Expiry> {
+        match self {
+            Self::Replace { expiry, .. }
+            | Self::Expire { expiry, .. }
+            | Self::GetAndExpire { expiry } => Some(expiry),
+            Self::Set { expiry, .. } => expiry.as_mut(),
+            _ => None,
+        }
+    }
+
     /// Whether the command never changes a key.
     #[must_use]
     pub fn is_read(&self) -> bool {

@@ -45,3 +45,44 @@ pub(crate) fn adds_no_value(
     // A delete leaves concurrent values in the row. They are not new if the old row has them.
     old().is_some_and(|old| values.all(|value| old.sibling(value.dot).is_some()))
 }
+
+#[cfg(test)]
+mod tests {
+    use dynamo_datatypes::{Command, Kind, Replica};
+    use dynamo_storage::{Batch, ColumnSpec, Durability, MemoryEngine, Purpose};
+    use dynamo_types::{ActorId, Bucket, Key, ObjectName, RequestId, WallTime};
+    use dynamo_versioning::{BodyDigest, Dot, DotSet, Hlc, Sibling};
+
+    use super::*;
+
+    /// The row of a typed value after these commands, each as an update of its own.
+    fn row_after(commands: &[Command]) -> Bytes {
+        let mut replica = Replica::new(ActorId(1));
+        commands.iter().for_each(|command| drop(replica.run(WallTime(1), command.clone())));
+        let (content, expires_at) = replica.state().to_version(WallTime(1));
+        let (dot, hlc) = (Dot::new(ActorId(1), commands.len() as u64), Hlc(1));
+        let (request, digest) = (RequestId(1), BodyDigest(1));
+        let siblings = vec![Sibling { dot, hlc, content, expires_at, request, digest }];
+        let record = Record::from_parts(DotSet::from_iter([dot]), hlc, siblings).unwrap();
+        StoredRecord { record, own: None }.encode()
+    }
+
+    #[test]
+    fn a_typed_value_may_use_the_reserve_only_to_lose_members() {
+        let name = ObjectName { bucket: Bucket::redis(0), key: Key::new("k").unwrap() };
+        let (column, key) = (storage_column(Column::Objects), rows::object_key(&name));
+        let first = Command::AddMembers { members: vec!["a".into(), "b".into()] };
+        let engine = MemoryEngine::new(&[ColumnSpec { name: "objects", purpose: Purpose::Rows }]);
+        let mut batch = Batch::new();
+        batch.put(column, key.clone(), row_after(std::slice::from_ref(&first)));
+        engine.write(&[batch], Durability::Synced).unwrap();
+        for (next, is_accepted) in [
+            (Command::Remove { kind: Kind::Set, members: vec!["a".into()] }, true),
+            (Command::Delete, true),
+            (Command::AddMembers { members: vec!["c".into()] }, false),
+        ] {
+            let row = row_after(&[first.clone(), next]);
+            assert_eq!(adds_no_value(&engine, column, &key, &row), is_accepted);
+        }
+    }
+}

@@ -113,7 +113,8 @@ impl<'a> Replay<'a> {
         };
         let mut result = Ok(());
         if !collected.is_subset(&known) {
-            result = self.compare("a complete copy", &step.base, &(&known | &collected), run.now);
+            let (all, now) = (&known | &collected, run.now.max(step.wall));
+            result = self.compare("a complete copy", &step.base, &all, now);
         }
         let (commands, outcomes) = available(run, step.is_complete);
         let unused = (Dot::new(ActorId(0), 0), Hlc(u64::MAX));
@@ -313,7 +314,14 @@ mod tests {
         let version = Some((dot(number), Hlc(number), state));
         let run = Some(Run { request: Some(request), commands, now, outcomes, version });
         let base = base.map(dot).into_iter().collect();
-        key.steps.push(Step { at: at(0), base, settled: DotSet::new(), is_complete: true, run });
+        key.steps.push(Step {
+            at: at(0),
+            wall: WallTime(1),
+            base,
+            settled: DotSet::new(),
+            is_complete: true,
+            run,
+        });
         key.rows.push((at(second), vec![dot(number)]));
     }
 
@@ -358,6 +366,7 @@ mod tests {
             let settled = [1, 2].map(dot).into_iter().collect();
             key.steps.push(Step {
                 at: at(12),
+                wall: WallTime(1),
                 base: vec![dot(2)],
                 settled,
                 is_complete: true,

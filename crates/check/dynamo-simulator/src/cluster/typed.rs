@@ -131,7 +131,8 @@ impl Cluster {
                     version,
                 });
             if let Some(key) = self.evidence.typed_keys.iter_mut().find(|key| key.name == name) {
-                key.steps.push(Step { at: self.now, base, settled, is_complete, run });
+                let wall = WallClock::default().at(self.now);
+                key.steps.push(Step { at: self.now, wall, base, settled, is_complete, run });
             }
         }
     }

@@ -49,6 +49,13 @@ fn holds(seed: u64) {
     assert!(report.failure.is_none(), "seed {seed}: {:?}", report.failure);
 }
 
+/// After a power cut of all nodes, the home of a typed value knows only a time that is seconds
+/// behind. Its deadlines must not be early, and the checker must not judge expiry by that time.
+#[test]
+fn seed_10_a_node_runs_commands_before_it_has_read_the_other_clocks() {
+    holds(10);
+}
+
 /// With N = 1, no other replica tells a node with an empty disk at once what a bucket's settings
 /// are.
 #[test]

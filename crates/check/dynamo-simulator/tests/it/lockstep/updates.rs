@@ -14,8 +14,8 @@ use dynamo_simulator::network::Sites;
 use dynamo_simulator::options::Programs;
 use dynamo_simulator::script::Script;
 use dynamo_types::{
-    Bucket, BucketSettings, Degraded, Expiry, Format, Key, ObjectName, Position, Profile,
-    QuorumMet, QuorumScope, RequestId,
+    Bucket, BucketSettings, Degraded, Expiry, Format, Key, ObjectName, PartitionCount, Position,
+    Profile, QuorumMet, QuorumScope, RequestId,
 };
 use dynamo_versioning::{Content, Record, StoredRecord};
 
@@ -303,6 +303,22 @@ fn a_state_forgets_ended_runs_and_folds_their_shares_once_they_are_settled() {
 }
 
 #[test]
+fn history_46_a_deadline_is_not_early_at_a_node_that_knows_only_an_old_time() {
+    let mut cluster = Typed::new(3);
+    let home = cluster.replicas[0];
+    cluster.run(home, INCR);
+    cluster.script.wait(MINUTE);
+    cluster.script.isolate(home, true);
+    cluster.script.restart(home);
+    assert_eq!(cluster.run(home, Command::expire(Expiry::After(30 * SECOND))), Flag(true));
+    cluster.script.isolate(home, false);
+    cluster.script.wait(29 * SECOND);
+    assert_eq!(cluster.run(home, Command::Get), value("1"));
+    cluster.script.wait(2 * SECOND);
+    assert_eq!(cluster.run(home, Command::Get), Outcome::Value(None));
+}
+
+#[test]
 pub(crate) fn history_70_a_run_ends_at_a_store_that_failed() {
     let mut cluster = Typed::new(3);
     let home = cluster.replicas[0];
@@ -337,7 +353,9 @@ pub(crate) fn history_71_a_delete_remembers_the_members_that_it_removed() {
 
 #[test]
 pub(crate) fn history_72_an_incomplete_copy_builds_on_no_deleted_member() {
-    let mut cluster = Typed::new(3);
+    let one_partition = PartitionCount::new(1).unwrap();
+    let script = Script::lockstep_with(3, 3, |options| options.partitions = one_partition);
+    let mut cluster = Typed::of(script);
     let home = cluster.replicas[0];
     cluster.run(home, add("a"));
     cluster.script.back_up(home);
@@ -346,7 +364,9 @@ pub(crate) fn history_72_an_incomplete_copy_builds_on_no_deleted_member() {
     assert!(cluster.replicas.iter().all(|at| cluster.record(*at).is_empty()));
     cluster.script.isolate(home, true);
     cluster.script.restore(home);
-    cluster.script.restart_after_loss(home);
+    // The node cannot notice its old disk alone, but a damaged row makes its copy incomplete too.
+    cluster.script.plant_row(home, &dynamo_simulator::script::name("other"), "damaged".into());
+    cluster.script.get(home, "other", Some(1));
     assert!(!cluster.record(home).is_empty() && cluster.script.incomplete_partitions(home) > 0);
     cluster.run(home, add("b"));
     cluster.script.isolate(home, false);

@@ -8,6 +8,7 @@ use alloc::boxed::Box;
 use alloc::format;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
+use core::time::Duration;
 
 use bytes::Bytes;
 use dynamo_datatypes::{Command, CommandError, DecodeError, Outcome, State};
@@ -16,7 +17,7 @@ use dynamo_messages::{
     Updated,
 };
 use dynamo_types::{
-    BucketSettings, Instant, ObjectName, Position, QuorumMet, QuorumScope, Reconciliation,
+    BucketSettings, Expiry, Instant, ObjectName, Position, QuorumMet, QuorumScope, Reconciliation,
 };
 use dynamo_versioning::{BodyDigest, ClientContext, Content, DotSet, Record};
 
@@ -29,6 +30,10 @@ use crate::event::ClientId;
 use crate::machines::base::invalid;
 use crate::replica::LocalUpdate;
 use crate::trace::{CommandRun, TypeTrace};
+
+/// A round trip makes every reading of a clock uncertain. Up to this much lengthens no lifetime, so
+/// that a client sees the time to live that it has set.
+const DOUBT_IGNORED_MAX: Duration = Duration::from_millis(250);
 
 /// What an update adds to a put.
 #[derive(Debug)]
@@ -221,14 +226,16 @@ impl Requests<'_> {
     }
 
     pub(super) fn local_update(&self, name: &ObjectName, commands: &Commands) -> Box<LocalUpdate> {
+        let time = self.time.cluster_time();
+        let doubt = Duration::from_micros(time.latest.0.saturating_sub(time.likely.0));
         Box::new(LocalUpdate {
             name: name.clone(),
-            commands: Arc::clone(&commands.list),
+            commands: lengthened(&commands.list, doubt),
             bytes: commands.size + commands.read.value_bytes(),
             atomic: commands.atomic,
             read: commands.read.clone(),
             has_read_replica: commands.has_read_replica,
-            now: self.time.cluster_time().likely,
+            now: time.likely,
             value_bytes_max: self.base.config.limits.value_bytes_max,
         })
     }
@@ -315,6 +322,23 @@ pub(super) fn unreadable(error: DecodeError) -> Failure {
         "cannot read this key's value: {error}; upgrade this node if a newer release wrote it"
     );
     invalid(Invalid::Unsupported, detail)
+}
+
+/// Lets lifetimes count from the latest time that the cluster may have. After a start, this node may
+/// know only a time that is far behind, and new deadlines would pass early (history 46).
+fn lengthened(commands: &Arc<[Command]>, doubt: Duration) -> Arc<[Command]> {
+    if doubt <= DOUBT_IGNORED_MAX {
+        return Arc::clone(commands);
+    }
+    let lengthen = |mut command: Command| {
+        if let Some(Expiry::After(lifetime)) = command.expiry_mut()
+            && lifetime.as_millis() > 0
+        {
+            *lifetime = lifetime.saturating_add(doubt);
+        }
+        command
+    };
+    commands.iter().cloned().map(lengthen).collect()
 }
 
 /// Tells a retry from another update with the same request id.
