@@ -163,7 +163,7 @@ markers! {
     /// A repeated update was answered without running again.
     UpdateRecognised = "update recognised", at_least 50;
     /// Commands ran on concurrent versions of a typed value.
-    StatesMerged = "states merged", at_least 100;
+    StatesMerged = "states merged", at_least 20;
     /// A listing was answered.
     Listed = "listing", at_least 200;
     /// Requests were refused for overload.

@@ -262,7 +262,7 @@ planted_bugs! {
     /// A share of a counter is named by its run alone.
     ShareNamedByRun = "share_named_by_run" by DatatypeTests,
     /// A removal drops the shares of a counter instead of resetting them.
-    ResetDropsShare = "reset_drops_share" by Simulator,
+    ResetDropsShare = "reset_drops_share" by DatatypeTests,
     /// An increment moves an idle share into its own in one step.
     FoldInOneStep = "fold_in_one_step" by DatatypeTests,
     /// The second step of a fold does not wait until the first is settled.

@@ -189,6 +189,11 @@ impl Forward {
                     self.give_up();
                 }
             }
+            // This coordinator knows of another attempt and has no copy of it. One that is still open
+            // may tell the outcome.
+            Reply::Failed(Failure::OutcomeUnknown { reached: 0, .. }) if !self.open.is_empty() => {
+                (self.uncertain, self.retry) = (true, true);
+            }
             // All other replies are final. So is `Invalid` here, since no other attempt can have
             // applied the put.
             Reply::Failed(Failure::Invalid { .. } | Failure::OutcomeUnknown { .. })
@@ -292,6 +297,21 @@ mod tests {
         put.handle(Instant(2), ForwardEvent::Replied { from: NodeId(2), reply: refused });
         let unknown = Failure::OutcomeUnknown { reached: 0, needed: 2 };
         assert_eq!(effects(&mut put), failed(unknown), "a replica that was reached is no copy");
+    }
+
+    #[test]
+    fn an_unknown_outcome_is_not_final_while_another_attempt_is_open() {
+        let mut put = forward(&[1, 2]);
+        let hop = put.poll_timeout().unwrap();
+        put.handle_timeout(hop);
+        effects(&mut put);
+        let unknown = Failure::OutcomeUnknown { reached: 0, needed: 2 };
+        let reply = Reply::Failed(unknown.clone());
+        put.handle(hop, ForwardEvent::Replied { from: NodeId(2), reply });
+        assert_eq!(effects(&mut put), []);
+        let reply = Reply::Failed(Failure::StorageFull);
+        put.handle(hop, ForwardEvent::Replied { from: NodeId(1), reply });
+        assert_eq!(effects(&mut put), failed(unknown));
     }
 
     #[test]

@@ -56,6 +56,13 @@ fn seed_10_a_node_runs_commands_before_it_has_read_the_other_clocks() {
     holds(10);
 }
 
+/// The next coordinator knows of an update that the slow home has begun, but has no copy yet. Its
+/// unknown outcome must not be the reply, since the home is about to answer.
+#[test]
+fn seed_1370_a_slow_home_answers_after_the_next_coordinator() {
+    holds(1370);
+}
+
 /// With N = 1, no other replica tells a node with an empty disk at once what a bucket's settings
 /// are.
 #[test]

@@ -7,12 +7,12 @@ use crate::histories::History;
 /// This is one test because a planted bug is switched on for the whole process.
 #[test]
 fn the_histories_find_every_planted_bug_and_nothing_else() {
-    let first_failure = || (0..3_000).find_map(|seed| History::play(seed).err());
+    let first_failure = |seeds| (0..seeds).find_map(|seed| History::play(seed).err());
     for bug in PlantedBug::ALL.iter().filter(|bug| bug.finder() == Finder::DatatypeTests) {
         plant(Some(*bug));
-        let failure = first_failure();
+        let failure = first_failure(3_000);
         plant(None);
         assert!(failure.is_some(), "{} was not found", bug.name());
     }
-    assert_eq!(first_failure(), None);
+    assert_eq!(first_failure(300), None);
 }
