@@ -1,6 +1,7 @@
 // A shopping cart that two devices change at the same time. Needs Java 17.
 //
 //     java Cart.java 127.0.0.1:8101 127.0.0.1:8102
+//     SSL_CERT_FILE=ca.pem java Cart.java https://10.0.0.1:8100 https://10.0.0.2:8100
 //
 // A cart is a set of lines: `+ ID ITEM` for each addition, and `- ID ITEM` once it is removed. The
 // union of two carts loses no addition and brings no removed item back.
@@ -9,6 +10,7 @@
 
 import static java.nio.charset.StandardCharsets.UTF_8;
 
+import java.io.FileInputStream;
 import java.io.IOException;
 import java.net.URI;
 import java.net.URLEncoder;
@@ -17,6 +19,9 @@ import java.net.http.HttpRequest;
 import java.net.http.HttpRequest.BodyPublishers;
 import java.net.http.HttpResponse;
 import java.net.http.HttpResponse.BodyHandlers;
+import java.security.GeneralSecurityException;
+import java.security.KeyStore;
+import java.security.cert.CertificateFactory;
 import java.time.Duration;
 import java.util.Base64;
 import java.util.List;
@@ -27,6 +32,8 @@ import java.util.concurrent.ThreadLocalRandom;
 import java.util.concurrent.atomic.AtomicInteger;
 import java.util.regex.Pattern;
 import java.util.stream.Collectors;
+import javax.net.ssl.SSLContext;
+import javax.net.ssl.TrustManagerFactory;
 
 final class Cart {
     private final Set<String> lines = new TreeSet<>();
@@ -102,7 +109,7 @@ final class Bucket {
     private static final Pattern SIBLING = Pattern.compile("\"value\"\\s*:\\s*\"([^\"]*)\"");
 
     private final HttpClient client =
-            HttpClient.newBuilder().version(HttpClient.Version.HTTP_1_1).build();
+            HttpClient.newBuilder().version(HttpClient.Version.HTTP_1_1).sslContext(tls()).build();
     private final String name;
     private final List<String> nodes;
     /** Failures so far: each moves all later requests on to the next node. */
@@ -110,7 +117,29 @@ final class Bucket {
 
     Bucket(String name, List<String> nodes) {
         this.name = name;
-        this.nodes = nodes;
+        this.nodes = nodes.stream().map(it -> it.contains("://") ? it : "http://" + it).toList();
+    }
+
+    /** Trusts the authorities in the PEM file that SSL_CERT_FILE names, or else those of Java. */
+    private static SSLContext tls() {
+        var file = System.getenv("SSL_CERT_FILE");
+        try (var pem = file == null ? null : new FileInputStream(file)) {
+            if (pem == null) {
+                return SSLContext.getDefault();
+            }
+            var authorities = KeyStore.getInstance(KeyStore.getDefaultType());
+            authorities.load(null, null);
+            for (var each : CertificateFactory.getInstance("X.509").generateCertificates(pem)) {
+                authorities.setCertificateEntry("authority-" + authorities.size(), each);
+            }
+            var trust = TrustManagerFactory.getInstance(TrustManagerFactory.getDefaultAlgorithm());
+            trust.init(authorities);
+            var context = SSLContext.getInstance("TLS");
+            context.init(null, trust.getTrustManagers(), null);
+            return context;
+        } catch (IOException | GeneralSecurityException error) {
+            throw new IllegalStateException("cannot read the trusted authorities", error);
+        }
     }
 
     /** Every version of a value, and the context that covers them all. */
@@ -155,7 +184,7 @@ final class Bucket {
         for (int attempt = 1; ; attempt++) {
             int failed = failures.get();
             var node = nodes.get(Math.floorMod(failed, nodes.size()));
-            request.uri(URI.create("http://" + node + path)).timeout(TIMEOUT);
+            request.uri(URI.create(node + path)).timeout(TIMEOUT);
             // The node need not look for earlier attempts of a first one.
             request.setHeader("Dynamo-Attempt", Integer.toString(attempt));
             try {

@@ -1,6 +1,7 @@
 // A shopping cart that two devices change at the same time. Needs Go 1.24.
 //
 //	go run cart.go 127.0.0.1:8101 127.0.0.1:8102
+//	SSL_CERT_FILE=ca.pem go run cart.go https://10.0.0.1:8100 https://10.0.0.2:8100
 //
 // A cart is a set of lines: `+ ID ITEM` for each addition, and `- ID ITEM` once it is removed. The
 // union of two carts loses no addition and brings no removed item back.
@@ -170,7 +171,10 @@ func (b *bucket) request(
 	for attempt := 1; ; attempt++ {
 		failed := b.failed.Load()
 		node := b.nodes[int(failed%uint32(len(b.nodes)))]
-		address := "http://" + node + "/v1/kv/" + b.name + "/" + url.PathEscape(key)
+		if !strings.Contains(node, "://") {
+			node = "http://" + node
+		}
+		address := node + "/v1/kv/" + b.name + "/" + url.PathEscape(key)
 		response, body, err = send(method, address, value, headers, attempt)
 		answered := err == nil && response.StatusCode != 503 && response.StatusCode != 504
 		if answered || attempt == attempts {

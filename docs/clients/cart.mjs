@@ -2,6 +2,7 @@
 // A shopping cart that two devices change at the same time. Needs Node.js 18.
 //
 //     node cart.mjs 127.0.0.1:8101 127.0.0.1:8102
+//     NODE_EXTRA_CA_CERTS=ca.pem node cart.mjs https://10.0.0.1:8100 https://10.0.0.2:8100
 //
 // A cart is a set of lines: `+ ID ITEM` for each addition, and `- ID ITEM` once it is removed. The
 // union of two carts loses no addition and brings no removed item back.
@@ -68,7 +69,7 @@ class Bucket {
   /** @param {string} name @param {string[]} nodes */
   constructor(name, nodes) {
     this.name = name;
-    this.nodes = nodes;
+    this.nodes = nodes.map((node) => (node.includes("://") ? node : `http://${node}`));
   }
 
   /**
@@ -121,7 +122,7 @@ class Bucket {
       try {
         const signal = AbortSignal.timeout(TIMEOUT_MS);
         const options = { method, headers, body: value, signal };
-        const response = await fetch(`http://${node}${path}`, options);
+        const response = await fetch(node + path, options);
         const body = await response.text();
         const { status } = response;
         if ((status !== 503 && status !== 504) || attempt === ATTEMPTS) {

@@ -1,6 +1,7 @@
 """A shopping cart that two devices change at the same time. Needs Python 3.10.
 
     python3 cart.py 127.0.0.1:8101 127.0.0.1:8102
+    SSL_CERT_FILE=ca.pem python3 cart.py https://10.0.0.1:8100 https://10.0.0.2:8100
 
 A cart is a set of lines: `+ ID ITEM` for each addition, and `- ID ITEM` once it is removed. The
 union of two carts loses no addition and brings no removed item back.
@@ -11,11 +12,12 @@ union of two carts loses no addition and brings no removed item back.
 import json
 import os
 import random
+import ssl
 import sys
 import time
 from base64 import b64decode
 from contextlib import closing
-from http.client import HTTPConnection, HTTPException, HTTPResponse
+from http.client import HTTPConnection, HTTPException, HTTPResponse, HTTPSConnection
 from urllib.parse import quote
 from uuid import uuid4
 
@@ -79,6 +81,7 @@ class Bucket:
     def __init__(self, name: str, nodes: list[str]) -> None:
         self.name = name
         self.nodes = nodes
+        self._tls = ssl.create_default_context()
 
     def get(self, key: str) -> tuple[list[str], str]:
         """Returns every version of the value, and the context that covers them all."""
@@ -118,7 +121,7 @@ class Bucket:
             # The node need not look for earlier attempts of a first one.
             headers = {**headers, "Dynamo-Attempt": str(attempt)}
             try:
-                with closing(HTTPConnection(node, timeout=self.TIMEOUT_SECONDS)) as connection:
+                with closing(self._connect(node)) as connection:
                     connection.request(method, path, value, headers)
                     response = connection.getresponse()
                     body = response.read()
@@ -131,6 +134,11 @@ class Bucket:
             self.nodes = [*others, node]
             time.sleep(random.uniform(0, 0.05 * 2**attempt))
             attempt += 1
+
+    def _connect(self, node: str) -> HTTPConnection:
+        if node.startswith("https://"):
+            return HTTPSConnection(node.removeprefix("https://"), timeout=self.TIMEOUT_SECONDS, context=self._tls)
+        return HTTPConnection(node.removeprefix("http://"), timeout=self.TIMEOUT_SECONDS)
 
 
 if __name__ == "__main__":

@@ -9,7 +9,7 @@ rule_files: [alerts.yml]
 
 scrape_configs:
   - job_name: dynamo
-    # Nodes with http.tokens need a token with the permission `read`:
+    # Nodes with http.tokens need a token with the permission `monitor`:
     # authorization: {credentials_file: /etc/prometheus/dynamo-token}
     static_configs:
       - targets: ["127.0.0.1:8101", "127.0.0.1:8102", "127.0.0.1:8103", "127.0.0.1:8104", "127.0.0.1:8105"]

@@ -3,7 +3,8 @@
 import { execFile, spawn } from "node:child_process";
 import { createSocket } from "node:dgram";
 import { once } from "node:events";
-import { mkdtempSync, rmSync } from "node:fs";
+import { appendFileSync, mkdirSync, mkdtempSync, readFileSync, rmSync } from "node:fs";
+import { get } from "node:https";
 import { tmpdir } from "node:os";
 import { setTimeout } from "node:timers/promises";
 import { promisify } from "node:util";
@@ -15,16 +16,16 @@ const HOST = `127.${64 + (process.pid >> 16)}.${(process.pid >> 8) & 255}.${proc
 const [QUIC_BASE, HTTP_BASE, RELAYED_BASE] = [7000, 7100, 7200];
 /** Only a failing test waits this long. */
 export const PATIENCE_MS = 60_000;
-
-export function launchBrowser() {
-  const args = ["--disable-gpu", "--disable-quic", "--no-proxy-server"];
-  // Chromium shall not look up the hosts of its makers.
-  args.push(`--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE ${HOST}`);
-  return chromium.launch({ executablePath: CHROMIUM, args });
-}
+/** The files that `dynamo-node init` makes for HTTPS. */
+const HTTPS = `
+[http.tls]
+certificate = "identity/https-certificate.pem"
+key = "identity/https-key.pem"
+`;
 
 export class Cluster {
   directory = mkdtempSync(`${tmpdir()}/dynamo-browser-`);
+  #authority = `${this.directory}/ca/certificate.pem`;
   /** @type {Map<number, import("node:child_process").ChildProcess>} */
   #nodes = new Map();
   /** @type {import("node:dgram").Socket[]} */
@@ -37,11 +38,27 @@ export class Cluster {
     const sizes = [`--nodes=${nodes}`, `--partitions=${partitions}`];
     const addresses = [`--host=${HOST}`, `--quic-base=${QUIC_BASE}`, `--http-base=${HTTP_BASE}`];
     await run("dynamo-node", ["init", "--dir", this.directory, ...sizes, ...addresses]);
+    for (let node = 1; node <= nodes; node++) appendFileSync(this.config(node), HTTPS);
+  }
+
+  /** Starts a browser that trusts the cluster's authority, as an operator's would. */
+  async launchBrowser() {
+    const home = `${this.directory}/home`;
+    mkdirSync(`${home}/.pki/nssdb`, { recursive: true });
+    const database = ["-d", `sql:${home}/.pki/nssdb`];
+    const certutil = (/** @type {string[]} */ ...words) =>
+      promisify(execFile)("certutil", [...database, ...words]);
+    await certutil("-N", "--empty-password");
+    await certutil("-A", "-n", "dynamo", "-t", "C,,", "-i", this.#authority);
+    const args = ["--disable-gpu", "--disable-quic", "--no-proxy-server"];
+    // Chromium shall not look up the hosts of its makers.
+    args.push(`--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE ${HOST}`);
+    return chromium.launch({ executablePath: CHROMIUM, args, env: { ...process.env, HOME: home } });
   }
 
   /** @param {number} node */
   address(node) {
-    return `http://${HOST}:${HTTP_BASE + node}/`;
+    return `https://${HOST}:${HTTP_BASE + node}/`;
   }
 
   /** @param {number} node */
@@ -50,17 +67,17 @@ export class Cluster {
   }
 
   /**
-   * Starts a node that ends with this process at the latest, and waits until it serves HTTP.
+   * Starts a node that ends with this process at the latest, and waits until it serves HTTPS.
    * @param {number} node
    * @param {string[]} settings
    */
   async start(node, ...settings) {
     const command = [`${PROGRAMS}/dynamo-node`, "run", "--config", this.config(node)];
-    command.push(...["log.filter=error", ...settings].map((setting) => `--set=${setting}`));
+    command.push(...["log.filter=error,audit=off", ...settings].map((setting) => `--set=${setting}`));
     const child = spawn("setpriv", ["--pdeathsig=KILL", ...command], { stdio: "inherit" });
     this.#nodes.set(node, child);
     const signal = AbortSignal.timeout(PATIENCE_MS);
-    while (!(await fetch(`${this.address(node)}healthz`, { signal }).catch(() => false))) {
+    while (!(await this.#answers(node, signal))) {
       if (child.exitCode !== null) throw new Error(`node ${node} did not start`);
       await setTimeout(50, undefined, { signal });
     }
@@ -102,6 +119,21 @@ export class Cluster {
     for (const node of this.#nodes.keys()) await this.kill(node);
     for (const socket of this.#sockets) socket.close();
     rmSync(this.directory, { recursive: true });
+  }
+
+  /**
+   * @param {number} node
+   * @param {AbortSignal} signal
+   * @returns {Promise<boolean>}
+   */
+  #answers(node, signal) {
+    const options = { ca: readFileSync(this.#authority), signal, agent: false };
+    return new Promise((resolve) => {
+      const request = get(`${this.address(node)}healthz`, options, (response) => {
+        resolve(response.resume().statusCode === 200);
+      });
+      request.on("error", () => resolve(false));
+    });
   }
 
   /** @param {number} port */

@@ -1,9 +1,10 @@
-// An operator's way through the page, in Chromium, on four real nodes. Each step builds on the last.
+// An operator's way through the page, in Chromium, on four real nodes that serve HTTPS. Each step
+// builds on the last.
 
 import assert from "node:assert/strict";
 import { appendFileSync } from "node:fs";
 import { test } from "node:test";
-import { Cluster, launchBrowser, PATIENCE_MS } from "./cluster.js";
+import { Cluster, PATIENCE_MS } from "./cluster.js";
 
 const TOKEN = "reader+0123456789";
 const CREDENTIAL = `
@@ -21,7 +22,7 @@ test("the page", async (steps) => {
     appendFileSync(cluster.config(node), CREDENTIAL);
     await (node < 3 ? cluster.start(node) : cluster.startBehindRelay(node));
   }
-  const browser = await launchBrowser();
+  const browser = await cluster.launchBrowser();
   steps.after(() => browser.close());
   const page = await browser.newPage();
   page.setDefaultTimeout(PATIENCE_MS);
@@ -38,6 +39,7 @@ test("the page", async (steps) => {
 
   await steps.test("asks for a token, and keeps it from addresses and scripts", async () => {
     await page.goto(cluster.address(1));
+    await page.getByText("Over plain HTTP").waitFor({ state: "hidden" });
     await submit("wrong");
     await page.getByText("This token is unknown").waitFor();
     await submit(TOKEN);
@@ -45,6 +47,8 @@ test("the page", async (steps) => {
     assert.equal(page.url(), cluster.address(1));
     const stored = () => [document.cookie, localStorage.length, sessionStorage.length];
     assert.deepEqual(await page.evaluate(stored), ["", 0, 0]);
+    const flags = (await page.context().cookies()).map((it) => [it.secure, it.httpOnly]);
+    assert.deepEqual(flags, [[true, true]]);
   });
 
   await steps.test("shows a key's replicas, its name as text, and never its value", async () => {

@@ -16,7 +16,13 @@ use crate::workspace::{Workspace, must_succeed};
 const TEST: &str = "scripts/browser";
 const PAGE: &str = "crates/server/dynamo-page/src";
 
-const NEEDS: [Need; 2] = [
+const NEEDS: [Need; 3] = [
+    Need {
+        name: "certutil",
+        why: "to let Chromium trust the authority of the test's cluster",
+        debian_package: "libnss3-tools",
+        is_there: || find_program("certutil").is_some(),
+    },
     Need {
         name: "Chromium",
         why: "to test the page",

@@ -11,8 +11,8 @@ use crate::console::{progress, say, table};
 use crate::simulate::{self, SimulateOptions, Simulator};
 use crate::workspace::{Workspace, must_succeed};
 use crate::{
-    alerts, browser, chaos, clock, crates, examples, model, package, programs, release, scripts,
-    semver, setup, soak, test, tidy,
+    alerts, browser, chaos, clock, crates, examples, model, openapi, package, programs, release,
+    scripts, semver, setup, soak, test, tidy,
 };
 
 /// Seeds of a full run, which take about six minutes on two idle processors, and of a quick one. The
@@ -81,6 +81,7 @@ pub(crate) fn run(workspace: &Workspace, options: &Options) -> Result<()> {
         step("clippy", clippy),
         step("test", |workspace| test::run(workspace, &test::Options::default())),
         step("examples", |workspace| examples::run(workspace, &examples::Options::default())),
+        step("openapi", |workspace| openapi::run(workspace, &openapi::Options::FOR_CI)),
         step("crates", crates::run),
         // After `crates`, whose compiled dependencies it uses.
         step("semver", semver),

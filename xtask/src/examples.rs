@@ -1,24 +1,21 @@
 //! `cargo xtask examples`: runs the programs of docs/use/clients.md against a cluster of their own.
 //!
 //! One of the three nodes is dead, and every program asks that one first: so each must fail over
-//! to another node.
+//! to another node. The programs that speak HTTP run twice: in clear, and over HTTPS.
 
-use std::env;
-use std::net::{Ipv4Addr, TcpListener};
-use std::os::unix::process::CommandExt as _;
-use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::path::Path;
+use std::process::Command;
 
 use anyhow::{Context, Result, bail};
 use serde_json::Value;
 
-use crate::cluster;
 use crate::console::{progress, say};
 use crate::programs::{self, COMMAND, DEV, EXAMPLES, NODE};
+use crate::scratch_cluster::Cluster;
 use crate::setup::toolchain::find_program;
-use crate::workspace::{Workspace, must_succeed, output_of, written};
+use crate::workspace::{Workspace, output_of, written};
 
-const NODES: u16 = 3;
+const NODES: [u16; 3] = [1, 2, 3];
 
 #[derive(Debug, Default, clap::Args)]
 pub(crate) struct Options {
@@ -34,6 +31,8 @@ struct Program {
     /// The programs that must be on the `PATH`.
     needs: &'static [&'static str],
     run: &'static [&'static str],
+    /// The variable that names a file of trusted authorities.
+    trusts: &'static str,
     /// Linters and type checkers that come with the language.
     checks: &'static [&'static [&'static str]],
 }
@@ -44,6 +43,7 @@ const PROGRAMS: [Program; 4] = [
         file: "cart.py",
         needs: &["python3"],
         run: &["python3"],
+        trusts: "SSL_CERT_FILE",
         // `cargo xtask scripts` checks all Python files.
         checks: &[],
     },
@@ -52,6 +52,7 @@ const PROGRAMS: [Program; 4] = [
         file: "cart.go",
         needs: &["go"],
         run: &["go", "run"],
+        trusts: "SSL_CERT_FILE",
         checks: &[&["go", "vet"]],
     },
     Program {
@@ -60,6 +61,7 @@ const PROGRAMS: [Program; 4] = [
         needs: &["java", "javac"],
         // Programs that run once start in half the time without the optimising compiler.
         run: &["java", "-XX:TieredStopAtLevel=1"],
+        trusts: "SSL_CERT_FILE",
         checks: &[&[
             "javac",
             "-J-XX:TieredStopAtLevel=1",
@@ -74,6 +76,7 @@ const PROGRAMS: [Program; 4] = [
         file: "cart.mjs",
         needs: &["node"],
         run: &["node"],
+        trusts: "NODE_EXTRA_CA_CERTS",
         checks: &[&["node", "--check"]],
     },
 ];
@@ -104,24 +107,34 @@ pub(crate) fn run(workspace: &Workspace, options: &Options) -> Result<()> {
     }
     let programs = programs::build(workspace, &[NODE, COMMAND], DEV)?;
 
-    let cluster = Cluster::prepare(workspace)?;
-    let outcome = run_all(workspace, &programs, &cluster, &installed);
-    let removed = cluster.remove();
-    // Report the first failure, which may have caused the second.
-    outcome.and(removed)?;
+    Cluster::with(workspace, &programs, &["--nodes=3"], |cluster| {
+        run_carts(workspace, &programs, cluster, &installed, Scheme::Http)?;
+        run_rust(&programs, cluster)
+    })?;
+    Cluster::with(workspace, &programs, &["--nodes=3", "--https"], |cluster| {
+        run_carts(workspace, &programs, cluster, &installed, Scheme::Https)
+    })?;
     if !missing.is_empty() {
         progress(&format!("examples: left out, because not installed: {missing}"));
     }
     Ok(())
 }
 
-fn run_all(
+#[derive(Debug, Clone, Copy, PartialEq)]
+enum Scheme {
+    Http,
+    Https,
+}
+
+/// Kills the first node, and runs the programs of docs/clients.
+fn run_carts(
     workspace: &Workspace,
     programs: &Path,
     cluster: &Cluster,
     installed: &[&Program],
+    scheme: Scheme,
 ) -> Result<()> {
-    cluster.start(programs)?;
+    cluster.run(&["kill", "1"])?;
     for program in installed {
         let source = workspace.root().join("docs/clients").join(program.file);
         let command = |words: &[&str]| {
@@ -130,20 +143,34 @@ fn run_all(
             command.args(&words[1..]).arg(&source).current_dir(&cluster.directory);
             command
         };
-        for check in program.checks {
-            output_of(&mut command(check))?;
+        let mut run = command(program.run);
+        match scheme {
+            Scheme::Http => {
+                for check in program.checks {
+                    output_of(&mut command(check))?;
+                }
+                run.args(NODES.map(|node| cluster.http(node)));
+            }
+            Scheme::Https => {
+                run.args(NODES.map(|node| format!("https://{}", cluster.http(node))));
+                run.env(program.trusts, cluster.authority());
+            }
         }
-        let addresses = cluster.addresses(cluster.http_base);
-        must_print(command(program.run).args(addresses), &CART_PRINTED)?;
-        say(&format!("{}: {} works", program.language, program.file));
+        must_print(&mut run, &CART_PRINTED)?;
+        let scheme = format!("{scheme:?}").to_uppercase();
+        say(&format!("{}: {} works over {scheme}", program.language, program.file));
     }
     let carts = stored_carts(cluster, programs)?;
     if carts != vec![CART_STORED.map(str::to_owned).to_vec(); installed.len()] {
         bail!("{} programs left these carts in the store: {carts:?}", installed.len());
     }
+    Ok(())
+}
+
+fn run_rust(programs: &Path, cluster: &Cluster) -> Result<()> {
     for (example, expected) in EXAMPLES.iter().zip(RUST_PRINTED) {
         let mut command = Command::new(programs.join("examples").join(example));
-        command.arg(&cluster.directory).args(cluster.addresses(cluster.quic_base));
+        command.arg(&cluster.directory).args(NODES.map(|node| cluster.quic(node)));
         must_print(&mut command, expected)?;
         say(&format!("Rust: {example}.rs works"));
     }
@@ -178,59 +205,6 @@ fn must_print(command: &mut Command, expected: &[&str]) -> Result<()> {
         bail!("{} printed\n{text}instead of\n{}", written(command), expected.join("\n"));
     }
     Ok(())
-}
-
-/// A cluster that is removed even if this program is interrupted.
-struct Cluster {
-    directory: PathBuf,
-    host: Ipv4Addr,
-    quic_base: u16,
-    http_base: u16,
-    remover: Child,
-}
-
-impl Cluster {
-    fn prepare(workspace: &Workspace) -> Result<Self> {
-        // Process numbers have at most 22 bits, so each run has a loopback address of its own.
-        let process = std::process::id();
-        let host = Ipv4Addr::from(u32::from(Ipv4Addr::new(127, 0, 0, 0)) | process);
-        let free = TcpListener::bind((host, 0)).and_then(|listener| listener.local_addr());
-        let http_base = free.context("the system has no free port")?.port().min(60_000);
-        let directory = workspace.own_target().join(format!("examples-{process}"));
-        // `cat` ends when this program closes the pipe or dies.
-        let remover = Command::new("sh")
-            .args(["-c", r#"cat; exec "$0" cluster wipe --dir "$1""#])
-            .args([&env::current_exe().context("cannot find this program")?, &directory])
-            .process_group(0)
-            .stdin(Stdio::piped())
-            .stdout(Stdio::null())
-            .spawn()
-            .context("cannot start sh")?;
-        Ok(Self { directory, host, quic_base: http_base - 1000, http_base, remover })
-    }
-
-    /// Starts all nodes and kills the first.
-    fn start(&self, programs: &Path) -> Result<()> {
-        let mut up = cluster::command(&self.directory, &["up", "--binaries"])?;
-        up.arg(programs).args(["--nodes", &NODES.to_string(), "--host", &self.host.to_string()]);
-        up.args(["--quic-base", &self.quic_base.to_string()]);
-        must_succeed(up.args(["--http-base", &self.http_base.to_string()]))?;
-        must_succeed(&mut cluster::command(&self.directory, &["kill", "1"])?)
-    }
-
-    fn addresses(&self, base: u16) -> impl Iterator<Item = String> {
-        let host = self.host;
-        (1..=NODES).map(move |node| format!("{host}:{}", base + node))
-    }
-
-    fn remove(mut self) -> Result<()> {
-        drop(self.remover.stdin.take());
-        let status = self.remover.wait().context("cannot wait for the end of the cluster")?;
-        if !status.success() {
-            bail!("the cluster in {} is still there", self.directory.display());
-        }
-        Ok(())
-    }
 }
 
 #[cfg(test)]

@@ -23,10 +23,13 @@ mod examples;
 mod fix;
 mod fuzz;
 mod model;
+mod openapi;
 mod package;
 mod paper;
 mod programs;
+mod python;
 mod release;
+mod scratch_cluster;
 mod scripts;
 mod semver;
 mod setup;
@@ -89,6 +92,8 @@ enum Task {
     Browser(browser::Options),
     /// Run the programs of docs/use/clients.md, in every language that is installed.
     Examples(examples::Options),
+    /// Check the OpenAPI description against a real node, with schemathesis.
+    Openapi(openapi::Options),
     /// Repeat the paper's experiments, and write the results to docs/paper.
     Paper(paper::Options),
     /// Make a Debian package and an archive of both programs.
@@ -127,6 +132,7 @@ fn main() -> ExitCode {
         Task::Bench(options) => bench::run(&workspace, &options),
         Task::Browser(options) => browser::run(&workspace, &options),
         Task::Examples(options) => examples::run(&workspace, &options),
+        Task::Openapi(options) => openapi::run(&workspace, &options),
         Task::Paper(options) => paper::run(&workspace, &options),
         Task::Package(options) => package::run(&workspace, &options),
     });

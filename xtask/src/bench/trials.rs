@@ -83,6 +83,8 @@ enum Other {
     Etcd,
     /// The last release of Dynamo.
     Release,
+    /// The same nodes with HTTPS turned on. The rows are then those of HTTP.
+    Https,
 }
 
 impl Options {
@@ -98,7 +100,8 @@ impl Options {
         let (mode, nodes, default_duration) = if self.fill {
             (format!("--phases={}", list(&self.phases, &PHASES[..5])), 1, "10s")
         } else {
-            (format!("--rows={}", list(&self.rows, &ROWS)), 3, "4s")
+            let rows = if self.beside == Some(Other::Https) { &ROWS[2..4] } else { &ROWS };
+            (format!("--rows={}", list(&self.rows, rows)), 3, "4s")
         };
         let mut arguments = vec![
             mode,
@@ -137,6 +140,8 @@ pub(super) fn run(
     });
     match (options.beside, &options.beside_binaries) {
         (None, _) => &mut runner,
+        (Some(Other::Https), None) => runner.arg("--https"),
+        (Some(Other::Https), Some(_)) => bail!("--beside https takes no --beside-binaries"),
         (Some(Other::Release), Some(directory)) => runner.arg("--release").arg(directory),
         (Some(Other::Release), None) => {
             runner.arg("--release").arg(release::build(workspace, profile)?)

@@ -67,8 +67,7 @@ pub(super) fn run(workspace: &Workspace, directory: &Directory, options: &Option
     } else {
         progress("transfers run in the background; `dynamo transfers --watch` shows the time left");
     }
-    let address = cluster.description.http(node);
-    done(node, &format!("has joined and serves http://{address}"))
+    done(node, &format!("has joined and serves {}", cluster.server(node)))
 }
 
 /// Creates the node's identity and configuration, unless an interrupted `add` has left them.

@@ -46,8 +46,7 @@ pub(super) fn name(node: u32) -> String {
 /// Any member that serves HTTP, except node `but`.
 pub(super) fn any_node(cluster: &Locked, but: u32) -> Result<u32> {
     let mut members = cluster.description.members().into_iter().filter(|node| *node != but);
-    let serves =
-        |node: &u32| http::status(cluster.description.http(*node), "/healthz") == Some(200);
+    let serves = |node: &u32| http::status(&cluster.server(*node), "/healthz") == Some(200);
     members.find(serves).with_context(|| {
         format!("cannot change the members: no node other than {but} serves HTTP; start one")
     })
@@ -55,13 +54,13 @@ pub(super) fn any_node(cluster: &Locked, but: u32) -> Result<u32> {
 
 /// Lets node `at` plan a change and commit it.
 pub(super) fn plan_and_commit(cluster: &Locked, at: u32, change: &Value) -> Result<()> {
-    let address = cluster.description.http(at);
+    let server = cluster.server(at);
     let changes = json!([change]);
     for _ in 0..PLANS_MAX {
-        let plan = http::json(address, "/v1/cluster/plan", Some(&json!({ "changes": changes })))?;
+        let plan = http::json(&server, "/v1/cluster/plan", Some(&json!({ "changes": changes })))?;
         let plan = accepted(plan, &format!("node {at} refuses to plan this"))?;
         let wanted = json!({ "changes": changes, "plan": plan["plan"] });
-        let done = http::json(address, "/v1/cluster/commit", Some(&wanted)).context(
+        let done = http::json(&server, "/v1/cluster/commit", Some(&wanted)).context(
             "it is not known whether the change was committed: `dynamo cluster` and `dynamo \
              transfers` show it",
         )?;
@@ -94,7 +93,7 @@ fn accepted(answer: Answer, refusal: &str) -> Result<Value> {
 
 /// The state of a node as node `at` sees it; nothing if it does not know that node.
 pub(super) fn state_of(cluster: &Locked, at: u32, node: u32) -> Option<String> {
-    let answer = http::json(cluster.description.http(at), "/v1/cluster", None).ok()?;
+    let answer = http::json(&cluster.server(at), "/v1/cluster", None).ok()?;
     let members = answer.body["members"].as_array()?;
     let member = members.iter().rfind(|member| member["name"] == name(node).as_str())?;
     Some(member["state"].as_str()?.to_owned())
@@ -114,7 +113,7 @@ pub(super) fn wait_for_state(
 /// Waits until node `at` knows of no open transfer, and prints the progress.
 pub(super) fn wait_for_transfers(cluster: &Locked, at: u32, patience: Duration) -> Result<()> {
     progress("waiting until all transfers have ended");
-    let address = cluster.description.http(at);
+    let server = cluster.server(at);
     let is_empty = |list: &Value| list.as_array().is_some_and(Vec::is_empty);
     let began = clock::now();
     let (mut ask_at, mut first, mut told) = (began, None, None);
@@ -124,7 +123,7 @@ pub(super) fn wait_for_transfers(cluster: &Locked, at: u32, patience: Duration) 
             return None;
         }
         ask_at = now + TRANSFERS_INTERVAL;
-        let body = http::json(address, "/v1/transfers", None).ok()?.body;
+        let body = http::json(&server, "/v1/transfers", None).ok()?.body;
         let (settled, partitions) = (body["settled"].as_u64()?, body["partitions"].as_u64()?);
         if told.replace(settled) != Some(settled) {
             progress(&progress_line(

@@ -2,11 +2,12 @@
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use anyhow::{Result, bail};
 use serde::{Deserialize, Serialize};
 
+use super::http::Server;
 use super::sites::Sites;
 
 pub(super) const HTTP_BASE: u16 = 8100;
@@ -36,6 +37,9 @@ pub(super) struct Description {
     /// Node `i` serves Redis clients on this port plus `i`, if the user has chosen a base.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) redis_base: Option<u16>,
+    /// Whether the nodes serve HTTPS instead.
+    #[serde(default)]
+    pub(super) https: bool,
     /// The sites, if a proxy stands between the nodes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) sites: Option<Sites>,
@@ -117,6 +121,12 @@ impl Description {
         self.address(self.http_base, node)
     }
 
+    /// How to reach a node of the cluster in this directory over HTTP or HTTPS.
+    pub(super) fn server(&self, directory: &Path, node: u32) -> Server {
+        let authority = self.https.then(|| directory.join("ca/certificate.pem"));
+        Server { address: self.http(node), authority }
+    }
+
     /// Where a node listens for peers and native clients.
     pub(super) fn quic(&self, node: u32) -> SocketAddr {
         self.address(self.quic_base, node)
@@ -164,6 +174,7 @@ mod tests {
             quic_base: 7100,
             http_base: 8100,
             redis_base: None,
+            https: false,
             sites: None,
             complete: true,
             programs: Some(super::Programs::Profile("dev".to_owned())),

@@ -7,6 +7,7 @@ use anyhow::{Context, Result, bail};
 use fs_err::{self as fs, File};
 
 use super::Description;
+use super::http::Server;
 use super::process::{Process, State};
 use crate::console::progress;
 use crate::workspace::Workspace;
@@ -155,6 +156,10 @@ impl Locked {
     }
 
     /// The node's latest process, alive or not.
+    pub(super) fn server(&self, node: u32) -> Server {
+        self.description.server(self.path(), node)
+    }
+
     pub(super) fn process(&self, node: u32) -> Result<Option<Process>> {
         Process::read(&self.node(node).join("pid"))
     }

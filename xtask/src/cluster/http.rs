@@ -1,11 +1,24 @@
-//! A minimal HTTP client for readiness and changes of the members. A library would slow the build.
+//! A minimal HTTP client for readiness and changes of the members. A library would slow the build,
+//! so HTTPS is left to curl.
 
+use std::fmt;
 use std::io::{self, Read, Write};
 use std::net::{SocketAddr, TcpStream};
+use std::path::PathBuf;
+use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
 use serde_json::Value;
+
+use crate::setup::toolchain::{Need, find_program};
+
+pub(super) const CURL: Need = Need {
+    name: "curl",
+    why: "to ask nodes that serve HTTPS",
+    debian_package: "curl",
+    is_there: || find_program("curl").is_some(),
+};
 
 /// A node on this machine that takes longer to answer is not ready.
 const PATIENCE: Duration = Duration::from_secs(1);
@@ -14,9 +27,23 @@ const CHANGE_PATIENCE: Duration = Duration::from_secs(30);
 /// No answer about members or transfers is longer.
 const ANSWER_BYTES_MAX: u64 = 64 << 20;
 
+/// Where a node serves HTTP or HTTPS. It displays as the start of a URL.
+#[derive(Debug, Clone)]
+pub(super) struct Server {
+    pub(super) address: SocketAddr,
+    /// The file of the authority, if the node serves HTTPS.
+    pub(super) authority: Option<PathBuf>,
+}
+
+impl fmt::Display for Server {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}://{}", if self.authority.is_some() { "https" } else { "http" }, self.address)
+    }
+}
+
 /// The status of `GET <path>`; `None` if no HTTP answer comes within a second.
-pub(super) fn status(address: SocketAddr, path: &str) -> Option<u16> {
-    parse_status(&exchange(address, path, None, PATIENCE).ok()?)
+pub(super) fn status(server: &Server, path: &str) -> Option<u16> {
+    parse_status(&exchange(server, path, None, PATIENCE).ok()?)
 }
 
 /// An answer in JSON.
@@ -27,10 +54,10 @@ pub(super) struct Answer {
 }
 
 /// Sends a `POST` with a JSON body, or a `GET` without one, and reads the whole answer.
-pub(super) fn json(address: SocketAddr, path: &str, body: Option<&Value>) -> Result<Answer> {
-    let answer = exchange(address, path, body, CHANGE_PATIENCE)
-        .with_context(|| format!("no complete answer from http://{address}{path}"))?;
-    let malformed = || format!("http://{address}{path} does not answer in JSON over HTTP");
+pub(super) fn json(server: &Server, path: &str, body: Option<&Value>) -> Result<Answer> {
+    let answer = exchange(server, path, body, CHANGE_PATIENCE)
+        .with_context(|| format!("no complete answer from {server}{path}"))?;
+    let malformed = || format!("{server}{path} does not answer in JSON over HTTP");
     let status = parse_status(&answer).with_context(malformed)?;
     let end = answer.windows(4).position(|four| four == b"\r\n\r\n").with_context(malformed)?;
     let body = serde_json::from_slice(&answer[end + 4..]).with_context(malformed)?;
@@ -38,12 +65,24 @@ pub(super) fn json(address: SocketAddr, path: &str, body: Option<&Value>) -> Res
 }
 
 fn exchange(
-    address: SocketAddr,
+    server: &Server,
     path: &str,
     body: Option<&Value>,
     patience: Duration,
 ) -> io::Result<Vec<u8>> {
+    let address = server.address;
     let mut stream = TcpStream::connect_timeout(&address, PATIENCE)?;
+    if let Some(authority) = &server.authority {
+        // The probe above spares a process for each poll of a node that does not listen yet.
+        drop(stream);
+        let mut curl = Command::new("curl");
+        curl.args(["--silent", "--show-error", "--include", "--globoff", "--noproxy", "*"]);
+        curl.args(["--max-time", &patience.as_secs().to_string(), "--cacert"]).arg(authority);
+        curl.args(body.iter().flat_map(|body| ["--data-raw".to_owned(), body.to_string()]));
+        let output = curl.arg(format!("{server}{path}")).output()?;
+        let failed = || io::Error::other(String::from_utf8_lossy(&output.stderr).into_owned());
+        return output.status.success().then_some(output.stdout).ok_or_else(failed);
+    }
     stream.set_read_timeout(Some(patience))?;
     stream.set_write_timeout(Some(PATIENCE))?;
     let (method, text) = match body {
@@ -72,15 +111,15 @@ fn parse_status(answer: &[u8]) -> Option<u16> {
 #[cfg(test)]
 mod tests {
     use std::io::{Read, Write};
-    use std::net::{SocketAddr, TcpListener};
+    use std::net::TcpListener;
     use std::thread::{self, JoinHandle};
 
     use serde_json::json;
 
-    use super::status;
+    use super::{Server, status};
 
     /// Answers one connection with these pieces and returns the head of what it was asked.
-    fn server(pieces: &'static [&'static str]) -> (SocketAddr, JoinHandle<String>) {
+    fn server(pieces: &'static [&'static str]) -> (Server, JoinHandle<String>) {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let address = listener.local_addr().unwrap();
         let asked = thread::spawn(move || {
@@ -102,50 +141,49 @@ mod tests {
             }
             String::from_utf8(asked).unwrap()
         });
-        (address, asked)
+        (Server { address, authority: None }, asked)
     }
 
     #[test]
     fn the_status_is_read_from_the_first_line() {
-        let (address, asked) = server(&["HTTP/1.1 503 Service Unavailable\r\n\r\nnot yet"]);
-        assert_eq!(status(address, "/readyz"), Some(503));
+        let (node, asked) = server(&["HTTP/1.1 503 Service Unavailable\r\n\r\nnot yet"]);
+        assert_eq!(status(&node, "/readyz"), Some(503));
         let asked = asked.join().unwrap();
         assert!(asked.starts_with("GET /readyz HTTP/1.1\r\nHost: 127.0.0.1:"), "{asked}");
     }
 
     #[test]
     fn an_answer_in_pieces_is_put_together() {
-        let (address, asked) = server(&["HTT", "P/1.1 2", "00 OK\r\n\r\n"]);
-        assert_eq!(status(address, "/"), Some(200));
+        let (node, asked) = server(&["HTT", "P/1.1 2", "00 OK\r\n\r\n"]);
+        assert_eq!(status(&node, "/"), Some(200));
         asked.join().unwrap();
     }
 
     #[test]
     fn a_question_in_json_gets_its_answer_whatever_the_status() {
-        let (address, asked) =
+        let (node, asked) =
             server(&["HTTP/1.1 409 Conflict\r\n", "X: y\r\n\r\n{\"detail\":", "1}"]);
-        let answer =
-            super::json(address, "/v1/cluster/plan", Some(&json!({"changes": []}))).unwrap();
+        let answer = super::json(&node, "/v1/cluster/plan", Some(&json!({"changes": []}))).unwrap();
         assert_eq!((answer.status, answer.body), (409, json!({"detail": 1})));
         let asked = asked.join().unwrap();
         assert!(asked.starts_with("POST /v1/cluster/plan HTTP/1.1\r\n"), "{asked}");
         assert!(asked.contains("\r\nContent-Length: 14\r\n"), "{asked}");
 
-        let (address, asked) = server(&["HTTP/1.1 200 OK\r\n\r\nplain"]);
-        let error = super::json(address, "/v1/cluster", None).unwrap_err();
+        let (node, asked) = server(&["HTTP/1.1 200 OK\r\n\r\nplain"]);
+        let error = super::json(&node, "/v1/cluster", None).unwrap_err();
         assert!(error.to_string().contains("does not answer in JSON"), "{error}");
         assert!(asked.join().unwrap().starts_with("GET /v1/cluster HTTP/1.1\r\n"));
     }
 
     #[test]
     fn silence_and_other_protocols_are_no_status() {
-        let (address, asked) = server(&["SSH-2.0-OpenSSH_9.2\r\n"]);
-        assert_eq!(status(address, "/"), None);
+        let (node, asked) = server(&["SSH-2.0-OpenSSH_9.2\r\n"]);
+        assert_eq!(status(&node, "/"), None);
         asked.join().unwrap();
-        let (address, asked) = server(&[]);
-        assert_eq!(status(address, "/"), None);
+        let (node, asked) = server(&[]);
+        assert_eq!(status(&node, "/"), None);
         asked.join().unwrap();
         // The listener is gone now, so the connection is refused.
-        assert_eq!(status(address, "/"), None);
+        assert_eq!(status(&node, "/"), None);
     }
 }

@@ -6,6 +6,7 @@ use anyhow::Result;
 use serde_json::{Value, json};
 
 use super::directory::{Directory, node_directory};
+use super::http::Server;
 use super::process::{Process, State};
 use super::{Description, http, nothing_there, redis};
 use crate::console::{say, table};
@@ -17,6 +18,7 @@ struct NodeStatus {
     state: State,
     ready: bool,
     redis: Option<SocketAddr>,
+    server: Server,
 }
 
 /// Prints every node; a directory without a cluster has none.
@@ -47,10 +49,10 @@ fn look(directory: &Directory, description: &Description, node: u32) -> Result<N
     let process = Process::read(&home.join("pid"))?;
     let state = process.map_or(State::Dead, |process| process.state());
     // A paused node takes connections and never answers: asking it only costs the wait.
-    let ready =
-        state == State::Running && http::status(description.http(node), "/readyz") == Some(200);
+    let server = description.server(directory.path(), node);
+    let ready = state == State::Running && http::status(&server, "/readyz") == Some(200);
     let pid = process.filter(|_| state != State::Dead).map(|process| process.pid());
-    Ok(NodeStatus { node, pid, state, ready, redis: redis::address(&home) })
+    Ok(NodeStatus { node, pid, state, ready, redis: redis::address(&home), server })
 }
 
 /// The state in the table. For a removed node, it names the process only if that is alive.
@@ -86,7 +88,7 @@ fn rows(description: &Description, nodes: &[NodeStatus]) -> Vec<Vec<String>> {
             state(description, status),
             if status.ready { "yes" } else { "no" }.to_owned(),
             status.pid.map_or_else(|| "-".to_owned(), |pid| pid.to_string()),
-            format!("http://{}", description.http(status.node)),
+            status.server.to_string(),
             description.quic(status.node).to_string(),
             status.redis.map_or_else(|| "-".to_owned(), |address| address.to_string()),
         ]

@@ -17,6 +17,7 @@ use super::sites::{self, Sites};
 use super::{Description, http, logs, redis, stop};
 use crate::console::{progress, say, table};
 use crate::programs::{COMMAND, NODE};
+use crate::setup::toolchain::provide;
 use crate::workspace::{Workspace, must_succeed};
 use crate::{clock, programs};
 
@@ -95,6 +96,9 @@ pub(super) struct Options {
     /// it starts [default: 6400, moved as far as --http-base].
     #[arg(long)]
     redis_base: Option<u16>,
+    /// Serve HTTPS instead, with certificates of the cluster's authority.
+    #[arg(long)]
+    https: bool,
     /// Deal the nodes out to this many sites, with a slow network between them.
     #[arg(long, value_parser = clap::value_parser!(u32).range(2..=8))]
     sites: Option<u32>,
@@ -122,6 +126,7 @@ impl Options {
             quic_base: self.quic_base.unwrap_or(QUIC_BASE),
             http_base: self.http_base.unwrap_or(HTTP_BASE),
             redis_base: self.redis_base,
+            https: self.https,
             sites: self.sites.map(|count| Sites::new(count, round_trip_ms)),
             complete: false,
             programs: None,
@@ -148,6 +153,9 @@ impl Options {
                      option, or `cargo xtask cluster wipe` it first"
                 );
             }
+        }
+        if self.https && !found.https {
+            bail!("the existing cluster serves plain HTTP; `cargo xtask cluster wipe` it first");
         }
         if let Some(wanted) = self.host.filter(|wanted| *wanted != found.host) {
             bail!("the existing cluster has --host {}, not {wanted}", found.host);
@@ -224,7 +232,7 @@ pub(super) fn restart(
     stop::terminate(&cluster, &[node])?;
     sites::connect(workspace, &cluster)?;
     serve(&cluster, node, &programs, &options.launch, directory)?;
-    say(&format!("node {node} serves http://{}", cluster.description.http(node)));
+    say(&format!("node {node} serves {}", cluster.server(node)));
     Ok(())
 }
 
@@ -239,9 +247,9 @@ pub(super) fn serve(
     let started = &mut [(node, start(cluster, node, programs)?)];
     if !wait_for_answers(cluster, started, vec![node], "/healthz", launch.patience())?.is_empty() {
         bail!(
-            "node {node} does not serve http://{}/healthz after {} s; see `cargo xtask cluster \
+            "node {node} does not serve {}/healthz after {} s; see `cargo xtask cluster \
              logs {node}{}`",
-            cluster.description.http(node),
+            cluster.server(node),
             launch.wait,
             directory.option()
         );
@@ -288,6 +296,10 @@ fn start(cluster: &Locked, node: u32, programs: &Path) -> Result<Child> {
     if cluster.description.sites.is_some() {
         listen_behind_proxy(&cluster.description, node, &config)?;
     }
+    if cluster.description.https {
+        provide(&[http::CURL])?;
+        turn_on_https(&config)?;
+    }
     let program = programs.join("dynamo-node");
     let variable = redis::choose(&cluster.description, node, &directory, &program)?;
     let (process, child) =
@@ -303,6 +315,17 @@ fn listen_behind_proxy(description: &Description, node: u32, config: &Path) -> R
     let text = fs_err::read_to_string(config)?;
     if !text.contains(&line) {
         fs_err::write(config, line + &text)?;
+    }
+    Ok(())
+}
+
+/// Names the certificate that `dynamo-node` has made for HTTPS, unless the file does so already.
+fn turn_on_https(config: &Path) -> Result<()> {
+    let table = "\n[http.tls]\ncertificate = \"identity/https-certificate.pem\"\n\
+                 key = \"identity/https-key.pem\"\n";
+    let text = fs_err::read_to_string(config)?;
+    if !text.contains("\n[http.tls]") {
+        fs_err::write(config, text + table)?;
     }
     Ok(())
 }
@@ -343,7 +366,7 @@ fn wait_for_answers(
                 return Some(Err(death(cluster, *node)));
             }
         }
-        waiting.retain(|node| http::status(cluster.description.http(*node), path) != Some(200));
+        waiting.retain(|node| http::status(&cluster.server(*node), path) != Some(200));
         waiting.is_empty().then_some(Ok(()))
     });
     answer.transpose()?;
@@ -366,7 +389,7 @@ fn print_cluster(cluster: &Locked, programs: &Path, directory: &Directory) {
         let node = *node;
         rows.push(vec![
             node.to_string(),
-            format!("http://{}", description.http(node)),
+            cluster.server(node).to_string(),
             description.quic(node).to_string(),
             redis::address(&cluster.node(node))
                 .map_or("-".to_owned(), |address| address.to_string()),
@@ -376,14 +399,16 @@ fn print_cluster(cluster: &Locked, programs: &Path, directory: &Directory) {
     table(&rows);
     sites::print(description);
     let (Some(first), Some(last)) = (members.first(), members.last()) else { return };
-    let (first, last_http) = (description.http(*first), description.http(*last));
+    let (first, last_http) = (cluster.server(*first), cluster.server(*last));
+    let trusting = |authority: &PathBuf| format!("curl --cacert {}", short(authority));
+    let curl = first.authority.as_ref().map_or_else(|| "curl".to_owned(), trusting);
     say(&format!(
         "
 All {nodes} nodes are ready. Try:
 
-  curl -i -X PUT -H 'content-type: text/plain' -d hello http://{first}/v1/kv/demo/greeting
-  curl -i http://{last_http}/v1/kv/demo/greeting
-  curl -s http://{first}/v1/cluster
+  {curl} -i -X PUT -H 'content-type: text/plain' -d hello {first}/v1/kv/demo/greeting
+  {curl} -i {last_http}/v1/kv/demo/greeting
+  {curl} -s {first}/v1/cluster
 ",
         nodes = members.len()
     ));
@@ -409,7 +434,7 @@ All {nodes} nodes are ready. Try:
     for command in of_sites.chain(["status", "down"]) {
         say(&format!("  cargo xtask cluster {command}{}", directory.option()));
     }
-    say(&format!("\nWatch the cluster at http://{first}/"));
+    say(&format!("\nWatch the cluster at {first}/"));
 }
 
 /// A path relative to the current directory, if it lies below that.

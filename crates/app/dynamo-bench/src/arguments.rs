@@ -17,7 +17,8 @@ pub struct BenchArguments {
     /// Starts this many operations per second, without waiting for answers (open loop).
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..=10_000_000))]
     pub rate: Option<u32>,
-    /// Speaks HTTP instead of the native protocol.
+    /// Speaks HTTP instead of the native protocol, or HTTPS if the nodes serve that. The variable
+    /// DYNAMO_TOKEN gives a token, and SSL_CERT_FILE authorities besides that of the cluster.
     #[arg(long)]
     pub http: bool,
     /// Objects that exist before the measurement.

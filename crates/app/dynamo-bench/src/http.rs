@@ -1,31 +1,75 @@
-//! Operations over HTTP, by a plain client that keeps its connections open.
+//! Operations over HTTP or HTTPS, by a plain client that keeps its connections open.
+
+use std::time::Duration;
 
 use bytes::Bytes;
 use dynamo_client::{Bucket, Key};
+use dynamo_tls::Connector;
 use http_body_util::{BodyExt as _, Full};
-use hyper::header::HeaderValue;
+use hyper::header::{AUTHORIZATION, HeaderValue};
 use hyper::{Method, Request, StatusCode, Uri};
+use hyper_rustls::HttpsConnector;
 use hyper_util::client::legacy::Client;
 use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::TokioExecutor;
 
+use crate::run::BenchError;
+
 const CONTEXT: &str = "dynamo-context";
+/// A run with the native client must begin even if a firewall drops HTTP.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// What a client needs for nodes that serve HTTPS or demand a token. The default has neither.
+#[derive(Debug, Clone, Default)]
+pub struct HttpAccess {
+    trust: Connector,
+    authorization: Option<HeaderValue>,
+}
+
+impl HttpAccess {
+    /// Trusts the authorities of a PEM text.
+    ///
+    /// # Errors
+    /// The text holds no authority, or no header can carry the token.
+    pub fn new(authorities: &str, token: Option<&str>) -> Result<Self, BenchError> {
+        let header = token.map(|token| HeaderValue::try_from(format!("Bearer {}", token.trim())));
+        let mut authorization = header.transpose().map_err(|_| BenchError::Token)?;
+        authorization.iter_mut().for_each(|header| header.set_sensitive(true));
+        Ok(Self { trust: Connector::trusting(authorities)?, authorization })
+    }
+}
 
 /// The nodes of a cluster, reached over HTTP in turn.
 #[derive(Debug, Clone)]
 pub(crate) struct HttpTarget {
-    client: Client<HttpConnector, Full<Bytes>>,
+    client: Client<HttpsConnector<HttpConnector>, Full<Bytes>>,
     bases: Vec<String>,
+    authorization: Option<HeaderValue>,
 }
 
 impl HttpTarget {
-    /// A target for the nodes at these `host:port` addresses.
+    /// A target in clear for the nodes at these `host:port` addresses.
     pub(crate) fn new(addresses: Vec<String>) -> Self {
+        Self::with("http", &addresses, HttpAccess::default())
+    }
+
+    pub(crate) fn with(scheme: &str, addresses: &[String], access: HttpAccess) -> Self {
         let mut connector = HttpConnector::new();
         connector.set_nodelay(true);
+        connector.enforce_http(false);
+        let connector = HttpsConnector::from((connector, access.trust));
         let client = Client::builder(TokioExecutor::new()).build(connector);
-        let bases = addresses.into_iter().map(|address| format!("http://{address}")).collect();
-        Self { client, bases }
+        let bases = addresses.iter().map(|address| format!("{scheme}://{address}")).collect();
+        Self { client, bases, authorization: access.authorization }
+    }
+
+    /// Uses HTTPS if the first node says that it serves nothing else. That question has no token.
+    pub(crate) async fn discover(addresses: Vec<String>, access: HttpAccess) -> Self {
+        let plain = Self::new(addresses.clone());
+        let answer = tokio::time::timeout(PROBE_TIMEOUT, plain.fetch(0, "/healthz")).await;
+        let body = answer.ok().and_then(Result::ok).map(|answer| answer.body).unwrap_or_default();
+        let needs_tls = String::from_utf8_lossy(&body).contains("problem:https-required");
+        Self::with(if needs_tls { "https" } else { "http" }, &addresses, access)
     }
 
     fn uri(&self, turn: u64, path: &str) -> Result<Uri, String> {
@@ -34,7 +78,8 @@ impl HttpTarget {
         format!("{}{path}", self.bases[base]).parse().map_err(|_| "no address".to_owned())
     }
 
-    async fn ask(&self, request: Request<Full<Bytes>>) -> Result<Answer, String> {
+    async fn ask(&self, mut request: Request<Full<Bytes>>) -> Result<Answer, String> {
+        request.headers_mut().extend(self.authorization.clone().map(|it| (AUTHORIZATION, it)));
         let answer = self.client.request(request).await.map_err(|_| "no answer".to_owned())?;
         let (head, body) = answer.into_parts();
         let body = body.collect().await.map_err(|_| "cut off".to_owned())?.to_bytes();

@@ -1,6 +1,6 @@
 //! Puts load on a cluster and measures it.
 //!
-//! [`run`] uses the native client or plain HTTP and returns a [`Report`]: throughput, percentiles
+//! [`run`] uses the native client or HTTP and returns a [`Report`]: throughput, percentiles
 //! for each class of operation, errors by kind, and the CPU time that the nodes spent per
 //! operation, which stays stable when other programs share the machine.
 //!
@@ -43,5 +43,6 @@ mod workload;
 
 pub use arguments::BenchArguments;
 pub use disk_use::sum_over_files;
+pub use http::HttpAccess;
 pub use report::Report;
-pub use run::{BenchError, run};
+pub use run::{BenchError, run, run_with_access};

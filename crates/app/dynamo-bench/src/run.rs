@@ -11,7 +11,7 @@ use tokio::time::sleep_until;
 
 use crate::arguments::BenchArguments;
 use crate::clock;
-use crate::http::HttpTarget;
+use crate::http::{HttpAccess, HttpTarget};
 use crate::load::{Load, closed_loop, open_loop, write_records};
 use crate::process_cpu::{self, CpuSource};
 use crate::report::Report;
@@ -31,6 +31,12 @@ pub enum BenchError {
     /// The bucket cannot be set up.
     #[error("cannot set up the bucket")]
     Settings(#[from] SettingsError),
+    /// The authorities for HTTPS cannot be used.
+    #[error("cannot read the authorities for HTTPS")]
+    Authorities(#[from] dynamo_tls::CertificateError),
+    /// No header can carry the token.
+    #[error("the token has characters that no header can carry")]
+    Token,
     /// The records cannot be written.
     #[error("cannot write the records: {kind}")]
     Records {
@@ -43,9 +49,18 @@ pub enum BenchError {
 ///
 /// # Errors
 /// If the benchmark cannot begin. Errors during the measurement are counted in the report.
-pub async fn run(
+pub async fn run(arguments: BenchArguments, config: ClientConfig) -> Result<Report, BenchError> {
+    run_with_access(arguments, config, HttpAccess::default()).await
+}
+
+/// Like [`run`], also for nodes that serve HTTPS or demand a token.
+///
+/// # Errors
+/// As [`run`].
+pub async fn run_with_access(
     arguments: BenchArguments,
     mut config: ClientConfig,
+    access: HttpAccess,
 ) -> Result<Report, BenchError> {
     config.in_flight_max = config.in_flight_max.max(arguments.clients as usize);
     let client = Client::connect(config).await?;
@@ -65,7 +80,7 @@ pub async fn run(
     };
     client.set_bucket(&arguments.bucket, settings).await?;
 
-    let http = HttpTarget::new(http_addresses);
+    let http = HttpTarget::discover(http_addresses, access).await;
     let protocol = if arguments.http {
         Protocol::Http(http.clone(), Mutex::default())
     } else {

@@ -78,9 +78,27 @@ pub fn load(path: &Path) -> anyhow::Result<ClientConfig> {
 
 /// Like [`load`], and also returns the zone that the file names.
 pub(crate) fn load_with_zone(path: &Path) -> anyhow::Result<(ClientConfig, Option<String>)> {
-    let read = |path: &Path| {
-        dynamo_text::read(path).with_context(|| format!("cannot read {}", path.display()))
-    };
+    let file = parse(path)?;
+    let folder = path.parent().unwrap_or(Path::new("."));
+    let (certificate, key) = (folder.join(file.certificate), folder.join(file.key));
+    let identity = Identity::from_pem(read(&certificate)?.as_bytes(), read(&key)?.as_bytes())
+        .with_context(|| format!("cannot use {} with {}", certificate.display(), key.display()))?;
+    let ca = folder.join(file.ca);
+    let trust = Trust::from_pem(read(&ca)?.as_bytes())
+        .with_context(|| format!("cannot use {}", ca.display()))?;
+    Ok((ClientConfig::new(file.seeds, identity, trust), file.zone))
+}
+
+/// The authorities that the file names, as PEM.
+pub(crate) fn authorities(path: &Path) -> anyhow::Result<String> {
+    read(&path.with_file_name("").join(parse(path)?.ca))
+}
+
+fn read(path: &Path) -> anyhow::Result<String> {
+    dynamo_text::read(path).with_context(|| format!("cannot read {}", path.display()))
+}
+
+fn parse(path: &Path) -> anyhow::Result<File> {
     let text = read(path)?;
     let file: File = toml::from_str(&text).map_err(|error| {
         let line = error.span().and_then(|span| {
@@ -103,14 +121,7 @@ pub(crate) fn load_with_zone(path: &Path) -> anyhow::Result<(ClientConfig, Optio
     {
         ensure!(value != "", "cannot use {}: `{name}` is empty; name a PEM file", path.display());
     }
-    let folder = path.parent().unwrap_or(Path::new("."));
-    let (certificate, key) = (folder.join(file.certificate), folder.join(file.key));
-    let identity = Identity::from_pem(read(&certificate)?.as_bytes(), read(&key)?.as_bytes())
-        .with_context(|| format!("cannot use {} with {}", certificate.display(), key.display()))?;
-    let ca = folder.join(file.ca);
-    let trust = Trust::from_pem(read(&ca)?.as_bytes())
-        .with_context(|| format!("cannot use {}", ca.display()))?;
-    Ok((ClientConfig::new(file.seeds, identity, trust), file.zone))
+    Ok(file)
 }
 
 #[cfg(test)]

@@ -23,12 +23,12 @@ mod verify;
 mod versions;
 mod writing;
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::Context as _;
-use dynamo_bench::BenchArguments;
+use dynamo_bench::{BenchArguments, HttpAccess};
 use dynamo_client::{Client, ClientConfig};
 use dynamo_types::limits::TIMEOUT_MS_MAX;
 
@@ -65,7 +65,7 @@ pub async fn run(mut arguments: Arguments) -> anyhow::Result<ExitCode> {
     let path = client_file::find(arguments.config.as_deref(), &current, home.as_deref())?;
     let (mut config, zone) = client_file::load_with_zone(&path)?;
     if let Command::Bench(arguments) = arguments.command {
-        return bench(arguments, config).await;
+        return bench(arguments, config, &path).await;
     }
     if arguments.command.is_bulk() {
         (config.attempt_timeout, config.timeout) = (BULK_ATTEMPT_TIMEOUT, 3 * BULK_ATTEMPT_TIMEOUT);
@@ -122,9 +122,19 @@ pub async fn run(mut arguments: Arguments) -> anyhow::Result<ExitCode> {
     result
 }
 
-async fn bench(arguments: BenchArguments, config: ClientConfig) -> anyhow::Result<ExitCode> {
+async fn bench(
+    arguments: BenchArguments,
+    config: ClientConfig,
+    file: &Path,
+) -> anyhow::Result<ExitCode> {
     let as_json = arguments.json;
-    let report = dynamo_bench::run(arguments, config).await?;
+    let mut authorities = client_file::authorities(file)?;
+    if let Some(others) = std::env::var_os("SSL_CERT_FILE").filter(|_| arguments.http) {
+        authorities.push('\n');
+        authorities += &dynamo_text::read(others.as_ref()).context("cannot read SSL_CERT_FILE")?;
+    }
+    let access = HttpAccess::new(&authorities, std::env::var("DYNAMO_TOKEN").ok().as_deref())?;
+    let report = dynamo_bench::run_with_access(arguments, config, access).await?;
     if as_json {
         output::line(&report.json().to_string())?;
     } else {

@@ -24,12 +24,16 @@ impl Connector {
         for authority in read_certificates(authorities)? {
             roots.add(authority).map_err(CertificateError::Unsupported)?;
         }
+        Ok(Self::of(roots))
+    }
+
+    fn of(roots: RootCertStore) -> Self {
         let config = ClientConfig::builder_with_provider(provider())
             .with_safe_default_protocol_versions()
             .expect("the provider speaks TLS 1.2 and 1.3")
             .with_root_certificates(roots)
             .with_no_client_auth();
-        Ok(Self { config: config.into() })
+        Self { config: config.into() }
     }
 
     /// The server's certificate must name `host`: a DNS name, or an IP address without brackets.
@@ -37,5 +41,19 @@ impl Connector {
         let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
         let handshake = TlsConnector::from(Arc::clone(&self.config)).connect(name, socket);
         Ok(Stream::encrypted(handshake.await?.into()))
+    }
+}
+
+/// Trusts no server.
+impl Default for Connector {
+    fn default() -> Self {
+        Self::of(RootCertStore::empty())
+    }
+}
+
+/// For HTTP libraries that carry out the handshake by themselves.
+impl From<Connector> for Arc<ClientConfig> {
+    fn from(connector: Connector) -> Self {
+        connector.config
     }
 }

@@ -20,7 +20,7 @@ use utoipa::{PartialSchema as _, ToSchema};
 use crate::access::Client;
 use crate::body;
 use crate::openapi::parameters::{AllBuckets, InBucket, QuorumSizes, StrictQuorum, Timeout};
-use crate::openapi::schemas::{OwnLimits, OwnReplication, QuorumSize};
+use crate::openapi::schemas::{OwnLimits, OwnReplication, QuorumSize, optional_u64};
 use crate::problem::{Problem, ProblemKind};
 use crate::router::{json, unexpected};
 use crate::state::{HttpFacts, HttpState};
@@ -121,7 +121,7 @@ struct ChangeBody {
     #[schema(value_type = Option<fields::DurabilityName>)]
     durability: Option<String>,
     #[serde(default, deserialize_with = "fields::expiry_ms")]
-    #[schema(minimum = 1)]
+    #[schema(schema_with = optional_u64::<1>)]
     expiry_ms: Option<u64>,
     #[serde(default, deserialize_with = "fields::quorum")]
     #[schema(value_type = Option<fields::QuorumName>)]
@@ -141,6 +141,7 @@ struct ChangeBody {
     limits: Option<LimitsBody>,
     /// The cluster numbers the versions, so that saved settings can be restored at any time.
     #[serde(rename = "version", default, deserialize_with = "fields::version")]
+    #[schema(schema_with = optional_u64::<0>)]
     _version: Option<u64>,
     #[serde(rename = "warning")]
     #[schema(value_type = Option<Value>)]
@@ -318,7 +319,7 @@ mod tests {
             parse_settings(br#"{"profile":"read-engine"}"#, &bucket(), &facts()).unwrap();
         assert_eq!((settings.r, settings.w), (1, 3));
         let (settings, _) = parse_settings(
-            br#"{"w":1,"expiry_ms":5,"durability":"buffered"}"#,
+            br#"{"w":1.0,"expiry_ms":5,"durability":"buffered"}"#,
             &bucket(),
             &facts(),
         )
@@ -342,6 +343,7 @@ mod tests {
             (r#"{"w":4}"#, "w is from 1 to n=3"),
             (r#"{"w":-1}"#, "`w` must be a whole number from 1 to n, not -1"),
             (r#"{"r":"2"}"#, r#"`r` must be a whole number from 1 to n, not "2""#),
+            (r#"{"r":1.5}"#, "`r` must be a whole number from 1 to n, not 1.5"),
             (r#"{"r":300}"#, "`r` must be a whole number from 1 to n, not 300"),
             (r#"{"expiry_ms":"1h"}"#, "`expiry_ms` must be a whole number of milliseconds"),
             (r#"{"limits":{}}"#, "`limits` must be the cluster's `value_bytes_max` and"),

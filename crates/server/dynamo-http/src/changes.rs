@@ -96,8 +96,7 @@ struct ForceRequestBody {
 }
 
 /// A request to cancel has no fields.
-#[derive(Debug, Deserialize, ToSchema)]
-#[schema(as = CancelRequest)]
+#[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct CancelRequestBody {}
 
@@ -148,7 +147,6 @@ pub(crate) async fn commit(
 /// Cancel the undecided transfers
 #[utoipa::path(
     post, path = "/v1/cluster/cancel", operation_id = "cancel_transfers",
-    request_body = Option<CancelRequestBody>,
     responses(
         (status = 200, description = "The transfers are cancelled.", body = CancelledBody),
         (status = 409, description = "The change is not possible, or the plan is outdated."),

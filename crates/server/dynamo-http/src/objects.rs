@@ -24,7 +24,6 @@ use crate::openapi::parameters::{
     AfterKey, Expiry, InBucket, InPlainBucket, ObjectQuorum, OfKey, PageOfKeys, QuorumSizes,
     Replaces, Retries, StrictQuorum, Timeout,
 };
-use crate::openapi::schemas::AnyBytes;
 use crate::problem::{Problem, ProblemKind};
 use crate::router::{json_response, unexpected};
 use crate::siblings::{Siblings, SiblingsBody};
@@ -53,7 +52,7 @@ const DEFAULT_CONTENT_TYPE: HeaderValue = HeaderValue::from_static("application/
     params(InBucket, OfKey, QuorumSizes, ObjectQuorum, Timeout),
     responses(
         (status = 200, description = "The value, with the content type of its put.",
-            body = AnyBytes, content_type = "*/*",
+            content(("*/*")),
             headers(
                 ("Dynamo-Context" = String, description = "Send it with the next write."),
                 ("Dynamo-Siblings" = u32, description = "The number of values."),
@@ -138,7 +137,7 @@ fn context_value(context: String) -> Result<HeaderValue, Problem> {
 #[utoipa::path(
     put, path = "/v1/kv/{bucket}/{key}", operation_id = "put_object",
     params(InPlainBucket, OfKey, QuorumSizes, ObjectQuorum, Timeout, Expiry, Replaces, Retries),
-    request_body(content = Option<AnyBytes>, content_type = "*/*", description = "Any bytes, or none."),
+    request_body(content(("*/*")), description = "Any bytes, or none."),
     responses(
         (status = 204, description = "The value is stored.",
             headers(

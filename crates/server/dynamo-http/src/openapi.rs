@@ -75,6 +75,8 @@ fn describe(state: &HttpState) -> OpenApi {
         api.merge(description);
     }
     api.components.iter_mut().for_each(commands::tighten);
+    let all_schemas = api.components.iter_mut().flat_map(|parts| parts.schemas.values_mut());
+    all_schemas.for_each(schemas::close_variants);
     api
 }
 

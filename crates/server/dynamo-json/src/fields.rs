@@ -106,7 +106,8 @@ macro_rules! fields {
     ($($field:ident: $takes:expr,)*) => {$(
         #[doc = concat!("Reads the field `", stringify!($field), "`.")]
         pub fn $field<'de, D: Deserializer<'de>, T: DeserializeOwned>(json: D) -> Result<T, D::Error> {
-            let given = Value::deserialize(json)?;
+            let mut given = Value::deserialize(json)?;
+            make_integers(&mut given);
             T::deserialize(&given).map_err(|_| {
                 let (field, takes) = (stringify!($field), $takes);
                 D::Error::custom(format!("`{field}` must be {takes}, not {}", describe(&given)))
@@ -137,6 +138,21 @@ fields! {
     by: "a whole number of at most 64 bits",
     offset: "a whole number from 0",
     limit: "a whole number from 0",
+}
+
+/// Turns numbers such as `2.0` into integers, as which JSON Schema counts them.
+fn make_integers(value: &mut Value) {
+    match value {
+        Value::Number(number) if number.is_f64() => {
+            let is_whole =
+                |float: &f64| float.fract() == 0.0 && (0.0..u64::MAX as f64).contains(float);
+            if let Some(whole) = number.as_f64().filter(is_whole) {
+                *number = (whole as u64).into();
+            }
+        }
+        Value::Object(fields) => fields.values_mut().for_each(make_integers),
+        _ => {}
+    }
 }
 
 /// A value for an error message. Lists and objects may be long, so it only names their kind.

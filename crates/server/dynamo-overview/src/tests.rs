@@ -157,6 +157,22 @@ fn each_bucket_is_judged_by_its_own_quorum() {
 }
 
 #[test]
+fn a_reader_of_some_buckets_gets_the_same_verdict_without_the_names_of_the_others() {
+    let overview = of_nodes(3, |facts| {
+        let needs = |r| Needs { r, w: 1, is_local: false };
+        facts.buckets.insert(needs(1), vec!["carts".into(), "bonuses".into()]);
+        facts.buckets.insert(needs(3), vec!["wages".into()]);
+        kill(facts, 2);
+    });
+    let limited = overview.naming_only(|bucket| bucket == "carts");
+    assert_eq!(limited.verdict.title, "100 % of the keys in 1 bucket cannot be read");
+    let json = serde_json::to_string(&limited).unwrap();
+    assert!(!json.contains("wages") && !json.contains("bonuses"), "{json}");
+    let quorums = limited.summary.quorums.iter().map(|q| (q.bucket_count, q.buckets.join(" ")));
+    assert_eq!(quorums.collect::<Vec<_>>(), [(0, String::new()), (1, "carts".to_owned())]);
+}
+
+#[test]
 fn a_bucket_with_a_local_quorum_is_served_by_one_zone() {
     let overview = of_nodes(3, |facts| {
         facts.buckets.insert(Needs { r: 2, w: 2, is_local: true }, vec!["carts".into()]);

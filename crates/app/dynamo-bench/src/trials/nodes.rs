@@ -8,6 +8,7 @@ use dynamo_client::{Bucket, BucketSettings, Client, ClientConfig, Identity, Prof
 
 use super::options::Options;
 use super::server::{HOST, Launch, free_ports};
+use crate::http::HttpAccess;
 
 /// What a native client needs to reach a cluster.
 #[derive(Debug)]
@@ -64,6 +65,18 @@ pub(super) fn create(
         callers: options.clients as usize,
     };
     Ok(((1..=nodes).map(launch).collect(), access))
+}
+
+/// Lets the nodes in this directory serve HTTPS. Returns what their clients need.
+pub(super) fn turn_on_https(directory: &Path, launches: &mut [Launch]) -> Result<HttpAccess> {
+    for (launch, node) in launches.iter_mut().zip(1..) {
+        for name in ["certificate", "key"] {
+            let file = directory.join(format!("node-{node}/identity/https-{name}.pem"));
+            launch.arguments.push(format!("--set=http.tls.{name}={}", file.display()).into());
+        }
+    }
+    let authority = std::fs::read_to_string(directory.join("ca/certificate.pem"));
+    Ok(HttpAccess::new(&authority.context("cannot read the cluster's authority")?, None)?)
 }
 
 /// Gives the bucket the settings that are closest to etcd's behaviour: the last write wins, reads and

@@ -30,6 +30,9 @@ pub struct Options {
     /// The etcd program to compare with.
     #[arg(long)]
     etcd: Option<PathBuf>,
+    /// Compares with the same nodes when they serve HTTPS.
+    #[arg(long, conflicts_with_all = ["release", "etcd"])]
+    https: bool,
     /// Servers of each store.
     #[arg(long, value_parser = clap::value_parser!(u16).range(1..=9))]
     pub(super) nodes: u16,
@@ -111,6 +114,8 @@ pub(super) enum Phase {
 #[derive(Debug, Clone)]
 pub(super) enum Program {
     Dynamo(PathBuf),
+    /// Dynamo, with the certificates for HTTPS that its `init` makes.
+    Https(PathBuf),
     Etcd(PathBuf),
 }
 
@@ -124,7 +129,8 @@ impl Options {
             self.etcd.is_none() || self.nodes <= 3,
             "etcd copies a key to all members, Dynamo to three; give at most --nodes 3"
         );
-        for (_, Program::Dynamo(path) | Program::Etcd(path)) in self.sides() {
+        for (_, Program::Dynamo(path) | Program::Https(path) | Program::Etcd(path)) in self.sides()
+        {
             ensure!(path.is_file(), "there is no program {}", path.display());
         }
         Ok(())
@@ -133,6 +139,10 @@ impl Options {
     /// The names and programs of the stores, this tree's first.
     pub(super) fn sides(&self) -> Vec<(&'static str, Program)> {
         let node = |directory: &PathBuf| Program::Dynamo(directory.join("dynamo-node"));
+        if self.https {
+            let secure = Program::Https(self.binaries.join("dynamo-node"));
+            return vec![("HTTPS", secure), ("HTTP", node(&self.binaries))];
+        }
         let mut sides = vec![("this tree", node(&self.binaries))];
         sides.extend(self.release.iter().map(|directory| ("release", node(directory))));
         sides.extend(self.etcd.iter().map(|program| ("etcd", Program::Etcd(program.clone()))));

@@ -15,7 +15,7 @@ use super::options::{Options, Program};
 use super::server::{Launch, Usage};
 use super::{etcd, nodes, scratch};
 use crate::clock;
-use crate::http::HttpTarget;
+use crate::http::{HttpAccess, HttpTarget};
 use crate::process::{Process, log_end};
 
 /// A start may replay much data, and a trial should report that time rather than give up.
@@ -41,6 +41,8 @@ pub(super) struct Store {
     processes: Vec<Process>,
     /// Only Dynamo has a native client.
     client: Option<nodes::Access>,
+    /// Only if the servers speak HTTPS.
+    https: Option<HttpAccess>,
 }
 
 impl Store {
@@ -51,15 +53,17 @@ impl Store {
         options: &Options,
     ) -> Result<Self> {
         let directory = parent.join(name.replace(' ', "-"));
-        let (launches, client) = match &program {
-            Program::Dynamo(path) => {
+        let (mut launches, client) = match &program {
+            Program::Dynamo(path) | Program::Https(path) => {
                 let (launches, client) = nodes::create(path, &directory, options)?;
                 (launches, Some(client))
             }
             Program::Etcd(path) => (etcd::create(path, &directory, options)?, None),
         };
-        let version = version(&launches[0].program)?;
-        let mut store = Self { name, version, directory, launches, processes: Vec::new(), client };
+        let https = matches!(program, Program::Https(_));
+        let https = https.then(|| nodes::turn_on_https(&directory, &mut launches)).transpose()?;
+        let (version, processes) = (version(&launches[0].program)?, Vec::new());
+        let mut store = Self { name, version, directory, launches, processes, client, https };
         store.restart().await?;
         if let Driver::Native(client, bucket) = store.connect().await? {
             nodes::set_up(&client, &bucket).await?;
@@ -108,7 +112,11 @@ impl Store {
     }
 
     fn http(&self) -> HttpTarget {
-        HttpTarget::new(self.launches.iter().map(|launch| launch.address.to_string()).collect())
+        let addresses: Vec<_> = self.launches.iter().map(|it| it.address.to_string()).collect();
+        match self.https.clone() {
+            Some(access) => HttpTarget::with("https", &addresses, access),
+            None => HttpTarget::new(addresses),
+        }
     }
 
     /// The sum over all servers. Fails if a server has ended.

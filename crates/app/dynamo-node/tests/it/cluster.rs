@@ -116,7 +116,22 @@ impl Cluster {
         Self::create_with(n, &format!(" --replication {n}")).run_all()
     }
 
-    fn run_all(mut self) -> Self {
+    /// The files of a cluster of one node. Its configuration begins with `settings`, and has a token
+    /// for each principal with these further lines. [`token`] returns the tokens.
+    pub(crate) fn create_alone(settings: &str, principals: &[(&str, &str)]) -> Self {
+        let cluster = Self::create_with(1, " --replication 1");
+        let path = cluster.path("node-1/dynamo.toml");
+        let mut text = format!("{settings}\n{}", std::fs::read_to_string(&path).unwrap());
+        for (name, lines) in principals {
+            let token = token(name);
+            text += &format!("[[http.tokens]]\nprincipal = '{name}'\ntoken = '{token}'\n{lines}\n");
+        }
+        std::fs::write(path, text).unwrap();
+        cluster
+    }
+
+    /// Starts all nodes, and waits until they are ready.
+    pub(crate) fn run_all(mut self) -> Self {
         let numbers = 1..=self.nodes.len();
         numbers.clone().for_each(|number| self.run(number));
         numbers.for_each(|number| self.wait_ready(number));
@@ -256,6 +271,11 @@ impl Drop for Cluster {
             }
         }
     }
+}
+
+/// The token of a principal of [`Cluster::create_alone`].
+pub(crate) fn token(principal: &str) -> String {
+    format!("secret-0123456789-{principal}")
 }
 
 /// A GET that may fail to connect.

@@ -1,8 +1,13 @@
 //! A small HTTP client that can also send what no client should.
 
-use std::io::{Read as _, Write as _};
+use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
+use std::path::Path;
 use std::time::Duration;
+
+use rustls::pki_types::CertificateDer;
+use rustls::pki_types::pem::PemObject as _;
+use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
 
 /// How long a test waits for a response before it fails.
 const DEADLINE: Duration = Duration::from_secs(20);
@@ -21,6 +26,10 @@ impl Response {
         self.headers.iter().find(|(found, _)| found == name).map(|(_, value)| value.as_str())
     }
 
+    pub(crate) fn text(&self) -> String {
+        String::from_utf8_lossy(&self.body).into_owned()
+    }
+
     /// The body as JSON.
     pub(crate) fn json(&self) -> serde_json::Value {
         serde_json::from_slice(&self.body).unwrap_or_else(|error| panic!("{error}: {self:?}"))
@@ -37,9 +46,13 @@ impl Response {
     }
 }
 
+trait Stream: Read + Write + Send {}
+
+impl<T: Read + Write + Send> Stream for T {}
+
 /// A connection that is kept alive.
 pub(crate) struct Connection {
-    stream: TcpStream,
+    stream: Box<dyn Stream>,
     unread: Vec<u8>,
 }
 
@@ -53,7 +66,18 @@ impl Connection {
         stream.set_read_timeout(Some(DEADLINE))?;
         stream.set_write_timeout(Some(DEADLINE))?;
         stream.set_nodelay(true)?;
-        Ok(Self { stream, unread: Vec::new() })
+        Ok(Self { stream: Box::new(stream), unread: Vec::new() })
+    }
+
+    /// Connects over TLS, to a server whose certificate comes from the authority in this file.
+    pub(crate) fn try_open_tls(address: SocketAddr, authority: &Path) -> std::io::Result<Self> {
+        let mut roots = RootCertStore::empty();
+        roots.add(CertificateDer::from_pem_file(authority).unwrap()).unwrap();
+        let config = ClientConfig::builder().with_root_certificates(roots).with_no_client_auth();
+        let mut tls = ClientConnection::new(config.into(), address.ip().into()).unwrap();
+        let mut socket = Self::try_open(address)?.stream;
+        tls.complete_io(&mut socket)?;
+        Ok(Self { stream: Box::new(StreamOwned::new(tls, socket)), unread: Vec::new() })
     }
 
     /// Sends bytes as they are.
@@ -174,4 +198,25 @@ pub(crate) fn request(
 /// A GET on a connection of its own.
 pub(crate) fn get(address: SocketAddr, target: &str) -> Response {
     request(address, "GET", target, &[], None)
+}
+
+/// A request with a token, on a connection of its own.
+pub(crate) fn request_as(
+    token: &str,
+    address: SocketAddr,
+    (method, target): (&str, &str),
+    body: &str,
+) -> Response {
+    let headers = [("authorization", &*format!("Bearer {token}"))];
+    request(address, method, target, &headers, Some(body.as_bytes()))
+}
+
+/// Signs in, and fetches the page with this query; `None` if the token may not sign in.
+pub(crate) fn page_as(token: &str, address: SocketAddr, query: &str) -> Option<String> {
+    let signed_in =
+        request(address, "POST", "/sign-in", &[], Some(format!("token={token}").as_bytes()));
+    let cookie = [("cookie", signed_in.header("set-cookie")?)];
+    let page = request(address, "GET", &format!("/?{query}"), &cookie, None);
+    assert_eq!(page.status, 200, "{}", page.text());
+    Some(page.text())
 }

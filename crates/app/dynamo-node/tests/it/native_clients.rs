@@ -17,7 +17,7 @@ use dynamo_types::{
 };
 use dynamo_versioning::Content;
 
-use crate::cluster::{Cluster, try_get, until};
+use crate::cluster::{Cluster, errors, run, try_get, until};
 use crate::hints::{PATIENT, replicas_of};
 use crate::http_client::request;
 use crate::{large_keys, metrics};
@@ -44,7 +44,7 @@ fn bind_knowing(
     .unwrap()
 }
 
-struct NativeClient {
+pub(crate) struct NativeClient {
     _endpoint: Endpoint,
     events: Events,
     link: Link,
@@ -52,6 +52,17 @@ struct NativeClient {
 }
 
 impl NativeClient {
+    /// Connects to node 1 with a new certificate of `add-client`, named `the-` and the role.
+    pub(crate) async fn of_role(cluster: &Cluster, role: &str) -> Self {
+        let (directory, name) = (cluster.path(""), format!("the-{role}"));
+        let directory = directory.to_str().unwrap();
+        let added = run(&["add-client", "--dir", directory, "--name", &name, "--role", role]);
+        assert!(added.status.success(), "{}", errors(&added));
+        let read = |file| std::fs::read(cluster.path(&name).join(file)).unwrap();
+        let identity = Identity::from_pem(&read("certificate.pem"), &read("key.pem")).unwrap();
+        Self::connect(cluster, 1, identity).await
+    }
+
     async fn connect(cluster: &Cluster, number: usize, identity: Identity) -> Self {
         let (endpoint, events) = bind(cluster, identity, Vec::new());
         let link = endpoint.dial(cluster.quic(number), None).await.unwrap();
@@ -80,7 +91,7 @@ impl NativeClient {
         }
     }
 
-    async fn ask(&mut self, id: u64, request: Request) -> Reply {
+    pub(crate) async fn ask(&mut self, id: u64, request: Request) -> Reply {
         self.send(id, request);
         let (answered, reply) = self.reply().await.expect("the link lives");
         assert_eq!(answered, id);
@@ -104,11 +115,11 @@ fn application(cluster: &Cluster) -> Identity {
     certified(cluster, Role::Client, "shop")
 }
 
-fn name(key: &str) -> ObjectName {
+pub(crate) fn name(key: &str) -> ObjectName {
     ObjectName { bucket: Bucket::new("b").unwrap(), key: Key::new(key.to_owned()).unwrap() }
 }
 
-fn put(key: &str) -> Request {
+pub(crate) fn put(key: &str) -> Request {
     put_value(key, b"v".to_vec())
 }
 
@@ -126,7 +137,7 @@ fn mutation(id: u64, key: &str, content: Content) -> Mutation {
     Mutation { options: patient(), ..Mutation::new(name(key), content, RequestId(id.into())) }
 }
 
-fn put_bucket() -> Request {
+pub(crate) fn put_bucket() -> Request {
     let n = Replication::new(3).unwrap();
     let settings = BucketSettings::of_profile(Profile::Timestamp, n);
     Request::PutBucket { bucket: Bucket::new("s").unwrap(), settings }

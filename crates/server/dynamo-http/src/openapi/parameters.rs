@@ -44,7 +44,8 @@ groups! {
     }
     ObjectQuorum {
         Query "quorum": one_of(&["strict", "local", "any"]),
-            "`strict` counts no fallbacks. `local` and `any` replace the bucket's setting.";
+            "`strict` counts no fallbacks. `local` and `any` replace the bucket's setting, and \
+             `local` excludes `r` and `w`.";
     }
     StrictQuorum {
         Query "quorum": one_of(&["strict"]), "Counts no fallbacks.";

@@ -1,7 +1,8 @@
 //! Schemas that no type of a body can derive.
 
 use serde_json::json;
-use utoipa::openapi::{KnownFormat, ObjectBuilder, RefOr, Schema, SchemaFormat, Type};
+use utoipa::openapi::schema::{AdditionalProperties, SchemaType};
+use utoipa::openapi::{ObjectBuilder, RefOr, Schema, Type};
 use utoipa::{PartialSchema, ToSchema};
 
 use crate::state::HttpFacts;
@@ -34,14 +35,21 @@ pub(super) fn of_node(facts: &HttpFacts) -> [(String, ObjectBuilder); 3] {
     ]
 }
 
-/// Any bytes.
-pub(crate) struct AnyBytes;
+/// A `u64` or null. The derived schema would end at the largest `i64`.
+pub(crate) fn optional_u64<const FROM: u64>() -> ObjectBuilder {
+    number(FROM, u64::MAX).schema_type(SchemaType::from_iter([Type::Integer, Type::Null]))
+}
 
-impl ToSchema for AnyBytes {}
-
-impl PartialSchema for AnyBytes {
-    fn schema() -> RefOr<Schema> {
-        text().format(Some(SchemaFormat::KnownFormat(KnownFormat::Binary))).into()
+/// Serde writes a variant of an enum as an object with one field, and reads no other object. The
+/// derived schema would allow further fields.
+pub(super) fn close_variants(schema: &mut RefOr<Schema>) {
+    let RefOr::T(Schema::OneOf(variants)) = schema else { return };
+    for variant in &mut variants.items {
+        if let RefOr::T(Schema::Object(object)) = variant
+            && (object.required.len(), object.properties.len()) == (1, 1)
+        {
+            object.additional_properties = Some(AdditionalProperties::FreeForm(false).into());
+        }
     }
 }
 

@@ -1,0 +1,36 @@
+"""Lets the requests of schemathesis follow the rules that OpenAPI can state only in words."""
+
+from typing import Any
+
+import schemathesis
+
+# A node that runs out of time rightly answers 503 or 504, which schemathesis takes for a bug.
+TIMEOUT_MS_MIN = 10_000
+
+
+def before_call(_context: Any, case: Any, _options: Any) -> None:
+    query, headers = case.query or {}, case.headers or {}
+    if not isinstance(query, dict):
+        return
+    timeout = str(query.get("timeout_ms"))
+    if timeout.isascii() and timeout.isdigit() and 1 <= int(timeout) < TIMEOUT_MS_MIN:
+        query["timeout_ms"] = TIMEOUT_MS_MIN
+    if case.meta is None or not case.meta.generation.mode.is_positive:
+        return
+
+    # Only a node can make a context.
+    if headers.get("Dynamo-Context"):
+        headers["Dynamo-Context"] = ""
+    if query.get("quorum") == "local":
+        query.pop("r", None)
+        query.pop("w", None)
+    if "expires_at" in query:
+        query.pop("expiry_ms", None)
+    elif case.method == "PATCH":
+        query.setdefault("expiry_ms", 60_000)
+    if case.path == "/v1/buckets" and query.keys() - {"all"}:
+        query["all"] = "true"
+    case.query = query
+
+
+schemathesis.hook(before_call)

@@ -1,0 +1,65 @@
+//! `cargo xtask openapi`: lets schemathesis compare a node's OpenAPI description with the node.
+//!
+//! The node runs alone, so that no generated request can remove a member. It serves HTTPS and
+//! demands a token. [`HOOKS`] has the rules that OpenAPI cannot express.
+
+use std::process::Command;
+
+use anyhow::Result;
+
+use crate::programs::{self, DEV, NODE};
+use crate::python;
+use crate::scratch_cluster::Cluster;
+use crate::workspace::{Workspace, must_succeed};
+
+/// Hypothesis generates the requests, so its version decides what a seed finds.
+const TOOLS: [(&str, &str); 2] = [("schemathesis", "4.32.5"), ("hypothesis", "6.178.0")];
+const CONFIGURATION: &str = "scripts/schemathesis.toml";
+const HOOKS: &str = "scripts/schemathesis_hooks.py";
+/// The node lives for one run, on loopback.
+const TOKEN: &str = "token-of-schemathesis";
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct Options {
+    /// Random requests for each operation, besides those that try the bounds of every parameter.
+    #[arg(long, default_value_t = Self::FOR_CI.examples)]
+    examples: u32,
+    /// Chooses the random requests.
+    #[arg(long, default_value_t = Self::FOR_CI.seed)]
+    seed: u64,
+}
+
+impl Options {
+    pub(crate) const FOR_CI: Self = Self { examples: 10, seed: 1 };
+}
+
+pub(crate) fn run(workspace: &Workspace, options: &Options) -> Result<()> {
+    let python = python::with(&TOOLS)?;
+    let programs = programs::build(workspace, &[NODE], DEV)?;
+    let shape = ["--nodes=1", "--replication=1", "--partitions=16", "--https"];
+    Cluster::with(workspace, &programs, &shape, |cluster| {
+        demand_token(cluster)?;
+        let mut schemathesis = Command::new(python.with_file_name("schemathesis"));
+        schemathesis.arg("--config-file").arg(workspace.root().join(CONFIGURATION)).arg("run");
+        schemathesis.arg(format!("https://{}/v1/openapi.json", cluster.http(1)));
+        schemathesis.arg("--tls-verify").arg(cluster.authority());
+        schemathesis.arg(format!("--header=Authorization: Bearer {TOKEN}"));
+        schemathesis.arg(format!("--max-examples={}", options.examples));
+        schemathesis.arg(format!("--seed={}", options.seed));
+        schemathesis.env("SCHEMATHESIS_HOOKS", workspace.root().join(HOOKS));
+        schemathesis.env("PYTHONPYCACHEPREFIX", workspace.target().join("pycache"));
+        // Its other caches go into the cluster's directory, and are removed with it.
+        must_succeed(schemathesis.env("no_proxy", "*").current_dir(&cluster.directory))
+    })
+}
+
+fn demand_token(cluster: &Cluster) -> Result<()> {
+    let path = cluster.directory.join("node-1/dynamo.toml");
+    let config = fs_err::read_to_string(&path)?;
+    let entry = format!(
+        "[[http.tokens]]\nprincipal = 'schemathesis'\ntoken = '{TOKEN}'\n\
+         permissions = ['read', 'write', 'admin']\n"
+    );
+    fs_err::write(path, config + &entry)?;
+    cluster.run(&["restart", "1"])
+}

@@ -1,0 +1,72 @@
+//! Python programs from PyPI. Each set is installed once per machine, in a virtual environment that
+//! all clones share.
+
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+
+use anyhow::{Result, bail};
+
+use crate::console::progress;
+use crate::shared_cache::{self, make_once};
+use crate::workspace::must_succeed;
+
+/// The interpreter of a virtual environment.
+const PYTHON: &str = "bin/python";
+/// Succeeds in a Python that can make virtual environments and run the tools. Debian keeps
+/// `ensurepip` in a package of its own.
+const USABLE: &str = "import ensurepip, sys; sys.exit(sys.version_info < (3, 10))";
+
+/// Returns an interpreter that has these packages, each a name and a version. The name of a package
+/// must also be that of its module.
+pub(crate) fn with(packages: &[(&str, &str)]) -> Result<PathBuf> {
+    let names: Vec<_> =
+        packages.iter().map(|(name, version)| format!("{name}-{version}")).collect();
+    let tools = shared_cache::path(&format!("tools/{}", names.join("-")))?;
+    make_once(
+        &tools,
+        |tools| can_run(tools, packages),
+        |tools| install("python3", tools, packages),
+    )?;
+    Ok(tools.join(PYTHON))
+}
+
+/// Whether the packages can run. They cannot once the system has another version of Python, since a
+/// virtual environment belongs to one version.
+fn can_run(tools: &Path, packages: &[(&str, &str)]) -> bool {
+    let modules: Vec<_> = packages.iter().map(|(name, _)| *name).collect();
+    let mut python = Command::new(tools.join(PYTHON));
+    python.arg("-c").arg(format!("import {}", modules.join(", ")));
+    python.stdout(Stdio::null()).stderr(Stdio::null()).status().is_ok_and(|status| status.success())
+}
+
+fn install(python: &str, directory: &Path, packages: &[(&str, &str)]) -> Result<()> {
+    let pinned: Vec<_> =
+        packages.iter().map(|(name, version)| format!("{name}=={version}")).collect();
+    let usable = Command::new(python).args(["-c", USABLE]).stderr(Stdio::null()).status();
+    if !usable.is_ok_and(|status| status.success()) {
+        bail!(
+            "Python 3.10 or newer with its module `venv` is missing (to run {}); on Debian or \
+             Ubuntu run `sudo apt-get install -y python3-venv`, elsewhere install the same by its \
+             own name",
+            pinned.join(", ")
+        );
+    }
+    progress(&format!("installing {} once for this machine", pinned.join(", ")));
+    must_succeed(Command::new(python).args(["-m", "venv"]).arg(directory))?;
+    let mut pip = Command::new(directory.join(PYTHON));
+    pip.args(["-m", "pip", "install", "--quiet", "--disable-pip-version-check", "--no-compile"]);
+    must_succeed(pip.args(pinned).stdin(Stdio::null()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::install;
+
+    #[test]
+    fn a_missing_python_is_named_with_the_command_that_installs_it() {
+        let cache = tempfile::tempdir().unwrap();
+        let error = install("/nowhere/python3", cache.path(), &[]).unwrap_err().to_string();
+        assert!(error.contains("Python 3.10 or newer"), "{error}");
+        assert!(error.contains("`sudo apt-get install -y python3-venv`"), "{error}");
+    }
+}
