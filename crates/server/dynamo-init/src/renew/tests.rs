@@ -1,3 +1,5 @@
+//! Renewals and new clients on real directories, with interruptions and refusals.
+
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
