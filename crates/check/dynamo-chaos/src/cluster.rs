@@ -24,7 +24,7 @@ use crate::proxy::Proxy;
 pub use files::NodeKnobs;
 pub use releases::NodeProgram;
 
-use files::Files;
+use files::{Files, Listening};
 
 /// How many nodes a scenario has.
 pub const NODES: u8 = 5;
@@ -54,13 +54,12 @@ pub(crate) fn name(node: HostIndex) -> String {
     format!("node-{}", node.0 + 1)
 }
 
-/// The addresses where nodes currently serve HTTP, shared with all clients. A dead node keeps its
-/// last address, where no process answers.
+/// The addresses where nodes currently serve one protocol, shared with all clients.
 #[derive(Debug, Clone, Default)]
-pub struct HttpAddresses(Arc<Mutex<BTreeMap<HostIndex, SocketAddr>>>);
+pub struct Addresses(Arc<Mutex<BTreeMap<HostIndex, SocketAddr>>>);
 
-impl HttpAddresses {
-    /// Where a node serves HTTP; none if it never listened.
+impl Addresses {
+    /// Where a node listens, if that is known.
     #[must_use]
     pub fn get(&self, node: HostIndex) -> Option<SocketAddr> {
         let addresses = self.0.lock().unwrap_or_else(PoisonError::into_inner);
@@ -70,6 +69,10 @@ impl HttpAddresses {
     fn set(&self, node: HostIndex, address: SocketAddr) {
         let mut addresses = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         addresses.insert(node, address);
+    }
+
+    fn forget(&self, node: HostIndex) {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).remove(&node);
     }
 }
 
@@ -98,7 +101,8 @@ pub struct Cluster {
     /// Most drills have no proxy, because it would distort what they measure.
     proxy: Option<Arc<Proxy>>,
     advertised: Vec<SocketAddr>,
-    http: HttpAddresses,
+    http: Addresses,
+    redis: Addresses,
 }
 
 /// The loopback address that a node sends from. The proxy recognises the node by it.
@@ -193,7 +197,8 @@ impl Cluster {
             paused: vec![false; advertised.len()],
             proxy,
             advertised,
-            http: HttpAddresses::default(),
+            http: Addresses::default(),
+            redis: Addresses::default(),
         }
     }
 
@@ -252,10 +257,15 @@ impl Cluster {
         self.processes[node.index()].as_ref().map(|process| process.child().id())
     }
 
-    /// The addresses where nodes serve HTTP.
+    /// The addresses where nodes serve HTTP. A dead node keeps its last one, where no process answers.
     #[must_use]
-    pub fn http(&self) -> HttpAddresses {
+    pub fn http(&self) -> Addresses {
         self.http.clone()
+    }
+
+    /// The addresses where the living nodes serve Redis clients, if their settings say so.
+    pub(crate) fn redis(&self) -> Addresses {
+        self.redis.clone()
     }
 
     /// What the audit needs to open contexts and to recognise requests.
@@ -311,11 +321,16 @@ impl Cluster {
 
     /// Whether a started node listens. If it does, this notes its addresses.
     pub(crate) fn listens(&self, node: HostIndex) -> Result<bool> {
-        let Some((quic, http)) = self.files.addresses(node)? else { return Ok(false) };
+        let Some(Listening { quic, http, redis }) = self.files.addresses(node)? else {
+            return Ok(false);
+        };
         if let Some(proxy) = &self.proxy {
             proxy.set_address(node, quic);
         }
         self.http.set(node, http);
+        if let Some(redis) = redis {
+            self.redis.set(node, redis);
+        }
         Ok(true)
     }
 
@@ -327,6 +342,7 @@ impl Cluster {
         let mut dying = Vec::new();
         for node in which {
             if let Some(process) = self.processes[node.index()].take() {
+                self.redis.forget(*node);
                 process.child().kill().with_context(|| format!("cannot kill {node}"))?;
                 dying.push(process);
             }

@@ -13,6 +13,7 @@
 //! - [`workload`], [`session`]: the clients. [`http`]: how they speak. [`observations`]: what they
 //!   saw.
 //! - [`audit`]: what the healed cluster shows. [`bridge`]: turns this into the checker's evidence.
+//! - [`typed`]: the scenario `redis`, which has clients and checks of its own.
 //! - [`health`]: compares the nodes' overviews with what requests meet.
 //! - [`verdict`]: the outcome of a run. [`clock`]: the only clock.
 //! - [`drill`]: measures an operator's events on larger clusters.
@@ -40,5 +41,6 @@ pub mod run;
 pub mod scenario;
 pub mod session;
 pub mod soak;
+pub mod typed;
 pub mod verdict;
 pub mod workload;

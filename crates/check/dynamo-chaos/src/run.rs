@@ -29,8 +29,9 @@ use crate::nemesis::{
 };
 use crate::observations::Recorder;
 use crate::proxy::LinkCounters;
-use crate::scenario::{ProcessFault, Scenario};
+use crate::scenario::{Procedure, ProcessFault, Scenario};
 use crate::session::{Session, Way};
+use crate::typed;
 use crate::verdict::{self, Judgement, Verdict};
 use crate::workload::Workload;
 
@@ -93,6 +94,9 @@ pub struct RunReport {
 /// # Errors
 /// If the run itself failed. This says nothing about the nodes.
 pub async fn run(options: &RunOptions) -> Result<RunReport> {
+    if options.scenario.procedure == Some(Procedure::Redis) {
+        return Box::pin(typed::run(options)).await;
+    }
     let clock = RunClock::start();
     let journal = Journal::new(clock);
     let workload = Arc::new(Workload::draw(options.seed, options.wipes));
@@ -193,11 +197,11 @@ pub async fn run(options: &RunOptions) -> Result<RunReport> {
     Ok(report)
 }
 
-fn unknown(why: &str) -> Judgement {
+pub(crate) fn unknown(why: &str) -> Judgement {
     Judgement { verdict: Verdict::Unknown(why.to_owned()), checked: BTreeMap::new() }
 }
 
-fn broken(invariant: &'static str, detail: &str) -> Judgement {
+pub(crate) fn broken(invariant: &'static str, detail: &str) -> Judgement {
     let (detail, history) = (detail.to_owned(), String::new());
     let verdict = Verdict::Broken { invariant, detail, history };
     Judgement { verdict, checked: BTreeMap::new() }
@@ -286,7 +290,7 @@ async fn start_sessions(
 }
 
 /// Causes faults for the time of the run.
-async fn cause_faults(
+pub(crate) async fn cause_faults(
     options: &RunOptions,
     cluster: &mut Cluster,
     journal: &Journal,
@@ -306,7 +310,7 @@ async fn cause_faults(
 }
 
 /// Heals all links, and resumes or restarts all nodes.
-async fn heal(cluster: &mut Cluster) -> Result<()> {
+pub(crate) async fn heal(cluster: &mut Cluster) -> Result<()> {
     cluster.proxy().heal();
     for node in nodes().filter(|node| cluster.is_paused(*node)).collect::<Vec<_>>() {
         cluster.set_paused(node, false)?;

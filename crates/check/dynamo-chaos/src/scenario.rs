@@ -52,11 +52,11 @@ pub struct Scenario {
     pub process: &'static [ProcessFault],
     /// Faults of the network. They happen one at a time, in parallel to those of processes.
     pub network: &'static [NetworkFault],
-    /// What an operator does instead of these faults.
+    /// The course of the run, unless it only causes these faults.
     pub procedure: Option<Procedure>,
 }
 
-/// Work of an operator, in a fixed order.
+/// Steps in a fixed order, such as the work of an operator.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Procedure {
     /// The nodes change between release 0.1.1 and this tree's program.
@@ -66,10 +66,26 @@ pub enum Procedure {
     /// Two replicas of a key return with empty disks. That loses writes, so only the overviews are
     /// judged.
     LoseDisks,
+    /// Redis clients change typed values. Times of faults alternate with calm times, in which the
+    /// settled point advances.
+    Redis,
 }
 
+const MIXED_PROCESS: [ProcessFault; 4] =
+    [ProcessFault::Kill, ProcessFault::KillTwo, ProcessFault::Pause, ProcessFault::KillAll];
+const MIXED_NETWORK: [NetworkFault; 8] = [
+    NetworkFault::CutOneWay,
+    NetworkFault::Mute,
+    NetworkFault::Deafen,
+    NetworkFault::CutPair,
+    NetworkFault::Split,
+    NetworkFault::Lose,
+    NetworkFault::Delay,
+    NetworkFault::Muddle,
+];
+
 /// All scenarios.
-pub const ALL: [Scenario; 10] = [
+pub const ALL: [Scenario; 11] = [
     Scenario {
         name: "kill",
         about: "nodes are killed and start again",
@@ -120,23 +136,16 @@ pub const ALL: [Scenario; 10] = [
     Scenario {
         name: "mixed",
         about: "everything, processes and network at the same time",
-        process: &[
-            ProcessFault::Kill,
-            ProcessFault::KillTwo,
-            ProcessFault::Pause,
-            ProcessFault::KillAll,
-        ],
-        network: &[
-            NetworkFault::CutOneWay,
-            NetworkFault::Mute,
-            NetworkFault::Deafen,
-            NetworkFault::CutPair,
-            NetworkFault::Split,
-            NetworkFault::Lose,
-            NetworkFault::Delay,
-            NetworkFault::Muddle,
-        ],
+        process: &MIXED_PROCESS,
+        network: &MIXED_NETWORK,
         procedure: None,
+    },
+    Scenario {
+        name: "redis",
+        about: "Redis clients change values of all types under mixed faults",
+        process: &MIXED_PROCESS,
+        network: &MIXED_NETWORK,
+        procedure: Some(Procedure::Redis),
     },
     Scenario {
         name: "resize",

@@ -19,7 +19,7 @@ use dynamo_simulator::workload::{Intent, KeyMemory, Known, Then, draw_intent};
 use tokio::sync::watch;
 
 use crate::clock;
-use crate::cluster::{HttpAddresses, REPLICATION};
+use crate::cluster::{Addresses, REPLICATION};
 use crate::http::{HttpClient, Query};
 use crate::observations::{BegunWrite, Recorder, Shown};
 use crate::workload::{Workload, sees_unseen_deletes, uses_any_quorum};
@@ -36,7 +36,7 @@ const ATTEMPTS_MAX: u64 = 3;
 #[derive(Debug)]
 pub enum Way {
     /// Over HTTP, directly to a node.
-    Http(HttpClient, HttpAddresses),
+    Http(HttpClient, Addresses),
     /// With the client library, which chooses the node itself.
     Native(Client),
 }

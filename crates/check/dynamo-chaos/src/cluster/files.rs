@@ -34,6 +34,13 @@ impl NodeKnobs {
     }
 }
 
+/// The addresses in a node's ready file.
+pub(super) struct Listening {
+    pub(super) quic: SocketAddr,
+    pub(super) http: SocketAddr,
+    pub(super) redis: Option<SocketAddr>,
+}
+
 /// The files of a cluster, and the secrets in them.
 #[derive(Debug)]
 pub(super) struct Files {
@@ -144,9 +151,8 @@ impl Files {
         Ok(write(&path, genesis.to_string())?)
     }
 
-    /// The QUIC and HTTP addresses that a node wrote to its ready file when it began to listen;
-    /// none before that.
-    pub(super) fn addresses(&self, node: HostIndex) -> Result<Option<(SocketAddr, SocketAddr)>> {
+    /// The addresses that a node wrote to its ready file when it began to listen; none before that.
+    pub(super) fn addresses(&self, node: HostIndex) -> Result<Option<Listening>> {
         let path = self.ready_file(node);
         let text = match fs_err::read_to_string(&path) {
             Ok(text) => text,
@@ -159,7 +165,8 @@ impl Files {
             let address = text.and_then(|text| text.parse().ok());
             address.with_context(|| format!("{} names no {name} address", path.display()))
         };
-        Ok(Some((address("quic")?, address("http")?)))
+        let redis = table.contains_key("redis").then(|| address("redis")).transpose()?;
+        Ok(Some(Listening { quic: address("quic")?, http: address("http")?, redis }))
     }
 
     pub(super) fn forget_addresses(&self, node: HostIndex) -> Result<()> {

@@ -16,7 +16,7 @@ use tokio::task::JoinSet;
 
 use super::judgement::{Probed, Said, Sample, Samples};
 use crate::clock::{self, RunClock};
-use crate::cluster::{HttpAddresses, PARTITIONS};
+use crate::cluster::{Addresses, PARTITIONS};
 use crate::http::{Answer, Change, HttpClient, NoAnswer, Query};
 
 /// The time from one round of probes to the next, unless a round takes longer.
@@ -34,7 +34,7 @@ pub struct Watch {
 impl Watch {
     /// Begins to sample these nodes, also those that start later.
     #[must_use]
-    pub fn start(nodes: &[HostIndex], addresses: &HttpAddresses, clock: RunClock) -> Self {
+    pub fn start(nodes: &[HostIndex], addresses: &Addresses, clock: RunClock) -> Self {
         let samples = Arc::<Mutex<Samples>>::default();
         let mut tasks = JoinSet::new();
         for node in nodes {
@@ -91,7 +91,7 @@ impl Prober {
         Self { node, clock, http: HttpClient::default(), read, written, contexts: Vec::new() }
     }
 
-    async fn run(mut self, addresses: HttpAddresses, samples: Arc<Mutex<Samples>>) -> Result<()> {
+    async fn run(mut self, addresses: Addresses, samples: Arc<Mutex<Samples>>) -> Result<()> {
         loop {
             let next = clock::now() + INTERVAL;
             if let Some(address) = addresses.get(self.node) {

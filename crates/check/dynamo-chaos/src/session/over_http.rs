@@ -160,7 +160,7 @@ mod tests {
 
     use super::*;
     use crate::clock::RunClock;
-    use crate::cluster::{HttpAddresses, Secrets};
+    use crate::cluster::{Addresses, Secrets};
     use crate::http::HttpClient;
     use crate::observations::Recorder;
     use crate::workload::Workload;
@@ -176,7 +176,7 @@ mod tests {
             nodes: Vec::new(),
         };
         let recorder = Recorder::new(RunClock::start(), secrets);
-        let way = Way::Http(HttpClient::default(), HttpAddresses::default());
+        let way = Way::Http(HttpClient::default(), Addresses::default());
         Session::new(1, 7, way, Arc::new(Workload::draw(7, false)), recorder)
     }
 

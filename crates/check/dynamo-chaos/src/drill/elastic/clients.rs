@@ -19,7 +19,7 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use crate::clock::{self, RunClock};
-use crate::cluster::{HttpAddresses, name};
+use crate::cluster::{Addresses, name};
 use crate::drill::console::table;
 use crate::drill::{Drill, DrillOptions, PATIENCE, percentile, say};
 use crate::http::{Answer, Change, HttpClient, NoAnswer, Query};
@@ -167,7 +167,7 @@ struct Client {
     options: DrillOptions,
     random: Stream,
     http: HttpClient,
-    addresses: HttpAddresses,
+    addresses: Addresses,
     load: Arc<Mutex<Load>>,
 }
 
