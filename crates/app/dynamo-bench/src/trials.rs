@@ -2,12 +2,13 @@
 //!
 //! # Map, in reading order
 //! - `options`: the command line. `scratch`: the directory, and the guards of disk and memory.
-//! - `server`: one server and what it uses. `nodes`, `etcd`: how each kind of cluster starts.
-//!   `store`: a running cluster of either kind.
+//! - `server`: one server and what it uses. `nodes`, `etcd`, `redis`: how each kind of cluster
+//!   starts. `store`: a running cluster of any kind.
 //! - `driver`: one operation, over any interface. `grpc`: etcd's interface. `callers`: the load.
-//! - `fill`: takes one store through phases. `compare`: measures stores by turns. `summary`: the
-//!   medians and ratios of a comparison.
+//! - `fill`: takes one store through phases. `compare`: measures stores by turns, and
+//!   `beside_redis` does so with Redis clients. `summary`: the medians and ratios of a comparison.
 
+mod beside_redis;
 mod callers;
 mod compare;
 mod driver;
@@ -16,6 +17,7 @@ mod fill;
 mod grpc;
 mod nodes;
 mod options;
+mod redis;
 mod scratch;
 mod server;
 mod store;
@@ -40,7 +42,9 @@ pub async fn run(options: &Options, say: fn(&str)) -> Result<()> {
     let mut hangup = signal(SignalKind::hangup())?;
     let scratch = Scratch::create(&options.dir, options.disk_bytes_needed())?;
     let trial = Box::pin(async {
-        if options.phases.is_empty() {
+        if options.redis.is_some() {
+            beside_redis::run(options, scratch.path(), say).await
+        } else if options.phases.is_empty() {
             compare::run(options, scratch.path(), say).await
         } else {
             fill::run(options, scratch.path(), say).await

@@ -172,6 +172,7 @@ impl Side {
             p999_ms: tally.p999_ms,
             generator_cpu_us: us(own),
             failed: tally.failures.0.values().sum(),
+            ..Sample::default()
         };
         Ok((sample, is_settled))
     }

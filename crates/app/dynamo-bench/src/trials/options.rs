@@ -33,6 +33,10 @@ pub struct Options {
     /// Compares with the same nodes when they serve HTTPS.
     #[arg(long, conflicts_with_all = ["release", "etcd"])]
     https: bool,
+    /// The directory of `redis-server`, `redis-cli` and `redis-benchmark`, to compare with Redis. That
+    /// comparison has rows of its own.
+    #[arg(long, conflicts_with_all = ["release", "etcd", "https", "phases"])]
+    pub(super) redis: Option<PathBuf>,
     /// Servers of each store.
     #[arg(long, value_parser = clap::value_parser!(u16).range(1..=9))]
     pub(super) nodes: u16,
@@ -117,6 +121,7 @@ pub(super) enum Program {
     /// Dynamo, with the certificates for HTTPS that its `init` makes.
     Https(PathBuf),
     Etcd(PathBuf),
+    Redis(PathBuf),
 }
 
 impl Options {
@@ -126,11 +131,14 @@ impl Options {
         let first = self.phases.first();
         ensure!(first.is_none_or(|phase| *phase == Phase::Put), "--phases must begin with put");
         ensure!(
-            self.etcd.is_none() || self.nodes <= 3,
-            "etcd copies a key to all members, Dynamo to three; give at most --nodes 3"
+            (self.etcd.is_none() && self.redis.is_none()) || self.nodes <= 3,
+            "etcd and Redis copy a key to all servers, Dynamo to three; give at most --nodes 3"
         );
-        for (_, Program::Dynamo(path) | Program::Https(path) | Program::Etcd(path)) in self.sides()
-        {
+        for (_, program) in self.sides() {
+            let (Program::Dynamo(path)
+            | Program::Https(path)
+            | Program::Etcd(path)
+            | Program::Redis(path)) = program;
             ensure!(path.is_file(), "there is no program {}", path.display());
         }
         Ok(())
@@ -146,6 +154,8 @@ impl Options {
         let mut sides = vec![("this tree", node(&self.binaries))];
         sides.extend(self.release.iter().map(|directory| ("release", node(directory))));
         sides.extend(self.etcd.iter().map(|program| ("etcd", Program::Etcd(program.clone()))));
+        let server = |directory: &PathBuf| Program::Redis(directory.join("redis-server"));
+        sides.extend(self.redis.iter().map(|directory| ("Redis", server(directory))));
         sides
     }
 

@@ -1,4 +1,4 @@
-//! A running cluster of Dynamo or etcd.
+//! A running cluster of Dynamo, etcd or Redis.
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -13,7 +13,7 @@ use super::driver::Driver;
 use super::grpc::Grpc;
 use super::options::{Options, Program};
 use super::server::{Launch, Usage};
-use super::{etcd, nodes, scratch};
+use super::{etcd, nodes, redis, scratch};
 use crate::clock;
 use crate::http::{HttpAccess, HttpTarget};
 use crate::process::{Process, log_end};
@@ -43,6 +43,8 @@ pub(super) struct Store {
     client: Option<nodes::Access>,
     /// Only if the servers speak HTTPS.
     https: Option<HttpAccess>,
+    /// Only in a comparison with Redis.
+    pub(super) redis: Option<redis::Tools>,
 }
 
 impl Store {
@@ -59,13 +61,25 @@ impl Store {
                 (launches, Some(client))
             }
             Program::Etcd(path) => (etcd::create(path, &directory, options)?, None),
+            Program::Redis(path) => (redis::create(path, &directory, options)?, None),
         };
+        let mut redis = None;
+        if let Some(programs) = options.redis.clone() {
+            let address = match client {
+                Some(_) => redis::turn_on_listener(&mut launches, options)?,
+                None => launches[0].address,
+            };
+            redis = Some(redis::Tools { programs, address, directory: directory.clone() });
+        }
         let https = matches!(program, Program::Https(_));
         let https = https.then(|| nodes::turn_on_https(&directory, &mut launches)).transpose()?;
         let (version, processes) = (version(&launches[0].program)?, Vec::new());
-        let mut store = Self { name, version, directory, launches, processes, client, https };
+        let mut store =
+            Self { name, version, directory, launches, processes, client, https, redis };
         store.restart().await?;
-        if let Driver::Native(client, bucket) = store.connect().await? {
+        if store.redis.is_none()
+            && let Driver::Native(client, bucket) = store.connect().await?
+        {
             nodes::set_up(&client, &bucket).await?;
         }
         Ok(store)
@@ -76,10 +90,9 @@ impl Store {
         self.processes.clear();
         let began = clock::now();
         self.processes = self.launches.iter().map(Launch::start).collect::<Result<_>>()?;
-        let path = if self.is_etcd() { "/health" } else { "/readyz" };
         let http = self.http();
         for server in 0..self.processes.len() {
-            while timeout(PROBE_TIMEOUT, http.is_ok(server as u64, path)).await != Ok(true) {
+            while timeout(PROBE_TIMEOUT, self.is_ready(&http, server)).await != Ok(true) {
                 self.processes.iter().try_for_each(Process::check_running)?;
                 if clock::now() - began > START_WITHIN {
                     let log = log_end(&self.launches[server].log);
@@ -91,8 +104,16 @@ impl Store {
         Ok(clock::now() - began)
     }
 
+    async fn is_ready(&self, http: &HttpTarget, server: usize) -> bool {
+        match (&self.client, &self.redis) {
+            (Some(_), _) => http.is_ok(server as u64, "/readyz").await,
+            (None, Some(tools)) => tools.has_replicas(self.launches.len() - 1).await,
+            (None, None) => http.is_ok(server as u64, "/health").await,
+        }
+    }
+
     pub(super) fn is_etcd(&self) -> bool {
-        self.client.is_none()
+        self.client.is_none() && self.redis.is_none()
     }
 
     /// Connects over the store's own protocol.
@@ -164,7 +185,7 @@ fn bucket() -> Bucket {
     Bucket::new("bench").expect("a valid name")
 }
 
-/// The first line of `--version`, which etcd and `dynamo-node` both answer.
+/// The first line of `--version`, which all the servers answer.
 fn version(program: &Path) -> Result<String> {
     let output = Command::new(program).arg("--version").output();
     let output = output.with_context(|| format!("cannot start {}", program.display()))?;

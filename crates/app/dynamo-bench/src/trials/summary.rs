@@ -9,13 +9,15 @@ pub(super) struct Sample {
     /// The CPU time of all servers per successful operation.
     pub(super) cpu_us: f64,
     pub(super) p50_ms: f64,
+    /// Only `redis-benchmark` reports it, in place of the next.
+    pub(super) p99_ms: f64,
     pub(super) p999_ms: f64,
     pub(super) generator_cpu_us: f64,
     pub(super) failed: u64,
 }
 
 /// A figure's name, its decimal places, and where a sample holds it.
-type Figure = (&'static str, usize, fn(&Sample) -> f64);
+pub(super) type Figure = (&'static str, usize, fn(&Sample) -> f64);
 
 const FIGURES: [Figure; 5] = [
     ("operations/s", 0, |sample| sample.throughput),
@@ -35,18 +37,23 @@ impl fmt::Display for Sample {
     }
 }
 
-/// The table of one row. Each store has one sample per round, and at least one.
+/// The table of one row, with its failures.
 pub(super) fn lines(row: &str, stores: &[(&str, &[Sample])]) -> Vec<String> {
-    let line = |name: &str, cells: Vec<String>| {
-        let cells: String = cells.iter().map(|cell| format!(" {cell:<26}")).collect();
-        format!("{name:<24}{cells}").trim_end().to_owned()
-    };
+    let mut lines = table(row, &FIGURES, stores);
+    let failed = |samples: &[Sample]| samples.iter().map(|sample| sample.failed).sum::<u64>();
+    let cells = stores.iter().map(|(_, samples)| failed(samples).to_string());
+    lines.push(line("  failed, in all rounds", cells.collect()));
+    lines
+}
+
+/// These figures of one row. Each store has one sample per round, and at least one.
+pub(super) fn table(row: &str, figures: &[Figure], stores: &[(&str, &[Sample])]) -> Vec<String> {
     let mut head: Vec<String> = stores.iter().map(|(name, _)| (*name).to_owned()).collect();
     if let [(ours, _), (theirs, _)] = stores {
         head.push(format!("{ours} / {theirs}"));
     }
     let mut lines = vec![line(row, head)];
-    for (name, places, of) in FIGURES {
+    for &(name, places, of) in figures {
         let cell = |samples: &[Sample]| spread(samples.iter().map(of).collect(), places);
         let mut cells: Vec<String> = stores.iter().map(|(_, samples)| cell(samples)).collect();
         if let [(_, ours), (_, theirs)] = stores {
@@ -56,10 +63,12 @@ pub(super) fn lines(row: &str, stores: &[(&str, &[Sample])]) -> Vec<String> {
         }
         lines.push(line(&format!("  {name}"), cells));
     }
-    let failed = |samples: &[Sample]| samples.iter().map(|sample| sample.failed).sum::<u64>();
-    let cells = stores.iter().map(|(_, samples)| failed(samples).to_string());
-    lines.push(line("  failed, in all rounds", cells.collect()));
     lines
+}
+
+fn line(name: &str, cells: Vec<String>) -> String {
+    let cells: String = cells.iter().map(|cell| format!(" {cell:<26}")).collect();
+    format!("{name:<24}{cells}").trim_end().to_owned()
 }
 
 /// `median (lowest-highest)`.

@@ -1,0 +1,215 @@
+//! Measures Dynamo's listener and Redis by turns, with `redis-benchmark`.
+//!
+//! The turns alternate as those of `compare` do. `redis-benchmark` sends a fixed number of commands,
+//! so a short run first estimates how many fit into a turn.
+
+use std::fs::File;
+use std::io::{BufWriter, Write as _};
+use std::path::Path;
+
+use anyhow::{Context as _, Result, ensure};
+use rand::{RngExt as _, SeedableRng as _};
+use rand_xoshiro::Xoshiro256PlusPlus;
+
+use super::options::Options;
+use super::redis::Tools;
+use super::store::Store;
+use super::summary::{self, Figure, Sample};
+
+/// The commands that each connection has in flight in the rows with pipelining.
+const PIPELINE: u64 = 16;
+/// The first estimate sends this many pipelines over each connection.
+const PIPELINES_OF_ESTIMATE: u64 = 8;
+/// The key that `redis-benchmark` increments unless it chooses keys at random.
+const COUNTER: &str = "counter:__rand_int__";
+
+struct Row {
+    name: &'static str,
+    /// The name of the test in `redis-benchmark`.
+    test: &'static str,
+    pipeline: u64,
+}
+
+const ROWS: [Row; 5] = [
+    Row { name: "SET", test: "set", pipeline: 1 },
+    Row { name: "GET", test: "get", pipeline: 1 },
+    Row { name: "SET, pipelined", test: "set", pipeline: PIPELINE },
+    Row { name: "GET, pipelined", test: "get", pipeline: PIPELINE },
+    Row { name: "INCR, one key, pipelined", test: "incr", pipeline: PIPELINE },
+];
+
+const FIGURES: [Figure; 4] = [
+    ("commands/s", 0, |sample| sample.throughput),
+    ("CPU per command, us", 1, |sample| sample.cpu_us),
+    ("p99, ms", 2, |sample| sample.p99_ms),
+    ("p50, ms", 2, |sample| sample.p50_ms),
+];
+
+pub(super) async fn run(options: &Options, directory: &Path, say: fn(&str)) -> Result<()> {
+    let Options { rounds, duration, .. } = *options;
+    say(&format!("{}; {rounds} round(s) of about {duration:?}", options.describe()));
+    let mut sides = Vec::new();
+    for side in options.sides() {
+        let store = Store::create(side, directory, options).await?;
+        say(&format!("{} ({}): writing the records", store.name, store.version));
+        sides.push(Side::load(store, options).await?);
+    }
+    for round in 1..=rounds {
+        for (index, row) in ROWS.iter().enumerate() {
+            for turn in 0..sides.len() {
+                let side = &mut sides[if round % 2 == 0 { 1 - turn } else { turn }];
+                let (sample, is_settled) = side.measure(index, options).await?;
+                let Sample { throughput, cpu_us, .. } = sample;
+                let (row, store) = (row.name, side.store.name);
+                say(&format!(
+                    "round {round}: {row:<24} {store:<9} {throughput:>7.0}/s, CPU {cpu_us:>6.1} us"
+                ));
+                if !is_settled {
+                    say("  warning: the store is still busy; raise --settle");
+                }
+            }
+        }
+    }
+    for (index, row) in ROWS.iter().enumerate() {
+        let columns: Vec<_> =
+            sides.iter().map(|side| (side.store.name, &*side.samples[index])).collect();
+        say("");
+        summary::table(row.name, &FIGURES, &columns).iter().for_each(|line| say(line));
+    }
+    say(&legend(options));
+    Ok(())
+}
+
+fn legend(options: &Options) -> String {
+    let (copies, replicas) = (options.replication(), options.nodes - 1);
+    let quorum = copies / 2 + 1;
+    format!(
+        "
+Each figure is the median of the rounds, with the lowest and the highest in brackets. All connections
+go to one server of each store. A pipeline has {PIPELINE} commands.
+
+Dynamo answers a write when {quorum} of {copies} nodes have synced it, so it survives the loss of {} disk(s).
+  A read asks {quorum} node(s). Every node takes writes.
+Redis answers a write when the primary has synced it. Its {replicas} replica(s) follow later, so a failover
+  can lose acknowledged writes. A read asks the primary's memory. Only the primary takes writes.",
+        quorum - 1
+    )
+}
+
+/// A store and its results.
+struct Side {
+    store: Store,
+    tools: Tools,
+    /// For each row, one sample per round.
+    samples: [Vec<Sample>; ROWS.len()],
+}
+
+impl Side {
+    /// Writes every key that `redis-benchmark` may choose, so that each `GET` finds a value.
+    async fn load(mut store: Store, options: &Options) -> Result<Self> {
+        let tools = store.redis.clone().context("the store serves no Redis clients")?;
+        let path = tools.directory.join("records");
+        write_records(&path, options).context("cannot write the file of the records")?;
+        tools.pipe(File::open(&path)?).await?;
+        std::fs::remove_file(&path)?;
+        let keys: u64 = tools.ask("DBSIZE").await?.trim().parse()?;
+        ensure!(keys == options.records, "{} holds {keys} keys", store.name);
+        // The first turn notices if the store stays busy.
+        store.settle(options.settle).await?;
+        Ok(Self { store, tools, samples: Default::default() })
+    }
+
+    /// Runs one turn. Also returns whether the store settled afterwards.
+    async fn measure(&mut self, index: usize, options: &Options) -> Result<(Sample, bool)> {
+        let row = &ROWS[index];
+        let in_flight = u64::from(options.clients) * row.pipeline;
+        let seconds = options.duration.as_secs_f64();
+        let fitting = |sample: &Sample, seconds: f64| {
+            ((sample.throughput * seconds) as u64).max(1).next_multiple_of(in_flight)
+        };
+        let estimate = match self.samples[index].last() {
+            Some(sample) => *sample,
+            None => {
+                let rough = self.send(row, in_flight * PIPELINES_OF_ESTIMATE, options).await?;
+                let warm = self.send(row, fitting(&rough, seconds / 5.0), options).await?;
+                self.store.settle(options.settle).await?;
+                warm
+            }
+        };
+        let commands = fitting(&estimate, seconds);
+        let (counted, before) = (self.counted().await?, self.store.usage()?);
+        let mut sample = self.send(row, commands, options).await?;
+        let is_settled = self.store.settle(options.settle).await?;
+        let cpu = self.store.usage()?.cpu - before.cpu;
+        sample.cpu_us = cpu.as_secs_f64() * 1e6 / commands as f64;
+        let counted = self.counted().await? - counted;
+        let name = self.store.name;
+        ensure!(
+            row.test != "incr" || counted >= commands,
+            "{name} counted {counted} of {commands}"
+        );
+        self.samples[index].push(sample);
+        Ok((sample, is_settled))
+    }
+
+    async fn counted(&self) -> Result<u64> {
+        Ok(self.tools.ask(&format!("INCRBY {COUNTER} 0")).await?.trim().parse()?)
+    }
+
+    async fn send(&self, row: &Row, commands: u64, options: &Options) -> Result<Sample> {
+        let (Options { clients, value_bytes, records, .. }, Row { test, pipeline, .. }) =
+            (options, row);
+        let keys = if *test == "incr" { String::new() } else { format!(" -r {records}") };
+        let line = format!(
+            "--csv -t {test} -c {clients} -d {value_bytes} -P {pipeline} -n {commands}{keys}"
+        );
+        let output = self.tools.benchmark(&line).await;
+        // A server that has ended explains the failure better than the client can.
+        let output = self.store.usage().and(output)?;
+        parse(&output).with_context(|| format!("cannot read redis-benchmark's figures: {output}"))
+    }
+}
+
+fn write_records(path: &Path, options: &Options) -> std::io::Result<()> {
+    let mut file = BufWriter::new(File::create(path)?);
+    let mut rng = Xoshiro256PlusPlus::seed_from_u64(0);
+    let mut value = vec![0; options.value_bytes as usize];
+    for record in 0..options.records {
+        rng.fill(&mut value[..]);
+        write!(file, "*3\r\n$3\r\nSET\r\n$16\r\nkey:{record:012}\r\n${}\r\n", value.len())?;
+        file.write_all(&value)?;
+        file.write_all(b"\r\n")?;
+    }
+    file.flush()
+}
+
+/// Reads the last two lines of `--csv`: the names of the columns, and their figures.
+fn parse(output: &str) -> Option<Sample> {
+    let mut lines = output.lines().rev();
+    let (figures, names) = (lines.next()?, lines.next()?);
+    let figure = |name: &str| {
+        let column = names.split(',').position(|found| found.trim_matches('"') == name)?;
+        let figure: f64 = figures.split(',').nth(column)?.trim_matches('"').parse().ok()?;
+        figure.is_finite().then_some(figure)
+    };
+    Some(Sample {
+        throughput: figure("rps")?,
+        p50_ms: figure("p50_latency_ms")?,
+        p99_ms: figure("p99_latency_ms")?,
+        ..Sample::default()
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn figures_are_found_by_the_names_of_their_columns() {
+        let names = r#""test","rps","p50_latency_ms","p95_latency_ms","p99_latency_ms""#;
+        let sample = parse(&format!("{names}\n\"SET\",\"900.50\",\"1.5\",\"2\",\"3\"\n")).unwrap();
+        assert_eq!((sample.throughput, sample.p50_ms, sample.p99_ms), (900.5, 1.5, 3.0));
+        assert!(parse(&format!("{names}\n\"SET\",\"inf\",\"1.5\",\"2\",\"3\"\n")).is_none());
+        assert!(parse(names).is_none());
+    }
+}
