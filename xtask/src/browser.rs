@@ -3,12 +3,13 @@
 //! The test and its tools are in `scripts/browser`. They run from a copy in `target/browser`, so
 //! that npm's packages stay out of the tree.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::Command;
 
 use anyhow::{Context, Result};
 use fs_err as fs;
 
+use crate::npm;
 use crate::programs::{self, COMMAND, NODE};
 use crate::setup::toolchain::{Need, find_program, provide};
 use crate::workspace::{Workspace, must_succeed};
@@ -16,7 +17,7 @@ use crate::workspace::{Workspace, must_succeed};
 const TEST: &str = "scripts/browser";
 const PAGE: &str = "crates/server/dynamo-page/src";
 
-const NEEDS: [Need; 3] = [
+const NEEDS: [Need; 2] = [
     Need {
         name: "certutil",
         why: "to let Chromium trust the authority of the test's cluster",
@@ -28,12 +29,6 @@ const NEEDS: [Need; 3] = [
         why: "to test the page",
         debian_package: "chromium",
         is_there: || chromium().is_some(),
-    },
-    Need {
-        name: "Node.js with npm",
-        why: "to check the page's script and to drive the browser",
-        debian_package: "npm",
-        is_there: || find_program("npm").is_some(),
     },
 ];
 
@@ -50,22 +45,13 @@ pub(crate) struct Options {
 pub(crate) fn run(workspace: &Workspace, options: &Options) -> Result<()> {
     provide(&NEEDS)?;
     let (root, copy) = (workspace.root(), workspace.target().join("browser"));
-    copy_sources(root, &copy)?;
-    let install = ["ci", "--ignore-scripts", "--prefer-offline", "--no-audit", "--no-fund"];
-    must_succeed(Command::new("npm").args(install).current_dir(&copy))?;
-
-    let tool = |name| Command::new(copy.join("node_modules/.bin").join(name));
-    let mut biome = tool("biome");
-    biome.args(["check", "--error-on-warnings", "--indent-style=space", "--line-width=100"]);
-    biome.args([TEST, PAGE]);
-    must_succeed(biome.args(options.fix.then_some("--write")).current_dir(root))
+    npm::install(&root.join(TEST), &copy)?;
+    fs::copy(root.join(PAGE).join("page.js"), copy.join("page.js"))?;
+    npm::check(workspace, &copy, &[TEST, PAGE], options.fix)
         .context("`cargo xtask browser --fix` repairs the format")?;
-    must_succeed(tool("tsc").current_dir(&copy))?;
 
-    let programs = match &options.binaries {
-        Some(directory) => directory.canonicalize().context("--binaries names no directory")?,
-        None => programs::build(workspace, &[NODE, COMMAND], programs::DEV)?,
-    };
+    let programs =
+        programs::given_or_built(workspace, options.binaries.as_deref(), &[NODE, COMMAND])?;
     let mut test = Command::new("node");
     test.args(["--test-reporter=spec", "page.test.js"]).env("PROGRAMS", programs);
     test.env("CHROMIUM", chromium().context("Chromium is not on the PATH")?);
@@ -74,13 +60,4 @@ pub(crate) fn run(workspace: &Workspace, options: &Options) -> Result<()> {
 
 fn chromium() -> Option<PathBuf> {
     ["chromium", "chromium-browser", "google-chrome"].into_iter().find_map(find_program)
-}
-
-fn copy_sources(root: &Path, copy: &Path) -> std::io::Result<()> {
-    fs::create_dir_all(copy)?;
-    for file in fs::read_dir(root.join(TEST))? {
-        let file = file?;
-        fs::copy(file.path(), copy.join(file.file_name()))?;
-    }
-    fs::copy(root.join(PAGE).join("page.js"), copy.join("page.js")).map(drop)
 }

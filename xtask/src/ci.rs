@@ -11,8 +11,8 @@ use crate::console::{progress, say, table};
 use crate::simulate::{self, SimulateOptions, Simulator};
 use crate::workspace::{Workspace, must_succeed};
 use crate::{
-    alerts, browser, chaos, clock, crates, examples, model, openapi, package, programs, release,
-    scripts, semver, setup, soak, test, tidy,
+    alerts, browser, chaos, clients, clock, crates, examples, model, openapi, package, programs,
+    release, scripts, semver, setup, shop, soak, test, tidy,
 };
 
 /// Seeds of a full run, which take about six minutes on two idle processors, and of a quick one. The
@@ -82,6 +82,8 @@ pub(crate) fn run(workspace: &Workspace, options: &Options) -> Result<()> {
         step("test", |workspace| test::run(workspace, &test::Options::default())),
         step("examples", |workspace| examples::run(workspace, &examples::Options::default())),
         step("openapi", |workspace| openapi::run(workspace, &openapi::Options::FOR_CI)),
+        step("clients", |workspace| clients::run(workspace, &clients::Options::default())),
+        step("shop", |workspace| shop::run(workspace, &shop::Options::default())),
         step("crates", crates::run),
         // After `crates`, whose compiled dependencies it uses.
         step("semver", semver),

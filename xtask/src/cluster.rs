@@ -21,7 +21,7 @@ mod add;
 mod change;
 mod description;
 mod directory;
-mod http;
+pub(crate) mod http;
 mod logs;
 pub(crate) mod process;
 mod redis;

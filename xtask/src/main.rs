@@ -4,16 +4,18 @@
 //! not compile. This file is the table of contents; each subcommand is the file of its name:
 //! [`setup`], [`test`], [`ci`], [`fix`], [`tidy`], [`scripts`], [`model`], [`simulate`] (with
 //! `replay`), [`chaos`], [`cluster`], [`bench`], [`examples`], [`package`], [`paper`], [`alerts`],
-//! [`fuzz`], [`soak`], [`crates`], [`semver`], [`browser`].
+//! [`fuzz`], [`soak`], [`crates`], [`semver`], [`browser`], [`clients`], [`shop`].
 //! Beneath them: [`workspace`] finds the tree and runs Cargo, [`programs`] builds others,
 //! [`release`] builds those of the last release, [`shared_cache`] keeps what all clones share,
-//! [`tools`] installs third-party programs, [`clock`] waits on conditions, [`console`] prints.
+//! [`tools`], [`python`] and [`npm`] install third-party programs, [`clock`] waits on conditions,
+//! [`console`] prints.
 
 mod alerts;
 mod bench;
 mod browser;
 mod chaos;
 mod ci;
+mod clients;
 mod clock;
 mod cluster;
 mod console;
@@ -23,6 +25,7 @@ mod examples;
 mod fix;
 mod fuzz;
 mod model;
+mod npm;
 mod openapi;
 mod package;
 mod paper;
@@ -34,6 +37,7 @@ mod scripts;
 mod semver;
 mod setup;
 mod shared_cache;
+mod shop;
 mod simulate;
 mod soak;
 mod test;
@@ -86,7 +90,7 @@ enum Task {
     Soak(soak::Options),
     /// Start and stop a local cluster of real processes, and inject faults.
     Cluster(cluster::Options),
-    /// Measure local nodes, alone or beside etcd or the last release: see docs/operate/performance.md.
+    /// Measure local nodes, alone or beside etcd, Redis or the last release: see docs/operate/performance.md.
     Bench(bench::Options),
     /// Check the script of the nodes' page, and test the page in Chromium.
     Browser(browser::Options),
@@ -94,6 +98,10 @@ enum Task {
     Examples(examples::Options),
     /// Check the OpenAPI description against a real node, with schemathesis.
     Openapi(openapi::Options),
+    /// Run Redis client libraries against three nodes, also while nodes are killed.
+    Clients(clients::Options),
+    /// Run the example shop in two sites, cut them apart, and show the merged cart.
+    Shop(shop::Options),
     /// Repeat the paper's experiments, and write the results to docs/paper.
     Paper(paper::Options),
     /// Make a Debian package and an archive of both programs.
@@ -133,6 +141,8 @@ fn main() -> ExitCode {
         Task::Browser(options) => browser::run(&workspace, &options),
         Task::Examples(options) => examples::run(&workspace, &options),
         Task::Openapi(options) => openapi::run(&workspace, &options),
+        Task::Clients(options) => clients::run(&workspace, &options),
+        Task::Shop(options) => shop::run(&workspace, &options),
         Task::Paper(options) => paper::run(&workspace, &options),
         Task::Package(options) => package::run(&workspace, &options),
     });

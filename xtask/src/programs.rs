@@ -1,8 +1,8 @@
 //! Builds the programs that other tasks start.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
-use anyhow::Result;
+use anyhow::{Context, Result};
 
 use crate::setup;
 use crate::workspace::{Workspace, must_succeed};
@@ -37,6 +37,18 @@ pub(crate) fn build(workspace: &Workspace, programs: &[Program], profile: &str) 
     }
     must_succeed(&mut cargo)?;
     Ok(workspace.target().join(folder(profile)))
+}
+
+/// The directory that `--binaries` names, or else that of these programs, built as for the tests.
+pub(crate) fn given_or_built(
+    workspace: &Workspace,
+    binaries: Option<&Path>,
+    programs: &[Program],
+) -> Result<PathBuf> {
+    match binaries {
+        Some(directory) => directory.canonicalize().context("--binaries names no directory"),
+        None => build(workspace, programs, DEV),
+    }
 }
 
 /// The folder of a target directory into which Cargo writes the programs of a profile.

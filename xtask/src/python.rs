@@ -1,6 +1,7 @@
 //! Python programs from PyPI. Each set is installed once per machine, in a virtual environment that
 //! all clones share.
 
+use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
@@ -21,27 +22,39 @@ const USABLE: &str = "import ensurepip, sys; sys.exit(sys.version_info < (3, 10)
 pub(crate) fn with(packages: &[(&str, &str)]) -> Result<PathBuf> {
     let names: Vec<_> =
         packages.iter().map(|(name, version)| format!("{name}-{version}")).collect();
-    let tools = shared_cache::path(&format!("tools/{}", names.join("-")))?;
+    let pinned: Vec<_> =
+        packages.iter().map(|(name, version)| format!("{name}=={version}")).collect();
+    let modules: Vec<_> = packages.iter().map(|(name, _)| *name).collect();
+    environment(&names.join("-"), &pinned, &modules.join(", "))
+}
+
+/// Returns an interpreter that has the packages of a file with a `name==version` on each line.
+pub(crate) fn with_requirements(file: &Path) -> Result<PathBuf> {
+    let text = fs_err::read_to_string(file)?;
+    let pinned: Vec<_> = text.lines().filter(|it| !it.starts_with('#')).map(String::from).collect();
+    let digest = BuildHasherDefault::<DefaultHasher>::new().hash_one(&pinned);
+    environment(&format!("requirements-{digest:016x}"), &pinned, "pip")
+}
+
+fn environment(name: &str, pinned: &[String], modules: &str) -> Result<PathBuf> {
+    let tools = shared_cache::path(&format!("tools/{name}"))?;
     make_once(
         &tools,
-        |tools| can_run(tools, packages),
-        |tools| install("python3", tools, packages),
+        |tools| can_import(tools, modules),
+        |tools| install("python3", tools, pinned),
     )?;
     Ok(tools.join(PYTHON))
 }
 
-/// Whether the packages can run. They cannot once the system has another version of Python, since a
+/// Whether the modules can run. They cannot once the system has another version of Python, since a
 /// virtual environment belongs to one version.
-fn can_run(tools: &Path, packages: &[(&str, &str)]) -> bool {
-    let modules: Vec<_> = packages.iter().map(|(name, _)| *name).collect();
+fn can_import(tools: &Path, modules: &str) -> bool {
     let mut python = Command::new(tools.join(PYTHON));
-    python.arg("-c").arg(format!("import {}", modules.join(", ")));
+    python.arg("-c").arg(format!("import {modules}"));
     python.stdout(Stdio::null()).stderr(Stdio::null()).status().is_ok_and(|status| status.success())
 }
 
-fn install(python: &str, directory: &Path, packages: &[(&str, &str)]) -> Result<()> {
-    let pinned: Vec<_> =
-        packages.iter().map(|(name, version)| format!("{name}=={version}")).collect();
+fn install(python: &str, directory: &Path, pinned: &[String]) -> Result<()> {
     let usable = Command::new(python).args(["-c", USABLE]).stderr(Stdio::null()).status();
     if !usable.is_ok_and(|status| status.success()) {
         bail!(

@@ -7,6 +7,7 @@ use std::process::Command;
 
 use anyhow::{Context, Result};
 
+use crate::clients::libraries;
 use crate::python;
 use crate::workspace::{Workspace, must_succeed};
 
@@ -41,7 +42,9 @@ pub(crate) fn run(workspace: &Workspace, options: &Options) -> Result<()> {
     call(&["ruff", "format", "--check", "--config"])
         .context("some Python files are not formatted: run `cargo xtask scripts --fix`")?;
     call(&["ruff", "check", "--config"])?;
-    call(&["mypy", "--config-file"])
+    // mypy takes the types of Flask and redis-py from the environment in which they run.
+    let libraries = format!("--python-executable={}", libraries::python(workspace)?.display());
+    call(&["mypy", &libraries, "--config-file"])
 }
 
 /// The folders that hold Python files; mypy refuses any other.

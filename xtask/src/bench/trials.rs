@@ -7,6 +7,7 @@ use std::process::Command;
 use anyhow::{Context, Result, bail};
 use clap::ValueEnum;
 
+use crate::clients::REDIS;
 use crate::programs::{self, COMMAND, DEV, NODE, Program, RELEASE};
 use crate::release;
 use crate::setup::toolchain::{Need, find_program, provide};
@@ -69,7 +70,7 @@ pub(super) struct Options {
     /// Measure the `dynamo-node` of this directory instead of building this tree's.
     #[arg(long, value_name = "DIRECTORY")]
     binaries: Option<PathBuf>,
-    /// Take the other store's `dynamo-node` or `etcd` from this directory.
+    /// Take the other store's `dynamo-node`, its `etcd` or the programs of Redis from this directory.
     #[arg(long, value_name = "DIRECTORY", requires = "beside")]
     beside_binaries: Option<PathBuf>,
 }
@@ -81,6 +82,8 @@ const PHASES: [&str; 6] = ["put", "get", "restart", "overwrite", "delete", "rest
 enum Other {
     /// etcd from the PATH, over gRPC.
     Etcd,
+    /// Redis from the PATH. `redis-benchmark` then loads both stores, in rows of its own.
+    Redis,
     /// The last release of Dynamo.
     Release,
     /// The same nodes with HTTPS turned on. The rows are then those of HTTP.
@@ -130,6 +133,10 @@ pub(super) fn run(
             bail!("there is no directory {}", directory.display());
         }
     }
+    let has_other_load = options.fill || !options.rows.is_empty() || options.distribution.is_some();
+    if options.beside == Some(Other::Redis) && has_other_load {
+        bail!("--beside redis has a load of its own; omit --fill, --rows and --distribution");
+    }
     let profile = options.profile.as_deref().unwrap_or(RELEASE);
     let mut runner = Command::new(build_runner(workspace, profile)?);
     runner.args(options.arguments(duration)).args(load);
@@ -145,6 +152,12 @@ pub(super) fn run(
         (Some(Other::Release), Some(directory)) => runner.arg("--release").arg(directory),
         (Some(Other::Release), None) => {
             runner.arg("--release").arg(release::build(workspace, profile)?)
+        }
+        (Some(Other::Redis), Some(directory)) => runner.arg("--redis").arg(directory),
+        (Some(Other::Redis), None) => {
+            provide(&[REDIS])?;
+            let server = find_program("redis-server").context("Redis is not on the PATH")?;
+            runner.arg("--redis").arg(server.with_file_name(""))
         }
         (Some(Other::Etcd), Some(directory)) => runner.arg("--etcd").arg(directory.join("etcd")),
         (Some(Other::Etcd), None) => {

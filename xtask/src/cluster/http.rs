@@ -29,10 +29,10 @@ const ANSWER_BYTES_MAX: u64 = 64 << 20;
 
 /// Where a node serves HTTP or HTTPS. It displays as the start of a URL.
 #[derive(Debug, Clone)]
-pub(super) struct Server {
-    pub(super) address: SocketAddr,
+pub(crate) struct Server {
+    pub(crate) address: SocketAddr,
     /// The file of the authority, if the node serves HTTPS.
-    pub(super) authority: Option<PathBuf>,
+    pub(crate) authority: Option<PathBuf>,
 }
 
 impl fmt::Display for Server {
@@ -48,13 +48,13 @@ pub(super) fn status(server: &Server, path: &str) -> Option<u16> {
 
 /// An answer in JSON.
 #[derive(Debug, Clone, PartialEq)]
-pub(super) struct Answer {
-    pub(super) status: u16,
-    pub(super) body: Value,
+pub(crate) struct Answer {
+    pub(crate) status: u16,
+    pub(crate) body: Value,
 }
 
 /// Sends a `POST` with a JSON body, or a `GET` without one, and reads the whole answer.
-pub(super) fn json(server: &Server, path: &str, body: Option<&Value>) -> Result<Answer> {
+pub(crate) fn json(server: &Server, path: &str, body: Option<&Value>) -> Result<Answer> {
     let answer = exchange(server, path, body, CHANGE_PATIENCE)
         .with_context(|| format!("no complete answer from {server}{path}"))?;
     let malformed = || format!("{server}{path} does not answer in JSON over HTTP");
