@@ -9,7 +9,7 @@ use dynamo_client::{Bucket, BucketDetails, Client, Key, Replication, SiblingRepl
 use indicatif::HumanBytes;
 use tokio::sync::mpsc;
 
-use super::reading::{Found, ReadOptions, Reading, listing, next_page};
+use super::reading::{Found, NextPage, ReadOptions, Reading, listing, next_page};
 use super::retries::{LONG_PATIENCE, repeat};
 use crate::arguments::{BackupArguments, ReadArguments};
 use crate::backup::part::{Draft, SavedObject};
@@ -164,7 +164,9 @@ impl Backup<'_> {
     ) -> anyhow::Result<()> {
         let r = self.r.unwrap_or(details.settings.r);
         let options = ReadOptions { r, concurrency: self.concurrency, patience: self.patience };
-        let mut reading = Reading::new(self.client, &details.bucket, after, options);
+        let list = listing(self.client, &details.bucket, after, Some(r));
+        let first_page = NextPage::of(list, self.patience);
+        let mut reading = Reading::new(self.client, &details.bucket, first_page, options);
         let mut draft = Draft::default();
         while let Some((key, found)) = reading.next().await? {
             match found {

@@ -8,7 +8,7 @@ use dynamo_client::{BucketDetails, Client, Key, SiblingReply};
 use tokio::signal::unix::{SignalKind, signal};
 
 use super::comparing::follows_expiry;
-use super::reading::{Found, ReadOptions, Reading};
+use super::reading::{Found, NextPage, ReadOptions, Reading, listing};
 use super::retries::SHORT_PATIENCE;
 use crate::arguments::ExportArguments;
 use crate::ndjson::{Line, Value, typed, write_line};
@@ -70,6 +70,9 @@ async fn write_all(
 ) -> anyhow::Result<Written> {
     let ExportArguments { bucket, concurrency, read, .. } = arguments;
     let mut out = BufWriter::new(out);
+    let patience = read.timeout.unwrap_or(SHORT_PATIENCE);
+    // A listing follows no policy of the bucket, so it need not wait for the settings.
+    let first_page = NextPage::of(listing(client, bucket, None, read.r), patience);
     let BucketDetails { settings, policy, version, .. } = client.bucket_details(bucket).await?;
     if arguments.settings {
         let saved = SavedSettings::new(settings, policy, client.cluster().await?.replication);
@@ -77,10 +80,9 @@ async fn write_all(
     } else if version > 0 {
         output::note(&format!("{bucket} has settings of its own; --settings exports them too"));
     }
-    let patience = read.timeout.unwrap_or(SHORT_PATIENCE);
     let options =
         ReadOptions { r: read.r.unwrap_or(settings.r), concurrency: *concurrency, patience };
-    let mut reading = Reading::new(client, bucket, None, options);
+    let mut reading = Reading::new(client, bucket, first_page, options);
     let (mut progress, mut missing, mut with_own_expiry) = (Progress::new("objects", None), 0, 0);
     while let Some((key, found)) = reading.next().await? {
         match found {

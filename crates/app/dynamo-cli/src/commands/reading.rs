@@ -13,6 +13,9 @@ use crate::typed_value::memory_of;
 
 /// Bytes of the objects that are read at once: half of what a node lets wait for one client.
 const IN_FLIGHT_BYTES_MAX: usize = 16 << 20;
+/// The assumed size of an object before the first one is read: the largest value that nodes accept
+/// by default.
+const FIRST_GUESS_BYTES: usize = 1 << 20;
 
 /// How to read.
 #[derive(Clone, Copy)]
@@ -41,33 +44,41 @@ pub(super) struct Reading {
     /// The keys of the current page that are not being read yet.
     keys: std::vec::IntoIter<Key>,
     /// The next page, which is fetched meanwhile.
-    page: Option<JoinHandle<PageResult>>,
+    page: Option<NextPage>,
     reads: VecDeque<(Key, JoinHandle<ReadResult>)>,
     /// A guess of the next object's size: that of the last one, but at least half of the last guess.
     typical_bytes: usize,
 }
 
+/// A page of a listing that is fetched in the background.
+pub(super) struct NextPage(JoinHandle<PageResult>);
+
 /// `None` if the key was deleted or has expired since the listing.
 type ReadResult = Result<Option<Found>, ObjectError>;
 type PageResult = Result<Option<(Vec<Key>, List)>, ListError>;
 
+impl NextPage {
+    pub(super) fn of(list: List, patience: Duration) -> Self {
+        Self(tokio::spawn(next_page(list, patience)))
+    }
+}
+
 impl Reading {
+    /// Reads the objects of a bucket's listing, from this page on.
     pub(super) fn new(
         client: &Client,
         bucket: &Bucket,
-        after: Option<Key>,
+        page: NextPage,
         options: ReadOptions,
     ) -> Self {
-        let list = listing(client, bucket, after, Some(options.r));
         Self {
             client: client.clone(),
             bucket: bucket.clone(),
             options,
             keys: Vec::new().into_iter(),
-            page: Some(tokio::spawn(next_page(list, options.patience))),
+            page: Some(page),
             reads: VecDeque::new(),
-            // Begin with one read at a time: the objects may be large.
-            typical_bytes: IN_FLIGHT_BYTES_MAX,
+            typical_bytes: FIRST_GUESS_BYTES,
         }
     }
 
@@ -102,12 +113,12 @@ impl Reading {
                 self.reads.push_back((key, read));
                 continue;
             }
-            let Some(page) = self.page.take() else { break };
+            let Some(NextPage(page)) = self.page.take() else { break };
             let page = page.await?;
             let page = page.with_context(|| format!("cannot list the keys of {}", self.bucket))?;
             if let Some((keys, list)) = page {
                 self.keys = keys.into_iter();
-                self.page = Some(tokio::spawn(next_page(list, self.options.patience)));
+                self.page = Some(NextPage::of(list, self.options.patience));
             }
         }
         Ok(())
