@@ -17,6 +17,8 @@ use crate::words::{clause, count};
 
 /// Larger clusters are asked less often, since a round costs two messages for each member.
 const SMALL_CLUSTER_MAX: usize = 50;
+/// While the cluster has not settled, commands get this many overviews in a page's interval.
+const ROUNDS_WHILE_PENDING: u32 = 4;
 
 /// The state of the whole cluster, as one node sees and judges it.
 #[derive(Debug, Serialize, ToSchema)]
@@ -107,6 +109,13 @@ impl Overview {
         now < self.facts.asked_at + Duration::from_secs(self.refresh_seconds)
     }
 
+    /// Like [`is_current`](Self::is_current), for a command that may be waiting until nothing is
+    /// pending. It should learn of that moment sooner than a page does.
+    pub fn is_current_for_command(&self, now: Instant) -> bool {
+        let rounds = if self.pending.is_empty() { 1 } else { ROUNDS_WHILE_PENDING };
+        now < self.facts.asked_at + Duration::from_secs(self.refresh_seconds) / rounds
+    }
+
     /// The overview with the time that has passed since the members were asked.
     pub fn aged(&self, now: Instant) -> AgedOverview<'_> {
         AgedOverview {
@@ -150,4 +159,21 @@ fn pending(facts: &Facts, summary: &Summary, findings: &[Finding]) -> Vec<String
         reasons.extend(hurting.map(|finding| finding.title.clone()));
     }
     reasons
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::{cluster, kill};
+
+    #[test]
+    fn only_a_command_gets_a_new_overview_sooner_and_only_while_something_is_pending() {
+        let later = Instant::ZERO + Duration::from_millis(500);
+        let mut facts = cluster(3, 8);
+        assert!(Overview::of(cluster(3, 8)).is_current_for_command(later));
+        kill(&mut facts, 2);
+        let unsettled = Overview::of(facts);
+        assert!(unsettled.is_current(later) && unsettled.is_current_for_command(Instant::ZERO));
+        assert!(!unsettled.is_current_for_command(later));
+    }
 }

@@ -115,7 +115,11 @@ impl Survey {
     /// Answers a client from the latest overview, or lets it wait for a round.
     pub(crate) fn request(&mut self, shell: &mut Shell<'_>, viewer: Viewer) {
         let now = shell.now.monotonic;
-        if let Some(latest) = self.latest.as_ref().filter(|latest| latest.is_current(now)) {
+        let is_current = |latest: &&Arc<Overview>| match viewer {
+            Viewer::Task(_) => latest.is_current(now),
+            Viewer::Native(_) => latest.is_current_for_command(now),
+        };
+        if let Some(latest) = self.latest.as_ref().filter(is_current) {
             return shell.answer(viewer, Some(latest));
         }
         let round = self.round.get_or_insert_with(|| shell.begin_round());
