@@ -1,7 +1,10 @@
 //! `cargo xtask examples`: runs the programs of docs/use/clients.md against a cluster of their own.
 //!
 //! One of the three nodes is dead, and every program asks that one first: so each must fail over
-//! to another node. The programs that speak HTTP run twice: in clear, and over HTTPS.
+//! to another node. The programs that speak HTTP run twice: in clear, and over HTTPS. A last
+//! cluster plays the example of docs/operate/sites.md.
+
+mod sites;
 
 use std::path::Path;
 use std::process::Command;
@@ -10,7 +13,7 @@ use anyhow::{Context, Result, bail};
 use serde_json::Value;
 
 use crate::console::{progress, say};
-use crate::programs::{self, COMMAND, DEV, EXAMPLES, NODE};
+use crate::programs::{self, CHAOS, COMMAND, DEV, EXAMPLES, NODE};
 use crate::scratch_cluster::Cluster;
 use crate::setup::toolchain::find_program;
 use crate::workspace::{Workspace, output_of, written};
@@ -105,7 +108,7 @@ pub(crate) fn run(workspace: &Workspace, options: &Options) -> Result<()> {
     if options.require_all && !missing.is_empty() {
         bail!("not installed: {missing}; install them, or omit --require-all");
     }
-    let programs = programs::build(workspace, &[NODE, COMMAND], DEV)?;
+    let programs = programs::build(workspace, &[NODE, COMMAND, CHAOS], DEV)?;
 
     Cluster::with(workspace, &programs, &["--nodes=3"], |cluster| {
         run_carts(workspace, &programs, cluster, &installed, Scheme::Http)?;
@@ -114,6 +117,7 @@ pub(crate) fn run(workspace: &Workspace, options: &Options) -> Result<()> {
     Cluster::with(workspace, &programs, &["--nodes=3", "--https"], |cluster| {
         run_carts(workspace, &programs, cluster, &installed, Scheme::Https)
     })?;
+    sites::run(workspace, &programs)?;
     if !missing.is_empty() {
         progress(&format!("examples: left out, because not installed: {missing}"));
     }

@@ -94,7 +94,8 @@ enum Task {
     Bench(bench::Options),
     /// Check the script of the nodes' page, and test the page in Chromium.
     Browser(browser::Options),
-    /// Run the programs of docs/use/clients.md, in every language that is installed.
+    /// Run the programs of docs/use/clients.md, in every language that is installed, and the
+    /// example of docs/operate/sites.md.
     Examples(examples::Options),
     /// Check the OpenAPI description against a real node, with schemathesis.
     Openapi(openapi::Options),
