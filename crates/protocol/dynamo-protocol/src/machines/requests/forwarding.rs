@@ -7,6 +7,7 @@ use dynamo_datatypes::Command;
 use dynamo_messages::{Failure, Mutation, OperationId, PeerMessage, Reply, RequestExtras, Update};
 use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_types::{Instant, NodeId, ObjectName};
+use dynamo_versioning::Content;
 
 use super::operations::{ForwardOperation, Operation};
 use super::puts::RETRY_AFTER_MS;
@@ -26,6 +27,14 @@ impl Forwarded {
             Self::Put(Mutation { name, .. }) | Self::Update { update: Update { name, .. }, .. } => {
                 name
             }
+        }
+    }
+
+    /// The length of a put's value. The size of an update's result is not known here.
+    fn value_bytes(&self) -> usize {
+        match self {
+            Self::Put(Mutation { content: Content::Value { bytes, .. }, .. }) => bytes.len(),
+            Self::Put(Mutation { content: Content::Tombstone, .. }) | Self::Update { .. } => 0,
         }
     }
 
@@ -89,7 +98,8 @@ impl Requests<'_> {
         deadline: Instant,
     ) {
         self.base.counters.puts_forwarded += 1;
-        let (hop_timeout, retry) = (self.base.config.timing.hop_timeout, request.is_retry());
+        let (usual, retry) = (self.base.config.timing.hop_timeout, request.is_retry());
+        let hop_timeout = self.wait_for_value(usual, request.value_bytes(), deadline);
         let plan = ForwardPlan { candidates, hop_timeout, deadline, retry, needed };
         let machine = Forward::new(plan, self.base.now.monotonic);
         let id = self.base.new_operation();

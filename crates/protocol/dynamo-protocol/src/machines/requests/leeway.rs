@@ -10,6 +10,10 @@ use dynamo_types::{Degraded, Instant, NodeId, ObjectName, QuorumMet, QuorumScope
 
 use super::{Origin, Requests};
 
+/// What a link carries in its first round trip. A put waits a quarter longer for each such part of
+/// its value.
+const ROUND_TRIP_BYTES: usize = 256 << 10;
+
 /// What a request may do instead of waiting for r or w, as things stand now.
 #[derive(Debug, Default)]
 pub(super) struct Leeway {
@@ -100,6 +104,24 @@ impl Requests<'_> {
     pub(super) fn within(&self, deadline: Instant, wait: Duration) -> Instant {
         let now = self.base.now.monotonic;
         now + wait.min(deadline.saturating_since(now) / 2)
+    }
+
+    /// How long a put of this many bytes waits for a silent node, if a small one waits for `usual`.
+    /// A large value takes several round trips to another site. Sending it again meanwhile, to the
+    /// next coordinator or to fallbacks, would only slow the first copies down.
+    pub(super) fn wait_for_value(
+        &self,
+        usual: Duration,
+        bytes: usize,
+        deadline: Instant,
+    ) -> Duration {
+        let quarters = u32::try_from(bytes / ROUND_TRIP_BYTES).unwrap_or(u32::MAX);
+        let is_far = |(node, _)| self.base.is_far(node);
+        if quarters == 0 || !self.membership.current_members().any(is_far) {
+            return usual;
+        }
+        let longer = usual.saturating_add((usual / 4).saturating_mul(quarters));
+        self.within(deadline, longer).saturating_since(self.base.now.monotonic).max(usual)
     }
 
     /// Answers a get or a put that has succeeded, and says with which quorum.

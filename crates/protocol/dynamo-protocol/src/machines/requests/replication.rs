@@ -13,7 +13,7 @@ use dynamo_messages::{
     WriteOutcome,
 };
 use dynamo_types::planted::{PlantedBug, planted};
-use dynamo_types::{Durability, NodeId, Position, QuorumMet};
+use dynamo_types::{Durability, Instant, NodeId, Position, QuorumMet};
 use dynamo_versioning::{Applied, ClientContext, Record};
 
 use super::Requests;
@@ -62,7 +62,7 @@ impl Requests<'_> {
         let register = self.registers.tag(partition);
         let placements = self.preference().place_copies(Position::of_object(&intent.name), place);
         let durability = self.buckets.get(&intent.name.bucket).settings.durability;
-        let stand_in_at = self.base.now.monotonic + self.base.config.timing.stand_in_delay;
+        let stand_in_at = self.stand_in_at(&pieces, intent.deadline);
         let plan = PutPlan {
             placements: placements.list.clone(),
             unplaced: placements.unplaced,
@@ -109,6 +109,13 @@ impl Requests<'_> {
             self.send_copy(id, &mut put, *copy, true, durability);
         }
         self.drive_put(id, put);
+    }
+
+    /// When fallbacks stand in for the holders that have not confirmed these pieces.
+    fn stand_in_at(&self, pieces: &[Record], deadline: Instant) -> Instant {
+        let bytes = pieces.iter().map(Record::encoded_len).sum();
+        let usual = self.base.config.timing.stand_in_delay;
+        self.base.now.monotonic + self.wait_for_value(usual, bytes, deadline)
     }
 
     fn count_copies(&self, mut plan: PutPlan, leeway: Leeway) -> PutAcknowledgements {
@@ -318,7 +325,7 @@ impl Requests<'_> {
             sets: self.registers.write_sets(partition),
             needed: put.needed,
             strict: put.options.strict,
-            stand_in_at: self.base.now.monotonic + self.base.config.timing.stand_in_delay,
+            stand_in_at: self.stand_in_at(&put.pieces, put.deadline),
             deadline: put.deadline,
             made_before: true,
         };
