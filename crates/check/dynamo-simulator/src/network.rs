@@ -221,6 +221,8 @@ pub struct Network {
     formats: Vec<Formats>,
     /// Whether single messages may be lost, delivered twice or overtaken.
     storm: bool,
+    /// Bytes of the messages that were sent between sites, if lanes are limited.
+    bytes_across_sites: usize,
 }
 
 impl Network {
@@ -238,7 +240,14 @@ impl Network {
             formats: vec![Formats { in_use: Format::FIRST, newest: Format::FIRST }; count],
             nodes,
             storm: false,
+            bytes_across_sites: 0,
         }
+    }
+
+    /// Bytes of the messages that were sent between sites. Only limited lanes count them.
+    #[must_use]
+    pub fn bytes_across_sites(&self) -> usize {
+        self.bytes_across_sites
     }
 
     fn count(&self) -> u8 {
@@ -286,6 +295,9 @@ impl Network {
         if let Some(rate) = self.knobs.lane_bytes_per_second {
             frame.bytes = encode_peer(&frame.envelope).len();
             assert!(frame.bytes <= FRAME_BYTES_MAX, "no frame holds {} bytes", frame.bytes);
+            if self.knobs.sites.is_some_and(|sites| sites.of(from) != sites.of(to)) {
+                self.bytes_across_sites += frame.bytes;
+            }
             if !self.link(from, to).has_room(now, &frame, rate) {
                 markers.hit(Marker::LaneFull);
                 return false;

@@ -61,7 +61,7 @@ pub(crate) use index::IndexPage;
 pub(crate) use jobs::{
     CheckOrigin, CheckVerdict, IncomingWrite, Job, LocalPut, PutRefusal, ReplyTo,
 };
-pub(crate) use reports::ReportVerdict;
+pub(crate) use reports::{ReportVerdict, shows_all};
 pub(crate) use roles::{Role, Standing};
 pub(crate) use scrub::{PAGE_BYTES, PAGE_ROWS};
 pub(crate) use settled_point::NotesWait;

@@ -220,6 +220,12 @@ impl Script {
         self.cluster.markers.count(Marker::LaneFull)
     }
 
+    /// Bytes of the messages that have crossed between the sites of [`Script::in_two_sites`].
+    #[must_use]
+    pub fn bytes_across_sites(&self) -> usize {
+        self.cluster.network.bytes_across_sites()
+    }
+
     /// The nodes whose disks have a readable row of a key.
     #[must_use]
     pub fn holders(&self, key: &str) -> Vec<HostIndex> {

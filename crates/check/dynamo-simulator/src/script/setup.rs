@@ -10,7 +10,7 @@ use dynamo_types::{Instant, Limits, PartitionCount, Replication};
 use super::Script;
 use crate::cluster::Cluster;
 use crate::disk::DiskKnobs;
-use crate::network::NetworkKnobs;
+use crate::network::{NetworkKnobs, Sites};
 use crate::options::{Programs, SeedOptions, WorkloadKnobs};
 use crate::wall_clock::WallClock;
 
@@ -92,6 +92,27 @@ impl Script {
         options.tree_depth = 2;
         options.check_encoding = false;
         (options.network.delay_min, options.network.delay_max) = (round_trip / 2, round_trip / 2);
+        Self::of(options)
+    }
+
+    /// Two sites that are this round trip apart, with N = 4 and the settings of real nodes. Each
+    /// site has two members; the even nodes are in the first. A fifth node is a spare.
+    ///
+    /// # Panics
+    /// If `partitions` is not a power of two.
+    #[must_use]
+    pub fn in_two_sites(partitions: u32, round_trip: Duration) -> Self {
+        let mut options = SeedOptions {
+            founders: 4,
+            replication: Replication::new(4).expect("from 1 to 7"),
+            partitions: PartitionCount::new(partitions).expect("a power of two"),
+            timing: Timing::default(),
+            tree_depth: 2,
+            check_encoding: false,
+            ..calm(5)
+        };
+        options.network.sites = Some(Sites { count: 2, round_trip });
+        options.network.lane_bytes_per_second = Some(500_000_000);
         Self::of(options)
     }
 

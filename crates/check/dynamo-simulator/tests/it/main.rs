@@ -25,4 +25,6 @@ mod transfer_faults;
 mod transfer_races;
 #[cfg(not(planted_bugs))]
 mod transfers;
+#[cfg(not(planted_bugs))]
+mod two_sites;
 mod zones;

@@ -20,7 +20,7 @@ use crate::effect::Lane;
 use crate::machines::base::Base;
 use crate::machines::membership::MembershipState;
 use crate::registers::Registers;
-use crate::replica::{MetaTag, ReportVerdict};
+use crate::replica::{MetaTag, ReportVerdict, shows_all};
 use crate::rows::Report;
 
 /// Reports in one message. At about 100 bytes each, they stay far below a frame.
@@ -211,10 +211,15 @@ impl Reports<'_> {
     }
 
     fn note_known_by(&mut self, from: NodeId, id: PartitionId, checkpoints: &[CheckpointName]) {
+        // The member never confirms a message with a report that does not show these checkpoints, so
+        // it needs a new one. Any other message stays under way: each exchange names checkpoints,
+        // and repeating hundreds of reports for each would cost more than the exchanges.
+        let is_refused =
+            |report: &ClockReport| report.partition == id && !shows_all(report, checkpoints);
+        let under_way = self.state.sent.len();
+        self.state.sent.retain(|_, (to, reports)| *to != from || !reports.iter().any(is_refused));
+        self.state.due |= self.state.sent.len() < under_way;
         if self.base.replica.note_known_by(id, from, checkpoints, &mut self.base.counters) {
-            // The member may have refused the reports under way, because they did not show that
-            // this node knows these checkpoints.
-            self.state.sent.retain(|_, (to, _)| *to != from);
             // This node reports nothing before all members have told it their checkpoints, so a
             // report may be due now.
             self.clock_durable(id);

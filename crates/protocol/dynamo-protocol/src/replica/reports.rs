@@ -96,11 +96,7 @@ impl Replica {
     pub(crate) fn judge_report(&mut self, from: NodeId, report: &ClockReport) -> ReportVerdict {
         self.check_own_dots(report.partition, &report.dots);
         let kept = self.partitions.get_mut(report.partition).reports.entry(from).or_default();
-        let has_said = |known: &CheckpointName| {
-            report.checkpoint.includes(*known)
-                || report.after.iter().any(|after| after.includes(*known))
-        };
-        let mut is_news = kept.checkpoints.iter().all(has_said);
+        let mut is_news = shows_all(report, &kept.checkpoints);
         if planted(PlantedBug::OvertakenReportCounts) {
             is_news = true;
         }
@@ -236,6 +232,13 @@ impl Replica {
             self.store_meta(writes, MetaTag::Nobody);
         }
     }
+}
+
+/// Whether a report shows that its sender has taken these checkpoints, or has been told of them.
+pub(crate) fn shows_all(report: &ClockReport, names: &[CheckpointName]) -> bool {
+    names.iter().all(|name| {
+        report.checkpoint.includes(*name) || report.after.iter().any(|after| after.includes(*name))
+    })
 }
 
 /// Adds the names that `to` does not cover yet. Returns whether there were any.
