@@ -44,7 +44,8 @@ fn play(cluster: &Cluster, programs: &Path) -> Result<()> {
     dynamo(&["cluster", "wait"])?;
     for (node, ..) in sides {
         let cart = curl(cluster, node, &[])?;
-        let has_both = cart.contains("milk") && cart.contains("eggs");
+        // Siblings come in base64.
+        let has_both = cart.contains("bWlsaw==") && cart.contains("ZWdncw==");
         ensure!(has_both, "node {node} shows {cart} after the cut");
     }
     Ok(())
