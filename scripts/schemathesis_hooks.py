@@ -1,11 +1,14 @@
 """Lets the requests of schemathesis follow the rules that OpenAPI can state only in words."""
 
+from pathlib import Path
 from typing import Any
 
 import schemathesis
 
 # A node that runs out of time rightly answers 503 or 504, which schemathesis takes for a bug.
 TIMEOUT_MS_MIN = 10_000
+# Only an authority can make a certificate. schemathesis runs in the directory of the cluster.
+CERTIFICATE = Path("client/identity/certificate.pem")
 
 
 def before_call(_context: Any, case: Any, _options: Any) -> None:
@@ -31,6 +34,26 @@ def before_call(_context: Any, case: Any, _options: Any) -> None:
     if case.path == "/v1/buckets" and query.keys() - {"all"}:
         query["all"] = "true"
     case.query = query
+    if isinstance(case.body, dict):
+        if "certificate" in case.body:
+            case.body["certificate"] = CERTIFICATE.read_text()
+        for command in case.body.get("commands", []):
+            keep_one_expiry(command)
+        if case.method == "PUT" and case.path == "/v1/buckets/{bucket}" and is_typed(case):
+            for setting in ("profile", "reconciliation", "expiry_ms"):
+                case.body.pop(setting, None)
+
+
+def is_typed(case: Any) -> bool:
+    return str(case.path_parameters["bucket"]).startswith(("@", "%40"))
+
+
+def keep_one_expiry(command: dict[str, Any]) -> None:
+    given = [field for field in ("expires_at", "expiry_ms", "keep_expiry") if command.get(field)]
+    for field in given[1:]:
+        del command[field]
+    if command["op"] == "expire" and not given:
+        command["expiry_ms"] = 60_000
 
 
 schemathesis.hook(before_call)

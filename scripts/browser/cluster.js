@@ -73,7 +73,9 @@ export class Cluster {
    */
   async start(node, ...settings) {
     const command = [`${PROGRAMS}/dynamo-node`, "run", "--config", this.config(node)];
-    command.push(...["log.filter=error,audit=off", ...settings].map((setting) => `--set=${setting}`));
+    command.push(
+      ...["log.filter=error,audit=off", ...settings].map((setting) => `--set=${setting}`),
+    );
     const child = spawn("setpriv", ["--pdeathsig=KILL", ...command], { stdio: "inherit" });
     this.#nodes.set(node, child);
     const signal = AbortSignal.timeout(PATIENCE_MS);

@@ -39,8 +39,9 @@ pub(crate) fn run(workspace: &Workspace, options: &Options) -> Result<()> {
     let shape = ["--nodes=1", "--replication=1", "--partitions=16", "--https"];
     Cluster::with(workspace, &programs, &shape, |cluster| {
         demand_token(cluster)?;
-        let mut schemathesis = Command::new(python.with_file_name("schemathesis"));
-        schemathesis.arg("--config-file").arg(workspace.root().join(CONFIGURATION)).arg("run");
+        let mut schemathesis = Command::new(&python);
+        schemathesis.args(["-m", "schemathesis.cli", "--config-file"]);
+        schemathesis.arg(workspace.root().join(CONFIGURATION)).arg("run");
         schemathesis.arg(format!("https://{}/v1/openapi.json", cluster.http(1)));
         schemathesis.arg("--tls-verify").arg(cluster.authority());
         schemathesis.arg(format!("--header=Authorization: Bearer {TOKEN}"));

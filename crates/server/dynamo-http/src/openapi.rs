@@ -116,3 +116,21 @@ fn head_of(get: &Operation) -> Operation {
     }
     head
 }
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use crate::routes;
+
+    /// Merging would silently describe both by the first.
+    #[test]
+    fn no_two_schemas_share_a_name() {
+        let mut known = BTreeMap::new();
+        let components = routes::all().into_iter().filter_map(|route| route.description.components);
+        for (name, schema) in components.flat_map(|parts| parts.schemas) {
+            let first = known.entry(name.clone()).or_insert_with(|| schema.clone());
+            assert!(*first == schema, "give one `{name}` another name with `#[schema(as = …)]`");
+        }
+    }
+}

@@ -138,7 +138,7 @@ pub enum KindBody {
 /// Whether something must exist.
 #[derive(Debug, Clone, Copy, Deserialize, ToSchema)]
 #[serde(rename_all = "kebab-case")]
-#[schema(as = Presence)]
+#[schema(as = Existence)]
 pub enum PresenceBody {
     Absent,
     Present,
