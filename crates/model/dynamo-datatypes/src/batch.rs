@@ -40,7 +40,10 @@ impl State {
         };
         let mut editor = Editor::new(self, writer);
         let outcomes = run_all(commands, |command, done| step(&mut editor, command, done));
-        let has_changed = editor.finish();
+        let has_failed = commands.iter().zip(&outcomes).any(|(one, its)| is_failed_write(one, its));
+        // Such a state would pass for one that knows the key.
+        let is_blind = writer.is_partial && editor.view().state.runs.is_empty();
+        let has_changed = editor.finish(writer.stores_unchanged && !has_failed && !is_blind);
         if let Some(original) = original.filter(|_| !has_changed) {
             *self = original;
         }
@@ -57,15 +60,26 @@ impl State {
     pub fn read(&self, now: WallTime, commands: &[Command]) -> Vec<Outcome> {
         let view = View { state: &self.visible(now), now };
         let is_repeat = !commands.iter().all(Command::is_read);
-        run_all(commands, |command, done| match command {
+        let mut outcomes = run_all(commands, |command, done| match command {
             Command::If { condition, .. } => {
                 // The earlier attempt has changed what the condition looked at.
                 let is_stale = is_repeat && *condition != Condition::Succeeded;
                 Ok(Outcome::Flag(is_stale || view.holds(condition, done.outcomes.last())))
             }
             _ => view.answer(command),
-        })
+        });
+        // Every other error would say that the write has changed nothing.
+        for (command, outcome) in commands.iter().zip(&mut outcomes) {
+            if is_failed_write(command, outcome) {
+                *outcome = Outcome::Failed(CommandError::ResultLost);
+            }
+        }
+        outcomes
     }
+}
+
+fn is_failed_write(command: &Command, outcome: &Outcome) -> bool {
+    !command.is_read() && matches!(outcome, Outcome::Failed(_))
 }
 
 /// The outcomes so far.

@@ -1,6 +1,7 @@
 //! The changes that all writes are made of, and what an update forgets at its end.
 
 mod folding;
+mod sizes;
 
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
@@ -10,16 +11,12 @@ use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_types::{Limits, WallTime};
 use dynamo_versioning::{Dot, DotSet, Hlc};
 
+use self::sizes::{Sizes, size_of_counter, size_of_name, size_of_value};
 use crate::contents::Kind;
 use crate::outcome::CommandError;
 use crate::state::{Body, Deadline, Life, NEVER, Part, PartId, Run, Share, State, Sum, Tag};
 use crate::view::View;
 
-/// What a member or field counts towards the size limit besides its own bytes: about what the
-/// state stores with it.
-const ITEM_BYTES: usize = 16;
-/// The same for one run's increments to a field.
-const SHARE_BYTES: usize = 32;
 /// A counter is folded only above this many shares. A share takes about 40 bytes, and a fold makes
 /// the counter depend on the promise behind [`Writer::settled`].
 const FOLDS_ABOVE: usize = 32;
@@ -47,8 +44,12 @@ pub struct Writer<'a> {
     /// The size beyond which the value may not grow, in bytes. A member or field counts 16 more
     /// than its own.
     pub bytes_max: usize,
-    /// An increment folds the idle shares of a counter that has more than this many.
+    /// An increment folds the idle shares of a counter that has more than this many. It folds fewer
+    /// if the spare shares of all fields take more than half of `bytes_max`.
     pub folds_above: usize,
+    /// Whether an update that changes nothing is stored all the same, so that it can be recognised.
+    /// This does not hold if a write fails, or if a partial state knows nothing.
+    pub stores_unchanged: bool,
 }
 
 impl Writer<'_> {
@@ -64,6 +65,7 @@ impl Writer<'_> {
             is_partial: false,
             bytes_max: Limits::default().value_bytes_max,
             folds_above: FOLDS_ABOVE,
+            stores_unchanged: false,
         }
     }
 
@@ -77,8 +79,7 @@ pub(crate) struct Editor<'a> {
     state: &'a mut State,
     pub(crate) writer: Writer<'a>,
     run: Dot,
-    /// What the state's parts count towards the size limit.
-    size: usize,
+    sizes: Sizes,
     has_changed: bool,
 }
 
@@ -93,8 +94,8 @@ impl<'a> Editor<'a> {
         if planted(PlantedBug::RunContinuesBlindly) {
             run = state.runs.keys().find(|name| name.actor == writer.dot.actor).copied();
         }
-        let size = state.parts.iter().map(|(id, part)| size_of_part(id, part)).sum();
-        Self { run: run.unwrap_or(writer.dot), state, writer, size, has_changed: false }
+        let sizes = Sizes::of(state, &writer);
+        Self { run: run.unwrap_or(writer.dot), state, writer, sizes, has_changed: false }
     }
 
     pub(crate) fn view(&self) -> View<'_> {
@@ -102,7 +103,7 @@ impl<'a> Editor<'a> {
     }
 
     pub(crate) fn size(&self) -> usize {
-        self.size
+        self.sizes.value
     }
 
     /// Refuses values that are too large for a key that holds nothing else.
@@ -127,11 +128,10 @@ impl<'a> Editor<'a> {
         let (mut added, mut freed) = (0, 0);
         for (name, value) in &values {
             added += size_of_value(kind, name, value);
-            let replaced = self.state.parts_of(kind, name).filter(|(_, part)| !part.is_share());
-            freed += replaced.map(|(id, part)| size_of_part(id, part)).sum::<usize>();
+            freed += size_of_name(self.state, kind, name);
         }
         if added > freed {
-            self.check_size(self.size + added - freed)?;
+            self.check_size(self.size() + added - freed)?;
         }
         self.insert(kind, values, NEVER);
         Ok(())
@@ -158,7 +158,7 @@ impl<'a> Editor<'a> {
         self.state.parts.retain(|_, part| part.reset());
         self.state.deadlines.clear();
         self.state.cleared = self.state.cleared.max(self.writer.timestamp);
-        self.size = self.state.parts.iter().map(|(id, part)| size_of_part(id, part)).sum();
+        self.sizes.value = 0;
         self.has_changed = true;
     }
 
@@ -202,8 +202,9 @@ impl<'a> Editor<'a> {
                 && (part.generation == generation || !part.is_live())
         };
         let own = self.state.parts_of(kind, name).find(is_usable).map(|(id, _)| id.tag);
-        if own.is_none() && kind != Kind::String {
-            self.check_size(self.size + name.len() + SHARE_BYTES)?;
+        if kind != Kind::String && self.view().value(kind, name).is_none() {
+            self.check_size(self.size() + size_of_counter(kind, name))?;
+            self.sizes.check_room_for_counter(&self.writer)?;
         }
         self.renew(generation, life);
         let now = self.tag();
@@ -223,8 +224,8 @@ impl<'a> Editor<'a> {
     }
 
     /// Ends the update. Returns whether it has changed the state.
-    pub(crate) fn finish(mut self) -> bool {
-        if self.has_changed {
+    pub(crate) fn finish(mut self, must_store: bool) -> bool {
+        if self.has_changed || must_store {
             // The run must end at this update even if it has only removed.
             self.tag();
             self.forget();
@@ -301,15 +302,23 @@ impl<'a> Editor<'a> {
     }
 
     fn remove_part(&mut self, id: &PartId) {
-        if !self.state.parts.get_mut(id).is_some_and(Part::reset) {
-            self.take(id);
-        }
+        self.change(id, |state| {
+            if !state.parts.get_mut(id).is_some_and(Part::reset) {
+                state.parts.remove(id);
+            }
+        });
     }
 
     fn take(&mut self, id: &PartId) -> Option<Part> {
-        let part = self.state.parts.remove(id)?;
-        self.size -= size_of_part(id, &part);
-        Some(part)
+        self.change(id, |state| state.parts.remove(id))
+    }
+
+    /// Changes one part, and keeps the size of the value up to date.
+    fn change<T>(&mut self, id: &PartId, change: impl FnOnce(&mut State) -> T) -> T {
+        self.sizes.value -= size_of_name(self.state, id.kind, &id.name);
+        let result = change(self.state);
+        self.sizes.value += size_of_name(self.state, id.kind, &id.name);
+        result
     }
 
     fn add(&mut self, kind: Kind, name: Bytes, generation: Dot, body: Body) {
@@ -319,8 +328,7 @@ impl<'a> Editor<'a> {
 
     fn store(&mut self, id: PartId, generation: Dot, body: Body) {
         let part = Part { generation, written: self.writer.timestamp, body };
-        self.size += size_of_part(&id, &part);
-        self.state.parts.insert(id, part);
+        self.change(&id, |state| state.parts.insert(id.clone(), part));
     }
 
     /// The next step of this update's run.
@@ -331,17 +339,4 @@ impl<'a> Editor<'a> {
         *run = Run { step, last: self.writer.dot.counter, emptied: None };
         Tag { run: self.run, step }
     }
-}
-
-fn size_of_part(id: &PartId, part: &Part) -> usize {
-    match &part.body {
-        Body::Value(value) => size_of_value(id.kind, &id.name, value),
-        Body::Share(_) | Body::Fold(_) if id.kind == Kind::String => 0,
-        Body::Share(_) | Body::Fold(_) => id.name.len() + SHARE_BYTES,
-    }
-}
-
-/// A string may take the whole limit, as a plain value may.
-fn size_of_value(kind: Kind, name: &[u8], value: &[u8]) -> usize {
-    name.len() + value.len() + if kind == Kind::String { 0 } else { ITEM_BYTES }
 }

@@ -26,7 +26,9 @@ mod editor;
 mod layouts;
 mod numbers;
 mod outcome;
+mod ranges;
 mod reads;
+mod repeats;
 mod replica;
 #[cfg(feature = "testing")]
 pub mod specification;

@@ -2,7 +2,6 @@
 
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
-use core::ops::RangeBounds;
 
 use bytes::Bytes;
 use rand_core::{Rng, SeedableRng};
@@ -10,8 +9,8 @@ use rand_xoshiro::Xoshiro256PlusPlus;
 
 use crate::batch::BATCH_BYTES_MAX;
 use crate::codec::ELEMENT_BYTES;
-use crate::command::{Command, Condition, Range, allows};
-use crate::contents::{Kind, Score};
+use crate::command::{Command, Condition, allows};
+use crate::contents::Kind;
 use crate::numbers::parse_integer;
 use crate::outcome::{CommandError, Outcome};
 use crate::state::NEVER;
@@ -56,16 +55,11 @@ impl View<'_> {
                 self.require(Kind::SortedSet)?;
                 Outcome::Scores(members.iter().map(|member| self.score(member)).collect())
             }
-            Command::Rank { member, reverse } => {
-                let all = self.range(&Range::Ranks { start: 0, stop: -1 }, *reverse)?;
-                let rank = all.iter().position(|(name, _)| name == member);
-                Outcome::Rank(rank.map(|rank| rank as u64))
-            }
+            Command::Rank { member, reverse } => Outcome::Rank(self.rank(member, *reverse)?),
             Command::Range { range, reverse, offset, limit } => {
-                let members = self.range(range, *reverse)?.into_iter().skip(saturated(*offset));
-                Outcome::Scored(members.take(limit.map_or(usize::MAX, saturated)).collect())
+                Outcome::Scored(self.range(range, *reverse, *offset, *limit)?)
             }
-            Command::CountRange { range } => Outcome::count(self.range(range, false)?.len()),
+            Command::CountRange { range } => Outcome::count(self.count_range(range)?),
             _ => return self.recall(command),
         })
     }
@@ -140,35 +134,10 @@ impl View<'_> {
             }
         }
     }
-
-    /// Some members of a sorted set, in their order.
-    pub(crate) fn range(
-        self,
-        range: &Range,
-        reverse: bool,
-    ) -> Result<Vec<(Bytes, Score)>, CommandError> {
-        let mut members = self.require(Kind::SortedSet)?.ranked();
-        if reverse {
-            members.reverse();
-        }
-        match range {
-            Range::Ranks { start, stop } => {
-                let length = members.len();
-                members.truncate(from_end(*stop, length).map_or(0, |stop| stop.saturating_add(1)));
-                members.drain(..from_end(*start, length).unwrap_or(0).min(members.len()));
-            }
-            Range::Scores { min, max } => members.retain(|(_, score)| (*min, *max).contains(score)),
-            Range::Members { min, max } => {
-                let bounds = (min.as_ref(), max.as_ref());
-                members.retain(|(name, _)| RangeBounds::<Bytes>::contains(&bounds, name));
-            }
-        }
-        Ok(members)
-    }
 }
 
 /// An index that counts from the end if it is negative; `None` if it lies before the beginning.
-fn from_end(index: i64, length: usize) -> Option<usize> {
+pub(crate) fn from_end(index: i64, length: usize) -> Option<usize> {
     let distance = saturated(index.unsigned_abs());
     if index < 0 { length.checked_sub(distance) } else { Some(distance) }
 }

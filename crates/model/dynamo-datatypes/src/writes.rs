@@ -101,7 +101,7 @@ impl Editor<'_> {
                 self.add_score(member, *by, *only_if, *comparison).map(Outcome::Score)
             }
             Command::RemoveRange { range } => {
-                let members = self.view().range(range, false)?;
+                let members = self.view().range(range, false, 0, None)?;
                 Ok(Outcome::count(self.remove(Kind::SortedSet, members.iter().map(|m| &m.0))))
             }
             _ => self.view().answer(command),

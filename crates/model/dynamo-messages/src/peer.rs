@@ -75,9 +75,8 @@ pub enum PeerMessage {
         update: Update,
         /// The update's further options.
         extras: RequestExtras,
-        /// Whether another coordinator may have run the commands, so that the receiver may only
-        /// finish that attempt.
-        only_if_known: bool,
+        /// Whether another coordinator may have run the commands, or may yet run them.
+        is_in_doubt: bool,
     },
     /// Answers a forwarded put or update.
     ForwardReply {

@@ -16,7 +16,7 @@ use tokio::sync::oneshot;
 
 use crate::error::Error;
 use crate::plan::{Finish, Plan, Task};
-use crate::queues::{Answer, Outcomes, Step};
+use crate::queues::{Answer, Outcomes, Sender, Step};
 use crate::reply::{Reply, Version};
 use crate::shared::Shared;
 use crate::window::{self, Window};
@@ -24,6 +24,7 @@ use crate::window::{self, Window};
 /// The commands in progress, oldest first.
 pub(crate) struct Pipeline {
     shared: Arc<Shared>,
+    sender: Sender,
     calls: VecDeque<Call>,
     /// How many of the first calls have submitted all their steps.
     started: usize,
@@ -69,6 +70,7 @@ impl Pipeline {
     pub(crate) fn new(shared: Arc<Shared>) -> Self {
         Self {
             window: Window::new(shared.settings.timing.hop_timeout),
+            sender: shared.queues.new_sender(),
             shared,
             calls: VecDeque::new(),
             started: 0,
@@ -187,7 +189,7 @@ impl Pipeline {
                         };
                         let Some(place) = place else { return };
                         let step = steps.unsent.next().expect("a step is left");
-                        steps.sent.push_back((self.shared.queues.submit(step), place));
+                        steps.sent.push_back((self.shared.queues.submit(self.sender, step), place));
                         self.steps_in_flight += 1;
                     }
                 }

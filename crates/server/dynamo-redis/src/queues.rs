@@ -7,12 +7,13 @@
 //! only one of its connection.
 
 use std::collections::btree_map::Entry;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use dynamo_datatypes::{Command, CommandError, Outcome};
-use dynamo_messages::{COMMANDS_MAX, Reply, Request, Update};
+use dynamo_messages::{COMMANDS_MAX, Reply, Request, Update, Updated};
 use dynamo_service::Door;
 use dynamo_service::problem::ProblemKind;
 use dynamo_service::quota::Share;
@@ -33,6 +34,10 @@ pub(crate) struct Step {
     pub(crate) name: ObjectName,
     pub(crate) commands: Vec<Command>,
 }
+
+/// Who has submitted a step. One sender's steps must seem to run in their order.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Sender(u64);
 
 /// One outcome for each command of a step.
 pub(crate) type Outcomes = Result<Vec<Outcome>, Error>;
@@ -58,6 +63,7 @@ pub(crate) struct Queues {
     door: Arc<Door>,
     metrics: Arc<Metrics>,
     waiting: Mutex<BTreeMap<ObjectName, VecDeque<Job>>>,
+    senders: AtomicU64,
 }
 
 /// A step in a queue.
@@ -69,6 +75,7 @@ struct Job {
     effect: Effect,
     /// Whether the job may share an update only with jobs of the same effect.
     is_apart: bool,
+    sender: Sender,
     arrived: Instant,
     answer: oneshot::Sender<Answer>,
 }
@@ -83,13 +90,27 @@ enum Effect {
 
 impl Queues {
     pub(crate) fn new(store: Arc<Store>, door: Arc<Door>, metrics: Arc<Metrics>) -> Arc<Self> {
-        Arc::new(Self { store, door, metrics, waiting: Mutex::default() })
+        Arc::new(Self {
+            store,
+            door,
+            metrics,
+            waiting: Mutex::default(),
+            senders: AtomicU64::new(0),
+        })
+    }
+
+    pub(crate) fn new_sender(&self) -> Sender {
+        Sender(self.senders.fetch_add(1, Ordering::Relaxed))
     }
 
     /// Puts the step behind all earlier steps of its key. It runs even if the receiver is dropped.
-    pub(crate) fn submit(self: &Arc<Self>, step: Step) -> oneshot::Receiver<Answer> {
+    pub(crate) fn submit(
+        self: &Arc<Self>,
+        sender: Sender,
+        step: Step,
+    ) -> oneshot::Receiver<Answer> {
         let (answer, answered) = oneshot::channel();
-        let job = Job::new(step.commands, self.store.clock.monotonic(), answer);
+        let job = Job::new(step.commands, sender, self.store.clock.monotonic(), answer);
         match self.waiting().entry(step.name) {
             Entry::Occupied(queue) => queue.into_mut().push_back(job),
             Entry::Vacant(queue) => {
@@ -107,7 +128,7 @@ impl Queues {
         name: ObjectName,
         command: Command,
     ) -> impl Future<Output = Result<Outcome, Error>> + use<> {
-        let answered = self.submit(Step { name, commands: vec![command] });
+        let answered = self.submit(self.new_sender(), Step { name, commands: vec![command] });
         async {
             match answered.await.unwrap_or_else(|_| Answer::lost()).outcomes?.pop() {
                 Some(Outcome::Failed(error)) => Err(error.into()),
@@ -126,7 +147,8 @@ impl Queues {
         while let Some(batch) = self.next_batch(&name, unfinished) {
             let began = self.store.clock.monotonic();
             unfinished = match self.update(&name, &batch).await {
-                Ok(outcomes) => self.deliver(batch, outcomes, began),
+                Ok(updated) if updated.is_repeat => self.deliver_repeat(batch, updated.outcomes),
+                Ok(updated) => self.deliver(batch, updated.outcomes, began),
                 Err(error) => self.fail(&name, batch, &error),
             };
         }
@@ -153,7 +175,7 @@ impl Queues {
         Some(queue.drain(..count).collect())
     }
 
-    async fn update(&self, name: &ObjectName, batch: &[Job]) -> Outcomes {
+    async fn update(&self, name: &ObjectName, batch: &[Job]) -> Result<Updated, Error> {
         let commands = || batch.iter().flat_map(|job| &job.commands);
         let (id, count) = (self.store.request_id(), commands().count());
         let update =
@@ -161,7 +183,7 @@ impl Queues {
         self.metrics.count_update(count);
         let writes = batch.iter().any(|job| job.effect != Effect::Reads);
         match self.store.ask(writes, update).await? {
-            Reply::Updated(updated) if updated.outcomes.len() == count => Ok(updated.outcomes),
+            Reply::Updated(updated) if updated.outcomes.len() == count => Ok(updated),
             _ => Err(Error::mismatch()),
         }
     }
@@ -188,16 +210,32 @@ impl Queues {
         unfinished
     }
 
+    /// Answers the jobs of an update that an earlier attempt has run, and returns the postponed reads.
+    /// The outcomes describe the value after **all** writes, and no write may run again.
+    fn deliver_repeat(&self, batch: Vec<Job>, outcomes: Vec<Outcome>) -> Vec<Job> {
+        let (mut outcomes, mut unfinished) = (outcomes.into_iter(), Vec::new());
+        for (mut job, is_overtaken) in with_overtaken(batch) {
+            let own: Vec<Outcome> = outcomes.by_ref().take(job.commands.len()).collect();
+            let is_postponed = own.contains(&Outcome::Failed(CommandError::Postponed));
+            if job.effect != Effect::Reads && (is_overtaken || is_postponed) {
+                job.fail(CommandError::ResultLost.into());
+            } else if is_overtaken {
+                job.fail(not_applied());
+            } else if is_postponed {
+                unfinished.push(job);
+            } else {
+                job.outcomes.extend(own);
+                job.succeed(&self.door, None);
+            }
+        }
+        unfinished
+    }
+
     /// Answers the jobs of a failed update, and returns those that get another chance.
     fn fail(&self, name: &ObjectName, mut batch: Vec<Job>, error: &Error) -> Vec<Job> {
         let now = self.store.clock.monotonic();
         let is_overdue = |job: &Job| now.saturating_since(job.arrived) >= self.store.patience;
-        let not_applied = if error.is_uncertain() {
-            let detail = "an update of this key has failed; this command was not applied";
-            Error::problem(ProblemKind::NotEnoughReplicas, detail)
-        } else {
-            error.clone()
-        };
+        let not_applied = if error.is_uncertain() { not_applied() } else { error.clone() };
         // Each update may take a whole timeout to fail, so a long queue would outlast its clients.
         if let Some(queue) = self.waiting().get_mut(name) {
             while let Some(job) = queue.pop_front_if(|job| is_overdue(job)) {
@@ -210,18 +248,55 @@ impl Queues {
             batch.iter_mut().for_each(|job| job.is_apart = true);
             return batch;
         }
-        for job in batch {
-            let error = if job.effect == Effect::Reads { &not_applied } else { error };
-            job.fail(error.clone());
+        let mut reads = Vec::new();
+        for (mut job, is_overtaken) in with_overtaken(batch) {
+            if job.effect != Effect::Reads {
+                job.fail(error.clone());
+            } else if is_mixed && !is_overtaken && !job.is_apart && error.is_uncertain() {
+                // The update has taken a whole timeout, so even an overdue read gets this one chance.
+                job.is_apart = true;
+                reads.push(job);
+            } else {
+                job.fail(not_applied.clone());
+            }
         }
-        Vec::new()
+        reads
     }
 }
 
+fn not_applied() -> Error {
+    let detail = "an update of this key has failed; this command was not applied";
+    Error::problem(ProblemKind::NotEnoughReplicas, detail)
+}
+
+/// Says of each job whether it has a read that comes before a write of the same sender. After the
+/// update, that read would see the write.
+fn with_overtaken(batch: Vec<Job>) -> impl Iterator<Item = (Job, bool)> {
+    let mut writers = BTreeSet::new();
+    let is_overtaken = |job: &Job| {
+        let mut is_overtaken = false;
+        for command in job.commands.iter().rev() {
+            if !command.is_read() {
+                writers.insert(job.sender);
+            } else if !matches!(command, Command::If { .. }) {
+                is_overtaken |= writers.contains(&job.sender);
+            }
+        }
+        is_overtaken
+    };
+    let backwards: Vec<bool> = batch.iter().rev().map(is_overtaken).collect();
+    batch.into_iter().zip(backwards.into_iter().rev())
+}
+
 impl Job {
-    fn new(commands: Vec<Command>, arrived: Instant, answer: oneshot::Sender<Answer>) -> Self {
+    fn new(
+        commands: Vec<Command>,
+        sender: Sender,
+        arrived: Instant,
+        answer: oneshot::Sender<Answer>,
+    ) -> Self {
         let effect = commands.iter().map(Effect::of).max().unwrap_or(Effect::Reads);
-        Self { commands, outcomes: Vec::new(), effect, is_apart: false, arrived, answer }
+        Self { commands, outcomes: Vec::new(), effect, is_apart: false, sender, arrived, answer }
     }
 
     fn succeed(self, door: &Door, took: Option<Duration>) {

@@ -26,7 +26,8 @@ impl Editor<'_> {
     /// Takes both steps for the other shares of a counter. Returns what to add to the share `own`.
     pub(super) fn fold(&mut self, own: &PartId, generation: Dot) -> i128 {
         let groups = self.groups(own, generation);
-        let is_crowded = groups.len() > self.writer.folds_above;
+        let is_crowded =
+            groups.len() > self.writer.folds_above || self.sizes.is_crowded(&self.writer);
         let mut copied = 0i128;
         for (share, Group { parts, sum, mut has_unsettled_fold }) in groups {
             if planted(PlantedBug::FoldEndsUnsettled) {

@@ -279,3 +279,108 @@ fn a_repeated_update_is_answered_from_the_present_value() {
     let again = replica.state().read(at(10), &[incr(5), Command::GetAndDelete]);
     assert_eq!(again, [Integer(7), Failed(ResultLost)]);
 }
+
+#[test]
+fn a_repeat_confirms_only_the_writes_that_the_value_shows() {
+    let repeat = |before: &[Command], commands: &[Command]| {
+        let (mut state, mut small) = (State::default(), writer(2));
+        small.bytes_max = 40;
+        state.update(writer(1), before);
+        state.update(small, commands);
+        state.confirm(at(11), commands)
+    };
+    let lost = || Failed(ResultLost);
+    let too_large = hset("f", "a value that is far beyond the limit");
+    let commands = [too_large, remove(Kind::Hash, "g")];
+    assert_eq!(repeat(&[hset("g", "1")], &commands), [lost(), Integer(1)]);
+    assert_eq!(repeat(&[incr(i64::MAX)], &[incr(1), expire(60)]), [lost(), Flag(true)]);
+    assert_eq!(repeat(&[], &[incr(1), Command::Get]), [Integer(1), value("1")]);
+    assert_eq!(repeat(&[set_for("a", 9)], &[expire_once(60)]), [lost()]);
+    let only_if = Some(Presence::Absent);
+    let once = Command::Set { value: "a".into(), expiry: None, only_if, returns_old: false };
+    assert_eq!(repeat(&[], &[once, Command::Delete]), [lost(), Flag(true)]);
+    let session = [set_for("a", 30), Command::Delete, set_for("b", 30), expire(60), expire(60)];
+    assert_eq!(repeat(&[], &session), [true; 5].map(Flag));
+
+    let mut state = State::default();
+    state.update(writer(1), &[Command::set("a")]);
+    assert_eq!(state.read(at(10), &[sadd("a")]), [lost()], "it may have run before the SET");
+}
+
+#[test]
+fn an_update_without_effect_is_stored_on_request_unless_it_fails_or_knows_nothing() {
+    let is_stored = |is_partial, command| {
+        let mut writer = writer(1);
+        (writer.stores_unchanged, writer.is_partial, writer.bytes_max) = (true, is_partial, 1);
+        State::default().update(writer, &[command]).has_changed
+    };
+    let only_if = Some(Presence::Present);
+    let again = Command::Set { value: "a".into(), expiry: None, only_if, returns_old: false };
+    assert!(is_stored(false, again.clone()) && is_stored(false, remove(Kind::Set, "a")));
+    assert!(!is_stored(true, again) && !is_stored(false, sadd("a")));
+}
+
+/// Runs commands as a new run, under a limit that ten counters fill. Returns whether none failed.
+fn fits(state: &mut State, counter: u64, settled: &DotSet, commands: &[Command]) -> bool {
+    let mut writer = writer(counter);
+    (writer.bytes_max, writer.settled) = (330, Some(settled));
+    !state.update(writer, commands).outcomes.contains(&Failed(TooLarge))
+}
+
+fn ten_counters() -> Vec<Command> {
+    "0 1 2 3 4 5 6 7 8 9".split(' ').map(|field| hincr(field, 1)).collect()
+}
+
+#[test]
+fn a_full_hash_of_counters_takes_increments_after_any_number_of_restarts() {
+    let (mut state, mut settled) = (State::default(), DotSet::new());
+    for run in 1..=50 {
+        assert!(fits(&mut state, run, &settled, &ten_counters()), "run {run}");
+        settled.insert(Dot::new(ActorId(1), run));
+        assert!(state.entries() < 80, "run {run} keeps {} entries", state.entries());
+    }
+    assert!(!fits(&mut state, 51, &settled, &[hincr("a", 1)]));
+    let read = Command::GetFields { fields: words("7") };
+    assert_eq!(state.read(at(10), &[read]), [Outcome::Values(vec![Some("50".into())])]);
+}
+
+#[test]
+fn removed_counters_make_room_at_once_and_pile_up_only_within_a_bound() {
+    let (mut state, none) = (State::default(), DotSet::new());
+    assert!(fits(&mut state, 1, &none, &ten_counters()));
+    assert!(fits(&mut state, 2, &none, &[remove(Kind::Hash, "0"), hset("a", "x")]));
+    let refill = [vec![Command::Delete], ten_counters()].concat();
+    let refused = (3..10).find(|run| !fits(&mut state, *run, &none, &refill));
+    assert_eq!(refused, Some(8));
+    let settled = (1..=8).map(|run| Dot::new(ActorId(1), run)).collect();
+    assert!(fits(&mut state, 9, &settled, &ten_counters()));
+}
+
+#[test]
+fn ranks_counts_and_ranges_agree_with_the_whole_sorted_set() {
+    let (mut one, mut other) = (Replica::new(ActorId(1)), Replica::new(ActorId(2)));
+    one.run_all(at(1), &[zadd("a", 3), zadd("b", 1), zadd("c", 3), zadd("d", 9), zadd("e", 0)]);
+    other.run_all(at(2), &[zadd("d", 2), zadd("f", 1)]);
+    one.merge(other.state());
+    let mut read = |command| one.run(at(3), command);
+    let Outcome::Snapshot(Some(Snapshot { contents: Contents::SortedSet(mut all), .. })) =
+        read(Command::Read)
+    else {
+        panic!()
+    };
+    for reverse in [false, true] {
+        for (start, (member, _)) in all.iter().enumerate() {
+            let rank = read(Command::Rank { member: member.clone(), reverse });
+            assert_eq!(rank, Outcome::Rank(Some(start as u64)));
+            for stop in start..all.len() {
+                let [first, last] = [start, stop].map(|place| i64::try_from(place).unwrap());
+                let range = Range::Ranks { start: first, stop: last };
+                let count = read(Command::CountRange { range: range.clone() });
+                assert_eq!(count, Integer(last - first + 1));
+                let found = read(Command::Range { range, reverse, offset: 0, limit: None });
+                assert_eq!(found, Outcome::Scored(all[start..=stop].to_vec()));
+            }
+        }
+        all.reverse();
+    }
+}

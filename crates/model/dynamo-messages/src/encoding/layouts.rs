@@ -102,7 +102,7 @@ messages! {
             remaining_ms: u32,
             update: Update,
             extras: RequestExtras,
-            only_if_known: bool,
+            is_in_doubt: bool,
         },
         50 "scan bucket" => ScanBucket(scan: BucketScan),
         51 "bucket scanned" => BucketScanned(reply: BucketScanReply),

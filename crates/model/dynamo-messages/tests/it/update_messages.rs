@@ -26,12 +26,12 @@ fn updated() -> Reply {
 
 pub(crate) fn peer() -> Vec<(&'static str, PeerMessage)> {
     let (operation, extras) = (OperationId(0x0a0b), RequestExtras::default());
-    let (remaining_ms, update, only_if_known) = (1500, update(), true);
+    let (remaining_ms, update, is_in_doubt) = (1500, update(), true);
     let entries = vec![(typed().bucket, Bytes::from_static(&[1]))];
     vec![
         (
             "forward_update",
-            PeerMessage::ForwardUpdate { operation, remaining_ms, update, extras, only_if_known },
+            PeerMessage::ForwardUpdate { operation, remaining_ms, update, extras, is_in_doubt },
         ),
         ("forward_reply_updated", PeerMessage::ForwardReply { operation, reply: updated() }),
         ("buckets_typed", PeerMessage::Buckets { acknowledge: None, entries }),

@@ -189,14 +189,8 @@ impl Node {
                 let put = Forwarded::Put(mutation);
                 self.requests().forward_received(from, operation, remaining_ms, put, extras);
             }
-            PeerMessage::ForwardUpdate {
-                operation,
-                remaining_ms,
-                update,
-                extras,
-                only_if_known,
-            } => {
-                let update = Forwarded::Update { update, only_if_known };
+            PeerMessage::ForwardUpdate { operation, remaining_ms, update, extras, is_in_doubt } => {
+                let update = Forwarded::Update { update, is_in_doubt };
                 self.requests().forward_received(from, operation, remaining_ms, update, extras);
             }
             PeerMessage::ForwardReply { operation, reply } => {

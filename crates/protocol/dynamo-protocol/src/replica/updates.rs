@@ -6,7 +6,7 @@ use alloc::sync::Arc;
 use dynamo_datatypes::{Command, Outcome, State, Writer};
 use dynamo_types::limits::OBJECT_BYTES_MAX;
 use dynamo_types::planted::{PlantedBug, planted};
-use dynamo_types::{ObjectName, WallTime};
+use dynamo_types::{Instant, ObjectName, WallTime};
 use dynamo_versioning::{Content, Dot, DotMint, Record};
 
 use super::collection::collected_of;
@@ -23,6 +23,10 @@ pub(crate) struct LocalUpdate {
     /// What the commands and the record hold in memory.
     pub(crate) bytes: usize,
     pub(crate) atomic: bool,
+    /// Whether another attempt may yet run. It must find this one, even if nothing changes.
+    pub(crate) is_in_doubt: bool,
+    /// From when the slot refuses the update as stale, because its get is too old.
+    pub(crate) stale_at: Option<Instant>,
     /// What the update's get has found.
     pub(crate) read: Record,
     pub(crate) has_read_replica: bool,
@@ -40,6 +44,9 @@ impl Replica {
         update: LocalUpdate,
         job: &mut LocalPut,
     ) -> Result<bool, PutRefusal> {
+        if update.stale_at.is_some_and(|stale_at| at.now.monotonic >= stale_at) {
+            return Err(PutRefusal::Stale);
+        }
         // If this machine was reverted, the get may show versions that this process has forgotten.
         self.check_own_dots(at.partition, update.read.context());
         let is_complete = at.place == Place::Own && self.is_complete(at.partition);
@@ -55,6 +62,7 @@ impl Replica {
         writer.settled = is_complete.then(|| partition.settled.dots());
         writer.is_partial = !is_complete && !update.has_read_replica;
         writer.bytes_max = update.value_bytes_max;
+        writer.stores_unchanged = update.is_in_doubt;
         let applied = state.update(writer, &update.commands);
 
         let has_failed =

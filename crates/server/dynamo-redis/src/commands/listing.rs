@@ -23,7 +23,7 @@ use crate::{glob, numbers};
 
 /// The smallest page of `SCAN`. Each page asks several nodes, so Redis's ten keys would waste rounds.
 const PAGE_KEYS_MIN: u32 = 100;
-/// The longest pattern. Matching takes up to its length times that of a name, on the node's thread.
+/// The longest pattern: as long as a key that it spells out.
 const PATTERN_BYTES_MAX: usize = KEY_BYTES_MAX;
 /// The memory of a key in a reply, besides its bytes.
 const KEY_OVERHEAD: usize = 128;
@@ -76,8 +76,8 @@ pub(super) fn scan_members(mut arguments: Arguments, kind: Kind) -> Planned {
         };
         // Redis looks at the options only if the key exists.
         let pattern = if entries.is_empty() { Bytes::new() } else { filter?.pattern };
-        let matching = entries.into_iter().filter(|(name, _)| glob::matches(&pattern, name));
-        let flat = matching.flat_map(|(name, value)| [Some(name), value]).flatten();
+        let matching = glob::Matcher::new().filter(&pattern, entries, |(name, _)| name)?;
+        let flat = matching.into_iter().flat_map(|(name, value)| [Some(name), value]).flatten();
         Ok(Reply::Array(vec!["0".into(), Reply::array(flat)]))
     };
     Ok(Plan::one_with(name, command, |outcome| page(outcome).into()))
@@ -259,13 +259,11 @@ impl Pages {
             limit: self.limit,
             options: Options::default(),
         };
-        let messages::Reply::Listed { mut keys, next } =
-            self.shared.store.ask(false, request).await?
+        let messages::Reply::Listed { keys, next } = self.shared.store.ask(false, request).await?
         else {
             return Err(Error::mismatch());
         };
         (self.after, self.has_ended) = (next, next.is_none());
-        keys.retain(|listed| glob::matches(&self.pattern, listed.key.as_bytes()));
-        Ok(Some(keys))
+        glob::Matcher::new().filter(&self.pattern, keys, |listed| listed.key.as_bytes()).map(Some)
     }
 }

@@ -48,7 +48,7 @@ pub(super) fn info(session: &mut Session, arguments: Arguments) -> Planned {
 /// The parameters that clients and tools read, as far as they have a true answer.
 pub(super) fn config_get(session: &mut Session, arguments: Arguments) -> Planned {
     let (shared, settings) = (&session.shared, &session.shared.settings);
-    let mut parameters = BTreeMap::from([
+    let parameters = BTreeMap::from([
         ("appendonly", "yes".to_owned()),
         ("databases", shared.databases.len().to_string()),
         ("maxclients", settings.redis.connections_max.to_string()),
@@ -60,8 +60,16 @@ pub(super) fn config_get(session: &mut Session, arguments: Arguments) -> Planned
         ("timeout", settings.redis.idle_timeout.as_secs().to_string()),
     ]);
     let patterns: Vec<_> = arguments.left().iter().map(|word| word.to_ascii_lowercase()).collect();
-    parameters.retain(|name, _| patterns.iter().any(|one| glob::matches(one, name.as_bytes())));
-    Ok(Plan::reply(Reply::map(parameters)))
+    let (mut matcher, mut wanted) = (glob::Matcher::new(), BTreeMap::new());
+    for (name, value) in parameters {
+        for pattern in &patterns {
+            if matcher.matches(pattern, name.as_bytes())? {
+                wanted.insert(name, value);
+                break;
+            }
+        }
+    }
+    Ok(Plan::reply(Reply::map(wanted)))
 }
 
 /// This node's clock.

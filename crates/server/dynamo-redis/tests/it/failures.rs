@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use dynamo_datatypes::{CommandError, Outcome};
-use dynamo_messages::Failure;
+use dynamo_messages::{Failure, Reply, Updated};
 
 use crate::stage::start;
 
@@ -65,7 +65,10 @@ async fn an_update_of_unknown_outcome_is_not_sent_again_and_overdue_commands_fai
     let other = node.next().await;
     node.serve(other);
     joined.fail(UNKNOWN);
-    for expected in ["-ERR outcome-unknown", "-ERR not-enough", "-ERR not-enough", "$-1|"] {
+    let read = node.next().await;
+    assert!(read.update().is_read());
+    node.serve(read);
+    for expected in ["-ERR outcome-unknown", "$-1|", "-ERR not-enough", "$-1|"] {
         client.expect(expected).await;
     }
     assert!(node.arrived().await.is_empty());
@@ -83,4 +86,45 @@ async fn overloaded_and_postponed_commands_are_sent_again_without_the_client() {
     assert_eq!(rest.shape(), ("k", 2));
     node.serve(rest);
     client.expect(":7|:1|$1|b|").await;
+}
+
+#[tokio::test]
+async fn a_read_outlives_an_update_of_unknown_outcome_unless_it_could_see_its_own_later_write() {
+    let (stage, mut node) = start(|_| {});
+    let (mut writer, mut reader) = (stage.connect().await, stage.connect().await);
+    writer.send("SET k 1|").await;
+    let first = node.next().await;
+    // The request for another key shows that the commands before it are queued.
+    for (client, request) in [(&mut reader, "GET k|GET a|"), (&mut writer, "GET k|INCR k|GET b|")] {
+        client.send(request).await;
+        let other = node.next().await;
+        node.serve(other);
+    }
+    node.serve(first);
+    node.next().await.fail(UNKNOWN);
+    let read = node.next().await;
+    assert_eq!(read.shape(), ("k", 1));
+    node.serve(read);
+    reader.expect("$1|1|").await;
+    for expected in ["+OK|", "-ERR not-enough", "-ERR outcome-unknown"] {
+        writer.expect(expected).await;
+    }
+}
+
+#[tokio::test]
+async fn the_writes_of_a_repeat_are_never_sent_again_and_no_read_shows_a_later_one() {
+    let (stage, mut node) = start(|_| {});
+    let mut client = stage.connect().await;
+    client.send("GET k|APPEND k a|GET k|").await;
+    let [lost, postponed] =
+        [CommandError::ResultLost, CommandError::Postponed].map(Outcome::Failed);
+    let mut repeat = Updated::new(vec![Outcome::Value(Some("a".into())), lost, postponed], None);
+    repeat.is_repeat = true;
+    node.next().await.reply(Reply::Updated(repeat));
+    let rest = node.next().await;
+    assert!(rest.update().is_read());
+    node.serve(rest);
+    for expected in ["-ERR not-enough", "-ERR outcome-unknown", "$-1|"] {
+        client.expect(expected).await;
+    }
 }

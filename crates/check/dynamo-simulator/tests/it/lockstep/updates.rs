@@ -405,3 +405,58 @@ pub(crate) fn history_74_an_increment_in_doubt_is_not_forwarded_again() {
     cluster.script.faults().silent_links.extend([(home, second), (home, third)]);
     assert_eq!(cluster.run(second, Command::set("again")), Flag(true), "a second SET does no harm");
 }
+
+#[test]
+fn an_answered_update_without_effect_does_not_run_later() {
+    let mut cluster = Typed::new(3);
+    let [home, second, third] = cluster.three();
+    let only_if = Some(Presence::Present);
+    let old = Command::Set { value: "old".into(), expiry: None, only_if, returns_old: false };
+    let first = cluster.update(&[old]);
+    cluster.script.faults().silent_links.extend([(second, home), (third, home)]);
+    assert_eq!(updated(&cluster.send(second, first.clone())).outcomes, [Flag(false)]);
+    assert_eq!(cluster.run(second, Command::set("new")), Flag(true));
+    cluster.script.faults().silent_links.clear();
+    // The first attempt arrives only now.
+    assert!(updated(&cluster.send(home, first)).is_repeat);
+    assert_eq!(cluster.run(second, Command::Get), value("new"));
+}
+
+#[test]
+fn a_failed_write_is_not_final_while_another_attempt_is_in_doubt() {
+    let mut cluster = Typed::new(3);
+    let [home, second, third] = cluster.three();
+    cluster.run(home, INCR);
+    cluster.script.faults().silent_links.extend([(second, home), (third, home)]);
+    assert!(is_unknown(&cluster.reply(second, &[add("a")])));
+}
+
+#[test]
+fn an_update_that_waited_for_a_slow_disk_does_not_overtake_later_ones() {
+    let mut cluster = Typed::new(3);
+    let [home, second, _] = cluster.three();
+    cluster.script.faults().held_disks.insert(home);
+    let occupying = cluster.update(&[Command::set("0")]);
+    cluster.script.ask(home, Request::Update(occupying));
+    let late = cluster.update(&[Command::set("1")]);
+    let asked = cluster.script.ask(second, Request::Update(late));
+    // The home would withdraw its attempt if it heard of the next one.
+    cluster.script.faults().silent_links.insert((second, home));
+    assert!(cluster.script.wait_for(SECOND, SECOND / 10, |script| script.answer(asked).is_some()));
+    assert_eq!(cluster.run(second, Command::set("2")), Flag(true));
+    cluster.script.release_disks();
+    cluster.script.faults().silent_links.clear();
+    cluster.script.wait(MINUTE);
+    assert_eq!(cluster.run(second, Command::Get), value("2"));
+    assert_eq!(cluster.script.counters(home).retries_recognised, 1);
+}
+
+#[test]
+fn a_recognised_retry_does_not_acknowledge_a_command_that_failed() {
+    let mut cluster = Typed::new(3);
+    let mut first = cluster.update(&[Command::set("a"), Command::set(vec![0; 1025])]);
+    cluster.send(node(1), first.clone());
+    first.retry = true;
+    let reply = cluster.send(node(2), first);
+    assert_eq!(updated(&reply).outcomes, [Flag(true), Failed(CommandError::ResultLost)]);
+}

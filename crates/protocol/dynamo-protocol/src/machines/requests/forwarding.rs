@@ -3,7 +3,6 @@
 use alloc::vec::Vec;
 
 use dynamo_coordination::forward::{Forward, ForwardEffect, ForwardEvent, ForwardPlan};
-use dynamo_datatypes::Command;
 use dynamo_messages::{Failure, Mutation, OperationId, PeerMessage, Reply, RequestExtras, Update};
 use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_types::{Instant, NodeId, ObjectName};
@@ -18,7 +17,7 @@ use crate::machines::base::lane_of;
 #[derive(Debug, Clone)]
 pub(crate) enum Forwarded {
     Put(Mutation),
-    Update { update: Update, only_if_known: bool },
+    Update { update: Update, is_in_doubt: bool },
 }
 
 impl Forwarded {
@@ -45,8 +44,7 @@ impl Forwarded {
         }
     }
 
-    /// The next attempt. An increment must not run again while an earlier attempt `is_in_doubt`: the
-    /// replicas may not know that attempt yet, and it would count twice.
+    /// The next attempt. Its coordinator learns whether an earlier one `is_in_doubt`.
     fn attempt(&self, retry: bool, mut is_in_doubt: bool) -> Self {
         if planted(PlantedBug::IncrementForwardedAgain) {
             is_in_doubt = false;
@@ -55,9 +53,7 @@ impl Forwarded {
             Self::Put(mutation) => Self::Put(Mutation { retry, ..mutation }),
             Self::Update { mut update, .. } => {
                 update.retry = retry;
-                let only_if_known =
-                    is_in_doubt && !update.commands.iter().all(Command::is_idempotent);
-                Self::Update { update, only_if_known }
+                Self::Update { update, is_in_doubt }
             }
         }
     }
@@ -75,13 +71,9 @@ impl Forwarded {
             Self::Put(mutation) => {
                 PeerMessage::ForwardExtended { operation, remaining_ms, mutation, extras }
             }
-            Self::Update { update, only_if_known } => PeerMessage::ForwardUpdate {
-                operation,
-                remaining_ms,
-                update,
-                extras,
-                only_if_known,
-            },
+            Self::Update { update, is_in_doubt } => {
+                PeerMessage::ForwardUpdate { operation, remaining_ms, update, extras, is_in_doubt }
+            }
         }
     }
 }
@@ -143,8 +135,8 @@ impl Requests<'_> {
     ) {
         match request {
             Forwarded::Put(mutation) => self.coordinate(origin, mutation, extras, deadline),
-            Forwarded::Update { update, only_if_known } => {
-                self.coordinate_update(origin, update, extras.quorum, only_if_known, deadline);
+            Forwarded::Update { update, is_in_doubt } => {
+                self.coordinate_update(origin, update, extras.quorum, is_in_doubt, deadline);
             }
         }
     }

@@ -267,6 +267,10 @@ impl Requests<'_> {
         self.end(id);
         if refusal == PutRefusal::Stale && self.base.now.monotonic < intent.deadline {
             // Nothing was stored or sent, so begin again under the current partition configuration.
+            // An update begins with its get, which may be what was stale.
+            if intent.commands.is_some() {
+                return self.read_for_update(intent);
+            }
             self.base.counters.requests_stale += 1;
             return self.mint(intent);
         }

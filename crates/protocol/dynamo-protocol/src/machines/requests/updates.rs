@@ -42,14 +42,24 @@ pub(super) struct Commands {
     /// The sum of the commands' sizes.
     size: usize,
     atomic: bool,
-    /// Whether this node may only finish an earlier attempt.
-    only_if_known: bool,
+    /// Whether another coordinator may have run the commands, or may yet run them.
+    is_in_doubt: bool,
+    /// When the get began, unless it is a repeated one.
+    first_read_began: Option<Instant>,
+    /// From when the get is too old for the commands to run on it.
+    stale_at: Option<Instant>,
     /// What the get has found, and whether a complete replica has answered it.
     read: Record,
     has_read_replica: bool,
     read_met: QuorumMet,
     /// The outcomes, once the commands have run.
     pub(super) reply: Updated,
+}
+
+impl Commands {
+    fn is_idempotent(&self) -> bool {
+        self.list.iter().all(Command::is_idempotent)
+    }
 }
 
 impl Requests<'_> {
@@ -124,7 +134,7 @@ impl Requests<'_> {
         if homes.first() == Some(&self.base.here) {
             return self.coordinate_update(origin, update, extras.quorum, false, deadline);
         }
-        let update = Forwarded::Update { update, only_if_known: false };
+        let update = Forwarded::Update { update, is_in_doubt: false };
         self.forward(origin, update, extras, homes, needed, deadline);
     }
 
@@ -133,7 +143,7 @@ impl Requests<'_> {
         origin: Origin,
         update: Update,
         scope: Option<QuorumScope>,
-        only_if_known: bool,
+        is_in_doubt: bool,
         deadline: Instant,
     ) {
         let counters = &mut self.base.counters;
@@ -152,7 +162,9 @@ impl Requests<'_> {
             list: commands.into(),
             size,
             atomic,
-            only_if_known,
+            is_in_doubt,
+            first_read_began: None,
+            stale_at: None,
             read: Record::new(),
             has_read_replica: false,
             read_met: QuorumMet::Degraded,
@@ -184,14 +196,39 @@ impl Requests<'_> {
     }
 
     /// No earlier attempt is known, so the update begins with its get.
-    pub(super) fn read_for_update(&mut self, intent: PutIntent) {
+    pub(super) fn read_for_update(&mut self, mut intent: PutIntent) {
         let PutIntent { options, scope, deadline, needed, .. } = intent;
-        if intent.commands.as_ref().is_some_and(|commands| commands.only_if_known) {
-            // With this answer, the forwarding node goes on waiting for the attempt in doubt.
-            return self.fail(intent.origin, Failure::NotEnoughReplicas { reached: 0, needed });
+        if let Some(commands) = &mut intent.commands {
+            // The replicas may not know the attempt in doubt yet, and an increment would count twice.
+            if commands.is_in_doubt && !commands.is_idempotent() {
+                return self.leave_to_attempt_in_doubt(intent.origin, needed);
+            }
+            commands.first_read_began =
+                commands.stale_at.is_none().then_some(self.base.now.monotonic);
         }
         let query = Query { name: intent.name.clone(), options, scope, deadline };
         self.begin_get(GetPurpose::Update(Box::new(intent)), query, 0);
+    }
+
+    /// With this answer, the forwarding node goes on waiting for the attempt in doubt.
+    fn leave_to_attempt_in_doubt(&mut self, origin: Origin, needed: u8) {
+        self.fail(origin, Failure::NotEnoughReplicas { reached: 0, needed });
+    }
+
+    /// Hands an update to its slot. If it takes longer than a hop, the next coordinator may have
+    /// answered it, and its client may have written again. The slot then asks for another get, which
+    /// finds the request id.
+    fn mint_update(&mut self, mut intent: PutIntent) {
+        if let Some(commands) = &mut intent.commands
+            && matches!(intent.origin, Origin::Peer { .. } | Origin::Forward(_))
+            && commands.is_idempotent()
+        {
+            // A degraded or repeated get may always take that long, so only the wait after it counts.
+            let began = commands.first_read_began.filter(|_| !intent.has_read_degraded);
+            let since = began.unwrap_or(self.base.now.monotonic);
+            commands.stale_at = Some(since + self.base.config.timing.hop_timeout);
+        }
+        self.mint(intent);
     }
 
     pub(super) fn update_after_read(
@@ -213,7 +250,7 @@ impl Requests<'_> {
             // The get may have missed a local write, which `local` would promise to have seen.
             intent.scope = Some(QuorumScope::Any);
         }
-        self.mint(intent);
+        self.mint_update(intent);
     }
 
     /// The get has failed. In a bucket that serves below its quorum, additions go on without it.
@@ -222,7 +259,7 @@ impl Requests<'_> {
             return self.refuse(&intent, failure);
         }
         (intent.has_read_degraded, intent.scope) = (true, Some(QuorumScope::Any));
-        self.mint(intent);
+        self.mint_update(intent);
     }
 
     pub(super) fn local_update(&self, name: &ObjectName, commands: &Commands) -> Box<LocalUpdate> {
@@ -233,6 +270,8 @@ impl Requests<'_> {
             commands: lengthened(&commands.list, doubt),
             bytes: commands.size + commands.read.value_bytes(),
             atomic: commands.atomic,
+            is_in_doubt: commands.is_in_doubt,
+            stale_at: commands.stale_at,
             read: commands.read.clone(),
             has_read_replica: commands.has_read_replica,
             now: time.likely,
@@ -254,6 +293,10 @@ impl Requests<'_> {
             return self.keep(id, Operation::Minting(minting));
         }
         self.end(id);
+        if commands.is_in_doubt {
+            // Without a version no replica knows this attempt, so the other one may still run.
+            return self.leave_to_attempt_in_doubt(minting.intent.origin, minting.intent.needed);
+        }
         let (met, Minting { intent, .. }) = (commands.read_met, minting);
         if outcomes.contains(&Outcome::Failed(CommandError::Unavailable)) {
             // Another coordinator may reach a replica.
@@ -269,7 +312,11 @@ impl Requests<'_> {
         record: &Record,
     ) -> Result<(), Failure> {
         if let Some(commands) = &mut intent.commands {
-            commands.reply.outcomes = self.read_commands(&commands.list, record)?;
+            let state = State::of_record(record).map_err(unreadable)?;
+            // The version of an atomic update proves that none of its commands has failed.
+            let recall = if commands.atomic { State::read } else { State::confirm };
+            commands.reply.outcomes =
+                recall(&state, self.time.cluster_time().likely, &commands.list);
             commands.reply.is_repeat = true;
         }
         Ok(())

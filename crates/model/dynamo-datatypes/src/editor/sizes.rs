@@ -1,0 +1,85 @@
+//! What a state counts towards the size limit.
+//!
+//! Only what a client can see and remove counts: a counter once, however many runs have a share in
+//! it, and a removed counter not at all.
+
+use bytes::Bytes;
+
+use super::Writer;
+use crate::contents::Kind;
+use crate::outcome::CommandError;
+use crate::state::{Body, State};
+
+/// What a member or field counts besides its own bytes: about what the state stores with it.
+const ITEM_BYTES: usize = 16;
+/// The same for the increments to a field.
+const SHARE_BYTES: usize = 32;
+/// Removed counters may take this many times the limit. They pile up while nothing settles, and the
+/// state must stay small enough for a message.
+const REMOVED_LIMITS_MAX: usize = 4;
+
+/// Sizes in bytes. Only `value` follows the changes of an update.
+#[derive(Default)]
+pub(super) struct Sizes {
+    /// What counts towards the limit.
+    pub(super) value: usize,
+    /// The shares and folds of each counter beyond its first.
+    spare: usize,
+    /// The shares of removed counters that cannot be forgotten yet.
+    removed: usize,
+}
+
+impl Sizes {
+    pub(super) fn of(state: &State, writer: &Writer<'_>) -> Self {
+        let (mut sizes, mut counted) = (Self::default(), None);
+        for (id, part) in &state.parts {
+            let (name, counter) = (Some((id.kind, &id.name)), size_of_counter(id.kind, &id.name));
+            match &part.body {
+                Body::Value(value) => sizes.value += size_of_value(id.kind, &id.name, value),
+                Body::Share(share) if !part.is_live() => {
+                    if share.emptied.is_some_and(|mark| !writer.has_settled(mark)) {
+                        sizes.removed += counter;
+                    }
+                }
+                Body::Share(_) | Body::Fold(_) if counted == name => sizes.spare += counter,
+                Body::Share(_) | Body::Fold(_) => {
+                    sizes.value += counter;
+                    counted = name;
+                }
+            }
+        }
+        sizes
+    }
+
+    /// Whether even a counter with few shares should be folded.
+    pub(super) fn is_crowded(&self, writer: &Writer<'_>) -> bool {
+        self.spare > writer.bytes_max / 2
+    }
+
+    /// Refuses a new counter while too many removed ones wait to be forgotten.
+    pub(super) fn check_room_for_counter(&self, writer: &Writer<'_>) -> Result<(), CommandError> {
+        let is_full = self.removed > writer.bytes_max.saturating_mul(REMOVED_LIMITS_MAX);
+        if is_full { Err(CommandError::TooLarge) } else { Ok(()) }
+    }
+}
+
+/// What one member or field counts.
+pub(super) fn size_of_name(state: &State, kind: Kind, name: &Bytes) -> usize {
+    let (mut values, mut counter) = (0, 0);
+    for (_, part) in state.parts_of(kind, name).filter(|(_, part)| part.is_live()) {
+        match &part.body {
+            Body::Value(value) => values += size_of_value(kind, name, value),
+            Body::Share(_) | Body::Fold(_) => counter = size_of_counter(kind, name),
+        }
+    }
+    values + counter
+}
+
+pub(super) fn size_of_counter(kind: Kind, name: &[u8]) -> usize {
+    if kind == Kind::String { 0 } else { name.len() + SHARE_BYTES }
+}
+
+/// A string may take the whole limit, as a plain value may.
+pub(super) fn size_of_value(kind: Kind, name: &[u8], value: &[u8]) -> usize {
+    name.len() + value.len() + if kind == Kind::String { 0 } else { ITEM_BYTES }
+}
