@@ -290,6 +290,8 @@ planted_bugs! {
     /// The settled point does not wait for nodes outside the replica set, so collection ignores a
     /// renewal in their hints.
     DistantRenewalIgnored = "distant_renewal_ignored" by MachineTests,
+    /// The settled point advances although the replica's disk has refused a renewal.
+    SettlesPastRefusal = "settles_past_refusal" by MachineTests,
     /// A replica ignores the later settled point of another replica.
     SettledPointNotAdopted = "settled_point_not_adopted" by MachineTests,
     /// A renewal puts the value again, with a later expiry.

@@ -67,6 +67,7 @@ const PANICS_WITH: &[(PlantedBug, fn())] = &[
     (CollectsUnsettled, history_63_a_replica_that_is_cut_off_keeps_a_value_that_others_renew),
     (SettlesWithoutExchange, history_64_a_point_waits_for_an_exchange_with_every_replica),
     (DistantRenewalIgnored, history_65_a_point_waits_for_a_fallback_with_a_renewal),
+    (SettlesPastRefusal, a_refused_renewal_stops_the_point_of_the_full_disk_alone),
     (SettledPointNotAdopted, a_replica_whose_point_stalls_adopts_that_of_another),
     (RenewalCopiesValue, history_66_a_renewal_loses_against_a_concurrent_delete_or_put),
     (RunContinuesBelowFloor, history_70_a_run_ends_at_a_store_that_failed),

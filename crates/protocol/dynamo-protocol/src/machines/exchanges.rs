@@ -12,6 +12,7 @@ use dynamo_repair::anti_entropy::{
     LeafItem, ReadId, StateToken,
 };
 use dynamo_repair::budget::Work;
+use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_types::{Instant, NodeId, ObjectName, PartitionId};
 use dynamo_versioning::{Dot, Record, StoredRecord};
 
@@ -51,6 +52,8 @@ pub(crate) struct ExchangesState {
     wake_at: Option<Instant>,
     /// The last member that began an exchange with an incomplete copy, outside a transfer.
     last_refilled: Option<(NodeId, Instant)>,
+    /// When this node last refused state that a partition's settled point needs.
+    refused_at: BTreeMap<PartitionId, Instant>,
 }
 
 pub(crate) struct Exchanges<'a> {
@@ -93,6 +96,7 @@ impl ExchangesState {
             share: 100,
             wake_at: None,
             last_refilled: None,
+            refused_at: BTreeMap::new(),
         }
     }
 
@@ -110,9 +114,12 @@ impl ExchangesState {
         self.machine.verified_with(node)
     }
 
-    /// See [`AntiEntropy::verified_at`].
-    pub(crate) fn verified_at(&self, node: NodeId, partition: PartitionId) -> Option<Instant> {
-        self.machine.verified_at(node, partition)
+    /// When the last exchange began that gave this copy all that its settled point needs from a
+    /// member. A full disk refuses values, and must still collect the expired ones that fill it.
+    pub(crate) fn settled_with(&self, node: NodeId, partition: PartitionId) -> Option<Instant> {
+        let refused = self.refused_at.get(&partition).copied();
+        let offered = self.machine.offered_at(node, partition).filter(|at| Some(*at) > refused);
+        self.machine.verified_at(node, partition).max(offered)
     }
 
     /// See [`AntiEntropy::prefer_sources`].
@@ -316,7 +323,14 @@ impl Exchanges<'_> {
             AntiEntropyEffect::StoreState { token, name, pieces, sender, .. } => {
                 let bytes = pieces.iter().map(Record::encoded_len).sum();
                 self.base.spend(work, units_of_record(bytes));
-                let reply_to = ReplyTo::State { token: token.0, collected: Vec::new() };
+                // Only renewals and typed values depend on versions that a replica may collect.
+                let mut is_needed =
+                    name.bucket.is_typed() || pieces.iter().any(Record::has_renewals);
+                if planted(PlantedBug::SettlesPastRefusal) {
+                    is_needed = false;
+                }
+                let needed_by = is_needed.then(|| self.registers.partition_of_object(&name));
+                let reply_to = ReplyTo::State { token: token.0, collected: Vec::new(), needed_by };
                 // The write is synced: the exchange may end only when the state is on disk.
                 let job = IncomingWrite {
                     state_of: Some(sender),
@@ -326,7 +340,8 @@ impl Exchanges<'_> {
             }
             AntiEntropyEffect::DropVersions { token, name, dots, .. } => {
                 self.base.spend(work, 1);
-                let reply_to = ReplyTo::State { token: token.0, collected: Vec::new() };
+                let reply_to =
+                    ReplyTo::State { token: token.0, collected: Vec::new(), needed_by: None };
                 let job = Job::DropVersions { dots, reply_to };
                 self.base.replica.submit(&name, Place::Own, job);
             }
@@ -427,6 +442,7 @@ impl Exchanges<'_> {
         &mut self,
         token: u64,
         collected: Vec<Dot>,
+        needed_by: Option<PartitionId>,
         outcome: WriteOutcome,
     ) {
         let token = StateToken(token);
@@ -439,7 +455,10 @@ impl Exchanges<'_> {
             | WriteOutcome::Failed
             | WriteOutcome::Overloaded
             | WriteOutcome::HintsFull
-            | WriteOutcome::Stale => AntiEntropyEvent::StateRefused { token },
+            | WriteOutcome::Stale => {
+                self.state.refused_at.extend(needed_by.map(|id| (id, self.base.now.monotonic)));
+                AntiEntropyEvent::StateRefused { token }
+            }
         };
         self.repair_event(event);
     }

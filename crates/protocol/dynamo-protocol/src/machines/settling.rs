@@ -118,7 +118,7 @@ impl Settling<'_> {
             self.base.replica.own_partitions().iter().copied().collect();
         for id in partitions {
             let (wait, now) = (self.wait_of(id, have_all_stayed), self.base.now.monotonic);
-            let exchanged = |node| self.exchanges.verified_at(node, id);
+            let exchanged = |node| self.exchanges.settled_with(node, id);
             self.base.replica.advance_settled_point(id, now, wait, exchanged);
         }
         let has_advanced = before.is_some() && self.base.replica.settled_as_of() > before;

@@ -389,8 +389,8 @@ impl Node {
                     ReplyTo::Peer { node, operation, bucket } => {
                         self.holder().send_write_reply(node, operation, &bucket, outcome);
                     }
-                    ReplyTo::State { token, collected } => {
-                        self.exchanges().state_answered(token, collected, outcome);
+                    ReplyTo::State { token, collected, needed_by } => {
+                        self.exchanges().state_answered(token, collected, needed_by, outcome);
                     }
                     ReplyTo::Nobody => {}
                 },

@@ -7,7 +7,8 @@ use alloc::vec::Vec;
 use dynamo_messages::{OperationId, WriteOutcome};
 use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_types::{
-    Bucket, Durability, Format, Instant, NodeId, ObjectName, Position, RegisterTag, RequestId,
+    Bucket, Durability, Format, Instant, NodeId, ObjectName, PartitionId, Position, RegisterTag,
+    RequestId,
 };
 use dynamo_versioning::{
     Content, Dot, DotClock, DotSet, ObjectTooLarge, Put, Record, TooManySiblings,
@@ -117,8 +118,14 @@ pub(crate) enum ReplyTo {
     Local(OperationId),
     /// An operation that another node coordinates.
     Peer { node: NodeId, operation: OperationId, bucket: Bucket },
-    /// An exchange of state, with the versions that were refused as collected.
-    State { token: u64, collected: Vec<Dot> },
+    /// An exchange of state.
+    State {
+        token: u64,
+        /// The versions that were refused as collected.
+        collected: Vec<Dot>,
+        /// The partition whose settled point must wait if the state is not stored.
+        needed_by: Option<PartitionId>,
+    },
     /// Nowhere: the write is a repair.
     Nobody,
 }

@@ -6,7 +6,7 @@ use alloc::vec::Vec;
 use dynamo_messages::{KnownRequest, WriteOutcome};
 use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_versioning::{
-    Dot, DotClock, Sibling, apply_put, apply_renewal, check_object_size, receive_delayed,
+    Dot, DotClock, Record, Sibling, apply_put, apply_renewal, check_object_size, receive_delayed,
     receive_state,
 };
 
@@ -135,6 +135,11 @@ impl Replica {
         let nothing = DotClock::new();
         let until = now.monotonic + self.retry_window;
         let mut refused = Vec::new();
+        if let ReplyTo::State { needed_by, .. } = &mut job.reply_to {
+            // A version that replaces the whole row is concurrent with no settled one.
+            needed_by
+                .take_if(|_| job.pieces.iter().all(|piece| replaces(piece, &held.stored.record)));
+        }
         for piece in &job.pieces {
             self.clock.observe(piece.hlc_max());
             self.check_own_dots(partition, piece.context());
@@ -184,4 +189,8 @@ impl Replica {
         turn.durability = turn.durability.max(job.durability);
         turn.awaiting.push(job.reply_to);
     }
+}
+
+fn replaces(piece: &Record, row: &Record) -> bool {
+    row.dots().all(|dot| piece.covers(dot) && piece.sibling(dot).is_none())
 }

@@ -95,6 +95,8 @@ pub(super) struct Exchange {
     theirs: Option<Sent>,
     /// Everything that went wrong so far.
     faults: Faults,
+    /// Whether the exchange has ended, and each side has offered the other all that it lacked.
+    has_offered_all: bool,
     effects: VecDeque<ExchangeEffect>,
 }
 
@@ -360,8 +362,14 @@ impl Exchange {
         }
         let horizon = self.theirs.as_ref()?.horizon.clone();
         self.faults.missing |= !self.expected.is_empty();
+        self.has_offered_all = Faults { refused: false, ..self.faults } == Faults::default();
         let is_complete = self.faults == Faults::default();
         Some(if is_complete { Ok(horizon) } else { Err(self.faults) })
+    }
+
+    /// Whether two complete copies have ended the exchange with no fault but refused stores.
+    pub(super) fn has_offered_all(&self) -> bool {
+        self.has_offered_all && !self.here_incomplete && !self.there_incomplete
     }
 
     /// Whether this side is a member and the other a former one: this side lists what it has, and

@@ -203,6 +203,13 @@ impl AntiEntropy {
         self.peers.link(node, partition)?.verified
     }
 
+    /// When the last exchange with a member began that failed only because a disk refused records.
+    /// This copy holds all that the member held then, except what its own disk refused.
+    #[must_use]
+    pub fn offered_at(&self, node: NodeId, partition: PartitionId) -> Option<Instant> {
+        self.peers.link(node, partition)?.offered
+    }
+
     /// Notes that a write has left neither a copy nor a hint for a member, which may be this node.
     /// The partition counts as uncompared until a later comparison. That is not brought forward:
     /// the member is short of time or of space.

@@ -58,6 +58,8 @@ pub(super) struct Link {
     /// The time as of which both nodes were found to hold the same, or had exchanged all that
     /// differed.
     pub(super) verified: Option<Instant>,
+    /// When the last exchange began that failed only because a disk refused records.
+    pub(super) offered: Option<Instant>,
     /// Whether the nodes have been apart since they last verified the partition.
     pub(super) is_uncompared: bool,
     /// When one of the nodes last missed a write, unless they have verified the partition since.
@@ -147,6 +149,7 @@ impl Peers {
     ) {
         self.change(node, partition, |link| {
             link.verified = as_of.and_then(|as_of| link.verified.max(Some(as_of)));
+            link.offered = None;
             link.is_uncompared &= as_of.is_none();
             link.missed_at = link.missed_at.filter(|at| Some(*at) >= as_of);
             link.due = link.due.filter(|_| as_of.is_none());
@@ -157,6 +160,10 @@ impl Peers {
     /// Notes that a transfer waits for this pair, until the next call of `set_verified`.
     pub(super) fn set_awaited(&mut self, node: NodeId, partition: PartitionId) {
         self.change(node, partition, |link| link.cause = Cause::Transfer);
+    }
+
+    pub(super) fn set_offered(&mut self, node: NodeId, partition: PartitionId, as_of: Instant) {
+        self.change(node, partition, |link| link.offered = Some(as_of));
     }
 
     pub(super) fn set_missed(&mut self, node: NodeId, partition: PartitionId, at: Instant) {

@@ -72,6 +72,30 @@ pub(crate) fn history_65_a_point_waits_for_a_fallback_with_a_renewal() {
 }
 
 #[test]
+fn a_refused_value_stops_no_point_so_expiry_can_free_a_full_disk() {
+    let (mut script, replicas, _) = cluster();
+    script.faults().full_disks.insert(replicas[2]);
+    script.write(replicas[0], "k", "concurrent", &[]);
+    script.wait(3 * MINUTE);
+    assert_eq!(script.record(replicas[2], "k").siblings().len(), 1);
+    assert!(replicas.iter().all(|at| script.node(*at).settled_age() < MINUTE));
+}
+
+#[test]
+pub(crate) fn a_refused_renewal_stops_the_point_of_the_full_disk_alone() {
+    let (mut script, replicas, _) = cluster();
+    script.faults().full_disks.insert(replicas[2]);
+    renew_for(&mut script, replicas[0], HOUR, 2);
+    script.wait(3 * MINUTE);
+    let stalls = replicas.iter().map(|at| script.node(*at).settled_age() > MINUTE);
+    assert_eq!(Vec::from_iter(stalls), [false, false, true]);
+    script.faults().full_disks.clear();
+    script.wait(2 * MINUTE);
+    assert_eq!(script.read(replicas[2], "k").values, ["v"]);
+    assert!(script.record(replicas[2], "k").has_renewals());
+}
+
+#[test]
 pub(crate) fn a_replica_whose_point_stalls_adopts_that_of_another() {
     let (mut script, replicas, others) = cluster();
     script.cut(replicas[0], others[0], true);

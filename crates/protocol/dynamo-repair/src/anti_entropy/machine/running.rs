@@ -216,6 +216,9 @@ impl AntiEntropy {
             Ending::GaveWay => {}
             Ending::Incomplete => {
                 self.counters.sessions_failed += 1;
+                if session.exchange.has_offered_all() && !session.exchange.sides.here_left {
+                    self.peers.set_offered(key.peer, partition, session.began);
+                }
                 if recovers {
                     // A preferred peer steps back, or its next attempt would hold up the others again.
                     if self.preferred_sources.contains(&key.peer) {
