@@ -165,7 +165,9 @@ impl Node {
                 self.peer_lost(node);
             }
             Event::Received { from, envelope } => {
-                self.base.replica.clock.observe(envelope.hlc);
+                if !self.membership.is_removed(from) {
+                    self.base.replica.clock.observe(envelope.hlc);
+                }
                 self.received(from, envelope.message);
             }
             Event::Datagram { from, bytes } => self.swim_event(SwimEvent::Datagram { from, bytes }),

@@ -14,9 +14,7 @@ use http::{Method, Response, StatusCode};
 use crate::access::Client;
 use crate::problem::ProblemKind;
 use crate::state::HttpState;
-
-/// A path shows up to its bucket. The rest is a key, and keys such as session ids are secrets.
-const SEGMENTS_SHOWN: usize = 3;
+use crate::{routes, target};
 
 tokio::task_local! {
     /// What the current administrative request has asked the node to change.
@@ -83,9 +81,34 @@ pub(crate) fn record(
     });
 }
 
+/// A path up to its bucket, because keys such as session ids are secrets. A mistyped path may hold a
+/// key anywhere, so none of it shows.
 fn without_key(path: &str) -> String {
-    match path.match_indices('/').nth(SEGMENTS_SHOWN) {
+    let prefixes = [target::OBJECTS, target::EXPLAIN, "/v1/buckets/"];
+    if !prefixes.iter().any(|prefix| path.starts_with(prefix)) {
+        return if routes::exists(path) { path } else { "{unknown}" }.to_owned();
+    }
+    let path = path.replace("%2F", "/").replace("%2f", "/");
+    match path.match_indices('/').nth(3) {
         Some((end, _)) => format!("{}/{{key}}", &path[..end]),
-        None => path.to_owned(),
+        None => path,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::without_key;
+
+    #[test]
+    fn no_path_shows_a_key() {
+        for (path, shown) in [
+            ("/v1/kv/carts/secret/more", "/v1/kv/carts/{key}"),
+            ("/v1/explain/carts%2Fsecret", "/v1/explain/carts/{key}"),
+            ("/kv/carts/secret", "{unknown}"),
+            ("/v1/buckets/carts", "/v1/buckets/carts"),
+            ("/v1/cluster/plan", "/v1/cluster/plan"),
+        ] {
+            assert_eq!(without_key(path), shown);
+        }
     }
 }

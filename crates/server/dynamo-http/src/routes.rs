@@ -112,11 +112,16 @@ impl Route {
 
 /// Whether the path has a route that needs no token.
 pub(crate) fn is_public(path: &str) -> bool {
-    static PUBLIC: LazyLock<Vec<String>> = LazyLock::new(|| {
-        all().into_iter().filter(|route| route.needs.is_none()).map(|route| route.path).collect()
-    });
-    PUBLIC.iter().any(|public| public == path)
+    PATHS.iter().any(|(known, needs)| needs.is_none() && known == path)
 }
+
+/// Whether the path is that of a route without parameters.
+pub(crate) fn exists(path: &str) -> bool {
+    PATHS.iter().any(|(known, _)| known == path)
+}
+
+static PATHS: LazyLock<Vec<(String, Option<Permission>)>> =
+    LazyLock::new(|| all().into_iter().map(|route| (route.path, route.needs)).collect());
 
 /// Assigns a handler to each path and method.
 pub(crate) fn router(state: &Arc<HttpState>) -> Router {

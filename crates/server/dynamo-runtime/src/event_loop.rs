@@ -439,6 +439,11 @@ impl<'a> Turn<'a> {
     fn client_frame(&mut self, link: LinkId, frame: Bytes) {
         let now = self.now.monotonic;
         let EffectExecutor { native: server, links, .. } = &mut self.event_loop.executor;
+        // A revocation closes the link, but frames may already wait in the queue.
+        let revoked = self.event_loop.node.revoked();
+        if links.client(link).is_some_and(|client| revoked.get(&client.key).is_some()) {
+            return;
+        }
         let Some((call, request)) = server.accept(links, link, frame, now) else { return };
         if self.event_loop.stop_at.is_some() {
             server.reply(links, call, native::overloaded());

@@ -60,7 +60,14 @@ pub struct Entry<'a> {
 /// The audit log of a node. Clones share its limits.
 #[derive(Debug, Clone, Default)]
 pub struct Audit {
-    limit: Arc<Mutex<Limit>>,
+    limits: Arc<Mutex<Limits>>,
+}
+
+/// Separate, so that applications that sign in for every request hide no refusal.
+#[derive(Debug, Default)]
+struct Limits {
+    sign_ins: Limit,
+    refusals: Limit,
 }
 
 impl Audit {
@@ -68,14 +75,18 @@ impl Audit {
         let Entry { occasion, principal, address, operation, details, problem } = *entry;
         let address = SocketAddr::new(address.ip().to_canonical(), address.port());
         let principal = printable(principal.unwrap_or(UNKNOWN), NAME_BYTES_MAX);
-        if occasion != Occasion::Administration && !self.limit().admits(address.ip(), &principal) {
+        let (message, is_admitted) = match occasion {
+            Occasion::Administration => ("administration", true),
+            Occasion::SignIn => {
+                ("sign-in", self.limits().sign_ins.admits(address.ip(), &principal))
+            }
+            Occasion::Refusal => {
+                ("refusal", self.limits().refusals.admits(address.ip(), &principal))
+            }
+        };
+        if !is_admitted {
             return;
         }
-        let message = match occasion {
-            Occasion::Administration => "administration",
-            Occasion::SignIn => "sign-in",
-            Occasion::Refusal => "refusal",
-        };
         let status = problem.filter(|_| protocol == Protocol::Http).map(|p| p.status().as_u16());
         tracing::info!(
             target: AUDIT_TARGET,
@@ -100,17 +111,18 @@ impl Audit {
 
     /// Logs how many lines the limits have left out, and for whom.
     pub fn end_period(&self) {
-        const MESSAGE: &str = "suppressed refusals and sign-ins";
-        let ended = std::mem::take(&mut *self.limit());
-        for (source, count) in ended.suppressed() {
-            let (address, principal) = source.unzip();
-            let address = address.map(tracing::field::display);
-            tracing::info!(target: AUDIT_TARGET, principal, address, count, "{MESSAGE}");
+        let Limits { sign_ins, refusals } = std::mem::take(&mut *self.limits());
+        for (lines, ended) in [("sign-ins", sign_ins), ("refusals", refusals)] {
+            for (source, count) in ended.suppressed() {
+                let (address, principal) = source.unzip();
+                let address = address.map(tracing::field::display);
+                tracing::info!(target: AUDIT_TARGET, principal, address, count, "suppressed {lines}");
+            }
         }
     }
 
-    fn limit(&self) -> MutexGuard<'_, Limit> {
-        self.limit.lock().unwrap_or_else(PoisonError::into_inner)
+    fn limits(&self) -> MutexGuard<'_, Limits> {
+        self.limits.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -152,6 +164,17 @@ fn printable(text: &str, bytes_max: usize) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn sign_ins_leave_room_for_refusals() {
+        let (audit, address) = (Audit::default(), SocketAddr::from(([127, 0, 0, 1], 1)));
+        let (occasion, principal) = (Occasion::SignIn, Some("shop"));
+        let entry =
+            Entry { occasion, principal, address, operation: "auth", details: None, problem: None };
+        (0..1000).for_each(|_| audit.record(Protocol::Redis, &entry));
+        assert!(!audit.limits().sign_ins.admits(address.ip(), "shop"));
+        assert!(audit.limits().refusals.admits(address.ip(), "shop"));
+    }
 
     #[test]
     fn text_of_users_becomes_one_short_line_of_ascii() {

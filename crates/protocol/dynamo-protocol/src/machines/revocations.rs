@@ -227,9 +227,13 @@ impl Revocations<'_> {
         let waiting = self.state.waiting.remove(&operation).expect("the request waits");
         let Waiting { client, revocation, confirmed, .. } = waiting;
         let others = self.membership.current_members().filter(|(id, _)| !confirmed.contains(id));
-        let unconfirmed = others.map(|(_, member)| member.details.name.clone()).collect();
-        let reply = if confirmed.is_empty() {
-            Reply::Failed(Failure::OutcomeUnknown { reached: 0, needed: 1 })
+        let unconfirmed: Vec<_> = others.map(|(_, member)| member.details.name.clone()).collect();
+        // This node's own word is not enough: it may be removed without knowing, and the members
+        // would then ignore the revocation.
+        let has_witness = confirmed.iter().any(|member| *member != self.base.here);
+        let reply = if !has_witness && !unconfirmed.is_empty() {
+            let reached = u8::from(!confirmed.is_empty());
+            Reply::Failed(Failure::OutcomeUnknown { reached, needed: reached + 1 })
         } else {
             Reply::Revoked { revocation, unconfirmed }
         };

@@ -132,17 +132,32 @@ pub(super) fn flush(
     let principal = session.credential(operation)?.principal.clone();
     let (shared, address) = (Arc::clone(&session.shared), session.peer);
     Ok(Plan::alone(async move {
-        let flushed = delete_all(&shared, &buckets).await;
-        shared.door.audit(&Entry {
+        let details = buckets.iter().map(Bucket::as_str).collect::<Vec<_>>().join(" ");
+        let entry = Entry {
             occasion: Occasion::Administration,
             principal: Some(&principal),
             address,
             operation,
-            details: Some(&buckets.iter().map(Bucket::as_str).collect::<Vec<_>>().join(" ")),
-            problem: flushed.as_ref().err().map(|error| error.kind),
-        });
+            details: Some(&details),
+            problem: Some(ProblemKind::OutcomeUnknown),
+        };
+        let mut line = AuditLine { shared: &shared, entry };
+        let flushed = delete_all(&shared, &buckets).await;
+        line.entry.problem = flushed.as_ref().err().map(|error| error.kind);
         flushed.map(|()| Reply::OK)
     }))
+}
+
+/// Logs its entry when it is dropped, so that a flush that a shutdown interrupts has its line too.
+struct AuditLine<'a> {
+    shared: &'a Shared,
+    entry: Entry<'a>,
+}
+
+impl Drop for AuditLine<'_> {
+    fn drop(&mut self) {
+        self.shared.door.audit(&self.entry);
+    }
 }
 
 /// Deletes the keys that match a pattern, and replies with their number.

@@ -3,6 +3,7 @@
 //! Where a script opens a window with `SET`, the commands increment instead: two nodes may open the
 //! same window at once, and their hits must add up.
 
+use dynamo_config::access::Permission;
 use dynamo_datatypes::{Command, Condition, Expiry, Outcome, Presence};
 use dynamo_service::problem::ProblemKind;
 use dynamo_types::ObjectName;
@@ -103,6 +104,8 @@ fn run(
             }))
         }
         Script::DeleteMatching => {
+            // It lists keys, as `SCAN` does.
+            session.authorize("eval", Permission::Read, &arguments.bucket)?;
             let pattern = arguments.word()?;
             listing::delete_matching(session, arguments.bucket, pattern)
         }

@@ -4,10 +4,12 @@ use dynamo_checker::history::HostIndex;
 use dynamo_membership::{
     Gossip, GossipConfig, GossipEffect, GossipEvent, MemberStatus, Members, RevocationList,
 };
-use dynamo_messages::{Failure, Invalid, PeerMessage, Reply, Request, Revocation};
+use dynamo_messages::{Envelope, Failure, Invalid, PeerMessage, Reply, Request, Revocation};
+use dynamo_protocol::Event;
 use dynamo_simulator::options::Programs;
 use dynamo_simulator::script::{self, Script, name};
 use dynamo_types::{Format, Instant, NodeId, Profile, WallTime};
+use dynamo_versioning::Hlc;
 
 use super::{SECOND, bucket, id, is_invalid, is_unknown, leave, node, set};
 use crate::steps::committed;
@@ -50,7 +52,7 @@ pub(crate) fn history_90_a_revocation_reaches_a_member_that_was_away() {
     let mut script = Script::lockstep(3, 3);
     script.isolate(node(3), true);
     assert_eq!(unconfirmed(&mut script, node(1), 100), 1);
-    assert_eq!(unconfirmed(&mut script, node(3), 101), 2);
+    assert!(is_unknown(&revoke_and_wait(&mut script, node(3), 101)), "no other member has it");
     // The author is gone, and the only other node that knows has restarted.
     script.isolate(node(1), true);
     script.restart(node(2));
@@ -165,6 +167,19 @@ pub(crate) fn history_91_members_ignore_what_a_removed_node_decides() {
             script.receive(node(1), sender, message.clone());
         }
         assert_eq!(effects(&script), [expected; 3], "from {sender}");
+    }
+}
+
+#[test]
+fn a_removed_node_does_not_move_the_clocks_of_members() {
+    let mut script = with_a_removed_node();
+    let hlc = Hlc(u64::MAX / 2);
+    for (from, is_moved) in [(id(4), false), (id(3), true)] {
+        let message = PeerMessage::RevocationsFingerprint { fingerprint: 0 };
+        let event = Event::Received { from, envelope: Envelope { hlc, message } };
+        script.call(node(1), |node, now| node.handle(now, event));
+        script.put(node(1), "k", "v", &[]);
+        assert_eq!(script.record(node(1), "k").hlc_max() > hlc, is_moved, "from {from}");
     }
 }
 
