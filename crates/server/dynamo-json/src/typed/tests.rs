@@ -1,3 +1,5 @@
+//! Tests of the JSON forms of typed values.
+
 use dynamo_datatypes::Score;
 use proptest::collection::{btree_map, vec};
 use proptest::prelude::*;
