@@ -340,9 +340,11 @@ impl Client {
         let connections = &self.inner.connections;
         // An older node would close the link on a request that it does not know.
         let knows = |node: &NodeId| connections.link(*node).is_some_and(|l| l.format >= Format(2));
-        let able = self.connected_nodes().into_iter().filter(knows);
+        let mut able: Vec<NodeId> = self.connected_nodes().into_iter().filter(knows).collect();
+        // A seed may be a removed node that still runs. It sees all members as down.
+        able.sort_by_key(|node| !self.inner.cluster.is_member(*node));
         let mut outcome = Ok(None);
-        for (node, _) in able.zip(0..self.inner.attempts_max) {
+        for (node, _) in able.into_iter().zip(0..self.inner.attempts_max) {
             match self.describe(Request::Overview, Some(node)).await {
                 Ok(Reply::Overview(json)) => return Ok(Some(json)),
                 Ok(_) => return Err(DescribeError::Unexpected),

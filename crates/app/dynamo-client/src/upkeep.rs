@@ -51,6 +51,10 @@ impl Cluster {
         self.members().into_values().map(|member| member.zone).collect()
     }
 
+    pub(crate) fn is_member(&self, node: NodeId) -> bool {
+        self.members.lock().unwrap_or_else(PoisonError::into_inner).contains_key(&node)
+    }
+
     pub(crate) fn is_in_zone(&self, node: NodeId, zone: &str) -> bool {
         let members = self.members.lock().unwrap_or_else(PoisonError::into_inner);
         members.get(&node).is_some_and(|member| member.zone == zone)
