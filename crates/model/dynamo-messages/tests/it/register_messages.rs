@@ -166,7 +166,7 @@ fn a_configuration_tag_of_zero_is_refused_unless_the_tag_is_optional() {
     let mut with_register = vec![PeerMessage::Repair(open)];
     for (name, message) in samples::peer() {
         match message {
-            PeerMessage::Write(_) => {
+            PeerMessage::Write(ref write) if write.register == Some(samples::register()) => {
                 let decoded = decode_peer(without_register(message)).unwrap().message;
                 let PeerMessage::Write(write) = decoded else { panic!("{name}") };
                 assert_eq!(write.register, None);
