@@ -1,7 +1,7 @@
 //! The history of a typed value: what clients asked, and what each node saw when it ran commands.
 
 use core::time::Duration;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use dynamo_datatypes::{Command, Outcome, State};
 use dynamo_messages::Updated;
@@ -21,6 +21,9 @@ pub struct TypedKey {
     pub steps: Vec<Step>,
     /// The versions in each row that a replica has stored, in order, with the time.
     pub rows: Vec<(Instant, Vec<Dot>)>,
+    /// The rows with several versions that complete copies have stored. An incomplete copy may hold
+    /// deleted data from an old disk, and nothing reads its row (history 72).
+    pub merges: BTreeSet<Vec<Dot>>,
     /// What a right clock showed after healing, and the versions that each replica held then.
     pub healed: Option<(WallTime, Vec<Vec<Dot>>)>,
 }
@@ -29,8 +32,8 @@ impl TypedKey {
     /// The history of a key that nobody has used.
     #[must_use]
     pub fn new(name: ObjectName, settling_period: Duration) -> Self {
-        let (updates, steps, rows) = Default::default();
-        Self { name, settling_period, updates, steps, rows, healed: None }
+        let (updates, steps, rows, merges) = Default::default();
+        Self { name, settling_period, updates, steps, rows, merges, healed: None }
     }
 }
 

@@ -1,7 +1,7 @@
 //! Typed values merge as specified, and lose no update.
 //!
-//! 1. Every outcome, every new version and every row of a replica matches the specification for the
-//!    updates that it knows.
+//! 1. Every outcome, every new version and every row of a complete copy matches the specification for
+//!    the updates that it knows.
 //! 2. After healing, all replicas show what the surviving updates specify. Every acknowledged update
 //!    is among them, and no failed one. An increment is there once, unless its client sent it again.
 //! 3. No removed item returns: a complete copy shows the same with and without the updates that some
@@ -90,9 +90,7 @@ impl<'a> Replay<'a> {
             first = first.and(result);
         }
         first?;
-        let merges: BTreeSet<_> =
-            self.key.rows.iter().map(|(_, row)| row).filter(|row| row.len() > 1).collect();
-        for row in merges {
+        for row in &self.key.merges {
             let newest = row.iter().filter_map(|dot| self.time_of(*dot)).max();
             self.compare("a row", row, &self.known_by(row), newest.unwrap_or(WallTime(0)))?;
         }

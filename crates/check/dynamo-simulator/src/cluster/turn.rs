@@ -386,7 +386,7 @@ impl Cluster {
         };
         let Some(key) = self.key_of_row.get(&object).copied() else {
             if let (Column::Objects, Some(stored)) = (column, &stored) {
-                self.observe_typed_row(&object, &stored.record);
+                self.observe_typed_row(host, &object, &stored.record);
             }
             return None;
         };

@@ -8,7 +8,7 @@ use dynamo_checker::typed::{ClientUpdate, End, Run, Step, TypedKey};
 use dynamo_datatypes::{Command, Kind, Presence};
 use dynamo_messages::{Options, Reply, Request, RequestExtras, Update};
 use dynamo_protocol::trace::{CommandRun, TypeTrace};
-use dynamo_protocol::{Column, rows};
+use dynamo_protocol::{Column, Node, rows};
 use dynamo_types::{
     Bucket, BucketPolicy, BucketSettings, Degraded, Expiry, Key, ObjectName, Position, Profile,
     QuorumScope, RequestId,
@@ -138,10 +138,16 @@ impl Cluster {
     }
 
     /// Notes a replica's new row, if it is that of a typed key.
-    pub(super) fn observe_typed_row(&mut self, row: &Bytes, record: &Record) {
-        let Some((_, name)) = rows::parse_object_key(row) else { return };
+    pub(super) fn observe_typed_row(&mut self, host: HostIndex, row: &Bytes, record: &Record) {
+        let Some((position, name)) = rows::parse_object_key(row) else { return };
         if let Some(key) = self.evidence.typed_keys.iter_mut().find(|key| key.name == name) {
             key.rows.push((self.now, record.dots().collect()));
+            let partition = self.options.partitions.partition_of(position);
+            let is_complete = |node: &Node| node.incomplete_copies().all(|id| id != partition);
+            let machine = self.hosts[host.index()].machine.as_ref();
+            if record.siblings().len() > 1 && machine.is_some_and(is_complete) {
+                key.merges.insert(record.dots().collect());
+            }
         }
     }
 

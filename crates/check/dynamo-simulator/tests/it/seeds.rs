@@ -224,3 +224,10 @@ fn seed_792_the_only_copy_of_a_local_put_is_not_damaged() {
 fn seed_25_renewals_come_out_of_their_encoding_unchanged() {
     holds(25);
 }
+
+/// An old disk holds a deleted counter beside a new version. Nothing reads that row while the copy is
+/// incomplete, so the checker must not compare it with the specification.
+#[test]
+fn seed_1498_an_incomplete_copy_may_hold_a_deleted_typed_value() {
+    holds(1498);
+}
