@@ -284,7 +284,7 @@ planted_bugs! {
     /// A forwarded put loses its own expiry.
     ForwardDropsExpiry = "forward_drops_expiry" by Simulator,
     /// Expired versions are collected by the causally stable set and the present time.
-    CollectsUnsettled = "collects_unsettled" by Simulator,
+    CollectsUnsettled = "collects_unsettled" by MachineTests,
     /// A note becomes the settled point without an exchange with the other replicas.
     SettlesWithoutExchange = "settles_without_exchange" by MachineTests,
     /// The settled point does not wait for nodes outside the replica set, so collection ignores a
