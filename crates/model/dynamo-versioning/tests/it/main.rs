@@ -22,6 +22,7 @@ mod played_histories;
 mod random_histories;
 #[cfg(not(planted_bugs))]
 mod renewals;
+#[cfg(not(planted_bugs))]
 mod scripts;
 #[cfg(not(planted_bugs))]
 mod versions;
