@@ -316,7 +316,7 @@ pub struct BucketSetArguments {
     /// The bucket.
     #[arg(value_parser = bucket)]
     pub bucket: Bucket,
-    /// The pattern of use. Resets all settings that have no option of their own here.
+    /// The pattern of use. Resets all settings that have no option of their own here, but not the SLA.
     #[arg(long, value_parser = one_of(Profile::ALL.map(Profile::name), Profile::from_name))]
     pub profile: Option<Profile>,
     /// What a get returns of concurrent versions: all of them, or the last one written.
@@ -340,6 +340,15 @@ pub struct BucketSetArguments {
     /// Whether a request that cannot reach its quorum fails, or completes with the nodes it reaches.
     #[arg(long, value_parser = one_of(["refuse", "serve"], Degraded::from_name))]
     pub degraded: Option<Degraded>,
+    /// The SLA's share of gets and writes, in percent, such as 99.9.
+    #[arg(long, value_name = "PERCENT", allow_negative_numbers = true)]
+    pub sla_percentile: Option<f64>,
+    /// The time within which that share must succeed, such as 300 or 0.5.
+    #[arg(long, value_name = "MILLISECONDS", allow_negative_numbers = true)]
+    pub sla_within_ms: Option<f64>,
+    /// Removes the SLA, which ends the measuring of the bucket.
+    #[arg(long, conflicts_with_all = ["sla_percentile", "sla_within_ms"])]
+    pub no_sla: bool,
 }
 
 /// The options of a command that has only --json.

@@ -122,6 +122,7 @@ impl NodeLink {
                     | Request::BucketSizes { .. }
                     | Request::DeleteKeys { .. }
                     | Request::Renew { .. }
+                    | Request::Measurements { .. }
                     | Request::Update(_)
                     | Request::ListFrom { .. }
             )
@@ -182,6 +183,7 @@ fn lane_of(request: &Request) -> Lane {
         | Request::Cluster
         | Request::Ring
         | Request::Overview
+        | Request::Measurements { .. }
         | Request::PlanChange { .. }
         | Request::CommitChange { .. }
         | Request::CancelMoves

@@ -76,7 +76,7 @@ pub use dynamo_types::{
     ActorId, Bucket, BucketError, BucketPolicy, BucketSettings, Bytes, ClusterId, Degraded,
     Durability, Expiry, Key, KeyError, NodeId, ParseIdError, PartitionId, Profile, Quorum,
     QuorumError, QuorumMet, QuorumScope, Reconciliation, Replication, ReplicationError, RequestId,
-    WallTime,
+    Sla, SlaError, WallTime,
 };
 pub use dynamo_versioning::{Dot, VersionsDigest};
 

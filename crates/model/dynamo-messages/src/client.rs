@@ -134,6 +134,12 @@ pub enum Request {
     Ring,
     /// Asks for the state of the whole cluster. Only links of format 2 or later carry this request.
     Overview,
+    /// Asks what all members have measured of a bucket. Only links of format 3 or later carry this
+    /// request.
+    Measurements {
+        /// The bucket, which need not have an SLA.
+        bucket: Bucket,
+    },
     /// Shows what a change of the members would do, without doing it.
     PlanChange {
         /// At most [`CHANGES_MAX`] changes. Without any, the plan shows the transfers that remain,
@@ -299,6 +305,8 @@ pub enum Reply {
     Ring(RingView),
     /// The state of the whole cluster: the JSON document of `GET /v1/overview`.
     Overview(String),
+    /// The JSON document of `GET /v1/buckets/{bucket}/measurements`.
+    Measurements(String),
     /// Answers a plan, a commit or a forced change.
     Plan(PlanView),
     /// Answers a cancellation.

@@ -301,7 +301,14 @@ pub enum PeerMessage {
         /// The answer repeats this number, so that the sender recognises late answers.
         round: u64,
     },
-    /// Answers `AskFigures`.
+    /// Asks what the receiver has measured of a bucket with an SLA. The shells exchange this too.
+    AskMeasurements {
+        /// As in `AskFigures`.
+        round: u64,
+        /// The measured bucket.
+        bucket: Bucket,
+    },
+    /// Answers `AskFigures` or `AskMeasurements`.
     Figures {
         /// The number in the question.
         round: u64,

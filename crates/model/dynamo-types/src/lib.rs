@@ -8,8 +8,8 @@
 //! share.
 //!
 //! Reading order: [`identity`], [`checkpoint_name`], [`register_tag`], [`name`], [`position`],
-//! [`time`], [`quorum`], [`settings`], [`policy`], [`expiry`], [`limits`], [`format`](mod@format),
-//! [`group_digests`].
+//! [`time`], [`quorum`], [`settings`], [`policy`], [`sla`], [`expiry`], [`limits`],
+//! [`format`](mod@format), [`group_digests`].
 #![no_std]
 
 extern crate alloc;
@@ -34,6 +34,7 @@ pub mod position;
 pub mod quorum;
 pub mod register_tag;
 pub mod settings;
+pub mod sla;
 pub mod time;
 pub mod varint;
 
@@ -49,4 +50,5 @@ pub use position::{PartitionCount, PartitionCountError, PartitionId, Position};
 pub use quorum::{Quorum, QuorumError, Replication, ReplicationError};
 pub use register_tag::RegisterTag;
 pub use settings::{BucketSettings, Durability, Profile, Reconciliation};
+pub use sla::{Sla, SlaError};
 pub use time::{Instant, Now, WallTime};

@@ -1,6 +1,7 @@
-//! How a bucket's requests behave across sites and during faults.
+//! How a bucket's requests behave across sites and during faults, and what they must achieve.
 
 use crate::name::Bucket;
+use crate::sla::Sla;
 
 /// The settings of a bucket that go beyond [`BucketSettings`](crate::BucketSettings). Both are
 /// stored together, under one version. Any policy but the default needs format 3.
@@ -11,6 +12,8 @@ pub struct BucketPolicy {
     pub quorum: QuorumScope,
     /// What a get or a put does if it cannot reach its quorum.
     pub degraded: Degraded,
+    /// What the bucket's requests must achieve. Nodes measure only buckets that have one.
+    pub sla: Option<Sla>,
 }
 
 impl BucketPolicy {
@@ -32,6 +35,12 @@ impl BucketPolicy {
     #[must_use]
     pub fn with_degraded(self, degraded: Degraded) -> Self {
         Self { degraded, ..self }
+    }
+
+    /// This policy with another `sla`, or without one.
+    #[must_use]
+    pub fn with_sla(self, sla: Option<Sla>) -> Self {
+        Self { sla, ..self }
     }
 }
 

@@ -215,6 +215,7 @@ impl Forward {
             | Reply::Buckets(_)
             | Reply::Cluster(_)
             | Reply::Overview(_)
+            | Reply::Measurements(_)
             | Reply::Ring(_)
             | Reply::Revoked { .. }
             | Reply::Revocations(_)

@@ -1,7 +1,7 @@
 //! All that the cluster knows of one bucket: its settings and policy, or that they were removed.
 
 use bytes::Bytes;
-use dynamo_types::{BucketPolicy, Degraded, Format, QuorumScope};
+use dynamo_types::{BucketPolicy, Degraded, Format, QuorumScope, Sla};
 
 use crate::bucket_entry::{BucketEntry, DecodeBucketEntryError, LENGTH, PLAIN_LAYOUT};
 
@@ -21,11 +21,13 @@ pub struct BucketRow {
     pub is_removal: bool,
 }
 
-/// The first byte of a row that ends in a byte of flags.
+/// The first byte of a row that has a byte of flags after its entry.
 const FLAGGED_LAYOUT: u8 = 3;
 const REMOVAL: u8 = 1;
 const LOCAL_QUORUM: u8 = 2;
 const SERVES_DEGRADED: u8 = 4;
+/// Two numbers of four bytes follow the flags.
+const HAS_SLA: u8 = 8;
 
 impl From<BucketEntry> for BucketRow {
     fn from(entry: BucketEntry) -> Self {
@@ -52,10 +54,16 @@ impl BucketRow {
     /// The canonical bytes: equal rows have equal ones, on disk and on the wire.
     #[must_use]
     pub fn encode(&self) -> Bytes {
-        match self.flags() {
-            0 => self.entry.encode(),
-            flags => [&[FLAGGED_LAYOUT], &self.entry.encode()[1..], &[flags]].concat().into(),
+        let flags = self.flags();
+        if flags == 0 {
+            return self.entry.encode();
         }
+        let mut bytes = [&[FLAGGED_LAYOUT], &self.entry.encode()[1..], &[flags]].concat();
+        if let Some(sla) = self.policy.sla {
+            bytes.extend(sla.millionths().to_be_bytes());
+            bytes.extend(sla.microseconds().to_be_bytes());
+        }
+        bytes.into()
     }
 
     /// Reads canonical bytes.
@@ -63,12 +71,13 @@ impl BucketRow {
     /// # Errors
     /// Refuses every sequence of bytes that [`encode`](Self::encode) does not write.
     pub fn decode(bytes: &[u8]) -> Result<Self, DecodeBucketEntryError> {
-        let [FLAGGED_LAYOUT, fields @ .., flags] = bytes else {
+        let [FLAGGED_LAYOUT, rest @ ..] = bytes else {
             return BucketEntry::decode(bytes).map(Self::from);
         };
-        if bytes.len() != LENGTH + 1 {
-            return Err(DecodeBucketEntryError::Length(bytes.len()));
-        }
+        let wrong_length = DecodeBucketEntryError::Length(bytes.len());
+        let Some((fields, [flags, sla @ ..])) = rest.split_at_checked(LENGTH - 1) else {
+            return Err(wrong_length);
+        };
         let mut row = Self::from(BucketEntry::decode(&[&[PLAIN_LAYOUT], fields].concat())?);
         row.is_removal = flags & REMOVAL != 0;
         if flags & LOCAL_QUORUM != 0 {
@@ -77,6 +86,17 @@ impl BucketRow {
         if flags & SERVES_DEGRADED != 0 {
             row.policy.degraded = Degraded::Serve;
         }
+        row.policy.sla = match sla.as_chunks() {
+            ([], []) => None,
+            ([millionths, microseconds], []) => Some(
+                Sla::of_integers(
+                    u32::from_be_bytes(*millionths),
+                    u32::from_be_bytes(*microseconds),
+                )
+                .map_err(|_| DecodeBucketEntryError::Field { field: "SLA", value: sla[0] })?,
+            ),
+            _ => return Err(wrong_length),
+        };
         if *flags == 0 || *flags != row.flags() {
             return Err(DecodeBucketEntryError::Field { field: "flags", value: *flags });
         }
@@ -88,6 +108,7 @@ impl BucketRow {
         flag(REMOVAL, self.is_removal)
             | flag(LOCAL_QUORUM, self.policy.quorum == QuorumScope::Local)
             | flag(SERVES_DEGRADED, self.policy.degraded == Degraded::Serve)
+            | flag(HAS_SLA, self.policy.sla.is_some())
     }
 }
 
@@ -107,6 +128,22 @@ mod tests {
             let again = BucketRow::decode(&bytes).ok().map(|row| row.encode().to_vec());
             assert_eq!(again.as_ref(), (1..8).contains(&flags).then_some(&bytes), "{flags}");
             assert!((0..bytes.len()).all(|length| BucketRow::decode(&bytes[..length]).is_err()));
+        }
+    }
+
+    #[test]
+    fn an_sla_follows_the_flags_and_must_be_in_range() {
+        let settings = BucketSettings::of_profile(Profile::Timestamp, Replication::new(3).unwrap());
+        let mut row = BucketRow::from(BucketEntry { settings, version: 7 });
+        row.policy.sla = Some(Sla::new(99.9, 300.0).unwrap());
+        let bytes = row.encode();
+        assert_eq!(bytes[LENGTH..], [8, 0, 0x0f, 0x3e, 0x58, 0, 0x04, 0x93, 0xe0]);
+        assert_eq!((BucketRow::decode(&bytes), row.format()), (Ok(row), Format(3)));
+        assert!((0..bytes.len()).all(|length| BucketRow::decode(&bytes[..length]).is_err()));
+        for (at, byte) in [(LENGTH, LOCAL_QUORUM), (LENGTH + 1, 1), (LENGTH + 5, 0xff)] {
+            let mut changed = bytes.to_vec();
+            changed[at] = byte;
+            assert!(BucketRow::decode(&changed).is_err(), "byte {at}");
         }
     }
 }

@@ -5,12 +5,13 @@
 //! under, so a coordinator with outdated settings notices.
 
 mod removals;
+mod slas;
 
 use alloc::collections::BTreeMap;
 
 use dynamo_types::group_digests::{GroupDigests, is_in_groups};
 use dynamo_types::{
-    Bucket, BucketPolicy, BucketSettings, Profile, Quorum, QuorumError, Replication,
+    Bucket, BucketPolicy, BucketSettings, Profile, Quorum, QuorumError, Replication, Sla,
 };
 use thiserror::Error;
 
@@ -19,12 +20,15 @@ use crate::bucket_entry::{BucketEntry, expiry_ms};
 use crate::bucket_row::BucketRow;
 
 pub use removals::TooManyRemovals;
+pub use slas::TooManySlas;
 
 /// The settings of all buckets of a cluster with N replicas.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct BucketTable {
     n: Replication,
     rows: BTreeMap<Bucket, BucketRow>,
+    /// The SLAs among the rows, so that a request finds them without a search of all buckets.
+    slas: BTreeMap<Bucket, Sla>,
     /// How many of the rows are removals.
     removals: usize,
     /// The table holds no removal up to this version.
@@ -71,6 +75,7 @@ impl BucketTable {
         Self {
             n,
             rows: BTreeMap::new(),
+            slas: BTreeMap::new(),
             removals: 0,
             forgotten_up_to: 0,
             greatest_version: 0,
@@ -134,7 +139,8 @@ impl BucketTable {
         self.set_with_policy(bucket, settings, self.row(bucket).policy).map(|row| row.entry)
     }
 
-    /// Like [`set`](Self::set), with a new policy. Returns the row to store and send.
+    /// Like [`set`](Self::set), with a new policy. Returns the row to store and send. Call
+    /// [`check_room_for_sla`](Self::check_room_for_sla) first if the policy has an SLA.
     ///
     /// # Errors
     /// See [`set`](Self::set).
@@ -223,6 +229,10 @@ impl BucketTable {
         let before = match row {
             Some(row) => self.rows.insert(bucket.clone(), row),
             None => self.rows.remove(bucket),
+        };
+        match row.and_then(|row| row.policy.sla) {
+            Some(sla) => self.slas.insert(bucket.clone(), sla),
+            None => self.slas.remove(bucket),
         };
         let removals = |row: Option<BucketRow>| usize::from(row.is_some_and(|row| row.is_removal));
         self.removals = self.removals + removals(row) - removals(before);

@@ -50,7 +50,7 @@ pub mod wanted_layout;
 pub use bucket_digests::BUCKET_GROUPS;
 pub use bucket_entry::{BucketEntry, DecodeBucketEntryError};
 pub use bucket_row::BucketRow;
-pub use bucket_table::{BucketTable, BucketTableError, TooManyRemovals};
+pub use bucket_table::{BucketTable, BucketTableError, TooManyRemovals, TooManySlas};
 pub use cluster_change::{
     ChangeError, ClusterState, PlannedChange, counted_on, find_member, plan_change,
 };
@@ -75,5 +75,5 @@ pub use dynamo_types::{
     Bucket, BucketError, BucketPolicy, BucketSettings, Bytes, ClusterId, Degraded, Durability,
     Format, Instant, Key, KeyError, NodeId, Now, ObjectName, ParseIdError, PartitionCount,
     PartitionCountError, PartitionId, Position, Profile, Quorum, QuorumError, QuorumScope,
-    Reconciliation, Replication, ReplicationError, WallTime,
+    Reconciliation, Replication, ReplicationError, Sla, WallTime,
 };

@@ -9,9 +9,9 @@ use std::time::Duration;
 use axum::Extension;
 use axum::body::Body;
 use axum::extract::State;
-use dynamo_json::{SizeBody, fields};
+use dynamo_json::{SizeBody, SlaBody, fields};
 use dynamo_messages::{Reply, Request as StoreRequest, RequestExtras};
-use dynamo_types::{Bucket, BucketPolicy, BucketSettings, Quorum, QuorumScope};
+use dynamo_types::{Bucket, BucketPolicy, BucketSettings, Quorum, QuorumScope, Sla};
 use http::{Request, Response, Uri};
 use serde::{Deserialize, Serialize};
 use utoipa::openapi::{RefOr, Schema};
@@ -100,7 +100,7 @@ fn optional_size() -> RefOr<Schema> {
     size
 }
 
-/// The body of a change. Missing fields take the defaults of the profile.
+/// The body of a change. Missing fields take the defaults of the profile, except `sla`.
 #[derive(Deserialize, ToSchema)]
 #[schema(as = NewBucketSettings)]
 #[serde(deny_unknown_fields, expecting = "an object with bucket settings")]
@@ -129,6 +129,10 @@ struct ChangeBody {
     #[serde(default, deserialize_with = "fields::degraded")]
     #[schema(value_type = Option<fields::DegradedName>)]
     degraded: Option<String>,
+    /// Without this field the bucket keeps its SLA; null removes it.
+    #[serde(default, deserialize_with = "SlaChange::given")]
+    #[schema(value_type = Option<SlaBody>)]
+    sla: SlaChange,
     // A client may send back the body of an answer, which also has the fields below.
     #[serde(default, deserialize_with = "fields::bucket")]
     #[schema(read_only)]
@@ -146,6 +150,20 @@ struct ChangeBody {
     #[serde(rename = "warning")]
     #[schema(value_type = Option<Value>)]
     _warning: Option<serde::de::IgnoredAny>,
+}
+
+/// An SLA is the goal of the other settings, and programs that know nothing of it must not drop it.
+#[derive(Default)]
+enum SlaChange {
+    #[default]
+    Keep,
+    Set(Option<Sla>),
+}
+
+impl SlaChange {
+    fn given<'de, D: serde::Deserializer<'de>>(json: D) -> Result<Self, D::Error> {
+        Ok(Self::Set(Option::<SlaBody>::deserialize(json)?.map(|sla| sla.0)))
+    }
 }
 
 impl ChangeBody {
@@ -201,7 +219,12 @@ pub(crate) async fn put(
     let bucket = target::bucket(request.uri().path(), "/v1/buckets/")?;
     Query::parse(request.uri().query())?.finish()?;
     let bytes = body::receive(&state, request, SETTINGS_BYTES_MAX).await?;
-    let (settings, policy) = parse_settings(&bytes, &bucket, &state.facts)
+    let (current, extras) =
+        state.ask(StoreRequest::GetBucket { bucket: bucket.clone() }).await?.into_parts();
+    if !matches!(current, Reply::Bucket { .. }) {
+        return Err(unexpected(current));
+    }
+    let (settings, policy) = parse_settings(&bytes, &bucket, extras.policy(0).sla, &state.facts)
         .map_err(|detail| Problem::new(ProblemKind::InvalidSettings, detail))?;
     let mut warning = None;
     if policy.quorum == QuorumScope::Local {
@@ -219,6 +242,7 @@ pub(crate) async fn put(
 fn parse_settings(
     bytes: &[u8],
     bucket: &Bucket,
+    current_sla: Option<Sla>,
     facts: &HttpFacts,
 ) -> Result<(BucketSettings, BucketPolicy), String> {
     let body: ChangeBody = body::parse_json(bytes)?;
@@ -239,7 +263,12 @@ fn parse_settings(
     }
     settings.expiry = body.expiry_ms.map(Duration::from_millis);
     let (quorum, degraded) = (body.quorum.as_deref(), body.degraded.as_deref());
-    Ok((settings, fields::policy(BucketPolicy::default_for(bucket), quorum, degraded)?))
+    let policy = fields::policy(BucketPolicy::default_for(bucket), quorum, degraded)?;
+    let sla = match body.sla {
+        SlaChange::Keep => current_sla,
+        SlaChange::Set(sla) => sla,
+    };
+    Ok((settings, policy.with_sla(sla)))
 }
 
 fn bucket_response(
@@ -316,17 +345,32 @@ mod tests {
     #[test]
     fn omitted_settings_take_the_profiles_defaults() {
         let (settings, _) =
-            parse_settings(br#"{"profile":"read-engine"}"#, &bucket(), &facts()).unwrap();
+            parse_settings(br#"{"profile":"read-engine"}"#, &bucket(), None, &facts()).unwrap();
         assert_eq!((settings.r, settings.w), (1, 3));
         let (settings, _) = parse_settings(
             br#"{"w":1.0,"expiry_ms":5,"durability":"buffered"}"#,
             &bucket(),
+            None,
             &facts(),
         )
         .unwrap();
         assert_eq!((settings.profile, settings.r, settings.w), (Profile::BusinessLogic, 2, 1));
         assert_eq!(settings.expiry, Some(Duration::from_millis(5)));
         assert_eq!(settings.durability, Durability::Buffered);
+    }
+
+    #[test]
+    fn an_sla_stays_until_a_body_changes_or_removes_it() {
+        let current = Sla::new(99.0, 5.0).ok();
+        for (body, expected) in [
+            (r#"{"profile":"timestamp"}"#, current),
+            (r#"{"sla":null}"#, None),
+            (r#"{"sla":{"percentile":99.9,"within_ms":0.5}}"#, Sla::new(99.9, 0.5).ok()),
+        ] {
+            let (_, policy) =
+                parse_settings(body.as_bytes(), &bucket(), current, &facts()).unwrap();
+            assert_eq!(policy.sla, expected, "{body}");
+        }
     }
 
     #[test]
@@ -354,9 +398,15 @@ mod tests {
             (r#"{"quorum":"strict"}"#, "no quorum `strict`; use one of any, local"),
             (r#"{"degraded":true}"#, "`degraded` must be one of refuse, serve"),
             (r#"{"expiry_ms":0}"#, "expiry_ms must be at least 1, or null"),
+            (r#"{"sla":300}"#, "`sla` must be an object such as"),
+            (r#"{"sla":{"percentile":99}}"#, "`sla` needs a number as `within_ms`"),
+            (r#"{"sla":{"percentile":"99","within_ms":1}}"#, "needs a number as `percentile`"),
+            (r#"{"sla":{"percentile":99,"within":1}}"#, "`sla` has no field `within`"),
+            (r#"{"sla":{"percentile":100,"within_ms":1}}"#, "from 0.0001 to 99.9999"),
+            (r#"{"sla":{"percentile":99,"within_ms":0}}"#, "from 0.001 to 3600000 ms"),
             (r#"{"r":1} x"#, "trailing characters"),
         ] {
-            let refused = parse_settings(body.as_bytes(), &bucket(), &facts()).unwrap_err();
+            let refused = parse_settings(body.as_bytes(), &bucket(), None, &facts()).unwrap_err();
             assert!(refused.contains(expected), "{body}: {refused}");
         }
     }

@@ -8,7 +8,7 @@ use dynamo_types::{Bucket, BucketPolicy, BucketSettings, QuorumScope};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use crate::fields;
+use crate::{SlaBody, fields};
 
 /// A bucket with its settings.
 #[derive(Debug, Serialize, ToSchema)]
@@ -28,6 +28,7 @@ pub struct BucketBody<'a> {
     quorum: &'static str,
     #[schema(value_type = fields::DegradedName)]
     degraded: &'static str,
+    sla: Option<SlaBody>,
     version: u64,
 }
 
@@ -49,6 +50,7 @@ impl<'a> BucketBody<'a> {
             expiry_ms: expiry_ms(settings),
             quorum: policy.quorum.name(),
             degraded: policy.degraded.name(),
+            sla: policy.sla.map(SlaBody),
             version,
         }
     }
@@ -90,6 +92,8 @@ pub struct SettingsBody {
     #[serde(default, deserialize_with = "fields::degraded")]
     #[serde(skip_serializing_if = "Option::is_none")]
     degraded: Option<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    sla: Option<SlaBody>,
 }
 
 impl SettingsBody {
@@ -105,6 +109,7 @@ impl SettingsBody {
             expiry_ms: expiry_ms(settings),
             quorum: named(policy.quorum.name()),
             degraded: named(policy.degraded.name()),
+            sla: policy.sla.map(SlaBody),
         }
     }
 
@@ -119,7 +124,8 @@ impl SettingsBody {
             expiry: self.expiry_ms.map(Duration::from_millis),
         };
         let (quorum, degraded) = (self.quorum.as_deref(), self.degraded.as_deref());
-        Ok((settings, fields::policy(BucketPolicy::default(), quorum, degraded)?))
+        let policy = fields::policy(BucketPolicy::default(), quorum, degraded)?;
+        Ok((settings, policy.with_sla(self.sla.map(|sla| sla.0))))
     }
 }
 

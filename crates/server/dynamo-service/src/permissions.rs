@@ -48,6 +48,7 @@ operations! {
     Admin "DeleteKeys": Request::DeleteKeys { .. },
     Admin "RemoveBucket": Request::RemoveBucket { .. },
     Monitor "Overview": Request::Overview,
+    Monitor "Measurements": Request::Measurements { .. },
     Read "Cluster": Request::Cluster,
     Read "Ring": Request::Ring,
     Read "Transfers": Request::Transfers,

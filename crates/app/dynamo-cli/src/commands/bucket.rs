@@ -6,7 +6,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::bail;
-use dynamo_client::{BucketDetails, BucketPolicy, BucketSettings, Client, SettingsError};
+use dynamo_client::{BucketDetails, BucketPolicy, BucketSettings, Client, SettingsError, Sla};
 use dynamo_json::BucketBody;
 
 use crate::arguments::{BucketCommand, BucketSetArguments};
@@ -42,6 +42,9 @@ async fn set(client: &Client, arguments: BucketSetArguments) -> anyhow::Result<B
         expiry_seconds,
         quorum,
         degraded,
+        sla_percentile,
+        sla_within_ms,
+        no_sla,
     } = arguments;
     let (current, cluster) = (client.bucket_details(&bucket).await?, client.cluster().await?);
     let (before, mut policy) = match profile {
@@ -53,6 +56,8 @@ async fn set(client: &Client, arguments: BucketSetArguments) -> anyhow::Result<B
     };
     policy.quorum = quorum.unwrap_or(policy.quorum);
     policy.degraded = degraded.unwrap_or(policy.degraded);
+    policy.sla =
+        changed_sla(current.policy.sla.filter(|_| !no_sla), sla_percentile, sla_within_ms)?;
     let settings = BucketSettings {
         profile: before.profile,
         reconciliation: reconciliation.unwrap_or(before.reconciliation),
@@ -73,6 +78,21 @@ async fn set(client: &Client, arguments: BucketSetArguments) -> anyhow::Result<B
         output::note(&format!("warning: {warning}"));
     }
     Ok(stored)
+}
+
+/// A number that is left out stays as it is.
+fn changed_sla(
+    current: Option<Sla>,
+    percentile: Option<f64>,
+    within_ms: Option<f64>,
+) -> anyhow::Result<Option<Sla>> {
+    match (percentile.or(current.map(Sla::percentile)), within_ms.or(current.map(Sla::within_ms))) {
+        (Some(percentile), Some(within_ms)) => Ok(Some(Sla::new(percentile, within_ms)?)),
+        (None, None) => Ok(None),
+        (Some(_), None) | (None, Some(_)) => {
+            bail!("the bucket has no SLA yet; give both --sla-percentile and --sla-within-ms")
+        }
+    }
 }
 
 /// Gives a bucket the settings of an export or a backup, and says what changes.
@@ -118,8 +138,8 @@ fn print(buckets: &[BucketDetails], as_json: bool) -> anyhow::Result<()> {
         }
         return Ok(());
     }
-    let rows: Vec<Vec<String>> = buckets.iter().map(row).collect();
-    let head = [
+    let mut rows: Vec<Vec<String>> = buckets.iter().map(row).collect();
+    let mut head = vec![
         "bucket",
         "profile",
         "reconciliation",
@@ -131,6 +151,12 @@ fn print(buckets: &[BucketDetails], as_json: bool) -> anyhow::Result<()> {
         "degraded",
         "version",
     ];
+    if buckets.iter().any(|info| info.policy.sla.is_some()) {
+        head.push("sla");
+        for (row, info) in rows.iter_mut().zip(buckets) {
+            row.push(info.policy.sla.map_or_else(|| "none".to_owned(), |sla| sla.to_string()));
+        }
+    }
     output::table(&head, &rows)?;
     Ok(())
 }

@@ -308,6 +308,7 @@ impl Store {
                 }
             },
             Request::Revoke { .. } | Request::Revocations => panic!("real nodes serve revocations"),
+            Request::Measurements { .. } => panic!("real nodes measure buckets"),
             Request::BucketSizes { .. } | Request::DeleteKeys { .. } | Request::ListFrom { .. } => {
                 panic!("real nodes serve the tests of whole buckets")
             }

@@ -94,6 +94,18 @@ impl Client {
         self.change_settings(Request::RemoveBucket { bucket: bucket.clone() }).await.map(drop)
     }
 
+    /// Returns what all members have measured of a bucket: the JSON document of
+    /// `GET /v1/buckets/{bucket}/measurements`. It lists no node unless the bucket has an SLA.
+    ///
+    /// # Errors
+    /// See [`DescribeError`].
+    pub async fn measurements(&self, bucket: &Bucket) -> Result<String, DescribeError> {
+        match self.describe(Request::Measurements { bucket: bucket.clone() }, None).await? {
+            Reply::Measurements(json) => Ok(json),
+            _ => Err(DescribeError::Unexpected),
+        }
+    }
+
     async fn change_settings(&self, request: Request) -> Result<BucketDetails, SettingsError> {
         // This request cannot tell the node how long to try. Half the timeout lets the node report
         // its own failure, and leaves time for a second attempt.

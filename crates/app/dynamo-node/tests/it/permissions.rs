@@ -155,6 +155,7 @@ fn samples() -> Vec<Request> {
         Request::DeleteKeys { bucket: bucket(), after: None, options },
         Request::RemoveBucket { bucket: bucket() },
         Request::Overview,
+        Request::Measurements { bucket: bucket() },
         Request::Cluster,
         Request::Ring,
         Request::Transfers,

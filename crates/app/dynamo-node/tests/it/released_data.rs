@@ -138,6 +138,7 @@ fn assert_holds(cluster: &Cluster, number: usize, release: &Release, objects: &[
         bucket.remove("limits");
         assert_eq!(bucket.remove("quorum"), Some(json!("any")));
         assert_eq!(bucket.remove("degraded"), Some(json!("refuse")));
+        assert_eq!(bucket.remove("sla"), Some(json!(null)));
     }
     assert_eq!(found, json!(settings), "node {number}");
 }

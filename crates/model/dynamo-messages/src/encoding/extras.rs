@@ -6,7 +6,7 @@ use core::time::Duration;
 
 use bytes::Bytes;
 use dynamo_datatypes::Kind;
-use dynamo_types::{BucketPolicy, Degraded, Expiry, QuorumMet, QuorumScope, WallTime};
+use dynamo_types::{BucketPolicy, Degraded, Expiry, QuorumMet, QuorumScope, Sla, WallTime};
 use dynamo_versioning::Dot;
 use rkyv::Archived;
 
@@ -33,8 +33,24 @@ structures! {
 }
 
 codec! {
-    BucketPolicy for Self { quorum: QuorumScope, degraded: Degraded, }
-    Self { quorum, degraded, .. } => Self::default().with_quorum(quorum).with_degraded(degraded)
+    BucketPolicy for Self { quorum: QuorumScope, degraded: Degraded, sla: Option<Sla>, }
+    Self { quorum, degraded, sla, .. } =>
+        Self::default().with_quorum(quorum).with_degraded(degraded).with_sla(sla)
+}
+
+impl Codec for Sla {
+    type Value = Self;
+    type Flat = (u32, u32);
+
+    fn write(sla: &Self) -> Self::Flat {
+        (sla.millionths(), sla.microseconds())
+    }
+
+    fn read(sla: &Archived<Self::Flat>, field: Field<'_>) -> Read<Self> {
+        let (millionths, microseconds) = sla.unpack();
+        Self::of_integers(millionths.to_native(), microseconds.to_native())
+            .map_err(|why| field.broken(&why))
+    }
 }
 
 impl Codec for Expiry {

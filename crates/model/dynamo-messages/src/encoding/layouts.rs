@@ -97,6 +97,7 @@ messages! {
         47 "ask figures" => AskFigures { round: u64 },
         // Figures and the overview are JSON, so a release can add a figure without a new format.
         48 "figures" => Figures { round: u64, json: Text<FIGURES_BYTES_MAX> },
+        49 "ask measurements" => AskMeasurements { round: u64, bucket: Bucket },
         58 "forward update" => ForwardUpdate {
             operation: OperationId,
             remaining_ms: u32,
@@ -269,6 +270,7 @@ messages! {
         85 "delete keys" => DeleteKeys { bucket: Bucket, after: Option<Key>, options: Options },
         91 "remove bucket" => RemoveBucket { bucket: Bucket },
         92 "renew" => Renew { name: ObjectName, expiry: Expiry, options: Options },
+        96 "measurements" => Measurements { bucket: Bucket },
         110 "revoke" => Revoke { key: KeyDigest, holder: Text<HOLDER_BYTES_MAX> },
         111 "revocations" => Revocations,
     } else |head| {
@@ -325,6 +327,7 @@ messages! {
         148 "keys deleted" => KeysDeleted { deleted: u32, next: Option<Key> },
         149 "renewed" => Renewed { version: Dot, expires_at: Option<WallTime>, receipt: Receipt },
         151 "not renewed" => NotRenewed { values: u32 },
+        154 "measurements" => Measurements(json: Text<OVERVIEW_BYTES_MAX>),
         170 "revoked" => Revoked {
             revocation: Revocation,
             unconfirmed: List<Text<NAME_BYTES_MAX>, MEMBERS_MAX>,

@@ -1,4 +1,4 @@
-//! Samples of the messages with extras, and of those that remove bucket settings.
+//! Samples of the messages with extras, and of those that remove settings or carry measurements.
 
 use std::time::Duration;
 
@@ -8,7 +8,8 @@ use dynamo_types::*;
 use crate::samples::{mutation, name, settings};
 
 fn policy() -> BucketPolicy {
-    BucketPolicy::default().with_quorum(QuorumScope::Local)
+    let sla = Sla::new(99.9, 300.0).unwrap();
+    BucketPolicy::default().with_quorum(QuorumScope::Local).with_sla(Some(sla))
 }
 
 fn expiring(expiry: Expiry) -> RequestExtras {
@@ -32,6 +33,7 @@ pub(crate) fn peer() -> Vec<(&'static str, PeerMessage)> {
         ),
         ("forward_reply_extended", PeerMessage::ForwardReply { operation, reply: stored() }),
         ("removals_forgotten", PeerMessage::RemovalsForgotten { up_to: 0x0506 }),
+        ("ask_measurements", PeerMessage::AskMeasurements { round: 17, bucket: name().bucket }),
     ]
 }
 
@@ -45,6 +47,7 @@ pub(crate) fn requests() -> Vec<(&'static str, Request)> {
         ("request_lasting_put", put(Expiry::Never)),
         ("request_put_bucket_policy", put_bucket.with(extras)),
         ("request_remove_bucket", Request::RemoveBucket { bucket: name().bucket }),
+        ("request_measurements", Request::Measurements { bucket: name().bucket }),
     ]
 }
 
@@ -61,6 +64,7 @@ pub(crate) fn replies() -> Vec<(&'static str, Reply)> {
         ("reply_stored_extended", stored()),
         ("reply_bucket_policy", bucket.with(policies)),
         ("reply_explanation_typed", Reply::Explanation(explanation).with(typed)),
+        ("reply_measurements", Reply::Measurements(r#"{"nodes":[]}"#.into())),
     ]
 }
 

@@ -124,6 +124,10 @@ impl Buckets<'_> {
         policy: Option<BucketPolicy>,
     ) -> Result<BucketRow, Failure> {
         let policy = policy.unwrap_or(self.state.policy(bucket));
+        if policy.sla.is_some() {
+            let room = self.state.table.check_room_for_sla(bucket);
+            room.map_err(|error| invalid(Invalid::Settings, error.to_string()))?;
+        }
         let set = self.state.table.set_with_policy(bucket, settings, policy);
         set.map_err(|error| invalid(Invalid::Settings, error.to_string()))
     }

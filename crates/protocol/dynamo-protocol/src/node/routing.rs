@@ -128,6 +128,9 @@ impl Node {
             Request::Overview => {
                 return Err(invalid(Invalid::Unsupported, "this node gives no overview".into()));
             }
+            Request::Measurements { .. } => {
+                return Err(invalid(Invalid::Unsupported, "this node surveys no members".into()));
+            }
             Request::PlanChange { changes } => return self.planner()?.plan(&changes).map(Some),
             Request::CommitChange { changes, plan } => {
                 self.commit(client, self.planner()?.checked_plan(&changes, plan)?)?;
@@ -283,7 +286,9 @@ impl Node {
                     .progress_received(from, partition, register, &exchanged, &compared);
             }
             // The shell handles these, unless their sender is no member.
-            PeerMessage::AskFigures { .. } | PeerMessage::Figures { .. } => {
+            PeerMessage::AskFigures { .. }
+            | PeerMessage::AskMeasurements { .. }
+            | PeerMessage::Figures { .. } => {
                 self.base.counters.messages_refused += 1;
             }
             PeerMessage::AskClock { asked_at, wall } => {

@@ -47,6 +47,7 @@ fn settings_text(settings: &BucketSettings, policy: Option<BucketPolicy>) -> Str
     parts.extend(expiry.map(|expiry| format!("expiry {} ms", expiry.as_millis())));
     parts.extend(policy.map(|policy| format!("quorum {}", policy.quorum.name())));
     parts.extend(policy.map(|policy| format!("degraded {}", policy.degraded.name())));
+    parts.extend(policy.and_then(|policy| policy.sla).map(|sla| format!("SLA {sla}")));
     parts.join(", ")
 }
 
