@@ -13,6 +13,9 @@ pub(crate) struct PieceTally {
 impl PieceTally {
     /// Counts a piece, duplicates once. Returns whether all pieces have arrived.
     pub(crate) fn count(&mut self, at: PiecePlace) -> bool {
+        if at == PiecePlace::ONLY {
+            return true;
+        }
         self.seen.insert(at.place());
         self.seen.len() >= usize::from(at.of())
     }

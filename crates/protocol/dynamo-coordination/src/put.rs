@@ -31,6 +31,7 @@
 mod local;
 mod zones;
 
+use alloc::borrow::Cow;
 use alloc::collections::{BTreeSet, VecDeque};
 use alloc::vec::Vec;
 
@@ -441,11 +442,14 @@ impl PutAcknowledgements {
 
     /// The copies that count in a set: those of its members, and those on nodes of the other set
     /// that count for members without a fallback.
-    fn counted_in(&self, set: &ReplicaSet, copies: &[Copy]) -> Vec<Copy> {
-        let (mut counted, others): (Vec<Copy>, Vec<Copy>) =
-            copies.iter().partition(|copy| set.contains(copy.placement.member));
-        if self.strict || others.is_empty() {
-            return counted;
+    fn counted_in<'a>(&self, set: &ReplicaSet, copies: &'a [Copy]) -> Cow<'a, [Copy]> {
+        let is_of_member = |copy: &&Copy| set.contains(copy.placement.member);
+        if copies.iter().all(|copy| is_of_member(&copy)) {
+            return Cow::Borrowed(copies);
+        }
+        let (mut counted, others): (Vec<Copy>, Vec<Copy>) = copies.iter().partition(is_of_member);
+        if self.strict {
+            return Cow::Owned(counted);
         }
         let has_one = |node: NodeId| counted.iter().any(|copy| copy.placement.member == node);
         let without: Vec<NodeId> = set
@@ -457,7 +461,7 @@ impl PutAcknowledgements {
             let placement = Placement { member, holder: copy.placement.holder };
             Copy { placement, ..copy }
         }));
-        counted
+        Cow::Owned(counted)
     }
 
     /// The copies to name in a receipt: those of the set with the fewest copies on its own members,
@@ -465,10 +469,9 @@ impl PutAcknowledgements {
     fn copies_of_weakest_set(&self) -> Vec<Copy> {
         let copies = self.copies(false);
         let of_sets = self.sets.iter().map(|set| self.counted_in(set, &copies));
-        let of_sets: Vec<Vec<Copy>> = of_sets.collect();
-        let fewest = of_sets.iter().map(Vec::len).min().unwrap_or(0);
-        let own = |of: &Vec<Copy>| of.iter().filter(|copy| !copy.placement.is_hint()).count();
-        let mut weakest = of_sets.into_iter().min_by_key(own).unwrap_or_default();
+        let fewest = of_sets.clone().map(|counted| counted.len()).min().unwrap_or(0);
+        let own = |of: &[Copy]| of.iter().filter(|copy| !copy.placement.is_hint()).count();
+        let mut weakest = of_sets.min_by_key(|of| own(of)).unwrap_or_default().into_owned();
         weakest.sort_by_key(|copy| copy.placement.is_hint());
         weakest.truncate(fewest);
         weakest

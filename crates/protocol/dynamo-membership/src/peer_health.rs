@@ -212,12 +212,17 @@ impl PeerHealth {
     /// nodes keep their order, so pass them in order of preference.
     #[must_use]
     pub fn rank(&self, nodes: &[NodeId], now: Instant) -> Vec<NodeId> {
-        let assumed = self.assumed(now);
         let mut ranked = nodes.to_vec();
-        ranked.sort_by_cached_key(|node| {
+        self.rank_in_place(&mut ranked, now);
+        ranked
+    }
+
+    /// Like [`rank`](Self::rank), without an allocation for the few nodes of a replica set.
+    pub fn rank_in_place(&self, nodes: &mut [NodeId], now: Instant) {
+        let assumed = self.assumed(now);
+        nodes.sort_by_key(|node| {
             (!self.is_healthy(*node, now), self.score_against(*node, now, assumed))
         });
-        ranked
     }
 
     /// A peer without a recent average counts as the best one, so that it is tried again. A peer in

@@ -3,11 +3,13 @@
 
 use alloc::vec;
 use alloc::vec::Vec;
+use core::time::Duration;
 
 use bytes::Bytes;
 use dynamo_types::{ActorId, RequestId};
-use dynamo_versioning::{BodyDigest, Content, DotSet, Hlc, Sibling};
+use dynamo_versioning::{BodyDigest, Content, Dot, DotSet, Hlc, Sibling};
 
+use super::values::{FAR_VALUES_DELAY, NEAR_INLINE_VALUE_BYTES};
 use super::*;
 
 const A: NodeId = NodeId(1);
@@ -80,7 +82,7 @@ fn the_best_r_are_asked_and_the_first_for_everything() {
         asked,
         [
             GetEffect::Ask { node: A, value_bytes_max: u32::MAX },
-            GetEffect::Ask { node: B, value_bytes_max: INLINE_VALUE_BYTES },
+            GetEffect::Ask { node: B, value_bytes_max: NEAR_INLINE_VALUE_BYTES },
         ]
     );
 }
@@ -561,6 +563,28 @@ fn hints_never_make_up_for_an_ignored_check() {
 fn dots_of(record: &Record) -> ReadOutcome {
     let record = record.clone().without_values();
     ReadOutcome::Piece { record, without_values: true, at: PiecePlace::ONLY }
+}
+
+#[test]
+fn one_value_and_equal_dots_are_an_answer_in_either_order() {
+    let held = record(&[1], b"long");
+    for order in [[A, B], [B, A]] {
+        let mut get = get(2);
+        effects(&mut get);
+        let outcome = |node| if node == A { whole(held.clone()) } else { dots_of(&held) };
+        let told = order.map(|node| answer(&mut get, node, outcome(node))).concat();
+        assert_eq!(told, [GetEffect::Answer { record: held.clone(), fastest: order[0] }]);
+        assert!(get.is_done());
+    }
+}
+
+#[test]
+fn the_replica_in_place_of_the_first_sends_the_value_without_a_second_round() {
+    let (mut get, held) = (get(2), record(&[1], b"long"));
+    effects(&mut get);
+    answer(&mut get, B, dots_of(&held));
+    assert_eq!(lost(&mut get, A), [GetEffect::Ask { node: C, value_bytes_max: u32::MAX }]);
+    assert_eq!(answered(&answer(&mut get, C, whole(held.clone()))), Some(&held));
 }
 
 fn get_sparing_b_and_c() -> Get {

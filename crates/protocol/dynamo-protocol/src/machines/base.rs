@@ -13,7 +13,7 @@ use bytes::Bytes;
 use dynamo_membership::PeerHealth;
 use dynamo_messages::{Envelope, Failure, Invalid, OperationId, Options, PeerMessage, Reply};
 use dynamo_types::limits::TIMEOUT_MS_MAX;
-use dynamo_types::{Instant, NodeId, Now, ObjectName, Position};
+use dynamo_types::{Instant, NodeId, Now, Position};
 
 use crate::config::NodeConfig;
 use crate::counters::Counters;
@@ -112,11 +112,11 @@ impl Base {
     /// The reachable ones among these nodes, best first: this node, then those of its zone unless
     /// they are slow, then the fastest.
     pub(crate) fn ranked(&self, nodes: impl Iterator<Item = NodeId>) -> Vec<NodeId> {
-        let reachable: Vec<NodeId> = nodes.filter(|node| self.is_reachable(*node)).collect();
-        let (own, others): (Vec<NodeId>, Vec<NodeId>) =
-            reachable.into_iter().partition(|node| *node == self.here);
-        let ranked = self.health.rank(&others, self.now.monotonic);
-        own.into_iter().chain(ranked).collect()
+        let mut ranked: Vec<NodeId> = nodes.filter(|node| self.is_reachable(*node)).collect();
+        ranked.sort_by_key(|node| *node != self.here);
+        let own = usize::from(ranked.first() == Some(&self.here));
+        self.health.rank_in_place(&mut ranked[own..], self.now.monotonic);
+        ranked
     }
 
     pub(crate) fn deadline(&self, options: &Options) -> Result<Instant, Failure> {
@@ -229,8 +229,8 @@ impl Base {
 }
 
 /// The lane of a key's messages. All of them take the same one, so they arrive in order.
-pub(crate) fn lane_of(name: &ObjectName) -> Lane {
-    let low = Position::of_object(name).0 % u128::from(Lane::FOREGROUND);
+pub(crate) fn lane_of(position: Position) -> Lane {
+    let low = position.0 % u128::from(Lane::FOREGROUND);
     Lane::Foreground(u8::try_from(low).expect("a remainder below a u8"))
 }
 

@@ -11,6 +11,7 @@ mod scans;
 mod walks;
 mod writes;
 
+use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
 
 use dynamo_types::NodeId;
@@ -32,7 +33,7 @@ const PEER_READS_MAX: usize = 4096;
 
 #[derive(Debug, Default)]
 pub(crate) struct HolderState {
-    reads: BTreeMap<LoadId, PendingRead>,
+    reads: BTreeMap<LoadId, Box<PendingRead>>,
     walks: Walks,
 }
 
@@ -62,7 +63,7 @@ impl HolderState {
     }
 
     /// The read that waited for a load; `None` if the load is another machine's.
-    pub(crate) fn take_read(&mut self, load: LoadId) -> Option<PendingRead> {
+    pub(crate) fn take_read(&mut self, load: LoadId) -> Option<Box<PendingRead>> {
         self.reads.remove(&load)
     }
 

@@ -13,7 +13,7 @@
 //! | change of a bucket's settings | `settings` |
 //!
 //! `extras` checks the further options of any request, and `leeway` decides on local and degraded
-//! quorums. `operations` and `timers` keep the operations between two events.
+//! quorums. `operations` and `table` keep the operations between two events.
 //!
 //! Puts and gets form one machine because they call each other: a delete without a context begins a
 //! get, which mints the delete.
@@ -33,10 +33,10 @@ mod renewals;
 mod replication;
 mod settings;
 mod slow_disks;
-mod timers;
+mod table;
 mod updates;
 
-use alloc::collections::{BTreeMap, VecDeque};
+use alloc::collections::VecDeque;
 use alloc::string::String;
 
 use dynamo_coordination::hedge_budget::HedgeBudget;
@@ -57,10 +57,9 @@ use crate::machines::membership::MembershipState;
 use crate::machines::placement::{PlacementState, Preference};
 use crate::machines::time::TimeState;
 use crate::registers::Registers;
-use operations::Operation;
 use settings::{GATED_MAX, Gated};
 use slow_disks::SlowDisks;
-use timers::Timers;
+use table::OperationTable;
 
 pub(crate) use forwarding::Forwarded;
 pub(crate) use lists::ListPurpose;
@@ -68,8 +67,7 @@ pub(crate) use lists::ListPurpose;
 #[derive(Debug)]
 pub(crate) struct RequestsState {
     /// Bounded by `NodeConfig::requests_max`, and by the deadlines of those that outlive their reply.
-    operations: BTreeMap<OperationId, Operation>,
-    timers: Timers,
+    operations: OperationTable,
     /// Answers that carry a newer version of a bucket's settings than this node knows.
     gated: VecDeque<Gated>,
     context_key: ContextKey,
@@ -107,8 +105,7 @@ enum Origin {
 impl RequestsState {
     pub(crate) fn new(config: &NodeConfig) -> Self {
         Self {
-            operations: BTreeMap::new(),
-            timers: Timers::default(),
+            operations: OperationTable::default(),
             gated: VecDeque::new(),
             context_key: ContextKey::derive(&config.cluster_secret),
             read_latency: LatencyTracker::new(),
@@ -123,18 +120,16 @@ impl RequestsState {
     }
 
     pub(crate) fn poll_timeout(&self) -> Option<Instant> {
-        self.timers.next()
+        self.operations.next_timer().map(|(at, _)| at)
     }
 
-    /// The next operation whose timer has expired.
-    pub(crate) fn due(&mut self, now: Instant) -> Option<OperationId> {
-        self.timers.due(now)
+    /// The next operation whose timer has expired. [`Requests::operation_timeout`] clears the timer.
+    pub(crate) fn due(&self, now: Instant) -> Option<OperationId> {
+        self.operations.next_timer().filter(|(at, _)| *at <= now).map(|(_, id)| id)
     }
 
     pub(crate) fn check_invariants(&self) {
-        for operation in self.operations.keys() {
-            assert!(self.timers.contains(*operation), "operation {operation:?} has no timer");
-        }
+        self.operations.check_invariants();
         assert!(self.gated.len() <= GATED_MAX, "gated answers are bounded");
     }
 }
@@ -194,10 +189,10 @@ impl Requests<'_> {
 }
 
 /// Refuses a request, before any work, if fewer nodes can be reached than its quorum needs.
-fn enough(replicas: &[NodeId], needed: u8) -> Result<(), Failure> {
-    if replicas.len() >= usize::from(needed) {
+fn enough(reachable: usize, needed: u8) -> Result<(), Failure> {
+    if reachable >= usize::from(needed) {
         return Ok(());
     }
-    let reached = u8::try_from(replicas.len()).unwrap_or(u8::MAX);
+    let reached = u8::try_from(reachable).unwrap_or(u8::MAX);
     Err(Failure::NotEnoughReplicas { reached, needed })
 }

@@ -1,5 +1,6 @@
 //! Reads of this node's own rows, and collection checks.
 
+use alloc::boxed::Box;
 use alloc::vec;
 use alloc::vec::Vec;
 
@@ -8,7 +9,7 @@ use dynamo_messages::{
 };
 use dynamo_register::requests;
 use dynamo_types::planted::{PlantedBug, planted};
-use dynamo_types::{Format, Instant, NodeId, ObjectName, Position};
+use dynamo_types::{Format, Instant, NodeId, PartitionId, Position};
 use dynamo_versioning::{Record, StoredRecord};
 
 use super::{Asker, Holder, PEER_READS_MAX};
@@ -32,6 +33,8 @@ const CONFIRMED_QUICKLY_FROM: Format = Format(2);
 pub(crate) struct PendingRead {
     asker: Asker,
     question: ReplicaRead,
+    position: Position,
+    partition: PartitionId,
     deadline: Instant,
     /// The hints found so far, if this node reads as a fallback.
     hints: Option<FoundHints>,
@@ -54,37 +57,48 @@ pub(crate) struct OwnAnswer {
 }
 
 impl Holder<'_> {
-    /// Asks a replica, which may be this node, what it has of an object.
-    pub(crate) fn ask_replica(&mut self, to: NodeId, question: ReplicaRead) {
+    /// Asks a replica, which may be this node, what it has of the object at this position.
+    pub(crate) fn ask_replica(&mut self, to: NodeId, position: Position, question: ReplicaRead) {
         if to == self.base.here {
             // The read needs no deadline, because the operation that waits for it has one.
-            let (deadline, hints) = (Instant(u64::MAX), self.hints_to_look_for(&question.name));
-            self.load(PendingRead { asker: Asker::Here, question, deadline, hints });
+            self.load(self.pending_read(Asker::Here, position, question, Instant(u64::MAX)));
         } else {
-            self.base.send(to, lane_of(&question.name), PeerMessage::Read(question));
+            self.base.send(to, lane_of(position), PeerMessage::Read(question));
         }
+    }
+
+    fn pending_read(
+        &self,
+        asker: Asker,
+        position: Position,
+        question: ReplicaRead,
+        deadline: Instant,
+    ) -> Box<PendingRead> {
+        let partition = self.registers.partition_of(position);
+        let hints = self.hints_to_look_for(partition);
+        Box::new(PendingRead { asker, question, position, partition, deadline, hints })
     }
 
     /// The replicas for which this node may keep hints of a key. `None` if this node is itself a
     /// replica.
-    fn hints_to_look_for(&self, name: &ObjectName) -> Option<FoundHints> {
+    fn hints_to_look_for(&self, partition: PartitionId) -> Option<FoundHints> {
         if planted(PlantedBug::FormerMemberAnswers) {
             return None;
         }
-        let partition = self.registers.partition_of_object(name);
+        if self.registers.is_involved(partition, self.base.here) {
+            return None;
+        }
         let intended = self.registers.holders(partition);
-        let hints = FoundHints { intended, found: Record::new(), any: false };
-        let involved = self.registers.is_involved(partition, self.base.here);
-        (!involved).then_some(hints)
+        Some(FoundHints { intended, found: Record::new(), any: false })
     }
 
     pub(crate) fn replica_read_received(&mut self, from: NodeId, question: ReplicaRead) {
         if let Some(request) = question.known {
             self.base.replica.withdraw(&question.name, request);
         }
-        let hints = self.hints_to_look_for(&question.name);
+        let position = Position::of_object(&question.name);
         let deadline = self.base.deadline_in(question.remaining_ms);
-        let pending = PendingRead { asker: Asker::Peer(from), question, deadline, hints };
+        let pending = self.pending_read(Asker::Peer(from), position, question, deadline);
         if self.is_read_stale(&pending) {
             self.answer_read(pending, vec![ReadOutcome::Stale]);
         } else if self.state.reads.len() >= PEER_READS_MAX {
@@ -94,14 +108,14 @@ impl Holder<'_> {
         }
     }
 
-    fn load(&mut self, read: PendingRead) {
+    fn load(&mut self, read: Box<PendingRead>) {
         let load = self.base.replica.next_load();
+        let (position, name) = (read.position, &read.question.name);
         let (column, key) = match &read.hints {
-            None => (Column::Objects, rows::object_key(&read.question.name)),
+            None => (Column::Objects, rows::object_key_at(position, &name.bucket, &name.key)),
             Some(hints) => {
                 let intended = hints.intended.first().expect("a replica set is never empty");
-                let position = Position::of_object(&read.question.name);
-                (Column::Hints, rows::hint_key(*intended, position, &read.question.name))
+                (Column::Hints, rows::hint_key(*intended, position, name))
             }
         };
         self.state.reads.insert(load, read);
@@ -109,7 +123,7 @@ impl Holder<'_> {
     }
 
     /// A fallback has read one of the rows that may hold a hint of the key.
-    fn hint_loaded(&mut self, mut read: PendingRead, row: &LoadedRow) -> Option<OwnAnswer> {
+    fn hint_loaded(&mut self, mut read: Box<PendingRead>, row: &LoadedRow) -> Option<OwnAnswer> {
         let hints = read.hints.as_mut()?;
         match row {
             LoadedRow::Absent => {}
@@ -140,7 +154,11 @@ impl Holder<'_> {
     }
 
     /// Answers a read whose row has arrived. Returns the answer if this node has asked itself.
-    pub(crate) fn read_loaded(&mut self, read: PendingRead, row: LoadedRow) -> Option<OwnAnswer> {
+    pub(crate) fn read_loaded(
+        &mut self,
+        read: Box<PendingRead>,
+        row: LoadedRow,
+    ) -> Option<OwnAnswer> {
         if self.base.now.monotonic >= read.deadline {
             // The asker has given up, so nobody needs the answer.
             return None;
@@ -156,15 +174,13 @@ impl Holder<'_> {
             // A holder outside the read set answers like a fallback: only for the requests that it
             // remembers.
             LoadedRow::Absent | LoadedRow::Found(_)
-                if read.question.known.is_some() && !self.is_read_from(&read.question.name) =>
+                if read.question.known.is_some() && !self.is_read_from(read.partition) =>
             {
                 vec![ReadOutcome::NoHint]
             }
             // An incomplete copy cannot say what the key holds: it may lack the version that
             // replaced what it has (protocol rule 4).
-            LoadedRow::Absent | LoadedRow::Found(_)
-                if !self.is_complete_for(&read.question.name) =>
-            {
+            LoadedRow::Absent | LoadedRow::Found(_) if !self.is_complete_for(read.partition) => {
                 vec![ReadOutcome::Unsure]
             }
             LoadedRow::Absent => vec![ReadOutcome::Missing],
@@ -188,19 +204,17 @@ impl Holder<'_> {
         if planted(PlantedBug::FormerMemberAnswers) {
             return false;
         }
-        let own = self.registers.tag(self.registers.partition_of_object(&read.question.name));
+        let own = self.registers.tag(read.partition);
         read.question.register.is_some_and(|sent| requests::is_stale(own, sent))
     }
 
-    fn is_read_from(&self, name: &ObjectName) -> bool {
-        let partition = self.registers.partition_of_object(name);
+    fn is_read_from(&self, partition: PartitionId) -> bool {
         requests::is_read_from(self.registers.register(partition), self.base.here)
     }
 
     /// Whether this node can say that a version is missing: its copy is complete, and it remembers
     /// its promises for the partition.
-    fn is_complete_for(&self, name: &ObjectName) -> bool {
-        let partition = self.registers.partition_of_object(name);
+    fn is_complete_for(&self, partition: PartitionId) -> bool {
         let mut is_complete = self.base.replica.is_complete(partition)
             && self.registers.remembers_promises(partition);
         if planted(PlantedBug::FormerMemberAnswers) {
@@ -211,10 +225,10 @@ impl Holder<'_> {
 
     fn answer_read(
         &mut self,
-        read: PendingRead,
+        read: Box<PendingRead>,
         mut outcomes: Vec<ReadOutcome>,
     ) -> Option<OwnAnswer> {
-        let position = Position::of_object(&read.question.name);
+        let (position, lane) = (read.position, lane_of(read.position));
         let known: Option<KnownRequest> = read
             .question
             .known
@@ -232,20 +246,14 @@ impl Holder<'_> {
         let settings_version = self.buckets.get(&read.question.name.bucket).version;
         let queue = u32::try_from(self.state.reads.len()).unwrap_or(u32::MAX);
         if let (Asker::Peer(node), [ReadOutcome::Stale]) = (read.asker, outcomes.as_slice()) {
-            let partition = self.registers.partition_of(position);
-            self.base.send(
-                node,
-                lane_of(&read.question.name),
-                self.registers.announcement(partition),
-            );
+            self.base.send(node, lane, self.registers.announcement(read.partition));
         }
         let operation = read.question.operation;
         match read.asker {
             Asker::Here => Some(OwnAnswer { operation, outcomes, known }),
             Asker::Peer(node) => {
                 let header = ReplyHeader { operation, known, settings_version, queue };
-                let route = (node, lane_of(&read.question.name));
-                self.send_read_replies(route, header, outcomes, read.deadline);
+                self.send_read_replies((node, lane), header, outcomes, read.deadline);
                 None
             }
         }

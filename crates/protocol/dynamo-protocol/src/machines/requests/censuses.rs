@@ -1,5 +1,6 @@
 //! The sizes of all buckets: the coordinator asks every healthy member once, and adds the answers up.
 
+use alloc::boxed::Box;
 use alloc::collections::BTreeSet;
 use core::time::Duration;
 
@@ -60,7 +61,7 @@ impl Requests<'_> {
         }
         let (census, has_older_nodes) = (Census::new(self.registers.count()), !older.is_empty());
         let census = CensusOperation { client, census, awaited, needed, has_older_nodes, deadline };
-        self.drive_census(operation, census);
+        self.drive_census(operation, Box::new(census));
         Ok(())
     }
 
@@ -84,17 +85,17 @@ impl Requests<'_> {
     pub(super) fn census_lost_peer(
         &mut self,
         id: OperationId,
-        mut census: CensusOperation,
+        mut census: Box<CensusOperation>,
         node: NodeId,
     ) {
         census.awaited.remove(&node);
         self.drive_census(id, census);
     }
 
-    fn drive_census(&mut self, id: OperationId, census: CensusOperation) {
+    fn drive_census(&mut self, id: OperationId, census: Box<CensusOperation>) {
         if census.awaited.is_empty() {
             self.end(id);
-            self.finish_census(census);
+            self.finish_census(*census);
         } else {
             self.keep(id, Operation::Census(census));
         }

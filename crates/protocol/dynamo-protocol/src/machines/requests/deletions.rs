@@ -4,6 +4,7 @@
 //! on the bucket would be faster, but a coordinator that had not heard of it would acknowledge puts
 //! that nobody can see.
 
+use alloc::boxed::Box;
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 
@@ -95,7 +96,7 @@ impl Requests<'_> {
             stop_at: halfway,
             deadline,
         };
-        self.keep(id, Operation::Deletion(deletion));
+        self.keep(id, Operation::Deletion(Box::new(deletion)));
         self.begin_list(listing);
         Ok(())
     }
@@ -131,7 +132,7 @@ impl Requests<'_> {
         self.drive_deletion(id, deletion);
     }
 
-    fn drive_deletion(&mut self, id: OperationId, mut deletion: Deletion) {
+    fn drive_deletion(&mut self, id: OperationId, mut deletion: Box<Deletion>) {
         if deletion.failure.is_some() {
             deletion.waiting.clear();
         }
@@ -140,7 +141,7 @@ impl Requests<'_> {
         deletion.under_way += keys.len();
         if deletion.under_way == 0 {
             self.end(id);
-            return self.finish_deletion(deletion);
+            return self.finish_deletion(*deletion);
         }
         if let Some(last) = keys.last() {
             deletion.last_begun = Some(last.key.clone());

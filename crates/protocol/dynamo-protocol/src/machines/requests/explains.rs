@@ -1,9 +1,11 @@
 //! Coordinates explanations of what each replica has of an object. The coordinator need not be a
 //! replica.
 
+use alloc::boxed::Box;
+
 use dynamo_coordination::explain::{Explain, ExplainEffect, ExplainEvent, ExplainPlan};
 use dynamo_messages::{OperationId, Options, ReplicaRead, Reply, ReplyExtras};
-use dynamo_types::ObjectName;
+use dynamo_types::{ObjectName, Position};
 
 use super::operations::{ExplainOperation, Operation};
 use super::{Origin, Requests};
@@ -38,11 +40,11 @@ impl Requests<'_> {
         let plan = ExplainPlan { partition, replicas, others, verified_ms_ago, deadline };
         let machine = Explain::new(plan, self.base.now.monotonic);
         let id = self.base.new_operation();
-        self.drive_explain(id, ExplainOperation { machine, origin, name, deadline });
+        self.drive_explain(id, Box::new(ExplainOperation { machine, origin, name, deadline }));
     }
 
     /// Carries out an explanation's effects.
-    pub(super) fn drive_explain(&mut self, id: OperationId, mut explain: ExplainOperation) {
+    pub(super) fn drive_explain(&mut self, id: OperationId, mut explain: Box<ExplainOperation>) {
         while let Some(effect) = explain.machine.poll_effect() {
             match effect {
                 ExplainEffect::Ask { node } => {
@@ -54,7 +56,7 @@ impl Requests<'_> {
                         known: None,
                         remaining_ms: self.base.remaining_ms(explain.deadline),
                     };
-                    self.holder().ask_replica(node, question);
+                    self.holder().ask_replica(node, Position::of_object(&explain.name), question);
                 }
                 ExplainEffect::Explained(explanation) => {
                     let mut extras = ReplyExtras::default();
@@ -71,7 +73,7 @@ impl Requests<'_> {
     pub(super) fn explain_event(
         &mut self,
         id: OperationId,
-        mut explain: ExplainOperation,
+        mut explain: Box<ExplainOperation>,
         event: ExplainEvent,
     ) {
         explain.machine.handle(event);
@@ -79,6 +81,6 @@ impl Requests<'_> {
     }
 
     pub(super) fn is_explaining(&self, id: OperationId) -> bool {
-        matches!(self.state.operations.get(&id), Some(Operation::Explain(_)))
+        matches!(self.state.operations.get(id), Some(Operation::Explain(_)))
     }
 }

@@ -1,11 +1,12 @@
 //! Forwards puts and updates to the nodes that coordinate them.
 
+use alloc::boxed::Box;
 use alloc::vec::Vec;
 
 use dynamo_coordination::forward::{Forward, ForwardEffect, ForwardEvent, ForwardPlan};
 use dynamo_messages::{Failure, Mutation, OperationId, PeerMessage, Reply, RequestExtras, Update};
 use dynamo_types::planted::{PlantedBug, planted};
-use dynamo_types::{Instant, NodeId, ObjectName};
+use dynamo_types::{Instant, NodeId, ObjectName, Position};
 use dynamo_versioning::Content;
 
 use super::operations::{ForwardOperation, Operation};
@@ -95,12 +96,13 @@ impl Requests<'_> {
         let plan = ForwardPlan { candidates, hop_timeout, deadline, retry, needed };
         let machine = Forward::new(plan, self.base.now.monotonic);
         let id = self.base.new_operation();
-        self.drive_forward(id, ForwardOperation { machine, origin, request, extras, deadline });
+        let forward = ForwardOperation { machine, origin, request, extras, deadline };
+        self.drive_forward(id, Box::new(forward));
     }
 
     /// Carries out the effects of a forwarded put.
-    pub(super) fn drive_forward(&mut self, id: OperationId, mut forward: ForwardOperation) {
-        let ForwardOperation { origin, extras, deadline, .. } = forward;
+    pub(super) fn drive_forward(&mut self, id: OperationId, mut forward: Box<ForwardOperation>) {
+        let ForwardOperation { origin, extras, deadline, .. } = *forward;
         let mut here = None;
         while let Some(effect) = forward.machine.poll_effect() {
             match effect {
@@ -111,8 +113,8 @@ impl Requests<'_> {
                         here = Some(attempt);
                         continue;
                     }
-                    let (lane, remaining_ms) =
-                        (lane_of(attempt.name()), self.base.remaining_ms(deadline));
+                    let lane = lane_of(Position::of_object(attempt.name()));
+                    let remaining_ms = self.base.remaining_ms(deadline);
                     self.base.send(node, lane, attempt.into_message(id, remaining_ms, extras));
                 }
                 ForwardEffect::Reply(reply) => self.answer(origin, reply),

@@ -70,10 +70,19 @@ impl GetPurpose {
 #[derive(Debug, Clone)]
 pub(super) struct Query {
     pub(super) name: ObjectName,
+    pub(super) position: Position,
     pub(super) options: Options,
     /// Takes the place of the bucket's `quorum`.
     pub(super) scope: Option<QuorumScope>,
     pub(super) deadline: Instant,
+}
+
+impl PutIntent {
+    /// The get with which a delete, a renewal or an update begins.
+    pub(super) fn query(&self) -> Query {
+        let Self { position, options, scope, deadline, .. } = *self;
+        Query { name: self.name.clone(), position, options, scope, deadline }
+    }
 }
 
 impl GetOperation {
@@ -99,11 +108,9 @@ impl Requests<'_> {
         let origin = Origin::Client(client);
         match self.base.deadline(&options) {
             Ok(deadline) => {
-                self.begin_get(
-                    GetPurpose::Answer(origin),
-                    Query { name, options, scope, deadline },
-                    0,
-                );
+                let position = Position::of_object(&name);
+                let query = Query { name, position, options, scope, deadline };
+                self.begin_get(GetPurpose::Answer(origin), query, 0);
             }
             Err(failure) => self.fail(origin, failure),
         }
@@ -111,13 +118,12 @@ impl Requests<'_> {
 
     /// Asks the replicas. `resent` counts the get's earlier attempts under other configurations.
     pub(super) fn begin_get(&mut self, purpose: GetPurpose, query: Query, resent: u8) {
-        let Query { ref name, options, scope, mut deadline } = query;
+        let Query { ref name, position, options, scope, mut deadline } = query;
         let mut needed = match self.buckets.quorum(&name.bucket, &options) {
             Ok(quorum) => quorum.r(),
             Err(failure) => return self.get_failed(purpose, failure),
         };
-        let (partition, mut replicas) =
-            self.preference().reachable_replicas(Position::of_object(name));
+        let (partition, mut replicas) = self.preference().reachable_replicas(position);
         let leeway = self.leeway(name, &options, scope);
         let stand_in_delay = self.base.config.timing.stand_in_delay;
         let (mut fallbacks, mut degraded) = (Vec::new(), None);
@@ -138,14 +144,16 @@ impl Requests<'_> {
                 deadline = degrade_at + deadline.saturating_since(degrade_at) / 4;
             }
         }
-        let asked: Vec<NodeId> = replicas.iter().chain(&fallbacks).copied().collect();
-        if let Err(failure) = enough(&asked, leeway.fewest_nodes().unwrap_or(needed)) {
+        let reachable = replicas.len() + fallbacks.len();
+        if let Err(failure) = enough(reachable, leeway.fewest_nodes().unwrap_or(needed)) {
             return self.get_failed(purpose, failure);
         }
         self.base.counters.gets_coordinated += 1;
         self.state.hedges.read_started();
         let idle = self.state.operations.len() <= NEARLY_IDLE;
         let at_once = if idle { u8::try_from(replicas.len()).unwrap_or(needed) } else { needed };
+        let nodes = replicas.iter().chain(&fallbacks).copied();
+        let far = nodes.filter(|node| self.base.is_far(*node)).collect();
         let plan = GetPlan {
             replicas,
             fallbacks,
@@ -157,8 +165,7 @@ impl Requests<'_> {
             repair_wait: self.base.config.timing.read_repair_wait,
             values,
         };
-        let far = asked.into_iter().filter(|node| self.base.is_far(*node)).collect();
-        let get = GetOperation {
+        let get = Box::new(GetOperation {
             machine: Get::degrading(plan, far, degraded, self.base.now.monotonic),
             purpose: Some(purpose),
             query,
@@ -167,7 +174,7 @@ impl Requests<'_> {
             asked: BTreeMap::new(),
             register: self.registers.tag(partition),
             resent,
-        };
+        });
         let id = self.base.new_operation();
         self.drive_get(id, get);
     }
@@ -190,7 +197,7 @@ impl Requests<'_> {
     }
 
     /// Carries out a get's effects, and keeps the get while it has something to wait for.
-    pub(super) fn drive_get(&mut self, id: OperationId, mut get: GetOperation) {
+    pub(super) fn drive_get(&mut self, id: OperationId, mut get: Box<GetOperation>) {
         while let Some(effect) = get.machine.poll_effect() {
             match effect {
                 GetEffect::Ask { node, value_bytes_max } => {
@@ -277,7 +284,7 @@ impl Requests<'_> {
             known: get.purpose.as_ref().and_then(GetPurpose::request),
             remaining_ms: self.base.remaining_ms(get.query.deadline),
         };
-        self.holder().ask_replica(node, question);
+        self.holder().ask_replica(node, get.query.position, question);
     }
 
     /// Sends a collection check to a replica, which may be this node: it asks which of these
@@ -293,7 +300,7 @@ impl Requests<'_> {
             dots,
             remaining_ms: self.base.remaining_ms(get.query.deadline),
         };
-        self.base.send(node, lane_of(&get.query.name), PeerMessage::AskCollected(asked));
+        self.base.send(node, lane_of(get.query.position), PeerMessage::AskCollected(asked));
     }
 
     /// This node's own replica has ended a collection check.
@@ -372,8 +379,8 @@ impl Requests<'_> {
             return self.read_answered(operation, from, reply.outcome, reply.known);
         }
         let Some(bucket) = self.bucket_of(operation) else { return };
-        if reply.settings_version > self.buckets.get(&bucket).version {
-            let version = reply.settings_version;
+        if reply.settings_version > self.buckets.get(bucket).version {
+            let (bucket, version) = (bucket.clone(), reply.settings_version);
             return self.gate(from, operation, bucket, version, GatedReply::Read(reply));
         }
         self.base.health.queue_reported(from, reply.queue);
@@ -383,8 +390,8 @@ impl Requests<'_> {
     /// A node refused the read because it uses another partition configuration. If this node's
     /// configuration has not changed since, this node sends it to the other one, and asks again. If
     /// it has changed, the get begins again under the new one.
-    fn get_was_stale(&mut self, id: OperationId, mut get: GetOperation, from: NodeId) {
-        let partition = self.registers.partition_of_object(&get.query.name);
+    fn get_was_stale(&mut self, id: OperationId, mut get: Box<GetOperation>, from: NodeId) {
+        let partition = self.registers.partition_of(get.query.position);
         let is_same = self.was_stale(from, partition, get.register);
         let goes_on = get.resent < STALE_MAX && get.purpose.is_some();
         if goes_on && is_same && from != self.base.here {
@@ -446,9 +453,9 @@ impl Requests<'_> {
                 get.machine.handle(now, GetEvent::Answered { from, outcome });
                 self.drive_get(id, get);
             }
-            Some(Operation::RetryCheck { mut machine, intent }) => {
-                machine.answered(now, from, &outcome, known);
-                self.drive_retry_check(id, machine, intent);
+            Some(Operation::RetryCheck(mut check)) => {
+                check.machine.answered(now, from, &outcome, known);
+                self.drive_retry_check(id, check);
             }
             Some(Operation::Explain(explain)) => {
                 self.explain_event(id, explain, ExplainEvent::Answered { from, outcome });

@@ -1,5 +1,6 @@
 //! Listings: the coordinator asks the replicas for their keys, and the client gets one page.
 
+use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
@@ -105,7 +106,8 @@ impl Requests<'_> {
             deadline: listing.deadline,
         });
         let id = self.base.new_operation();
-        self.drive_list(id, ListOperation { machine, listing, questions: BTreeMap::new() });
+        let list = ListOperation { machine, listing, questions: BTreeMap::new() };
+        self.drive_list(id, Box::new(list));
     }
 
     /// Whether a node, which may be this one, takes the questions of `dynamo_messages::listing`.
@@ -114,7 +116,7 @@ impl Requests<'_> {
     }
 
     /// Carries out a listing's effects, and keeps the listing while it waits for answers.
-    pub(super) fn drive_list(&mut self, id: OperationId, mut list: ListOperation) {
+    pub(super) fn drive_list(&mut self, id: OperationId, mut list: Box<ListOperation>) {
         let outcome = loop {
             match list.machine.poll_effect() {
                 None => return self.keep(id, Operation::List(list)),
@@ -132,7 +134,6 @@ impl Requests<'_> {
             }
         };
         for operation in list.questions.into_keys().chain([id]) {
-            self.take(operation);
             self.end(operation);
         }
         match list.listing.purpose {
@@ -232,7 +233,7 @@ impl Requests<'_> {
         operation: OperationId,
         reply: impl FnOnce(&Question) -> BucketScanReply,
     ) {
-        let Some(&Operation::ListQuestion { list: id, .. }) = self.state.operations.get(&operation)
+        let Some(&Operation::ListQuestion { list: id, .. }) = self.state.operations.get(operation)
         else {
             return;
         };
@@ -240,7 +241,6 @@ impl Requests<'_> {
         if list.questions.get(&operation).is_some_and(|question| question.node == from)
             && let Some(question) = list.questions.remove(&operation)
         {
-            self.take(operation);
             self.end(operation);
             list.machine.answered(&question, reply(&question));
         }
@@ -250,7 +250,7 @@ impl Requests<'_> {
     pub(super) fn list_lost_peer(
         &mut self,
         id: OperationId,
-        mut list: ListOperation,
+        mut list: Box<ListOperation>,
         node: NodeId,
     ) {
         list.questions.retain(|_, question| question.node != node);

@@ -13,11 +13,11 @@ use dynamo_coordination::known_request::{KnownRequestCheck, KnownRequestEffect, 
 use dynamo_coordination::put::{Copy, Placement};
 use dynamo_messages::{Failure, Invalid, KnownRequest, OperationId, ReplicaRead, Reply};
 use dynamo_types::planted::{PlantedBug, planted};
-use dynamo_types::{Durability, Expiry, NodeId, Position, Reconciliation};
+use dynamo_types::{Durability, Expiry, NodeId, Reconciliation};
 use dynamo_versioning::{ClientContext, Hlc, Put, Record};
 
-use super::gets::{GetPurpose, Query};
-use super::operations::{Minting, Operation};
+use super::gets::GetPurpose;
+use super::operations::{Minting, Operation, RetryCheck};
 use super::puts::{PutIntent, RETRY_AFTER_MS};
 use super::updates::{unreadable, with_outcomes};
 use super::{Requests, enough};
@@ -33,8 +33,7 @@ impl Requests<'_> {
     /// reached them (protocol rule 7); with `asks_all`, every other healthy node too. They send
     /// large values only if the attempt is `known`.
     pub(super) fn check_known(&mut self, mut intent: PutIntent, known: Option<KnownRequest>) {
-        let (partition, members) =
-            self.preference().reachable_replicas(Position::of_object(&intent.name));
+        let (partition, members) = self.preference().reachable_replicas(intent.position);
         let n = self.registers.replication();
         // A sloppy quorum has at most N fallbacks. Ask them even if all members are reachable: a
         // member may have been down at the first attempt, or may have just died.
@@ -63,7 +62,7 @@ impl Requests<'_> {
                 known: Some(intent.request),
                 remaining_ms: self.base.remaining_ms(intent.deadline),
             };
-            self.holder().ask_replica(*node, question);
+            self.holder().ask_replica(*node, intent.position, question);
         }
         let plan = KnownRequestPlan {
             members,
@@ -77,9 +76,9 @@ impl Requests<'_> {
         // forwarding node waits for it, and more than a round trip between sites takes.
         let fewest = self.leeway(&intent.name, &intent.options, intent.scope).fewest_nodes();
         let at = self.within(intent.deadline, self.base.config.timing.stand_in_delay / 2);
-        let check =
+        let machine =
             KnownRequestCheck::knowing(plan, known).lowering(fewest.map(|fewest| (at, fewest)));
-        self.drive_retry_check(id, check, intent);
+        self.drive_retry_check(id, Box::new(RetryCheck { machine, intent }));
     }
 
     /// The cluster's members that are in neither list.
@@ -96,30 +95,26 @@ impl Requests<'_> {
         self.membership.current_members().all(|(node, _)| self.base.is_healthy(node))
     }
 
-    pub(super) fn drive_retry_check(
-        &mut self,
-        id: OperationId,
-        mut machine: KnownRequestCheck,
-        mut intent: PutIntent,
-    ) {
-        match machine.poll_effect() {
-            None => self.keep(id, Operation::RetryCheck { machine, intent }),
-            Some(KnownRequestEffect::Unknown) => {
-                self.end(id);
+    pub(super) fn drive_retry_check(&mut self, id: OperationId, mut check: Box<RetryCheck>) {
+        let Some(effect) = check.machine.poll_effect() else {
+            return self.keep(id, Operation::RetryCheck(check));
+        };
+        self.end(id);
+        let RetryCheck { machine, mut intent } = *check;
+        match effect {
+            KnownRequestEffect::Unknown => {
                 // Any node may have coordinated an earlier attempt, as a fallback that was cut off.
                 intent.earlier.lacks_answers = !(machine.all_answered() && self.all_are_healthy());
                 self.cover_and_mint(intent);
             }
-            Some(KnownRequestEffect::Known { known, record }) => {
-                self.end(id);
+            KnownRequestEffect::Known { known, record } => {
                 if machine.lacks_values() && self.base.now.monotonic < intent.deadline {
                     self.check_known(intent, Some(known));
                 } else {
                     self.send_known_again(intent, known, &record);
                 }
             }
-            Some(KnownRequestEffect::Failed { reached, needed }) => {
-                self.end(id);
+            KnownRequestEffect::Failed { reached, needed } => {
                 self.refuse(&intent, Failure::NotEnoughReplicas { reached, needed });
             }
         }
@@ -131,8 +126,7 @@ impl Requests<'_> {
         if intent.commands.is_some() {
             self.read_for_update(intent);
         } else if intent.covers_what_is_read {
-            let PutIntent { options, scope, deadline, .. } = intent;
-            let query = Query { name: intent.name.clone(), options, scope, deadline };
+            let query = intent.query();
             self.begin_get(GetPurpose::CoverForDelete(Box::new(intent)), query, 0);
         } else {
             self.mint(intent);
@@ -142,12 +136,13 @@ impl Requests<'_> {
     /// Hands a put to its key's slot.
     pub(super) fn mint(&mut self, mut intent: PutIntent) {
         self.renew_quorum(&mut intent);
-        let position = Position::of_object(&intent.name);
+        let position = intent.position;
         let partition = self.registers.partition_of(position);
         let register = self.registers.tag(partition);
         let holders = self.preference().available_holders(position, intent.options.strict);
         let leeway = self.leeway(&intent.name, &intent.options, intent.scope);
-        if let Err(failure) = enough(&holders, leeway.fewest_nodes().unwrap_or(intent.needed)) {
+        if let Err(failure) = enough(holders.len(), leeway.fewest_nodes().unwrap_or(intent.needed))
+        {
             return self.refuse(&intent, failure);
         }
         let settings = self.buckets.get(&intent.name.bucket).settings;
@@ -184,7 +179,7 @@ impl Requests<'_> {
                 .map(|commands| self.local_update(&intent.name, commands)),
         };
         let name = intent.name.clone();
-        self.keep(id, Operation::Minting(Minting { intent, place, register }));
+        self.keep(id, Operation::Minting(Box::new(Minting { intent, place, register })));
         self.base.replica.submit(&name, place, Job::Put(put));
     }
 
@@ -198,9 +193,9 @@ impl Requests<'_> {
 
     /// The slot found that this replica has already seen the put.
     pub(crate) fn known_here(&mut self, id: OperationId, known: KnownRequest, record: &Record) {
-        let Some(Minting { intent, .. }) = self.take_minting(id) else { return };
+        let Some(minting) = self.take_minting(id) else { return };
         self.end(id);
-        self.send_known_again(intent, known, record);
+        self.send_known_again(minting.intent, known, record);
     }
 
     /// Finishes a put that an earlier attempt has already made. It mints nothing: it sends again
@@ -219,7 +214,7 @@ impl Requests<'_> {
         let Some(piece) = record.pieces().find(|piece| piece.covers(known.dot)) else {
             return self.answer_without_record(intent, known);
         };
-        let position = Position::of_object(&intent.name);
+        let position = intent.position;
         let register = self.registers.tag(self.registers.partition_of(position));
         let here = Some(self.base.here);
         let context = ClientContext::of_known(&intent.context, known.dot, record.hlc_max(), here);
@@ -242,7 +237,7 @@ impl Requests<'_> {
     /// shortened since, and the put was stored (history 32). Otherwise a store may still be under
     /// way, so the outcome is unknown.
     fn answer_without_record(&mut self, intent: PutIntent, known: KnownRequest) {
-        let partition = self.registers.partition_of_object(&intent.name);
+        let partition = self.registers.partition_of(intent.position);
         if !self.base.replica.was_stable(partition, known.dot) {
             let needed = intent.needed;
             self.base.counters.puts_unknown += 1;
@@ -263,7 +258,8 @@ impl Requests<'_> {
 
     /// The slot refused the put: nothing was applied or sent.
     pub(crate) fn mint_refused(&mut self, id: OperationId, refusal: PutRefusal) {
-        let Some(Minting { mut intent, .. }) = self.take_minting(id) else { return };
+        let Some(minting) = self.take_minting(id) else { return };
+        let mut intent = minting.intent;
         self.end(id);
         if refusal == PutRefusal::Stale && self.base.now.monotonic < intent.deadline {
             // Nothing was stored or sent, so begin again under the current partition configuration.

@@ -1,5 +1,6 @@
 //! The operations under way, between two of their events.
 
+use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -11,7 +12,7 @@ use dynamo_coordination::known_request::KnownRequestCheck;
 use dynamo_coordination::put::{PutAcknowledgements, PutEvent};
 use dynamo_membership::PeerHealth;
 use dynamo_messages::{KnownRequest, OperationId, Options, RequestExtras, Updated};
-use dynamo_types::{Instant, NodeId, ObjectName, QuorumScope, RegisterTag, WallTime};
+use dynamo_types::{Instant, NodeId, ObjectName, Position, QuorumScope, RegisterTag, WallTime};
 use dynamo_versioning::{Dot, Record};
 
 use super::censuses::CensusOperation;
@@ -24,28 +25,24 @@ use super::settings::SetBucket;
 use super::{Origin, Requests};
 use crate::replica::Place;
 
-/// An operation under way.
+/// An operation under way. Most take hundreds of bytes and move with each event, so they are boxed.
 #[derive(Debug)]
 pub(super) enum Operation {
-    Get(GetOperation),
-    Minting(Minting),
-    Put(PutOperation),
-    /// Asks whether a retried put was made before.
-    RetryCheck {
-        machine: KnownRequestCheck,
-        intent: PutIntent,
-    },
-    Forward(ForwardOperation),
-    List(ListOperation),
+    Get(Box<GetOperation>),
+    Minting(Box<Minting>),
+    Put(Box<PutOperation>),
+    RetryCheck(Box<RetryCheck>),
+    Forward(Box<ForwardOperation>),
+    List(Box<ListOperation>),
     /// One question of a listing; the listing is the operation that it names.
     ListQuestion {
         list: OperationId,
         deadline: Instant,
     },
-    Census(CensusOperation),
-    Deletion(Deletion),
-    SetBucket(SetBucket),
-    Explain(ExplainOperation),
+    Census(Box<CensusOperation>),
+    Deletion(Box<Deletion>),
+    SetBucket(Box<SetBucket>),
+    Explain(Box<ExplainOperation>),
 }
 
 /// A get under way.
@@ -83,6 +80,7 @@ pub(super) struct PutOperation {
     pub(super) machine: PutAcknowledgements,
     pub(super) origin: Origin,
     pub(super) name: ObjectName,
+    pub(super) position: Position,
     /// What was sent, for fallbacks that stand in later.
     pub(super) pieces: Vec<Record>,
     /// For a renewal: the version that it renews, and the new expiry.
@@ -104,6 +102,13 @@ pub(super) struct PutOperation {
     pub(super) updated: Option<Updated>,
     /// When the version was sent to each holder.
     pub(super) sent: BTreeMap<NodeId, Instant>,
+}
+
+/// Asks whether a retried put was made before.
+#[derive(Debug)]
+pub(super) struct RetryCheck {
+    pub(super) machine: KnownRequestCheck,
+    pub(super) intent: PutIntent,
 }
 
 /// A put that this node has handed to a coordinator.
@@ -128,7 +133,7 @@ pub(super) struct ExplainOperation {
 /// Defines methods like `take` that leave an operation of any other kind where it is.
 macro_rules! take_by_kind {
     ($($method:ident: $kind:ident($content:ty),)*) => {$(
-        pub(super) fn $method(&mut self, id: OperationId) -> Option<$content> {
+        pub(super) fn $method(&mut self, id: OperationId) -> Option<Box<$content>> {
             match self.take(id)? {
                 Operation::$kind(content) => return Some(content),
                 other => self.keep(id, other),
@@ -145,7 +150,7 @@ impl Requests<'_> {
             Operation::Get(get) => get.machine.poll_timeout(),
             Operation::Minting(minting) => Some(minting.intent.deadline),
             Operation::Put(put) => put.machine.poll_timeout(),
-            Operation::RetryCheck { machine, .. } => machine.poll_timeout(),
+            Operation::RetryCheck(check) => check.machine.poll_timeout(),
             Operation::Forward(forward) => forward.machine.poll_timeout(),
             Operation::List(list) => list.machine.poll_timeout(),
             Operation::ListQuestion { deadline, .. } => Some(*deadline),
@@ -154,16 +159,16 @@ impl Requests<'_> {
             Operation::SetBucket(set) => Some(set.deadline),
             Operation::Explain(explain) => explain.machine.poll_timeout(),
         };
-        self.state.timers.set(id, at);
-        if at.is_some() {
-            self.state.operations.insert(id, operation);
+        match at {
+            Some(at) => self.state.operations.insert(id, operation, at),
+            None => self.end(id),
         }
     }
 
     /// Takes an operation out while an event for it is handled. Its timer stays, so pass the
     /// operation to [`keep`](Self::keep) afterwards, or [`end`](Self::end) it.
     pub(super) fn take(&mut self, id: OperationId) -> Option<Operation> {
-        self.state.operations.remove(&id)
+        self.state.operations.take(id)
     }
 
     take_by_kind! {
@@ -177,14 +182,14 @@ impl Requests<'_> {
         take_set_bucket: SetBucket(SetBucket),
     }
 
-    /// Clears the timer of an operation that was taken out for good.
+    /// Drops an operation, or the timer of one that was taken out for good.
     pub(crate) fn end(&mut self, id: OperationId) {
-        self.state.timers.set(id, None);
+        self.state.operations.remove(id);
     }
 
     pub(crate) fn operation_timeout(&mut self, id: OperationId) {
         let now = self.base.now.monotonic;
-        match self.take(id) {
+        match self.state.operations.remove(id) {
             Some(Operation::Get(mut get)) => {
                 get.machine.handle_timeout(now);
                 self.drive_get(id, get);
@@ -194,9 +199,9 @@ impl Requests<'_> {
                 put.machine.handle_timeout(now);
                 self.drive_put(id, put);
             }
-            Some(Operation::RetryCheck { mut machine, intent }) => {
-                machine.handle_timeout(now);
-                self.drive_retry_check(id, machine, intent);
+            Some(Operation::RetryCheck(mut check)) => {
+                check.machine.handle_timeout(now);
+                self.drive_retry_check(id, check);
             }
             Some(Operation::Forward(mut forward)) => {
                 forward.machine.handle_timeout(now);
@@ -207,9 +212,9 @@ impl Requests<'_> {
                 self.drive_list(id, list);
             }
             Some(Operation::ListQuestion { .. }) | None => {}
-            Some(Operation::Census(census)) => self.finish_census(census),
-            Some(Operation::Deletion(deletion)) => self.finish_deletion(deletion),
-            Some(Operation::SetBucket(set)) => self.set_bucket_timed_out(set),
+            Some(Operation::Census(census)) => self.finish_census(*census),
+            Some(Operation::Deletion(deletion)) => self.finish_deletion(*deletion),
+            Some(Operation::SetBucket(set)) => self.set_bucket_timed_out(*set),
             Some(Operation::Explain(mut explain)) => {
                 explain.machine.handle_timeout(now);
                 self.drive_explain(id, explain);
@@ -220,7 +225,7 @@ impl Requests<'_> {
     /// A node's link is broken: no operation waits for that node any longer.
     pub(crate) fn peer_lost(&mut self, node: NodeId) {
         self.state.gated.retain(|gated| gated.from != node);
-        for id in self.state.operations.keys().copied().collect::<Vec<_>>() {
+        for id in self.state.operations.ids().collect::<Vec<_>>() {
             self.operation_lost_peer(id, node);
         }
     }
@@ -238,9 +243,9 @@ impl Requests<'_> {
                 put.machine.handle(PutEvent::Lost { node });
                 self.drive_put(id, put);
             }
-            Some(Operation::RetryCheck { mut machine, intent }) => {
-                machine.lost(now, node);
-                self.drive_retry_check(id, machine, intent);
+            Some(Operation::RetryCheck(mut check)) => {
+                check.machine.lost(now, node);
+                self.drive_retry_check(id, check);
             }
             Some(Operation::Forward(mut forward)) => {
                 forward.machine.handle(now, ForwardEvent::Lost { node });

@@ -27,6 +27,7 @@ pub(super) const RETRY_AFTER_MS: u32 = 200;
 pub(super) struct PutIntent {
     pub(super) origin: Origin,
     pub(super) name: ObjectName,
+    pub(super) position: Position,
     pub(super) content: Content,
     /// The put's own expiry, which takes the place of the bucket's.
     pub(super) expiry: Option<Expiry>,
@@ -75,6 +76,14 @@ impl EarlierAttempts {
     }
 }
 
+/// What the checks of a put have found out.
+struct Checked {
+    position: Position,
+    context: ClientContext,
+    /// Copies needed (w).
+    needed: u8,
+}
+
 impl Requests<'_> {
     /// Checks a client's put or delete, then coordinates or forwards it.
     pub(crate) fn put_requested(
@@ -87,19 +96,16 @@ impl Requests<'_> {
     }
 
     pub(super) fn begin_put(&mut self, origin: Origin, mutation: Mutation, extras: RequestExtras) {
-        let checked = self.base.deadline(&mutation.options).and_then(|deadline| {
-            let context = self.check_mutation(&mutation)?;
-            let quorum = self.buckets.quorum(&mutation.name.bucket, &mutation.options)?;
-            Ok((deadline, context, quorum.w()))
-        });
-        let (deadline, context, needed) = match checked {
+        let deadline = self.base.deadline(&mutation.options);
+        let checked = deadline.and_then(|deadline| Ok((deadline, self.check_put(&mutation)?)));
+        let (deadline, checked) = match checked {
             Ok(checked) => checked,
             Err(failure) => return self.fail(origin, failure),
         };
-        let position = Position::of_object(&mutation.name);
+        let Checked { position, ref context, needed } = checked;
         let holders = self.preference().available_holders(position, mutation.options.strict);
         let leeway = self.leeway(&mutation.name, &mutation.options, extras.quorum);
-        if let Err(failure) = enough(&holders, leeway.fewest_nodes().unwrap_or(needed)) {
+        if let Err(failure) = enough(holders.len(), leeway.fewest_nodes().unwrap_or(needed)) {
             return self.refuse_put(origin, mutation.retry, needed, failure);
         }
         let mut candidates = self.preference().coordinators(position);
@@ -121,9 +127,15 @@ impl Requests<'_> {
             candidates.sort_by_key(|node| !local.replicas().contains(node));
         }
         if candidates.first() == Some(&self.base.here) {
-            return self.coordinate_checked(origin, mutation, extras, context, needed, deadline);
+            return self.coordinate_checked(origin, mutation, extras, checked, deadline);
         }
         self.forward(origin, Forwarded::Put(mutation), extras, candidates, needed, deadline);
+    }
+
+    fn check_put(&self, mutation: &Mutation) -> Result<Checked, Failure> {
+        let context = self.check_mutation(mutation)?;
+        let needed = self.buckets.quorum(&mutation.name.bucket, &mutation.options)?.w();
+        Ok(Checked { position: Position::of_object(&mutation.name), context, needed })
     }
 
     /// Checks what a client sent, and opens its contexts.
@@ -172,14 +184,8 @@ impl Requests<'_> {
         extras: RequestExtras,
         deadline: Instant,
     ) {
-        let checked = self.check_mutation(&mutation).and_then(|context| {
-            let quorum = self.buckets.quorum(&mutation.name.bucket, &mutation.options)?;
-            Ok((context, quorum.w()))
-        });
-        match checked {
-            Ok((context, needed)) => {
-                self.coordinate_checked(origin, mutation, extras, context, needed, deadline);
-            }
+        match self.check_put(&mutation) {
+            Ok(checked) => self.coordinate_checked(origin, mutation, extras, checked, deadline),
             Err(failure) => {
                 self.base.counters.puts_coordinated += 1;
                 self.fail(origin, failure);
@@ -192,8 +198,7 @@ impl Requests<'_> {
         origin: Origin,
         mutation: Mutation,
         extras: RequestExtras,
-        context: ClientContext,
-        needed: u8,
+        Checked { position, context, needed }: Checked,
         deadline: Instant,
     ) {
         self.base.counters.puts_coordinated += 1;
@@ -203,6 +208,7 @@ impl Requests<'_> {
         let intent = PutIntent {
             origin,
             name: mutation.name,
+            position,
             content: mutation.content,
             expiry: extras.expiry,
             renews: None,

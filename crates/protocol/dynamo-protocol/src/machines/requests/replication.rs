@@ -1,6 +1,7 @@
 //! Sends a minted version to the other holders, and counts the copies that they confirm.
 
-use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::boxed::Box;
+use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::vec;
 use alloc::vec::Vec;
@@ -13,7 +14,7 @@ use dynamo_messages::{
     WriteOutcome,
 };
 use dynamo_types::planted::{PlantedBug, planted};
-use dynamo_types::{Durability, Instant, NodeId, Position, QuorumMet};
+use dynamo_types::{Durability, Instant, NodeId, QuorumMet};
 use dynamo_versioning::{Applied, ClientContext, Record};
 
 use super::Requests;
@@ -34,16 +35,16 @@ impl Requests<'_> {
     /// The slot has minted the version. Its store has begun here, and the other holders get it now.
     pub(crate) fn minted(&mut self, id: OperationId, applied: Applied) {
         // If the put has ended, its client was answered. The version stands all the same.
-        let Some(Minting { intent, place, register }) = self.take_minting(id) else { return };
-        let is_stale =
-            register != self.registers.tag(self.registers.partition_of_object(&intent.name));
+        let Some(minting) = self.take_minting(id) else { return };
+        let Minting { intent, place, register } = *minting;
+        let is_stale = register != self.registers.tag(self.registers.partition_of(intent.position));
         let context = ClientContext::of_put(&applied, Some(self.base.here));
         self.replicate(id, intent, place, &context, vec![applied.write], false);
         // The configuration advanced in the same moment, and this node's copy does not count under
         // the new one: send the version again.
         if is_stale && let Some(put) = self.take_put(id) {
             self.end(id);
-            self.replicate_again(put);
+            self.replicate_again(*put);
         }
     }
 
@@ -58,9 +59,9 @@ impl Requests<'_> {
         pieces: Vec<Record>,
         made_before: bool,
     ) {
-        let partition = self.registers.partition_of_object(&intent.name);
+        let partition = self.registers.partition_of(intent.position);
         let register = self.registers.tag(partition);
-        let placements = self.preference().place_copies(Position::of_object(&intent.name), place);
+        let placements = self.preference().place_copies(intent.position, place);
         let durability = self.buckets.get(&intent.name.bucket).settings.durability;
         let stand_in_at = self.stand_in_at(&pieces, intent.deadline);
         let plan = PutPlan {
@@ -76,7 +77,7 @@ impl Requests<'_> {
         let leeway = self.leeway(&intent.name, &intent.options, intent.scope);
         let renewal = intent.renews.and_then(|_| pieces.first()?.renewals().next());
         let updated = intent.commands.take().map(|commands| commands.reply);
-        let mut put = PutOperation {
+        let mut put = Box::new(PutOperation {
             machine: self.count_copies(plan, leeway),
             renewed: renewal.map(|(renewal, version)| (version, renewal.expires_at)),
             origin: intent.origin,
@@ -87,6 +88,7 @@ impl Requests<'_> {
             },
             updated,
             name: intent.name,
+            position: intent.position,
             pieces,
             deadline: intent.deadline,
             options: intent.options,
@@ -96,7 +98,7 @@ impl Requests<'_> {
             register,
             resent: 0,
             sent: BTreeMap::new(),
-        };
+        });
         let here = self.base.here;
         let others: Vec<Placement> =
             placements.list.into_iter().filter(|copy| copy.holder != here).collect();
@@ -157,7 +159,7 @@ impl Requests<'_> {
         };
         put.sent.insert(copy.holder, self.base.now.monotonic);
         self.base.health.request_sent(copy.holder, self.base.now.monotonic);
-        self.base.send(copy.holder, lane_of(&put.name), PeerMessage::Write(write));
+        self.base.send(copy.holder, lane_of(put.position), PeerMessage::Write(write));
     }
 
     /// Asks a fallback to keep a hint for a member that refused, is disconnected or stays silent.
@@ -168,7 +170,7 @@ impl Requests<'_> {
         member: NodeId,
         acknowledging: bool,
     ) {
-        let partition = self.registers.partition_of_object(&put.name);
+        let partition = self.registers.partition_of(put.position);
         let holders: Vec<NodeId> = put.machine.holders().collect();
         match self.preference().another_fallback(partition, member, &holders) {
             Some(holder) if holder == self.base.here => {
@@ -187,7 +189,7 @@ impl Requests<'_> {
 
     /// Carries out a put's effects: asks fallbacks to stand in, and answers the client once the
     /// outcome is decided.
-    pub(super) fn drive_put(&mut self, id: OperationId, mut put: PutOperation) {
+    pub(super) fn drive_put(&mut self, id: OperationId, mut put: Box<PutOperation>) {
         while let Some(effect) = put.machine.poll_effect() {
             let reply = match effect {
                 PutEffect::WantStandIn { member, acknowledging } => {
@@ -235,7 +237,7 @@ impl Requests<'_> {
         if put.machine.poll_timeout().is_none() {
             self.note_silent(core::mem::take(&mut put.sent));
             for member in put.machine.members_without_copy() {
-                let partition = self.registers.partition_of_object(&put.name);
+                let partition = self.registers.partition_of(put.position);
                 self.exchanges.note_missed_write(self.base.now.monotonic, member, partition);
             }
         }
@@ -244,25 +246,26 @@ impl Requests<'_> {
 
     pub(super) fn receipt(&self, copies: &[Copy]) -> Receipt {
         let count = |number: usize| u8::try_from(number).unwrap_or(u8::MAX);
-        let zone_of = |node: NodeId| {
-            let member = self.membership.members().get(node);
+        let zone_of = |copy: &Copy| {
+            let member = self.membership.members().get(copy.placement.holder);
             member.map(|member| member.details.zone.as_str())
         };
-        let zones: BTreeSet<Option<&str>> =
-            copies.iter().map(|copy| zone_of(copy.placement.holder)).collect();
+        let is_first_in_zone = |(place, copy): &(usize, &Copy)| {
+            copies[..*place].iter().all(|earlier| zone_of(earlier) != zone_of(copy))
+        };
         Receipt {
             copies: count(copies.len()),
             synced: count(copies.iter().filter(|copy| copy.synced).count()),
             nodes: count(copies.len()),
-            zones: count(zones.len()),
+            zones: count(copies.iter().enumerate().filter(is_first_in_zone).count()),
             hints: count(copies.iter().filter(|copy| copy.placement.is_hint()).count()),
         }
     }
 
     pub(crate) fn write_reply_received(&mut self, from: NodeId, reply: ReplicaWriteReply) {
         let Some(bucket) = self.bucket_of(reply.operation) else { return };
-        if reply.settings_version > self.buckets.get(&bucket).version {
-            let version = reply.settings_version;
+        if reply.settings_version > self.buckets.get(bucket).version {
+            let (bucket, version) = (bucket.clone(), reply.settings_version);
             let operation = reply.operation;
             return self.gate(from, operation, bucket, version, GatedReply::Write(reply));
         }
@@ -287,8 +290,8 @@ impl Requests<'_> {
     /// configuration has not changed since, this node sends it to the holder, and then the version
     /// again. If it has changed, the put begins again under the new one: the copies counted so far
     /// say nothing about the new replica sets (protocol rule 8).
-    fn put_was_stale(&mut self, id: OperationId, mut put: PutOperation, from: NodeId) {
-        let partition = self.registers.partition_of_object(&put.name);
+    fn put_was_stale(&mut self, id: OperationId, mut put: Box<PutOperation>, from: NodeId) {
+        let partition = self.registers.partition_of(put.position);
         let mut is_same = self.was_stale(from, partition, put.register);
         if planted(PlantedBug::PutKeepsItsSets) {
             (is_same, put.register) = (true, self.registers.tag(partition));
@@ -303,7 +306,7 @@ impl Requests<'_> {
             return self.keep(id, Operation::Put(put));
         }
         if goes_on && !is_same {
-            return self.replicate_again(put);
+            return self.replicate_again(*put);
         }
         put.machine.handle(PutEvent::Answered { from, outcome: WriteOutcome::Stale });
         self.drive_put(id, put);
@@ -313,7 +316,7 @@ impl Requests<'_> {
     /// included.
     fn replicate_again(&mut self, put: PutOperation) {
         let id = self.base.new_operation();
-        let position = Position::of_object(&put.name);
+        let position = put.position;
         let partition = self.registers.partition_of(position);
         let register = self.registers.tag(partition);
         let place = self.preference().own_place(position);
@@ -349,7 +352,7 @@ impl Requests<'_> {
             ..IncomingWrite::new(ReplyTo::Local(id), again.pieces.clone())
         };
         let name = again.name.clone();
-        self.drive_put(id, again);
+        self.drive_put(id, Box::new(again));
         self.base.replica.submit(&name, place, Job::Write(job));
     }
 }

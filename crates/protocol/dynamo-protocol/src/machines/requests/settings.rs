@@ -8,6 +8,7 @@
 //! If that is newer than the coordinator's, the coordinator fetches the settings before it counts
 //! the answer (protocol rule 2, history 28).
 
+use alloc::boxed::Box;
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 
@@ -20,7 +21,7 @@ use dynamo_messages::{
 use dynamo_types::{Bucket, BucketPolicy, BucketSettings, Instant, NodeId};
 
 use super::gets::Query;
-use super::operations::{Minting, Operation};
+use super::operations::Operation;
 use super::{Origin, Requests};
 use crate::effect::Lane;
 use crate::event::ClientId;
@@ -138,15 +139,15 @@ impl Requests<'_> {
     fn await_majority(&mut self, set: SetBucket) {
         let members = self.membership.connected(self.base);
         let id = Buckets { state: self.buckets, base: self.base }.spread(&set.bucket, members);
-        self.keep(id, Operation::SetBucket(set));
+        self.keep(id, Operation::SetBucket(Box::new(set)));
     }
 
     /// Another node has sent a bucket's row of this version. If a change under way has lost against
     /// it, this node had missed that row, and makes the change again above it (history 62).
     pub(crate) fn settings_received(&mut self, bucket: &Bucket, version: u64) {
         let row = self.buckets.table().row(bucket);
-        let has_lost = |(id, operation): (&OperationId, &Operation)| {
-            matches!(operation, Operation::SetBucket(set) if set.bucket == *bucket && set.must_outbid(&row)).then_some(*id)
+        let has_lost = |(id, operation): (OperationId, &Operation)| {
+            matches!(operation, Operation::SetBucket(set) if set.bucket == *bucket && set.must_outbid(&row)).then_some(id)
         };
         for id in Vec::from_iter(self.state.operations.iter().filter_map(has_lost)) {
             let Some(set) = self.take_set_bucket(id) else { continue };
@@ -154,7 +155,7 @@ impl Requests<'_> {
             match self.apply(bucket, set.change) {
                 Ok(row) => {
                     let (stored, redone) = (BTreeSet::new(), set.redone + 1);
-                    self.await_majority(SetBucket { row, stored, redone, ..set });
+                    self.await_majority(SetBucket { row, stored, redone, ..*set });
                 }
                 Err(failure) => self.fail(set.origin, failure),
             }
@@ -187,13 +188,12 @@ impl Requests<'_> {
     }
 
     /// The bucket of a get or a put. `None` for all other operations.
-    pub(super) fn bucket_of(&self, id: OperationId) -> Option<Bucket> {
-        match self.state.operations.get(&id)? {
-            Operation::Get(get) => Some(get.query.name.bucket.clone()),
-            Operation::Put(put) => Some(put.name.bucket.clone()),
-            Operation::RetryCheck { intent, .. } | Operation::Minting(Minting { intent, .. }) => {
-                Some(intent.name.bucket.clone())
-            }
+    pub(super) fn bucket_of(&self, id: OperationId) -> Option<&Bucket> {
+        match self.state.operations.get(id)? {
+            Operation::Get(get) => Some(&get.query.name.bucket),
+            Operation::Put(put) => Some(&put.name.bucket),
+            Operation::RetryCheck(check) => Some(&check.intent.name.bucket),
+            Operation::Minting(minting) => Some(&minting.intent.name.bucket),
             Operation::Forward(_)
             | Operation::List(_)
             | Operation::ListQuestion { .. }
@@ -216,7 +216,7 @@ impl Requests<'_> {
         // Drop the answers of operations that have ended. If a question for settings was lost, this
         // also allows the next answer to ask again.
         let operations = &self.state.operations;
-        self.state.gated.retain(|gated| operations.contains_key(&gated.operation));
+        self.state.gated.retain(|gated| operations.get(gated.operation).is_some());
         // Count only questions for a version at least as new: an earlier question may be answered
         // with older settings.
         let asked = |g: &Gated| g.bucket == bucket && g.from == from && g.version >= version;
@@ -235,9 +235,9 @@ impl Requests<'_> {
     /// the answers that waited. `seen` is the version that this node has just learned of. The table
     /// lacks it if it is that of a forgotten removal.
     fn settings_changed(&mut self, bucket: &Bucket, seen: u64) {
-        let of_bucket: Vec<OperationId> = self.state.operations.keys().copied().collect();
+        let of_bucket: Vec<OperationId> = self.state.operations.ids().collect();
         for id in of_bucket {
-            if self.bucket_of(id).as_ref() == Some(bucket) {
+            if self.bucket_of(id) == Some(bucket) {
                 self.evaluate_quorum_again(id);
             }
         }

@@ -23,7 +23,7 @@ use dynamo_versioning::{BodyDigest, ClientContext, Content, DotSet, Record};
 
 use super::forwarding::Forwarded;
 use super::gets::{GetPurpose, Query};
-use super::operations::{GetOperation, Minting, Operation};
+use super::operations::{GetOperation, Operation};
 use super::puts::{EarlierAttempts, PutIntent};
 use super::{Origin, Requests, enough};
 use crate::event::ClientId;
@@ -91,7 +91,8 @@ impl Requests<'_> {
         let (origin, deadline) = (Origin::Client(client), self.base.deadline(&update.options)?);
         if update.is_read() {
             let Update { name, commands, options, .. } = update;
-            let query = Query { name, options, scope: extras.quorum, deadline };
+            let position = Position::of_object(&name);
+            let query = Query { name, position, options, scope: extras.quorum, deadline };
             self.begin_get(GetPurpose::Commands(origin, commands), query, 0);
         } else {
             self.send_home(origin, update, extras, deadline);
@@ -124,7 +125,7 @@ impl Requests<'_> {
         let position = Position::of_object(&update.name);
         let holders = self.preference().available_holders(position, update.options.strict);
         let leeway = self.leeway(&update.name, &update.options, extras.quorum);
-        if let Err(failure) = enough(&holders, leeway.fewest_nodes().unwrap_or(needed)) {
+        if let Err(failure) = enough(holders.len(), leeway.fewest_nodes().unwrap_or(needed)) {
             return self.refuse_put(origin, update.retry, needed, failure);
         }
         let mut homes = self.preference().homes(position);
@@ -172,6 +173,7 @@ impl Requests<'_> {
         };
         let intent = PutIntent {
             origin,
+            position: Position::of_object(&name),
             name,
             content: Content::Tombstone,
             expiry: None,
@@ -197,16 +199,15 @@ impl Requests<'_> {
 
     /// No earlier attempt is known, so the update begins with its get.
     pub(super) fn read_for_update(&mut self, mut intent: PutIntent) {
-        let PutIntent { options, scope, deadline, needed, .. } = intent;
         if let Some(commands) = &mut intent.commands {
             // The replicas may not know the attempt in doubt yet, and an increment would count twice.
             if commands.is_in_doubt && !commands.is_idempotent() {
-                return self.leave_to_attempt_in_doubt(intent.origin, needed);
+                return self.leave_to_attempt_in_doubt(intent.origin, intent.needed);
             }
             commands.first_read_began =
                 commands.stale_at.is_none().then_some(self.base.now.monotonic);
         }
-        let query = Query { name: intent.name.clone(), options, scope, deadline };
+        let query = intent.query();
         self.begin_get(GetPurpose::Update(Box::new(intent)), query, 0);
     }
 
@@ -297,7 +298,7 @@ impl Requests<'_> {
             // Without a version no replica knows this attempt, so the other one may still run.
             return self.leave_to_attempt_in_doubt(minting.intent.origin, minting.intent.needed);
         }
-        let (met, Minting { intent, .. }) = (commands.read_met, minting);
+        let (met, intent) = (commands.read_met, minting.intent);
         if outcomes.contains(&Outcome::Failed(CommandError::Unavailable)) {
             // Another coordinator may reach a replica.
             return self.refuse(&intent, Failure::NotEnoughReplicas { reached: 0, needed: 1 });
