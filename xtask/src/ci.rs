@@ -11,8 +11,8 @@ use crate::console::{progress, say, table};
 use crate::simulate::{self, SimulateOptions, Simulator};
 use crate::workspace::{Workspace, must_succeed};
 use crate::{
-    alerts, browser, chaos, clients, clock, crates, examples, model, openapi, package, programs,
-    release, scripts, semver, setup, shop, soak, test, tidy,
+    alerts, browser, chaos, clients, clock, crates, examples, model, openapi, package, paper,
+    programs, release, scripts, semver, setup, shop, soak, test, tidy,
 };
 
 /// Seeds of a full run, which take about six minutes on two idle processors, and of a quick one. The
@@ -84,6 +84,7 @@ pub(crate) fn run(workspace: &Workspace, options: &Options) -> Result<()> {
         step("openapi", |workspace| openapi::run(workspace, &openapi::Options::FOR_CI)),
         step("clients", |workspace| clients::run(workspace, &clients::Options::default())),
         step("shop", |workspace| shop::run(workspace, &shop::Options::default())),
+        step("paper", |workspace| paper::run(workspace, &paper::Options::for_ci(workspace))),
         step("crates", crates::run),
         // After `crates`, whose compiled dependencies it uses.
         step("semver", semver),

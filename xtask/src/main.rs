@@ -104,6 +104,8 @@ enum Task {
     /// Run the example shop in two sites, cut them apart, and show the merged cart.
     Shop(shop::Options),
     /// Repeat the paper's experiments, and write the results to docs/paper.
+    ///
+    /// Without a command, this runs the five experiments on real nodes, in under four minutes.
     Paper(paper::Options),
     /// Make a Debian package and an archive of both programs.
     Package(package::Options),

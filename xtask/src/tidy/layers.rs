@@ -60,7 +60,8 @@ const ALL: &[&[&str]] = &[
     SEAM,
     WIRED,
     BENCH,
-    &["dynamo-node", "dynamo-cli", "dynamo-checker", "dynamo-simulator", "dynamo-chaos"],
+    &["dynamo-node", "dynamo-cli"],
+    &["dynamo-checker", "dynamo-simulator", "dynamo-chaos", "dynamo-experiments"],
 ];
 
 const TABLE: [Row; 32] = [

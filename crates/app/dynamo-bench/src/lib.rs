@@ -13,8 +13,9 @@
 //!   operations that it delayed.
 //!
 //! # Map, in reading order
-//! - [`arguments`]: the options. `workload`: which operation on which key comes next.
-//! - `target`: performs an operation, natively or over HTTP. `load`: the two loops.
+//! - [`arguments`]: the options. [`workload`]: which operation on which key comes next.
+//! - `target`: performs an operation, natively or over HTTP. `load`: the two loops. [`Pacer`]:
+//!   the timing of an open loop.
 //! - `recorder`: histograms and errors. `process_cpu`: CPU time of the nodes. [`report`]: the
 //!   result.
 //! - `disk_use`: the size of a data directory.
@@ -30,6 +31,7 @@ mod clock;
 mod disk_use;
 mod http;
 mod load;
+mod pacer;
 #[cfg(feature = "process")]
 pub mod process;
 mod process_cpu;
@@ -39,10 +41,11 @@ mod run;
 mod target;
 #[cfg(feature = "trials")]
 pub mod trials;
-mod workload;
+pub mod workload;
 
 pub use arguments::BenchArguments;
 pub use disk_use::sum_over_files;
 pub use http::HttpAccess;
+pub use pacer::Pacer;
 pub use report::Report;
 pub use run::{BenchError, run, run_with_access};

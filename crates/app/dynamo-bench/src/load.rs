@@ -4,17 +4,14 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use tokio::sync::{Semaphore, mpsc};
+use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 
 use crate::clock;
+use crate::pacer::Pacer;
 use crate::recorder::Recorder;
 use crate::target::Target;
 use crate::workload::{Class, Operation, Workload};
-
-/// The most operations that are due and not begun. Beyond this the pacer waits, but latency still
-/// counts from the moment when an operation was due.
-const DUE_MAX: usize = 1 << 16;
 
 /// A load under way.
 #[derive(Debug)]
@@ -105,17 +102,13 @@ pub(crate) async fn closed_loop(load: &Arc<Load>, callers: u32) {
     while tasks.join_next().await.is_some() {}
 }
 
-/// Begins operations when they are due, but runs at most `at_once_max` at the same time.
+/// Begins operations at even intervals, but runs at most `at_once_max` at the same time.
 pub(crate) async fn open_loop(load: &Arc<Load>, rate: u32, at_once_max: u32) {
-    let (due, mut to_begin) = mpsc::channel(DUE_MAX);
-    // The pacer has its own thread, because the runtime's timers are too coarse.
-    let pacer = {
-        let load = load.clone();
-        std::thread::spawn(move || pace(&load, rate, &due))
-    };
+    let (began, between) = (clock::now(), Duration::from_secs(1) / rate);
+    let mut pacer = Pacer::start((0..).map(move |number| began + between * number));
     let at_once = Arc::new(Semaphore::new(at_once_max as usize));
     let mut tasks = JoinSet::new();
-    while let Some(since) = to_begin.recv().await {
+    while let Some(since) = pacer.due().await.filter(|due| load.may_begin(*due)) {
         let turn = at_once.clone().acquire_owned().await.expect("never closed");
         let load = load.clone();
         tasks.spawn(async move {
@@ -125,26 +118,6 @@ pub(crate) async fn open_loop(load: &Arc<Load>, rate: u32, at_once_max: u32) {
         while tasks.try_join_next().is_some() {}
     }
     while tasks.join_next().await.is_some() {}
-    pacer.join().expect("the pacer does nothing that can panic");
-}
-
-/// Sends the times when operations are due, evenly spaced.
-fn pace(load: &Load, rate: u32, due: &mpsc::Sender<Instant>) {
-    let began = clock::now();
-    let between = Duration::from_secs(1) / rate;
-    for number in 0.. {
-        let at = began + between * number;
-        loop {
-            let now = clock::now();
-            if now >= at {
-                break;
-            }
-            std::thread::park_timeout(at - now);
-        }
-        if !load.may_begin(at) || due.blocking_send(at).is_err() {
-            break;
-        }
-    }
 }
 
 /// Writes all records with this many callers. If a write fails, returns the kind of the first

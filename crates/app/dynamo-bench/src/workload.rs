@@ -17,10 +17,14 @@ const POOL_BYTES: usize = 1 << 20;
 
 /// A class of operations, with its own histogram.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Class {
+pub enum Class {
+    /// A get.
     Read,
+    /// A put of an existing record.
     Update,
+    /// A put of a new record.
     Insert,
+    /// A get, and then a put of the same record.
     ReadModifyWrite,
 }
 
@@ -37,15 +41,16 @@ impl Class {
 
 /// An operation to perform.
 #[derive(Debug, Clone)]
-pub(crate) struct Operation {
-    pub(crate) class: Class,
+pub struct Operation {
+    /// What to do.
+    pub class: Class,
     /// The object's number, from 0 in the order of insertion.
-    pub(crate) record: u64,
+    pub record: u64,
 }
 
 /// The sequence of operations.
 #[derive(Debug)]
-pub(crate) struct Workload {
+pub struct Workload {
     mix: Mix,
     random: Xoshiro256PlusPlus,
     choice: Choice,
@@ -61,7 +66,8 @@ enum Choice {
 }
 
 impl Workload {
-    pub(crate) fn new(
+    /// A sequence over `records` records, which must be at least one.
+    pub fn new(
         mix: Mix,
         distribution: Distribution,
         records: u64,
@@ -83,7 +89,8 @@ impl Workload {
     }
 
     /// The next operation.
-    pub(crate) fn next(&mut self) -> Operation {
+    #[expect(clippy::should_implement_trait, reason = "the sequence has no end")]
+    pub fn next(&mut self) -> Operation {
         let percent = self.random.random_range(0..100);
         let class = match self.mix {
             Mix::A if percent < 50 => Class::Read,
@@ -128,14 +135,14 @@ impl Workload {
     }
 
     /// A value that compression cannot shorten. It is a slice of the pool, not a copy.
-    pub(crate) fn value(&mut self) -> Bytes {
+    pub fn value(&mut self) -> Bytes {
         let from = self.random.random_range(0..POOL_BYTES);
         self.pool.slice(from..from + self.value_bytes)
     }
 }
 
 /// The key of a record.
-pub(crate) fn key_of(record: u64) -> Key {
+pub fn key_of(record: u64) -> Key {
     Key::new(format!("user{record:012}")).expect("a short key")
 }
 

@@ -17,6 +17,7 @@
 //! - [`health`]: compares the nodes' overviews with what requests meet.
 //! - [`verdict`]: the outcome of a run. [`clock`]: the only clock.
 //! - [`drill`]: measures an operator's events on larger clusters.
+//! - [`paper`]: repeats the paper's experiments on real nodes.
 //! - [`network`]: the proxy alone, for a local cluster in several sites.
 //! - [`soak`]: finds resources that keep growing on nodes whose periods are shortened.
 //!
@@ -36,6 +37,7 @@ pub mod http;
 pub mod nemesis;
 pub mod network;
 pub mod observations;
+pub mod paper;
 pub mod proxy;
 pub mod run;
 pub mod scenario;

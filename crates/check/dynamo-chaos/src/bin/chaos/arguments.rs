@@ -7,6 +7,7 @@ use clap::Parser;
 use dynamo_chaos::audit::Convergence;
 use dynamo_chaos::drill::DrillOptions;
 use dynamo_chaos::network::NetworkOptions;
+use dynamo_chaos::paper::PaperOptions;
 use dynamo_chaos::scenario::{self, Scenario};
 use dynamo_chaos::soak::SoakOptions;
 
@@ -33,6 +34,9 @@ pub(crate) enum Command {
     /// Run real nodes with shortened periods, and fail if their use of a resource keeps growing.
     #[command(override_usage = "cargo xtask soak [--profile PROFILE] [OPTIONS]")]
     Soak(SoakOptions),
+    /// Repeat the paper's experiments on real nodes.
+    #[command(override_usage = "cargo xtask paper [EXPERIMENT] [OPTIONS]")]
+    Paper(PaperOptions),
     /// Be the network between the sites of a local cluster. `cargo xtask cluster up` starts this.
     Network(NetworkOptions),
 }

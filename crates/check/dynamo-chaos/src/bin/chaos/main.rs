@@ -19,6 +19,7 @@ use anyhow::{Context as _, Result};
 use clap::Parser as _;
 use dynamo_chaos::drill::{self, DrillOptions};
 use dynamo_chaos::network;
+use dynamo_chaos::paper::{self, PaperOptions};
 use dynamo_chaos::run::{self, RunOptions};
 use dynamo_chaos::soak::{self, SoakOptions};
 use dynamo_chaos::verdict::Verdict;
@@ -36,6 +37,9 @@ fn main() -> ExitCode {
     let CommandLine { command, scenarios } = CommandLine::parse();
     if let Some(Command::Soak(options)) = &command {
         return run_on(Builder::new_current_thread(), run_soak(options));
+    }
+    if let Some(Command::Paper(options)) = &command {
+        return run_on(Builder::new_current_thread(), run_paper(options));
     }
     if let Some(Command::Network(options)) = &command {
         let relay = async { network::run(options).await.map(|()| ExitCode::SUCCESS) };
@@ -130,6 +134,11 @@ async fn run_soak(options: &SoakOptions) -> Result<ExitCode> {
         console::complain(&format!("samples and logs: {}", directory.path.display()));
     }
     outcome.map(|()| ExitCode::SUCCESS)
+}
+
+async fn run_paper(options: &PaperOptions) -> Result<ExitCode> {
+    let directory = RunDirectory::new(&options.dir, "paper", options.seed, false)?;
+    paper::run(options, &directory.path).await.map(|()| ExitCode::SUCCESS)
 }
 
 /// Runs the requested scenarios, and stops at the first that fails.
