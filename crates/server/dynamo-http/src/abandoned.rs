@@ -11,7 +11,7 @@ use std::task::{Context, Poll};
 
 use tokio::runtime::Handle;
 
-/// Tells whether a request has lost its connection. It travels as an extension of the request.
+/// Tells whether a connection has ended under its request. It travels as an extension of the request.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Abandoned(Arc<AtomicBool>);
 

@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use axum::extract::Request;
 use dynamo_config::access::{Credential, Permission};
 use http::HeaderMap;
 use http::header::AUTHORIZATION;
@@ -57,13 +56,12 @@ impl Rule {
         Self { needs, bucket_at: path.split('/').position(|segment| segment == "{bucket}") }
     }
 
-    /// Checks a request that the router has matched with this route.
-    pub(crate) fn check(self, request: &Request) -> Result<(), Problem> {
+    /// Checks a request whose path matches this route.
+    pub(crate) fn check(self, client: &Client, path: &str) -> Result<(), Problem> {
         let Some(needed) = self.needs else { return Ok(()) };
-        let client: &Client = request.extensions().get().expect("every request has a client");
         // The handler decodes the same segment, and refuses it unless it is a valid name.
         let bucket = self.bucket_at.map(|at| {
-            let segment = request.uri().path().split('/').nth(at).unwrap_or_default();
+            let segment = path.split('/').nth(at).unwrap_or_default();
             percent_encoding::percent_decode_str(segment).decode_utf8_lossy()
         });
         client.require(needed, bucket.as_deref())

@@ -42,6 +42,7 @@ const IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempotency-key");
 /// A longer idempotency key is a mistake: a UUID has 36 characters.
 pub(crate) const IDEMPOTENCY_KEY_BYTES_MAX: usize = 255;
 
+const ONE: HeaderValue = HeaderValue::from_static("1");
 const DEFAULT_CONTENT_TYPE: HeaderValue = HeaderValue::from_static("application/octet-stream");
 
 /// Get an object
@@ -76,7 +77,7 @@ pub(crate) async fn get(
     let options = query.options(state.facts.replication)?;
     query.finish()?;
     if name.bucket.is_typed() {
-        return typed::get(&state, name, options, extras).await;
+        return Box::pin(typed::get(&state, name, options, extras)).await;
     }
     let (reply, extras) =
         state.ask(StoreRequest::Get { name, options }.with(extras)).await?.into_parts();
@@ -94,7 +95,7 @@ fn object_response(state: &HttpState, mut object: ObjectReply) -> Result<Respons
         0 => no_such_object().into_response(),
         1 => {
             let sibling = object.siblings.remove(0);
-            let content_type = HeaderValue::from_bytes(&sibling.content_type).ok();
+            let content_type = HeaderValue::from_maybe_shared(sibling.content_type).ok();
             let content_type = content_type.filter(|value| !value.is_empty());
             let memory = state.door.reserve_reply(sibling.value.len())?;
             let mut response = Response::new(Body::from(memory.tie_to(sibling.value)));
@@ -112,7 +113,7 @@ fn object_response(state: &HttpState, mut object: ObjectReply) -> Result<Respons
     };
     let headers = response.headers_mut();
     headers.insert(CONTENT_SECURITY_POLICY, browsers::VALUE_POLICY);
-    headers.insert(SIBLINGS, HeaderValue::from(count));
+    headers.insert(SIBLINGS, if count == 1 { ONE } else { HeaderValue::from(count) });
     // Send the context even without a value: a put after a delete must cover the tombstone.
     headers.insert(CONTEXT, context_value(object.context)?);
     Ok(response)

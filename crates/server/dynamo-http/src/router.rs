@@ -4,16 +4,14 @@ use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use axum::Router;
 use axum::body::Body;
+use axum::extract::State;
 use dynamo_messages::Reply;
 use dynamo_service::Ticket;
 use dynamo_service::metrics::Route;
 use http::header::{CACHE_CONTROL, CONTENT_TYPE, X_CONTENT_TYPE_OPTIONS};
 use http::{HeaderValue, Request, Response};
 use hyper::body::Incoming;
-use hyper::service::Service as _;
-use hyper_util::service::TowerToHyperService;
 use serde::Serialize;
 
 use crate::abandoned::{Abandoned, RunToEnd};
@@ -21,8 +19,10 @@ use crate::access::Client;
 use crate::limits::too_many_connections;
 use crate::metrics::route_of;
 use crate::problem::{Problem, ProblemKind};
+use crate::routes::{self, Routes, Shortcut};
 use crate::state::HttpState;
-use crate::{audit, browsers, routes, write_headers};
+use crate::watched::{ConnectionPhase, WatchedBody};
+use crate::{audit, browsers, objects, write_headers};
 
 /// The requests that a connection may make.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -32,53 +32,63 @@ pub(crate) enum Admission {
     HealthOnly,
 }
 
-/// The connection on which a request has arrived.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct Peer {
+/// What all requests of one connection share.
+pub(crate) struct Connection {
+    pub(crate) state: Arc<HttpState>,
+    pub(crate) routes: Routes,
     pub(crate) address: SocketAddr,
     pub(crate) admission: Admission,
+    pub(crate) phase: Arc<ConnectionPhase>,
+    pub(crate) abandoned: Abandoned,
 }
 
 /// Serves one request, to its end even if the client gives up before the first poll.
 pub(crate) fn serve(
-    state: Arc<HttpState>,
-    router: Router,
-    peer: Peer,
-    mut request: Request<Incoming>,
-) -> RunToEnd<Result<Response<Body>, Infallible>> {
+    connection: &Arc<Connection>,
+    request: Request<Incoming>,
+) -> RunToEnd<Result<Response<WatchedBody>, Infallible>> {
+    connection.phase.request();
     let route = route_of(request.method(), request.uri().path());
     // Health checks take no place, so nothing would bound the abandoned ones.
-    let abandoned = (route != Route::Health).then(Abandoned::default);
-    if let Some(abandoned) = &abandoned {
-        request.extensions_mut().insert(abandoned.clone());
-    }
-    RunToEnd::new(abandoned, respond(state, router, peer, route, request))
+    let abandoned = (route != Route::Health).then(|| connection.abandoned.clone());
+    RunToEnd::new(abandoned, respond(Arc::clone(connection), route, request))
 }
 
 /// Admission, the token, the route, the audit log and the metrics.
 async fn respond(
-    state: Arc<HttpState>,
-    router: Router,
-    peer: Peer,
+    connection: Arc<Connection>,
     route: Route,
-    mut request: Request<Incoming>,
-) -> Result<Response<Body>, Infallible> {
+    request: Request<Incoming>,
+) -> Result<Response<WatchedBody>, Infallible> {
+    let Connection { state, routes, abandoned, .. } = &*connection;
     let mut ticket = Ticket::new(route, state.clock.monotonic());
-    let client = Client::of(&state, request.headers());
+    let client = Client::of(state, request.headers());
     let (method, uri) = (request.method().clone(), request.uri().clone());
-    request.extensions_mut().insert(client.clone());
-    let mut response = match admit(&state, peer.admission, &client, &mut ticket, &request) {
-        Err(problem) => problem.into_response(),
-        Ok(()) => TowerToHyperService::new(router).call(request).await?,
+    let shortcut = admit(state, connection.admission, &client, &mut ticket, &request)
+        .and_then(|()| routes.shortcut(&client, &method, uri.path()));
+    let with_body = |request: Request<Incoming>| {
+        let mut request = request.map(Body::new);
+        request.extensions_mut().insert(abandoned.clone());
+        request
     };
+    // Boxing the other futures keeps that of a get small.
+    let answered = match shortcut {
+        Err(problem) => Err(problem),
+        Ok(Some(Shortcut::Get)) => objects::get(State(Arc::clone(state)), uri.clone()).await,
+        Ok(Some(Shortcut::Put)) => {
+            Box::pin(objects::put(State(Arc::clone(state)), with_body(request))).await
+        }
+        Ok(None) => Ok(Box::pin(routes.call(client.clone(), with_body(request))).await),
+    };
+    let mut response = answered.unwrap_or_else(Problem::into_response);
     response.headers_mut().insert(X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
     // Any answer may be outdated by the next write, and browsers would keep a 300 for ever.
     response.headers_mut().insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
-    audit::record(&state, &client, peer.address, (&method, uri.path()), &response);
+    audit::record(state, &client, connection.address, (&method, uri.path()), &response);
     let problem = response.extensions().get::<ProblemKind>().copied();
     let took = state.door.finish(ticket, problem);
     state.metrics.record(route, response.status(), took, problem.map(ProblemKind::slug));
-    Ok(response)
+    Ok(response.map(|body| WatchedBody { body, phase: Arc::clone(&connection.phase) }))
 }
 
 /// Runs the checks that precede every route, and gives the request its place.

@@ -12,15 +12,19 @@ use axum::extract::{Request, State};
 use axum::handler::Handler;
 use axum::routing::{MethodFilter, MethodRouter, on};
 use dynamo_config::access::Permission::{self, Admin, Monitor, Read, Write};
-use http::Response;
+use http::{Method, Response};
+use hyper::service::Service as _;
+use hyper_util::service::TowerToHyperService;
 use utoipa::OpenApi;
 
-use crate::access::Rule;
+use crate::access::{Client, Rule};
 use crate::problem::{Problem, ProblemKind};
 use crate::state::HttpState;
 use crate::{
     audit, buckets, changes, cluster, explain, health, objects, openapi, page, revocations, target,
 };
+
+const OBJECT: &str = "/v1/kv/{bucket}/{key}";
 
 macro_rules! routes {
     ($($($handler:ident)::+ => $needs:expr,)*) => {
@@ -77,6 +81,7 @@ pub(crate) struct Route {
     pub(crate) description: utoipa::openapi::OpenApi,
     /// `None` if the route needs no token.
     pub(crate) needs: Option<Permission>,
+    method: MethodFilter,
     path: String,
     service: MethodRouter<Arc<HttpState>>,
 }
@@ -99,14 +104,15 @@ impl Route {
         let (method, _) = method.expect("a handler has one of these methods");
         let rule = Rule::new(needs, path);
         let guarded = move |State(state): State<Arc<HttpState>>, request: Request| async move {
-            match rule.check(&request) {
+            let client = request.extensions().get().expect("every request has a client");
+            match rule.check(client, request.uri().path()) {
                 Err(problem) => problem.into_response(),
                 Ok(()) if needs == Some(Admin) => audit::noting(handler.call(request, state)).await,
                 Ok(()) => handler.call(request, state).await,
             }
         };
-        let (path, service) = (path.clone(), on(*method, guarded));
-        Self { description, needs, path, service }
+        let (method, path, service) = (*method, path.clone(), on(*method, guarded));
+        Self { description, needs, method, path, service }
     }
 }
 
@@ -123,15 +129,60 @@ pub(crate) fn exists(path: &str) -> bool {
 static PATHS: LazyLock<Vec<(String, Option<Permission>)>> =
     LazyLock::new(|| all().into_iter().map(|route| (route.path, route.needs)).collect());
 
-/// Assigns a handler to each path and method.
-pub(crate) fn router(state: &Arc<HttpState>) -> Router {
-    // OpenAPI has no way to say that a key may hold slashes.
-    let add = |router: Router<_>, route: Route| {
-        router.route(&route.path.replace("{key}", "{*key}"), route.service)
-    };
-    let router = all().into_iter().fold(Router::new(), add);
-    let router = router.method_not_allowed_fallback(method_not_allowed).fallback(no_such_path);
-    router.with_state(Arc::clone(state))
+/// Leads each request to the handler of its path and method.
+#[derive(Clone)]
+pub(crate) struct Routes {
+    router: TowerToHyperService<Router>,
+    get: Rule,
+    put: Rule,
+}
+
+/// The two frequent requests, which go straight to their handlers. The router's layers would add a
+/// tenth to the CPU time of a get.
+pub(crate) enum Shortcut {
+    Get,
+    Put,
+}
+
+impl Routes {
+    pub(crate) fn new(state: &Arc<HttpState>) -> Self {
+        let all = all();
+        let [get, put] = [MethodFilter::GET, MethodFilter::PUT].map(|method| {
+            let is_it = |route: &&Route| route.method == method && route.path == OBJECT;
+            Rule::new(all.iter().find(is_it).expect("objects have this route").needs, OBJECT)
+        });
+        // OpenAPI has no way to say that a key may hold slashes.
+        let add = |router: Router<_>, route: Route| {
+            router.route(&route.path.replace("{key}", "{*key}"), route.service)
+        };
+        let router = all.into_iter().fold(Router::new(), add);
+        let router = router.method_not_allowed_fallback(method_not_allowed).fallback(no_such_path);
+        Self { router: TowerToHyperService::new(router.with_state(Arc::clone(state))), get, put }
+    }
+
+    /// The shortcut for a request, if it has one. Fails if the client may not take it.
+    pub(crate) fn shortcut(
+        &self,
+        client: &Client,
+        method: &Method,
+        path: &str,
+    ) -> Result<Option<Shortcut>, Problem> {
+        let name = path.strip_prefix(target::OBJECTS).and_then(|name| name.split_once('/'));
+        let is_object = name.is_some_and(|(bucket, key)| !bucket.is_empty() && !key.is_empty());
+        let (shortcut, rule) = match *method {
+            Method::GET if is_object => (Shortcut::Get, self.get),
+            Method::PUT if is_object => (Shortcut::Put, self.put),
+            _ => return Ok(None),
+        };
+        rule.check(client, path).map(|()| Some(shortcut))
+    }
+
+    /// Serves any request.
+    pub(crate) async fn call(&self, client: Client, mut request: Request) -> Response<Body> {
+        request.extensions_mut().insert(client);
+        let Ok(response) = self.router.call(request).await;
+        response
+    }
 }
 
 /// The router adds the `Allow` header.

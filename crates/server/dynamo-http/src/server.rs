@@ -16,12 +16,13 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
+use crate::abandoned::Abandoned;
 use crate::limits::too_many_connections;
 use crate::problem::{Problem, ProblemKind};
-use crate::router::{Admission, Peer, serve};
-use crate::routes::router;
+use crate::router::{Admission, Connection, serve};
+use crate::routes::Routes;
 use crate::state::HttpState;
-use crate::watched::{ConnectionPhase, WatchedBody, WatchedIo, closing_response};
+use crate::watched::{WatchedIo, closing_response};
 
 /// Bound on the head of a request: room for sixteen contexts of 4 KiB and a key of 1 KiB, encoded.
 const HEAD_BYTES_MAX: usize = 128 << 10;
@@ -73,16 +74,13 @@ impl HttpServer {
     /// Serves until `stop` is true or its sender is dropped. Requests in progress then have
     /// `shutdown_grace` to finish.
     pub async fn run(self, mut stop: watch::Receiver<bool>) {
-        let app = router(&self.state);
+        let routes = Routes::new(&self.state);
         let stop_connection = stop.clone();
         let task = |(socket, address), admission| {
-            serve_connection(
-                Arc::clone(&self.state),
-                app.clone(),
-                socket,
-                Peer { address, admission },
-                stop_connection.clone(),
-            )
+            let (state, routes) = (Arc::clone(&self.state), routes.clone());
+            let (phase, abandoned) = (Arc::default(), Abandoned::default());
+            let shared = Connection { state, routes, address, admission, phase, abandoned };
+            serve_connection(Arc::new(shared), socket, stop_connection.clone())
         };
         let connections_max = self.state.settings.http.connections_max;
         let (mut connections, mut reserved) = (JoinSet::new(), JoinSet::new());
@@ -140,38 +138,26 @@ async fn open(state: &HttpState, socket: TcpStream, timeout: Duration) -> Option
 }
 
 async fn serve_connection(
-    state: Arc<HttpState>,
-    app: axum::Router,
+    shared: Arc<Connection>,
     socket: TcpStream,
-    peer: Peer,
     mut stop: watch::Receiver<bool>,
 ) {
     if let Err(error) = socket.set_nodelay(true) {
         tracing::debug!(%error, "cannot set TCP_NODELAY");
     }
-    let phase = Arc::new(ConnectionPhase::default());
+    let Connection { state, phase, .. } = &*shared;
     let http = &state.settings.http;
-    let is_regular = peer.admission == Admission::Regular;
+    let is_regular = shared.admission == Admission::Regular;
     let handshake_time = if is_regular { http.header_timeout } else { RESERVED_HEAD_TIME };
     let opened = tokio::select! {
         biased;
-        opened = open(&state, socket, handshake_time) => opened,
+        opened = open(state, socket, handshake_time) => opened,
         () = stop_requested(&mut stop) => None,
     };
     let Some(socket) = opened else { return };
     let pace = Pace::new(http, state.clock);
-    let socket = WatchedIo::new(socket, Arc::clone(&phase), http.header_timeout, pace);
-    let service_phase = Arc::clone(&phase);
-    let service_state = Arc::clone(&state);
-    let service = service_fn(move |request| {
-        service_phase.request();
-        let phase = Arc::clone(&service_phase);
-        let served = serve(Arc::clone(&service_state), app.clone(), peer, request);
-        // Boxed, because `poll_without_shutdown` needs a future that is `Unpin`.
-        Box::pin(async move {
-            served.await.map(|response| response.map(|body| WatchedBody { body, phase }))
-        })
-    });
+    let socket = WatchedIo::new(socket, Arc::clone(phase), http.header_timeout, pace);
+    let service = service_fn(|request| serve(&shared, request));
     let mut connection = http1::Builder::new()
         .timer(TokioTimer::new())
         // This timer also runs between requests, so it is the idle timeout. `WatchedIo` limits the
