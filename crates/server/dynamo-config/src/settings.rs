@@ -27,6 +27,9 @@ pub use log_filter::{AUDIT_TARGET, parse_filter};
 pub(crate) use nearest::nearest;
 pub use table::{Kind, SETTINGS, Setting, WEIGHT_MAX};
 
+/// Three listener threads keep the state machine's thread busy, so more would only wake each other.
+const DEFAULT_THREADS_MAX: usize = 4;
+
 /// Where a server listens.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ListenAddress {
@@ -162,6 +165,8 @@ pub struct Settings {
     pub private_files: Vec<PathBuf>,
     /// Where QUIC listens.
     pub listen: ListenAddress,
+    /// Threads that serve requests; 0 to follow the cores. See [`Settings::thread_count`].
+    pub threads: usize,
     /// The HTTP server.
     pub http: HttpSettings,
     /// The listener for Redis clients.
@@ -220,6 +225,12 @@ impl Settings {
         settings
     }
 
+    /// How many threads serve requests in a process that may use this many cores.
+    #[must_use]
+    pub fn thread_count(&self, cores: usize) -> usize {
+        if self.threads == 0 { (cores / 2).clamp(1, DEFAULT_THREADS_MAX) } else { self.threads }
+    }
+
     /// Placeholders, all of which the defaults of the table replace.
     fn blank() -> Self {
         let zero = Duration::ZERO;
@@ -234,6 +245,7 @@ impl Settings {
             seeds: Vec::new(),
             private_files: Vec::new(),
             listen: ListenAddress::FromGenesis,
+            threads: 0,
             http: HttpSettings {
                 address: ListenAddress::FromGenesis,
                 insecure: false,

@@ -4,7 +4,7 @@ use dynamo_service::problem::ProblemKind;
 
 use crate::error::Error;
 
-/// The steps that any command or page may take: some milliseconds of the node's only thread.
+/// The steps that any command or page may take: some milliseconds of a shared thread.
 const STEPS_FREE: usize = 1 << 22;
 /// Each byte of text allows this many more, so a plain pattern works on any amount of text.
 const STEPS_PER_BYTE: usize = 8;

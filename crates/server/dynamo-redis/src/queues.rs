@@ -24,7 +24,7 @@ use crate::error::Error;
 use crate::metrics::Metrics;
 use crate::store::Store;
 
-/// Steps join an update up to this size. A larger one would hold up the node's only thread, and save
+/// Steps join an update up to this size. A larger one would hold up the state machine, and save
 /// little.
 const UPDATE_BYTES_MAX: usize = 1 << 20;
 
@@ -114,7 +114,8 @@ impl Queues {
         match self.waiting().entry(step.name) {
             Entry::Occupied(queue) => queue.into_mut().push_back(job),
             Entry::Vacant(queue) => {
-                // The task starts when the connection has queued all that it has read.
+                // Unless another thread takes it, the task starts when the connection has queued all
+                // that it has read.
                 tokio::spawn(Arc::clone(self).serve(queue.key().clone()));
                 queue.insert(VecDeque::from([job]));
             }

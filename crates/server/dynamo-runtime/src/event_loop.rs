@@ -34,7 +34,7 @@ use crate::survey::{self, Shell, Survey, Viewer};
 use crate::waiters::{Reading, Waiter};
 
 /// Most inputs that a turn takes from each source. A large batch makes good use of its sync, but a
-/// turn must end within a few milliseconds, because the socket tasks run on the same thread.
+/// turn must end within a few milliseconds, because the socket tasks may share its thread.
 const INPUTS_PER_TURN: usize = 256;
 
 /// The event loop reports delays of at least this length to the state machine. A full turn takes
@@ -135,7 +135,7 @@ impl EventLoop {
             if self.is_done() {
                 break;
             }
-            // The socket tasks share this thread. Let them run now, so that the next turn gets a
+            // If the socket tasks share this thread, let them run now, so that the next turn gets a
             // larger batch.
             tokio::task::yield_now().await;
         }
@@ -189,6 +189,7 @@ impl EventLoop {
         }
         NodeStatus {
             counters,
+            thread_cpu: dynamo_service::metrics::thread_cpu(),
             anti_entropy: self.node.anti_entropy().each().collect(),
             background_share: self.node.background_share(),
             unreachable: self.node.unreachable_members(),
@@ -324,6 +325,12 @@ impl<'a> Turn<'a> {
             dynamo_transport::Event::Connected(link)
                 if link.peer.role == Role::Node
                     && link.version < self.event_loop.node.format().0 =>
+            {
+                link.sender.close();
+            }
+            // The handshake ended on another thread before the transport knew of the revocation.
+            dynamo_transport::Event::Connected(link)
+                if self.event_loop.node.revoked().get(&link.public_key_digest()).is_some() =>
             {
                 link.sender.close();
             }

@@ -7,8 +7,8 @@
 //!   timers --------------'    (one thread)        '--> links, replies
 //! ```
 //!
-//! Everything except disk access runs on one thread, because waking another thread costs more than
-//! handling a request. Start with [`Runtime`], then read:
+//! [`Threads`] decides whether the listeners and the transport share the event loop's thread. Start
+//! with [`Runtime`], then read:
 //!
 //! - how a node works: `event_loop`, the only caller of the state machine, and `effect_executor`
 //! - its disk: [`database`], [`formats`], [`run_marker`], `reserve`, `disk_watch`
@@ -37,7 +37,9 @@ pub mod run_marker;
 mod runtime;
 mod seeds;
 mod survey;
+mod threads;
 mod waiters;
 mod zones;
 
 pub use runtime::{Disk, Runtime, bind_quic};
+pub use threads::Threads;

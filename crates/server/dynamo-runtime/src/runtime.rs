@@ -68,7 +68,6 @@ impl Runtime {
         disk.format.require_of(endpoint);
         let names = MemberNames::default();
         let mut peers = Peers::new(own, Arc::downgrade(endpoint), names.clone());
-        // The endpoint has had no chance yet to accept a connection.
         peers.refuse(machine.revoked());
         let (handle, inputs) = NodeHandle::channel(INPUTS_MAX);
         let native = NativeServer::new(&handle, settings, clock);

@@ -32,6 +32,7 @@ use dynamo_versioning::Content;
 pub use disk::DiskReport;
 pub use histogram::Histogram;
 pub use links::LinkCounters;
+pub use process::thread_cpu;
 pub use requests::{ListenerMetrics, Outcome, Protocol, RequestMetrics, Series};
 use status::NodeStatus;
 pub use text::TextFormat;
@@ -157,7 +158,7 @@ pub fn render(sources: &NodeSources, figures: &Figures<'_>) -> TextFormat {
     let help = "Free bytes on the disk below which the node refuses writes.";
     page.gauge("dynamo_storage_free_bytes_min", help, figures.free_bytes_min);
     figures.requests.render(&mut page);
-    process::render(&mut page);
+    process::render(&mut page, status.thread_cpu);
     page
 }
 

@@ -46,7 +46,7 @@ pub fn explain_markdown() -> String {
 /// The heading under which the page lists a setting.
 fn heading(key: &'static str) -> &'static str {
     match key.split_once('.') {
-        None => "Files and address",
+        None => "Files, address and threads",
         Some(("advertise" | "join", _)) => "What the node tells the cluster",
         Some(("http", _)) => "HTTP",
         Some(("redis", _)) => "Redis",

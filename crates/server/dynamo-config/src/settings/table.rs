@@ -152,6 +152,16 @@ pub static SETTINGS: &[Setting] = &[
         apply: |s, g| g.hosts_and_ports().map(|v| s.seeds = v),
     },
     Setting {
+        key: "threads",
+        kind: Kind::Count,
+        default: "0",
+        reason: "Threads that serve requests. One runs the state machine. The others run \
+                 sockets, TLS and the parsing of all listeners; with 1, the same thread does \
+                 that too, at the least CPU per request. 0 takes half of the cores that the \
+                 process may use, from 1 to 4, and leaves the rest to the database.",
+        apply: |s, g| g.count(0..=64).map(|v| s.threads = v),
+    },
+    Setting {
         key: "advertise.name",
         kind: Kind::Text,
         default: "",

@@ -32,6 +32,13 @@ fn advertised_values_override_those_of_the_genesis() {
 }
 
 #[test]
+fn threads_follow_the_cores_unless_they_are_set() {
+    let defaults = Settings::defaults(Path::new("/"));
+    assert_eq!([1, 2, 3, 4, 6, 8, 96].map(|n| defaults.thread_count(n)), [1, 1, 1, 2, 3, 4, 4]);
+    assert_eq!(Settings { threads: 7, ..defaults }.thread_count(2), 7);
+}
+
+#[test]
 fn keys_and_variables_are_unique() {
     let keys: BTreeSet<_> = SETTINGS.iter().map(|s| s.key).collect();
     let variables: BTreeSet<_> = SETTINGS.iter().map(Setting::variable).collect();
@@ -69,6 +76,7 @@ fn an_invalid_value_is_refused_with_the_reason() {
         ("advertise.name", "a\nb", "printable"),
         ("http.hosts", "a.example, b.example:80", "`b.example:80` is not a host name"),
         ("join.zone", "a b", "a zone has 1 to 64 letters"),
+        ("threads", "65", "is not from 0 to 64"),
         ("join.weight", "0", "is not from 1 to"),
     ] {
         let given = Given { text, base: Path::new("/") };

@@ -27,7 +27,7 @@ const PAGE_KEYS_MIN: u32 = 100;
 const PATTERN_BYTES_MAX: usize = KEY_BYTES_MAX;
 /// The memory of a key in a reply, besides its bytes.
 const KEY_OVERHEAD: usize = 128;
-/// The largest reply of `KEYS`. It is encoded at once, on the node's only thread.
+/// The largest reply of `KEYS`. It is encoded at once, on a thread that other clients share.
 const KEYS_BYTES_MAX: usize = 64 << 20;
 /// Deletes that one command has in flight.
 const DELETES_MAX: usize = 64;

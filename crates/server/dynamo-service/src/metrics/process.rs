@@ -7,7 +7,18 @@ use nix::sys::time::TimeVal;
 
 use super::text::TextFormat;
 
-pub(super) fn render(page: &mut TextFormat) {
+/// User and system time of the calling thread.
+#[must_use]
+pub fn thread_cpu() -> Option<Duration> {
+    let warn = |error: &_| tracing::warn!(%error, "cannot read the CPU time of a thread");
+    getrusage(UsageWho::RUSAGE_THREAD).inspect_err(warn).ok().map(|usage| cpu(&usage))
+}
+
+pub(super) fn render(page: &mut TextFormat, state_machine_cpu: Option<Duration>) {
+    if let Some(time) = state_machine_cpu {
+        let help = "User and system time of the thread that runs the state machine.";
+        page.counter("dynamo_state_machine_cpu_seconds", help, time.as_secs_f64());
+    }
     match getrusage(UsageWho::RUSAGE_SELF) {
         Ok(usage) => {
             let help = "User and system time of the process.";

@@ -1,6 +1,7 @@
 //! What the event loop reports about the node. Its gauges become metrics without further code.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use dynamo_config::expiry::Expiries;
 use dynamo_membership::{ClockOffset, MemberStatus};
@@ -64,6 +65,8 @@ node_status! {
     other {
         /// The state machine's counters and those of the links, by name.
         pub counters: Vec<(&'static str, u64)>,
+        /// CPU time of the state machine's thread, if the system reports it.
+        pub thread_cpu: Option<Duration>,
         /// How far the disk has fallen behind, and what was refused because of it.
         pub disk: DiskReport,
         /// The counters of anti-entropy, by name.
