@@ -178,6 +178,8 @@ pub struct SeedOptions {
     pub requests_max: usize,
     /// How many bytes of hints a state machine keeps.
     pub hint_bytes_max: u64,
+    /// The memory of each state machine's cache of records; 0 turns it off.
+    pub record_cache_bytes: usize,
     /// The state machines' budget for background work.
     pub background: BudgetConfig,
     /// The depth of the state machines' hash trees.
@@ -254,6 +256,7 @@ impl SeedOptions {
             },
             requests_max: usize::try_from(random.magnitude(16, 4096)).expect("small"),
             hint_bytes_max: random.magnitude(2_000, 64 << 20),
+            record_cache_bytes: *Stream::new(seed, "record cache").pick(&RECORD_CACHE_BYTES),
             background: draw_background(seed),
             tree_depth: u8::try_from(random.below(3)).expect("small"),
             network: NetworkKnobs {
@@ -311,6 +314,10 @@ impl SeedOptions {
         options
     }
 }
+
+/// Caches that are off, that hold a few records, or that hold all. Without a cache, more requests
+/// meet the faults of disks.
+const RECORD_CACHE_BYTES: [usize; 5] = [0, 0, 0, 2_000, 1 << 20];
 
 /// The most members at genesis in clusters with spare nodes. It must not be below 5, the largest N.
 const FOUNDERS_MAX: u8 = 5;

@@ -279,6 +279,8 @@ planted_bugs! {
     GetIgnoresRequestId = "get_ignores_request_id" by MachineTests,
     /// An increment is forwarded again although its silent coordinator may have applied it.
     IncrementForwardedAgain = "increment_forwarded_again" by MachineTests,
+    /// The cache keeps a record that a repair or a collection has replaced, and serves it.
+    CacheServesStaleRecord = "cache_serves_stale_record" by Simulator,
     /// A put is sent to five replicas at most.
     FiveCopiesAtMost = "five_copies_at_most" by Simulator,
     /// A forwarded put loses its own expiry.

@@ -104,7 +104,7 @@ impl Record {
                 return Err(RecordPartsError::LaterThanMax(dot));
             }
         }
-        let dots: DotSet = siblings.iter().map(|s| s.dot).collect();
+        let dots: DotSet = siblings.iter().take(claims.len()).map(|s| s.dot).collect();
         for (sibling, claim) in siblings.iter().zip(&claims) {
             let own = DotSet::from_iter([sibling.dot]);
             let left_out = siblings.len() == 1 && *claim == context;
@@ -196,6 +196,46 @@ impl Record {
     /// idempotent, and looks at nothing but dots and contexts: what depends on clocks, profiles,
     /// tombstones or request ids belongs to a [view](crate::view).
     pub fn merge(&mut self, other: &Self) -> bool {
+        let mut changed = self.merge_siblings(other);
+        if !other.context.is_subset_of(&self.context) {
+            self.context.union_with(&other.context);
+            changed = true;
+        }
+        if other.hlc_max > self.hlc_max {
+            self.hlc_max = other.hlc_max;
+            changed = true;
+        }
+        if planted(PlantedBug::LwwInMerge) {
+            let last = self.siblings.iter().max_by_key(|s| (s.hlc, s.dot)).map(|s| s.dot);
+            self.retain(|dot| Some(dot) == last);
+        }
+        if planted(PlantedBug::TombstonesDroppedInMerge) {
+            self.drop_tombstones_beside_values();
+        }
+        self.leave_out_lone_claim();
+        if planted(PlantedBug::MergeForgetsReplaced) {
+            self.shorten_context();
+        }
+        changed
+    }
+
+    /// The part of a merge that concerns siblings, claims and renewals. It needs the context from
+    /// before the merge. Returns whether anything changed.
+    fn merge_siblings(&mut self, other: &Self) -> bool {
+        // Replicas mostly agree on a single version, whose claim is the context.
+        if self.claims.is_empty() && other.claims.is_empty() && self.same_versions(other) {
+            return false;
+        }
+        // Most other merges bring versions that replace everything here.
+        if !other.siblings.is_empty()
+            && self.context.is_subset_of(&other.context)
+            && !other.dots().any(|dot| self.covers(dot))
+        {
+            self.siblings.clone_from(&other.siblings);
+            self.claims.clone_from(&other.claims);
+            self.renewals.clone_from(&other.renewals);
+            return true;
+        }
         let mut changed = false;
         let lone_claim =
             (self.siblings.len() == 1 && self.claims.is_empty()).then(|| self.context.clone());
@@ -231,25 +271,6 @@ impl Record {
                 self.claims.push(other.claim(place).clone());
                 self.renewals.extend(other.renewals.get_key_value(&their.dot));
             }
-        }
-        if !other.context.is_subset_of(&self.context) {
-            self.context.union_with(&other.context);
-            changed = true;
-        }
-        if other.hlc_max > self.hlc_max {
-            self.hlc_max = other.hlc_max;
-            changed = true;
-        }
-        if planted(PlantedBug::LwwInMerge) {
-            let last = self.siblings.iter().max_by_key(|s| (s.hlc, s.dot)).map(|s| s.dot);
-            self.retain(|dot| Some(dot) == last);
-        }
-        if planted(PlantedBug::TombstonesDroppedInMerge) {
-            self.drop_tombstones_beside_values();
-        }
-        self.leave_out_lone_claim();
-        if planted(PlantedBug::MergeForgetsReplaced) {
-            self.shorten_context();
         }
         changed
     }

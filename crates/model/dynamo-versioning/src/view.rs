@@ -38,8 +38,9 @@ impl<'a> View<'a> {
         let visible: Vec<&Sibling> = match reconciliation {
             Reconciliation::Siblings => {
                 let mut puts = BTreeSet::new();
+                let is_alone = record.siblings().len() == 1;
                 let siblings = record.siblings().iter();
-                siblings.filter(is_shown).filter(|s| puts.insert(put_of(s))).collect()
+                siblings.filter(is_shown).filter(|s| is_alone || puts.insert(put_of(s))).collect()
             }
             Reconciliation::LastWriteWins => record.newest().into_iter().filter(is_shown).collect(),
         };

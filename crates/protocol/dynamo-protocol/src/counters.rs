@@ -91,6 +91,8 @@ dynamo_types::counters! {
     versions_obsolete,
     /// Versions that are missing here although the clock includes them and nothing replaced them.
     versions_lost,
+    /// Records that gets and puts found in the cache of records, and so did not read from the database.
+    record_cache_hits,
     /// Rows whose checksum was wrong.
     rows_damaged,
     /// Rows that could not be read from disk.

@@ -260,6 +260,14 @@ impl Node {
         self.settling.set_period(period);
     }
 
+    /// Keeps recently used records of up to 4,000 bytes in about this much memory, at most 1 GiB. A
+    /// get or put of such a record then needs no [`Effect::Load`]. Without this call there is no cache.
+    ///
+    /// Call this before the first event, and only if nothing but this node changes its rows.
+    pub fn cache_records(&mut self, bytes_max: usize) {
+        self.base.replica.cache_rows(bytes_max);
+    }
+
     /// Makes the node keep a trace of what it does with typed values, for a checker. The trace grows
     /// until the shell takes it with [`take_type_traces`](Self::take_type_traces).
     pub fn trace_types(&mut self) {

@@ -5,6 +5,7 @@
 //! [`Effect::Store`](crate::Effect::Store) with one journal row, so that the shell can sync them
 //! together.
 
+mod cache;
 mod checkpoints;
 mod collection;
 mod completeness;
@@ -13,6 +14,7 @@ mod hint_space;
 mod index;
 mod jobs;
 mod journal;
+mod keyed_queue;
 mod partition;
 mod recovery;
 mod reports;
@@ -29,6 +31,7 @@ mod turns;
 mod updates;
 mod writes;
 
+use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::vec::Vec;
 use core::time::Duration;
@@ -46,10 +49,12 @@ use crate::config::{NodeConfig, Recovered};
 use crate::counters::Counters;
 use crate::effect::{Column, LoadId, StoreId, StoreWrite};
 use crate::rows::{self, CheckpointNames, JournalEntry};
+use cache::RowCache;
 use hint_space::HintSpace;
 use index::Index;
 use jobs::JOBS_PER_SLOT_MAX;
 use journal::{Journal, RowSummary};
+use keyed_queue::HashKey;
 use partition::Partitions;
 use retries::Retries;
 use scrub::Scrub;
@@ -106,6 +111,11 @@ pub(crate) enum ReplicaEffect {
         load: LoadId,
         column: Column,
         key: Bytes,
+    },
+    /// The cache has answered a load. Pass the row on as if the disk had read it.
+    Cached {
+        load: LoadId,
+        row: Bytes,
     },
     Store {
         store: StoreId,
@@ -206,7 +216,8 @@ pub(crate) struct Replica {
     last_write_wins: BTreeSet<Bucket>,
     /// Partitions that were incomplete at the start, until that is durably recorded.
     unrecorded: BTreeSet<PartitionId>,
-    slots: BTreeMap<SlotKey, Slot>,
+    cache: RowCache,
+    slots: BTreeMap<SlotKey, Box<Slot>>,
     loads: BTreeMap<LoadId, SlotKey>,
     next_slot_variant: u64,
     next_load: u64,
@@ -244,6 +255,7 @@ impl Replica {
         now: Now,
         counters: &mut Counters,
     ) -> Self {
+        let hash_key = HashKey::derive(&config.cluster_secret);
         let mut replica = Self {
             names: CheckpointNames::of_process(actor),
             partitions: Partitions::new(
@@ -261,6 +273,7 @@ impl Replica {
             traces: None,
             last_write_wins: BTreeSet::new(),
             unrecorded: BTreeSet::new(),
+            cache: RowCache::new(hash_key),
             slots: BTreeMap::new(),
             loads: BTreeMap::new(),
             next_slot_variant: 0,
@@ -270,7 +283,7 @@ impl Replica {
             next_store: 0,
             next_journal: 0,
             journal: Journal::new(config.retries_remembered_max),
-            retries: Retries::new(config.retries_remembered_max),
+            retries: Retries::new(config.retries_remembered_max, hash_key),
             scrub: Scrub::default(),
             index: Index::recover(config.formats.in_use, recovered),
             hints: HintSpace::new(recovered.hints.clone(), config.hint_bytes_max),
@@ -413,7 +426,8 @@ impl Replica {
             let storing = if let State::Storing { bytes, .. } = slot.state { bytes } else { 0 };
             waiting + storing
         };
-        assert_eq!(self.bytes, self.slots.values().map(held).sum::<usize>(), "bytes are counted");
+        let bytes: usize = self.slots.values().map(|slot| held(slot)).sum();
+        assert_eq!(self.bytes, bytes, "bytes are counted");
     }
 }
 

@@ -329,6 +329,7 @@ impl Cluster {
         config.formats = self.choose_program(host);
         let by_zone = self.options.zones.is_some();
         let settling_period = self.options.settling_period;
+        let record_cache_bytes = self.options.record_cache_bytes;
         let state = self.host(host);
         config.node = state.id;
         (state.process, state.seed) = (process, seed);
@@ -349,6 +350,7 @@ impl Cluster {
         match Node::new(config, &recovered, state.now(now), seed) {
             Ok(mut machine) => {
                 machine.set_settling_period(settling_period);
+                machine.cache_records(record_cache_bytes);
                 machine.trace_types();
                 if by_zone {
                     machine.count_copies_by_zone();

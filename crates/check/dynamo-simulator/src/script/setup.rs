@@ -191,6 +191,7 @@ fn calm(nodes: u8) -> SeedOptions {
         limits: Limits::default(),
         requests_max: 1_000,
         hint_bytes_max: 64 << 20,
+        record_cache_bytes: 0,
         background: BudgetConfig::default(),
         tree_depth: 1,
         network: NetworkKnobs {

@@ -19,6 +19,7 @@ mod membership;
 mod object_expiry;
 mod outcomes;
 mod puts;
+mod record_cache;
 pub(crate) mod renewals;
 pub(crate) mod reports;
 mod restarts;

@@ -3,8 +3,9 @@
 
 mod preference;
 
-use alloc::collections::{BTreeMap, BTreeSet};
-use alloc::sync::Arc;
+use alloc::boxed::Box;
+use alloc::collections::BTreeSet;
+use alloc::vec::Vec;
 
 use bytes::Bytes;
 use dynamo_coordination::put::Zones;
@@ -26,8 +27,8 @@ pub(crate) struct PlacementState {
     /// Digest and bytes of the target layout, kept because each round of gossip needs them.
     target_digest: u128,
     target_bytes: Bytes,
-    /// Each partition's order of fallbacks, computed when first needed. At most Q entries.
-    fallback_orders: BTreeMap<PartitionId, Arc<[NodeId]>>,
+    /// Each partition's order of fallbacks, by its number, computed when first needed.
+    fallback_orders: Vec<Option<Box<[NodeId]>>>,
     /// The result of [`admitted`](Self::admitted), computed together with the first of those orders.
     admitted: Option<BTreeSet<NodeId>>,
     /// The zone of each member, if copies count by zone.
@@ -52,7 +53,7 @@ impl PlacementState {
             target_digest: target.as_ref().map_or(0, WantedLayout::digest),
             target_bytes: target.as_ref().map(WantedLayout::encode).unwrap_or_default(),
             target,
-            fallback_orders: BTreeMap::new(),
+            fallback_orders: count.partitions().map(|_| None).collect(),
             admitted: None,
             zones: None,
         }
@@ -91,7 +92,7 @@ impl PlacementState {
 
     /// Forgets all orders of fallbacks, because the members or the target layout have changed.
     pub(crate) fn forget_fallbacks(&mut self, members: &Members) {
-        self.fallback_orders.clear();
+        self.fallback_orders.fill(None);
         self.admitted = None;
         if self.zones.is_some() {
             self.zones = Some(zones_of(members));
@@ -100,7 +101,7 @@ impl PlacementState {
 
     /// Forgets the order of a partition's fallbacks, because its configuration has changed.
     pub(crate) fn forget_fallbacks_of(&mut self, id: PartitionId) {
-        self.fallback_orders.remove(&id);
+        self.fallback_orders[usize::from(id.0)] = None;
     }
 
     /// Nodes that hold a partition, or shall hold one under the target layout. A joining node among

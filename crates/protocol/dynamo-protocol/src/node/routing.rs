@@ -321,7 +321,7 @@ impl Node {
     /// The disk has read a row for a read, a listing, an exchange or a slot of the replica.
     pub(super) fn loaded(&mut self, load: LoadId, row: LoadedRow) {
         if let Some(read) = self.holder.take_read(load) {
-            if let Some(answer) = self.holder().read_loaded(read, row) {
+            if let Some(answer) = self.holder().read_loaded(load, read, row) {
                 self.requests().own_read_answered(answer);
             }
         } else if self.holder.is_walking(load) {
@@ -365,6 +365,10 @@ impl Node {
             match effect {
                 ReplicaEffect::Load { load, column, key } => {
                     self.base.emit(Effect::Load { load, column, key });
+                }
+                ReplicaEffect::Cached { load, row } => {
+                    self.base.counters.record_cache_hits += 1;
+                    self.loaded(load, LoadedRow::Found(row));
                 }
                 ReplicaEffect::Store { store, writes, durability, awaited } => {
                     if awaited {

@@ -161,7 +161,10 @@ impl Replica {
         if *allowance == 0 {
             return;
         }
-        while trying.pop_if(|key| !self.slots.get(key).is_some_and(is_collecting)).is_some() {}
+        while trying
+            .pop_if(|key| !self.slots.get(key).is_some_and(|slot| is_collecting(slot)))
+            .is_some()
+        {}
         // The other half of the space is for requests. A record that its slot refused would wait
         // until the causally stable set changes.
         let Some(free) = (self.bytes_max / 2).checked_sub(self.bytes) else { return };
@@ -179,8 +182,9 @@ impl Replica {
         let are_more = names.len() == room || bytes_left == 0;
         *allowance = if are_more { *allowance - names.len() } else { 0 };
         for name in names {
-            self.submit(&name, Place::Own, Job::Collect);
-            self.collection.trying.push(SlotKey { name, place: Place::Own, variant: 0 });
+            let position = Position::of_object(&name);
+            self.submit_at(position, &name, Place::Own, Job::Collect);
+            self.collection.trying.push(SlotKey::new(position, name, Place::Own));
         }
     }
 
@@ -294,7 +298,7 @@ impl Replica {
         } else if dots.iter().any(|dot| record.covers(*dot)) {
             CheckVerdict::Newer(record.clone())
         } else {
-            CheckVerdict::Collected(collected_of(record, &partition.clock, dots))
+            CheckVerdict::Collected(collected_of(record, &partition.clock, dots.into_iter()))
         };
         self.effects.push_back(ReplicaEffect::CollectionChecked { asker, verdict });
     }
@@ -364,12 +368,16 @@ fn spare_intervals(record: &Record) -> usize {
 
 /// The versions that are refused because they were collected. Versions that the record covers are
 /// not among them, because the record shows what replaced those.
-pub(super) fn collected_of(record: &Record, clock: &DotClock, dots: Vec<Dot>) -> Vec<Dot> {
+pub(super) fn collected_of(
+    record: &Record,
+    clock: &DotClock,
+    dots: impl Iterator<Item = Dot>,
+) -> Vec<Dot> {
     let collected = |dot: &Dot| {
         record.sibling(*dot).is_none()
             && !record.covers(*dot)
             && clock.includes(*dot)
             && clock.horizon.contains(*dot)
     };
-    dots.into_iter().filter(collected).collect()
+    dots.filter(collected).collect()
 }

@@ -16,15 +16,14 @@ use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_types::{CheckpointName, NodeId, ObjectName, PartitionId, Position};
 use dynamo_versioning::DotSet;
 
-use super::partition::Doubt;
+use super::partition::{Doubt, Partition};
 use super::{Job, Place, Replica, ReplicaEffect};
 use crate::counters::Counters;
 
 impl Replica {
     /// Whether this node has a role in the partition and its copy is complete.
     pub(crate) fn is_complete(&self, partition: PartitionId) -> bool {
-        self.own_partitions.contains(&partition)
-            && self.partitions.get(partition).is_none_or(super::partition::Partition::is_complete)
+        self.is_own(partition) && self.partitions.get(partition).is_some_and(Partition::is_complete)
     }
 
     /// The number of this node's copies that are incomplete.
@@ -53,9 +52,10 @@ impl Replica {
         if planted(PlantedBug::DamageLeavesComplete) {
             return;
         }
-        if !self.own_partitions.contains(&id) {
+        if !self.is_own(id) {
             return;
         }
+        self.uncache_partition(id);
         let begins = self.partitions.get_mut(id).begin_incomplete(doubt);
         counters.partitions_incomplete += u64::from(begins);
         self.checkpoint_now.insert(id);
@@ -66,7 +66,9 @@ impl Replica {
     /// members have sent what they hold of it.
     pub(crate) fn found_corrupt_row(&mut self, name: &ObjectName, counters: &mut Counters) {
         counters.rows_damaged += 1;
-        let id = self.partitions.count.partition_of(Position::of_object(name));
+        let position = Position::of_object(name);
+        self.uncache_row(position);
+        let id = self.partitions.count.partition_of(position);
         let partition = self.partitions.get_mut(id);
         partition.mint.raise_floor();
         // If this row is known to be corrupt, its repair has begun. The repair would never end if
@@ -98,14 +100,14 @@ impl Replica {
 
     /// The other members of a partition.
     pub(crate) fn others_of(&self, id: PartitionId) -> Vec<NodeId> {
-        let partition = self.partitions.get(id).filter(|_| self.own_partitions.contains(&id));
+        let partition = self.partitions.get(id).filter(|_| self.is_own(id));
         partition.map(|partition| partition.standing.others.clone()).unwrap_or_default()
     }
 }
 
 impl Partitions for Replica {
     fn state(&self, partition: PartitionId) -> Option<PartitionState<'_>> {
-        if !self.own_partitions.contains(&partition) {
+        if !self.is_own(partition) {
             return None;
         }
         let partition = self.partitions.get(partition)?;

@@ -195,11 +195,36 @@ impl Job {
         };
         values + JOB_BYTES
     }
+
+    /// Whether the job is a part of a client's request. Only such a job uses the cache.
+    pub(super) fn serves_client(&self) -> bool {
+        match self {
+            Self::Put(_) | Self::CheckCollected { .. } => true,
+            Self::Write(write) => write.register.is_some() && write.state_of.is_none(),
+            Self::HintTaken { .. }
+            | Self::Collect
+            | Self::DropVersions { .. }
+            | Self::Replaced { .. }
+            | Self::DropCorrupt
+            | Self::DropCorruptHint(_) => false,
+        }
+    }
 }
 
 impl Replica {
     /// Passes a job to the slot of its key, for this node's own copy or for a hint.
     pub(crate) fn submit(&mut self, name: &ObjectName, place: Place, job: Job) {
+        self.submit_at(Position::of_object(name), name, place, job);
+    }
+
+    /// Like [`submit`](Self::submit), for a caller that knows the name's position.
+    pub(crate) fn submit_at(
+        &mut self,
+        position: Position,
+        name: &ObjectName,
+        place: Place,
+        job: Job,
+    ) {
         let bytes = job.held_bytes();
         // A job is accepted at any size if no other one waits. The size of values is checked
         // elsewhere.
@@ -208,7 +233,7 @@ impl Replica {
         if full || (self.stopped && !is_check) {
             return self.refuse(&job, self.stopped);
         }
-        let mut key = SlotKey { name: name.clone(), place, variant: 0 };
+        let mut key = SlotKey::new(position, name.clone(), place);
         if planted(PlantedBug::MergeWithoutSlot) {
             // Each write gets a slot of its own.
             if matches!(job, Job::Write(_)) {
@@ -226,9 +251,12 @@ impl Replica {
         self.bytes += bytes;
         let load = self.next_load();
         self.loads.insert(load, key.clone());
-        let (column, row) = row_of(name, Position::of_object(name), place);
-        self.slots.insert(key, Slot::loading(load, job));
-        self.effects.push_back(ReplicaEffect::Load { load, column, key: row });
+        let may_be_cached = place == Place::Own && job.serves_client();
+        self.slots.insert(key, Box::new(Slot::loading(load, job)));
+        if !(may_be_cached && self.load_from_cache(load, position, name)) {
+            let (column, key) = row_of(name, position, place);
+            self.effects.push_back(ReplicaEffect::Load { load, column, key });
+        }
     }
 
     /// Refuses the waiting puts of a request. Another node has asked whether this replica knows the
@@ -236,7 +264,7 @@ impl Replica {
     /// later (history 9).
     pub(crate) fn withdraw(&mut self, name: &ObjectName, request: RequestId) {
         let of_request = |job: &Job| matches!(job, Job::Put(put) if put.put.request == request);
-        let first = SlotKey { name: name.clone(), place: Place::Own, variant: 0 };
+        let first = SlotKey::new(Position::of_object(name), name.clone(), Place::Own);
         let mut withdrawn = Vec::new();
         for (_, slot) in self.slots.range_mut(first..).take_while(|(key, _)| key.name == *name) {
             let queue = core::mem::take(&mut slot.queue);

@@ -1,5 +1,6 @@
 //! The state of one partition on this node: dot mint, dot clock, hash tree, causally stable set.
 
+use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 use core::ops::Bound;
@@ -403,7 +404,8 @@ pub(super) struct Partitions {
     pub(super) count: PartitionCount,
     pub(super) tree_key: TreeKey,
     tree_depth: u8,
-    known: BTreeMap<PartitionId, Partition>,
+    /// By the partition's number.
+    known: Vec<Option<Box<Partition>>>,
 }
 
 impl Partitions {
@@ -413,13 +415,17 @@ impl Partitions {
         tree_key: TreeKey,
         tree_depth: u8,
     ) -> Self {
-        Self { actor, count, tree_key, tree_depth, known: BTreeMap::new() }
+        Self { actor, count, tree_key, tree_depth, known: Vec::new() }
     }
 
     /// The state of a partition, which is empty at first.
     pub(super) fn get_mut(&mut self, partition: PartitionId) -> &mut Partition {
         let (actor, count, depth) = (self.actor, self.count, self.tree_depth);
-        self.known.entry(partition).or_insert_with(|| Partition {
+        let place = usize::from(partition.0);
+        if place >= self.known.len() {
+            self.known.resize_with(place + 1, || None);
+        }
+        let empty = || Partition {
             mint: DotMint::new(actor),
             clock: DotClock::default(),
             tree: SumTree::new(count, depth),
@@ -443,7 +449,8 @@ impl Partitions {
             corrupt: BTreeSet::new(),
             revision: 0,
             in_flight: 0,
-        })
+        };
+        self.known[place].get_or_insert_with(|| Box::new(empty()))
     }
 
     /// Forgets everything about a copy whose rows were deleted, except the mint's counter, which
@@ -461,15 +468,17 @@ impl Partitions {
     }
 
     pub(super) fn get(&self, partition: PartitionId) -> Option<&Partition> {
-        self.known.get(&partition)
+        self.known.get(usize::from(partition.0))?.as_deref()
     }
 
     pub(super) fn iter(&self) -> impl Iterator<Item = (PartitionId, &Partition)> {
-        self.known.iter().map(|(id, partition)| (*id, partition))
+        let known = (0..=u16::MAX).zip(&self.known);
+        known.filter_map(|(id, partition)| Some((PartitionId(id), partition.as_deref()?)))
     }
 
     pub(super) fn iter_mut(&mut self) -> impl Iterator<Item = (PartitionId, &mut Partition)> {
-        self.known.iter_mut().map(|(id, partition)| (*id, partition))
+        let known = (0..=u16::MAX).zip(&mut self.known);
+        known.filter_map(|(id, partition)| Some((PartitionId(id), partition.as_deref_mut()?)))
     }
 }
 

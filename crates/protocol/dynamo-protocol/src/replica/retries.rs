@@ -8,19 +8,20 @@
 //! The monotonic clock measures the window. The wall clock may jump ahead for a moment, and every
 //! put would be forgotten at once (history 33).
 
-use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
+use alloc::collections::BTreeSet;
 
 use dynamo_messages::KnownRequest;
 use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_types::{Instant, Position, RequestId};
+
+use super::keyed_queue::{HashKey, KeyedQueue};
 
 /// The puts of the retry window, at most `count_max`.
 #[derive(Debug)]
 pub(crate) struct Retries {
     /// The key includes the object, because clients choose request ids and may use one for several
     /// objects.
-    known: BTreeMap<(RequestId, Position), Remembered>,
-    order: VecDeque<(Instant, (RequestId, Position))>,
+    known: KeyedQueue<(RequestId, Position), Remembered>,
     count_max: usize,
     /// Puts whose store failed. The replica then stops, so the stores in flight bound their number.
     pub(super) in_doubt: BTreeSet<(RequestId, Position)>,
@@ -35,13 +36,8 @@ struct Remembered {
 }
 
 impl Retries {
-    pub(crate) fn new(count_max: usize) -> Self {
-        Self {
-            known: BTreeMap::new(),
-            order: VecDeque::new(),
-            count_max,
-            in_doubt: BTreeSet::new(),
-        }
+    pub(super) fn new(count_max: usize, hash_key: HashKey) -> Self {
+        Self { known: KeyedQueue::new(hash_key), count_max, in_doubt: BTreeSet::new() }
     }
 
     /// Remembers a put until the given time. If the object already has a version with this request
@@ -54,7 +50,7 @@ impl Retries {
         put: KnownRequest,
     ) {
         let key = (put.request, position);
-        if !self.known.contains_key(&key) {
+        if self.known.get(&key).is_none() {
             self.insert(now, key, Remembered { put, until, is_stored: false });
         }
     }
@@ -85,7 +81,7 @@ impl Retries {
             has_stored_copy = false;
         }
         if known.put.dot == put.dot && !has_stored_copy {
-            self.known.remove(&key);
+            self.known.forget_key(&key);
         }
     }
 
@@ -96,26 +92,15 @@ impl Retries {
 
     /// The number of puts that are remembered.
     pub(crate) fn len(&self) -> usize {
-        self.known.len()
+        self.known.key_count()
     }
 
     fn insert(&mut self, now: Instant, key: (RequestId, Position), known: Remembered) {
-        self.order.push_back((known.until, key));
-        self.known.insert(key, known);
-        self.forget_old(now);
-    }
-
-    fn forget_old(&mut self, now: Instant) {
-        while let Some((until, key)) = self.order.front().copied() {
-            if until >= now && self.order.len() <= self.count_max {
-                return;
-            }
-            self.order.pop_front();
-            // A put that was forgotten and remembered again has a later entry, and stays until that
-            // one is old.
-            if self.known.get(&key).is_some_and(|known| known.until == until) {
-                self.known.remove(&key);
-            }
+        self.known.push_back(key, known);
+        while let Some(oldest) = self.known.front()
+            && (oldest.until < now || self.known.len() > self.count_max)
+        {
+            self.known.pop_front();
         }
     }
 }
@@ -136,6 +121,10 @@ mod tests {
 
     const WINDOW: u64 = 600;
 
+    fn at_most_three() -> Retries {
+        Retries::new(3, HashKey::derive(&[1]))
+    }
+
     /// Remembers a put at this time for a whole window.
     fn remember(retries: &mut Retries, at: u64, position: u128, number: u64) {
         retries.remember(Instant(at), Instant(at + WINDOW), Position(position), put(number));
@@ -143,7 +132,7 @@ mod tests {
 
     #[test]
     fn puts_are_forgotten_by_age_and_by_number() {
-        let mut retries = Retries::new(3);
+        let mut retries = at_most_three();
         for number in 1..=4 {
             remember(&mut retries, number, 9, number);
         }
@@ -156,7 +145,7 @@ mod tests {
 
     #[test]
     fn a_version_that_was_not_stored_is_not_known() {
-        let mut retries = Retries::new(3);
+        let mut retries = at_most_three();
         remember(&mut retries, 1, 9, 1);
         retries.forget(Position(9), &put(1));
         assert_eq!(retries.find(Position(9), RequestId(1)), None);
@@ -166,7 +155,7 @@ mod tests {
     fn a_stored_put_stays_known_when_the_disk_refuses_another_copy() {
         let second = KnownRequest { dot: put(2).dot, ..put(1) };
         for stored in [put(1), second] {
-            let mut retries = Retries::new(3);
+            let mut retries = at_most_three();
             remember(&mut retries, 1, 9, 1);
             retries.forget(Position(9), &put(1));
             retries.remember_stored(Instant(2), Instant(2 + WINDOW), Position(9), stored);
@@ -177,7 +166,7 @@ mod tests {
 
     #[test]
     fn one_request_id_is_remembered_for_each_object() {
-        let mut retries = Retries::new(3);
+        let mut retries = at_most_three();
         remember(&mut retries, 1, 8, 1);
         remember(&mut retries, 1, 9, 1);
         assert_eq!(retries.find(Position(8), RequestId(1)), Some(put(1)));
@@ -186,7 +175,7 @@ mod tests {
 
     #[test]
     fn a_put_that_came_again_after_its_store_failed_is_known_for_a_whole_window() {
-        let mut retries = Retries::new(3);
+        let mut retries = at_most_three();
         remember(&mut retries, 0, 9, 1);
         retries.forget(Position(9), &put(1));
         remember(&mut retries, 599, 9, 1);

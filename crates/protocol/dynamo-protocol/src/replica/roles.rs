@@ -69,6 +69,11 @@ pub(crate) struct Standing {
 }
 
 impl Replica {
+    /// Whether this node has a role in the partition, and so lists it in `own_partitions`.
+    pub(super) fn is_own(&self, id: PartitionId) -> bool {
+        self.partitions.get(id).is_some_and(|partition| partition.standing.role != Role::Outside)
+    }
+
     /// Applies a new configuration of a partition. `begins_anew` says that this node may have been
     /// outside the partition since the previous configuration, so that its copy does not count.
     pub(crate) fn set_standing(
@@ -78,7 +83,7 @@ impl Replica {
         begins_anew: bool,
         counters: &mut Counters,
     ) {
-        let was_own = self.own_partitions.contains(&id);
+        let was_own = self.is_own(id);
         let is_own = standing.role != Role::Outside;
         if !was_own && !is_own {
             return;
@@ -121,7 +126,7 @@ impl Replica {
     /// Notes that the node's present configuration is synced, and with it all writes under earlier
     /// configurations. An exchange that begins now includes those writes.
     pub(crate) fn standing_synced(&mut self, id: PartitionId) {
-        if self.own_partitions.contains(&id) {
+        if self.is_own(id) {
             self.partitions.get_mut(id).tag_is_synced = true;
         }
     }
@@ -129,7 +134,7 @@ impl Replica {
     /// Whether this node accepts requests with this configuration tag. It refuses them if it acts
     /// on another configuration.
     pub(crate) fn acts_on(&self, id: PartitionId, register: RegisterTag) -> bool {
-        self.own_partitions.contains(&id)
+        self.is_own(id)
             && self
                 .partitions
                 .get(id)
@@ -158,7 +163,7 @@ impl Replica {
         if planted(PlantedBug::StaleWritesTaken) {
             is_other &= register.is_none();
         }
-        !self.own_partitions.contains(&id) || is_other
+        !self.is_own(id) || is_other
     }
 
     /// Whether a delayed message must wait because this copy is incomplete. The message may bring a
@@ -176,7 +181,7 @@ impl Replica {
     /// The approximate number of records in this node's copy, or `None` if it has no role in the
     /// partition.
     pub(crate) fn records_of(&self, id: PartitionId) -> Option<u64> {
-        self.own_partitions.contains(&id).then(|| self.counted(id).0)
+        self.is_own(id).then(|| self.counted(id).0)
     }
 
     /// The number of records in this node's copy, and their bytes, names included.
@@ -245,7 +250,7 @@ impl Replica {
     /// Deletes all rows of a partition in which this node has no role. Does nothing while a store
     /// of such rows is in progress, so the caller has to try again.
     pub(crate) fn delete_copy(&mut self, id: PartitionId) {
-        if self.own_partitions.contains(&id) || !self.is_at_rest(id) || self.stopped {
+        if self.is_own(id) || !self.is_at_rest(id) || self.stopped {
             return;
         }
         // Scans of this partition are meaningless until the deletion has ended.
@@ -269,12 +274,13 @@ impl Replica {
 
     /// Notes that the rows of a partition are deleted, or could not be.
     pub(crate) fn copy_deleted(&mut self, id: PartitionId, revision: u64, stored: bool) {
+        self.uncache_partition(id);
         let partition = self.partitions.get_mut(id);
         partition.in_flight -= 1;
         // The node may have become a member again in the meantime, and stored new rows.
         let is_same = partition.revision == revision;
         partition.revision += 1;
-        if !stored || !is_same || self.own_partitions.contains(&id) {
+        if !stored || !is_same || self.is_own(id) {
             return;
         }
         self.orphaned.remove(&id);

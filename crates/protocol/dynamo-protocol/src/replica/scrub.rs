@@ -239,18 +239,24 @@ impl Replica {
     fn leaves_done(&mut self, cursor: &mut Cursor, until: u32, counters: &mut Counters) {
         let partition = self.partitions.get_mut(cursor.partition);
         let depth = partition.tree.depth();
+        let mut has_drifted = false;
         for index in cursor.leaf..until {
             let leaf = NodePath::new(depth, index).expect("a leaf of this tree");
             let drift = partition.tree.correct_leaf(leaf, cursor.sum);
             if drift != Sum::EMPTY {
                 counters.leaves_corrected += u64::from(!cursor.rebuilds);
                 partition.changed = true;
+                has_drifted = true;
             }
             if let Some(recount) = &mut partition.recount {
                 recount.counted.add(cursor.counted);
                 recount.leaves = index + 1;
             }
             (cursor.sum, cursor.counted) = (Sum::EMPTY, CopySize::default());
+        }
+        if has_drifted {
+            // A row may have vanished from the disk.
+            self.uncache_partition(cursor.partition);
         }
         cursor.leaf = until;
         cursor.tries = 0;

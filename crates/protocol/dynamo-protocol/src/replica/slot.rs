@@ -17,7 +17,8 @@
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 
-use dynamo_types::{NodeId, ObjectName};
+use bytes::Bytes;
+use dynamo_types::{NodeId, ObjectName, Position};
 use dynamo_versioning::{DotSet, StoredRecord};
 
 use super::{Job, ReplyTo};
@@ -58,13 +59,22 @@ impl RowContent {
 /// slot.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct SlotKey {
+    /// The position of `name`. It comes first, so that few comparisons get to the name.
+    pub(super) position: Position,
     pub(super) name: ObjectName,
     pub(super) place: Place,
     pub(super) variant: u64,
 }
 
+impl SlotKey {
+    pub(super) fn new(position: Position, name: ObjectName, place: Place) -> Self {
+        Self { position, name, place, variant: 0 }
+    }
+}
+
 /// What a slot is doing.
 #[derive(Debug)]
+#[expect(clippy::large_enum_variant, reason = "slots are boxed, and nearly all of them store")]
 pub(super) enum State {
     /// The record is being loaded.
     Loading(LoadId),
@@ -77,6 +87,8 @@ pub(super) enum State {
         before: RowContent,
         /// What it holds if the store is applied.
         after: RowContent,
+        /// The bytes of `after`, if the cache shall have them.
+        row_to_cache: Option<Bytes>,
         /// Where to report the end of the store.
         awaiting: Vec<ReplyTo>,
         /// Bytes of the jobs that are being stored.

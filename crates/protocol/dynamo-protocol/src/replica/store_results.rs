@@ -1,14 +1,16 @@
 //! The end of a store: advances clocks and hash trees if it was applied, undoes its bookkeeping if
 //! not, and answers the jobs that waited for it.
 
+use bytes::Bytes;
 use dynamo_messages::WriteOutcome;
-use dynamo_types::{Now, Position};
+use dynamo_types::Now;
+use dynamo_types::planted::{PlantedBug, planted};
 
 use super::slot::{Place, RowContent, SlotKey, State};
 use super::store_batch::{StoreBatch, StoreInFlight};
 use super::{Replica, ReplicaEffect, known_request};
 use crate::counters::Counters;
-use crate::effect::StoreId;
+use crate::effect::{LoadId, StoreId};
 use crate::event::StoreResult;
 
 impl Replica {
@@ -139,7 +141,7 @@ impl Replica {
     /// replaced its row, so that row is no longer corrupt.
     fn records_at_rest(&mut self, slots: &[SlotKey], applied: bool) {
         for key in slots.iter().filter(|key| key.place == Place::Own) {
-            let id = self.partitions.count.partition_of(Position::of_object(&key.name));
+            let id = self.partitions.count.partition_of(key.position);
             let partition = self.partitions.get_mut(id);
             partition.revision += 1;
             partition.in_flight -= 1;
@@ -162,27 +164,42 @@ impl Replica {
         let Some(slot) = self.slots.get_mut(key) else {
             return;
         };
-        let State::Storing { before, after, awaiting, bytes } =
+        let State::Storing { before, after, row_to_cache, awaiting, bytes } =
             core::mem::replace(&mut slot.state, State::Ready(RowContent::default()))
         else {
             return;
         };
         let restored = (!applied && key.place == Place::Own).then(|| before.stored.record.clone());
         slot.state = State::Ready(if applied { after } else { before });
+        let idle = slot.queue.is_empty();
+        if key.place == Place::Own {
+            self.update_cache(key, row_to_cache.filter(|_| applied));
+        }
         if let Some(record) = restored {
             // The turn has noted whether the new record is deleted, but the old one stays.
-            let id = self.partitions.count.partition_of(Position::of_object(&key.name));
-            if self.own_partitions.contains(&id) {
+            let id = self.partitions.count.partition_of(key.position);
+            if self.is_own(id) {
                 self.note_dead(id, &key.name, &record);
             }
         }
         self.bytes -= bytes;
         self.answer(awaiting, outcome);
-        let idle = self.slots.get(key).is_some_and(|slot| slot.queue.is_empty());
         if idle {
             self.slots.remove(key);
         } else {
             self.run(now, key, counters);
         }
+    }
+
+    /// Replaces the cached row with the one that a store has written for a client. After any other
+    /// store, the next load asks the disk: a store that has failed may be there all the same.
+    fn update_cache(&mut self, key: &SlotKey, written: Option<Bytes>) {
+        if let Some(row) = written {
+            return self.cache.stored(LoadId(self.next_load), key.position, &key.name, row);
+        }
+        if planted(PlantedBug::CacheServesStaleRecord) {
+            return;
+        }
+        self.uncache_row(key.position);
     }
 }

@@ -30,7 +30,13 @@ impl Replica {
             return self.index_checked(load, row, counters);
         };
         let held = match row {
-            LoadedRow::Absent => Some(RowContent::default()),
+            LoadedRow::Absent => {
+                if key.place == Place::Own {
+                    // The row may have vanished from the disk.
+                    self.uncache_row(key.position);
+                }
+                Some(RowContent::default())
+            }
             LoadedRow::Found(bytes) => decode_row(key.place, bytes),
             LoadedRow::Damaged => None,
             LoadedRow::Failed => {
@@ -56,7 +62,7 @@ impl Replica {
             Place::Own => self.found_corrupt_row(&key.name, counters),
             Place::Hint(_) => {
                 counters.rows_damaged += 1;
-                let id = self.partitions.count.partition_of(Position::of_object(&key.name));
+                let id = self.partitions.count.partition_of(key.position);
                 self.partitions.get_mut(id).mint.raise_floor();
             }
         }
@@ -66,10 +72,11 @@ impl Replica {
     /// Closes a slot after a store has failed. Refuses all waiting changes, and answers all waiting
     /// collection checks.
     pub(super) fn close_stopped_slot(&mut self, key: &SlotKey) {
-        let Some(Slot { state: State::Ready(held), queue: jobs }) = self.slots.remove(key) else {
+        let slot = self.slots.remove(key).map(|slot| *slot);
+        let Some(Slot { state: State::Ready(held), queue: jobs }) = slot else {
             return;
         };
-        let partition = self.partitions.count.partition_of(Position::of_object(&key.name));
+        let partition = self.partitions.count.partition_of(key.position);
         for job in jobs {
             self.bytes -= job.held_bytes();
             match job {
@@ -93,14 +100,14 @@ impl Replica {
         if self.stopped {
             return self.close_stopped_slot(key);
         }
-        let Some(mut slot) = self.slots.remove(key) else {
+        let Some((owned_key, mut slot)) = self.slots.remove_entry(key) else {
             return;
         };
         let State::Ready(before) = slot.state else {
-            self.slots.insert(key.clone(), slot);
+            self.slots.insert(owned_key, slot);
             return;
         };
-        let position = Position::of_object(&key.name);
+        let position = key.position;
         let at = At {
             now,
             partition: self.partitions.count.partition_of(position),
@@ -120,6 +127,7 @@ impl Replica {
             }
             let bytes = job.held_bytes();
             turn.bytes += bytes;
+            turn.serves_client |= job.serves_client();
             let has_no_room = |acknowledging| {
                 at.place != Place::Own && !self.hints.admits(bytes as u64, acknowledging)
             };
@@ -167,6 +175,12 @@ impl Replica {
             return;
         }
         let row = self.store_row(at, &key.name, &before, &mut after);
+        let row_to_cache = match &row {
+            StoreWrite::Put { value, .. } if turn.serves_client => Some(value.clone()),
+            StoreWrite::Put { .. } | StoreWrite::Delete { .. } | StoreWrite::DeleteRange { .. } => {
+                None
+            }
+        };
         self.batch.writes.push(row);
         self.batch.durability = self.batch.durability.max(turn.durability);
         self.batch.journal.entries.extend(turn.entries);
@@ -193,8 +207,8 @@ impl Replica {
             |reply_to: &ReplyTo| matches!(reply_to, ReplyTo::Local(_) | ReplyTo::Peer { .. });
         self.batch.awaited |= turn.awaiting.iter().any(is_awaited);
         let (awaiting, bytes) = (turn.awaiting, turn.bytes);
-        slot.state = State::Storing { before, after, awaiting, bytes };
-        self.slots.insert(key.clone(), slot);
+        slot.state = State::Storing { before, after, row_to_cache, awaiting, bytes };
+        self.slots.insert(owned_key, slot);
     }
 
     /// The write that stores `after`. Also updates the hash tree and the index, or the hint space.
@@ -283,6 +297,8 @@ pub(super) struct SlotTurn {
     pub(super) entries: Vec<JournalEntry>,
     pub(super) awaiting: Vec<ReplyTo>,
     bytes: usize,
+    /// Whether a job was a part of a client's request.
+    serves_client: bool,
 }
 
 impl SlotTurn {
@@ -312,6 +328,7 @@ impl Default for SlotTurn {
             entries: Vec::new(),
             awaiting: Vec::new(),
             bytes: 0,
+            serves_client: false,
         }
     }
 }

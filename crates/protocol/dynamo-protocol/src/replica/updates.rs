@@ -109,7 +109,7 @@ impl Replica {
         let partition = self.partitions.get_mut(at.partition);
         if is_complete {
             // The get may be older than a collection here.
-            for dot in collected_of(row, &partition.clock, read.dots().collect()) {
+            for dot in collected_of(row, &partition.clock, read.dots()) {
                 read.forget(dot);
             }
             read.merge(row);

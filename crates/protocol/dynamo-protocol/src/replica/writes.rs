@@ -115,7 +115,7 @@ impl Replica {
             (None, None) => self.defers_delayed(partition, place),
             (None, Some(_)) => false,
         };
-        let is_state = job.state_of.is_some() && self.own_partitions.contains(&partition);
+        let is_state = job.state_of.is_some() && self.is_own(partition);
         if !is_state && self.is_stale(partition, place, job.register) {
             return self.answer([job.reply_to], WriteOutcome::Stale);
         }
@@ -154,7 +154,7 @@ impl Replica {
             let own = &*self.partitions.get_mut(partition);
             let live = &own.clock;
             let clock = if hint { &nothing } else { own.judges_by() };
-            let collected = collected_of(&held.stored.record, clock, piece.dots().collect());
+            let collected = collected_of(&held.stored.record, clock, piece.dots());
             let received = match &job.state_of {
                 Some(sender) => receive_state(&mut held.stored, piece, clock, sender),
                 None => receive_delayed(&mut held.stored, piece, clock),

@@ -13,7 +13,7 @@ use dynamo_types::{Format, Instant, NodeId, PartitionId, Position};
 use dynamo_versioning::{Record, StoredRecord};
 
 use super::{Asker, Holder, PEER_READS_MAX};
-use crate::effect::{Column, Effect, Lane};
+use crate::effect::{Column, Effect, Lane, LoadId};
 use crate::event::LoadedRow;
 use crate::machines::base::{ReplyHeader, lane_of};
 use crate::replica::{CheckOrigin, CheckVerdict, Job, Place};
@@ -38,6 +38,14 @@ pub(crate) struct PendingRead {
     deadline: Instant,
     /// The hints found so far, if this node reads as a fallback.
     hints: Option<FoundHints>,
+}
+
+impl PendingRead {
+    /// Whether a get reads this node's own copy. An explanation names no configuration, and must
+    /// show what the disk holds.
+    fn uses_cache(&self) -> bool {
+        self.hints.is_none() && self.question.register.is_some()
+    }
 }
 
 /// The hints that a fallback has found for one key.
@@ -111,6 +119,10 @@ impl Holder<'_> {
     fn load(&mut self, read: Box<PendingRead>) {
         let load = self.base.replica.next_load();
         let (position, name) = (read.position, &read.question.name);
+        if read.uses_cache() && self.base.replica.load_from_cache(load, position, name) {
+            self.state.reads.insert(load, read);
+            return;
+        }
         let (column, key) = match &read.hints {
             None => (Column::Objects, rows::object_key_at(position, &name.bucket, &name.key)),
             Some(hints) => {
@@ -156,6 +168,7 @@ impl Holder<'_> {
     /// Answers a read whose row has arrived. Returns the answer if this node has asked itself.
     pub(crate) fn read_loaded(
         &mut self,
+        load: LoadId,
         read: Box<PendingRead>,
         row: LoadedRow,
     ) -> Option<OwnAnswer> {
@@ -185,6 +198,9 @@ impl Holder<'_> {
             }
             LoadedRow::Absent => vec![ReadOutcome::Missing],
             LoadedRow::Found(bytes) if let Ok(stored) = StoredRecord::decode(&bytes) => {
+                if read.uses_cache() {
+                    self.base.replica.row_read(load, read.position, &read.question.name, &bytes);
+                }
                 pieces(stored.record, read.question.value_bytes_max)
             }
             LoadedRow::Found(_) | LoadedRow::Damaged => {

@@ -4,7 +4,7 @@ use dynamo_membership::MemberStatus;
 use dynamo_messages::{OperationId, PeerMessage, ReplicaWrite, ReplicaWriteReply, WriteOutcome};
 use dynamo_register::requests;
 use dynamo_types::planted::{PlantedBug, planted};
-use dynamo_types::{Bucket, NodeId, ObjectName};
+use dynamo_types::{Bucket, NodeId, ObjectName, Position};
 use dynamo_versioning::DotSet;
 
 use super::Holder;
@@ -20,7 +20,8 @@ impl Holder<'_> {
             }
             None => ReplyTo::Nobody,
         };
-        let partition = self.registers.partition_of_object(&write.name);
+        let position = Position::of_object(&write.name);
+        let partition = self.registers.partition_of(position);
         let tag = self.registers.tag(partition);
         let mut is_stale = write.register.is_some_and(|sent| requests::is_stale(tag, sent));
         if planted(PlantedBug::StaleWritesTaken) {
@@ -68,7 +69,7 @@ impl Holder<'_> {
             durability: write.durability,
             deadline: Some(self.base.deadline_in(write.remaining_ms)),
         };
-        self.base.replica.submit(&write.name, place, Job::Write(job));
+        self.base.replica.submit_at(position, &write.name, place, Job::Write(job));
     }
 
     /// A fallback names versions that it minted, and that were replaced within its hint (history 47).

@@ -6,8 +6,8 @@
 //! replicas' zones come first, and every zone comes once before any comes again. So all hints of a
 //! put are on the first N healthy fallbacks, which are those that gets ask.
 
+use alloc::boxed::Box;
 use alloc::collections::BTreeSet;
-use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use dynamo_coordination::put::Placement;
@@ -53,7 +53,11 @@ impl Preference<'_> {
     /// The first healthy fallbacks of a partition, at most `most`, in the order in which they stand
     /// in.
     pub(crate) fn healthy_fallbacks(&mut self, partition: PartitionId, most: usize) -> Vec<NodeId> {
-        let order = self.fallback_order(partition);
+        let place = usize::from(partition.0);
+        if self.state.fallback_orders[place].is_none() {
+            self.state.fallback_orders[place] = Some(self.fallback_order(partition));
+        }
+        let order = self.state.fallback_orders[place].as_deref().unwrap_or_default();
         let healthy = order.iter().copied().filter(|node| self.base.is_healthy(*node));
         match &self.state.zones {
             None => healthy.take(most).collect(),
@@ -61,12 +65,9 @@ impl Preference<'_> {
         }
     }
 
-    /// All fallbacks of a partition, in the order in which they stand in. The order is computed
-    /// when first needed, and kept until the members or the partition's configuration change.
-    fn fallback_order(&mut self, partition: PartitionId) -> Arc<[NodeId]> {
-        if let Some(order) = self.state.fallback_orders.get(&partition) {
-            return Arc::clone(order);
-        }
+    /// All fallbacks of a partition, in the order in which they stand in. The order holds until
+    /// the members or the partition's configuration change.
+    fn fallback_order(&mut self, partition: PartitionId) -> Box<[NodeId]> {
         // Leaving nodes, and joining nodes that are not admitted yet, stand in for nobody.
         if self.state.admitted.is_none() {
             self.state.admitted = Some(self.state.admitted(self.registers));
@@ -89,9 +90,7 @@ impl Preference<'_> {
             let of_replicas: BTreeSet<NodeId> = set.iter().map(|node| zones.of(node)).collect();
             order.sort_by_key(|node| !of_replicas.contains(&zones.of(*node)));
         }
-        let order: Arc<[NodeId]> = order.into();
-        self.state.fallback_orders.insert(partition, Arc::clone(&order));
-        order
+        order.into()
     }
 
     /// Nodes that may coordinate a put, best first: replicas, then fallbacks.

@@ -180,7 +180,7 @@ impl Requests<'_> {
         };
         let name = intent.name.clone();
         self.keep(id, Operation::Minting(Box::new(Minting { intent, place, register })));
-        self.base.replica.submit(&name, place, Job::Put(put));
+        self.base.replica.submit_at(position, &name, place, Job::Put(put));
     }
 
     /// Looks up w again: the bucket's settings may have changed while replicas were asked

@@ -1,0 +1,166 @@
+//! A queue whose entries can also be found by key, in constant time.
+
+use alloc::collections::VecDeque;
+use alloc::vec::Vec;
+use core::hash::{Hash, Hasher};
+
+use dynamo_types::Position;
+use hashbrown::HashTable;
+use siphasher::sip::SipHasher13;
+
+/// The index has this many tables. A table that grows hashes all its keys again, so a single one
+/// would stall the node when there are millions of entries.
+const TABLES: usize = 64;
+
+/// The key of the index's hash. Clients choose names and request ids, so they must not know it.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct HashKey(SipHasher13);
+
+impl HashKey {
+    pub(super) fn derive(cluster_secret: &[u8]) -> Self {
+        let derived = Position::of_bytes([b"dynamo hash tables", cluster_secret].concat());
+        Self(SipHasher13::new_with_key(&derived.0.to_le_bytes()))
+    }
+
+    fn hash(self, key: &impl Hash) -> u64 {
+        let mut hasher = self.0;
+        key.hash(&mut hasher);
+        hasher.finish()
+    }
+}
+
+/// Entries in the order of their arrival. The owner bounds their number, below 2^32.
+///
+/// No method shows the order of the hashes, so they cannot influence what the node does.
+#[derive(Debug)]
+pub(super) struct KeyedQueue<K, V> {
+    entries: VecDeque<(K, V)>,
+    /// The number of the oldest entry. The others count up from it, and wrap around.
+    first: u32,
+    /// The number of each key's entry.
+    index: Vec<HashTable<u32>>,
+    hash_key: HashKey,
+}
+
+impl<K: Hash + Eq, V> KeyedQueue<K, V> {
+    pub(super) fn new(hash_key: HashKey) -> Self {
+        let index = core::iter::repeat_with(HashTable::new).take(TABLES).collect();
+        Self { entries: VecDeque::new(), first: 0, index, hash_key }
+    }
+
+    /// The number of entries, including those that no key leads to.
+    pub(super) fn len(&self) -> usize {
+        self.entries.len()
+    }
+
+    /// The number of keys that lead to an entry.
+    pub(super) fn key_count(&self) -> usize {
+        self.index.iter().map(HashTable::len).sum()
+    }
+
+    pub(super) fn get(&self, key: &K) -> Option<&V> {
+        self.find(key).map(|place| &self.entries[place].1)
+    }
+
+    pub(super) fn get_mut(&mut self, key: &K) -> Option<&mut V> {
+        self.find(key).map(|place| &mut self.entries[place].1)
+    }
+
+    /// The value of the oldest entry.
+    pub(super) fn front(&self) -> Option<&V> {
+        self.entries.front().map(|(_, value)| value)
+    }
+
+    /// Appends an entry. The key must not lead to another one.
+    pub(super) fn push_back(&mut self, key: K, value: V) {
+        debug_assert!(self.find(&key).is_none(), "a key has one entry");
+        let Self { entries, first, index, hash_key } = self;
+        let hash = hash_key.hash(&key);
+        let number = first.wrapping_add(u32::try_from(entries.len()).expect("a bounded queue"));
+        entries.push_back((key, value));
+        let hash_again = |number: &u32| hash_key.hash(&entries[place_of(*number, *first)].0);
+        index[table_of(hash)].insert_unique(hash, number, hash_again);
+    }
+
+    /// Removes the oldest entry.
+    pub(super) fn pop_front(&mut self) -> Option<(K, V)> {
+        let (key, value) = self.entries.pop_front()?;
+        self.unindex(self.hash_key.hash(&key), self.first);
+        self.first = self.first.wrapping_add(1);
+        if self.entries.len() < self.entries.capacity() / 4 {
+            self.entries.shrink_to(self.entries.capacity() / 2);
+        }
+        Some((key, value))
+    }
+
+    /// Makes a key lead to no entry. Its entry stays in the queue until it is the oldest.
+    pub(super) fn forget_key(&mut self, key: &K) {
+        if let Some(place) = self.find(key) {
+            let number = self.first.wrapping_add(u32::try_from(place).expect("a bounded queue"));
+            self.unindex(self.hash_key.hash(key), number);
+        }
+    }
+
+    /// The place of a key's entry in the queue.
+    fn find(&self, key: &K) -> Option<usize> {
+        let hash = self.hash_key.hash(key);
+        let has_key = |number: &u32| self.entries[place_of(*number, self.first)].0 == *key;
+        self.index[table_of(hash)].find(hash, has_key).map(|number| place_of(*number, self.first))
+    }
+
+    fn unindex(&mut self, hash: u64, number: u32) {
+        if let Ok(found) = self.index[table_of(hash)].find_entry(hash, |other| *other == number) {
+            found.remove();
+        }
+    }
+}
+
+fn place_of(number: u32, first: u32) -> usize {
+    number.wrapping_sub(first) as usize
+}
+
+/// Chooses a table by bits from the middle, because each table uses the lowest and the highest.
+fn table_of(hash: u64) -> usize {
+    (hash >> 32) as usize % TABLES
+}
+
+#[cfg(test)]
+mod tests {
+    use rand_core::{Rng, SeedableRng};
+    use rand_xoshiro::Xoshiro256PlusPlus;
+
+    use super::*;
+
+    #[test]
+    fn the_queue_acts_like_a_searched_list_while_its_numbers_wrap_around() {
+        let mut rng = Xoshiro256PlusPlus::seed_from_u64(1);
+        let mut queue = KeyedQueue::new(HashKey::derive(&[1]));
+        queue.first = u32::MAX - 1_000;
+        // Each entry's key and value, and whether the key still leads to it.
+        let mut list: VecDeque<(u32, u32, bool)> = VecDeque::new();
+        for step in 0..20_000 {
+            let key = rng.next_u32() % 600;
+            let listed = list.iter_mut().find(|(other, _, is_found)| *other == key && *is_found);
+            assert_eq!(queue.get(&key), listed.as_ref().map(|(_, value, _)| value));
+            let is_growing = step / 2_500 % 2 == 0;
+            match (rng.next_u32() % 8, listed) {
+                (0, Some((.., is_found))) => {
+                    queue.forget_key(&key);
+                    *is_found = false;
+                }
+                (1..6, None) if is_growing => {
+                    queue.push_back(key, step);
+                    list.push_back((key, step, true));
+                }
+                (6.., _) => {
+                    let oldest = list.pop_front().map(|(key, value, _)| (key, value));
+                    assert_eq!(queue.pop_front(), oldest);
+                }
+                _ => {}
+            }
+            assert_eq!(queue.len(), list.len());
+        }
+        assert!(queue.first < u32::MAX / 2, "the numbers have wrapped around");
+        assert_eq!(queue.key_count(), list.iter().filter(|(.., is_found)| *is_found).count());
+    }
+}
