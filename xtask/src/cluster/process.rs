@@ -53,7 +53,7 @@ impl Process {
         program: &Path,
         subcommand: &str,
         config: &Path,
-        variable: Option<(&str, String)>,
+        variables: Vec<(&str, String)>,
         log: &Path,
     ) -> Result<(Self, Child)> {
         let log_file = File::options().create(true).append(true).open(log)?.into_file();
@@ -64,7 +64,7 @@ impl Process {
             .arg(program)
             .args([subcommand, "--config"])
             .arg(config)
-            .envs(variable)
+            .envs(variables)
             .stdin(Stdio::null())
             .stdout(log_file)
             .stderr(errors)

@@ -2,9 +2,8 @@
 
 use std::net::{SocketAddr, TcpListener};
 use std::path::Path;
-use std::process::Command;
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Result, bail};
 
 use super::Description;
 use super::directory::replace_file;
@@ -21,9 +20,9 @@ pub(super) fn choose(
     description: &Description,
     node: u32,
     home: &Path,
-    program: &Path,
+    has_listener: bool,
 ) -> Result<Option<(&'static str, String)>> {
-    let mut chosen = has_listener(program)?.then(|| description.redis(node));
+    let mut chosen = has_listener.then(|| description.redis(node));
     if let Some(address) = chosen
         && let Err(error) = TcpListener::bind(address)
     {
@@ -45,11 +44,4 @@ pub(super) fn choose(
 /// Where the node in this directory serves Redis clients, if it does.
 pub(super) fn address(home: &Path) -> Option<SocketAddr> {
     std::fs::read_to_string(home.join(FILE)).ok()?.parse().ok()
-}
-
-/// Older releases have no listener, and the oldest refuses a variable that it does not know.
-fn has_listener(program: &Path) -> Result<bool> {
-    let settings = Command::new(program).args(["config", "--explain"]).output();
-    let settings = settings.with_context(|| format!("cannot run {}", program.display()))?;
-    Ok(String::from_utf8_lossy(&settings.stdout).contains("redis.address"))
 }

@@ -113,7 +113,7 @@ pub(super) fn connect(workspace: &Workspace, cluster: &Locked) -> Result<()> {
             let program = program(workspace, description)?;
             // An earlier process may have confirmed the same text.
             fs::write(&applied, "")?;
-            let (process, _) = Process::start(&program, "network", &config, None, &log)?;
+            let (process, _) = Process::start(&program, "network", &config, Vec::new(), &log)?;
             process.save(&config.with_extension("pid"))?;
             process
         }

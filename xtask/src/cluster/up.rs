@@ -21,6 +21,10 @@ use crate::setup::toolchain::provide;
 use crate::workspace::{Workspace, must_succeed};
 use crate::{clock, programs};
 
+const THREADS: &str = "DYNAMO_THREADS";
+/// A node takes a second thread from this many cores on, but cannot know that it shares them.
+const CORES_FOR_THREADS: usize = 4;
+
 const NODES: u32 = 5;
 const REPLICATION: u32 = 3;
 const ROUND_TRIP_MS: u64 = 40;
@@ -301,12 +305,35 @@ fn start(cluster: &Locked, node: u32, programs: &Path) -> Result<Child> {
         turn_on_https(&config)?;
     }
     let program = programs.join("dynamo-node");
-    let variable = redis::choose(&cluster.description, node, &directory, &program)?;
+    let variables = variables(&cluster.description, node, &config, &program)?;
     let (process, child) =
-        Process::start(&program, "run", &config, variable, &directory.join("log"))
+        Process::start(&program, "run", &config, variables, &directory.join("log"))
             .with_context(|| format!("cannot start node {node}"))?;
     process.save(&directory.join("pid"))?;
     Ok(child)
+}
+
+/// The settings that a node gets through its environment.
+fn variables(
+    description: &Description,
+    node: u32,
+    config: &Path,
+    program: &Path,
+) -> Result<Vec<(&'static str, String)>> {
+    // Older releases lack these settings, and the oldest refuses a variable that it does not know.
+    let known = Command::new(program).args(["config", "--explain"]).output();
+    let known = known.with_context(|| format!("cannot run {}", program.display()))?;
+    let knows = |variable| String::from_utf8_lossy(&known.stdout).contains(variable);
+    let home = config.with_file_name("");
+    let mut variables =
+        Vec::from_iter(redis::choose(description, node, &home, knows("DYNAMO_REDIS_ADDRESS"))?);
+    let cores = std::thread::available_parallelism().map_or(1, usize::from);
+    let is_chosen = std::env::var_os(THREADS).is_some()
+        || fs_err::read_to_string(config)?.lines().any(|line| line.starts_with("threads"));
+    if knows(THREADS) && !is_chosen && cores < CORES_FOR_THREADS * description.members().len() {
+        variables.push((THREADS, "1".to_owned()));
+    }
+    Ok(variables)
 }
 
 /// Moves a node's QUIC socket out of the proxy's way, unless its file does so already.

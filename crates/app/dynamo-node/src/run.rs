@@ -11,10 +11,10 @@ mod machine;
 
 use std::io;
 use std::net::{SocketAddr, ToSocketAddrs as _};
+use std::num::NonZero;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::Duration;
 
 use dynamo_config::addresses::{NoMachine, check_announced};
 use dynamo_config::expiry::Expiries;
@@ -29,7 +29,7 @@ use dynamo_protocol::{Announcement, MemberInfo, Node, NodeConfig, StartError};
 use dynamo_redis::RedisServer;
 use dynamo_runtime::formats::{DataFormat, FormatError};
 use dynamo_runtime::run_marker::{RunMarker, RunMarkerError};
-use dynamo_runtime::{Disk, Runtime, bind_quic, database};
+use dynamo_runtime::{Disk, Runtime, Threads, bind_quic, database};
 use dynamo_service::clock::Clock;
 use dynamo_service::metrics::NodeSources;
 use dynamo_storage::{
@@ -49,10 +49,6 @@ use crate::reload::{LoadSettings, Reloader, warn_of_tokens_in_clear};
 use crate::shutdown::StopSignals;
 use crate::{logging, open_files, processor, service_manager};
 pub use machine::check_machine;
-
-/// How long a stopped node waits for threads that resolve names. They cannot be interrupted, and
-/// may take minutes if DNS does not answer.
-const BLOCKED_THREADS_WAIT: Duration = Duration::from_millis(100);
 
 /// Why a node does not start.
 #[derive(Debug, Error)]
@@ -448,22 +444,20 @@ pub fn run_with_reload(
 ) -> Result<(), RunError> {
     processor::check()?;
     file_modes::create_private_files();
-    block_on(serve_until_stopped(settings, Arc::new(load)))?
+    // This respects the affinity and the cgroup's quota. One core is the safe guess without them.
+    let cores = std::thread::available_parallelism().map_or(1, NonZero::get);
+    let threads =
+        Threads::start(settings.thread_count(cores)).map_err(system("start the runtime"))?;
+    let served = threads.block_on(serve_until_stopped(settings, Arc::new(load), &threads));
+    threads.stop();
+    served
 }
 
-fn block_on<T>(work: impl Future<Output = T>) -> Result<T, RunError> {
-    // One thread does everything except disk access: waking another thread costs more than the work
-    // itself.
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build()
-        .map_err(system("start the runtime"))?;
-    let result = runtime.block_on(work);
-    runtime.shutdown_timeout(BLOCKED_THREADS_WAIT);
-    Ok(result)
-}
-
-async fn serve_until_stopped(at_start: Settings, load: LoadSettings) -> Result<(), RunError> {
+async fn serve_until_stopped(
+    at_start: Settings,
+    load: LoadSettings,
+    threads: &Threads,
+) -> Result<(), RunError> {
     let clock = Clock::start();
     let hangups = signal(SignalKind::hangup()).map_err(system("catch signals"))?;
     let mut settings = at_start.clone();
@@ -472,7 +466,7 @@ async fn serve_until_stopped(at_start: Settings, load: LoadSettings) -> Result<(
     let checked = read_files(&settings)?;
     let mut signals = StopSignals::catch().map_err(system("catch signals"))?;
     let Checked { node, cluster, has_run, secret, http, ref marker, ref genesis, .. } = checked;
-    tracing::info!(%node, %cluster, has_run, "starting");
+    tracing::info!(%node, %cluster, has_run, threads = threads.count(), "starting");
     // Start anyway: the clock of a machine that has just booted may soon be set.
     if let Err(error) =
         identity_files::verify(&settings.identity, &checked.identity, &checked.trust)
@@ -577,7 +571,7 @@ async fn serve_until_stopped(at_start: Settings, load: LoadSettings) -> Result<(
         }
         handle.stop(by).await;
     });
-    let events = runtime.run().await;
+    let events = threads.run_event_loop(runtime.run()).await;
     if let Err(error) = stopping.await {
         tracing::error!(%error, "the shutdown task failed");
     }
@@ -628,25 +622,4 @@ fn announce(
     // The program that waits for the file may run as another user.
     std::fs::set_permissions(draft, std::fs::Permissions::from_mode(0o644))?;
     std::fs::rename(draft, &settings.ready_file)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_thread_that_waits_for_dns_does_not_keep_the_process_alive() {
-        let (answer, waiting) = std::sync::mpsc::channel::<()>();
-        let (begin, begun) = tokio::sync::oneshot::channel();
-        let resolve = move || {
-            begin.send(()).unwrap();
-            waiting.recv_timeout(Duration::from_secs(60))
-        };
-        let node = async {
-            tokio::task::spawn_blocking(resolve);
-            begun.await.unwrap();
-        };
-        block_on(node).unwrap();
-        answer.send(()).expect("the thread still waits");
-    }
 }

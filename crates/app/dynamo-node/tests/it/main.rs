@@ -46,4 +46,5 @@ mod restores;
 mod scoped_tokens;
 mod service;
 mod starting;
+mod threads;
 mod typed_values;

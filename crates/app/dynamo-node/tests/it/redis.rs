@@ -22,7 +22,7 @@ fn address(cluster: &Cluster, number: usize) -> SocketAddr {
     SocketAddr::new(cluster.quic(number).ip(), cluster.quic(number).port() + 10)
 }
 
-fn run(cluster: &mut Cluster, number: usize, settings: &[&str]) {
+pub(crate) fn run(cluster: &mut Cluster, number: usize, settings: &[&str]) {
     let mut command = cluster.command(number);
     command.arg(format!("--set=redis.address={}", address(cluster, number)));
     command.args(settings.iter().map(|setting| format!("--set={setting}")));
@@ -38,21 +38,21 @@ fn start() -> Cluster {
     cluster
 }
 
-struct Client(BufReader<TcpStream>);
+pub(crate) struct Client(BufReader<TcpStream>);
 
 impl Client {
-    fn connect(cluster: &Cluster, number: usize) -> Self {
+    pub(crate) fn connect(cluster: &Cluster, number: usize) -> Self {
         let socket = TcpStream::connect(address(cluster, number)).unwrap();
         socket.set_read_timeout(Some(Duration::from_secs(60))).unwrap();
         Self(BufReader::new(socket))
     }
 
-    fn send(&mut self, lines: &str) {
+    pub(crate) fn send(&mut self, lines: &str) {
         self.0.get_mut().write_all(lines.as_bytes()).unwrap();
     }
 
     /// The next reply, with spaces between the elements of arrays.
-    fn reply(&mut self) -> String {
+    pub(crate) fn reply(&mut self) -> String {
         let mut line = String::new();
         self.0.read_line(&mut line).unwrap();
         match line.trim_end().split_at(1) {
@@ -66,7 +66,7 @@ impl Client {
         }
     }
 
-    fn call(&mut self, line: &str) -> String {
+    pub(crate) fn call(&mut self, line: &str) -> String {
         self.send(&format!("{line}\n"));
         self.reply()
     }
