@@ -33,7 +33,8 @@ pub(super) struct Options {
     /// Rounds; each measures every row once on each store [default: 5].
     #[arg(long, conflicts_with = "fill", value_parser = clap::value_parser!(u32).range(1..=1000))]
     rounds: Option<u32>,
-    /// The rows of a round [default: all].
+    /// The rows of a round. A `half-` row is an open loop at half the throughput of the row `put` or
+    /// `get`, which must come before it [default: the first four, beside the release all].
     #[arg(long, conflicts_with = "fill", value_delimiter = ',', value_parser = ROWS)]
     rows: Vec<String>,
     /// Write every record at full speed, and report speed, disk and memory through --phases.
@@ -52,7 +53,7 @@ pub(super) struct Options {
     /// How timed loads choose keys. Only uniform keys defeat the caches [default: uniform].
     #[arg(long, value_parser = ["uniform", "zipfian"])]
     distribution: Option<String>,
-    /// Servers of each store; up to three hold each key [default: 3, with --fill 1].
+    /// Servers of each store; up to three hold each key [default: 3, with --fill or beside threads 1].
     #[arg(long, value_parser = clap::value_parser!(u16).range(1..=9))]
     nodes: Option<u16>,
     /// A setting of all Dynamo nodes, also those of the release. May be repeated.
@@ -75,7 +76,16 @@ pub(super) struct Options {
     beside_binaries: Option<PathBuf>,
 }
 
-const ROWS: [&str; 4] = ["put", "get", "http-put", "http-get"];
+const ROWS: [&str; 8] = [
+    "put",
+    "get",
+    "http-put",
+    "http-get",
+    "buffered-put",
+    "half-put",
+    "half-get",
+    "half-buffered-put",
+];
 const PHASES: [&str; 6] = ["put", "get", "restart", "overwrite", "delete", "rest"];
 
 #[derive(Debug, Clone, Copy, PartialEq, ValueEnum)]
@@ -88,6 +98,8 @@ enum Other {
     Release,
     /// The same nodes with HTTPS turned on. The rows are then those of HTTP.
     Https,
+    /// The same nodes with two threads against one, by default with gets over HTTPS.
+    Threads,
 }
 
 impl Options {
@@ -103,8 +115,13 @@ impl Options {
         let (mode, nodes, default_duration) = if self.fill {
             (format!("--phases={}", list(&self.phases, &PHASES[..5])), 1, "10s")
         } else {
-            let rows = if self.beside == Some(Other::Https) { &ROWS[2..4] } else { &ROWS };
-            (format!("--rows={}", list(&self.rows, rows)), 3, "4s")
+            let (rows, nodes) = match self.beside {
+                Some(Other::Release) => (&ROWS[..], 3),
+                Some(Other::Https) => (&ROWS[2..4], 3),
+                Some(Other::Threads) => (&ROWS[3..4], 1),
+                Some(Other::Etcd | Other::Redis) | None => (&ROWS[..4], 3),
+            };
+            (format!("--rows={}", list(&self.rows, rows)), nodes, "4s")
         };
         let mut arguments = vec![
             mode,
@@ -148,7 +165,10 @@ pub(super) fn run(
     match (options.beside, &options.beside_binaries) {
         (None, _) => &mut runner,
         (Some(Other::Https), None) => runner.arg("--https"),
-        (Some(Other::Https), Some(_)) => bail!("--beside https takes no --beside-binaries"),
+        (Some(Other::Threads), None) => runner.arg("--threads"),
+        (Some(Other::Https | Other::Threads), Some(_)) => {
+            bail!("--beside https and --beside threads take no --beside-binaries")
+        }
         (Some(Other::Release), Some(directory)) => runner.arg("--release").arg(directory),
         (Some(Other::Release), None) => {
             runner.arg("--release").arg(release::build(workspace, profile)?)

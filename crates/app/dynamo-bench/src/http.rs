@@ -22,7 +22,7 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 /// What a client needs for nodes that serve HTTPS or demand a token. The default has neither.
 #[derive(Debug, Clone, Default)]
 pub struct HttpAccess {
-    trust: Connector,
+    pub(crate) trust: Connector,
     authorization: Option<HeaderValue>,
 }
 
@@ -173,6 +173,6 @@ struct Answer {
 }
 
 /// The path of an object. The keys of a benchmark need no escaping.
-fn path(bucket: &Bucket, key: &Key) -> String {
+pub(crate) fn path(bucket: &Bucket, key: &Key) -> String {
     format!("/v1/kv/{bucket}/{key}")
 }

@@ -4,9 +4,11 @@
 //! - `options`: the command line. `scratch`: the directory, and the guards of disk and memory.
 //! - `server`: one server and what it uses. `nodes`, `etcd`, `redis`: how each kind of cluster
 //!   starts. `store`: a running cluster of any kind.
-//! - `driver`: one operation, over any interface. `grpc`: etcd's interface. `callers`: the load.
+//! - `driver`: one operation, over any interface. `grpc`: etcd's interface. `light_http`: cheap
+//!   gets over HTTPS. `callers`: the load.
 //! - `fill`: takes one store through phases. `compare`: measures stores by turns, and
-//!   `beside_redis` does so with Redis clients. `summary`: the medians and ratios of a comparison.
+//!   `beside_redis` does so with Redis clients. `turns`: what both share. `summary`: the medians
+//!   and ratios of a comparison.
 
 mod beside_redis;
 mod callers;
@@ -15,6 +17,7 @@ mod driver;
 mod etcd;
 mod fill;
 mod grpc;
+mod light_http;
 mod nodes;
 mod options;
 mod redis;
@@ -22,6 +25,7 @@ mod scratch;
 mod server;
 mod store;
 mod summary;
+mod turns;
 
 use anyhow::{Result, bail};
 use tokio::signal::unix::{SignalKind, signal};

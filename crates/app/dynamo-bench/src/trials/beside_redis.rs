@@ -1,7 +1,7 @@
 //! Measures Dynamo's listener and Redis by turns, with `redis-benchmark`.
 //!
-//! The turns alternate as those of `compare` do. `redis-benchmark` sends a fixed number of commands,
-//! so a short run first estimates how many fit into a turn.
+//! `redis-benchmark` sends a fixed number of commands, so a short run first estimates how many fit
+//! into a turn.
 
 use std::fs::File;
 use std::io::{BufWriter, Write as _};
@@ -15,6 +15,7 @@ use super::options::Options;
 use super::redis::Tools;
 use super::store::Store;
 use super::summary::{self, Figure, Sample};
+use super::turns;
 
 /// The commands that each connection has in flight in the rows with pipelining.
 const PIPELINE: u64 = 16;
@@ -46,28 +47,16 @@ const FIGURES: [Figure; 4] = [
 ];
 
 pub(super) async fn run(options: &Options, directory: &Path, say: fn(&str)) -> Result<()> {
-    let Options { rounds, duration, .. } = *options;
-    say(&format!("{}; {rounds} round(s) of about {duration:?}", options.describe()));
-    let mut sides = Vec::new();
-    for side in options.sides() {
-        let store = Store::create(side, directory, options).await?;
-        say(&format!("{} ({}): writing the records", store.name, store.version));
-        sides.push(Side::load(store, options).await?);
-    }
-    for round in 1..=rounds {
-        for (index, row) in ROWS.iter().enumerate() {
-            for turn in 0..sides.len() {
-                let side = &mut sides[if round % 2 == 0 { 1 - turn } else { turn }];
-                let (sample, is_settled) = side.measure(index, options).await?;
-                let Sample { throughput, cpu_us, .. } = sample;
-                let (row, store) = (row.name, side.store.name);
-                say(&format!(
-                    "round {round}: {row:<24} {store:<9} {throughput:>7.0}/s, CPU {cpu_us:>6.1} us"
-                ));
-                if !is_settled {
-                    say("  warning: the store is still busy; raise --settle");
-                }
-            }
+    let mut sides = turns::start(options, directory, say, Side::load).await?;
+    for (round, row, side) in turns::order(options.rounds, ROWS.len(), sides.len()) {
+        let (sample, is_settled) = sides[side].measure(row, options).await?;
+        let Sample { throughput, cpu_us, .. } = sample;
+        let (row, store) = (ROWS[row].name, sides[side].store.name);
+        say(&format!(
+            "round {round}: {row:<24} {store:<9} {throughput:>7.0}/s, CPU {cpu_us:>6.1} us"
+        ));
+        if !is_settled {
+            say(turns::STILL_BUSY);
         }
     }
     for (index, row) in ROWS.iter().enumerate() {
@@ -76,6 +65,7 @@ pub(super) async fn run(options: &Options, directory: &Path, say: fn(&str)) -> R
         say("");
         summary::table(row.name, &FIGURES, &columns).iter().for_each(|line| say(line));
     }
+    say(turns::MEDIANS);
     say(&legend(options));
     Ok(())
 }
@@ -84,9 +74,7 @@ fn legend(options: &Options) -> String {
     let (copies, replicas) = (options.replication(), options.nodes - 1);
     let quorum = copies / 2 + 1;
     format!(
-        "
-Each figure is the median of the rounds, with the lowest and the highest in brackets. All connections
-go to one server of each store. A pipeline has {PIPELINE} commands.
+        "All connections go to one server of each store. A pipeline has {PIPELINE} commands.
 
 Dynamo answers a write when {quorum} of {copies} nodes have synced it, so it survives the loss of {} disk(s).
   A read asks {quorum} node(s). Every node takes writes.

@@ -1,4 +1,4 @@
-//! Callers in a closed loop. The same seed gives every store the same keys and values.
+//! Callers in a closed or an open loop. The same seed gives every store the same keys and values.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -11,9 +11,9 @@ use tokio::task::JoinSet;
 use super::driver::{Action, Driver};
 use super::options::Options;
 use crate::arguments::Mix;
-use crate::clock;
 use crate::recorder::Recorder;
 use crate::workload::{Class, Workload};
+use crate::{Pacer, clock};
 
 /// A prime above the largest number of records. Multiples of it visit every record once, out of
 /// order, so that no storage engine profits from sorted input.
@@ -34,6 +34,8 @@ pub(super) enum Extent {
     EveryRecord,
     /// Random records for this long. A failed operation is counted and not retried.
     For(Duration),
+    /// Likewise, but so many a second. Latency counts from the moment when an operation was due.
+    Paced(Duration, u32),
 }
 
 /// A load under way. Dropping it ends the load.
@@ -67,6 +69,8 @@ struct Shared {
     extent: Extent,
     records: u64,
     began: Instant,
+    /// When the operations of a paced load are due.
+    due: Option<tokio::sync::Mutex<Pacer>>,
     state: Mutex<State>,
 }
 
@@ -91,7 +95,15 @@ impl Callers {
         let state =
             State { workload, recorder: Recorder::default(), begun: 0, elapsed: Duration::ZERO };
         let (driver, began, state) = (driver.clone(), clock::now(), Mutex::new(state));
-        let shared = Arc::new(Shared { driver, action, extent, records, began, state });
+        let due = match extent {
+            Extent::Paced(time, rate) => {
+                let moments =
+                    (0..).map(move |number| began + Duration::from_secs(1) / rate * number);
+                Some(Pacer::start(moments.take_while(move |at| *at < began + time)).into())
+            }
+            Extent::EveryRecord | Extent::For(_) => None,
+        };
+        let shared = Arc::new(Shared { driver, action, extent, records, began, due, state });
         let tasks = (0..options.clients).map(|_| shared.clone().call()).collect();
         Self { shared, tasks }
     }
@@ -158,11 +170,12 @@ impl Shared {
 
     /// The work of one caller.
     async fn call(self: Arc<Self>) -> Result<()> {
-        while let Some((turn, record, value)) = self.next() {
-            let began = clock::now();
+        while let Some(began) = self.next_due().await
+            && let Some((turn, record, value)) = self.next()
+        {
             while let Err(kind) = self.attempt(turn, record, value.clone(), began).await {
                 tokio::time::sleep(BACK_OFF).await;
-                if matches!(self.extent, Extent::For(_)) {
+                if !matches!(self.extent, Extent::EveryRecord) {
                     break;
                 }
                 let may_pass = !PERMANENT.contains(&&*kind) && clock::now() - began < RETRY_FOR;
@@ -173,6 +186,12 @@ impl Shared {
         Ok(())
     }
 
+    /// Waits until the next operation is due; none at the end of a paced load.
+    async fn next_due(&self) -> Option<Instant> {
+        let Some(due) = &self.due else { return Some(clock::now()) };
+        due.lock().await.due().await
+    }
+
     /// The turn, record and value of the next operation; none at the end of the load.
     fn next(&self) -> Option<(u64, u64, Bytes)> {
         let mut state = self.lock();
@@ -180,6 +199,7 @@ impl Shared {
         let record = match self.extent {
             Extent::EveryRecord if turn < self.records => scattered(turn, self.records),
             Extent::For(time) if clock::now() - self.began < time => state.workload.next().record,
+            Extent::Paced(..) => state.workload.next().record,
             Extent::EveryRecord | Extent::For(_) => return None,
         };
         state.begun += 1;

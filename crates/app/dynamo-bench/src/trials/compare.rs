@@ -1,21 +1,22 @@
 //! Measures one or two stores by turns.
 //!
 //! Both stores run throughout and hold the same records. In each round every row is measured on one
-//! store and then on the other, and the order alternates, so that a drift of the machine hits both.
-//! A turn ends only when its store has finished its background work. That work counts towards the
-//! store's CPU time, and does not disturb the next turn.
+//! store and then on the other. A turn ends only when its store has finished its background work.
+//! That work counts towards the store's CPU time, and does not disturb the next turn.
 
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
+use dynamo_client::Durability;
 
 use super::callers::{Callers, Extent, Failures, Tally};
 use super::driver::{Action, Driver};
 use super::options::{Options, Row};
 use super::store::{QUIET_CPU_SHARE, Store};
 use super::summary::{self, Sample};
+use super::{nodes, turns};
 use crate::{clock, process_cpu};
 
 /// A turn warms up for a fifth of its duration, and at most this long.
@@ -24,32 +25,21 @@ const WARM_UP_MAX: Duration = Duration::from_secs(2);
 const ATTEMPTS_MAX: u32 = 3;
 
 pub(super) async fn run(options: &Options, directory: &Path, say: fn(&str)) -> Result<()> {
-    let Options { rounds, duration, .. } = *options;
-    say(&format!("{}; {rounds} round(s) of {duration:?}", options.describe()));
-    let mut sides = Vec::new();
-    for side in options.sides() {
-        let store = Store::create(side, directory, options).await?;
-        say(&format!("{} ({}): writing the records", store.name, store.version));
-        sides.push(Side::load(store, options).await?);
-    }
-    for round in 1..=rounds {
-        for row in &options.rows {
-            let mut order: Vec<usize> = (0..sides.len()).collect();
-            if round % 2 == 0 {
-                order.reverse();
-            }
-            for measured in order {
-                take_turn(&mut sides, measured, (round, *row), options, say).await?;
-            }
-        }
+    let mut sides = turns::start(options, directory, say, Side::load).await?;
+    for (round, row, measured) in turns::order(options.rounds, options.rows.len(), sides.len()) {
+        take_turn(&mut sides, measured, (round, options.rows[row]), options, say).await?;
     }
     for row in &options.rows {
         let columns: Vec<_> =
             sides.iter().map(|side| (side.store.name, &*side.samples[&side.row(*row)])).collect();
         say("");
         summary::lines(row.name(), &columns).iter().for_each(|line| say(line));
+        if options.threads {
+            let lines = summary::table("state machine's thread", &summary::STATE_MACHINE, &columns);
+            lines.iter().for_each(|line| say(line));
+        }
     }
-    say("\nEach figure is the median of the rounds, with the lowest and the highest in brackets.");
+    say(turns::MEDIANS);
     for side in &sides {
         let name = side.store.name;
         if side.store.is_etcd() {
@@ -89,20 +79,25 @@ async fn take_turn(
     if sides[measured].samples.get(&row).is_some_and(|samples| samples.len() == round as usize) {
         return Ok(());
     }
+    // Both stores get the same rate: half of what the slower one has reached in this round.
+    let rate = row.full_load().map(|full| {
+        let reached = sides.iter().map(|side| side.samples[&full][round as usize - 1].throughput);
+        (reached.fold(f64::INFINITY, f64::min) / 2.0).ceil() as u32
+    });
     for attempt in 1..=ATTEMPTS_MAX {
         let (began, before) = (clock::now(), resting_cpu(sides, measured)?);
-        let (sample, is_settled) = sides[measured].measure(row, round, options).await?;
+        let (sample, is_settled) = sides[measured].measure((round, row), rate, options).await?;
         let resting = resting_cpu(sides, measured)? - before;
         let resting = resting.div_duration_f64(clock::now() - began);
         let side = &mut sides[measured];
         say(&format!(
-            "round {round}: {:<11} {:<9} {sample}, resting store {:.0} % CPU",
+            "round {round}: {:<24} {:<9} {sample}, resting store {:.0} % CPU",
             row.name(),
             side.store.name,
             resting * 100.0
         ));
         if !is_settled {
-            say("  warning: the store is still busy; raise --settle");
+            say(turns::STILL_BUSY);
         }
         let is_disturbed = resting >= QUIET_CPU_SHARE;
         if !is_disturbed || attempt == ATTEMPTS_MAX {
@@ -142,12 +137,34 @@ impl Side {
         if self.store.is_etcd() { row.native() } else { row }
     }
 
-    /// Runs one turn. Also returns whether the store settled afterwards.
-    async fn measure(&mut self, row: Row, round: u32, options: &Options) -> Result<(Sample, bool)> {
-        let driver =
-            if row == row.native() { self.native.clone() } else { self.store.connect_http() };
-        let action = if row.native() == Row::Put { Action::Put } else { Action::Get };
-        let warm_up = (action, Extent::For((options.duration / 5).min(WARM_UP_MAX)));
+    /// Prepares the store for a row, and connects to it.
+    async fn driver(&self, row: Row, options: &Options) -> Result<Driver> {
+        if let Driver::Native(client, bucket) = &self.native
+            && options.rows.iter().any(|row| row.is_buffered())
+        {
+            let durability =
+                if row.is_buffered() { Durability::Buffered } else { Durability::Synced };
+            nodes::set_up(client, bucket, durability).await?;
+        }
+        match row {
+            Row::HttpGet if options.threads => self.store.connect_lightly(),
+            row if row == row.native() => Ok(self.native.clone()),
+            _ => Ok(self.store.connect_http()),
+        }
+    }
+
+    /// Runs one turn, in an open loop if it has a rate. Also returns whether the store settled
+    /// afterwards.
+    async fn measure(
+        &mut self,
+        (round, row): (u32, Row),
+        rate: Option<u32>,
+        options: &Options,
+    ) -> Result<(Sample, bool)> {
+        let driver = self.driver(row, options).await?;
+        let action = if row.is_get() { Action::Get } else { Action::Put };
+        let extent = |time| rate.map_or(Extent::For(time), |rate| Extent::Paced(time, rate));
+        let warm_up = (action, extent((options.duration / 5).min(WARM_UP_MAX)));
         // Each row has its own keys, or a get would find those of the last row in the cache.
         let seed = u64::from(round) << 8 | (row as u64) << 1;
         let own_cpu = || process_cpu::own().context("cannot read the generator's CPU time");
@@ -155,11 +172,11 @@ impl Side {
         // The CPU time spans from one quiet moment to the next, so it includes the warm-up.
         let (before, own_before) = (self.store.usage()?, own_cpu()?);
         let warm = self.call(&driver, warm_up, options, seed).await?;
-        let load = (action, Extent::For(options.duration));
+        let load = (action, extent(options.duration));
         let tally = self.call(&driver, load, options, seed + 1).await?;
         let own = own_cpu()? - own_before;
         let is_settled = self.store.settle(options.settle).await?;
-        let cpu = self.store.usage()?.cpu - before.cpu;
+        let after = self.store.usage()?;
 
         let name = self.store.name;
         ensure!(tally.succeeded > 0, "every operation failed on {name}: {}", tally.failures);
@@ -167,7 +184,9 @@ impl Side {
             |cpu: Duration| cpu.as_secs_f64() * 1e6 / (warm.succeeded + tally.succeeded) as f64;
         let sample = Sample {
             throughput: tally.throughput(),
-            cpu_us: us(cpu),
+            cpu_us: us(after.cpu - before.cpu),
+            main_thread_us: us(after.main_thread_cpu - before.main_thread_cpu)
+                / f64::from(options.nodes),
             p50_ms: tally.p50_ms,
             p999_ms: tally.p999_ms,
             generator_cpu_us: us(own),

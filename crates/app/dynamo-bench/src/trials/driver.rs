@@ -6,7 +6,8 @@ use bytes::Bytes;
 use dynamo_client::{Bucket, Client, DeleteError};
 
 use super::grpc::Grpc;
-use crate::http::HttpTarget;
+use super::light_http::LightHttp;
+use crate::http::{self, HttpTarget};
 use crate::target::{get_kind, put_kind};
 use crate::workload::key_of;
 
@@ -29,6 +30,8 @@ pub(super) enum Action {
 pub(super) enum Driver {
     Native(Client, Bucket),
     Http(HttpTarget, Bucket),
+    /// Only for gets.
+    LightHttp(LightHttp, Bucket),
     Etcd(Grpc),
 }
 
@@ -61,6 +64,7 @@ impl Driver {
                 stored.map(drop).map_err(|error| put_kind(&error).to_owned())
             }
             Self::Http(http, bucket) => http.put(turn, bucket, &key, value, None).await.map(drop),
+            Self::LightHttp(..) => unreachable!("the light client only gets"),
             Self::Etcd(grpc) => grpc.put(turn, key.as_bytes(), &value).await,
         }
     }
@@ -72,7 +76,9 @@ impl Driver {
                 let deleted = client.delete(bucket, &key).send().await;
                 deleted.map(drop).map_err(|error| delete_kind(&error).to_owned())
             }
-            Self::Http(..) => unreachable!("only a fill deletes, and it does not use HTTP"),
+            Self::Http(..) | Self::LightHttp(..) => {
+                unreachable!("only a fill deletes, and it does not use HTTP")
+            }
             Self::Etcd(grpc) => grpc.delete(turn, key.as_bytes()).await,
         }
     }
@@ -87,6 +93,13 @@ impl Driver {
                 Ok(object.siblings.first().map(|sibling| sibling.value.len()))
             }
             Self::Http(http, bucket) => http.value_length(turn, bucket, &key).await,
+            Self::LightHttp(light, bucket) => {
+                match light.get(turn, &http::path(bucket, &key)).await {
+                    Ok((200, length)) => Ok(Some(length)),
+                    Ok((status, _)) => Err(format!("HTTP {status}")),
+                    Err(_) => Err("no answer".to_owned()),
+                }
+            }
             Self::Etcd(grpc) => grpc.get(turn, key.as_bytes()).await,
         }
     }

@@ -4,7 +4,9 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context as _, Result, ensure};
-use dynamo_client::{Bucket, BucketSettings, Client, ClientConfig, Identity, Profile, Trust};
+use dynamo_client::{
+    Bucket, BucketSettings, Client, ClientConfig, Durability, Identity, Profile, Trust,
+};
 
 use super::options::Options;
 use super::server::{HOST, Launch, free_ports};
@@ -79,11 +81,12 @@ pub(super) fn turn_on_https(directory: &Path, launches: &mut [Launch]) -> Result
     Ok(HttpAccess::new(&authority.context("cannot read the cluster's authority")?, None)?)
 }
 
-/// Gives the bucket the settings that are closest to etcd's behaviour: the last write wins, reads and
-/// writes wait for a majority, and writes are synced.
-pub(super) async fn set_up(client: &Client, bucket: &Bucket) -> Result<()> {
+/// Gives the bucket the settings that are closest to etcd's behaviour: the last write wins, and reads
+/// and writes wait for a majority.
+pub(super) async fn set_up(client: &Client, bucket: &Bucket, durability: Durability) -> Result<()> {
     let replication = client.cluster().await.context("cannot ask for the members")?.replication;
     let settings = BucketSettings::of_profile(Profile::Timestamp, replication);
+    let settings = BucketSettings { durability, ..settings };
     client.set_bucket(bucket, settings).await.context("cannot set up the bucket")?;
     Ok(())
 }

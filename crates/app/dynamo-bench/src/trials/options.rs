@@ -33,9 +33,12 @@ pub struct Options {
     /// Compares with the same nodes when they serve HTTPS.
     #[arg(long, conflicts_with_all = ["release", "etcd"])]
     https: bool,
+    /// Compares two threads with one. The nodes serve HTTPS, and a light client makes those gets.
+    #[arg(long, conflicts_with_all = ["release", "etcd", "https"])]
+    pub(super) threads: bool,
     /// The directory of `redis-server`, `redis-cli` and `redis-benchmark`, to compare with Redis. That
     /// comparison has rows of its own.
-    #[arg(long, conflicts_with_all = ["release", "etcd", "https", "phases"])]
+    #[arg(long, conflicts_with_all = ["release", "etcd", "https", "threads", "phases"])]
     pub(super) redis: Option<PathBuf>,
     /// Servers of each store.
     #[arg(long, value_parser = clap::value_parser!(u16).range(1..=9))]
@@ -82,6 +85,10 @@ pub(super) enum Row {
     Get,
     HttpPut,
     HttpGet,
+    BufferedPut,
+    HalfPut,
+    HalfGet,
+    HalfBufferedPut,
 }
 
 impl Row {
@@ -91,14 +98,37 @@ impl Row {
             Self::Get => "get, native",
             Self::HttpPut => "put, HTTP",
             Self::HttpGet => "get, HTTP",
+            Self::BufferedPut => "put, buffered",
+            Self::HalfPut => "put, half load",
+            Self::HalfGet => "get, half load",
+            Self::HalfBufferedPut => "put, buffered, half load",
         }
     }
 
     /// The same operation over the store's own protocol.
     pub(super) fn native(self) -> Self {
         match self {
-            Self::Put | Self::HttpPut => Self::Put,
-            Self::Get | Self::HttpGet => Self::Get,
+            Self::HttpPut => Self::Put,
+            Self::HttpGet => Self::Get,
+            native => native,
+        }
+    }
+
+    pub(super) fn is_get(self) -> bool {
+        matches!(self, Self::Get | Self::HttpGet | Self::HalfGet)
+    }
+
+    pub(super) fn is_buffered(self) -> bool {
+        matches!(self, Self::BufferedPut | Self::HalfBufferedPut)
+    }
+
+    /// For an open loop, the row at half of whose throughput it runs. Buffered puts run at the rate
+    /// of synced ones, so that their latencies can be compared.
+    pub(super) fn full_load(self) -> Option<Self> {
+        match self {
+            Self::HalfPut | Self::HalfBufferedPut => Some(Self::Put),
+            Self::HalfGet => Some(Self::Get),
+            Self::Put | Self::Get | Self::HttpPut | Self::HttpGet | Self::BufferedPut => None,
         }
     }
 }
@@ -119,7 +149,10 @@ pub(super) enum Phase {
 pub(super) enum Program {
     Dynamo(PathBuf),
     /// Dynamo, with the certificates for HTTPS that its `init` makes.
-    Https(PathBuf),
+    Https {
+        path: PathBuf,
+        threads: Option<u8>,
+    },
     Etcd(PathBuf),
     Redis(PathBuf),
 }
@@ -134,9 +167,16 @@ impl Options {
             (self.etcd.is_none() && self.redis.is_none()) || self.nodes <= 3,
             "etcd and Redis copy a key to all servers, Dynamo to three; give at most --nodes 3"
         );
+        for (at, row) in self.rows.iter().enumerate() {
+            ensure!(
+                row.full_load().is_none_or(|full| self.rows[..at].contains(&full)),
+                "a row at half load takes its rate from the row `put` or `get`; name that one first"
+            );
+            ensure!(self.etcd.is_none() || !row.is_buffered(), "etcd has no buffered puts");
+        }
         for (_, program) in self.sides() {
             let (Program::Dynamo(path)
-            | Program::Https(path)
+            | Program::Https { path, .. }
             | Program::Etcd(path)
             | Program::Redis(path)) = program;
             ensure!(path.is_file(), "there is no program {}", path.display());
@@ -147,9 +187,12 @@ impl Options {
     /// The names and programs of the stores, this tree's first.
     pub(super) fn sides(&self) -> Vec<(&'static str, Program)> {
         let node = |directory: &PathBuf| Program::Dynamo(directory.join("dynamo-node"));
+        let https = |threads| Program::Https { path: self.binaries.join("dynamo-node"), threads };
         if self.https {
-            let secure = Program::Https(self.binaries.join("dynamo-node"));
-            return vec![("HTTPS", secure), ("HTTP", node(&self.binaries))];
+            return vec![("HTTPS", https(None)), ("HTTP", node(&self.binaries))];
+        }
+        if self.threads {
+            return vec![("2 threads", https(Some(2))), ("1 thread", https(Some(1)))];
         }
         let mut sides = vec![("this tree", node(&self.binaries))];
         sides.extend(self.release.iter().map(|directory| ("release", node(directory))));

@@ -31,6 +31,8 @@ pub(super) struct Launch {
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Usage {
     pub(super) cpu: Duration,
+    /// The part of `cpu` that the main threads took. A node's main thread runs its state machine.
+    pub(super) main_thread_cpu: Duration,
     pub(super) written_bytes: u64,
     pub(super) memory_bytes: u64,
     pub(super) peak_memory_bytes: u64,
@@ -55,7 +57,9 @@ impl Launch {
         if !status.contains("VmRSS:") {
             bail!("a server has died; {}", log_end(&self.log));
         }
-        total.cpu += process_cpu::of_process(&pid).context("cannot read a server's CPU time")?;
+        let cpu = |id: &str| process_cpu::of_process(id).context("cannot read a server's CPU time");
+        total.cpu += cpu(&pid)?;
+        total.main_thread_cpu += cpu(&format!("{pid}/task/{pid}"))?;
         total.written_bytes += field(&read("io")?, "write_bytes")?;
         total.memory_bytes += field(&status, "VmRSS")? * 1024;
         total.peak_memory_bytes += field(&status, "VmHWM")? * 1024;

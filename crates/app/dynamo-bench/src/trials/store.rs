@@ -6,11 +6,12 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
-use dynamo_client::Bucket;
+use dynamo_client::{Bucket, Durability};
 use tokio::time::{sleep, timeout};
 
 use super::driver::Driver;
 use super::grpc::Grpc;
+use super::light_http::LightHttp;
 use super::options::{Options, Program};
 use super::server::{Launch, Usage};
 use super::{etcd, nodes, redis, scratch};
@@ -56,7 +57,7 @@ impl Store {
     ) -> Result<Self> {
         let directory = parent.join(name.replace(' ', "-"));
         let (mut launches, client) = match &program {
-            Program::Dynamo(path) | Program::Https(path) => {
+            Program::Dynamo(path) | Program::Https { path, .. } => {
                 let (launches, client) = nodes::create(path, &directory, options)?;
                 (launches, Some(client))
             }
@@ -71,7 +72,11 @@ impl Store {
             };
             redis = Some(redis::Tools { programs, address, directory: directory.clone() });
         }
-        let https = matches!(program, Program::Https(_));
+        if let Program::Https { threads: Some(count), .. } = program {
+            let setting = || format!("--set=threads={count}").into();
+            launches.iter_mut().for_each(|launch| launch.arguments.push(setting()));
+        }
+        let https = matches!(program, Program::Https { .. });
         let https = https.then(|| nodes::turn_on_https(&directory, &mut launches)).transpose()?;
         let (version, processes) = (version(&launches[0].program)?, Vec::new());
         let mut store =
@@ -80,7 +85,7 @@ impl Store {
         if store.redis.is_none()
             && let Driver::Native(client, bucket) = store.connect().await?
         {
-            nodes::set_up(&client, &bucket).await?;
+            nodes::set_up(&client, &bucket, Durability::Synced).await?;
         }
         Ok(store)
     }
@@ -130,6 +135,13 @@ impl Store {
     /// Connects to Dynamo's HTTP interface.
     pub(super) fn connect_http(&self) -> Driver {
         Driver::Http(self.http(), bucket())
+    }
+
+    /// Connects to Dynamo's HTTPS interface, for gets only.
+    pub(super) fn connect_lightly(&self) -> Result<Driver> {
+        let trust = self.https.clone().context("the light client needs HTTPS")?.trust;
+        let addresses = self.launches.iter().map(|it| it.address).collect();
+        Ok(Driver::LightHttp(LightHttp::new(addresses, trust), bucket()))
     }
 
     fn http(&self) -> HttpTarget {

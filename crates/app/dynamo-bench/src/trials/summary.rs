@@ -13,6 +13,8 @@ pub(super) struct Sample {
     pub(super) p99_ms: f64,
     pub(super) p999_ms: f64,
     pub(super) generator_cpu_us: f64,
+    /// The CPU time of one server's main thread per operation of the store.
+    pub(super) main_thread_us: f64,
     pub(super) failed: u64,
 }
 
@@ -25,6 +27,13 @@ const FIGURES: [Figure; 5] = [
     ("p99.9, ms", 2, |sample| sample.p999_ms),
     ("p50, ms", 2, |sample| sample.p50_ms),
     ("generator's CPU, us", 1, |sample| sample.generator_cpu_us),
+];
+
+/// The ceiling is the throughput at which the state machines' threads would never rest.
+pub(super) const STATE_MACHINE: [Figure; 3] = [
+    ("CPU per operation, us", 1, |sample| sample.main_thread_us),
+    ("busy, %", 0, |sample| sample.main_thread_us * sample.throughput / 1e4),
+    ("ceiling, operations/s", 0, |sample| 1e6 / sample.main_thread_us),
 ];
 
 impl fmt::Display for Sample {

@@ -1,0 +1,51 @@
+//! What all comparisons share: the start of the stores, and the order of their turns.
+
+use std::path::Path;
+
+use anyhow::Result;
+
+use super::options::Options;
+use super::store::Store;
+
+pub(super) const STILL_BUSY: &str = "  warning: the store is still busy; raise --settle";
+pub(super) const MEDIANS: &str =
+    "\nEach figure is the median of the rounds, with the lowest and the highest in brackets.";
+
+/// Starts each store, and lets `load` write its records.
+pub(super) async fn start<Side>(
+    options: &Options,
+    directory: &Path,
+    say: fn(&str),
+    load: impl AsyncFn(Store, &Options) -> Result<Side>,
+) -> Result<Vec<Side>> {
+    let Options { rounds, duration, .. } = *options;
+    say(&format!("{}; {rounds} round(s) of about {duration:?}", options.describe()));
+    let mut sides = Vec::new();
+    for side in options.sides() {
+        let store = Store::create(side, directory, options).await?;
+        say(&format!("{} ({}): writing the records", store.name, store.version));
+        sides.push(load(store, options).await?);
+    }
+    Ok(sides)
+}
+
+/// The round, row and side of each turn. The order of the sides alternates, so that a drift of the
+/// machine hits all of them.
+pub(super) fn order(rounds: u32, rows: usize, sides: usize) -> Vec<(u32, usize, usize)> {
+    let mut turns = Vec::new();
+    for round in 1..=rounds {
+        let side = |turn| if round % 2 == 0 { sides - 1 - turn } else { turn };
+        for row in 0..rows {
+            turns.extend((0..sides).map(|turn| (round, row, side(turn))));
+        }
+    }
+    turns
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn the_sides_take_turns_at_going_first() {
+        assert_eq!(super::order(2, 1, 2), [(1, 0, 0), (1, 0, 1), (2, 0, 1), (2, 0, 0)]);
+    }
+}
