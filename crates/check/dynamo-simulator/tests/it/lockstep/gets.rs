@@ -4,7 +4,8 @@ use core::time::Duration;
 
 use bytes::Bytes;
 use dynamo_messages::{
-    Failure, OperationId, Options, PeerMessage, ReadOutcome, ReplicaRead, Reply, Request,
+    Failure, OperationId, Options, PeerMessage, ReadOutcome, ReplicaRead, ReplicaReadReply, Reply,
+    Request,
 };
 use dynamo_simulator::script::{Script, name};
 use dynamo_types::{Bucket, Key, ObjectName};
@@ -18,6 +19,43 @@ fn any_node_answers_any_get() {
     for at in 1..=5 {
         assert_eq!(script.read(node(at), "k").values, ["v"]);
     }
+}
+
+#[test]
+fn a_busy_replica_gets_a_long_value_from_its_own_disk_alone() {
+    let mut script = Script::lockstep(3, 3);
+    let value = "v".repeat(1000);
+    script.write(node(1), "k", &value, &[]);
+    script.seen().sent.clear();
+    let get = || Request::Get { name: name("k"), options: Options::default() };
+    for asked in script.ask_together(node(1), [(); 8].map(|()| get())) {
+        let Some(Reply::Object(object)) = script.answer(asked) else { panic!("no object") };
+        assert_eq!(object.siblings[0].value, value);
+    }
+    let answers = messages(&mut script).filter_map(|message| match message {
+        PeerMessage::ReadReply(ReplicaReadReply {
+            outcome: ReadOutcome::Piece { record, .. },
+            ..
+        }) => Some(record.value_bytes()),
+        _ => None,
+    });
+    // The first two gets find the node nearly idle, and ask the third replica too.
+    let (with_value, without): (Vec<usize>, Vec<usize>) = answers.partition(|bytes| *bytes > 0);
+    assert_eq!((with_value.len(), without.len()), (2, 8));
+}
+
+#[test]
+fn a_stale_coordinator_fetches_a_long_value_and_is_repaired_with_it() {
+    let mut script = Script::lockstep(3, 3);
+    let value = "v".repeat(1000);
+    script.isolate(node(3), true);
+    script.write(node(1), "k", &value, &[]);
+    script.isolate(node(3), false);
+    script.isolate(node(2), true);
+    assert!(!script.has_row(node(3), "k"));
+    assert_eq!(script.read(node(3), "k").values, [value.as_str()]);
+    script.wait(Duration::from_millis(200));
+    assert_eq!(script.record(node(3), "k").value_bytes(), value.len());
 }
 
 #[test]
