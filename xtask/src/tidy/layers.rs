@@ -127,16 +127,18 @@ const CONFINED: [(&str, &[&str]); 6] = [
 ];
 
 /// External crates that use no clock, file or socket, so pure crates may use them.
-const PURE: [&str; 10] = [
+const PURE: [&str; 12] = [
     "base64",
     "blake3",
     "bytes",
     "crc32fast",
     "foca",
+    "hashbrown",
     "num-bigint",
     "rand_core",
     "rand_xoshiro",
     "rkyv",
+    "siphasher",
     "thiserror",
 ];
 

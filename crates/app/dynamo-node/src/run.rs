@@ -495,6 +495,7 @@ async fn serve_until_stopped(
     let (replication, limits) = (config.layout.replication(), config.limits);
     let mut machine = Node::new(config, &recovered, clock.now(), u64::from_le_bytes(seed))?;
     machine.set_settling_period(settings.settling_period);
+    machine.cache_records(database::record_cache_bytes(&settings));
     if settings.distinct_zones {
         machine.count_copies_by_zone();
     }

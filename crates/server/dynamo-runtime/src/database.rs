@@ -50,6 +50,13 @@ pub(crate) fn column_of_row(column: Column, key: &[u8]) -> dynamo_storage::Colum
     }
 }
 
+/// The part of `storage.cache_bytes` that the state machine's cache of records gets. The database
+/// keeps most, because its indexes and filters must stay in memory however much data there is.
+#[must_use]
+pub fn record_cache_bytes(settings: &Settings) -> usize {
+    (settings.cache_bytes / 4).min(1 << 30)
+}
+
 /// Opens the node's database. `has_run` says that the node has run before, so that a missing
 /// database means a loss of data.
 pub fn open(
@@ -59,7 +66,7 @@ pub fn open(
 ) -> Result<RocksDbEngine, OpenError> {
     let options = OpenOptions {
         used_before: has_run,
-        cache_bytes: settings.cache_bytes,
+        cache_bytes: settings.cache_bytes - record_cache_bytes(settings),
         write_buffer_bytes: settings.write_buffer_bytes,
         reserve_bytes: settings.free_bytes_min,
         open_files_max: settings.open_tables_max,
