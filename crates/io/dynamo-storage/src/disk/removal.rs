@@ -26,11 +26,15 @@ const HELD: &str = "removed";
 /// The extensions of the files that can be large.
 const LARGE: [&str; 3] = ["log", "sst", "blob"];
 
-/// Space freed in one step, which takes about 2 ms on the disk described above.
-const STEP_BYTES: u64 = 4 << 20;
+/// Space freed in one step for each file that waits. Every sync may have to wait for a step, so steps
+/// are only as large as the backlog demands.
+const STEP_BYTES: u64 = 1 << 20;
 
-/// Pause between two steps, so that freeing space takes about a tenth of the disk's time. That
-/// frees 200 MB/s.
+/// The largest step, which takes 2 to 8 ms on the disk described above.
+const STEP_BYTES_MAX: u64 = 4 << 20;
+
+/// Pause between two steps, so that freeing space takes at most about a tenth of the disk's time.
+/// That frees 50 to 200 MB/s.
 const STEP_PAUSE: Duration = Duration::from_millis(20);
 
 /// If more files than this wait, RocksDB deletes faster than the steps free. All are then freed without
@@ -132,9 +136,11 @@ impl HeldFiles {
             }
         }
         let waiting = || held.iter().filter(|(inode, _)| !in_use.contains_key(inode));
-        let is_behind = waiting().count() > WAITING_MAX;
+        let count = waiting().count();
+        let is_behind = count > WAITING_MAX;
+        let step = (STEP_BYTES * count as u64).min(STEP_BYTES_MAX);
         for (_, path) in waiting() {
-            match free(path, if is_behind { &|| false } else { pause }) {
+            match free(path, step, if is_behind { &|| false } else { pause }) {
                 Ok(()) if is_behind => {}
                 Ok(()) => return Ok(true),
                 Err(error) => outcome = outcome.and(Err(error)),
@@ -156,13 +162,13 @@ fn files_in(directory: &Path) -> io::Result<BTreeMap<u64, PathBuf>> {
 }
 
 /// Removes a file's second link. If no other link is left, first truncates the file in steps.
-fn free(path: &Path, pause: &dyn Fn() -> bool) -> io::Result<()> {
+fn free(path: &Path, step: u64, pause: &dyn Fn() -> bool) -> io::Result<()> {
     let metadata = fs::symlink_metadata(path)?;
     if metadata.nlink() == 1 {
         let mut bytes = metadata.len();
         // A file that cannot be truncated is deleted at once.
-        while bytes > STEP_BYTES && truncate(path, bytes - STEP_BYTES).is_ok() {
-            bytes -= STEP_BYTES;
+        while bytes > step && truncate(path, bytes - step).is_ok() {
+            bytes -= step;
             if pause() {
                 return Ok(());
             }
