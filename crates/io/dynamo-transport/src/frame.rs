@@ -23,8 +23,9 @@ pub const HEADER_BYTES: usize = 10;
 pub const FRAME_VERSION: u8 = 1;
 
 /// Payloads up to this size are copied next to their headers, so that many small frames form one
-/// piece. Larger payloads are not copied. 1 KiB: copying it costs less than handling two pieces.
-const COPY_BYTES_MAX: usize = 1024;
+/// piece. Larger payloads are not copied. 4 KiB: copying it costs less than two more pieces,
+/// which quinn walks through for every packet until the peer has acknowledged them.
+const COPY_BYTES_MAX: usize = 4096;
 
 /// Why a byte stream is not a sequence of frames.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
