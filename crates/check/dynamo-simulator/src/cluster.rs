@@ -88,6 +88,15 @@ pub enum Happening {
         /// The node's process; the event is ignored if another one runs now.
         process: u64,
     },
+    /// A late sync has ended.
+    Synced {
+        /// The node.
+        host: HostIndex,
+        /// The node's process; the event is ignored if another one runs now.
+        process: u64,
+        /// The store that asked for the sync.
+        store: dynamo_protocol::StoreId,
+    },
     /// A read of the disk has ended.
     Loaded {
         /// The node.
@@ -366,6 +375,11 @@ impl Cluster {
             Happening::Committed { host, process } => {
                 if self.is_current(host, process) {
                     self.commit(host);
+                }
+            }
+            Happening::Synced { host, process, store } => {
+                if !self.holds_late_sync(host, process, store) {
+                    self.end_late_sync(host, process, store);
                 }
             }
             Happening::Loaded { host, process, load, column, key } => {

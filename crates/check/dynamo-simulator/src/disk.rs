@@ -3,7 +3,8 @@
 //!
 //! Stores are applied in order and atomically, in groups that share one sync, as in the shell's
 //! group commit. A group is synced if any of its stores asks for it, and a sync makes all earlier
-//! stores durable. After a killed process, the disk has everything applied, and perhaps some stores
+//! stores durable. A late sync runs beside the groups, and covers the stores that had ended when it
+//! began. After a killed process, the disk has everything applied, and perhaps some stores
 //! of the current group. After a power loss, it has everything synced, and perhaps a prefix of the
 //! rest.
 //!
@@ -73,6 +74,8 @@ pub struct Disk {
     durable: BTreeMap<RowKey, Bytes>,
     /// Stores that are applied and not synced. Bounded by what the node writes between two syncs.
     unsynced: Vec<Vec<StoreWrite>>,
+    /// How many of the first of these the running late sync covers.
+    syncing: usize,
     /// Stores that wait for the current group. Bounded by the node's own limit on requests under
     /// way.
     queued: VecDeque<PendingStore>,
@@ -106,6 +109,7 @@ impl Disk {
             visible: BTreeMap::new(),
             durable: BTreeMap::new(),
             unsynced: Vec::new(),
+            syncing: 0,
             queued: VecDeque::new(),
             under_way: Vec::new(),
             damaged: BTreeSet::new(),
@@ -138,9 +142,8 @@ impl Disk {
             return None;
         }
         let synced = self.under_way.iter().any(|s| s.durability == Durability::Synced);
-        let least = Duration::from_micros(20);
         let most = if synced { self.knobs.sync_max } else { Duration::from_micros(200) };
-        Some(self.random.duration(least, most.max(least)) * self.slowness)
+        Some(self.delay_up_to(most))
     }
 
     /// Ends the group under way. Returns its results, and how long the next group will take.
@@ -169,12 +172,38 @@ impl Disk {
             committed.results.push((store.id, result));
         }
         if synced && !self.stopped && !self.full {
-            for writes in self.unsynced.drain(..) {
-                apply(&mut self.durable, &mut self.damaged, &writes);
-            }
+            self.make_durable(self.unsynced.len());
         }
         let next = self.begin();
         (committed, next)
+    }
+
+    /// Begins a late sync, and returns how long it will take.
+    pub fn begin_late_sync(&mut self) -> Duration {
+        self.syncing = self.unsynced.len();
+        self.delay_up_to(self.knobs.sync_max)
+    }
+
+    /// Ends the late sync.
+    pub fn end_late_sync(&mut self) -> StoreResult {
+        self.stopped |= core::mem::take(&mut self.fail_next_sync);
+        if self.stopped {
+            return StoreResult::Failed;
+        }
+        self.make_durable(self.syncing);
+        StoreResult::Applied { synced: true }
+    }
+
+    fn make_durable(&mut self, stores: usize) {
+        self.syncing = 0;
+        for writes in self.unsynced.drain(..stores) {
+            apply(&mut self.durable, &mut self.damaged, &writes);
+        }
+    }
+
+    fn delay_up_to(&mut self, most: Duration) -> Duration {
+        let least = Duration::from_micros(20);
+        self.random.duration(least, most.max(least)) * self.slowness
     }
 
     /// Applies the first stores of a group that was interrupted, and returns their writes.
@@ -245,9 +274,8 @@ impl Disk {
             } else {
                 self.random.index(self.unsynced.len() + 1)
             };
-            for writes in self.unsynced.drain(..).take(kept) {
-                apply(&mut self.durable, &mut self.damaged, &writes);
-            }
+            self.make_durable(kept);
+            self.unsynced.clear();
             self.visible = self.durable.clone();
         }
         self.stopped = false;
@@ -283,6 +311,7 @@ impl Disk {
         self.visible = rows.clone();
         self.durable = rows;
         self.unsynced.clear();
+        self.syncing = 0;
         self.damaged.clear();
         self.vanished.clear();
     }

@@ -334,6 +334,15 @@ impl StorageEngine for RocksDbEngine {
         Ok(())
     }
 
+    fn sync(&self) -> Result<(), WriteError> {
+        // RocksDB recovers from an append that found the disk full, but not from a sync of that log
+        // meanwhile. A write checks first.
+        if self.is_nearly_full() || self.stopped.load(Ordering::Acquire) {
+            return self.write(&[], Durability::Synced);
+        }
+        self.db.flush_wal(true).map_err(|error| self.failed(&error))
+    }
+
     fn get(&self, column: Column, key: &[u8]) -> Result<Option<Bytes>, ReadError> {
         self.get_with(column, key, &ReadOptions::default())
     }

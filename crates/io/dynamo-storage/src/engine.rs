@@ -29,6 +29,15 @@ pub trait StorageEngine: Send + Sync + 'static {
     /// [`WriteError`] tells for each failure whether the write may still take effect.
     fn write(&self, batches: &[Batch], durability: Durability) -> Result<(), WriteError>;
 
+    /// Makes all writes durable that have returned. Buffered writes of other threads go on
+    /// meanwhile, if the engine can; the default implementation is a synced write of nothing.
+    ///
+    /// # Errors
+    /// As [`write`](Self::write).
+    fn sync(&self) -> Result<(), WriteError> {
+        self.write(&[], Durability::Synced)
+    }
+
     /// The value of a row, `None` if there is no such row.
     ///
     /// # Errors

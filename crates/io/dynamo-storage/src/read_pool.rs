@@ -62,6 +62,18 @@ impl ReadPool {
     /// # Errors
     /// The system cannot start a thread. Threads that were already started end.
     pub fn start(engine: &Arc<dyn StorageEngine>, limits: ReadPoolLimits) -> io::Result<Self> {
+        Self::start_named("storage-read", engine, limits)
+    }
+
+    /// Like [`start`](Self::start), for other jobs than reads. Each thread has this name and a number.
+    ///
+    /// # Errors
+    /// As [`start`](Self::start).
+    pub fn start_named(
+        name: &str,
+        engine: &Arc<dyn StorageEngine>,
+        limits: ReadPoolLimits,
+    ) -> io::Result<Self> {
         let shared = Arc::new(Shared {
             queue_jobs: limits.queue_jobs,
             state: Mutex::new(State::default()),
@@ -71,7 +83,7 @@ impl ReadPool {
         for number in 0..limits.threads.max(1) {
             let shared = Arc::clone(&pool.shared);
             let engine = Arc::clone(engine);
-            let builder = thread::Builder::new().name(format!("storage-read-{number}"));
+            let builder = thread::Builder::new().name(format!("{name}-{number}"));
             pool.threads.push(builder.spawn(move || shared.serve(&*engine))?);
         }
         Ok(pool)

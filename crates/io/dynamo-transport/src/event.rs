@@ -118,6 +118,12 @@ impl Events {
         Some(self.accept(queued))
     }
 
+    /// Whether no event is queued.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.queue.is_empty()
+    }
+
     fn accept(&self, queued: Queued) -> Event {
         self.budget.add_permits(queued.charged as usize);
         queued.event

@@ -55,6 +55,8 @@ macro_rules! planted_bugs {
 planted_bugs! {
     /// A replica acknowledges a write before its store is synced.
     AckBeforeSync = "ack_before_sync" by Simulator,
+    /// A replica takes a sync to cover the buffered writes that were applied while it ran.
+    SyncCoversLaterWrites = "sync_covers_later_writes" by MachineTests,
     /// A coordinator extends an interval of an earlier process, or of a record that was lost.
     ExtendAfterRestart = "extend_after_restart" by Simulator,
     /// Merge keeps only the last write.

@@ -64,7 +64,8 @@ pub enum Event {
         row: LoadedRow,
     },
     /// Answers [`Effect::Store`](crate::Effect::Store). Stores end in the order in which the node
-    /// asked for them, except that a refused store may end at once.
+    /// asked for them, except that a refused store may end at once, and a
+    /// [late sync](crate::Node::is_late_sync) at any time.
     Stored {
         /// The id of the store.
         store: StoreId,

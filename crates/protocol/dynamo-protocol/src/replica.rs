@@ -15,6 +15,7 @@ mod index;
 mod jobs;
 mod journal;
 mod keyed_queue;
+mod late_syncs;
 mod partition;
 mod recovery;
 mod reports;
@@ -55,6 +56,7 @@ use index::Index;
 use jobs::JOBS_PER_SLOT_MAX;
 use journal::{Journal, RowSummary};
 use keyed_queue::HashKey;
+use late_syncs::LateSyncs;
 use partition::Partitions;
 use retries::Retries;
 use scrub::Scrub;
@@ -223,6 +225,7 @@ pub(crate) struct Replica {
     next_load: u64,
     batch: StoreBatch,
     in_flight: VecDeque<StoreInFlight>,
+    late_syncs: LateSyncs,
     next_store: u64,
     /// The number of the next journal row: above those of all rows and checkpoints on disk.
     next_journal: u64,
@@ -280,6 +283,7 @@ impl Replica {
             next_load: 0,
             batch: StoreBatch::default(),
             in_flight: VecDeque::new(),
+            late_syncs: LateSyncs::default(),
             next_store: 0,
             next_journal: 0,
             journal: Journal::new(config.retries_remembered_max),
@@ -315,6 +319,7 @@ impl Replica {
 
     /// Stores the turn's writes as one batch. Call it when no effect is left.
     pub(crate) fn flush(&mut self, now: Now) {
+        self.begin_late_sync();
         self.checkpoint_urgent();
         if self.batch.is_empty() {
             return;
@@ -398,7 +403,10 @@ impl Replica {
 
     /// Whether no change is waiting or being stored.
     pub(crate) fn is_idle(&self) -> bool {
-        self.slots.is_empty() && self.in_flight.is_empty() && self.batch.is_empty()
+        self.slots.is_empty()
+            && self.in_flight.is_empty()
+            && self.batch.is_empty()
+            && self.late_syncs.is_idle()
     }
 
     /// Asserts the replica's invariants.

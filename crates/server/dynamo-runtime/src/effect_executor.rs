@@ -52,6 +52,10 @@ pub(crate) struct EffectExecutor {
     commit: GroupCommit,
     pub(crate) disk: DiskWatch,
     reads: ReadPool,
+    /// The thread for late syncs, so that the commit thread goes on meanwhile.
+    syncs: ReadPool,
+    /// The late sync that was begun last.
+    late_sync: Option<StoreId>,
     /// When the current turn began.
     now: Instant,
     /// Bytes of the cached rows that the current turn has loaded.
@@ -86,12 +90,17 @@ impl EffectExecutor {
         })?;
         let limits = ReadPoolLimits { threads: settings.read_threads, ..ReadPoolLimits::default() };
         let reads = ReadPool::start(&engine, limits)?;
+        // The state machine asks for one late sync at a time.
+        let limits = ReadPoolLimits { threads: 1, queue_jobs: 1 };
+        let syncs = ReadPool::start_named("storage-sync", &engine, limits)?;
         let executor = Self {
             engine,
             acknowledge_recovery: Some(acknowledge_recovery),
             commit,
             disk: DiskWatch::new(commit_limits.queue_bytes, settings.timing.request_timeout),
             reads,
+            syncs,
+            late_sync: None,
             now: Instant::ZERO,
             turn_load_bytes: 0,
             results,
@@ -210,7 +219,8 @@ impl EffectExecutor {
 
     /// Notes the results of a storage thread. The commit thread reports one group at a time.
     pub(crate) fn note_results(&mut self, events: &[Event]) {
-        if !matches!(events.first(), Some(Event::Stored { .. })) {
+        let Some(Event::Stored { store, .. }) = events.first() else { return };
+        if self.late_sync == Some(*store) {
             return;
         }
         self.disk.group_ended(self.now, events.len());
@@ -290,6 +300,17 @@ impl EffectExecutor {
         None
     }
 
+    /// Carries out an [`Effect::Store`] that is a late sync.
+    pub(crate) fn sync_late(&mut self, store: StoreId) -> Option<Event> {
+        self.late_sync = Some(store);
+        let results = self.results.clone();
+        let queued = self.syncs.submit(Box::new(move |engine| {
+            let done = Done { ticket: store.0, result: engine.sync(), synced: true };
+            report(&results, vec![stored(done)]);
+        }));
+        queued.err().map(|_| Event::Stored { store, result: StoreResult::Refused })
+    }
+
     fn scan(&mut self, request: ScanRequest) -> Option<Event> {
         let scan = request.scan;
         let results = self.results.clone();
@@ -327,8 +348,8 @@ impl EffectExecutor {
     /// Finishes what was queued and syncs everything.
     pub(crate) fn finish(self) {
         // The data directory stays claimed until the last write.
-        let Self { engine, commit, reads, format: _format, .. } = self;
-        drop(reads);
+        let Self { engine, commit, reads, syncs, format: _format, .. } = self;
+        drop((reads, syncs));
         drop(commit);
         match engine.write(&[], dynamo_storage::Durability::Synced) {
             Ok(()) => tracing::info!("the database is synced"),

@@ -64,6 +64,12 @@ pub(crate) struct Sources {
     pub(crate) events: Events,
 }
 
+impl Sources {
+    fn is_empty(&self) -> bool {
+        self.inputs.is_empty() && self.results.is_empty() && self.events.is_empty()
+    }
+}
+
 /// The state machine with everything that it needs to run.
 pub(crate) struct EventLoop {
     /// Boxed, because the event loop's future is moved and the state machine is its largest part.
@@ -135,9 +141,11 @@ impl EventLoop {
             if self.is_done() {
                 break;
             }
-            // If the socket tasks share this thread, let them run now, so that the next turn gets a
-            // larger batch.
-            tokio::task::yield_now().await;
+            // If the socket tasks share this thread, they must run between two turns. Without inputs
+            // they run while the loop waits, and yielding would only cost a system call.
+            if !sources.is_empty() {
+                tokio::task::yield_now().await;
+            }
         }
         let unanswered = self.executor.waiters.len();
         tracing::info!(unanswered, "the event loop ends");
@@ -593,6 +601,9 @@ impl<'a> Turn<'a> {
                     // A refusal could recur at every attempt, and the work would never end.
                     Effect::Load { load, column, key } if node.loads_for_background(load) => {
                         executor.load(load, column, key, None)
+                    }
+                    Effect::Store { store, .. } if node.is_late_sync(store) => {
+                        executor.sync_late(store)
                     }
                     effect => executor.execute(effect),
                 };

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use dynamo_checker::history::HostIndex;
 use dynamo_membership::Member;
 use dynamo_messages::PeerMessage;
-use dynamo_protocol::{Column, Effect, Event, LoadedRow, Node, StoreResult};
+use dynamo_protocol::{Column, Effect, Event, LoadedRow, Node, StoreId, StoreResult};
 use dynamo_types::{NodeId, Now};
 
 use super::Cluster;
@@ -24,6 +24,8 @@ pub struct Faults {
     pub held_reports: BTreeSet<(HostIndex, HostIndex)>,
     /// Nodes whose stores wait.
     pub held_disks: BTreeSet<HostIndex>,
+    /// Nodes whose late syncs begin, but do not end.
+    pub held_late_syncs: BTreeSet<HostIndex>,
     /// Nodes whose reads of single rows wait.
     pub held_loads: BTreeSet<HostIndex>,
     /// Nodes whose reads of single rows fail.
@@ -57,6 +59,8 @@ pub(crate) struct Lockstep {
     pub(crate) seen: Seen,
     /// Effects that wait, in order, each with its node and that node's process.
     held: Vec<(HostIndex, u64, Effect)>,
+    /// Late syncs whose end waits, likewise.
+    late_syncs: Vec<(HostIndex, u64, StoreId)>,
 }
 
 impl Cluster {
@@ -79,6 +83,27 @@ impl Cluster {
                 self.do_effect(host, effect, &mut loaded);
                 loaded.into_iter().for_each(|event| self.deliver(host, event));
             }
+        }
+        self.run_until_idle();
+    }
+
+    /// Keeps a late sync from ending, if the script says so.
+    pub(super) fn holds_late_sync(
+        &mut self,
+        host: HostIndex,
+        process: u64,
+        store: StoreId,
+    ) -> bool {
+        let is_held = self.lockstep.faults.held_late_syncs.contains(&host);
+        if is_held {
+            self.lockstep.late_syncs.push((host, process, store));
+        }
+        is_held
+    }
+
+    pub(crate) fn end_held_late_syncs(&mut self) {
+        for (host, process, store) in core::mem::take(&mut self.lockstep.late_syncs) {
+            self.end_late_sync(host, process, store);
         }
         self.run_until_idle();
     }

@@ -7,7 +7,7 @@ use dynamo_checker::evidence::{RemovedHint, ReroutableHint};
 use dynamo_checker::history::{HostIndex, WriteId};
 use dynamo_messages::{Envelope, PeerMessage, Reply};
 use dynamo_protocol::{
-    ClientId, Column, Effect, Event, Lane, LoadedRow, StoreResult, StoreWrite, rows,
+    ClientId, Column, Effect, Event, Lane, LoadedRow, StoreId, StoreResult, StoreWrite, rows,
 };
 use dynamo_types::{NodeId, ObjectName, Position};
 use dynamo_versioning::{Record, StoredRecord};
@@ -155,6 +155,16 @@ impl Cluster {
                 }
             },
             Effect::FormatRaised { format } => self.format_raised(host, format),
+            Effect::Store { store, .. }
+                if self
+                    .host(host)
+                    .machine
+                    .as_ref()
+                    .is_some_and(|node| node.is_late_sync(store)) =>
+            {
+                let delay = self.host(host).disk.begin_late_sync();
+                self.schedule(delay, Happening::Synced { host, process, store });
+            }
             Effect::Store { store, writes, durability } => {
                 self.check_stored_format(host, &writes);
                 if let Some(delay) = self.host(host).disk.submit(store, writes, durability) {
@@ -239,6 +249,14 @@ impl Cluster {
             self.markers.hit(Marker::DamageRead);
         }
         row
+    }
+
+    pub(super) fn end_late_sync(&mut self, host: HostIndex, process: u64, store: StoreId) {
+        if self.is_current(host, process) {
+            let result = self.host(host).disk.end_late_sync();
+            self.trace.note(self.now, 4, [u64::from(host.0), store.0]);
+            self.deliver(host, Event::Stored { store, result });
+        }
     }
 
     /// A group of stores has ended: observes what was stored, and tells the node.

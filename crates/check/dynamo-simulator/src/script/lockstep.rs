@@ -38,6 +38,11 @@ impl Script {
         self.cluster.release_held();
     }
 
+    /// Lets the late syncs end that are held now. The fault stays on for later ones.
+    pub fn end_late_syncs(&mut self) {
+        self.cluster.end_held_late_syncs();
+    }
+
     /// Lets all held reads end.
     pub fn release_loads(&mut self) {
         self.faults().held_loads.clear();

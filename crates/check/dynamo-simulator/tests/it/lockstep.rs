@@ -3,6 +3,7 @@
 
 pub(crate) mod bucket_removals;
 mod buckets;
+pub(crate) mod buffered;
 mod cart;
 pub(crate) mod clock_histories;
 mod collection;

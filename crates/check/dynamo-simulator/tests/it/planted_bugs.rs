@@ -5,8 +5,8 @@ use std::panic::catch_unwind;
 use dynamo_types::planted::PlantedBug::*;
 use dynamo_types::planted::{Finder, PlantedBug, plant};
 
-use crate::lockstep::revocations::*;
 use crate::lockstep::{bucket_removals::*, retry_histories::*, sites::*, stores::*};
+use crate::lockstep::{buffered::*, revocations::*};
 use crate::lockstep::{clock_histories::*, journal_histories::*, leaving::*, reports::*};
 use crate::lockstep::{renewals::*, settled_point::*, updates::*};
 use crate::{collected::*, garbage_collection::*, hints::*, join_speed::*, large::*};
@@ -38,6 +38,7 @@ const CAUGHT_BY: &[(PlantedBug, History)] = &[
 
 /// Histories that panic if a promise is broken.
 const PANICS_WITH: &[(PlantedBug, fn())] = &[
+    (SyncCoversLaterWrites, a_copy_is_called_synced_only_after_a_sync_that_began_after_its_store),
     (LeftoversNotOffered, history_21_double_force_then_heal),
     (HintsTakenByOne, history_35_a_hint_is_not_left_to_a_replica_that_has_the_version),
     (LeaverWipedAfterOne, history_24_a_dead_new_member_holds_a_leave_up_until_it_is_replaced),

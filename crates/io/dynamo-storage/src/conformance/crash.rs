@@ -2,6 +2,7 @@
 
 use super::{OBJECTS, ROWS, Subject, puts, row, scanned, value, write};
 use crate::batch::{Batch, Durability};
+use crate::engine::StorageEngine as _;
 use crate::range::keys;
 
 pub(super) fn a_sync_makes_everything_before_it_durable(subject: &mut impl Subject) {
@@ -13,6 +14,10 @@ pub(super) fn a_sync_makes_everything_before_it_durable(subject: &mut impl Subje
     assert_eq!(value(&engine, ROWS, "a"), Some("1".into()));
     assert_eq!(value(&engine, OBJECTS, "b"), Some("1".into()));
     assert_eq!(value(&engine, ROWS, "c"), Some("1".into()));
+    write(&engine, puts(ROWS, &[("d", "1")]), Durability::Buffered);
+    engine.sync().expect("a healthy engine syncs");
+    let Some(engine) = subject.crash(engine) else { return };
+    assert_eq!(value(&engine, ROWS, "d"), Some("1".into()));
 }
 
 pub(super) fn an_unsynced_batch_is_lost_as_a_whole(subject: &mut impl Subject) {

@@ -395,7 +395,7 @@ impl Node {
                             self.requests().write_answered(operation, here, outcome);
                         }
                     }
-                    ReplyTo::Peer { node, operation, bucket } => {
+                    ReplyTo::Peer { node, operation, bucket, .. } => {
                         self.holder().send_write_reply(node, operation, &bucket, outcome);
                     }
                     ReplyTo::State { token, collected, needed_by } => {

@@ -14,7 +14,7 @@ use dynamo_versioning::DotSet;
 
 use super::Node;
 use crate::counters::Counters;
-use crate::effect::LoadId;
+use crate::effect::{LoadId, StoreId};
 use crate::machines::membership::FormatWait;
 use crate::replica::HintCount;
 
@@ -207,6 +207,13 @@ impl Node {
     #[must_use]
     pub fn loads_for_background(&self, load: LoadId) -> bool {
         self.exchanges.is_reading(load) || self.base.replica.loads_for_background(load)
+    }
+
+    /// Whether a store has no writes, and only asks to sync the stores that have ended. Other stores
+    /// need not wait for it, nor it for them. At most one such store is under way.
+    #[must_use]
+    pub fn is_late_sync(&self, store: StoreId) -> bool {
+        self.base.replica.is_late_sync(store)
     }
 
     /// How many hints this node keeps for each other node, and their bytes.

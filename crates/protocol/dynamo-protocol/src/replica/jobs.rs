@@ -117,7 +117,13 @@ pub(crate) enum ReplyTo {
     /// An operation that this node coordinates.
     Local(OperationId),
     /// An operation that another node coordinates.
-    Peer { node: NodeId, operation: OperationId, bucket: Bucket },
+    Peer {
+        node: NodeId,
+        operation: OperationId,
+        bucket: Bucket,
+        /// Whether the answer waits for a late sync if the write is stored without one.
+        syncs_late: bool,
+    },
     /// An exchange of state.
     State {
         token: u64,
@@ -311,7 +317,13 @@ impl Replica {
 
     pub(super) fn answer(&mut self, to: impl IntoIterator<Item = ReplyTo>, outcome: WriteOutcome) {
         for reply_to in to {
-            self.effects.push_back(ReplicaEffect::Answer { reply_to, outcome });
+            if outcome == (WriteOutcome::Stored { synced: false })
+                && matches!(reply_to, ReplyTo::Peer { syncs_late: true, .. })
+            {
+                self.late_syncs.waiting.push(reply_to);
+            } else {
+                self.effects.push_back(ReplicaEffect::Answer { reply_to, outcome });
+            }
         }
     }
 

@@ -22,6 +22,9 @@ impl Replica {
         result: StoreResult,
         counters: &mut Counters,
     ) {
+        if self.is_late_sync(store) {
+            return self.late_sync_ended(result, counters);
+        }
         // A full write queue refuses a store at once, while earlier ones are still being written.
         let Some(place) = self.in_flight.iter().position(|ended| ended.store == store) else {
             return;
@@ -49,6 +52,9 @@ impl Replica {
 
     /// The write queue had no room for a store. The disk is slow, and need not be full.
     pub(crate) fn found_queue_full(&mut self, now: Now, store: StoreId, counters: &mut Counters) {
+        if self.is_late_sync(store) {
+            return self.late_sync_ended(StoreResult::Refused, counters);
+        }
         let place = self.in_flight.iter().position(|ended| ended.store == store);
         if let Some(ended) = place.and_then(|place| self.in_flight.remove(place)) {
             counters.stores_refused += 1;

@@ -18,7 +18,10 @@ use dynamo_storage::{
     Backlog, Batch, CachedRead, Column, DirectoryStamp, Durability, KeyRange, MemoryEngine,
     ReadError, ScanError, Snapshot, Statistics, StatisticsError, Visit, WriteError,
 };
-use dynamo_types::{Bucket, Instant, Key, ObjectName, PartitionCount, Replication, RequestId};
+use dynamo_types::{
+    Bucket, BucketSettings, Instant, Key, ObjectName, PartitionCount, Profile, Replication,
+    RequestId,
+};
 use dynamo_versioning::Content;
 
 use super::*;
@@ -28,6 +31,8 @@ struct StallingEngine {
     rows: MemoryEngine,
     is_stalled: Mutex<bool>,
     resumed: Condvar,
+    /// Late syncs wait while the test holds this lock.
+    syncs: tokio::sync::Mutex<()>,
 }
 
 impl StallingEngine {
@@ -41,6 +46,11 @@ impl StorageEngine for StallingEngine {
     fn write(&self, batches: &[Batch], durability: Durability) -> Result<(), WriteError> {
         drop(self.resumed.wait_while(self.is_stalled.lock().unwrap(), |stalled| *stalled).unwrap());
         self.rows.write(batches, durability)
+    }
+
+    fn sync(&self) -> Result<(), WriteError> {
+        drop(self.syncs.blocking_lock());
+        self.rows.sync()
     }
 
     fn get(&self, column: Column, key: &[u8]) -> Result<Option<Bytes>, ReadError> {
@@ -81,7 +91,8 @@ struct TestNode {
     thread: JoinHandle<()>,
 }
 
-fn start_cluster(directory: &Path) -> [TestNode; 3] {
+/// Tests of one process need different ports.
+fn start_cluster(directory: &Path, ports_from: u16) -> [TestNode; 3] {
     // No other process uses this loopback address, because it follows from the process id.
     let [_, high, middle, low] = std::process::id().to_be_bytes();
     let plan = ClusterPlan {
@@ -90,8 +101,8 @@ fn start_cluster(directory: &Path) -> [TestNode; 3] {
         replication: Replication::new(3).unwrap(),
         partition_count: PartitionCount::new(16).unwrap(),
         host: Ipv4Addr::new(127, 64 + (high & 0x3f), middle, low).into(),
-        quic_base: 7000,
-        http_base: 7020,
+        quic_base: ports_from,
+        http_base: ports_from + 20,
         zones: Vec::new(),
         name: "test".into(),
     };
@@ -100,8 +111,12 @@ fn start_cluster(directory: &Path) -> [TestNode; 3] {
         let file = directory.join(format!("node-{number}/dynamo.toml"));
         let settings = config_file::load(&file, [], &[], directory).unwrap();
         let rows = MemoryEngine::new(&database::columns(Format::NEWEST));
-        let engine =
-            Arc::new(StallingEngine { rows, is_stalled: false.into(), resumed: Condvar::new() });
+        let engine = Arc::new(StallingEngine {
+            rows,
+            is_stalled: false.into(),
+            resumed: Condvar::new(),
+            syncs: tokio::sync::Mutex::new(()),
+        });
         let (started, handle) = std::sync::mpsc::channel();
         let node = serve(settings, Arc::<StallingEngine>::clone(&engine), started);
         let tokio = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
@@ -161,7 +176,7 @@ async fn until_found(asked: &TestNode, title: &str) {
 #[tokio::test]
 async fn puts_pass_one_stalled_replica_and_are_refused_without_any_work_while_two_stall() {
     let directory = tempfile::tempdir().unwrap();
-    let nodes = start_cluster(directory.path());
+    let nodes = start_cluster(directory.path(), 7000);
     let [first, second, third] = &nodes;
     let is_stored = |reply: Reply| matches!(reply, Reply::Stored { .. });
     for node in &nodes {
@@ -189,6 +204,41 @@ async fn puts_pass_one_stalled_replica_and_are_refused_without_any_work_while_tw
 
     nodes.iter().for_each(|node| node.engine.set_stalled(false));
     until("puts succeed again", async || is_stored(put(first, 6, 3).await)).await;
+    for node in nodes {
+        node.handle.stop(Instant::ZERO).await;
+        node.thread.join().unwrap();
+    }
+}
+
+#[tokio::test]
+async fn buffered_puts_go_on_while_the_syncs_of_all_replicas_hang() {
+    let directory = tempfile::tempdir().unwrap();
+    let nodes = start_cluster(directory.path(), 7040);
+    for node in &nodes {
+        until("linked", async || node.handle.status().await.unwrap().unreachable.is_empty()).await;
+    }
+    let settings = BucketSettings {
+        durability: dynamo_types::Durability::Buffered,
+        ..BucketSettings::of_profile(Profile::Timestamp, Replication::new(3).unwrap())
+    };
+    let set = Request::PutBucket { bucket: Bucket::new("b").unwrap(), settings };
+    let reply = nodes[0].handle.ask(set).await.unwrap();
+    assert!(!matches!(reply, Reply::Failed(_)), "{reply:?}");
+    let copies = |reply| match reply {
+        Reply::Stored { receipt, .. } => (receipt.copies, receipt.synced),
+        other => panic!("a put is answered with {other:?}"),
+    };
+
+    let mut held = Vec::new();
+    for node in &nodes {
+        held.push(node.engine.syncs.lock().await);
+    }
+    for (number, node) in (1..=30).zip(nodes.iter().cycle()) {
+        assert!(copies(put(node, number, 2).await).0 >= 2);
+    }
+    drop(held);
+    let (all, synced) = copies(put(&nodes[0], 31, 3).await);
+    assert!(all == 3 && synced >= 1, "{synced} of {all} copies are synced");
     for node in nodes {
         node.handle.stop(Instant::ZERO).await;
         node.thread.join().unwrap();

@@ -4,7 +4,7 @@ use dynamo_membership::MemberStatus;
 use dynamo_messages::{OperationId, PeerMessage, ReplicaWrite, ReplicaWriteReply, WriteOutcome};
 use dynamo_register::requests;
 use dynamo_types::planted::{PlantedBug, planted};
-use dynamo_types::{Bucket, NodeId, ObjectName, Position};
+use dynamo_types::{Bucket, Durability, NodeId, ObjectName, Position};
 use dynamo_versioning::DotSet;
 
 use super::Holder;
@@ -14,10 +14,14 @@ use crate::replica::{IncomingWrite, Job, Place, ReplyTo};
 impl Holder<'_> {
     /// Passes a coordinator's write to the key's slot, as this node's own copy or as a hint.
     pub(crate) fn replica_write_received(&mut self, from: NodeId, write: ReplicaWrite) {
+        let syncs_late = self.syncs_late(&write);
         let reply_to = match write.operation {
-            Some(operation) => {
-                ReplyTo::Peer { node: from, operation, bucket: write.name.bucket.clone() }
-            }
+            Some(operation) => ReplyTo::Peer {
+                node: from,
+                operation,
+                bucket: write.name.bucket.clone(),
+                syncs_late,
+            },
             None => ReplyTo::Nobody,
         };
         let position = Position::of_object(&write.name);
@@ -31,7 +35,7 @@ impl Holder<'_> {
             // Answers take this lane too, so the sender learns the configuration before it reads
             // the answer.
             self.base.send(from, Lane::Foreground(0), self.registers.announcement(partition));
-            if let ReplyTo::Peer { node, operation, bucket } = reply_to {
+            if let ReplyTo::Peer { node, operation, bucket, .. } = reply_to {
                 self.send_write_reply(node, operation, &bucket, WriteOutcome::Stale);
             }
             return;
@@ -55,7 +59,7 @@ impl Holder<'_> {
         };
         let Some(place) = place else {
             self.base.counters.messages_refused += 1;
-            if let ReplyTo::Peer { node, operation, bucket } = reply_to {
+            if let ReplyTo::Peer { node, operation, bucket, .. } = reply_to {
                 self.send_write_reply(node, operation, &bucket, WriteOutcome::Overloaded);
             }
             return;
@@ -66,10 +70,20 @@ impl Holder<'_> {
             pieces: write.pieces,
             state_of: None,
             acknowledging: write.hint.is_some_and(|hint| hint.acknowledging),
-            durability: write.durability,
+            durability: if syncs_late { Durability::Buffered } else { write.durability },
             deadline: Some(self.base.deadline_in(write.remaining_ms)),
         };
         self.base.replica.submit_at(position, &write.name, place, Job::Write(job));
+    }
+
+    /// Whether this is the copy of a `buffered` put that must be synced, and other writes need not
+    /// wait for that.
+    fn syncs_late(&self, write: &ReplicaWrite) -> bool {
+        write.durability == Durability::Synced
+            && write.operation.is_some()
+            && write.hint.is_none()
+            && self.buckets.get(&write.name.bucket).settings.durability == Durability::Buffered
+            && self.base.replica.may_sync_late()
     }
 
     /// A fallback names versions that it minted, and that were replaced within its hint (history 47).
@@ -80,7 +94,8 @@ impl Holder<'_> {
         name: &ObjectName,
         dots: DotSet,
     ) {
-        let reply_to = ReplyTo::Peer { node: from, operation, bucket: name.bucket.clone() };
+        let reply_to =
+            ReplyTo::Peer { node: from, operation, bucket: name.bucket.clone(), syncs_late: false };
         self.base.replica.submit(name, Place::Own, Job::Replaced { dots, reply_to });
     }
 
