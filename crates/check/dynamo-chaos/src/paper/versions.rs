@@ -24,8 +24,8 @@ use crate::clock;
 const VERSIONS_MAX: usize = 6;
 /// The percentage of the paper's gets with one to four versions.
 const PAPER: [f64; 4] = [99.94, 0.00057, 0.00047, 0.00009];
-/// The record of the robots' cart. Those of the shoppers count up from zero.
-const ROBOTS_CART: u64 = u64::MAX;
+/// The record of the robots' cart. Those of the shoppers count up from one.
+const ROBOTS_CART: u64 = 0;
 
 /// A possible cause of divergent versions.
 struct Case {
@@ -75,7 +75,7 @@ struct Carts {
 
 impl Carts {
     fn new(count: u64) -> Self {
-        Self { idle: (0..count).collect(), count }
+        Self { idle: (1..count).collect(), count }
     }
 
     /// Opens a new cart if all are in use, so the visits under way bound the number of new carts.
@@ -176,9 +176,9 @@ mod tests {
 
     #[test]
     fn no_two_shoppers_get_the_same_cart() {
-        let mut carts = Carts::new(2);
-        assert_eq!([(); 3].map(|()| carts.take()), [0, 1, 2]);
+        let mut carts = Carts::new(3);
+        assert_eq!([(); 3].map(|()| carts.take()), [1, 2, 3]);
         carts.idle.push_back(1);
-        assert_eq!([(); 2].map(|()| carts.take()), [1, 3]);
+        assert_eq!([(); 2].map(|()| carts.take()), [1, 4]);
     }
 }
