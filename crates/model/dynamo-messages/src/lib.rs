@@ -5,7 +5,8 @@
 //! [`client`] holds the requests of clients and their replies; HTTP and the native protocol carry
 //! the same values. [`peer`] holds the messages between nodes, and [`repair`] those of them by
 //! which replicas find and exchange the records that differ. [`needs`] names the format that
-//! introduced each message. Only [`encoding`] knows bytes on the wire: flat rkyv archives, validated
+//! introduced each message, and [`samples`] has what nodes measure of requests.
+//! Only [`encoding`] knows bytes on the wire: flat rkyv archives, validated
 //! before use, inside the frames of `dynamo-transport`. The canonical bytes of a record belong to
 //! `dynamo-versioning` and travel unchanged.
 //!
@@ -22,6 +23,7 @@ pub mod needs;
 pub mod peer;
 pub mod repair;
 pub mod revocation;
+pub mod samples;
 
 pub use client::RENEWALS_FROM;
 pub use client::{

@@ -70,7 +70,9 @@ impl PeerMessage {
             | Self::Revocations { .. }
             | Self::RevocationsStored { .. } => Needs::Cluster(REVOCATIONS_FROM),
             Self::AskFigures { .. } | Self::Figures { .. } => Needs::Link(Format(2)),
-            Self::AskMeasurements { .. } => Needs::Link(EXTRAS_FROM),
+            Self::AskMeasurements { .. } | Self::AskRecentPuts { .. } | Self::RecentPuts { .. } => {
+                Needs::Link(EXTRAS_FROM)
+            }
             Self::ScanBucket(_)
             | Self::BucketScanned(_)
             | Self::AskCensus { .. }

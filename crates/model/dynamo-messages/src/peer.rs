@@ -14,6 +14,7 @@ use crate::client::{Mutation, Reply, RequestExtras, Update};
 use crate::listing::{BucketScan, BucketScanReply, CensusReply};
 use crate::repair::RepairMessage;
 use crate::revocation::Revocation;
+use crate::samples::RecentPut;
 
 /// The largest number of partition configurations in one [`PeerMessage::Registers`]. Each takes
 /// about 250 bytes, so the message stays far below the size of a frame.
@@ -268,6 +269,23 @@ pub enum PeerMessage {
         /// From a member of the next set, once that is committed: the leaving nodes whose data it
         /// has completely. At most N.
         compared: Vec<NodeId>,
+    },
+    /// Asks which puts of a key the receiver has coordinated within the last second, so that the
+    /// sender can tell whether a get was stale.
+    AskRecentPuts {
+        /// Identifies the answer.
+        operation: OperationId,
+        /// The key's position. Without one, the sender only measures the round trip.
+        position: Option<Position>,
+    },
+    /// Answers `AskRecentPuts`.
+    RecentPuts {
+        /// The operation in the question.
+        operation: OperationId,
+        /// The sender's own wall clock.
+        wall: WallTime,
+        /// Newest first, at most [`RECENT_PUTS_MAX`](crate::samples::RECENT_PUTS_MAX).
+        puts: Vec<RecentPut>,
     },
     /// Asks what the receiver's wall clock shows, and tells what the sender's shows.
     AskClock {

@@ -43,7 +43,7 @@ pub use dynamo_repair::budget::BudgetConfig;
 pub use effect::{Column, Effect, Lane, LoadId, ScanId, StoreId, StoreWrite};
 pub use event::{ClientId, Event, LoadedRow, ScannedRow, StoreResult};
 pub use memory_disk::MemoryDisk;
-pub use node::{FormatWait, Node, StartError};
+pub use node::{FormatWait, Node, StartError, TradeOffs};
 pub use replica::HintCount;
 
 // What every shell needs of the crates beneath this one.

@@ -41,6 +41,9 @@ pub(crate) mod exchanges;
 /// Advances the settled points, by which expired versions are collected.
 pub(crate) mod settling;
 
+/// Samples the requests of buckets with an SLA.
+pub(crate) mod sampling;
+
 /// Coordinates the requests of clients.
 pub(crate) mod requests;
 

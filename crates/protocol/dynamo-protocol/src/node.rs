@@ -36,6 +36,7 @@ use crate::machines::placement::PlacementState;
 use crate::machines::reports::{Reports, ReportsState};
 use crate::machines::requests::{Requests, RequestsState};
 use crate::machines::revocations::{Revocations, RevocationsState};
+use crate::machines::sampling::{Sampling, SamplingState};
 use crate::machines::settling::{Settling, SettlingState};
 use crate::machines::time::{Time, TimeState, last_write};
 use crate::machines::transfers::{TransferFacts, Transfers, TransfersState};
@@ -46,6 +47,7 @@ use crate::replica::Replica;
 pub use dynamo_messages::OperationId;
 
 pub use crate::machines::membership::FormatWait;
+pub use crate::machines::sampling::TradeOffs;
 
 /// Why a node cannot start with this configuration.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
@@ -81,6 +83,7 @@ pub struct Node {
     reports: ReportsState,
     exchanges: ExchangesState,
     settling: SettlingState,
+    sampling: SamplingState,
     requests: RequestsState,
     transfers: TransfersState,
     upkeep: UpkeepState,
@@ -133,6 +136,7 @@ impl Node {
             reports: ReportsState::default(),
             exchanges: ExchangesState::new(&config, rng.next_u64()),
             settling: SettlingState::new(now.monotonic),
+            sampling: SamplingState::default(),
             requests: RequestsState::new(&config),
             transfers: TransfersState::new(&config, recovered, now.monotonic),
             upkeep: UpkeepState::new(&config.timing, now.monotonic),
@@ -177,6 +181,7 @@ impl Node {
             Event::Loaded { load, row } => self.loaded(load, row),
             Event::Stored { store, result } => {
                 self.base.store_ended(store);
+                self.sampling.store_ended(now.monotonic, store);
                 self.base.replica.stored(now, store, result, &mut self.base.counters);
             }
             Event::Scanned { scan, rows, end, failed } => {
@@ -304,6 +309,7 @@ impl Node {
     pub fn handle_full_queue(&mut self, now: Now, store: StoreId) {
         let now = self.time().set_time(now);
         self.base.store_ended(store);
+        self.sampling.store_ended(now.monotonic, store);
         self.base.replica.found_queue_full(now, store, &mut self.base.counters);
         self.settle();
     }
@@ -318,6 +324,7 @@ impl Node {
         }
         self.base.prune_send_windows(|id| self.handoff.awaits(id) || self.transfers.awaits(id));
         self.settling().tick();
+        self.sampling().tick();
         self.upkeep().collect_and_scrub();
     }
 
@@ -372,6 +379,11 @@ impl Node {
         Settling { state, base, membership, registers, placement, exchanges }
     }
 
+    fn sampling(&mut self) -> Sampling<'_> {
+        let Self { sampling: state, base, membership, registers, buckets, time, holder, .. } = self;
+        Sampling { state, base, membership, registers, buckets, time, holder }
+    }
+
     fn requests(&mut self) -> Requests<'_> {
         let Self {
             requests: state,
@@ -383,9 +395,21 @@ impl Node {
             time,
             holder,
             exchanges,
+            sampling,
             ..
         } = self;
-        Requests { state, base, membership, registers, placement, buckets, time, holder, exchanges }
+        Requests {
+            state,
+            base,
+            membership,
+            registers,
+            placement,
+            buckets,
+            time,
+            holder,
+            exchanges,
+            sampling,
+        }
     }
 
     fn transfers(&mut self) -> Transfers<'_> {

@@ -34,6 +34,7 @@ use crate::client::*;
 use crate::listing::*;
 use crate::peer::*;
 use crate::revocation::*;
+use crate::samples::{RECENT_PUTS_MAX, RecentPut};
 
 /// The kind of [`PeerMessage::ForwardReply`], whose archive is that of its reply.
 pub(super) const FORWARD_REPLY: u8 = 6;
@@ -132,6 +133,12 @@ messages! {
             entries: List<Revocation, REVOCATIONS_MAX>,
         },
         62 "revocations stored" => RevocationsStored { operation: OperationId },
+        63 "ask recent puts" => AskRecentPuts { operation: OperationId, position: Option<Position> },
+        59 "recent puts" => RecentPuts {
+            operation: OperationId,
+            wall: WallTime,
+            puts: List<RecentPut, RECENT_PUTS_MAX>,
+        },
     } else |head| {
         Self::ForwardReply { operation, reply } => reply.encode(head.forwarded(*operation)),
         Self::Repair(message) => repair::encode(head, message),
@@ -219,6 +226,7 @@ structures! {
         dots: DotSet,
     }
     CheckpointName { process: ActorId, number: u64 }
+    RecentPut { dot: Dot, sent_at: WallTime, acknowledged_at: Option<WallTime> }
     Revocation { key: KeyDigest, revoked_at: WallTime, holder: Text<HOLDER_BYTES_MAX> }
 }
 

@@ -1,13 +1,20 @@
-//! Messages about wall clocks: samples and a strategy.
+//! Messages with readings of wall clocks: samples and a strategy.
 
-use dynamo_messages::PeerMessage;
-use dynamo_types::{Instant, WallTime};
+use dynamo_messages::samples::RecentPut;
+use dynamo_messages::{OperationId, PeerMessage};
+use dynamo_types::{ActorId, Instant, Position, WallTime};
+use dynamo_versioning::Dot;
 use proptest::prelude::*;
 
 pub(crate) fn samples() -> Vec<(&'static str, PeerMessage)> {
     let asked_at = Instant(0x0102_0304_0506_0708);
     let wall = WallTime(1_700_000_000_000_000);
+    let (operation, position) = (OperationId(0x0102), Some(Position(0x0304)));
+    let dot = Dot { actor: ActorId(5), counter: 6 };
+    let puts = vec![RecentPut { dot, sent_at: WallTime(7), acknowledged_at: Some(WallTime(8)) }];
     vec![
+        ("ask_recent_puts", PeerMessage::AskRecentPuts { operation, position }),
+        ("recent_puts", PeerMessage::RecentPuts { operation, wall, puts }),
         ("ask_clock", PeerMessage::AskClock { asked_at, wall }),
         ("clock", PeerMessage::Clock { asked_at, wall }),
     ]

@@ -55,6 +55,7 @@ use crate::machines::exchanges::ExchangesState;
 use crate::machines::holder::{Holder, HolderState};
 use crate::machines::membership::MembershipState;
 use crate::machines::placement::{PlacementState, Preference};
+use crate::machines::sampling::{Sampling, SamplingState};
 use crate::machines::time::TimeState;
 use crate::registers::Registers;
 use settings::{GATED_MAX, Gated};
@@ -87,6 +88,7 @@ pub(crate) struct Requests<'a> {
     pub(crate) time: &'a TimeState,
     pub(crate) holder: &'a mut HolderState,
     pub(crate) exchanges: &'a mut ExchangesState,
+    pub(crate) sampling: &'a mut SamplingState,
 }
 
 /// Where a request came from, and so where its answer goes.
@@ -143,6 +145,11 @@ impl Requests<'_> {
     fn holder(&mut self) -> Holder<'_> {
         let Self { holder: state, base, membership, registers, buckets, .. } = self;
         Holder { state, base, membership, registers, buckets }
+    }
+
+    fn sampling(&mut self) -> Sampling<'_> {
+        let Self { sampling: state, base, membership, registers, buckets, time, holder, .. } = self;
+        Sampling { state, base, membership, registers, buckets, time, holder }
     }
 
     /// Replies to the client, the node or the forwarding operation that the request came from.

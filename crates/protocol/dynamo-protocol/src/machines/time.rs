@@ -54,6 +54,11 @@ pub(crate) struct Time<'a> {
 }
 
 impl TimeState {
+    /// What this node's own wall clock shows.
+    pub(crate) fn own_clock(&self, now: Instant) -> WallTime {
+        self.clocks.own(now)
+    }
+
     pub(crate) fn recover(
         here: NodeId,
         recovered: &Recovered,

@@ -291,6 +291,12 @@ impl Node {
             | PeerMessage::Figures { .. } => {
                 self.base.counters.messages_refused += 1;
             }
+            PeerMessage::AskRecentPuts { operation, position } => {
+                self.sampling().recent_puts_asked(from, operation, position);
+            }
+            PeerMessage::RecentPuts { operation, wall, puts } => {
+                self.sampling().recent_puts_received(from, operation, wall, puts);
+            }
             PeerMessage::AskClock { asked_at, wall } => {
                 self.time().ask_clock_received(from, asked_at, wall);
             }
@@ -374,6 +380,7 @@ impl Node {
                     if awaited {
                         self.base.store_began(store);
                     }
+                    self.sampling.store_began(self.base.now.monotonic, store, durability);
                     self.base.emit(Effect::Store { store, writes, durability });
                 }
                 ReplicaEffect::Minted { operation, applied } => {

@@ -5,14 +5,15 @@ use alloc::vec::Vec;
 use core::time::Duration;
 
 use dynamo_membership::{BucketTable, ClockOffset, ClusterTime, Liveness, Members};
+use dynamo_messages::samples::Samples;
 use dynamo_messages::{ClusterView, MemberView, RingView, TransfersView};
 use dynamo_register::Register;
 use dynamo_repair::anti_entropy::AntiEntropyCounters;
 use dynamo_ring::ReplicaSet;
-use dynamo_types::{Format, NodeId, PartitionId, WallTime};
+use dynamo_types::{Bucket, Format, NodeId, PartitionId, WallTime};
 use dynamo_versioning::DotSet;
 
-use super::Node;
+use super::{Node, TradeOffs};
 use crate::counters::Counters;
 use crate::effect::{LoadId, StoreId};
 use crate::machines::membership::FormatWait;
@@ -42,6 +43,19 @@ impl Node {
     #[must_use]
     pub fn buckets(&self) -> &BucketTable {
         self.buckets.table()
+    }
+
+    /// What a bucket has lately traded for speed at this node. Nothing is counted without an SLA.
+    #[must_use]
+    pub fn trade_offs(&self, bucket: &Bucket) -> TradeOffs {
+        self.sampling.trade_offs(bucket)
+    }
+
+    /// This node's latest samples of a bucket with an SLA, at most `most` of each kind.
+    #[must_use]
+    pub fn samples(&self, bucket: &Bucket, most: usize) -> Samples {
+        let counts_by_zone = self.placement.zones().is_some();
+        Samples { counts_by_zone, ..self.sampling.samples(bucket, most) }
     }
 
     /// The other members that this node has no link to.

@@ -27,6 +27,7 @@ use super::{Origin, Requests, enough};
 use crate::event::ClientId;
 use crate::machines::base::lane_of;
 use crate::machines::holder::{OwnAnswer, pieces};
+use crate::machines::sampling::GetStart;
 use crate::replica::{CheckOrigin, CheckVerdict, IncomingWrite, Job, Place, ReplyTo};
 
 /// With at most this many operations under way, the node counts as nearly idle. A get then asks all
@@ -165,6 +166,16 @@ impl Requests<'_> {
             repair_wait: self.base.config.timing.read_repair_wait,
             values,
         };
+        let id = self.base.new_operation();
+        let start = GetStart {
+            name,
+            position,
+            asked: &plan.replicas[..plan.replicas.len().min(at_once.into())],
+            is_for_write: matches!(purpose, GetPurpose::Update(_) | GetPurpose::CoverForDelete(_)),
+            is_node_idle: idle,
+            hedge_delay: plan.hedge_delay,
+        };
+        self.sampling().get_began(id, &start);
         let get = Box::new(GetOperation {
             machine: Get::degrading(plan, far, degraded, self.base.now.monotonic),
             purpose: Some(purpose),
@@ -175,7 +186,6 @@ impl Requests<'_> {
             register: self.registers.tag(partition),
             resent,
         });
-        let id = self.base.new_operation();
         self.drive_get(id, get);
     }
 
@@ -199,6 +209,9 @@ impl Requests<'_> {
     /// Carries out a get's effects, and keeps the get while it has something to wait for.
     pub(super) fn drive_get(&mut self, id: OperationId, mut get: Box<GetOperation>) {
         while let Some(effect) = get.machine.poll_effect() {
+            if let GetEffect::Answer { record, .. } = &effect {
+                self.sampling().get_answered(id, record);
+            }
             match effect {
                 GetEffect::Ask { node, value_bytes_max } => {
                     self.ask_for_get(id, &mut get, node, value_bytes_max);
@@ -345,7 +358,10 @@ impl Requests<'_> {
                 Content::Tombstone => None,
             })
             .collect();
-        self.base.counters.gets_with_siblings += u64::from(siblings.len() > 1);
+        if siblings.len() > 1 {
+            self.base.counters.gets_with_siblings += 1;
+            self.sampling().siblings_returned(&name.bucket);
+        }
         let context = ClientContext::of_view(record, Some(fastest));
         Reply::Object(ObjectReply { siblings, context: self.seal(&context, name) })
     }
@@ -374,6 +390,7 @@ impl Requests<'_> {
 
     pub(crate) fn read_reply_received(&mut self, from: NodeId, reply: ReplicaReadReply) {
         let operation = reply.operation;
+        self.sampling().read_answered(operation, from, &reply.outcome);
         if self.is_explaining(operation) {
             // What a replica has does not depend on the bucket's settings.
             return self.read_answered(operation, from, reply.outcome, reply.known);
@@ -417,8 +434,10 @@ impl Requests<'_> {
         &mut self,
         OwnAnswer { operation, outcomes, known }: OwnAnswer,
     ) {
+        let here = self.base.here;
         for outcome in outcomes {
-            self.read_answered(operation, self.base.here, outcome, known);
+            self.sampling().read_answered(operation, here, &outcome);
+            self.read_answered(operation, here, outcome, known);
         }
     }
 

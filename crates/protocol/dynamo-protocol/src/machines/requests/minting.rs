@@ -20,7 +20,7 @@ use super::gets::GetPurpose;
 use super::operations::{Minting, Operation, RetryCheck};
 use super::puts::{PutIntent, RETRY_AFTER_MS};
 use super::updates::{unreadable, with_outcomes};
-use super::{Requests, enough};
+use super::{Origin, Requests, enough};
 use crate::machines::base::invalid;
 use crate::replica::{IncomingWrite, Job, LocalPut, Place, PutRefusal, ReplyTo};
 
@@ -150,6 +150,10 @@ impl Requests<'_> {
         let expires_at = expiry.and_then(|expiry| expiry.moment(self.base.now.wall));
         let place = self.preference().own_place(position);
         let id = self.base.new_operation();
+        let entry =
+            if let Origin::Peer { node, .. } = intent.origin { node } else { self.base.here };
+        let reads_first = intent.covers_what_is_read || intent.commands.is_some();
+        self.sampling().put_began(id, &intent.name.bucket, entry, reads_first);
         // With `buffered`, one of the other holders syncs its copy. Only a lone holder must sync
         // its own.
         let durability = if holders.len() == 1 { Durability::Synced } else { settings.durability };

@@ -39,6 +39,7 @@ impl Requests<'_> {
         let Minting { intent, place, register } = *minting;
         let is_stale = register != self.registers.tag(self.registers.partition_of(intent.position));
         let context = ClientContext::of_put(&applied, Some(self.base.here));
+        self.sampling().put_sent(id, &intent.name.bucket, intent.position, applied.dot);
         self.replicate(id, intent, place, &context, vec![applied.write], false);
         // The configuration advanced in the same moment, and this node's copy does not count under
         // the new one: send the version again.
@@ -198,6 +199,7 @@ impl Requests<'_> {
                 }
                 PutEffect::Stored { copies } => {
                     self.base.counters.puts_stored += 1;
+                    self.sampling().put_acknowledged(id, &put.name.bucket);
                     let context = core::mem::take(&mut put.context);
                     let receipt = self.receipt(&copies);
                     let reply = match put.renewed {
@@ -274,6 +276,7 @@ impl Requests<'_> {
 
     /// A holder, which may be this node, answered a write.
     pub(crate) fn write_answered(&mut self, id: OperationId, from: NodeId, outcome: WriteOutcome) {
+        self.sampling().copy_answered(id, from, outcome);
         let Some(mut put) = self.take_put(id) else { return };
         if outcome == WriteOutcome::Stale {
             return self.put_was_stale(id, put, from);

@@ -1,0 +1,225 @@
+//! Samples the requests of buckets with an SLA: what they trade for speed, and the times from which
+//! `dynamo-advice` predicts other settings.
+//!
+//! | module | samples |
+//! |---|---|
+//! | `gets` | how long each replica takes to answer, and whether the get's answer was stale |
+//! | `puts` | how long each replica takes to confirm a copy, with and without its disk |
+//! | `stores` | how long this node's disk takes |
+//!
+//! `requests` reports the steps of its operations. This machine only watches them, and asks
+//! questions of its own: no request waits for it, and no answer depends on it.
+
+mod gets;
+mod puts;
+mod series;
+mod stores;
+
+use alloc::collections::{BTreeMap, VecDeque};
+use alloc::vec::Vec;
+use core::time::Duration;
+
+use dynamo_messages::samples::{GetSample, Micros, PutSample, RecentPut, Samples};
+use dynamo_messages::{OperationId, PeerMessage};
+use dynamo_types::{Bucket, Format, Instant, NodeId, Position, WallTime};
+
+use crate::effect::Lane;
+use crate::machines::base::Base;
+use crate::machines::buckets::BucketsState;
+use crate::machines::holder::{Holder, HolderState};
+use crate::machines::membership::MembershipState;
+use crate::machines::time::TimeState;
+use crate::registers::Registers;
+use gets::WatchedGet;
+use puts::{CoordinatedPut, WatchedPut};
+use series::Series;
+use stores::Stores;
+
+pub(crate) use gets::GetStart;
+
+/// Counts and samples are kept for the current period and the one before it.
+const PERIOD: Duration = Duration::from_secs(300);
+/// How long a coordinator remembers a put. An older version counts as acknowledged.
+const RECENT: Duration = Duration::from_secs(1);
+/// The gets, and the puts, that are watched at once. Every answer of a replica is compared with
+/// each, and more pile up only while a replica is silent.
+const WATCHED_MAX: usize = 256;
+/// The format of `AskRecentPuts`.
+const SAMPLING_FROM: Format = Format(3);
+
+/// What a bucket with an SLA has traded for speed, in the requests that one node has coordinated in
+/// the last five to ten minutes.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct TradeOffs {
+    /// The gets of clients.
+    pub gets: u64,
+    /// Those that returned several values.
+    pub gets_with_siblings: u64,
+    /// The gets for which the samples stand that were compared with all replicas.
+    pub gets_compared: u64,
+    /// Those whose answer lacked a write that had been acknowledged before the get began.
+    pub gets_stale: u64,
+    /// For each of the latest sampled puts, the time until all replicas had confirmed it.
+    pub spread: Vec<Duration>,
+    /// The latest sampled puts that some replica has not confirmed.
+    pub puts_incomplete: u64,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct SamplingState {
+    /// At most the buckets with an SLA, which the table of buckets bounds.
+    buckets: BTreeMap<Bucket, Measured>,
+    /// When the current period began; `None` while no bucket is measured.
+    period: Option<Instant>,
+    gets: Vec<WatchedGet>,
+    puts: Vec<WatchedPut>,
+    /// The puts of the last second, oldest first.
+    coordinated: VecDeque<CoordinatedPut>,
+    stores: Stores,
+}
+
+pub(crate) struct Sampling<'a> {
+    pub(crate) state: &'a mut SamplingState,
+    pub(crate) base: &'a mut Base,
+    pub(crate) membership: &'a MembershipState,
+    pub(crate) registers: &'a Registers,
+    pub(crate) buckets: &'a BucketsState,
+    pub(crate) time: &'a TimeState,
+    pub(crate) holder: &'a mut HolderState,
+}
+
+#[derive(Debug, Default)]
+struct Measured {
+    gets: Series<GetSample>,
+    puts: Series<PutSample>,
+    current: Counts,
+    previous: Counts,
+}
+
+#[derive(Debug, Default, Clone, Copy)]
+struct Counts {
+    gets: u64,
+    gets_for_writes: u64,
+    gets_with_siblings: u64,
+    gets_compared: u64,
+    gets_stale: u64,
+    puts: u64,
+}
+
+impl Measured {
+    fn total(&self, count: impl Fn(&Counts) -> u64) -> u64 {
+        count(&self.current) + count(&self.previous)
+    }
+}
+
+impl SamplingState {
+    pub(crate) fn trade_offs(&self, bucket: &Bucket) -> TradeOffs {
+        let Some(measured) = self.buckets.get(bucket) else { return TradeOffs::default() };
+        let spread_of = |put: &PutSample| {
+            let mut replicas = put.copies.iter().filter(|copy| copy.is_replica);
+            let slowest = replicas.try_fold(0, |slowest, copy| Some(copy.took?.max(slowest)))?;
+            Some(Duration::from_micros(slowest.into()))
+        };
+        let spread: Vec<Duration> = measured.puts.iter().filter_map(spread_of).collect();
+        TradeOffs {
+            gets: measured.total(|counts| counts.gets),
+            gets_with_siblings: measured.total(|counts| counts.gets_with_siblings),
+            gets_compared: measured.total(|counts| counts.gets_compared),
+            gets_stale: measured.total(|counts| counts.gets_stale),
+            puts_incomplete: (measured.puts.len() - spread.len()) as u64,
+            spread,
+        }
+    }
+
+    /// A bucket's samples, at most `most` of each kind.
+    pub(crate) fn samples(&self, bucket: &Bucket, most: usize) -> Samples {
+        let (synced_stores, buffered_stores) = self.stores.samples(most);
+        let mut samples = Samples { synced_stores, buffered_stores, ..Samples::default() };
+        if let Some(measured) = self.buckets.get(bucket) {
+            let gets = measured.total(|counts| counts.gets + counts.gets_for_writes);
+            let puts = measured.total(|counts| counts.puts);
+            samples.gets = measured.gets.standing_for(gets, most, |get| &mut get.weight);
+            samples.puts = measured.puts.standing_for(puts, most, |put| &mut put.weight);
+        }
+        samples
+    }
+}
+
+impl Sampling<'_> {
+    /// Ends the samples whose answers are overdue, and forgets what is old or has lost its SLA.
+    pub(crate) fn tick(&mut self) {
+        if self.state.buckets.is_empty() {
+            return;
+        }
+        let now = self.base.now.monotonic;
+        let began = *self.state.period.get_or_insert(now);
+        let patience = self.base.config.timing.request_timeout;
+        self.end_gets(|get| now.saturating_since(get.began()) >= patience);
+        self.end_puts(|put| now.saturating_since(put.began()) >= patience);
+        let state = &mut *self.state;
+        state.buckets.retain(|bucket, _| self.buckets.table().sla(bucket).is_some());
+        if state.buckets.is_empty() {
+            *state = SamplingState::default();
+        } else if now.saturating_since(began) >= PERIOD {
+            state.period = Some(now);
+            state.stores.forget_before(began);
+            for measured in state.buckets.values_mut() {
+                measured.previous = core::mem::take(&mut measured.current);
+                measured.gets.forget_before(began);
+                measured.puts.forget_before(began);
+            }
+        }
+    }
+
+    /// A node has answered `AskRecentPuts`.
+    pub(crate) fn recent_puts_received(
+        &mut self,
+        from: NodeId,
+        operation: OperationId,
+        wall: WallTime,
+        puts: Vec<RecentPut>,
+    ) {
+        self.round_trip_ended(operation, from);
+        self.puts_of_key_received(operation, from, wall, puts);
+    }
+
+    /// What was measured of a bucket; `None` unless it has an SLA.
+    fn measured(&mut self, bucket: &Bucket) -> Option<&mut Measured> {
+        self.buckets.table().sla(bucket)?;
+        if !self.state.buckets.contains_key(bucket) {
+            self.state.buckets.insert(bucket.clone(), Measured::default());
+        }
+        self.state.buckets.get_mut(bucket)
+    }
+
+    /// Sends `AskRecentPuts`. Returns false if the node cannot be asked.
+    fn ask_recent_puts(
+        &mut self,
+        node: NodeId,
+        lane: Lane,
+        operation: OperationId,
+        position: Option<Position>,
+    ) -> bool {
+        let may_ask =
+            self.base.health.is_connected(node) && self.membership.may_ask(node, SAMPLING_FROM);
+        if may_ask {
+            self.base.send(node, lane, PeerMessage::AskRecentPuts { operation, position });
+        }
+        may_ask
+    }
+
+    /// This node's own clock. The cluster's time is too coarse for the order of a put and a get.
+    fn wall(&self) -> WallTime {
+        self.time.own_clock(self.base.now.monotonic)
+    }
+
+    fn holder(&mut self) -> Holder<'_> {
+        let Self { holder: state, base, membership, registers, buckets, .. } = self;
+        Holder { state, base, membership, registers, buckets }
+    }
+}
+
+fn micros(duration: Duration) -> Micros {
+    Micros::try_from(duration.as_micros()).unwrap_or(Micros::MAX)
+}

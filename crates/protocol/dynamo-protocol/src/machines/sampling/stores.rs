@@ -1,0 +1,82 @@
+//! Samples how long this node's disk takes, so that a durability can be predicted that a bucket does
+//! not have.
+
+use alloc::vec::Vec;
+
+use dynamo_messages::samples::Micros;
+use dynamo_types::{Durability, Instant};
+
+use super::series::Series;
+use super::{SamplingState, WATCHED_MAX, micros};
+use crate::effect::StoreId;
+
+/// With fewer buffered stores, their slowest hundredth is unknown.
+const BUFFERED_STORES_MIN: usize = 100;
+
+#[derive(Debug, Default)]
+pub(super) struct Stores {
+    synced: Series<Micros>,
+    buffered: Series<Micros>,
+    /// How long the synced stores waited for the store before them.
+    waits: Series<Micros>,
+    watched: Vec<WatchedStore>,
+}
+
+#[derive(Debug)]
+struct WatchedStore {
+    store: StoreId,
+    durability: Durability,
+    began: Instant,
+    /// When the first other store ended meanwhile.
+    disk_free_at: Option<Instant>,
+}
+
+impl Stores {
+    /// The synced and the buffered stores of [`Samples`](dynamo_messages::samples::Samples).
+    pub(super) fn samples(&self, most: usize) -> (Vec<Micros>, Vec<Micros>) {
+        let has_buffered = self.buffered.len() >= BUFFERED_STORES_MIN;
+        let buffered = if has_buffered { &self.buffered } else { &self.waits };
+        (self.synced.thinned(most), buffered.thinned(most))
+    }
+
+    pub(super) fn forget_before(&mut self, moment: Instant) {
+        for series in [&mut self.synced, &mut self.buffered, &mut self.waits] {
+            series.forget_before(moment);
+        }
+    }
+
+    fn series(&mut self, durability: Durability) -> &mut Series<Micros> {
+        match durability {
+            Durability::Synced => &mut self.synced,
+            Durability::Buffered => &mut self.buffered,
+        }
+    }
+}
+
+impl SamplingState {
+    /// The disk gets a store. It is sampled only while some bucket is measured.
+    pub(crate) fn store_began(&mut self, now: Instant, store: StoreId, durability: Durability) {
+        let stores = &mut self.stores;
+        if !self.buckets.is_empty()
+            && stores.series(durability).pick(now, 1).is_some()
+            && stores.watched.len() < WATCHED_MAX
+        {
+            stores.watched.push(WatchedStore { store, durability, began: now, disk_free_at: None });
+        }
+    }
+
+    pub(crate) fn store_ended(&mut self, now: Instant, store: StoreId) {
+        let stores = &mut self.stores;
+        let place = stores.watched.iter().position(|watched| watched.store == store);
+        if let Some(ended) = place.map(|place| stores.watched.swap_remove(place)) {
+            let since_start = |moment: Instant| micros(moment.saturating_since(ended.began));
+            stores.series(ended.durability).push(now, since_start(now));
+            if ended.durability == Durability::Synced {
+                stores.waits.push(now, ended.disk_free_at.map_or(0, since_start));
+            }
+        }
+        for watched in &mut stores.watched {
+            watched.disk_free_at.get_or_insert(now);
+        }
+    }
+}
