@@ -1,4 +1,4 @@
-# In each test, the alert must fire for the instance `bad` and stay quiet for `good`.
+# In each test, the alert must fire for the instance or bucket `bad` and stay quiet for `good`.
 rule_files: [alerts.yml]
 tests:
   - name: DynamoRequestsFail
@@ -16,6 +16,28 @@ tests:
       - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
         eval_time: 80m
         exp_samples: [{labels: '{alertname="DynamoRequestsFail", instance="bad"}', value: 1}]
+
+  - name: DynamoSlaMissed
+    interval: 1m
+    input_series:
+      # Only slow and failed requests together break the SLA.
+      - {series: 'dynamo_sla_target_ratio{job="dynamo", instance="a", bucket="bad"}', values: '0.999x90'}
+      - {series: 'dynamo_sla_target_ratio{job="dynamo", instance="b", bucket="bad"}', values: '0.999x90'}
+      - {series: 'dynamo_sla_requests_total{job="dynamo", instance="a", bucket="bad", outcome="in_time"}', values: '0+10000x90'}
+      - {series: 'dynamo_sla_requests_total{job="dynamo", instance="a", bucket="bad", outcome="slow"}', values: '0+6x90'}
+      - {series: 'dynamo_sla_requests_total{job="dynamo", instance="b", bucket="bad", outcome="failed"}', values: '0+6x90'}
+      # One node alone would miss it, but the cluster does not.
+      - {series: 'dynamo_sla_target_ratio{job="dynamo", instance="a", bucket="good"}', values: '0.999x90'}
+      - {series: 'dynamo_sla_requests_total{job="dynamo", instance="a", bucket="good", outcome="in_time"}', values: '0+10000x90'}
+      - {series: 'dynamo_sla_requests_total{job="dynamo", instance="b", bucket="good", outcome="slow"}', values: '0+9x90'}
+      # Three misses are too few.
+      - {series: 'dynamo_sla_target_ratio{job="dynamo", instance="a", bucket="quiet"}', values: '0.999x90'}
+      - {series: 'dynamo_sla_requests_total{job="dynamo", instance="a", bucket="quiet", outcome="in_time"}', values: '0+10x90'}
+      - {series: 'dynamo_sla_requests_total{job="dynamo", instance="a", bucket="quiet", outcome="slow"}', values: '0x76 3x12'}
+    promql_expr_test:
+      - expr: count by (alertname, bucket) (ALERTS{alertstate="firing"})
+        eval_time: 80m
+        exp_samples: [{labels: '{alertname="DynamoSlaMissed", bucket="bad"}', value: 1}]
 
   - name: DynamoStorageStopped
     interval: 1m

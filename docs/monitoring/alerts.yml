@@ -21,6 +21,19 @@ groups:
           reason: A write or sync failed, and the node stores nothing until it restarts.
           first_step: Read the error in the node's log. Repair or replace the disk, then restart the node.
 
+      # The requests of all nodes count together. Fewer than five misses decide nothing.
+      - alert: DynamoSlaMissed
+        expr: |
+          (sum by (job, bucket) (increase(dynamo_sla_requests_total{outcome!="in_time"}[5m])) >= 5)
+          / sum by (job, bucket) (increase(dynamo_sla_requests_total[5m]))
+          > 1 - max by (job, bucket) (dynamo_sla_target_ratio)
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "Bucket {{ $labels.bucket }} misses its SLA."
+          reason: More of its gets and writes are slow or fail than its owners have allowed.
+          first_step: Run `dynamo cluster health`. If no fault explains the misses, run `dynamo bucket advise {{ $labels.bucket }}`.
+
       - alert: DynamoNodeDown
         expr: up{job="dynamo"} == 0
         for: 2m

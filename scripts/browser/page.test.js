@@ -65,6 +65,26 @@ test("the page", async (steps) => {
     assert.doesNotMatch(await page.content(), /milk/);
   });
 
+  await steps.test("shows each SLA against its target, and names the bucket of a miss", async () => {
+    const setSla = (/** @type {string} */ ms) =>
+      cluster.dynamo("bucket", "set", "carts", "--sla-percentile=99.9", `--sla-within-ms=${ms}`);
+    await page.goto(cluster.address(1));
+    await setSla("0.001");
+    const row = page.getByRole("row", { name: "carts 99.9 % within 0.001 ms" });
+    await row.getByText("no requests").first().waitFor();
+    await cluster.dynamo("cluster", "wait");
+    for (const key of "abcdef") await cluster.dynamo("put", "carts", key, "milk");
+    await heading("Bucket carts misses its SLA");
+    await page.getByText("dynamo bucket advise carts").waitFor();
+    await row.getByText("missed: 0 %").nth(1).waitFor();
+    await setSla("60000");
+    await heading("All 4 nodes are up");
+    await cluster.dynamo("put", "carts", "g", "milk");
+    await page.getByText("met: 100 %").nth(1).waitFor();
+    await cluster.dynamo("bucket", "set", "carts", "--no-sla");
+    await page.getByText("Bucket and SLA").waitFor({ state: "hidden" });
+  });
+
   await steps.test("says that a node is down, without disturbing the reader", async () => {
     await page.goto(cluster.address(1));
     await page.keyboard.type("/half/typed");

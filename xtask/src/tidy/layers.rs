@@ -92,9 +92,9 @@ const TABLE: [Row; 32] = [
     row(
         "server",
         "dynamo-service",
-        &[MODEL, MACHINES, PROTOCOL, STORAGE, TRANSPORT, CONFIG, OVERVIEW],
+        &[MODEL, MACHINES, PROTOCOL, STORAGE, TRANSPORT, JSON, CONFIG, OVERVIEW],
     ),
-    row("server", "dynamo-runtime", &[MODEL, PROTOCOL, STORAGE, TRANSPORT, SEAM]),
+    row("server", "dynamo-runtime", &[MODEL, PROTOCOL, STORAGE, TRANSPORT, JSON, SEAM]),
     // A listener names neither the state machine, nor storage, nor another listener.
     row("server", "dynamo-http", &[MODEL, TEXT, TLS, JSON, SEAM, &["dynamo-page"]]),
     row("server", "dynamo-redis", &[MODEL, TLS, SEAM]),

@@ -9,6 +9,7 @@ use std::time::Duration;
 use axum::Extension;
 use axum::body::Body;
 use axum::extract::State;
+use dynamo_json::measurements::Measurements;
 use dynamo_json::{SizeBody, SlaBody, fields};
 use dynamo_messages::{Reply, Request as StoreRequest, RequestExtras};
 use dynamo_types::{Bucket, BucketPolicy, BucketSettings, Quorum, QuorumScope, Sla};
@@ -22,7 +23,7 @@ use crate::body;
 use crate::openapi::parameters::{AllBuckets, InBucket, QuorumSizes, StrictQuorum, Timeout};
 use crate::openapi::schemas::{OwnLimits, OwnReplication, QuorumSize, optional_u64};
 use crate::problem::{Problem, ProblemKind};
-use crate::router::{json, unexpected};
+use crate::router::{json, json_response, unexpected};
 use crate::state::{HttpFacts, HttpState};
 use crate::target::{self, Query};
 
@@ -203,6 +204,27 @@ pub(crate) async fn get(
     let bucket = target::bucket(uri.path(), "/v1/buckets/")?;
     Query::parse(uri.query())?.finish()?;
     bucket_response(&state, state.ask(StoreRequest::GetBucket { bucket }).await?, None)
+}
+
+/// Get what the nodes have measured of a bucket
+///
+/// Nodes measure only buckets with an SLA. The overview has the verdict on these figures.
+#[utoipa::path(
+    get, path = "/v1/buckets/{bucket}/measurements", operation_id = "get_measurements",
+    params(InBucket),
+    responses((status = 200, description = "A report of each member.", body = Measurements)),
+)]
+pub(crate) async fn measurements(
+    State(state): State<Arc<HttpState>>,
+    uri: Uri,
+) -> Result<Response<Body>, Problem> {
+    let path = uri.path().strip_suffix("/measurements").unwrap_or_default();
+    let bucket = target::bucket(path, "/v1/buckets/")?;
+    Query::parse(uri.query())?.finish()?;
+    match state.ask(StoreRequest::Measurements { bucket }).await? {
+        Reply::Measurements(json) => Ok(json_response(json.into())),
+        other => Err(unexpected(other)),
+    }
 }
 
 /// Replace the settings of a bucket

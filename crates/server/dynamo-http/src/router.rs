@@ -22,7 +22,7 @@ use crate::problem::{Problem, ProblemKind};
 use crate::routes::{self, Routes, Shortcut};
 use crate::state::HttpState;
 use crate::watched::{ConnectionPhase, WatchedBody};
-use crate::{audit, browsers, objects, write_headers};
+use crate::{audit, browsers, objects, target, write_headers};
 
 /// The requests that a connection may make.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -62,6 +62,7 @@ async fn respond(
 ) -> Result<Response<WatchedBody>, Infallible> {
     let Connection { state, routes, abandoned, .. } = &*connection;
     let mut ticket = Ticket::new(route, state.clock.monotonic());
+    state.door.measure(&mut ticket, || target::bucket_of_object(request.uri().path()));
     let client = Client::of(state, request.headers());
     let (method, uri) = (request.method().clone(), request.uri().clone());
     let shortcut = admit(state, connection.admission, &client, &mut ticket, &request)

@@ -54,6 +54,7 @@ routes! {
     buckets::get => Some(Read),
     buckets::put => Some(Admin),
     buckets::contents::delete => Some(Admin),
+    buckets::measurements => Some(Monitor),
     cluster::members => Some(Read),
     cluster::ring => Some(Read),
     changes::transfers => Some(Read),

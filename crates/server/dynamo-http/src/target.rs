@@ -3,6 +3,7 @@
 //! A path is split first, then decoded once. The key is everything after the bucket, and an
 //! encoded slash in it equals a plain one.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::str::FromStr;
@@ -35,6 +36,13 @@ pub(crate) fn object(path: &str, prefix: &str) -> Result<ObjectName, Problem> {
     let key =
         Key::new(key).map_err(|error| Problem::new(ProblemKind::InvalidKey, error.to_string()))?;
     Ok(ObjectName { bucket, key })
+}
+
+/// The name of the bucket in the path of an object, unchecked.
+pub(crate) fn bucket_of_object(path: &str) -> Cow<'_, [u8]> {
+    let rest = path.strip_prefix(OBJECTS).unwrap_or_default().as_bytes();
+    percent_encoding::percent_decode(rest.split(|byte| *byte == b'/').next().unwrap_or_default())
+        .into()
 }
 
 /// The bucket that a path names right after the prefix.

@@ -34,6 +34,8 @@ pub enum Remedy {
     GiveUp,
     /// Begin a new epoch by force, with all nodes.
     Force,
+    /// Ask which settings let a bucket meet its SLA.
+    Tune,
 }
 
 impl Command {
@@ -111,6 +113,15 @@ impl Tools {
             ),
         };
         Command { remedy: Some(Remedy::Start), ..command }
+    }
+
+    pub(crate) fn tune(self, bucket: &str) -> Command {
+        let purpose = format!("Find better settings for {bucket}");
+        // The command would take a name with a leading dash for an option.
+        let separator = bucket.starts_with('-').then_some("--");
+        let words: Vec<&str> =
+            ["bucket", "advise"].into_iter().chain(separator).chain([bucket]).collect();
+        Command { remedy: Some(Remedy::Tune), ..self.dynamo(&purpose, &words) }
     }
 
     pub(crate) fn enlarge(self, name: &str) -> Command {

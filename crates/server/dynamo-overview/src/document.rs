@@ -12,6 +12,7 @@ use crate::facts::{Event, Facts, Time};
 use crate::findings::{Finding, Judge, Level};
 use crate::reach::BUCKET_NAMES_MAX;
 use crate::sites::{self, Site};
+use crate::slas;
 use crate::summary::Summary;
 use crate::words::{clause, count};
 
@@ -76,6 +77,8 @@ impl Overview {
             counts.push(known.clone().count());
             quorum.buckets = known.take(BUCKET_NAMES_MAX).cloned().collect();
         }
+        (summary.slas, summary.hidden_slas) =
+            summary.slas.into_iter().partition(|status| is_known(&status.bucket));
         let mut overview = Self::judge(Arc::clone(&self.facts), summary);
         let quorums = &mut overview.summary.quorums;
         quorums.iter_mut().zip(counts).for_each(|(quorum, count)| quorum.bucket_count = count);
@@ -153,9 +156,12 @@ fn pending(facts: &Facts, summary: &Summary, findings: &[Finding]) -> Vec<String
     if !facts.transfers.is_empty() {
         reasons.push(format!("{} in transfer", count(facts.transfers.len() as u64, "partition")));
     }
-    // No further node may stop while clients are hurt, whatever the cause.
+    // No further node may stop while clients are hurt, whatever the cause. An SLA may be out of
+    // reach for good, and must not stop an upgrade.
     if reasons.is_empty() {
-        let hurting = findings.iter().filter(|finding| finding.level == Level::Act);
+        let hurting = findings
+            .iter()
+            .filter(|finding| finding.level == Level::Act && finding.kind != slas::MISSED);
         reasons.extend(hurting.map(|finding| finding.title.clone()));
     }
     reasons

@@ -6,7 +6,7 @@ use std::fmt;
 use dynamo_membership::MemberStatus;
 use dynamo_messages::{RingView, TransferView};
 use dynamo_types::{
-    BucketPolicy, BucketSettings, Degraded, Instant, NodeId, QuorumScope, WallTime,
+    BucketPolicy, BucketSettings, Degraded, Instant, NodeId, QuorumScope, Sla, WallTime,
 };
 use serde::{Serialize, Serializer};
 use utoipa::ToSchema;
@@ -25,6 +25,8 @@ pub struct Facts {
     pub ring: RingView,
     /// The names of the buckets that have settings, by what their requests need.
     pub buckets: BTreeMap<Needs, Vec<String>>,
+    /// The buckets that have an SLA, by name.
+    pub slas: BTreeMap<String, Sla>,
     /// Whether the copies in one zone count once towards w.
     pub counts_copies_by_zone: bool,
     pub transfers: Vec<TransferView>,

@@ -4,6 +4,8 @@
 
 use std::collections::BTreeMap;
 
+use dynamo_json::latencies::Latencies;
+use dynamo_json::measurements::Windows;
 use dynamo_types::PartitionId;
 use serde::{Deserialize, Serialize};
 
@@ -54,12 +56,45 @@ pub struct Figures {
     pub refuses_puts: bool,
     /// The seconds left to each certificate near its end: `node`, `https` or `authority`.
     pub expiring_certificates: BTreeMap<String, u64>,
+    /// The buckets with an SLA, by name.
+    pub buckets: BTreeMap<String, BucketFigures>,
 }
 
 impl Figures {
     /// Turns a count of `traffic` into a rate.
     pub fn per_second(&self, count: u64) -> f64 {
         count as f64 / self.traffic_seconds.max(1.0)
+    }
+}
+
+/// What one member has measured of a bucket with an SLA.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct BucketFigures {
+    pub requests: Windows,
+    /// The gets that the member has coordinated lately. The fields below cover the same time.
+    pub gets: u64,
+    pub gets_with_siblings: u64,
+    pub gets_compared: u64,
+    pub gets_stale: u64,
+    /// How long sampled writes took to reach all replicas.
+    pub spread: Latencies,
+    pub writes_incomplete: u64,
+}
+
+impl BucketFigures {
+    /// Makes the latencies so coarse that they have at most this many bounds together.
+    pub fn coarsen(&mut self, bounds_max: usize) {
+        let Windows { minute, hour, .. } = &mut self.requests;
+        let all = [
+            &mut minute.gets.latencies,
+            &mut minute.writes.latencies,
+            &mut hour.gets.latencies,
+            &mut hour.writes.latencies,
+            &mut self.spread,
+        ];
+        let share = bounds_max / all.len();
+        all.into_iter().for_each(|latencies| latencies.coarsen(share));
     }
 }
 

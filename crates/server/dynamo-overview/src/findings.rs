@@ -1,7 +1,7 @@
 //! The rules that say what is wrong, one function each. Slow work counts only once it stalls.
 //!
-//! The rules about requests that cannot succeed are in `serving.rs`, and those about missing nodes
-//! in `absence.rs`.
+//! The rules about requests that cannot succeed are in `serving.rs`, those about missing nodes in
+//! `absence.rs`, and those about SLAs in `slas.rs`.
 
 use dynamo_membership::MemberStatus;
 use serde::Serialize;
@@ -68,6 +68,7 @@ impl Judge<'_> {
             self.disk_full(),
             self.puts_refused(),
             certificates::expired(self.facts),
+            self.sla_missed(),
             self.network_cut(),
             self.defaults_unmet(),
             self.absent(Presence::Down, "node_down", "is down", "are down"),
@@ -82,6 +83,7 @@ impl Judge<'_> {
             self.refill_stalled(),
             self.expiry_stalled(),
             certificates::expiring(self.facts),
+            self.sla_missed_in_hour(),
         ];
         let findings: Vec<Finding> = findings.into_iter().flatten().collect();
         let mut commands = findings.iter().flat_map(|finding| &finding.commands);

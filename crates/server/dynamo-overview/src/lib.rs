@@ -25,6 +25,7 @@ pub mod findings;
 pub mod reach;
 mod serving;
 pub mod sites;
+pub mod slas;
 pub mod summary;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;

@@ -10,6 +10,7 @@ use utoipa::ToSchema;
 use crate::facts::{Facts, Member, Time};
 use crate::figures::Traffic;
 use crate::reach::{Quorum, Reach};
+use crate::slas::{self, SlaStatus};
 
 /// A link that is missing for this long counts as cut. Reconnecting takes a few seconds.
 pub(crate) const CUT_SECONDS: u64 = 10;
@@ -24,6 +25,11 @@ pub struct Summary {
     /// Sorted by name, without removed members.
     pub nodes: Vec<NodeSummary>,
     pub transfers: Vec<Transfer>,
+    /// The buckets with an SLA, sorted by name.
+    pub slas: Vec<SlaStatus>,
+    /// Those whose names the reader may not know.
+    #[serde(skip)]
+    pub(crate) hidden_slas: Vec<SlaStatus>,
 }
 
 /// The figures of all members that answered.
@@ -99,7 +105,15 @@ impl Summary {
         let mut nodes: Vec<_> = current.map(|member| NodeSummary::of(facts, member)).collect();
         let (ring, quorums) = count_copies(facts, &nodes);
         find_needed_nodes(facts, &quorums, &mut nodes);
-        Self { totals: totals(facts), ring, quorums, nodes, transfers: transfers(facts) }
+        Self {
+            totals: totals(facts),
+            ring,
+            quorums,
+            nodes,
+            transfers: transfers(facts),
+            slas: slas::of(facts),
+            hidden_slas: Vec::new(),
+        }
     }
 
     /// The names of the nodes that meet a condition.

@@ -2,13 +2,14 @@
 
 use std::collections::BTreeMap;
 
+use dynamo_json::measurements::Tally;
 use dynamo_membership::MemberStatus;
 use dynamo_messages::RingView;
-use dynamo_types::{Instant, NodeId, Replication, WallTime};
+use dynamo_types::{Instant, NodeId, Replication, Sla, WallTime};
 
 use crate::advice::Tools;
 use crate::facts::{Facts, Member, Time};
-use crate::figures::Figures;
+use crate::figures::{BucketFigures, Figures};
 
 /// A healthy cluster as node-1 sees it. Each partition is on three neighbours.
 pub fn cluster(nodes: u64, partitions: u64) -> Facts {
@@ -37,6 +38,7 @@ pub fn cluster(nodes: u64, partitions: u64) -> Facts {
             replicas,
         },
         buckets: BTreeMap::new(),
+        slas: BTreeMap::new(),
         counts_copies_by_zone: false,
         transfers: Vec::new(),
         transfer_seconds_left: None,
@@ -50,4 +52,26 @@ pub fn cluster(nodes: u64, partitions: u64) -> Facts {
 pub fn kill(facts: &mut Facts, number: usize) {
     facts.members[number - 1].figures = None;
     facts.members[number - 1].is_judged_down = true;
+}
+
+/// Gives a bucket the SLA "99 % within 5 ms", and the node of this number 1,000 gets of it in each
+/// window. They take 1 ms, except for the slow ones of the minute and the hour, which take 20 ms.
+pub fn measure<'a>(
+    facts: &'a mut Facts,
+    bucket: &str,
+    number: usize,
+    slow: [u64; 2],
+) -> &'a mut BucketFigures {
+    let sla = Sla::new(99.0, 5.0).expect("both numbers are in range");
+    facts.slas.insert(bucket.to_owned(), sla);
+    let figures = facts.members[number - 1].figures.get_or_insert_default();
+    let figures = figures.buckets.entry(bucket.to_owned()).or_default();
+    figures.requests.within_us = sla.microseconds();
+    [figures.requests.minute.gets, figures.requests.hour.gets] = slow.map(|slow| {
+        let mut gets = Tally { requests: 1_000, slow, ..Tally::default() };
+        gets.latencies.record(1_000, 1_000 - slow);
+        gets.latencies.record(20_000, slow);
+        gets
+    });
+    figures
 }

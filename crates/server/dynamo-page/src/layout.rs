@@ -10,7 +10,7 @@ use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use crate::buckets::{self, Buckets};
 use crate::html::{Html, all, command, html, time};
 use crate::key::FoundKey;
-use crate::{nodes, ring, sites};
+use crate::{nodes, ring, sites, slas};
 
 /// The newest events fit beside the ring. The others are in a closed list.
 const OPEN_EVENTS_MAX: usize = 5;
@@ -105,7 +105,11 @@ pub fn cluster(
         }
     };
     let top = match result {
-        None => all([verdict(overview), figures(&overview.summary.totals)]),
+        None => all([
+            verdict(overview),
+            figures(&overview.summary.totals),
+            slas::section(&overview.summary.slas),
+        ]),
         Some(_) => brief_verdict(&overview.verdict),
     };
     let body = html!(

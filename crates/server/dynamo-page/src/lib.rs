@@ -2,7 +2,7 @@
 //!
 //! The node writes all of the page, so it works without JavaScript. The script only fetches the body
 //! again and updates it in place. Start with [`cluster`] in `layout`, which arranges the parts:
-//! `sites`, `nodes`, `buckets`, `ring` and `key`. `html` escapes untrusted text.
+//! `slas`, `sites`, `nodes`, `buckets`, `ring` and `key`. `html` escapes untrusted text.
 
 mod buckets;
 mod html;
@@ -11,6 +11,7 @@ mod layout;
 mod nodes;
 mod ring;
 mod sites;
+mod slas;
 #[cfg(test)]
 mod tests;
 

@@ -166,7 +166,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
                     (Plan::reply(Error::naming(format!("Protocol error: {error}"))), envelope)
                 }
             };
-            self.pipeline.push(plan, envelope);
+            self.pipeline.push(plan, envelope, self.session.bucket());
             self.needs_input = self.is_between_requests();
             if self.session.has_quit {
                 self.phase = Phase::Closing;

@@ -12,6 +12,7 @@ use std::vec;
 use dynamo_service::Ticket;
 use dynamo_service::metrics::Route;
 use dynamo_service::quota::Share;
+use dynamo_types::Bucket;
 use tokio::sync::oneshot;
 
 use crate::error::Error;
@@ -101,8 +102,8 @@ impl Pipeline {
         self.outcome_bytes
     }
 
-    /// Adds a command, and submits its steps if the window allows.
-    pub(crate) fn push(&mut self, plan: Plan, envelope: Envelope) {
+    /// Adds a command for the selected bucket, and submits its steps if the window allows.
+    pub(crate) fn push(&mut self, plan: Plan, envelope: Envelope, bucket: &Bucket) {
         let work = match plan {
             Plan::Reply(reply) => Work::Done(reply),
             Plan::Alone(task) => Work::Alone(task),
@@ -114,13 +115,17 @@ impl Pipeline {
                 // The last part stands for the request, in the metrics and in memory.
                 let last = plans.pop();
                 for plan in plans {
-                    self.push(plan, Envelope { route: None, bytes: 0, ..envelope });
+                    self.push(plan, Envelope { route: None, bytes: 0, ..envelope }, bucket);
                 }
-                return last.into_iter().for_each(|plan| self.push(plan, envelope));
+                return last.into_iter().for_each(|plan| self.push(plan, envelope, bucket));
             }
         };
         let Envelope { version, route, bytes } = envelope;
-        let ticket = route.map(|route| Ticket::new(route, self.shared.store.clock.monotonic()));
+        let ticket = route.map(|route| {
+            let mut ticket = Ticket::new(route, self.shared.store.clock.monotonic());
+            self.shared.door.measure(&mut ticket, || bucket.as_bytes());
+            ticket
+        });
         self.request_bytes += bytes;
         self.calls.push_back(Call { work, version, ticket, bytes });
         self.submit_steps();

@@ -471,6 +471,9 @@ impl<'a> Turn<'a> {
     }
 
     fn request(&mut self, waiter: Waiter, request: Request) {
+        if let Request::Measurements { bucket } = request {
+            return self.survey(|survey, shell| survey.measurements(shell, bucket, waiter));
+        }
         let now = self.now.monotonic;
         let executor = &mut self.event_loop.executor;
         let (request, extras) = request.into_parts();

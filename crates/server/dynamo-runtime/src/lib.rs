@@ -35,6 +35,7 @@ mod read_memory;
 mod reserve;
 pub mod run_marker;
 mod runtime;
+mod samples;
 mod seeds;
 mod survey;
 mod threads;

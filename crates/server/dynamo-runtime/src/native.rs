@@ -11,7 +11,9 @@ use dynamo_config::access::Permission;
 use dynamo_config::settings::Settings;
 use dynamo_messages::encoding::{ClientFrame, decode_client, encode_client};
 use dynamo_messages::listing::LISTING_FROM;
-use dynamo_messages::{EXTRAS_FROM, Failure, Invalid, Reply, Request, TYPES_FROM, Updated};
+use dynamo_messages::{
+    EXTRAS_FROM, Failure, Invalid, Mutation, Reply, Request, TYPES_FROM, Update, Updated,
+};
 use dynamo_service::audit::{self, Entry, Occasion};
 use dynamo_service::clock::Clock;
 use dynamo_service::input::NodeHandle;
@@ -103,8 +105,9 @@ impl NativeServer {
                 details: is_allowed.then(|| audit::details(&request)).flatten(),
             })
         });
-        let mut call =
-            Call { link, id, ticket: Ticket::new(Route::of_native(&request), now), note };
+        let mut ticket = Ticket::new(Route::of_native(&request), now);
+        self.door.measure(&mut ticket, || bucket_of_object(&request));
+        let mut call = Call { link, id, ticket, note };
         let refusal = if !is_allowed {
             forbidden(&request)
         } else if matches!(request.plain(), Request::Revoke { key, .. } if *key == client.key) {
@@ -185,6 +188,17 @@ impl NativeServer {
             });
         }
         self.door.finish(call.ticket, problem);
+    }
+}
+
+/// The name of the bucket of a get or a write; empty for other requests.
+fn bucket_of_object(request: &Request) -> &[u8] {
+    match request.plain() {
+        Request::Get { name, .. }
+        | Request::Renew { name, .. }
+        | Request::Mutate(Mutation { name, .. })
+        | Request::Update(Update { name, .. }) => name.bucket.as_bytes(),
+        _ => &[],
     }
 }
 

@@ -5,6 +5,9 @@
 //!
 //! One figure cannot wait for a question: a member whose disk falls behind tells its delay unasked.
 
+mod measurements;
+mod slas;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,7 +24,7 @@ use dynamo_protocol::Node;
 use dynamo_service::SharedExpiries;
 use dynamo_service::metrics::Outcome;
 use dynamo_storage::StorageEngine;
-use dynamo_types::{Format, Instant, NodeId, Now};
+use dynamo_types::{Bucket, Format, Instant, NodeId, Now};
 use serde::{Deserialize, Serialize};
 use tokio::sync::oneshot;
 
@@ -31,6 +34,9 @@ use crate::history::History;
 use crate::links::Links;
 use crate::native::{self, Call, NativeServer};
 use crate::peers::Peers;
+use crate::waiters::Waiter;
+use measurements::MeasurementRounds;
+use slas::MeasuredBuckets;
 
 /// The format that introduced [`PeerMessage::AskFigures`].
 const FIGURES_FORMAT: Format = Format(2);
@@ -82,6 +88,8 @@ pub(crate) struct Survey {
     history: History,
     round: Option<Round>,
     latest: Option<Arc<Overview>>,
+    measured: MeasuredBuckets,
+    measurement_rounds: MeasurementRounds,
 }
 
 struct Round {
@@ -103,12 +111,15 @@ impl Survey {
             history: History::default(),
             round: None,
             latest: None,
+            measured: MeasuredBuckets::default(),
+            measurement_rounds: MeasurementRounds::new(own),
         }
     }
 
     /// When [`advance`](Self::advance) is due at the latest.
     pub(crate) fn wake_at(&self) -> Instant {
         let due = self.history.due();
+        let due = self.measurement_rounds.wake_at().map_or(due, |at| at.min(due));
         self.round.as_ref().map_or(due, |round| due.min(round.began + ROUND_TIMEOUT))
     }
 
@@ -129,6 +140,11 @@ impl Survey {
         round.viewers.push(viewer);
     }
 
+    /// Answers a client with what all members have measured of a bucket.
+    pub(crate) fn measurements(&mut self, shell: &mut Shell<'_>, bucket: Bucket, client: Waiter) {
+        self.measurement_rounds.request(shell, bucket, client);
+    }
+
     /// Handles a message if it belongs to a survey, and returns whether it does.
     pub(crate) fn receive(
         &mut self,
@@ -143,7 +159,15 @@ impl Survey {
             shell.links.tell(from, PeerMessage::Figures { round, json });
             return true;
         }
+        if let PeerMessage::AskMeasurements { round, bucket } = message
+            && shell.is_member(from)
+        {
+            let json = measurements::encode(&self.measured.report(shell, bucket));
+            shell.links.tell(from, PeerMessage::Figures { round: *round, json });
+            return true;
+        }
         let PeerMessage::Figures { round: number, json } = message else { return false };
+        self.measurement_rounds.receive(from, *number, json);
         if let Some(round) = self.round.as_mut().filter(|round| round.began.0 == *number)
             && round.awaited.remove(&from)
         {
@@ -158,6 +182,9 @@ impl Survey {
     /// Updates the history, and ends a round that is complete or out of time.
     pub(crate) fn advance(&mut self, shell: &mut Shell<'_>) {
         let now = shell.now.monotonic;
+        self.measured.follow_settings(shell);
+        self.measured.advance(now);
+        self.measurement_rounds.advance(shell, &self.measured);
         if now >= self.history.due() {
             self.history.observe(shell.now, self.own, shell.node, shell.totals());
         }
@@ -205,6 +232,7 @@ impl Survey {
             free_bytes,
             free_bytes_min,
             storage_stopped: stopped || shell.node.is_stopped(),
+            buckets: self.measured.figures(shell),
             ..self.history.figures(shell.now.monotonic)
         }
     }
@@ -241,6 +269,7 @@ impl Survey {
             members,
             ring: node.ring_view(),
             buckets,
+            slas: node.buckets().slas().map(|(bucket, sla)| (bucket.to_string(), sla)).collect(),
             counts_copies_by_zone: node.counts_copies_by_zone(),
             transfers: node.transfers_view().transfers,
             transfer_seconds_left: self.history.transfer_seconds_left(shell.now.monotonic),

@@ -1,5 +1,6 @@
 //! What every listener does with a request besides parsing it: room, counting and auditing.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use dynamo_types::Instant;
@@ -7,9 +8,10 @@ use dynamo_types::Instant;
 use crate::audit::{Audit, Entry};
 use crate::clock::Clock;
 use crate::input::NodeHandle;
-use crate::metrics::{Protocol, RequestMetrics, Route};
+use crate::metrics::{Outcome, Protocol, RequestMetrics, Route};
 use crate::problem::ProblemKind;
 use crate::quota::{Quota, Share};
+use crate::sla::Meter;
 
 /// Admits and counts the requests of one listener.
 ///
@@ -43,6 +45,8 @@ pub struct Ticket {
     route: Route,
     arrived: Instant,
     place: Share,
+    /// Set if the request counts towards the SLA of its bucket.
+    meter: Option<Arc<Meter>>,
 }
 
 impl Door {
@@ -56,6 +60,15 @@ impl Door {
     /// Writes a line of the audit log.
     pub fn audit(&self, entry: &Entry<'_>) {
         self.audit.record(self.protocol, entry);
+    }
+
+    /// Lets a get or a write count towards the SLA of its bucket, if that has one. Call it before any
+    /// refusal. `bucket` gives the name, which need not be valid, and is called only if it is needed.
+    #[inline]
+    pub fn measure<N: AsRef<[u8]>>(&self, ticket: &mut Ticket, bucket: impl FnOnce() -> N) {
+        if matches!(ticket.route, Route::Get | Route::Put | Route::Delete) {
+            ticket.meter = self.metrics.slas().find(bucket);
+        }
     }
 
     /// Reserves memory for a body, before the listener reads it.
@@ -77,6 +90,14 @@ impl Door {
     pub fn finish(&self, ticket: Ticket, problem: Option<ProblemKind>) -> Duration {
         let took = self.clock.monotonic().saturating_since(ticket.arrived);
         self.metrics.record(ticket.route, self.protocol, problem, took);
+        if let Some(meter) = &ticket.meter {
+            let is_write = ticket.route != Route::Get;
+            match Outcome::of(problem) {
+                Outcome::Ok => meter.count(is_write, Some(took)),
+                Outcome::Failed | Outcome::Unknown => meter.count(is_write, None),
+                Outcome::Invalid => {}
+            }
+        }
         took
     }
 
@@ -90,7 +111,7 @@ impl Door {
 impl Ticket {
     /// A request that has no place yet.
     pub fn new(route: Route, arrived: Instant) -> Self {
-        Self { route, arrived, place: Share::default() }
+        Self { route, arrived, place: Share::default(), meter: None }
     }
 
     /// The kind of the request.

@@ -20,7 +20,7 @@
 //!
 //! For each request:
 //!
-//! 1. [`Ticket::new`] notes its arrival.
+//! 1. [`Ticket::new`] notes its arrival, and [`Door::measure`] its bucket.
 //! 2. The table of tokens, or [`permissions::of_certificate`], gives the client's `Credential`. That
 //!    checks the bucket, and the permission that [`permissions::Operation`] names.
 //! 3. [`Ticket::take_place`] and [`Door::reserve_body`] reserve room, before the body is read.
@@ -43,6 +43,7 @@ pub mod permissions;
 pub mod problem;
 pub mod quota;
 mod revocation;
+pub mod sla;
 pub mod sockets;
 
 pub use door::{Door, NoRoom, Ticket};

@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, bail};
 use dynamo_client::Client;
+use dynamo_json::sla_status::{SlaStatus, figure};
 use serde::Deserialize;
 
 use crate::arguments::{JsonArguments, WaitArguments};
@@ -25,6 +26,9 @@ struct Overview {
     findings: Vec<Finding>,
     pending: Vec<String>,
     nodes: Vec<Node>,
+    /// Releases before 0.1.2 leave it out.
+    #[serde(default)]
+    slas: Vec<SlaStatus>,
 }
 
 #[derive(Deserialize)]
@@ -59,12 +63,33 @@ pub(super) async fn health(client: &Client, arguments: &JsonArguments) -> anyhow
             output::line(&finding.line(finding.commands.first()))?;
         }
     }
+    if !arguments.json && !overview.slas.is_empty() {
+        output::line("")?;
+        print_slas(&overview.slas)?;
+    }
     overview.note_old_releases();
     Ok(ExitCode::from(match overview.verdict.level.as_str() {
         "ok" => 0,
         "look" => LOOK,
         _ => ACT,
     }))
+}
+
+fn print_slas(slas: &[SlaStatus]) -> std::io::Result<()> {
+    let row = |status: &SlaStatus| {
+        vec![
+            status.bucket.clone(),
+            status.sla.0.to_string(),
+            status.minute.in_words(),
+            status.hour.in_words(),
+            figure(status.trade_offs.stale_gets_percent, "%"),
+            figure(status.trade_offs.gets_with_siblings_percent, "%"),
+            figure(status.trade_offs.spread_p50_ms, "ms"),
+        ]
+    };
+    let head =
+        ["bucket", "sla", "last minute", "last hour", "stale gets", "siblings", "all replicas in"];
+    output::table(&head, &slas.iter().map(row).collect::<Vec<_>>())
 }
 
 pub(super) async fn wait(client: &Client, arguments: &WaitArguments) -> anyhow::Result<ExitCode> {

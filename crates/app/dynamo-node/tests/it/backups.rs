@@ -12,7 +12,10 @@ use crate::http_client::{get, request};
 
 const BUCKETS: [(&str, &str); 3] = [
     ("carts", "-w 3"),
-    ("sessions", "--profile timestamp --expiry-seconds 3600"),
+    (
+        "sessions",
+        "--profile timestamp --expiry-seconds 3600 --sla-percentile 99.9 --sla-within-ms 0.5",
+    ),
     ("catalogue", "--profile read-engine --durability buffered"),
 ];
 const KEYS: u8 = 18;

@@ -45,6 +45,7 @@ mod restarts;
 mod restores;
 mod scoped_tokens;
 mod service;
+mod slas;
 mod starting;
 mod threads;
 mod typed_values;

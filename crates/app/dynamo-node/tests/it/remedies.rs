@@ -36,6 +36,7 @@ stories! {
     Start | Force | Replace => a_node_stops_then_two_disks_are_lost_then_a_machine,
     Wait | Enlarge => half_of_the_nodes_are_cut_off_then_a_disk_fills,
     Join | GiveUp => two_machines_of_three_die_one_after_the_other,
+    Tune => a_bucket_needs_all_replicas_while_one_restarts,
 }
 
 fn a_node_stops_then_two_disks_are_lost_then_a_machine() -> Operator {
@@ -119,6 +120,33 @@ fn two_machines_of_three_die_one_after_the_other() -> Operator {
     operator
 }
 
+fn a_bucket_needs_all_replicas_while_one_restarts() -> Operator {
+    let mut operator = Operator::of(3);
+    let settings = "bucket set carts -r 3 -w 3 --sla-percentile 90 --sla-within-ms 60000";
+    dynamo(&operator.cluster, settings.split(' '));
+    let address = operator.cluster.http(1);
+    until("node 1 has the SLA", || get(address, "/v1/buckets/carts").json()["r"] == 3);
+    let shop = |expected: [u16; 2]| {
+        for key in 0..200 {
+            let target = format!("/v1/kv/carts/{key}?{PATIENT}");
+            let put = request(address, "PUT", &target, &[], Some(b"milk"));
+            assert_eq!([put.status, get(address, &target).status], expected);
+        }
+    };
+    shop([204, 200]);
+    operator.stop(3);
+    shop([503, 503]);
+    let missed = operator.finding("sla_missed");
+    assert_eq!(missed["title"], "Bucket carts misses its SLA");
+    operator.cluster.run(3);
+    [1, 2, 3].into_iter().for_each(|number| wait_connected(&mut operator.cluster, number, 0));
+    operator.follow(&missed, Remedy::Tune);
+    // The misses stay in the windows for an hour, unless the SLA gets another time.
+    dynamo(&operator.cluster, "bucket set carts --sla-within-ms 50000".split(' '));
+    operator.check_health(&[1, 2, 3]);
+    operator
+}
+
 /// A cluster, and a person who looks at node 1.
 struct Operator {
     cluster: Cluster,
@@ -173,7 +201,9 @@ impl Operator {
         let words: Vec<String> = words.map(|word| self.fill_in(word.trim_matches('\''))).collect();
         let words: Vec<&str> = words.iter().map(String::as_str).collect();
         match words[..] {
-            ["dynamo", "cluster", "wait"] => dynamo(&self.cluster, words[1..].iter().copied()),
+            ["dynamo", "cluster", "wait"] | ["dynamo", "bucket", "advise", _] => {
+                dynamo(&self.cluster, words[1..].iter().copied())
+            }
             ["dynamo", ..] => dynamo(&self.cluster, [&words[1..], &["--yes"]].concat()),
             ["dynamo-node", ..] => {
                 let mut purpose = advice["purpose"].as_str().unwrap().split(' ');

@@ -10,6 +10,7 @@ use std::time::Duration;
 use super::text::TextFormat;
 use super::{Histogram, Route};
 use crate::problem::ProblemKind;
+use crate::sla::Meters;
 
 /// The routes that read or write objects.
 const OPERATIONS: [Route; 4] = [Route::Get, Route::Put, Route::Delete, Route::List];
@@ -51,9 +52,9 @@ pub enum Outcome {
 }
 
 impl Outcome {
-    fn of(problem: Option<ProblemKind>) -> Self {
+    pub(crate) fn of(problem: Option<ProblemKind>) -> Self {
         match problem {
-            None => Self::Ok,
+            None | Some(ProblemKind::NoSuchObject) => Self::Ok,
             Some(ProblemKind::OutcomeUnknown) => Self::Unknown,
             Some(kind) if kind.status().is_client_error() => Self::Invalid,
             Some(_) => Self::Failed,
@@ -96,12 +97,19 @@ pub trait ListenerMetrics: Debug + Send + Sync {
 pub struct RequestMetrics {
     histograms: Arc<Mutex<Histograms>>,
     listeners: Arc<Mutex<Vec<Arc<dyn ListenerMetrics>>>>,
+    slas: Meters,
 }
 
 impl RequestMetrics {
     /// Shows a listener's own metrics on the page, which another listener serves.
     pub fn add_listener(&self, metrics: Arc<dyn ListenerMetrics>) {
         self.listeners.lock().unwrap_or_else(PoisonError::into_inner).push(metrics);
+    }
+
+    /// The meters of the buckets with an SLA.
+    #[must_use]
+    pub fn slas(&self) -> &Meters {
+        &self.slas
     }
 
     /// Counts an answered request, if it reads or writes objects.
@@ -159,6 +167,7 @@ impl RequestMetrics {
                 [("operation", operation), ("protocol", protocol), ("outcome", outcome.name())];
             histogram.render(page, name, &labels);
         }
+        self.slas.render(page);
         let listeners = self.listeners.lock().unwrap_or_else(PoisonError::into_inner);
         listeners.iter().for_each(|listener| listener.render(page));
     }
