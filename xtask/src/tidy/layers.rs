@@ -64,7 +64,7 @@ const ALL: &[&[&str]] = &[
     &["dynamo-checker", "dynamo-simulator", "dynamo-chaos", "dynamo-experiments"],
 ];
 
-const TABLE: [Row; 32] = [
+const TABLE: [Row; 33] = [
     row("model", "dynamo-types", &[]),
     row("model", "dynamo-ring", &[TYPES]),
     row("model", "dynamo-versioning", &[TYPES]),
@@ -75,6 +75,7 @@ const TABLE: [Row; 32] = [
         "dynamo-messages",
         &[TYPES, &["dynamo-versioning", "dynamo-merkle", "dynamo-datatypes"]],
     ),
+    row("model", "dynamo-advice", &[TYPES, &["dynamo-messages"]]),
     row("protocol", "dynamo-membership", &[MODEL]),
     row("protocol", "dynamo-coordination", &[MODEL]),
     row("protocol", "dynamo-repair", &[MODEL]),
@@ -101,7 +102,7 @@ const TABLE: [Row; 32] = [
     row("app", "dynamo-client", &[MODEL, TEXT, TRANSPORT]),
     row("app", "dynamo-bench", &[MODEL, TEXT, TRANSPORT, TLS, CLIENT]),
     row("app", "dynamo-node", &[MODEL, PROTOCOL, STORAGE, TRANSPORT, TLS, SEAM, WIRED]),
-    row("app", "dynamo-cli", &[MODEL, TEXT, TRANSPORT, CLIENT, JSON, BENCH]),
+    row("app", "dynamo-cli", &[MODEL, TEXT, TRANSPORT, CLIENT, JSON, BENCH, &["dynamo-advice"]]),
     // The checker is independent of the crates that run a cluster.
     row("check", "dynamo-checker", &[MODEL]),
     row("check", "dynamo-simulator", ALL),

@@ -276,6 +276,18 @@ pub enum BucketCommand {
     },
     /// Changes a bucket's settings; those without an option stay as they are.
     Set(BucketSetArguments),
+    /// Predicts each choice of r, w, quorum and durability, and recommends one for the bucket's SLA.
+    ///
+    /// The predictions rest on the bucket's requests of the last minutes. The command changes
+    /// nothing. It fails if no choice meets the SLA, or if there are too few measurements.
+    Advise {
+        /// The bucket, which must have an SLA.
+        #[arg(value_parser = bucket)]
+        bucket: Bucket,
+        /// Prints JSON.
+        #[arg(long)]
+        json: bool,
+    },
     /// Lists the buckets whose settings were changed at least once; with --all, every bucket.
     List(BucketListArguments),
     /// Deletes all objects of a bucket, and its settings.

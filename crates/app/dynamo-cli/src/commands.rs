@@ -100,7 +100,9 @@ pub async fn run(mut arguments: Arguments) -> anyhow::Result<ExitCode> {
         Command::Delete(delete) => object::delete(&client, delete).await,
         Command::Typed(command) => typed::run(&client, command).await,
         Command::List(list) => list::list(&client, list).await,
-        Command::Bucket(command) => bucket::run(&client, command).await,
+        Command::Bucket(command) => {
+            bucket::run(&client, command, arguments.config.as_deref()).await
+        }
         Command::Cluster(arguments) => match arguments.command {
             None => cluster::cluster(&client, arguments.json).await,
             Some(command) => change::run(&client, command).await,

@@ -1,9 +1,10 @@
 //! Drills: an operator's events on real nodes, at a size that tests do not reach.
 //!
 //! A drill prints what it measures, and fails if one of its demands is not met. Its nodes have the
-//! default settings and, except between sites, reach each other without the proxy.
+//! default settings and, unless the drill needs a slow network, reach each other without the proxy.
 //! `docs/internals/testing.md` lists the drills. This file has the steps that several of them share.
 
+mod advise;
 mod clocks;
 pub(crate) mod console;
 mod elastic;
@@ -62,6 +63,7 @@ pub async fn run(options: &DrillOptions, directory: &Path) -> Result<()> {
         Kind::Latency => on_one_cluster(options, program, directory, latency::at_part_load).await,
         Kind::Clocks => on_one_cluster(options, program, directory, clocks::run).await,
         Kind::Sites => sites::run(options, &program, directory).await,
+        Kind::Advise => advise::run(options, &program, directory).await,
     }?;
     ensure!(unmet == 0, "unmet demands: {unmet}");
     say!("every demand was met");

@@ -1,7 +1,9 @@
-//! `bucket show`, `bucket set`, `bucket list` and `bucket delete`.
+//! `bucket show`, `bucket set`, `bucket list`, `bucket advise` and `bucket delete`.
 
+mod advise;
 mod contents;
 
+use std::path::Path;
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -14,12 +16,19 @@ use crate::output;
 use crate::progress::Progress;
 use crate::saved_settings::Fitted;
 
-pub(super) async fn run(client: &Client, command: BucketCommand) -> anyhow::Result<ExitCode> {
+pub(super) async fn run(
+    client: &Client,
+    command: BucketCommand,
+    config: Option<&Path>,
+) -> anyhow::Result<ExitCode> {
     match command {
         BucketCommand::Show { bucket, json } => {
             print(&[client.bucket_details(&bucket).await?], json)?
         }
         BucketCommand::Set(arguments) => print(&[set(client, arguments).await?], false)?,
+        BucketCommand::Advise { bucket, json } => {
+            advise::advise(client, &bucket, json, config).await?
+        }
         BucketCommand::Delete(arguments) => contents::delete(client, arguments).await?,
         BucketCommand::List(arguments) if arguments.all => {
             contents::list_all(client, &arguments).await?

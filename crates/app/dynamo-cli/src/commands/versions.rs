@@ -20,12 +20,9 @@ pub(super) fn for_a_person(
     siblings: &[SiblingReply],
 ) -> String {
     let name = typed(name);
-    // Without the file, the command could reach another cluster.
-    let config = config.map_or_else(String::new, |file| {
-        format!("--config {} ", dynamo_text::shell_word(&file.to_string_lossy()))
-    });
+    let dynamo = program(config);
     if let [one] = siblings {
-        return format!("{}\nSave it with: dynamo {config}get {name} > FILE\n", described(one));
+        return format!("{}\nSave it with: {dynamo} get {name} > FILE\n", described(one));
     }
     let mut oldest_first: Vec<&SiblingReply> = siblings.iter().collect();
     oldest_first.sort_by_key(|sibling| sibling.written_at);
@@ -37,9 +34,16 @@ pub(super) fn for_a_person(
         time.extend(sibling.expires_at.map(|moment| format!(", expires {}", timestamp(moment))));
         shown.push_str(&format!("\n--- {number}, written {time}\n{value}\n"));
     }
+    shown.push_str(&format!("\nReplace them all with: {dynamo} put --replace {name} VALUE\n"));
     shown
-        .push_str(&format!("\nReplace them all with: dynamo {config}put --replace {name} VALUE\n"));
-    shown
+}
+
+/// The start of a suggested command. Without the user's file, it could reach another cluster.
+pub(super) fn program(config: Option<&Path>) -> String {
+    config.map_or_else(
+        || "dynamo".to_owned(),
+        |file| format!("dynamo --config {}", dynamo_text::shell_word(&file.to_string_lossy())),
+    )
 }
 
 /// The value as text, if a terminal shows all of it as it is.

@@ -5,6 +5,8 @@ use std::time::Duration;
 
 use clap::value_parser;
 
+use super::advise::Shape;
+
 /// Which drill to run, and at which size.
 #[derive(Debug, Clone, clap::Args)]
 #[command(infer_long_args = true, args_override_self = true)]
@@ -30,15 +32,16 @@ pub struct DrillOptions {
     #[arg(long, default_value_t = 1024, default_value_if("drill", "grow", "400"))]
     #[arg(default_value_if("drill", "sites", "393216"))]
     pub(super) size: usize,
-    /// elastic, grow, latency, sites: seconds of one measurement; 3 for grow, 10 for sites.
-    #[arg(default_value_if("drill", "sites", "10"))]
+    /// elastic, grow, latency, sites, advise: seconds of one measurement; 3 for grow, 10 for sites, 60
+    /// for advise.
+    #[arg(default_value_if("drill", "sites", "10"), default_value_if("drill", "advise", "60"))]
     #[arg(long, default_value_t = 6.0, default_value_if("drill", "grow", "3"), value_parser = positive)]
     pub(super) window: f64,
     /// elastic, latency: the load, as a share of the highest throughput.
     #[arg(long, default_value_t = 0.5, value_parser = positive)]
     load: f64,
     /// elastic, latency: operations per second, instead of --load. sites: requests per second in
-    /// each site, 100 by default.
+    /// each site, 100 by default. advise: in each bucket, 60 by default.
     #[arg(long, value_parser = number)]
     rate: Option<f64>,
     /// elastic: how many clients.
@@ -68,7 +71,10 @@ pub struct DrillOptions {
     /// sites: play only the layout with this many sites.
     #[arg(long, value_parser = value_parser!(u8).range(2..=3))]
     pub(super) sites: Option<u8>,
-    /// sites: the round trip between sites.
+    /// advise: play only this cluster.
+    #[arg(long)]
+    pub(super) cluster: Option<Shape>,
+    /// sites, advise: the round trip between sites.
     #[arg(long, default_value = "40ms", value_parser = humantime::parse_duration)]
     pub(super) round_trip: Duration,
     /// sites: how long a site is cut off.
@@ -94,6 +100,8 @@ pub(super) enum Kind {
     Clocks,
     /// Two sites with N=4 and three with N=3: local latency, a cut, and a join (1,000 keys).
     Sites,
+    /// Every choice that `bucket advise` predicts is run, on three clusters (1,000 keys).
+    Advise,
 }
 
 impl DrillOptions {
@@ -101,7 +109,7 @@ impl DrillOptions {
         match self.drill {
             _ if self.keys > 0 => self.keys,
             Kind::Clocks => 25,
-            Kind::TwoDown | Kind::Sites => 1_000,
+            Kind::TwoDown | Kind::Sites | Kind::Advise => 1_000,
             Kind::Elastic => 2_000,
             Kind::Wiped => 5_000,
             Kind::Deletes | Kind::Grow | Kind::Latency => 100_000,
@@ -116,13 +124,18 @@ impl DrillOptions {
             Kind::Grow => (3, 5),
             // A node that has left cannot join again.
             Kind::Latency => (3, 3 + self.rounds),
-            Kind::Sites => unreachable!("each layout of sites has its own nodes"),
+            Kind::Sites | Kind::Advise => unreachable!("each of their clusters has its own nodes"),
         }
     }
 
     /// The requests per second in each site.
     pub(super) fn rate_in_site(&self) -> f64 {
         self.rate.filter(|rate| *rate > 0.0).unwrap_or(100.0).max(1.0)
+    }
+
+    /// The visits per second to each bucket of `advise`. A visit makes three requests.
+    pub(super) fn visits_per_second(&self) -> f64 {
+        self.rate.filter(|rate| *rate > 0.0).unwrap_or(60.0).max(1.0) / 3.0
     }
 
     /// The operations per second to ask of a cluster that manages `highest`.

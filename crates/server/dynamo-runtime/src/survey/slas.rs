@@ -68,7 +68,7 @@ impl MeasuredBuckets {
     pub(super) fn report(&self, shell: &Shell<'_>, bucket: &Bucket) -> NodeReport {
         NodeReport {
             requests: self.windows.get(bucket).map(SlidingWindows::read).unwrap_or_default(),
-            samples: samples::of(shell.node, bucket, shell.now.monotonic),
+            samples: samples::of(shell.node, bucket),
         }
     }
 }
