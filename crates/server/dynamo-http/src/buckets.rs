@@ -154,7 +154,7 @@ struct ChangeBody {
 }
 
 /// An SLA is the goal of the other settings, and programs that know nothing of it must not drop it.
-#[derive(Default)]
+#[derive(Debug, Default, PartialEq)]
 enum SlaChange {
     #[default]
     Keep,
@@ -241,13 +241,12 @@ pub(crate) async fn put(
     let bucket = target::bucket(request.uri().path(), "/v1/buckets/")?;
     Query::parse(request.uri().query())?.finish()?;
     let bytes = body::receive(&state, request, SETTINGS_BYTES_MAX).await?;
-    let (current, extras) =
-        state.ask(StoreRequest::GetBucket { bucket: bucket.clone() }).await?.into_parts();
-    if !matches!(current, Reply::Bucket { .. }) {
-        return Err(unexpected(current));
-    }
-    let (settings, policy) = parse_settings(&bytes, &bucket, extras.policy(0).sla, &state.facts)
+    let (settings, mut policy, sla) = parse_settings(&bytes, &bucket, &state.facts)
         .map_err(|detail| Problem::new(ProblemKind::InvalidSettings, detail))?;
+    policy.sla = match sla {
+        SlaChange::Keep => current_sla(&state, bucket.clone()).await?,
+        SlaChange::Set(sla) => sla,
+    };
     let mut warning = None;
     if policy.quorum == QuorumScope::Local {
         warning = match state.ask(StoreRequest::Cluster).await? {
@@ -261,12 +260,18 @@ pub(crate) async fn put(
     bucket_response(&state, state.ask(change).await?, warning)
 }
 
+async fn current_sla(state: &HttpState, bucket: Bucket) -> Result<Option<Sla>, Problem> {
+    match state.ask(StoreRequest::GetBucket { bucket }).await?.into_parts() {
+        (Reply::Bucket { .. }, extras) => Ok(extras.policy(0).sla),
+        (other, _) => Err(unexpected(other)),
+    }
+}
+
 fn parse_settings(
     bytes: &[u8],
     bucket: &Bucket,
-    current_sla: Option<Sla>,
     facts: &HttpFacts,
-) -> Result<(BucketSettings, BucketPolicy), String> {
+) -> Result<(BucketSettings, BucketPolicy, SlaChange), String> {
     let body: ChangeBody = body::parse_json(bytes)?;
     body.check_fixed_fields(bucket, facts)?;
     let profile = body.profile.map(|name| fields::PROFILE.find(&name)).transpose()?;
@@ -286,11 +291,7 @@ fn parse_settings(
     settings.expiry = body.expiry_ms.map(Duration::from_millis);
     let (quorum, degraded) = (body.quorum.as_deref(), body.degraded.as_deref());
     let policy = fields::policy(BucketPolicy::default_for(bucket), quorum, degraded)?;
-    let sla = match body.sla {
-        SlaChange::Keep => current_sla,
-        SlaChange::Set(sla) => sla,
-    };
-    Ok((settings, policy.with_sla(sla)))
+    Ok((settings, policy, body.sla))
 }
 
 fn bucket_response(
@@ -366,13 +367,12 @@ mod tests {
 
     #[test]
     fn omitted_settings_take_the_profiles_defaults() {
-        let (settings, _) =
-            parse_settings(br#"{"profile":"read-engine"}"#, &bucket(), None, &facts()).unwrap();
+        let (settings, ..) =
+            parse_settings(br#"{"profile":"read-engine"}"#, &bucket(), &facts()).unwrap();
         assert_eq!((settings.r, settings.w), (1, 3));
-        let (settings, _) = parse_settings(
+        let (settings, ..) = parse_settings(
             br#"{"w":1.0,"expiry_ms":5,"durability":"buffered"}"#,
             &bucket(),
-            None,
             &facts(),
         )
         .unwrap();
@@ -383,15 +383,16 @@ mod tests {
 
     #[test]
     fn an_sla_stays_until_a_body_changes_or_removes_it() {
-        let current = Sla::new(99.0, 5.0).ok();
         for (body, expected) in [
-            (r#"{"profile":"timestamp"}"#, current),
-            (r#"{"sla":null}"#, None),
-            (r#"{"sla":{"percentile":99.9,"within_ms":0.5}}"#, Sla::new(99.9, 0.5).ok()),
+            (r#"{"profile":"timestamp"}"#, SlaChange::Keep),
+            (r#"{"sla":null}"#, SlaChange::Set(None)),
+            (
+                r#"{"sla":{"percentile":99.9,"within_ms":0.5}}"#,
+                SlaChange::Set(Sla::new(99.9, 0.5).ok()),
+            ),
         ] {
-            let (_, policy) =
-                parse_settings(body.as_bytes(), &bucket(), current, &facts()).unwrap();
-            assert_eq!(policy.sla, expected, "{body}");
+            let (.., sla) = parse_settings(body.as_bytes(), &bucket(), &facts()).unwrap();
+            assert_eq!(sla, expected, "{body}");
         }
     }
 
@@ -428,7 +429,7 @@ mod tests {
             (r#"{"sla":{"percentile":99,"within_ms":0}}"#, "from 0.001 to 3600000 ms"),
             (r#"{"r":1} x"#, "trailing characters"),
         ] {
-            let refused = parse_settings(body.as_bytes(), &bucket(), None, &facts()).unwrap_err();
+            let refused = parse_settings(body.as_bytes(), &bucket(), &facts()).unwrap_err();
             assert!(refused.contains(expected), "{body}: {refused}");
         }
     }

@@ -5,6 +5,7 @@ use std::net::TcpStream;
 use std::time::Duration;
 
 use dynamo_messages::{Reply, Request};
+use dynamo_types::{BucketSettings, Profile, Replication};
 
 use crate::cluster::{try_get, until};
 use crate::fake_node::{FakeNode, object, settings};
@@ -82,7 +83,15 @@ fn idle_connections_outlast_the_pools_of_go_and_hyper() {
 fn bucket_settings_can_be_put_as_they_were_shown_and_saved() {
     let node = FakeNode::start(|request| {
         let (request, _) = request.into_parts();
-        let Request::PutBucket { bucket, settings } = request else { panic!("{request:?}") };
+        let (bucket, settings) = match request {
+            Request::PutBucket { bucket, settings } => (bucket, settings),
+            // A body without `sla` keeps the current one.
+            Request::GetBucket { bucket } => (
+                bucket,
+                BucketSettings::of_profile(Profile::default(), Replication::new(3).unwrap()),
+            ),
+            other => panic!("{other:?}"),
+        };
         Some(Reply::Bucket { bucket, settings, version: 2 })
     });
     let put = |body: &[u8]| {

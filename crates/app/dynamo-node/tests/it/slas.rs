@@ -67,6 +67,32 @@ fn an_sla_spreads_and_outlasts_restarts_and_other_changes_until_it_is_removed() 
 }
 
 #[test]
+fn the_overview_shows_what_a_bucket_trades_for_speed() {
+    let cluster = Cluster::start(3);
+    assert_eq!(set(&cluster, "b", LAX).status, 200);
+    let target = format!("/v1/kv/b/k?{PATIENT}");
+    let put = |target: &str| {
+        assert_eq!(request(cluster.http(1), "PUT", target, &[], Some(b"v")).status, 204)
+    };
+    put(&target);
+    put(&target);
+    let mut trade_offs = Value::Null;
+    until("gets and writes are sampled", || {
+        put(&format!("/v1/kv/b/other?{PATIENT}"));
+        assert_eq!(
+            request(cluster.http(1), "DELETE", &format!("/v1/kv/b/other?{PATIENT}"), &[], None)
+                .status,
+            204
+        );
+        assert_eq!(get(cluster.http(1), &target).status, 300);
+        trade_offs = get(cluster.http(1), "/v1/overview").json()["slas"][0]["trade_offs"].clone();
+        trade_offs["stale_gets_percent"].is_number() && trade_offs["spread_p50_ms"].is_number()
+    });
+    assert_eq!(trade_offs["stale_gets_percent"], 0.0, "r and w overlap");
+    assert_eq!(trade_offs["gets_with_siblings_percent"], 100.0);
+}
+
+#[test]
 fn the_number_of_slas_is_bounded() {
     let cluster = Cluster::start(1);
     (0..64).for_each(|number| assert_eq!(set(&cluster, &format!("b{number}"), LAX).status, 200));

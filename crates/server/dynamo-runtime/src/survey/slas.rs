@@ -54,10 +54,18 @@ impl MeasuredBuckets {
     }
 
     /// The summary of all buckets, for the overview.
-    pub(super) fn figures(&self, _shell: &Shell<'_>) -> BTreeMap<String, BucketFigures> {
+    pub(super) fn figures(&self, shell: &Shell<'_>) -> BTreeMap<String, BucketFigures> {
         let figures = |(bucket, windows): (&Bucket, &SlidingWindows)| {
-            let mut figures =
-                BucketFigures { requests: windows.read(), ..BucketFigures::default() };
+            let sampled = shell.node.trade_offs(bucket);
+            let mut figures = BucketFigures {
+                requests: windows.read(),
+                gets: sampled.gets,
+                gets_with_siblings: sampled.gets_with_siblings,
+                gets_compared: sampled.gets_compared,
+                gets_stale: sampled.gets_stale,
+                spread: sampled.spread.into_iter().collect(),
+                writes_incomplete: sampled.puts_incomplete,
+            };
             figures.coarsen(BOUNDS_MAX / self.windows.len());
             (bucket.to_string(), figures)
         };
