@@ -26,6 +26,7 @@ pub(crate) mod reports;
 mod restarts;
 pub(crate) mod retry_histories;
 pub(crate) mod revocations;
+mod sampling;
 pub(crate) mod settled_point;
 pub(crate) mod sites;
 mod slow_disks;

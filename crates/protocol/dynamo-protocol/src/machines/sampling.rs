@@ -149,11 +149,8 @@ impl SamplingState {
 impl Sampling<'_> {
     /// Ends the samples whose answers are overdue, and forgets what is old or has lost its SLA.
     pub(crate) fn tick(&mut self) {
-        if self.state.buckets.is_empty() {
-            return;
-        }
+        let Some(began) = self.state.period else { return };
         let now = self.base.now.monotonic;
-        let began = *self.state.period.get_or_insert(now);
         let patience = self.base.config.timing.request_timeout;
         self.end_gets(|get| now.saturating_since(get.began()) >= patience);
         self.end_puts(|put| now.saturating_since(put.began()) >= patience);
@@ -189,6 +186,7 @@ impl Sampling<'_> {
         self.buckets.table().sla(bucket)?;
         if !self.state.buckets.contains_key(bucket) {
             self.state.buckets.insert(bucket.clone(), Measured::default());
+            self.state.period.get_or_insert(self.base.now.monotonic);
         }
         self.state.buckets.get_mut(bucket)
     }
