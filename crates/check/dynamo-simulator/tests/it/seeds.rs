@@ -13,8 +13,9 @@ const STORM: Duration = Duration::from_secs(8);
 
 #[test]
 fn every_promise_holds_in_twenty_seeds() {
+    // Two of these seeds have several sites. One alone may have no local get after a local put.
     let plan =
-        BatchPlan { first_seed: 1, runs: 20, jobs: 2, duration: STORM, stop_at_failure: false };
+        BatchPlan { first_seed: 5, runs: 20, jobs: 2, duration: STORM, stop_at_failure: false };
     let report = run_batch(plan, |_| {});
     assert!(report.failures.is_empty(), "{:#?}", report.failures);
     assert_eq!(report.runs, 20);

@@ -371,8 +371,9 @@ pub static SETTINGS: &[Setting] = &[
         key: "storage.cache_bytes",
         kind: Kind::Bytes,
         default: "128MiB",
-        reason: "Cache for blocks of the database. Blocks outside it are read from disk, by other \
-                 threads.",
+        reason: "Memory for caches. A quarter, at most 1 GiB, holds recently used records of up to \
+                 4,000 bytes. The rest holds blocks of the database; other blocks are read from \
+                 disk, by other threads.",
         apply: |s, g| g.bytes_in_memory(1 << 20..=1 << 40).map(|v| s.cache_bytes = v),
     },
     Setting {
