@@ -94,7 +94,7 @@ fn the_overview_shows_what_a_bucket_trades_for_speed() {
 
 #[test]
 fn the_number_of_slas_is_bounded() {
-    let cluster = Cluster::start(1);
+    let cluster = Cluster::start_with_replication(1);
     (0..64).for_each(|number| assert_eq!(set(&cluster, &format!("b{number}"), LAX).status, 200));
     let refused = set(&cluster, "b", LAX);
     assert!(refused.status == 400 && refused.text().contains("at most 64"), "{refused:?}");
@@ -141,7 +141,8 @@ fn the_requests_of_all_listeners_and_nodes_add_up_and_failures_are_misses() {
             "{target}"
         );
     }
-    dynamo(&cluster, "put b native v --timeout 60s".split(' '));
+    // A get and a put of the native client.
+    dynamo(&cluster, "put b native v --replace --timeout 60s".split(' '));
     let mut client = redis::Client::connect(&cluster, 2);
     for (command, reply) in
         [("SET k 1", "OK"), ("INCR n", "1"), ("GET k", "1"), ("EXISTS k n", "2"), ("PING", "PONG")]
@@ -149,7 +150,7 @@ fn the_requests_of_all_listeners_and_nodes_add_up_and_failures_are_misses() {
         assert_eq!(client.call(command), reply);
     }
     assert!(client.call("SADD k m").starts_with("WRONGTYPE"));
-    let overview = overview_with(&cluster, &[("@redis-0", [5, 5, 0]), ("b", [5, 0, 0])]);
+    let overview = overview_with(&cluster, &[("@redis-0", [5, 5, 0]), ("b", [6, 0, 0])]);
     assert_eq!(overview["verdict"]["title"], "Bucket @redis-0 misses its SLA");
     assert_eq!(overview["slas"][1]["minute"]["verdict"], "met");
 
@@ -159,7 +160,8 @@ fn the_requests_of_all_listeners_and_nodes_add_up_and_failures_are_misses() {
         ["gets", "writes"].map(|operation| &minute[operation]["slow"])
     });
     assert_eq!(json!(slow), json!([[0, 0], [3, 2], [0, 0]]));
-    assert_eq!(cluster.metric(2, "dynamo_sla_requests_total"), 6);
+    let counted = [1, 2, 3].map(|number| cluster.metric(number, "dynamo_sla_requests_total"));
+    assert_eq!(counted.iter().sum::<u64>(), 11);
 
     // Another time begins new counts.
     assert_eq!(set(&cluster, "@redis-0", r#"{"sla": null}"#).status, 200);
