@@ -31,10 +31,10 @@ pub(crate) struct Options {
 #[derive(Debug, clap::Args)]
 #[command(next_help_heading = "On real nodes")]
 struct NodeOptions {
-    /// Seconds of load in each experiment, instead of its own 30 to 48.
+    /// Seconds of load in each experiment, instead of its own 32 or 48.
     #[arg(long, global = true)]
     seconds: Option<u64>,
-    /// Requests per second at the peak of the day [default: 2400, for two cores].
+    /// Requests per second at the peak of the day [default: 1600, for two cores].
     #[arg(long, global = true)]
     peak: Option<u64>,
     /// How many nodes, at least five [default: 9].

@@ -1,7 +1,7 @@
 //! Figure 6: how many nodes are out of balance, as the load rises and falls (Paper §6.2).
 //!
-//! The paper explains its imbalance at night by fewer popular keys. One day therefore has such
-//! keys, and a second day has the same keys at every hour.
+//! The paper explains its imbalance at night by fewer popular keys. One case has such keys, a second
+//! has the same keys at every hour, and a third shows the effect of the client's choice of replicas.
 
 use std::time::Duration;
 
@@ -18,25 +18,40 @@ use super::{Results, percent};
 /// A node is out of balance if its load differs from the mean by this share or more (Paper §6.2).
 const THRESHOLD: f64 = 0.15;
 /// How many keys are popular at the peak. The paper does not say.
-const POPULAR_AT_PEAK: u64 = 200;
+const POPULAR_AT_PEAK: f64 = 200.0;
 const COUNTERS: [&str; 3] = [
     "dynamo_transport_frames_received_total",
     "dynamo_gets_coordinated_total",
     "dynamo_puts_coordinated_total",
 ];
 
-/// Which keys the requests of a window use.
+/// A possible cause of imbalance.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Keys {
-    /// Each window has its own popular keys, whose number is proportional to the load.
-    Popular,
-    All,
+enum Case {
+    /// Requests go to any node. Each window has its own keys, whose number follows the load.
+    PopularKeys,
+    /// Requests go to any node, and use all keys.
+    AllKeys,
+    /// Requests go to the replica that the client chooses, and use all keys.
+    ByTheRing,
+}
+
+const CASES: [Case; 3] = [Case::PopularKeys, Case::AllKeys, Case::ByTheRing];
+
+impl Case {
+    fn name(self) -> &'static str {
+        match self {
+            Self::PopularKeys => "popular keys at any node",
+            Self::AllKeys => "all keys at any node",
+            Self::ByTheRing => "all keys by the ring",
+        }
+    }
 }
 
 /// The percentage of nodes that are out of balance in one window.
 struct Imbalance {
     window: Window,
-    keys: Keys,
+    case: Case,
     /// By the frames that a node receives from clients and peers.
     received: f64,
     /// By the requests that a node coordinates.
@@ -46,11 +61,9 @@ struct Imbalance {
 pub(super) async fn run(testbed: &mut Testbed<'_>, time: Duration) -> Result<Results> {
     let bucket = testbed.filled_bucket(Profile::Timestamp, Durability::Synced).await?;
     let mut measured = Vec::new();
-    for (number, window) in (0..).zip(day::windows(testbed.options.peak, time / 2)) {
-        let popular = (window.share * POPULAR_AT_PEAK as f64).round() as u64;
-        for (keys, count) in [(Keys::Popular, popular), (Keys::All, testbed.options.keys)] {
-            let first_key = number * POPULAR_AT_PEAK;
-            measured.push(measure(testbed, &bucket, window, keys, (first_key, count)).await?);
+    for window in day::windows(testbed.options.peak, time / u32::try_from(CASES.len())?) {
+        for case in CASES {
+            measured.push(measure(testbed, &bucket, window, case).await?);
         }
     }
     Ok(results(&measured))
@@ -60,17 +73,23 @@ async fn measure(
     testbed: &mut Testbed<'_>,
     bucket: &Bucket,
     window: Window,
-    keys: Keys,
-    (first_key, count): (u64, u64),
+    case: Case,
 ) -> Result<Imbalance> {
-    let load = Load { first_key, ..Load::new(bucket, testbed.workload(count)) };
+    let (all, popular) = (testbed.options.keys, (window.share * POPULAR_AT_PEAK).round() as u64);
+    let (keys, entrances) = match case {
+        Case::PopularKeys => (popular, testbed.client.connected_nodes()),
+        Case::AllKeys => (all, testbed.client.connected_nodes()),
+        Case::ByTheRing => (all, Vec::new()),
+    };
+    let (workload, first_key) = (testbed.workload(keys), testbed.random.below(all));
+    let load = Load { bucket, workload, first_key, entrances: &entrances };
     let before = testbed.counters(COUNTERS).await?;
     load.measure(testbed, window.arrivals).await?;
     let nodes = growth(&before, &testbed.counters(COUNTERS).await?);
     let (received, coordinated): (Vec<f64>, Vec<f64>) =
         nodes.iter().map(|[frames, gets, puts]| (*frames, gets + puts)).unzip();
     let [received, coordinated] = [received, coordinated].map(|loads| out_of_balance(&loads));
-    Ok(Imbalance { window, keys, received, coordinated })
+    Ok(Imbalance { window, case, received, coordinated })
 }
 
 /// The percentage of these loads that are out of balance.
@@ -80,52 +99,40 @@ fn out_of_balance(loads: &[f64]) -> f64 {
     percent(loads.iter().filter(is_out).count() as f64, loads.len() as f64)
 }
 
-impl Keys {
-    fn name(self) -> &'static str {
-        match self {
-            Self::Popular => "popular keys",
-            Self::All => "all keys",
-        }
-    }
-}
-
 fn results(measured: &[Imbalance]) -> Results {
     let mut data = Table::new(&[
-        "keys",
+        "case",
         "hour",
         "requests_per_second",
         "percent_by_frames_received",
         "percent_by_requests_coordinated",
     ]);
-    for Imbalance { window, keys, received, coordinated } in measured {
+    for Imbalance { window, case, received, coordinated } in measured {
         let figures = [window.hour.into(), window.arrivals.per_second, *received, *coordinated];
         let figures = figures.map(|figure| format!("{figure:.0}"));
-        data.push(&[&[keys.name().to_owned()][..], &figures].concat());
+        data.push(&[&[case.name().to_owned()][..], &figures].concat());
     }
-    let of = |keys| measured.iter().filter(move |imbalance| imbalance.keys == keys);
-    let line = |name: &str, keys, y: fn(&Imbalance) -> f64| Line {
+    let of = |case| measured.iter().filter(move |imbalance| imbalance.case == case);
+    let line = |name: &str, case, y: fn(&Imbalance) -> f64| Line {
         name: name.to_owned(),
-        points: of(keys).map(|imbalance| (imbalance.window.hour.into(), y(imbalance))).collect(),
+        points: of(case).map(|imbalance| (imbalance.window.hour.into(), y(imbalance))).collect(),
     };
-    let lines = vec![
-        line("out of balance, popular keys", Keys::Popular, |imbalance| imbalance.received),
-        line("out of balance, all keys", Keys::All, |imbalance| imbalance.received),
-        line("load", Keys::All, |imbalance| 100.0 * imbalance.window.share),
-    ];
-    let y = Axis::new("percent of the nodes, or of the peak load", Scale::Linear(0.0, 100.0));
+    let mut lines = CASES.map(|case| line(case.name(), case, |one| one.received)).to_vec();
+    lines.push(line("load, in percent of the peak", Case::AllKeys, |one| 100.0 * one.window.share));
+    let y = Axis::new("percent of the nodes that are out of balance", Scale::Linear(0.0, 100.0));
     let chart = Chart { title: "Imbalance against load".to_owned(), x: day::axis(), y, lines };
 
-    let row = |keys: Keys, by: &str, figure: fn(&Imbalance) -> f64| {
+    let row = |case: Case, by: &str, figure: fn(&Imbalance) -> f64| {
         let means = PERIODS.map(|(_, hours)| {
-            let within = || of(keys).filter(|imbalance| hours.contains(&imbalance.window.hour));
+            let within = || of(case).filter(|imbalance| hours.contains(&imbalance.window.hour));
             format!("{:.0}", within().map(figure).sum::<f64>() / within().count() as f64)
         });
-        format!("{}, by {by}|{}", keys.name(), means.join("|"))
+        format!("{}, by {by}|{}", case.name(), means.join("|"))
     };
     let mut summary = Vec::new();
-    for keys in [Keys::Popular, Keys::All] {
-        summary.push(row(keys, "frames received", |imbalance| imbalance.received));
-        summary.push(row(keys, "requests coordinated", |imbalance| imbalance.coordinated));
+    for case in CASES {
+        summary.push(row(case, "frames received", |imbalance| imbalance.received));
+        summary.push(row(case, "requests coordinated", |imbalance| imbalance.coordinated));
     }
     summary.push("the paper|20|10".to_owned());
     Results { data, chart, heading: "% of nodes out of balance|night|peak|whole day", summary }

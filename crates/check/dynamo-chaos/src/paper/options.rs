@@ -10,11 +10,11 @@ use clap::{ValueEnum, value_parser};
 pub struct PaperOptions {
     /// The experiment; by default all in turn.
     experiment: Option<Experiment>,
-    /// Seconds of load in each experiment, instead of its own 30 to 48.
+    /// Seconds of load in each experiment, instead of its own 32 or 48.
     #[arg(long, value_parser = value_parser!(u64).range(1..=3600))]
     seconds: Option<u64>,
     /// Requests per second at the peak of the day. The default suits two cores.
-    #[arg(long, default_value_t = 2400, value_parser = value_parser!(u32).range(200..=100_000))]
+    #[arg(long, default_value_t = 1600, value_parser = value_parser!(u32).range(200..=100_000))]
     pub(super) peak: u32,
     /// How many nodes. With at least five, two can fail while every key keeps N nodes.
     #[arg(long, default_value_t = 9, value_parser = value_parser!(u8).range(5..=30))]
@@ -65,10 +65,8 @@ impl PaperOptions {
     /// How long an experiment's measured load lasts in all.
     pub(super) fn time(&self, experiment: Experiment) -> Duration {
         Duration::from_secs(self.seconds.unwrap_or(match experiment {
-            Experiment::Day | Experiment::Buffering => 48,
-            Experiment::Imbalance => 36,
-            Experiment::Versions => 32,
-            Experiment::Routing => 30,
+            Experiment::Day | Experiment::Buffering | Experiment::Imbalance => 48,
+            Experiment::Versions | Experiment::Routing => 32,
         }))
     }
 }

@@ -10,6 +10,7 @@ use std::time::Duration;
 use anyhow::Result;
 use dynamo_bench::workload::key_of;
 use dynamo_checker::history::HostIndex;
+use dynamo_client::GetError;
 use dynamo_experiments::chart::{Axis, Chart, Line, Scale};
 use dynamo_experiments::table::Table;
 use dynamo_simulator::random::Stream;
@@ -48,7 +49,9 @@ const CASES: [Case; 4] = [
 struct Tally {
     /// How many gets returned each number of versions, from zero.
     gets: [u64; VERSIONS_MAX + 1],
-    /// Gets and puts that failed.
+    /// Gets that too few replicas answered.
+    without_quorum: u64,
+    /// Other gets that failed, and puts that failed.
     failed: u64,
 }
 
@@ -119,8 +122,11 @@ async fn play(
     let visit = async |_| {
         let is_robot = random.borrow_mut().chance(case.robots);
         let cart = if is_robot { ROBOTS_CART } else { carts.borrow_mut().take() };
-        if change(cart).await.is_err() {
-            tally.borrow_mut().failed += 1;
+        if let Err(error) = change(cart).await {
+            match error.downcast_ref() {
+                Some(GetError::NotEnoughReplicas { .. }) => tally.borrow_mut().without_quorum += 1,
+                _ => tally.borrow_mut().failed += 1,
+            }
         }
         carts.borrow_mut().idle.extend((!is_robot).then_some(cart));
         Ok(())
@@ -136,7 +142,9 @@ async fn play(
 }
 
 fn results(tallies: &[Tally]) -> Results {
-    let mut data = Table::new(&["case", "failed", "0", "1", "2", "3", "4", "5", "6_or_more"]);
+    let versions = ["0", "1", "2", "3", "4", "5", "6_or_more"];
+    let mut data =
+        Table::new(&[&["case", "without_quorum", "other_failures"][..], &versions].concat());
     let (mut lines, mut summary) = (Vec::new(), Vec::new());
     let mut show = |name: &str, counts: String, percentages: &[f64]| {
         // A logarithmic axis has no place for zero.
@@ -147,18 +155,24 @@ fn results(tallies: &[Tally]) -> Results {
         summary.push(format!("{name}|{counts}|{}", cells.join("|")));
     };
     for (case, tally) in CASES.iter().zip(tallies) {
-        let counts = [tally.failed].into_iter().chain(tally.gets).map(|count| count.to_string());
+        let Tally { gets, without_quorum, failed } = *tally;
+        let counts =
+            [without_quorum, failed].into_iter().chain(gets).map(|count| count.to_string());
         data.push(&[case.name.to_owned()].into_iter().chain(counts).collect::<Vec<_>>());
-        show(case.name, format!("{}|{}", tally.total(), tally.failed), &tally.percentages());
+        show(
+            case.name,
+            format!("{}|{without_quorum}|{failed}", tally.total()),
+            &tally.percentages(),
+        );
     }
-    show("the paper", "|".to_owned(), &PAPER);
+    show("the paper", "||".to_owned(), &PAPER);
     let chart = Chart {
         title: "Versions that gets return".to_owned(),
         x: Axis::new("versions; 6 stands for 6 or more", Scale::Linear(1.0, VERSIONS_MAX as f64)),
         y: Axis::new("percent of the gets", Scale::Logarithmic(0.00005, 100.0)),
         lines,
     };
-    let heading = "|gets|failed visits|% with 1 version|2|3|4|5|6 or more";
+    let heading = "|gets|no quorum|other failures|% with 1 version|2|3|4|5|6 or more";
     Results { data, chart, heading, summary }
 }
 
