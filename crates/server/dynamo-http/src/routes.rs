@@ -138,8 +138,8 @@ pub(crate) struct Routes {
     put: Rule,
 }
 
-/// The two frequent requests, which go straight to their handlers. The router's layers would add a
-/// tenth to the CPU time of a get.
+/// The two frequent requests, which go straight to their handlers. The router's layers clone a
+/// service and box several futures for each request.
 pub(crate) enum Shortcut {
     Get,
     Put,

@@ -13,6 +13,7 @@ use dynamo_client::Durability;
 
 use super::callers::{Callers, Extent, Failures, Tally};
 use super::driver::{Action, Driver};
+use super::light_http::PIPELINE;
 use super::options::{Options, Row};
 use super::store::{QUIET_CPU_SHARE, Store};
 use super::summary::{self, Sample};
@@ -40,6 +41,11 @@ pub(super) async fn run(options: &Options, directory: &Path, say: fn(&str)) -> R
         }
     }
     say(turns::MEDIANS);
+    if options.threads && options.rows.contains(&Row::HttpGet) {
+        say(&format!(
+            "Gets over HTTPS go in pipelines of {PIPELINE}. A latency is that of a pipeline."
+        ));
+    }
     for side in &sides {
         let name = side.store.name;
         if side.store.is_etcd() {
@@ -147,7 +153,7 @@ impl Side {
             nodes::set_up(client, bucket, durability).await?;
         }
         match row {
-            Row::HttpGet if options.threads => self.store.connect_lightly(),
+            Row::HttpGet if options.threads => self.store.connect_lightly(options.records),
             row if row == row.native() => Ok(self.native.clone()),
             _ => Ok(self.store.connect_http()),
         }
@@ -180,10 +186,10 @@ impl Side {
 
         let name = self.store.name;
         ensure!(tally.succeeded > 0, "every operation failed on {name}: {}", tally.failures);
-        let us =
-            |cpu: Duration| cpu.as_secs_f64() * 1e6 / (warm.succeeded + tally.succeeded) as f64;
+        let operations = (warm.succeeded + tally.succeeded) * driver.operations();
+        let us = |cpu: Duration| cpu.as_secs_f64() * 1e6 / operations as f64;
         let sample = Sample {
-            throughput: tally.throughput(),
+            throughput: tally.throughput() * driver.operations() as f64,
             cpu_us: us(after.cpu - before.cpu),
             main_thread_us: us(after.main_thread_cpu - before.main_thread_cpu)
                 / f64::from(options.nodes),

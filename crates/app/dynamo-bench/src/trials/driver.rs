@@ -6,8 +6,8 @@ use bytes::Bytes;
 use dynamo_client::{Bucket, Client, DeleteError};
 
 use super::grpc::Grpc;
-use super::light_http::LightHttp;
-use crate::http::{self, HttpTarget};
+use super::light_http::{self, LightHttp};
+use crate::http::HttpTarget;
 use crate::target::{get_kind, put_kind};
 use crate::workload::key_of;
 
@@ -36,6 +36,11 @@ pub(super) enum Driver {
 }
 
 impl Driver {
+    /// The operations that one action stands for.
+    pub(super) fn operations(&self) -> u64 {
+        if matches!(self, Self::LightHttp(..)) { light_http::PIPELINE } else { 1 }
+    }
+
     /// Performs an action. `turn` chooses the server if the protocol does not. A get takes only the
     /// expected length from `value`. An error is returned as its kind.
     pub(super) async fn perform(
@@ -94,11 +99,7 @@ impl Driver {
             }
             Self::Http(http, bucket) => http.value_length(turn, bucket, &key).await,
             Self::LightHttp(light, bucket) => {
-                match light.get(turn, &http::path(bucket, &key)).await {
-                    Ok((200, length)) => Ok(Some(length)),
-                    Ok((status, _)) => Err(format!("HTTP {status}")),
-                    Err(_) => Err("no answer".to_owned()),
-                }
+                light.get(turn, bucket, record).await.map(Some).map_err(|error| error.to_string())
             }
             Self::Etcd(grpc) => grpc.get(turn, key.as_bytes()).await,
         }

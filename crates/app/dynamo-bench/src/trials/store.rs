@@ -138,10 +138,10 @@ impl Store {
     }
 
     /// Connects to Dynamo's HTTPS interface, for gets only.
-    pub(super) fn connect_lightly(&self) -> Result<Driver> {
+    pub(super) fn connect_lightly(&self, records: u64) -> Result<Driver> {
         let trust = self.https.clone().context("the light client needs HTTPS")?.trust;
         let addresses = self.launches.iter().map(|it| it.address).collect();
-        Ok(Driver::LightHttp(LightHttp::new(addresses, trust), bucket()))
+        Ok(Driver::LightHttp(LightHttp::new(addresses, trust, records), bucket()))
     }
 
     fn http(&self) -> HttpTarget {
