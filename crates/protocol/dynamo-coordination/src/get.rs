@@ -175,6 +175,7 @@ impl Get {
             Phase::Asking if now >= self.plan.deadline => {
                 // The last of r answers may have arrived after the stand-in delay.
                 self.give_up_unanswered_checks();
+                self.give_up_unanswered_fetches();
                 self.settle(now);
                 if self.phase == Phase::Asking {
                     self.fail();
@@ -189,10 +190,10 @@ impl Get {
                 }
                 if self.stand_in_at.is_some_and(|at| now >= at) {
                     self.give_up_unanswered_checks();
+                    self.give_up_unanswered_fetches();
                     self.stand_in_at = None;
-                    let missing =
-                        usize::from(self.plan.needed).saturating_sub(self.answers.whole().count());
-                    for _ in 0..missing {
+                    let answered = self.answers.whole().count() - self.owing_values().count();
+                    for _ in answered..usize::from(self.plan.needed) {
                         self.ask_next();
                     }
                     self.settle(now);
@@ -208,7 +209,9 @@ impl Get {
     pub fn poll_timeout(&self) -> Option<Instant> {
         match self.phase {
             Phase::Asking => {
-                let may_help = self.next < self.candidates() || self.checks.are_under_way();
+                let may_help = self.next < self.candidates()
+                    || self.checks.are_under_way()
+                    || self.owing_values().next().is_some();
                 let stand_in_at = self.stand_in_at.filter(|_| may_help);
                 let earlier =
                     self.hedge_at.into_iter().chain(stand_in_at).chain(self.far.spared_until);

@@ -587,6 +587,37 @@ fn the_replica_in_place_of_the_first_sends_the_value_without_a_second_round() {
     assert_eq!(answered(&answer(&mut get, C, whole(held.clone()))), Some(&held));
 }
 
+/// A get in which A is stale, and B has sent the dots of a newer version and then fallen silent.
+fn awaiting_a_value(at_once: u8) -> Get {
+    let mut get = Get::new(plan(2, at_once), Instant::ZERO);
+    answer(&mut get, A, whole(record(&[1], b"old")));
+    assert_eq!(asks(&answer(&mut get, B, dots_of(&record(&[2], b"new")))), [B]);
+    assert_eq!(asks(&next_timeout(&mut get)), [], "no hedge is granted");
+    get
+}
+
+#[test]
+fn a_replica_that_falls_silent_after_its_dots_is_stood_in_for() {
+    let (mut get, newer) = (awaiting_a_value(2), record(&[2], b"new"));
+    assert_eq!(next_timeout(&mut get), [GetEffect::Ask { node: C, value_bytes_max: u32::MAX }]);
+    answer(&mut get, C, whole(newer.clone()));
+    assert_eq!(answered(&vetted(&mut get, A, Vec::new())), Some(&newer));
+}
+
+#[test]
+fn a_value_that_only_a_silent_replica_has_does_not_fail_a_get_with_r_other_answers() {
+    let older = record(&[1], b"old");
+    let mut early = awaiting_a_value(3);
+    assert_eq!(answer(&mut early, C, whole(older.clone())), []);
+    assert_eq!(early.poll_timeout(), Some(early.plan.stand_in_at));
+    assert_eq!(answered(&next_timeout(&mut early)), Some(&older));
+
+    let mut late = awaiting_a_value(2);
+    assert_eq!(asks(&next_timeout(&mut late)), [C]);
+    assert_eq!(answer(&mut late, C, whole(older.clone())), []);
+    assert_eq!(answered(&next_timeout(&mut late)), Some(&older));
+}
+
 fn get_sparing_b_and_c() -> Get {
     Get::with_far_nodes(plan(1, 3), vec![B, C], Instant::ZERO)
 }
