@@ -130,12 +130,15 @@ impl PeerHealth {
     /// The peer has answered a request, whatever the answer, `latency` after it was sent.
     pub fn request_answered(&mut self, node: NodeId, now: Instant, latency: Duration) {
         self.change(node, |peer| {
-            peer.outstanding.end(now);
-            peer.timeouts_in_a_row = 0;
-            peer.suspect_until = None;
+            peer.answered(now);
             peer.quickest = Some(peer.quickest.map_or(latency, |known| known.min(latency)));
             peer.sample(now, latency);
         });
+    }
+
+    /// The peer has answered a request that it was free to put off, so the time does not count.
+    pub fn request_answered_late(&mut self, node: NodeId, now: Instant) {
+        self.change(node, |peer| peer.answered(now));
     }
 
     /// Like [`request_answered`](Self::request_answered), for an answer with a long value. A peer
@@ -259,6 +262,12 @@ impl PeerHealth {
 }
 
 impl Peer {
+    fn answered(&mut self, now: Instant) {
+        self.outstanding.end(now);
+        self.timeouts_in_a_row = 0;
+        self.suspect_until = None;
+    }
+
     /// Moves the average by a fifth of the difference. The first sample replaces it, and so does
     /// the first after a long silence.
     fn sample(&mut self, now: Instant, latency: Duration) {

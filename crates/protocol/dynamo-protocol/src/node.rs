@@ -223,6 +223,7 @@ impl Node {
     #[must_use]
     pub fn poll_timeout(&self) -> Option<Instant> {
         let occasional = [
+            self.base.replica.poll_timeout(),
             self.membership.poll_timeout(),
             self.revocations.poll_timeout(),
             self.handoff.poll_timeout(),

@@ -319,7 +319,7 @@ impl Replica {
 
     /// Stores the turn's writes as one batch. Call it when no effect is left.
     pub(crate) fn flush(&mut self, now: Now) {
-        self.begin_late_sync();
+        self.begin_late_sync(now.monotonic);
         self.checkpoint_urgent();
         if self.batch.is_empty() {
             return;

@@ -4,7 +4,7 @@ use dynamo_membership::MemberStatus;
 use dynamo_messages::{OperationId, PeerMessage, ReplicaWrite, ReplicaWriteReply, WriteOutcome};
 use dynamo_register::requests;
 use dynamo_types::planted::{PlantedBug, planted};
-use dynamo_types::{Bucket, Durability, NodeId, ObjectName, Position};
+use dynamo_types::{Bucket, Durability, NodeId, ObjectName, PartitionId, Position};
 use dynamo_versioning::DotSet;
 
 use super::Holder;
@@ -14,7 +14,9 @@ use crate::replica::{IncomingWrite, Job, Place, ReplyTo};
 impl Holder<'_> {
     /// Passes a coordinator's write to the key's slot, as this node's own copy or as a hint.
     pub(crate) fn replica_write_received(&mut self, from: NodeId, write: ReplicaWrite) {
-        let syncs_late = self.syncs_late(&write);
+        let position = Position::of_object(&write.name);
+        let partition = self.registers.partition_of(position);
+        let syncs_late = self.syncs_late(partition, &write);
         let reply_to = match write.operation {
             Some(operation) => ReplyTo::Peer {
                 node: from,
@@ -24,8 +26,6 @@ impl Holder<'_> {
             },
             None => ReplyTo::Nobody,
         };
-        let position = Position::of_object(&write.name);
-        let partition = self.registers.partition_of(position);
         let tag = self.registers.tag(partition);
         let mut is_stale = write.register.is_some_and(|sent| requests::is_stale(tag, sent));
         if planted(PlantedBug::StaleWritesTaken) {
@@ -76,13 +76,20 @@ impl Holder<'_> {
         self.base.replica.submit_at(position, &write.name, place, Job::Write(job));
     }
 
-    /// Whether this is the copy of a `buffered` put that must be synced, and other writes need not
-    /// wait for that.
-    fn syncs_late(&self, write: &ReplicaWrite) -> bool {
-        write.durability == Durability::Synced
-            && write.operation.is_some()
-            && write.hint.is_none()
-            && self.buckets.get(&write.name.bucket).settings.durability == Durability::Buffered
+    /// Whether this is the copy of a `buffered` put that must be synced, and the other replicas
+    /// are enough for the bucket's w.
+    fn syncs_late(&self, partition: PartitionId, write: &ReplicaWrite) -> bool {
+        if write.durability != Durability::Synced
+            || write.operation.is_none()
+            || write.hint.is_some()
+        {
+            return false;
+        }
+        let settings = self.buckets.get(&write.name.bucket).settings;
+        let replicas = self.registers.read_set(partition);
+        let reachable = replicas.iter().filter(|node| self.base.is_reachable(*node));
+        settings.durability == Durability::Buffered
+            && reachable.count() > usize::from(settings.w)
             && self.base.replica.may_sync_late()
     }
 

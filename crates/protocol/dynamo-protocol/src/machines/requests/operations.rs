@@ -12,7 +12,9 @@ use dynamo_coordination::known_request::KnownRequestCheck;
 use dynamo_coordination::put::{PutAcknowledgements, PutEvent};
 use dynamo_membership::PeerHealth;
 use dynamo_messages::{KnownRequest, OperationId, Options, RequestExtras, Updated};
-use dynamo_types::{Instant, NodeId, ObjectName, Position, QuorumScope, RegisterTag, WallTime};
+use dynamo_types::{
+    Durability, Instant, NodeId, ObjectName, Position, QuorumScope, RegisterTag, WallTime,
+};
 use dynamo_versioning::{Dot, Record};
 
 use super::censuses::CensusOperation;
@@ -102,6 +104,8 @@ pub(super) struct PutOperation {
     pub(super) updated: Option<Updated>,
     /// When the version was sent to each holder.
     pub(super) sent: BTreeMap<NodeId, Instant>,
+    /// That of the bucket when the put began.
+    pub(super) durability: Durability,
 }
 
 /// Asks whether a retried put was made before.

@@ -98,16 +98,21 @@ impl Requests<'_> {
             needed: intent.needed,
             register,
             resent: 0,
+            durability,
             sent: BTreeMap::new(),
         });
         let here = self.base.here;
         let others: Vec<Placement> =
             placements.list.into_iter().filter(|copy| copy.holder != here).collect();
-        for (number, copy) in others.iter().enumerate() {
-            // Paper §6.1: one replica writes durably. Here it is the last of the other holders.
+        // Paper §6.1: one replica writes durably. It should not be one that the client waits for, so
+        // it is the last of the other holders, and in another site if there is one.
+        let is_far = |copy: &&Placement| {
+            durability == Durability::Buffered && self.base.health.is_far(copy.holder)
+        };
+        let syncing = others.iter().rfind(is_far).or(others.last());
+        for copy in &others {
             // Fallbacks sync too, because a hint must survive their restart.
-            let last = number + 1 == others.len();
-            let durable = last || copy.is_hint();
+            let durable = syncing == Some(copy) || copy.is_hint();
             let durability = if durable { Durability::Synced } else { durability };
             self.send_copy(id, &mut put, *copy, true, durability);
         }
@@ -283,7 +288,14 @@ impl Requests<'_> {
         }
         if let Some(sent) = put.sent.remove(&from) {
             let now = self.base.now.monotonic;
-            self.base.health.request_answered(from, now, now.saturating_since(sent));
+            if put.durability == Durability::Buffered
+                && outcome == (WriteOutcome::Stored { synced: true })
+            {
+                // The replica has waited for a late sync, which says nothing about its speed.
+                self.base.health.request_answered_late(from, now);
+            } else {
+                self.base.health.request_answered(from, now, now.saturating_since(sent));
+            }
         }
         put.machine.handle(PutEvent::Answered { from, outcome });
         self.drive_put(id, put);
