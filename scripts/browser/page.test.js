@@ -65,7 +65,7 @@ test("the page", async (steps) => {
     assert.doesNotMatch(await page.content(), /milk/);
   });
 
-  await steps.test("shows each SLA against its target, and names the bucket of a miss", async () => {
+  await steps.test("shows an SLA against its target, and names a missed one", async () => {
     const setSla = (/** @type {string} */ ms) =>
       cluster.dynamo("bucket", "set", "carts", "--sla-percentile=99.9", `--sla-within-ms=${ms}`);
     await page.goto(cluster.address(1));

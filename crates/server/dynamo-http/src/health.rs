@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use axum::Extension;
 use axum::body::Body;
 use axum::extract::State;
 use dynamo_membership::MemberStatus;
@@ -13,6 +14,7 @@ use http::{HeaderValue, Response};
 use serde::Serialize;
 use utoipa::ToSchema;
 
+use crate::access::Client;
 use crate::problem::{Problem, ProblemKind};
 use crate::router::json;
 use crate::state::HttpState;
@@ -117,13 +119,17 @@ fn disk_state(state: &HttpState, report: &DiskReport) -> &'static str {
 }
 
 /// Get the metrics
+///
+/// For a token that is limited to some buckets, they name no others.
 #[utoipa::path(
     get, path = "/metrics", operation_id = "get_metrics",
     responses((status = 200, description = "The text format of Prometheus.", body = String)),
 )]
 pub(crate) async fn metrics(
     State(state): State<Arc<HttpState>>,
+    Extension(client): Extension<Client>,
 ) -> Result<Response<Body>, Problem> {
+    let scope = client.credential()?.buckets();
     let status = state.status().await?;
     let hints = status.hints.iter().map(|(node, count)| (state.name_of(*node), *count));
     let figures = metrics::Figures {
@@ -134,6 +140,7 @@ pub(crate) async fn metrics(
         requests: state.door.metrics(),
     };
     let mut page = metrics::render(&state.sources, &figures);
+    figures.requests.slas().render(&mut page, |bucket| scope.contains(bucket));
     state.metrics.render(&mut page, state.places.taken());
     let mut response = Response::new(Body::from(page.into_text()));
     response

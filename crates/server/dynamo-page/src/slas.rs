@@ -42,7 +42,7 @@ fn row(status: &SlaStatus) -> Html {
          <td class='number trade'>{}<td class='number trade'>{}<small>{}</small></tr>",
         if status.minute.verdict == Verdict::Missed { "away" } else { "" },
         status.bucket,
-        status.sla.0,
+        unbroken(&status.sla.0.to_string()),
         window(status, &status.minute),
         window(status, &status.hour),
         figure(trade_offs.stale_gets_percent, "%"),
@@ -64,7 +64,17 @@ fn window(status: &SlaStatus, window: &Attainment) -> Html {
     parts.extend(
         window.percentile_ms.map(|ms| format!("{} % in {ms} ms", status.sla.0.percentile())),
     );
-    html!("<td class='state {}'>{}<small>{}</small>", shape, window.in_words(), parts.join(", "))
+    html!(
+        "<td class='state {}'>{}<small>{}</small>",
+        shape,
+        unbroken(&window.in_words()),
+        unbroken(&parts.join(", "))
+    )
+}
+
+/// Keeps each unit on the line of its number.
+fn unbroken(text: &str) -> String {
+    text.replace(" %", "\u{a0}%").replace(" ms", "\u{a0}ms")
 }
 
 #[cfg(test)]
@@ -82,7 +92,7 @@ mod tests {
         }
         let figures = measure(&mut facts, "z", 1, [11, 0]);
         (figures.gets_compared, figures.gets_stale) = (200, 3);
-        let text = section(&Overview::of(facts).summary.slas).0;
+        let text = section(&Overview::of(facts).summary.slas).0.replace('\u{a0}', " ");
         let first = "<tbody><tr class='away'><th scope=row>z<small>99 % within 5 ms</small>\
                      <td class='state down'>missed: 98.9 %<small>1,000 requests, 99 % in 20 ms</small>\
                      <td class='state up'>met: 100 %";

@@ -57,8 +57,10 @@ impl Meters {
         by_name.get(name.as_ref()).map(|measured| Arc::clone(&measured.meter))
     }
 
-    pub(crate) fn render(&self, page: &mut TextFormat) {
-        let by_name = self.0.by_name.read().unwrap_or_else(PoisonError::into_inner).clone();
+    /// Writes the metrics of the buckets that the reader may know.
+    pub fn render(&self, page: &mut TextFormat, is_known: impl Fn(&str) -> bool) {
+        let mut by_name = self.0.by_name.read().unwrap_or_else(PoisonError::into_inner).clone();
+        by_name.retain(|_, measured| is_known(measured.bucket.as_str()));
         let each = |value: fn(Sla) -> u32| {
             by_name.values().map(move |m| (m.bucket.as_str(), f64::from(value(m.sla)) / 1e6))
         };
@@ -131,7 +133,7 @@ mod tests {
         }
         meters.find(|| "b").unwrap().count(true, Some(Duration::MAX));
         let mut page = TextFormat::default();
-        meters.render(&mut page);
+        meters.render(&mut page, |_| true);
         let page = page.into_text();
         let samples = page.lines().filter(|line| !line.starts_with('#') && !line.ends_with(" 0"));
         assert_eq!(

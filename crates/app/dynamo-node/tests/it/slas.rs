@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use crate::backups::{dynamo, try_dynamo};
-use crate::cluster::{Cluster, until};
+use crate::cluster::{Cluster, token, until};
 use crate::hints::PATIENT;
 use crate::http_client::{Response, get, request};
 use crate::redis;
@@ -90,6 +90,23 @@ fn the_overview_shows_what_a_bucket_trades_for_speed() {
     });
     assert_eq!(trade_offs["stale_gets_percent"], 0.0, "r and w overlap");
     assert_eq!(trade_offs["gets_with_siblings_percent"], 100.0);
+}
+
+#[test]
+fn a_limited_token_learns_nothing_of_the_slas_of_other_buckets() {
+    let cluster =
+        Cluster::create_alone("", &[("shop", "permissions = ['read']\nbuckets = ['carts']")])
+            .run_all();
+    for bucket in ["carts", "wages"] {
+        dynamo(&cluster, ["bucket", "set", bucket, "--sla-percentile=99", "--sla-within-ms=5"]);
+    }
+    let authorization = format!("Bearer {}", token("shop"));
+    for target in ["/metrics", "/v1/overview"] {
+        let text =
+            request(cluster.http(1), "GET", target, &[("authorization", &authorization)], None)
+                .text();
+        assert!(text.contains("carts") && !text.contains("wages"), "{target}: {text}");
+    }
 }
 
 #[test]

@@ -167,7 +167,6 @@ impl RequestMetrics {
                 [("operation", operation), ("protocol", protocol), ("outcome", outcome.name())];
             histogram.render(page, name, &labels);
         }
-        self.slas.render(page);
         let listeners = self.listeners.lock().unwrap_or_else(PoisonError::into_inner);
         listeners.iter().for_each(|listener| listener.render(page));
     }
