@@ -30,7 +30,7 @@ impl Choice {
         let pairs = sizes.iter().flat_map(|r| sizes.iter().map(|w| (*r, *w, QuorumScope::Any)));
         let mut quorums: Vec<_> =
             pairs.filter(|(r, w, _)| r + w <= n + 1 || (*r, *w) == (majority, majority)).collect();
-        if cluster.has_zones() && !cluster.counts_by_zone {
+        if cluster.has_zones && !cluster.counts_by_zone {
             quorums.push((majority, majority, QuorumScope::Local));
         }
         let current = cluster.bucket.current;
@@ -78,6 +78,10 @@ impl Promises {
                     (fewest_in_zone.min(in_zone), most_in_zone.max(in_zone));
             }
         }
+        if fewest_in_zone > most_in_zone {
+            // No sample shows all replicas of a key, so assume the worst.
+            (fewest_in_zone, most_in_zone) = (1, n);
+        }
         let is_local = choice.quorum == QuorumScope::Local && !cluster.counts_by_zone;
         let copies = if is_local { choice.w.min(fewest_in_zone / 2 + 1) } else { choice.w };
         let copies_in_zone = if cluster.counts_by_zone { 1 } else { most_in_zone };
@@ -87,7 +91,7 @@ impl Promises {
         let has_spare = choice.r < n && usize::from(choice.w) < holders;
         Self {
             nodes_lost: copies - 1,
-            survives_zone_loss: cluster.has_zones() && !is_local && copies > copies_in_zone,
+            survives_zone_loss: cluster.has_zones && !is_local && copies > copies_in_zone,
             // One replica syncs a buffered put.
             survives_power_failure: choice.durability == Durability::Synced || copies == n,
             quorums_overlap: !is_local && choice.r + choice.w > n,

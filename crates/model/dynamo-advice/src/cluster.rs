@@ -3,12 +3,14 @@
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::vec::Vec;
-use core::time::Duration;
 
 use dynamo_messages::samples::{Micros, Samples};
 use dynamo_types::{Durability, NodeId, Replication};
 
 use crate::Choice;
+
+/// Nodes that never answer each other sooner stand in different sites, as for `PeerHealth`.
+const FAR: Micros = 10_000;
 
 /// A bucket, and what the members have sampled of it.
 #[derive(Debug, Clone)]
@@ -19,8 +21,6 @@ pub struct Bucket {
     pub current: Choice,
     /// Whether requests complete below their quorum instead of failing.
     pub serves_degraded: bool,
-    /// A lower bound of the latencies that the listeners have measured.
-    pub quickest: Duration,
     /// All members, including those without samples.
     pub members: Vec<Member>,
 }
@@ -30,8 +30,10 @@ pub struct Bucket {
 pub struct Member {
     /// Its id, by which samples name it.
     pub node: NodeId,
-    /// Its zone, unless it was given none.
-    pub zone: Option<String>,
+    /// Its zone.
+    pub zone: String,
+    /// The time that its listeners add to a request.
+    pub listener: Micros,
     /// The requests that it has coordinated.
     pub samples: Samples,
 }
@@ -39,7 +41,9 @@ pub struct Member {
 pub(crate) struct Cluster<'a> {
     pub(crate) bucket: &'a Bucket,
     pub(crate) counts_by_zone: bool,
-    /// For each member with a zone, the first member of that zone.
+    /// Whether there are several zones that mean something. By default each node is alone in one.
+    pub(crate) has_zones: bool,
+    /// For each member, the first member of that zone.
     zones: BTreeMap<NodeId, NodeId>,
     /// The times of each member's synced and buffered stores, in ascending order.
     disks: BTreeMap<NodeId, [Vec<Micros>; 2]>,
@@ -49,19 +53,19 @@ impl<'a> Cluster<'a> {
     pub(crate) fn new(bucket: &'a Bucket) -> Self {
         let (mut first_of_zone, mut zones, mut disks) =
             (BTreeMap::new(), BTreeMap::new(), BTreeMap::new());
-        for Member { node, zone, samples } in &bucket.members {
-            if let Some(zone) = zone {
-                zones.insert(*node, *first_of_zone.entry(zone).or_insert(*node));
-            }
+        for Member { node, zone, samples, .. } in &bucket.members {
+            zones.insert(*node, *first_of_zone.entry(zone).or_insert(*node));
             let mut stores = [samples.synced_stores.clone(), samples.buffered_stores.clone()];
             stores.iter_mut().for_each(|times| times.sort_unstable());
             disks.insert(*node, stores);
         }
         let counts_by_zone = bucket.members.iter().any(|member| member.samples.counts_by_zone);
-        Self { bucket, counts_by_zone, zones, disks }
+        let are_shared = first_of_zone.len() < bucket.members.len();
+        let has_zones = first_of_zone.len() > 1 && (are_shared || are_far_apart(&bucket.members));
+        Self { bucket, counts_by_zone, has_zones, zones, disks }
     }
 
-    /// Identifies a node's zone. A node without a zone is alone in one.
+    /// Identifies a node's zone. A former member is alone in one.
     pub(crate) fn zone(&self, node: NodeId) -> NodeId {
         self.zones.get(&node).copied().unwrap_or(node)
     }
@@ -71,9 +75,16 @@ impl<'a> Cluster<'a> {
         members.map(|member| self.zone(member.node)).collect::<BTreeSet<_>>().len()
     }
 
-    /// Whether an operator has put the members into several zones.
-    pub(crate) fn has_zones(&self) -> bool {
-        !self.zones.is_empty() && self.zones() > 1
+    /// Whether a node counts another one as far, as in `PeerHealth::is_far`.
+    pub(crate) fn is_far(&self, from: NodeId, to: NodeId, round_trip: Micros) -> bool {
+        let zone = self.zone(from);
+        let is_shared = self.zones.iter().any(|(node, of_node)| *of_node == zone && *node != from);
+        if is_shared { self.zone(to) != zone } else { round_trip >= FAR }
+    }
+
+    pub(crate) fn listener(&self, node: NodeId) -> Micros {
+        let member = self.bucket.members.iter().find(|member| member.node == node);
+        member.map_or(0, |member| member.listener)
     }
 
     /// The replicas of each sampled request.
@@ -96,4 +107,15 @@ impl<'a> Cluster<'a> {
         let rank = from.partition_point(|time| *time < took);
         to.get(rank * to.len() / (from.len() + 1)).copied().unwrap_or(took)
     }
+}
+
+fn are_far_apart(members: &[Member]) -> bool {
+    let of_others = members.iter().flat_map(|Member { node, samples, .. }| {
+        let reads =
+            samples.gets.iter().flat_map(|get| &get.reads).map(|read| (read.node, read.took));
+        let copies =
+            samples.puts.iter().flat_map(|put| &put.copies).map(|copy| (copy.node, copy.took));
+        reads.chain(copies).filter(move |(other, _)| other != node).filter_map(|(_, took)| took)
+    });
+    of_others.min().is_some_and(|quickest| quickest >= FAR)
 }

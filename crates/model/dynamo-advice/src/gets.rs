@@ -58,7 +58,7 @@ impl Gets {
                     let took = get.map(|get| get.outcome(index).took);
                     gets.before_writes.entry(member.node).or_default().push(took);
                 } else if let Some(get) = get {
-                    gets.add(&get, latencies);
+                    gets.add(&get, member.listener, latencies);
                 } else {
                     latencies.0.push((None, sample.weight.into()));
                 }
@@ -67,12 +67,12 @@ impl Gets {
         gets
     }
 
-    fn add(&mut self, get: &Get<'_>, latencies: &mut Latencies) {
+    fn add(&mut self, get: &Get<'_>, listener: Micros, latencies: &mut Latencies) {
         let GetSample { weight, acknowledged, under_way, reads, .. } = get.sample;
         let pairs = if acknowledged.or(*under_way).is_some() { PAIRS } else { 1 };
         for pair in 0..pairs {
             let (outcome, weight) = (get.outcome(pair), f64::from(*weight) / pairs as f64);
-            latencies.0.push((Some(outcome.took), weight));
+            latencies.0.push((Some(outcome.took.saturating_add(listener)), weight));
             self.stale.add(outcome.is_stale, weight);
         }
         for (pair, read) in reads.iter().enumerate() {

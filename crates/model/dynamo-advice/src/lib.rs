@@ -37,9 +37,9 @@ use puts::Puts;
 
 const MILLION: u32 = 1_000_000;
 /// The samples that advice needs: so many that one lies beyond the percentile, within these bounds.
-/// A single node keeps little more than the greater one.
+/// A single node can report the greater one of gets alone, even with seven replicas.
 const SAMPLES_MIN: usize = 200;
-const SAMPLES_NEEDED_MAX: usize = 2000;
+const SAMPLES_NEEDED_MAX: usize = 400;
 
 /// The predictions for a bucket.
 #[derive(Debug, Clone, PartialEq)]
@@ -105,12 +105,9 @@ pub fn advise(bucket: &Bucket, sla: Sla) -> Result<Advice, TooFewSamples> {
         return Err(TooFewSamples { samples, needed });
     }
     let cluster = Cluster::new(bucket);
-    // Samples begin and end in the state machine. The quickest request shows what a listener adds.
-    let quickest = replay(&cluster, bucket.current).0.at(0).unwrap_or(Duration::MAX);
-    let listener = bucket.quickest.saturating_sub(quickest);
     let predict = |choice| {
         let (latencies, gets) = replay(&cluster, choice);
-        let latency = latencies.at(sla.millionths()).map(|latency| latency + listener);
+        let latency = latencies.at(sla.millionths());
         Prediction {
             choice,
             promises: Promises::of(choice, &cluster),
@@ -129,7 +126,7 @@ fn replay(cluster: &Cluster<'_>, choice: Choice) -> (Latencies, Gets) {
     let mut latencies = Latencies::default();
     let puts = Puts::replay(cluster, choice);
     let gets = Gets::replay(cluster, choice, &puts, &mut latencies);
-    puts.add_latencies(&gets, &mut latencies);
+    puts.add_latencies(cluster, &gets, &mut latencies);
     latencies.0.sort_unstable_by_key(|(took, _)| (took.is_none(), *took));
     (latencies, gets)
 }

@@ -10,6 +10,9 @@ use crate::cluster::Cluster;
 use crate::gets::Gets;
 use crate::{Choice, Latencies};
 
+/// How long a buffered put waits for its late sync, on average: under load they begin 10 ms apart.
+const LATE_SYNC_WAIT: Micros = 5000;
+
 /// The replayed puts of each coordinator.
 pub(crate) struct Puts<'a>(BTreeMap<NodeId, Vec<Put<'a>>>);
 
@@ -36,7 +39,12 @@ impl<'a> Puts<'a> {
     }
 
     /// Adds the time of each put at the node that its client asked.
-    pub(crate) fn add_latencies(&self, gets: &Gets, latencies: &mut Latencies) {
+    pub(crate) fn add_latencies(
+        &self,
+        cluster: &Cluster<'_>,
+        gets: &Gets,
+        latencies: &mut Latencies,
+    ) {
         for (coordinator, puts) in &self.0 {
             for (index, Put { sample, acknowledged, .. }) in puts.iter().enumerate() {
                 let read = if sample.reads_first {
@@ -44,7 +52,9 @@ impl<'a> Puts<'a> {
                 } else {
                     Some(0)
                 };
-                let steps = [Some(sample.hop), read, Some(sample.queued), *acknowledged];
+                let listener = cluster.listener(sample.entry);
+                let steps =
+                    [Some(listener), Some(sample.hop), read, Some(sample.queued), *acknowledged];
                 let took =
                     steps.into_iter().try_fold(0, |sum, step| Some(step?.saturating_add(sum)));
                 latencies.0.push((took, sample.weight.into()));
@@ -60,14 +70,34 @@ impl<'a> Put<'a> {
         coordinator: NodeId,
         sample: &'a PutSample,
     ) -> Self {
-        let mut copies = sample.copies.clone();
-        // Fallbacks always sync. So does the last of the other replicas, or the coordinator if alone.
-        let syncs = copies.iter().rfind(|copy| copy.is_replica && copy.node != coordinator);
-        let syncs = syncs.map_or(coordinator, |copy| copy.node);
-        if choice.durability != sample.durability {
-            for copy in copies.iter_mut().filter(|copy| copy.is_replica && copy.node != syncs) {
-                copy.took = convert(cluster, copy, choice.durability);
+        let syncing = syncing_replica(cluster, coordinator, sample);
+        let confirmed = sample.copies.iter().filter(|copy| copy.is_replica && copy.took.is_some());
+        let may_sync_late =
+            choice.durability == Durability::Buffered && usize::from(choice.w) < confirmed.count();
+        let (mut copies, mut visible) = (sample.copies.clone(), Vec::new());
+        // Fallbacks sync under every choice, and so does a replica that is alone.
+        for copy in copies.iter_mut().filter(|copy| copy.is_replica) {
+            let is_syncing = syncing == Some(copy.node);
+            let was_late = is_syncing && sample.durability == Durability::Buffered;
+            let plain =
+                if was_late { without_late_sync(sample, coordinator, *copy) } else { *copy };
+            let with = |durability| {
+                let stays = durability == sample.durability || syncing.is_none();
+                if stays { plain.took } else { convert(cluster, &plain, durability) }
+            };
+            let stored = with(if is_syncing && !may_sync_late {
+                Durability::Synced
+            } else {
+                choice.durability
+            });
+            if !(is_syncing && may_sync_late) {
+                copy.took = stored;
+            } else if !was_late {
+                copy.took = copy.took.map(|took| took.saturating_add(LATE_SYNC_WAIT));
             }
+            // The confirmation needs half of a round trip to come back.
+            visible
+                .push((copy.node, stored.map(|stored| stored - copy.round_trip.min(stored) / 2)));
         }
         copies.sort_by_key(|copy| (copy.took.is_none(), copy.took));
         let local = choice.local_zone(cluster, sample.entry).and_then(|zone| {
@@ -80,17 +110,32 @@ impl<'a> Put<'a> {
             |copy: &&CopySample| !cluster.counts_by_zone || zones.insert(cluster.zone(copy.node));
         let any =
             copies.iter().filter(counts).nth(usize::from(choice.w) - 1).and_then(|copy| copy.took);
-        let visible = |copy: &CopySample| {
-            // The replica that syncs a buffered put shows the version before that.
-            let syncs_late = copy.node == syncs && choice.durability == Durability::Buffered;
-            let stored =
-                if syncs_late { convert(cluster, copy, Durability::Buffered) } else { copy.took };
-            // The confirmation needs half of a round trip to come back.
-            (copy.node, stored.map(|stored| stored - copy.round_trip.min(stored) / 2))
-        };
-        let replicas = copies.iter().filter(|copy| copy.is_replica);
-        Self { sample, acknowledged: local.or(any), visible: replicas.map(visible).collect() }
+        Self { sample, acknowledged: local.or(any), visible }
     }
+}
+
+/// The replica that syncs a buffered put: the last far one, or else the last but the coordinator. It
+/// shows the version before the sync, and confirms it afterwards.
+fn syncing_replica(
+    cluster: &Cluster<'_>,
+    coordinator: NodeId,
+    sample: &PutSample,
+) -> Option<NodeId> {
+    let others = || {
+        sample
+            .copies
+            .iter()
+            .filter(|copy| copy.is_replica && copy.node != coordinator && copy.took.is_some())
+    };
+    let far = others().rfind(|copy| cluster.is_far(coordinator, copy.node, copy.round_trip));
+    far.or(others().next_back()).map(|copy| copy.node)
+}
+
+/// The syncing replica's copy of a buffered put, as if it had been stored like the coordinator's.
+fn without_late_sync(sample: &PutSample, coordinator: NodeId, copy: CopySample) -> CopySample {
+    let own = sample.copies.iter().find(|own| own.node == coordinator).and_then(|own| own.took);
+    let buffered = copy.round_trip.saturating_add(own.unwrap_or(0));
+    CopySample { took: copy.took.map(|took| took.min(buffered)), ..copy }
 }
 
 /// The time of a copy whose store has the other durability, `to`.

@@ -30,6 +30,8 @@ pub struct Samples {
     buffered_stores: Vec<u32>,
     /// Whether w counts zones.
     counts_by_zone: bool,
+    /// The time that a request usually spends at a listener, beyond that of these samples.
+    pub listener: u32,
 }
 
 type Flag = u8;
@@ -46,14 +48,15 @@ impl From<samples::Samples> for Samples {
         let gets = gets.iter().map(|get| nodes.get_row(get)).collect();
         let puts = puts.iter().map(|put| nodes.put_row(put)).collect();
         let nodes = nodes.0.iter().map(NodeId::to_string).collect();
-        Self { nodes, gets, puts, synced_stores, buffered_stores, counts_by_zone }
+        Self { nodes, gets, puts, synced_stores, buffered_stores, counts_by_zone, listener: 0 }
     }
 }
 
 impl Samples {
     /// The samples as the model takes them; `None` if a row names no node.
     pub fn parse(self) -> Option<samples::Samples> {
-        let Self { nodes, gets, puts, synced_stores, buffered_stores, counts_by_zone } = self;
+        let Self { nodes, gets, puts, synced_stores, buffered_stores, counts_by_zone, listener: _ } =
+            self;
         let nodes = Nodes(nodes.iter().map(|id| id.parse().ok()).collect::<Option<_>>()?);
         let gets = gets.into_iter().map(|row| nodes.get(row)).collect::<Option<_>>()?;
         let puts = puts.into_iter().map(|row| nodes.put(row)).collect::<Option<_>>()?;
@@ -159,6 +162,7 @@ mod tests {
             "synced_stores": [11],
             "buffered_stores": [12],
             "counts_by_zone": true,
+            "listener": 0,
         });
         let read = |value: &Value| Samples::deserialize(value).unwrap().parse();
         assert_eq!(json!(Samples::from(read(&written).unwrap())), written);

@@ -21,7 +21,7 @@ fn three_sites(age: i32) -> Bucket {
             buffered_stores: vec![100],
             counts_by_zone: false,
         };
-        (Some(format!("site-{here}")), samples)
+        (format!("site-{here}"), samples)
     };
     bucket(3, (0..3).map(member))
 }
@@ -53,6 +53,21 @@ fn a_quorum_takes_as_long_as_its_slowest_member() {
 }
 
 #[test]
+fn buffered_samples_predict_synced_puts_without_their_late_syncs() {
+    let mut sites = three_sites(500_000);
+    for put in sites.members.iter_mut().flat_map(|member| &mut member.samples.puts) {
+        put.durability = Durability::Buffered;
+        put.copies.iter_mut().for_each(|copy| copy.took = Some(copy.round_trip + 100));
+        put.copies.iter_mut().rfind(|copy| copy.round_trip > 0).unwrap().took = Some(52_000);
+    }
+    let choices = [synced(1, 1), synced(1, 3), buffered(synced(1, 2)), buffered(synced(1, 3))];
+    assert_eq!(
+        choices.map(|choice| micros(&sites, choice)),
+        [2000, 42_000, 40_100, 42_000].map(Some)
+    );
+}
+
+#[test]
 fn a_get_is_stale_until_the_put_has_reached_its_replica() {
     // The put is acknowledged after 2 ms, and visible in the other sites after 22 ms.
     assert_eq!(stale(&three_sites(19_999), synced(1, 1)), 1.0);
@@ -75,13 +90,13 @@ fn answers_that_differ_cost_another_round_trip() {
 #[test]
 fn a_write_adds_its_hop_its_get_its_queue_and_its_listener() {
     let mut sites = three_sites(500_000);
-    for Member { samples, .. } in &mut sites.members {
+    for Member { samples, listener, .. } in &mut sites.members {
+        *listener = 1;
         samples.gets.iter_mut().for_each(|get| get.is_for_write = true);
         for put in &mut samples.puts {
             (put.hop, put.queued, put.reads_first) = (300, 20, true);
         }
     }
-    sites.quickest = Duration::from_micros(82_321);
     assert_eq!([synced(1, 1), synced(2, 2)].map(|c| micros(&sites, c)), [Some(2321), Some(82_321)]);
 }
 
@@ -112,7 +127,11 @@ fn the_advice_gives_up_as_little_as_the_sla_demands() {
     ];
     assert_eq!([300.0, 41.0, 10.0, 1.0, 0.01].map(|within| advised(&sites, within)), expected);
     // With a fourth node, puts to three go on while one is down.
-    sites.members.push(Member { node: NodeId(3), zone: None, samples: Samples::default() });
+    sites.members.push(Member {
+        node: NodeId(3),
+        samples: Samples::default(),
+        ..sites.members[0].clone()
+    });
     assert_eq!(advised(&sites, 300.0), Some(synced(1, 3)));
 }
 
@@ -134,7 +153,23 @@ fn a_write_survives_what_its_copies_survive() {
 }
 
 #[test]
+fn nodes_that_are_near_each_other_and_alone_in_their_zones_get_no_local_quorum() {
+    let mut sites = three_sites(0);
+    sites.members[0].samples.gets[0].reads[1].took = Some(300);
+    let offers_local = |sites: &Bucket| {
+        advise(sites, sla(99.0, 1.0)).unwrap().predictions.iter().any(|p| p.choice == LOCAL)
+    };
+    assert!(!offers_local(&sites));
+    sites.members[1].zone = sites.members[0].zone.clone();
+    assert!(offers_local(&sites));
+}
+
+#[test]
 fn a_higher_percentile_needs_more_samples() {
-    let too_few = TooFewSamples { samples: 600, needed: 1000 };
-    assert_eq!(advise(&three_sites(0), sla(99.9, 300.0)), Err(too_few));
+    let mut sites = three_sites(0);
+    assert!(!advise(&sites, sla(99.9, 300.0)).unwrap().resolves_percentile);
+    sites.members.iter_mut().for_each(|member| member.samples.puts.clear());
+    assert!(advise(&sites, sla(99.0, 300.0)).unwrap().resolves_percentile);
+    let too_few = TooFewSamples { samples: 300, needed: 400 };
+    assert_eq!(advise(&sites, sla(99.9, 300.0)), Err(too_few));
 }

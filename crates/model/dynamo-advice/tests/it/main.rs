@@ -5,8 +5,6 @@
 mod cases;
 mod laws;
 
-use std::time::Duration;
-
 use dynamo_advice::{Advice, Bucket, Choice, Member, Prediction};
 use dynamo_messages::samples::{CopySample, GetSample, NearbyPut, PutSample, ReadSample, Samples};
 use dynamo_types::{Durability, NodeId, QuorumScope, Replication, Sla};
@@ -61,14 +59,14 @@ fn put(entry: u64, copies: impl IntoIterator<Item = (u64, u32, u32)>) -> PutSamp
 }
 
 /// A bucket with the default settings, on members that are numbered from 0.
-fn bucket(n: u8, members: impl IntoIterator<Item = (Option<String>, Samples)>) -> Bucket {
+fn bucket(n: u8, members: impl IntoIterator<Item = (String, Samples)>) -> Bucket {
     let replication = Replication::new(n).unwrap();
-    let member = |(node, (zone, samples))| Member { node: NodeId(node), zone, samples };
+    let member =
+        |(node, (zone, samples))| Member { node: NodeId(node), zone, listener: 0, samples };
     Bucket {
         replication,
         current: synced(replication.majority(), replication.majority()),
         serves_degraded: false,
-        quickest: Duration::ZERO,
         members: (0..).zip(members).map(member).collect(),
     }
 }

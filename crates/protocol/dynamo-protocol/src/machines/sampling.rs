@@ -44,6 +44,10 @@ const RECENT: Duration = Duration::from_secs(1);
 /// The gets, and the puts, that are watched at once. Every answer of a replica is compared with
 /// each, and more pile up only while a replica is silent.
 const WATCHED_MAX: usize = 256;
+/// The span of the listeners' figures that samples are compared with.
+const MINUTE: Duration = Duration::from_secs(60);
+/// Fewer samples have no quartiles to speak of.
+const ANSWERED_MIN: usize = 20;
 /// The format of `AskRecentPuts`.
 const SAMPLING_FROM: Format = Format(3);
 
@@ -93,6 +97,8 @@ pub(crate) struct Sampling<'a> {
 struct Measured {
     gets: Series<GetSample>,
     puts: Series<PutSample>,
+    /// The time and the weight of each sampled get of a client, as it really went.
+    answered: Series<(Micros, u32)>,
     current: Counts,
     previous: Counts,
 }
@@ -132,6 +138,32 @@ impl SamplingState {
         }
     }
 
+    /// See [`Node::time_at_listeners`](crate::Node::time_at_listeners).
+    pub(crate) fn time_at_listeners(
+        &self,
+        now: Instant,
+        bucket: &Bucket,
+        quartiles: [Duration; 3],
+    ) -> Duration {
+        let recent = self.buckets.get(bucket).map(|measured| measured.answered.within(now, MINUTE));
+        let mut gets: Vec<(Micros, u32)> = recent.into_iter().flatten().copied().collect();
+        if gets.len() < ANSWERED_MIN {
+            return Duration::ZERO;
+        }
+        gets.sort_unstable();
+        let all: u64 = gets.iter().map(|(_, weight)| u64::from(*weight)).sum();
+        let added = |(quarters, at_listeners): (u64, Duration)| {
+            let mut passed = 0;
+            let (took, _) = gets.iter().find(|(_, weight)| {
+                passed += u64::from(*weight);
+                4 * passed >= quarters * all
+            })?;
+            Some(at_listeners.saturating_sub(Duration::from_micros((*took).into())))
+        };
+        // Where gets are either local or far, one quartile may fall on either side of the gap.
+        (1..).zip(quartiles).filter_map(added).min().unwrap_or_default()
+    }
+
     /// A bucket's samples, at most `most` of each kind.
     pub(crate) fn samples(&self, bucket: &Bucket, most: usize) -> Samples {
         let (synced_stores, buffered_stores) = self.stores.samples(most);
@@ -165,6 +197,7 @@ impl Sampling<'_> {
                 measured.previous = core::mem::take(&mut measured.current);
                 measured.gets.forget_before(began);
                 measured.puts.forget_before(began);
+                measured.answered.forget_before(began);
             }
         }
     }

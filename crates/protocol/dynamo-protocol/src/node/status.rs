@@ -58,6 +58,14 @@ impl Node {
         Samples { counts_by_zone, ..self.sampling.samples(bucket, most) }
     }
 
+    /// How much longer a request of a bucket with an SLA takes at the shell's listeners than in this
+    /// state machine. `quartiles` are those of the bucket's gets at the listeners in the last minute.
+    /// Zero if too few of them were sampled.
+    #[must_use]
+    pub fn time_at_listeners(&self, bucket: &Bucket, quartiles: [Duration; 3]) -> Duration {
+        self.sampling.time_at_listeners(self.base.now.monotonic, bucket, quartiles)
+    }
+
     /// The other members that this node has no link to.
     #[must_use]
     pub fn unreachable_members(&self) -> Vec<NodeId> {

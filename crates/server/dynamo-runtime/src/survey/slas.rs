@@ -74,9 +74,8 @@ impl MeasuredBuckets {
 
     /// All figures of one bucket. They are empty if this node knows of no SLA for it.
     pub(super) fn report(&self, shell: &Shell<'_>, bucket: &Bucket) -> NodeReport {
-        NodeReport {
-            requests: self.windows.get(bucket).map(SlidingWindows::read).unwrap_or_default(),
-            samples: samples::of(shell.node, bucket),
-        }
+        let requests = self.windows.get(bucket).map(SlidingWindows::read).unwrap_or_default();
+        let samples = samples::of(shell.node, bucket, &requests.minute.gets.latencies);
+        NodeReport { requests, samples }
     }
 }

@@ -3,11 +3,10 @@
 use std::path::Path;
 use std::time::Duration;
 
-use anyhow::{Context as _, bail};
+use anyhow::{Context as _, bail, ensure};
 use dynamo_advice::{Advice, Choice, Member, Prediction, Promises};
 use dynamo_client::{Bucket, Client, Degraded, Sla};
 use dynamo_json::SlaBody;
-use dynamo_json::latencies::{BOUNDS, step_of};
 use dynamo_json::measurements::{Measurements, MeasuringNode, Tally};
 use serde_json::{Value, json};
 
@@ -16,6 +15,8 @@ use crate::output;
 
 /// Predictions are good to about this factor, so a choice with less room may still miss the SLA.
 const PRECISION: f64 = 1.3;
+/// So few misses would break any SLA of a quiet bucket, and mean nothing.
+const STRAY_MISSES_MAX: u64 = 4;
 
 /// Fails unless it can recommend a choice. `config` is the file that the user named, if any.
 pub(super) async fn advise(
@@ -24,16 +25,26 @@ pub(super) async fn advise(
     as_json: bool,
     config: Option<&Path>,
 ) -> anyhow::Result<()> {
-    let set = format!("{} bucket set {bucket}", program(config));
+    let set = |options: &str| match bucket.to_string() {
+        name if name.starts_with('-') => {
+            format!("{} bucket set {options} -- {name}", program(config))
+        }
+        name => format!("{} bucket set {name} {options}", program(config)),
+    };
     let report = client.measurements(bucket).await?;
     let Measurements { sla, nodes, .. } =
         serde_json::from_str(&report).context("cannot read the members' measurements")?;
     let Some(SlaBody(sla)) = sla else {
         bail!(
-            "{bucket} has no SLA, so the nodes do not measure it; state one, such as \
-             `{set} --sla-percentile 99.9 --sla-within-ms 300`, and let the bucket's clients run"
+            "{bucket} has no SLA, so the nodes do not measure it; state one, such as `{}`, and let \
+             the bucket's clients run",
+            set("--sla-percentile 99.9 --sla-within-ms 300")
         );
     };
+    let mut last_minute = Tally::default();
+    for report in nodes.iter().filter_map(|node| node.report.as_ref()) {
+        last_minute.add(&report.requests.minute.total());
+    }
     let sampled = sampled_bucket(client, bucket, nodes).await?;
     let advice = match dynamo_advice::advise(&sampled, sla) {
         Ok(advice) => advice,
@@ -42,28 +53,75 @@ pub(super) async fn advise(
              clients run, then try again"
         ),
     };
-    let shown = Shown { bucket, sla, advice: &advice, current: sampled.current, set };
+    // Refused requests leave no samples, so the predictions say too little about them.
+    let Tally { requests, failed, .. } = last_minute;
+    let fails_often = failed > sla.misses_allowed(requests).max(STRAY_MISSES_MAX);
+    let best = advice.recommended().filter(|_| !fails_often);
+    let shown = Shown { bucket, sla, advice: &advice, best, current: sampled.current, set: &set };
     if as_json {
         output::json(&shown.json())?;
     } else {
         shown.print()?;
     }
-    if !advice.resolves_percentile {
-        output::note(&format!(
-            "warning: {} samples do not reach the percentile {}; the latencies are those of the \
-             slowest sample",
-            advice.samples,
-            sla.percentile()
-        ));
+    ensure!(
+        !fails_often,
+        "{failed} of {requests} requests of {bucket} failed in the last minute, which the predictions \
+         leave out; find the cause with `dynamo cluster health`, and try again a minute after its repair"
+    );
+    for warning in warnings(&advice, sla, &sampled, &last_minute) {
+        output::note(&format!("warning: {warning}"));
     }
-    let Some(best) = advice.recommended() else { bail!("{}", shown.why_none()) };
-    if !best.promises.serves_without_a_node && sampled.replication.get() > 1 {
-        output::note("warning: with this choice, requests fail while a node is down");
-    }
-    if best.latency.is_some_and(|latency| latency.mul_f64(PRECISION) > sla.within()) {
-        output::note("warning: this choice has little room; check the SLA on the page afterwards");
-    }
+    ensure!(best.is_some(), "{}", shown.why_none());
     Ok(())
+}
+
+/// Where the advice deserves less trust, and what the recommended choice risks.
+fn warnings(
+    advice: &Advice,
+    sla: Sla,
+    sampled: &dynamo_advice::Bucket,
+    last_minute: &Tally,
+) -> Vec<&'static str> {
+    let samples = || sampled.members.iter().map(|member| &member.samples);
+    let current = advice.predictions.iter().find(|prediction| prediction.choice == sampled.current);
+    let is_missed =
+        last_minute.misses() > (2 * sla.misses_allowed(last_minute.requests)).max(STRAY_MISSES_MAX);
+    let best = advice.recommended();
+    let warnings = [
+        (
+            sampled.serves_degraded,
+            "the bucket serves degraded: while replicas cannot be reached, a write may have only one \
+             copy, whatever w is",
+        ),
+        (
+            !advice.resolves_percentile,
+            "there are too few samples for so high a percentile; each latency is that of the slowest one",
+        ),
+        (
+            samples().all(|of| of.gets.is_empty()),
+            "no get was sampled, so the latencies say nothing about r",
+        ),
+        (
+            samples().all(|of| of.puts.is_empty()),
+            "no write was sampled, so the latencies say nothing about w and durability",
+        ),
+        (
+            is_missed && current.is_some_and(|current| current.meets_sla),
+            "the bucket has missed its SLA in the last minute, although its settings should meet it; \
+             unless they are new, look for the cause with `dynamo cluster health`",
+        ),
+        (
+            sampled.replication.get() > 1
+                && best.is_some_and(|best| !best.promises.serves_without_a_node),
+            "with the recommended choice, requests fail while a node is down",
+        ),
+        (
+            best.and_then(|best| best.latency)
+                .is_some_and(|took| took.mul_f64(PRECISION) > sla.within()),
+            "the recommended choice has little room; check the SLA with `dynamo cluster health` afterwards",
+        ),
+    ];
+    warnings.into_iter().filter_map(|(applies, warning)| applies.then_some(warning)).collect()
 }
 
 /// The input of the model.
@@ -73,21 +131,18 @@ async fn sampled_bucket(
     nodes: Vec<MeasuringNode>,
 ) -> anyhow::Result<dynamo_advice::Bucket> {
     let (details, cluster) = (client.bucket_details(bucket).await?, client.cluster().await?);
-    let (mut members, mut requests) = (Vec::new(), Tally::default());
+    let mut members = Vec::new();
     for MeasuringNode { node, name, zone, report } in nodes {
         if report.is_none() {
             output::note(&format!("warning: {name} did not answer; its requests are left out"));
         }
-        let report = report.unwrap_or_default();
-        requests.add(&report.requests.hour.total());
-        let (Ok(node), Some(samples)) = (node.parse(), report.samples.parse()) else {
+        let samples = report.unwrap_or_default().samples;
+        let listener = samples.listener;
+        let (Ok(node), Some(samples)) = (node.parse(), samples.parse()) else {
             bail!("cannot read the measurements of {name}: a node's id is invalid");
         };
-        // A node that was given no zone has its own name as one.
-        members.push(Member { node, zone: (zone != name).then_some(zone), samples });
+        members.push(Member { node, zone, listener, samples });
     }
-    let quickest = requests.latencies.bound_without(requests.latencies.count().saturating_sub(1));
-    let lower_bound = quickest.and_then(|bound| Some(BOUNDS[step_of(bound).checked_sub(1)?]));
     let (settings, policy) = (details.settings, details.policy);
     Ok(dynamo_advice::Bucket {
         replication: cluster.replication,
@@ -98,7 +153,6 @@ async fn sampled_bucket(
             durability: settings.durability,
         },
         serves_degraded: policy.degraded == Degraded::Serve,
-        quickest: Duration::from_micros(lower_bound.unwrap_or(0)),
         members,
     })
 }
@@ -108,14 +162,15 @@ struct Shown<'a> {
     sla: Sla,
     advice: &'a Advice,
     current: Choice,
-    /// `dynamo bucket set BUCKET`
-    set: String,
+    best: Option<&'a Prediction>,
+    /// Writes the command that gives the bucket some options.
+    set: &'a dyn Fn(&str) -> String,
 }
 
 impl Shown<'_> {
     fn command(&self, Choice { r, w, quorum, durability }: Choice) -> String {
         let (quorum, durability) = (quorum.name(), durability.name());
-        format!("{} -r {r} -w {w} --quorum {quorum} --durability {durability}", self.set)
+        (self.set)(&format!("-r {r} -w {w} --quorum {quorum} --durability {durability}"))
     }
 
     fn json(&self) -> Value {
@@ -146,7 +201,7 @@ impl Shown<'_> {
             "sla": SlaBody(self.sla),
             "samples": self.advice.samples,
             "choices": self.advice.predictions.iter().map(choice).collect::<Vec<_>>(),
-            "recommended": self.advice.recommended().map(choice),
+            "recommended": self.best.map(choice),
         })
     }
 
@@ -170,7 +225,7 @@ impl Shown<'_> {
         let rows: Vec<_> =
             advice.predictions.iter().map(|prediction| self.row(prediction)).collect();
         output::table(&head, &rows)?;
-        let Some(best) = advice.recommended() else { return Ok(()) };
+        let Some(best) = self.best else { return Ok(()) };
         let state = if best.choice == self.current { ", which the bucket already has" } else { "" };
         output::line(&format!("\nrecommended: the safest choice that meets the SLA{state}"))?;
         output::line(&self.command(best.choice))
@@ -199,10 +254,10 @@ impl Shown<'_> {
         let quickest = self.advice.predictions.iter().filter_map(|choice| choice.latency).min();
         let why = match quickest {
             Some(took) => format!(
-                "the quickest takes {:.2} ms; allow more time with `{} --sla-within-ms MS`, or \
+                "the quickest takes {:.2} ms; allow more time with `{}`, or \
                  lower the percentile",
                 milliseconds(took),
-                self.set
+                (self.set)("--sla-within-ms MS")
             ),
             None => "too many requests fail with each; see `dynamo cluster health`".to_owned(),
         };

@@ -1,8 +1,10 @@
 //! What the nodes sample of a bucket with an SLA.
 
+use core::time::Duration;
+
 use dynamo_messages::samples::NearbyPut;
-use dynamo_messages::{PeerMessage, Reply, Request, RequestExtras};
-use dynamo_simulator::script::Script;
+use dynamo_messages::{Options, PeerMessage, Reply, Request, RequestExtras};
+use dynamo_simulator::script::{Script, name};
 use dynamo_types::{BucketPolicy, BucketSettings, Profile, Sla};
 
 use super::{MINUTE, SECOND, bucket, id, is_stored, node, put_with_w, settings_of};
@@ -108,6 +110,23 @@ fn siblings_are_counted_and_forgotten_after_ten_minutes() {
     assert_eq!(counted(&script), (2, 1, 2));
     script.wait(5 * MINUTE);
     assert_eq!(counted(&script), (0, 0, 0));
+}
+
+#[test]
+fn the_listeners_add_what_gets_take_longer_there_in_the_last_minute() {
+    let mut script = measured(3);
+    for _ in 0..20 {
+        script.faults().held_loads.extend([1, 2, 3].map(node));
+        script.ask(node(1), Request::Get { name: name("k"), options: Options::default() });
+        script.wait(SECOND / 100);
+        script.release_loads();
+    }
+    let added = |script: &Script| {
+        script.node(node(1)).time_at_listeners(&bucket(), [12, 13, 50].map(Duration::from_millis))
+    };
+    assert_eq!(added(&script), Duration::from_millis(2));
+    script.wait(2 * MINUTE);
+    assert_eq!(added(&script), Duration::ZERO);
 }
 
 #[test]

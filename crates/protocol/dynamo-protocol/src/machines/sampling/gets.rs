@@ -130,6 +130,13 @@ impl Sampling<'_> {
     pub(crate) fn get_answered(&mut self, id: OperationId, answer: &Record) {
         let Some(watched) = self.state.gets.iter_mut().find(|get| get.get == id) else { return };
         watched.answer = Some(answer.without_values());
+        if let Some(measured) = self.state.buckets.get_mut(&watched.bucket)
+            && !watched.sample.is_for_write
+        {
+            let now = self.base.now.monotonic;
+            let took = micros(now.saturating_since(watched.began()));
+            measured.answered.push(now, (took, watched.sample.weight));
+        }
         self.end_gets(WatchedGet::is_complete);
     }
 

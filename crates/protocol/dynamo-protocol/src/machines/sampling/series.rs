@@ -99,6 +99,12 @@ impl<T> Series<T> {
         self.samples.len()
     }
 
+    /// The samples that are at most this old.
+    pub(super) fn within(&self, now: Instant, age: Duration) -> impl Iterator<Item = &T> {
+        let recent = self.samples.iter().filter(move |(at, _)| now.saturating_since(*at) <= age);
+        recent.map(|(_, sample)| sample)
+    }
+
     pub(super) fn iter(&self) -> impl Iterator<Item = &T> {
         self.samples.iter().map(|(_, sample)| sample)
     }

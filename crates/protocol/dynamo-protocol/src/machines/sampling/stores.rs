@@ -12,13 +12,15 @@ use crate::effect::StoreId;
 
 /// With fewer buffered stores, their slowest hundredth is unknown.
 const BUFFERED_STORES_MIN: usize = 100;
+/// What a buffered store takes once the disk is free: an append, and two threads to wake.
+const APPEND: Micros = 100;
 
 #[derive(Debug, Default)]
 pub(super) struct Stores {
     synced: Series<Micros>,
     buffered: Series<Micros>,
-    /// How long the synced stores waited for the store before them.
-    waits: Series<Micros>,
+    /// What the synced stores would have taken without their own sync.
+    estimated: Series<Micros>,
     watched: Vec<WatchedStore>,
 }
 
@@ -35,12 +37,12 @@ impl Stores {
     /// The synced and the buffered stores of [`Samples`](dynamo_messages::samples::Samples).
     pub(super) fn samples(&self, most: usize) -> (Vec<Micros>, Vec<Micros>) {
         let has_buffered = self.buffered.len() >= BUFFERED_STORES_MIN;
-        let buffered = if has_buffered { &self.buffered } else { &self.waits };
+        let buffered = if has_buffered { &self.buffered } else { &self.estimated };
         (self.synced.thinned(most), buffered.thinned(most))
     }
 
     pub(super) fn forget_before(&mut self, moment: Instant) {
-        for series in [&mut self.synced, &mut self.buffered, &mut self.waits] {
+        for series in [&mut self.synced, &mut self.buffered, &mut self.estimated] {
             series.forget_before(moment);
         }
     }
@@ -72,7 +74,8 @@ impl SamplingState {
             let since_start = |moment: Instant| micros(moment.saturating_since(ended.began));
             stores.series(ended.durability).push(now, since_start(now));
             if ended.durability == Durability::Synced {
-                stores.waits.push(now, ended.disk_free_at.map_or(0, since_start));
+                let waited = ended.disk_free_at.map_or(0, since_start);
+                stores.estimated.push(now, waited.saturating_add(APPEND).min(since_start(now)));
             }
         }
         for watched in &mut stores.watched {
