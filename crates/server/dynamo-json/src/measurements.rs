@@ -49,7 +49,7 @@ pub struct NodeReport {
 pub struct Windows {
     /// The time in microseconds beyond which requests count as slow.
     pub within_us: u32,
-    /// The last 60 to 64 seconds.
+    /// The last 60 to 65 seconds.
     pub minute: Window,
     /// The last 60 to 64 minutes.
     pub hour: Window,
