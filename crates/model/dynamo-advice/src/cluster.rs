@@ -47,22 +47,32 @@ pub(crate) struct Cluster<'a> {
     zones: BTreeMap<NodeId, NodeId>,
     /// The times of each member's synced and buffered stores, in ascending order.
     disks: BTreeMap<NodeId, [Vec<Micros>; 2]>,
+    /// The round trips of puts from each coordinator to each replica, in ascending order.
+    round_trips: BTreeMap<(NodeId, NodeId), Vec<Micros>>,
 }
 
 impl<'a> Cluster<'a> {
     pub(crate) fn new(bucket: &'a Bucket) -> Self {
         let (mut first_of_zone, mut zones, mut disks) =
             (BTreeMap::new(), BTreeMap::new(), BTreeMap::new());
+        let mut round_trips = BTreeMap::<_, Vec<Micros>>::new();
         for Member { node, zone, samples, .. } in &bucket.members {
             zones.insert(*node, *first_of_zone.entry(zone).or_insert(*node));
             let mut stores = [samples.synced_stores.clone(), samples.buffered_stores.clone()];
             stores.iter_mut().for_each(|times| times.sort_unstable());
             disks.insert(*node, stores);
+            for copy in samples.puts.iter().flat_map(|put| &put.copies).filter(|c| c.is_replica) {
+                round_trips
+                    .entry((*node, copy.node))
+                    .or_default()
+                    .extend(copy.took.and(Some(copy.round_trip)));
+            }
         }
+        round_trips.values_mut().for_each(|times| times.sort_unstable());
         let counts_by_zone = bucket.members.iter().any(|member| member.samples.counts_by_zone);
         let are_shared = first_of_zone.len() < bucket.members.len();
         let has_zones = first_of_zone.len() > 1 && (are_shared || are_far_apart(&bucket.members));
-        Self { bucket, counts_by_zone, has_zones, zones, disks }
+        Self { bucket, counts_by_zone, has_zones, zones, disks, round_trips }
     }
 
     /// Identifies a node's zone. A former member is alone in one.
@@ -80,6 +90,12 @@ impl<'a> Cluster<'a> {
         let zone = self.zone(from);
         let is_shared = self.zones.iter().any(|(node, of_node)| *of_node == zone && *node != from);
         if is_shared { self.zone(to) != zone } else { round_trip >= FAR }
+    }
+
+    /// The median round trip from a coordinator to a replica.
+    pub(crate) fn usual_round_trip(&self, from: NodeId, to: NodeId) -> Micros {
+        let median = self.round_trips.get(&(from, to)).and_then(|times| times.get(times.len() / 2));
+        median.copied().unwrap_or(0)
     }
 
     pub(crate) fn listener(&self, node: NodeId) -> Micros {

@@ -95,9 +95,11 @@ impl<'a> Put<'a> {
             } else if !was_late {
                 copy.took = copy.took.map(|took| took.saturating_add(LATE_SYNC_WAIT));
             }
-            // The confirmation needs half of a round trip to come back.
-            visible
-                .push((copy.node, stored.map(|stored| stored - copy.round_trip.min(stored) / 2)));
+            // A stall of the link or of the replica holds up a later get as much as this put. So the
+            // version is only half of a usual round trip away, plus the time of its store.
+            let way = copy.round_trip.min(cluster.usual_round_trip(coordinator, copy.node)) / 2;
+            let shown = |stored: Micros| (stored.saturating_sub(copy.round_trip) + way).min(stored);
+            visible.push((copy.node, stored.map(shown)));
         }
         copies.sort_by_key(|copy| (copy.took.is_none(), copy.took));
         let local = choice.local_zone(cluster, sample.entry).and_then(|zone| {

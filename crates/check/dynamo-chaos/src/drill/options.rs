@@ -32,16 +32,16 @@ pub struct DrillOptions {
     #[arg(long, default_value_t = 1024, default_value_if("drill", "grow", "400"))]
     #[arg(default_value_if("drill", "sites", "393216"))]
     pub(super) size: usize,
-    /// elastic, grow, latency, sites, advise: seconds of one measurement; 3 for grow, 10 for sites, 60
+    /// elastic, grow, latency, sites, advise: seconds of one measurement; 3 for grow, 10 for sites, 70
     /// for advise.
-    #[arg(default_value_if("drill", "sites", "10"), default_value_if("drill", "advise", "60"))]
+    #[arg(default_value_if("drill", "sites", "10"), default_value_if("drill", "advise", "70"))]
     #[arg(long, default_value_t = 6.0, default_value_if("drill", "grow", "3"), value_parser = positive)]
     pub(super) window: f64,
     /// elastic, latency: the load, as a share of the highest throughput.
     #[arg(long, default_value_t = 0.5, value_parser = positive)]
     load: f64,
     /// elastic, latency: operations per second, instead of --load. sites: requests per second in
-    /// each site, 100 by default. advise: in each bucket, 60 by default.
+    /// each site, 100 by default. advise: in each bucket, 90 by default.
     #[arg(long, value_parser = number)]
     rate: Option<f64>,
     /// elastic: how many clients.
@@ -135,7 +135,7 @@ impl DrillOptions {
 
     /// The visits per second to each bucket of `advise`. A visit makes three requests.
     pub(super) fn visits_per_second(&self) -> f64 {
-        self.rate.filter(|rate| *rate > 0.0).unwrap_or(60.0).max(1.0) / 3.0
+        self.rate.filter(|rate| *rate > 0.0).unwrap_or(90.0).max(1.0) / 3.0
     }
 
     /// The operations per second to ask of a cluster that manages `highest`.

@@ -80,6 +80,18 @@ fn a_get_is_stale_until_the_put_has_reached_its_replica() {
 }
 
 #[test]
+fn a_rare_stall_of_a_link_makes_no_get_stale() {
+    let mut sites = three_sites(20_000);
+    for Member { samples, .. } in &mut sites.members {
+        let copies = samples.puts.iter_mut().step_by(5).flat_map(|put| &mut put.copies);
+        for copy in copies.filter(|copy| copy.round_trip > 0) {
+            (copy.round_trip, copy.took) = (50_000, Some(52_000));
+        }
+    }
+    assert_eq!((stale(&sites, synced(1, 1)), micros(&sites, synced(1, 2))), (0.0, Some(52_000)));
+}
+
+#[test]
 fn answers_that_differ_cost_another_round_trip() {
     let mut sites = three_sites(500_000);
     let gets = sites.members.iter_mut().flat_map(|member| &mut member.samples.gets);
