@@ -87,6 +87,8 @@ pub struct RocksDbEngine {
     reserve: Reserve,
     reserve_rule: ReserveRule,
     nearly_full: AtomicBool,
+    /// Whether RocksDB has refused the last write, which it does if the disk filled unnoticed.
+    was_refused: AtomicBool,
     buffered: WriteOptions,
     synced: WriteOptions,
     cached: ReadOptions,
@@ -152,6 +154,7 @@ impl RocksDbEngine {
             buffered: WriteOptions::default(),
             synced,
             cached,
+            was_refused: AtomicBool::new(false),
             stopped: AtomicBool::new(false),
             _lock: early_lock.or_else(lock),
         })
@@ -329,15 +332,18 @@ impl StorageEngine for RocksDbEngine {
             Durability::Buffered => &self.buffered,
             Durability::Synced => &self.synced,
         };
-        self.db.write_opt(self.encode(batches), options).map_err(|error| self.failed(&error))?;
+        let written = self.db.write_opt(self.encode(batches), options);
+        self.was_refused.store(written.is_err(), Ordering::Release);
+        written.map_err(|error| self.failed(&error))?;
         self.note_applied(batches);
         Ok(())
     }
 
     fn sync(&self) -> Result<(), WriteError> {
         // RocksDB recovers from an append that found the disk full, but not from a sync of that log
-        // meanwhile. A write checks first.
-        if self.is_nearly_full() || self.stopped.load(Ordering::Acquire) {
+        // meanwhile. A write checks first. Only a sync during that very append can still stop writes.
+        let has_failed = |flag: &AtomicBool| flag.load(Ordering::Acquire);
+        if self.is_nearly_full() || has_failed(&self.was_refused) || has_failed(&self.stopped) {
             return self.write(&[], Durability::Synced);
         }
         self.db.flush_wal(true).map_err(|error| self.failed(&error))

@@ -119,6 +119,8 @@ fn a_disk_that_is_really_full_refuses_whole_writes_and_recovers_by_itself() {
             Err(WriteError::DiskFull { .. }) => {
                 refusals += 1;
                 refused.push(key);
+                let synced = engine.sync();
+                assert!(matches!(synced, Ok(()) | Err(WriteError::DiskFull { .. })), "{synced:?}");
             }
             Err(other) => panic!("after {} writes: {other}", accepted.len()),
         }
