@@ -139,20 +139,21 @@ impl Chart {
         svg
     }
 
-    /// Adds the legend in the corner with the fewest points.
+    /// Adds the legend in the corner where it hides the fewest points, and has the fewest near it.
     fn add_legend(&self, add: &mut impl FnMut(String)) {
         let height = 18.0 * f64::from(u32::try_from(self.lines.len()).unwrap_or(u32::MAX));
-        let crowd = |right: bool, top: bool| {
+        let crowd = |right: bool, top: bool, depth: f64| {
             let points = self.lines.iter().flat_map(|line| &line.points);
             let is_near = |(x, y): &&(f64, f64)| {
                 (self.x.place(*x) > 0.5) == right
-                    && if top { self.y.place(*y) > 0.6 } else { self.y.place(*y) < 0.4 }
+                    && if top { self.y.place(*y) > 1.0 - depth } else { self.y.place(*y) < depth }
             };
             points.filter(is_near).count()
         };
         let corners = [(true, false), (true, true), (false, true), (false, false)];
-        let (is_right, is_top) =
-            corners.into_iter().min_by_key(|(r, t)| crowd(*r, *t)).expect("four corners");
+        let covered = (height + 6.0) / (HEIGHT - TOP - BOTTOM);
+        let cost = |(r, t): &(bool, bool)| (crowd(*r, *t, covered), crowd(*r, *t, 0.4));
+        let (is_right, is_top) = corners.into_iter().min_by_key(cost).expect("four corners");
         let x = if is_right { WIDTH - RIGHT - 250.0 } else { LEFT + 14.0 };
         let y = if is_top { TOP + 12.0 } else { HEIGHT - BOTTOM - height };
         add(format!(
