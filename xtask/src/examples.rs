@@ -1,10 +1,11 @@
 //! `cargo xtask examples`: runs the programs of docs/use/clients.md against a cluster of their own.
 //!
 //! One of the three nodes is dead, and every program asks that one first: so each must fail over
-//! to another node. The programs that speak HTTP run twice: in clear, and over HTTPS. A last
-//! cluster plays the example of docs/operate/sites.md.
+//! to another node. The programs that speak HTTP run twice: in clear, and over HTTPS. Two more
+//! clusters play the examples of docs/operate/sites.md and docs/use/tune.md.
 
 mod sites;
+mod tuning;
 
 use std::path::Path;
 use std::process::Command;
@@ -118,6 +119,7 @@ pub(crate) fn run(workspace: &Workspace, options: &Options) -> Result<()> {
         run_carts(workspace, &programs, cluster, &installed, Scheme::Https)
     })?;
     sites::run(workspace, &programs)?;
+    tuning::run(workspace, &programs)?;
     if !missing.is_empty() {
         progress(&format!("examples: left out, because not installed: {missing}"));
     }
