@@ -140,7 +140,9 @@ pub(super) async fn run(
 async fn play(drill: &mut Drill<'_>, shape: Shape) -> Result<()> {
     dynamo(drill, &["cluster", "wait"]).await?;
     let sla = shape.sla();
-    let first_look = create_bucket(drill, FIRST_LOOK, json!({ "sla": sla })).await?;
+    // The command fails if no choice meets the SLA, and one stall decides so short a load.
+    let lax = json!({ "sla": { "percentile": 50, "within_ms": 1000 } });
+    let first_look = create_bucket(drill, FIRST_LOOK, lax).await?;
     visits::run(drill, &[first_look], 100.0, Duration::from_secs(3)).await?;
     let choices = advise(drill, FIRST_LOOK).await?.choices;
     create_bucket(drill, FIRST_LOOK, json!({ "sla": null })).await?;
