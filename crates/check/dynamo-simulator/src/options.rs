@@ -180,6 +180,8 @@ pub struct SeedOptions {
     pub hint_bytes_max: u64,
     /// The memory of each state machine's cache of records; 0 turns it off.
     pub record_cache_bytes: usize,
+    /// Whether the declared buckets have an SLA, so that the nodes sample their requests.
+    pub has_slas: bool,
     /// The state machines' budget for background work.
     pub background: BudgetConfig,
     /// The depth of the state machines' hash trees.
@@ -257,6 +259,7 @@ impl SeedOptions {
             requests_max: usize::try_from(random.magnitude(16, 4096)).expect("small"),
             hint_bytes_max: random.magnitude(2_000, 64 << 20),
             record_cache_bytes: *Stream::new(seed, "record cache").pick(&RECORD_CACHE_BYTES),
+            has_slas: false,
             background: draw_background(seed),
             tree_depth: u8::try_from(random.below(3)).expect("small"),
             network: NetworkKnobs {
@@ -311,6 +314,8 @@ impl SeedOptions {
             options.faults.retain(|class| *class != FaultClass::ClockJump);
             options.clock_offset_max = options.clock_offset_max.min(milliseconds(500));
         }
+        options.has_slas =
+            matches!(options.programs, Programs::New) && seed.is_multiple_of(SEEDS_PER_SLA);
         options
     }
 }
@@ -318,6 +323,9 @@ impl SeedOptions {
 /// Caches that are off, that hold a few records, or that hold all. Without a cache, more requests
 /// meet the faults of disks.
 const RECORD_CACHE_BYTES: [usize; 5] = [0, 0, 0, 2_000, 1 << 20];
+
+/// Samples add reads, so few seeds have SLAs. As a prime, it meets every theme.
+const SEEDS_PER_SLA: u64 = 17;
 
 /// The most members at genesis in clusters with spare nodes. It must not be below 5, the largest N.
 const FOUNDERS_MAX: u8 = 5;

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, VecDeque};
 use dynamo_checker::history::{HostIndex, KeyIndex, WriteId};
 use dynamo_types::{
     Bucket, BucketPolicy, BucketSettings, Degraded, Durability, Expiry, Instant, Profile,
-    QuorumScope, Replication,
+    QuorumScope, Replication, Sla,
 };
 
 use crate::options::ExpiryKnobs;
@@ -68,6 +68,14 @@ pub fn spread_over_sites(buckets: &mut [WorkloadBucket], random: &mut Stream) {
         if random.chance(500) {
             of.policy.degraded = Degraded::Serve;
         }
+    }
+}
+
+/// Gives all declared buckets the paper's SLA.
+pub fn state_slas(buckets: &mut [WorkloadBucket]) {
+    let sla = Sla::new(99.9, 300.0).expect("both numbers are in range");
+    for of in buckets.iter_mut().filter(|of| of.declared) {
+        of.policy.sla = Some(sla);
     }
 }
 

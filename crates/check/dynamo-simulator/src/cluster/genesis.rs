@@ -23,7 +23,7 @@ use crate::queue::EventQueue;
 use crate::random::{Stream, nanoseconds};
 use crate::trace::Trace;
 use crate::wall_clock::WallClock;
-use crate::workload::{Client, WorkloadBucket, buckets, expire, spread_over_sites};
+use crate::workload::{Client, WorkloadBucket, buckets, expire, spread_over_sites, state_slas};
 
 impl Cluster {
     /// Builds the cluster that a seed decides. `readable` keeps the trace as text.
@@ -46,6 +46,9 @@ impl Cluster {
         }
         if options.network.sites.is_some() {
             spread_over_sites(&mut buckets, &mut Stream::new(seed, "policies"));
+        }
+        if options.has_slas {
+            state_slas(&mut buckets);
         }
         let keys = name_keys(&options, &buckets);
         for (index, (_, bucket, _)) in (0u16..).zip(&keys) {

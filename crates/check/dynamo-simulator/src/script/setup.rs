@@ -192,6 +192,7 @@ fn calm(nodes: u8) -> SeedOptions {
         requests_max: 1_000,
         hint_bytes_max: 64 << 20,
         record_cache_bytes: 0,
+        has_slas: false,
         background: BudgetConfig::default(),
         tree_depth: 1,
         network: NetworkKnobs {
