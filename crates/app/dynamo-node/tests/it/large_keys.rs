@@ -19,8 +19,8 @@ fn value(number: u8) -> Vec<u8> {
 
 fn sorted_values(found: &serde_json::Value) -> Vec<Vec<u8>> {
     let decode = |sibling: &serde_json::Value| STANDARD.decode(sibling["value"].as_str().unwrap());
-    let mut values: Vec<Vec<u8>> =
-        found["siblings"].as_array().unwrap().iter().map(|s| decode(s).unwrap()).collect();
+    let siblings = found["siblings"].as_array().unwrap_or_else(|| panic!("{found}"));
+    let mut values: Vec<Vec<u8>> = siblings.iter().map(|s| decode(s).unwrap()).collect();
     values.sort();
     values
 }

@@ -140,9 +140,12 @@ fn a_bucket_needs_all_replicas_while_one_restarts() -> Operator {
     assert_eq!(missed["title"], "Bucket carts misses its SLA");
     operator.cluster.run(3);
     [1, 2, 3].into_iter().for_each(|number| wait_connected(&mut operator.cluster, number, 0));
-    operator.follow(&missed, Remedy::Tune);
-    // The misses stay in the windows for an hour, unless the SLA gets another time.
+    // Failures forbid advice for a minute, and count for an hour, unless the SLA gets another time.
     dynamo(&operator.cluster, "bucket set carts --sla-within-ms 50000".split(' '));
+    until("the failures are forgotten", || {
+        try_dynamo(&operator.cluster, ["bucket", "advise", "carts"]).is_ok()
+    });
+    operator.follow(&missed, Remedy::Tune);
     operator.check_health(&[1, 2, 3]);
     operator
 }

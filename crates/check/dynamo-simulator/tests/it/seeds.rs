@@ -52,6 +52,14 @@ fn holds(seed: u64) {
     assert!(report.failure.is_none(), "seed {seed}: {:?}", report.failure);
 }
 
+/// A cached row vanishes from the disk, so the build of the index skips it. The next put must add
+/// its name.
+#[test]
+fn seed_1537_a_put_meets_a_cached_row_that_the_index_has_skipped() {
+    let report = run_seed(SeedOptions::of_seed(1537, Duration::from_secs(60)), false);
+    assert!(report.failure.is_none(), "{:?}", report.failure);
+}
+
 /// After a power cut of all nodes, the home of a typed value knows only a time that is seconds
 /// behind. Its deadlines must not be early, and the checker must not judge expiry by that time.
 #[test]

@@ -106,6 +106,11 @@ impl Replica {
         let positions = count.first_position(id)..=count.last_position(id);
         self.cache.drop_rows(LoadId(self.next_load), positions);
     }
+
+    /// Like [`uncache_row`](Self::uncache_row), for all rows.
+    pub(super) fn uncache_all(&mut self) {
+        self.cache.drop_rows(LoadId(self.next_load), Position(0)..=Position(u128::MAX));
+    }
 }
 
 impl RowCache {

@@ -91,6 +91,12 @@ impl Replica {
         self.index.build == Some(IndexBuild::Complete)
     }
 
+    /// While this holds, slots read the disk. The build skips a row that has vanished from there, and
+    /// a put that found it in the cache would take it for indexed.
+    pub(super) fn is_building_index(&self) -> bool {
+        self.index.is_kept && !self.is_indexed()
+    }
+
     /// The node uses this format from now on.
     pub(crate) fn format_raised(&mut self, format: Format) {
         self.index.is_kept = format >= rows::INDEX_FROM;
@@ -249,7 +255,12 @@ impl Replica {
     pub(crate) fn end_index_step(&mut self, step: u64, is_stored: bool) {
         let is_current = step == self.index.step_number;
         match self.index.step.take_if(|_| is_current) {
-            Some(Step::Build(build)) if is_stored => self.index.build = Some(build),
+            Some(Step::Build(build)) if is_stored => {
+                self.index.build = Some(build);
+                if self.is_indexed() {
+                    self.uncache_all();
+                }
+            }
             Some(Step::Purge(next)) if is_stored => {
                 self.index.purge = next;
                 if self.index.purge.is_none() && self.index.purge_again {

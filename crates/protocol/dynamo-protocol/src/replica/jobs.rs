@@ -257,7 +257,7 @@ impl Replica {
         self.bytes += bytes;
         let load = self.next_load();
         self.loads.insert(load, key.clone());
-        let may_be_cached = place == Place::Own && job.serves_client();
+        let may_be_cached = place == Place::Own && job.serves_client() && !self.is_building_index();
         self.slots.insert(key, Box::new(Slot::loading(load, job)));
         if !(may_be_cached && self.load_from_cache(load, position, name)) {
             let (column, key) = row_of(name, position, place);
