@@ -147,7 +147,13 @@ fn a_key_beyond_its_limit_is_read_over_http_left_out_of_an_export_and_deleted_by
     (1..=4).for_each(|number| wait_connected(&mut cluster, number, 0));
     // Every read then finds all versions, whether or not the replicas agree yet.
     dynamo(&cluster, ["bucket", "set", "b", "-r", "3"]);
-    let values = sorted_values(&get(cluster.http(1), &key).json());
+    // While repair adds versions, a get reads the changed replicas again, and may run out of time.
+    let mut found = None;
+    until("a get is answered", || {
+        let response = found.insert(get(cluster.http(1), "/v1/kv/b/k?timeout_ms=8000"));
+        response.status != 503
+    });
+    let values = sorted_values(&found.unwrap().json());
     assert!(values.into_iter().eq((0..2 * EACH).map(value)), "other values came back");
 
     let refusal = try_dynamo(&cluster, ["get", "b", "k", "--timeout", "1m"]).unwrap_err();
