@@ -4,10 +4,14 @@ use dynamo_checker::history::HostIndex;
 use dynamo_messages::{ReplicaState, Reply, Request};
 use dynamo_simulator::script::{Script, name};
 
-use super::{MINUTE, node};
+use super::{MINUTE, SECOND, node};
 
+/// A cluster that has built its index of names, so that puts use the cache too.
 fn cached(nodes: u8) -> Script {
-    Script::lockstep_with(nodes, nodes, |options| options.record_cache_bytes = 1 << 20)
+    let mut script =
+        Script::lockstep_with(nodes, nodes, |options| options.record_cache_bytes = 1 << 20);
+    script.wait(5 * SECOND);
+    script
 }
 
 fn loads_during(script: &mut Script, work: impl FnOnce(&mut Script)) -> usize {
