@@ -28,7 +28,7 @@ fn main() -> Outcome {
     match command.as_str() {
         "init" => init(&options),
         "add-node" => add_node(&options),
-        "config" => Ok(writeln!(std::io::stdout(), "redis.address = \"\"")?),
+        "config" => Ok(writeln!(std::io::stdout(), "redis.address (DYNAMO_REDIS_ADDRESS)")?),
         "run" => run(Path::new(options["config"])),
         other => Err(format!("no such command: {other}").into()),
     }
