@@ -1,30 +1,41 @@
 //! `cargo xtask ci`: every check that a change must pass, the same here and in CI.
 //!
-//! Nothing writes in the tree. Quick steps come first, and the first failure ends the run; a
-//! table of what ran and how long it took closes the output either way.
+//! Nothing writes in the tree. Quick steps come first. This file lists the steps with their
+//! [`inputs`]. [`checks`] runs them, [`records`] remembers those that passed, and [`report`] ends
+//! the run.
+
+mod checks;
+mod files;
+mod inputs;
+mod records;
+mod report;
 
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, ensure};
 
-use crate::console::{progress, say, table};
+use crate::programs::{CHAOS, COMMAND, DEV, NODE, Program};
 use crate::simulate::{self, SimulateOptions, Simulator};
 use crate::workspace::{Workspace, must_succeed};
 use crate::{
     alerts, browser, chaos, clients, clock, crates, examples, model, openapi, package, paper,
-    programs, release, scripts, semver, setup, shop, soak, test, tidy,
+    release, scripts, semver, setup, shop, soak, test, tidy,
 };
+pub(crate) use checks::{Checks, Done};
+pub(crate) use inputs::{Input, named_paths};
+pub(crate) use report::journal;
 
 /// Seeds of a full run, which take about six minutes on two idle processors, and of a quick one. The
 /// seeds that once found a bug are named tests, and run in the step `test`.
 const RUNS: u64 = 3_000;
 const RUNS_QUICK: u64 = 200;
-/// A machine that is too slow for a full run plays at least this many.
-const RUNS_AT_LEAST: u64 = 500;
-/// Seeds between two looks at the clock.
+/// The seeds of one check. Even a machine that has no time left plays the first of these checks.
 const RUNS_AT_ONCE: u64 = 500;
 /// Each planted bug must be found within so many seeds, or the checks have lost their teeth.
 const PLANTED_WITHIN: u64 = 200;
+const SIMULATOR: &str = "dynamo-simulator";
+const NOT_QUICK: [&str; 8] =
+    ["crates", "semver", "package", "soak", "chaos", "upgrade", "planted bugs", "model"];
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Options {
@@ -32,156 +43,214 @@ pub(crate) struct Options {
     /// before a commit.
     #[arg(long)]
     quick: bool,
-    /// Run only one of two parts, which can run side by side.
+    /// Run only one part. The simulations can run beside the others.
     #[arg(long)]
     part: Option<Part>,
-    /// Leave out a check that has run by itself already; may repeat.
+    /// Leave out a step; may repeat.
     #[arg(long, value_name = "STEP")]
     skip: Vec<String>,
     /// Begin no further seeds after this time, and no upgrade of a cluster: a slow machine then does
     /// less.
     #[arg(long, value_name = "MINUTES")]
     minutes: Option<u64>,
+    /// Run nothing, and print the outcomes that the commands of `.ci/run` have collected.
+    #[arg(long, exclusive = true)]
+    report: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, clap::ValueEnum)]
 enum Part {
-    /// Lints, tests, and everything that starts real processes.
+    /// Everything that only reads the sources.
+    Lints,
+    /// The tests, and everything that starts real processes.
     Programs,
     /// The model, the planted bugs and the seeds. They have a build of their own, and no real clock.
     Simulations,
 }
 
-/// The steps of [`Part::Simulations`].
-const SIMULATIONS: [&str; 3] = ["planted bugs", "model", "simulate"];
+type Work = dyn Fn(&Workspace, &Checks);
 
-type Check = dyn Fn(&Workspace) -> Result<()>;
-
-/// One check, by name.
+/// One or several checks under one name.
 struct Step {
     name: &'static str,
-    run: Box<Check>,
+    run: Box<Work>,
 }
 
-fn step(name: &'static str, run: impl Fn(&Workspace) -> Result<()> + 'static) -> Step {
+/// A step that is one check, and may do less than all of it.
+fn partial_step(
+    name: &'static str,
+    inputs: Vec<Input>,
+    work: impl Fn(&Workspace) -> Result<Done> + 'static,
+) -> Step {
+    let run = move |workspace: &Workspace, checks: &Checks| {
+        checks.run(name, name, &inputs, || work(workspace));
+    };
     Step { name, run: Box::new(run) }
+}
+
+/// A step that is one check.
+fn step(
+    name: &'static str,
+    inputs: Vec<Input>,
+    work: impl Fn(&Workspace) -> Result<()> + 'static,
+) -> Step {
+    partial_step(name, inputs, move |workspace| work(workspace).map(|()| Done::All))
+}
+
+/// The inputs of a step that runs these programs, and reads these files and folders.
+fn inputs(programs: &[Program], paths: &[&str]) -> Vec<Input> {
+    let code = programs.iter().map(|(package, _)| Input::code(package));
+    code.chain(paths.iter().copied().map(Input::path)).collect()
 }
 
 /// Runs the checks.
 pub(crate) fn run(workspace: &Workspace, options: &Options) -> Result<()> {
+    if options.report {
+        let missing = || format!("{} is not set: run `.ci/run`", report::JOURNAL);
+        let entries = report::read(&journal().with_context(missing)?)?;
+        report::print(&entries);
+        return report::verdict(&entries);
+    }
     let end = options.minutes.map(|minutes| clock::now() + Duration::from_secs(minutes * 60));
-    let full = [
-        step("setup", setup::run),
-        step("format", |workspace| {
-            must_succeed(workspace.cargo().args(["fmt", "--all", "--check"]))
-        }),
-        step("tidy", tidy::run),
-        step("scripts", |workspace| scripts::run(workspace, &scripts::Options::default())),
-        step("alerts", alerts::run),
-        step("clippy", clippy),
-        step("test", |workspace| test::run(workspace, &test::Options::default())),
-        step("examples", |workspace| examples::run(workspace, &examples::Options::default())),
-        step("openapi", |workspace| openapi::run(workspace, &openapi::Options::FOR_CI)),
-        step("clients", |workspace| clients::run(workspace, &clients::Options::default())),
-        step("shop", |workspace| shop::run(workspace, &shop::Options::default())),
-        step("paper", |workspace| paper::run(workspace, &paper::Options::for_ci(workspace))),
-        step("crates", crates::run),
-        // After `crates`, whose compiled dependencies it uses.
-        step("semver", semver),
-        step("browser", |workspace| browser::run(workspace, &browser::Options::default())),
-        step("package", package),
-        step("soak", |workspace| soak::run(workspace, &soak::Options::for_ci())),
-        step("chaos", move |workspace| chaos_until(workspace, end)),
-        step("planted bugs", planted_bugs),
-        step("model", |workspace| model::run(workspace, &model::Options::default())),
-        // Last, since it takes the time that is left.
-        step("simulate", move |workspace| simulate_until(workspace, end)),
+    let parts = [
+        (Part::Lints, lints()),
+        (Part::Programs, programs(workspace, end)?),
+        (Part::Simulations, simulations(options.quick, end)),
     ];
-    let quick = step("simulate", |workspace| simulate::run(workspace, &seeds(1, RUNS_QUICK)));
-    let mut steps: Vec<Step> = full.into();
-    if options.quick {
-        steps.retain(|step| {
-            !["crates", "semver", "model", "simulate", "planted bugs", "package", "soak", "chaos"]
-                .contains(&step.name)
-        });
-        steps.push(quick);
-    }
+    let names: Vec<&str> = parts.iter().flat_map(|(_, steps)| steps).map(|it| it.name).collect();
     for skipped in &options.skip {
-        let Some(position) = steps.iter().position(|step| step.name == skipped) else {
-            let names: Vec<&str> = steps.iter().map(|step| step.name).collect();
-            bail!("there is no check named {skipped:?}; the checks are: {}", names.join(", "));
-        };
-        steps.remove(position);
+        let is_known = names.contains(&skipped.as_str());
+        ensure!(
+            is_known,
+            "there is no step named {skipped:?}; the steps are: {}",
+            names.join(", ")
+        );
     }
-    if let Some(part) = options.part {
-        steps.retain(|step| SIMULATIONS.contains(&step.name) == (part == Part::Simulations));
+    let checks = Checks::begin(workspace, true)?;
+    let parts = parts.iter().filter(|(part, _)| options.part.is_none_or(|only| only == *part));
+    for step in parts.flat_map(|(_, steps)| steps) {
+        let is_too_slow = options.quick && NOT_QUICK.contains(&step.name);
+        if !is_too_slow && !options.skip.iter().any(|skipped| skipped == step.name) {
+            (step.run)(workspace, &checks);
+        }
     }
-    let mut ran = Vec::new();
-    let outcome = steps.iter().try_for_each(|step| {
-        progress(&format!("ci: {}", step.name));
-        let started = clock::now();
-        let outcome = (step.run)(workspace);
-        ran.push((step.name, started.elapsed(), outcome.is_ok()));
-        outcome.with_context(|| format!("ci stopped at {}", step.name))
-    });
-    say("");
-    table(&summary(&ran, steps.len()));
-    outcome
+    checks.end()
+}
+
+fn lints() -> Vec<Step> {
+    let setup = |workspace: &Workspace, checks: &Checks| {
+        checks.prepare("setup", "setup", || setup::run(workspace));
+    };
+    vec![
+        step("format", inputs(&[], &["crates", "xtask", "rustfmt.toml"]), |workspace| {
+            must_succeed(workspace.cargo().args(["fmt", "--all", "--check"]))
+                .context("`cargo fmt --all` repairs the format")
+        }),
+        step("tidy", inputs(&[], &[""]), tidy::run),
+        step("scripts", inputs(&[], &["scripts", "docs/clients"]), |workspace| {
+            scripts::run(workspace, &scripts::Options::default())
+        }),
+        step("alerts", inputs(&[], &["docs/monitoring"]), alerts::run),
+        // The steps above need no RocksDB, which takes minutes on a new machine.
+        Step { name: "setup", run: Box::new(setup) },
+        step("clippy", inputs(&[], &["crates", "xtask", "clippy.toml"]), clippy),
+    ]
+}
+
+fn programs(workspace: &Workspace, end: Option<Instant>) -> Result<Vec<Step>> {
+    let libraries = crates::libraries(workspace.root())?;
+    let api: Vec<Input> = libraries.iter().map(|library| Input::code(&library.name)).collect();
+    let readmes = libraries.iter().filter_map(|library| library.readme()?.canonicalize().ok());
+    let root = workspace.root().canonicalize().context("cannot find the top of the tree")?;
+    let readmes =
+        readmes.filter_map(|it| Some(Input::path(it.strip_prefix(&root).ok()?.to_str()?)));
+    let packed = api.iter().cloned().chain(readmes).collect();
+
+    let mut shown = inputs(&[NODE, COMMAND, CHAOS], &["docs/clients", examples::TUNING_PAGE]);
+    shown.push(Input::code("dynamo-client"));
+    Ok(vec![
+        Step { name: "test", run: Box::new(test::all) },
+        partial_step("examples", shown, examples),
+        step("openapi", inputs(&[NODE], &[openapi::CONFIGURATION, openapi::HOOKS]), |workspace| {
+            openapi::run(workspace, &openapi::Options::FOR_CI)
+        }),
+        step("clients", inputs(&[NODE], &["scripts"]), |workspace| {
+            clients::run(workspace, &clients::Options::default())
+        }),
+        step("shop", inputs(&[NODE, CHAOS], &["scripts/shop", "scripts/clients"]), |workspace| {
+            shop::run(workspace, &shop::Options::default())
+        }),
+        step("paper", inputs(&[NODE, CHAOS], &[]), |workspace| {
+            paper::run(workspace, &paper::Options::for_ci(workspace))
+        }),
+        step("crates", packed, crates::run),
+        // After `crates`, whose compiled dependencies it uses.
+        partial_step("semver", api, semver),
+        step("browser", inputs(&[NODE, COMMAND], &["scripts/browser"]), |workspace| {
+            browser::run(workspace, &browser::Options::default())
+        }),
+        // It packs the programs of the tests: the release build would take minutes and show no more.
+        step("package", inputs(&[NODE, COMMAND], &["LICENSE"]), |workspace| {
+            package::run(workspace, &package::Options { check: true, profile: DEV.to_owned() })
+        }),
+        step("soak", inputs(&[NODE, CHAOS], &[]), |workspace| {
+            soak::run(workspace, &soak::Options::for_ci())
+        }),
+        step("chaos", inputs(&[NODE, CHAOS], &[]), |workspace| {
+            chaos::run(workspace, &chaos::Options { without_upgrade: true, ..Default::default() })
+        }),
+        partial_step("upgrade", inputs(&[NODE, CHAOS], &[]), move |it| upgrade(it, end)),
+    ])
+}
+
+fn simulations(quick: bool, end: Option<Instant>) -> Vec<Step> {
+    let simulate = move |workspace: &Workspace, checks: &Checks| {
+        if quick {
+            play(checks, 1, RUNS_QUICK, |seeds| {
+                simulate::run(workspace, seeds).map(|()| Done::All)
+            });
+        } else {
+            play_until(workspace, checks, end);
+        }
+    };
+    vec![
+        step("planted bugs", simulate::TESTED.map(Input::tests).into(), planted_bugs),
+        step("model", vec![Input::tests("dynamo-versioning")], |workspace| {
+            model::run(workspace, &model::Options::default())
+        }),
+        // Last, since it takes the time that is left.
+        Step { name: "simulate", run: Box::new(simulate) },
+    ]
 }
 
 fn clippy(workspace: &Workspace) -> Result<()> {
     let mut cargo = workspace.cargo();
     cargo.args(["clippy", "--locked", "--workspace", "--all-targets", "--all-features"]);
-    must_succeed(cargo.args(["--", "-D", "warnings"]))
+    must_succeed(cargo.args(["--keep-going", "--", "-D", "warnings"]))
 }
 
-fn semver(workspace: &Workspace) -> Result<()> {
-    let Some(obstacle) = release::missing_commit(workspace)? else { return semver::run(workspace) };
-    progress(&format!("skipping `cargo xtask semver`: {obstacle}"));
-    Ok(())
+fn examples(workspace: &Workspace) -> Result<Done> {
+    examples::run(workspace, &examples::Options::default())?;
+    let missing = examples::missing_languages();
+    Ok(if missing.is_empty() { Done::All } else { Done::Less(format!("not installed: {missing}")) })
 }
 
-/// Packs the programs of the tests: the release build would take minutes and show nothing more.
-fn package(workspace: &Workspace) -> Result<()> {
-    package::run(workspace, &package::Options { check: true, profile: programs::DEV.to_owned() })
-}
-
-/// Runs all chaos scenarios. The one that needs the last release is skipped if this clone cannot build
-/// it, or if no time is left.
-fn chaos_until(workspace: &Workspace, end: Option<Instant>) -> Result<()> {
-    let mut obstacle = release::obstacle(workspace, programs::DEV)?;
-    if end.is_some_and(|end| clock::now() >= end) {
-        obstacle = Some("this machine is slow, and no time is left".to_owned());
+fn semver(workspace: &Workspace) -> Result<Done> {
+    match release::missing_commit(workspace)? {
+        Some(obstacle) => Ok(Done::Less(obstacle)),
+        None => semver::run(workspace).map(|()| Done::All),
     }
-    if let Some(obstacle) = &obstacle {
-        progress(&format!("skipping `cargo xtask chaos --scenario upgrade`: {obstacle}"));
-    }
-    let without_upgrade = obstacle.is_some();
-    chaos::run(workspace, &chaos::Options { without_upgrade, ..chaos::Options::default() })
 }
 
-/// Plays all seeds, or those that can begin before `end`.
-fn simulate_until(workspace: &Workspace, end: Option<Instant>) -> Result<()> {
-    let simulator = Simulator::build_with_tests(workspace)?;
-    let mut played = 0;
-    while played < RUNS {
-        if played >= RUNS_AT_LEAST && end.is_some_and(|end| clock::now() >= end) {
-            progress(&format!(
-                "this machine is slow: {played} of {RUNS} seeds were played in time; play the others with \
-                 `cargo xtask simulate --first-seed {} --runs {}`",
-                played + 1,
-                RUNS - played
-            ));
-            break;
-        }
-        simulator.run(&seeds(played + 1, RUNS_AT_ONCE))?;
-        played += RUNS_AT_ONCE;
+fn upgrade(workspace: &Workspace, end: Option<Instant>) -> Result<Done> {
+    if let Some(obstacle) = release::obstacle(workspace, DEV)? {
+        return Ok(Done::Less(obstacle));
     }
-    Ok(())
-}
-
-fn seeds(first: u64, runs: u64) -> SimulateOptions {
-    SimulateOptions { first_seed: Some(first), runs: Some(runs), ..SimulateOptions::default() }
+    if has_passed(end) {
+        return Ok(no_time_for("chaos --scenario upgrade"));
+    }
+    let options = chaos::Options { scenario: Some("upgrade".to_owned()), ..Default::default() };
+    chaos::run(workspace, &options).map(|()| Done::All)
 }
 
 fn planted_bugs(workspace: &Workspace) -> Result<()> {
@@ -190,42 +259,61 @@ fn planted_bugs(workspace: &Workspace) -> Result<()> {
         expect_found_within: Some(PLANTED_WITHIN),
         ..SimulateOptions::default()
     };
-    Simulator::build_with_tests(workspace)?.run(&options)?;
-    must_succeed(&mut simulate::planted_bug_tests(workspace))
+    let by_seeds = Simulator::build_with_tests(workspace)?.run(&options);
+    let by_tests = must_succeed(simulate::planted_bug_tests(workspace).arg("--no-fail-fast"));
+    match (by_seeds, by_tests) {
+        (Err(first), Err(second)) => Err(second.context(first)),
+        (first, second) => first.and(second),
+    }
 }
 
-fn summary(ran: &[(&str, Duration, bool)], planned: usize) -> Vec<Vec<String>> {
-    let mut rows = vec![["step", "outcome", "seconds"].map(ToOwned::to_owned).to_vec()];
-    rows.extend(ran.iter().map(|(name, took, passed)| {
-        let outcome = if *passed { "passed" } else { "FAILED" };
-        vec![(*name).to_owned(), outcome.to_owned(), format!("{:.1}", took.as_secs_f64())]
-    }));
-    let total: Duration = ran.iter().map(|(_, took, _)| took).sum();
-    let passed = ran.iter().filter(|(_, _, passed)| *passed).count();
-    let outcome = format!("{passed} of {planned} passed");
-    rows.push(vec!["all".to_owned(), outcome, format!("{:.1}", total.as_secs_f64())]);
-    rows
+/// Plays all seeds, or those that can begin before `end`.
+fn play_until(workspace: &Workspace, checks: &Checks, end: Option<Instant>) {
+    for first in (0..RUNS / RUNS_AT_ONCE).map(|batch| batch * RUNS_AT_ONCE + 1) {
+        play(checks, first, RUNS_AT_ONCE, |seeds| {
+            if first > 1 && has_passed(end) {
+                return Ok(no_time_for(&format!(
+                    "simulate --first-seed {first} --runs {RUNS_AT_ONCE}"
+                )));
+            }
+            Simulator::build_with_tests(workspace)?.run(seeds).map(|()| Done::All)
+        });
+    }
+}
+
+fn play(checks: &Checks, first: u64, runs: u64, work: impl Fn(&SimulateOptions) -> Result<Done>) {
+    let name = format!("seeds {first} to {}", first + runs - 1);
+    let seeds = SimulateOptions { first_seed: Some(first), runs: Some(runs), ..Default::default() };
+    checks.run("simulate", &name, &[Input::code(SIMULATOR)], || work(&seeds));
+}
+
+fn has_passed(end: Option<Instant>) -> bool {
+    end.is_some_and(|end| clock::now() >= end)
+}
+
+fn no_time_for(task: &str) -> Done {
+    Done::Less(format!("this machine is slow, and no time is left for `cargo xtask {task}`"))
 }
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
+    use std::collections::BTreeMap;
 
-    use super::summary;
+    use super::inputs::Selection;
+    use super::{COMMAND, Input, SIMULATOR, simulate};
+    use crate::tidy::packages;
+    use crate::workspace::Workspace;
 
     #[test]
-    fn the_summary_shows_what_failed_and_what_never_ran() {
-        let ran =
-            [("setup", Duration::from_millis(40), true), ("format", Duration::from_secs(2), false)];
-        let rows: Vec<String> = summary(&ran, 7).iter().map(|row| row.join(" ")).collect();
-        assert_eq!(
-            rows,
-            [
-                "step outcome seconds",
-                "setup passed 0.0",
-                "format FAILED 2.0",
-                "all 1 of 7 passed 2.0"
-            ]
-        );
+    fn no_simulation_depends_on_the_command_line() {
+        let packages = packages::read(&Workspace::find().unwrap()).unwrap();
+        let source = |name: &str| {
+            let package = packages.iter().find(|package| package.name == name).unwrap();
+            format!("{}/src/lib.rs", package.folder)
+        };
+        let mut inputs = simulate::TESTED.map(Input::tests).to_vec();
+        inputs.push(Input::code(SIMULATOR));
+        let selection = Selection::of(&inputs, &packages, &BTreeMap::new()).unwrap();
+        assert!(selection.has(&source("dynamo-merkle")) && !selection.has(&source(COMMAND.0)));
     }
 }

@@ -18,6 +18,7 @@ use crate::programs::{self, CHAOS, COMMAND, DEV, EXAMPLES, NODE};
 use crate::scratch_cluster::Cluster;
 use crate::setup::toolchain::find_program;
 use crate::workspace::{Workspace, output_of, written};
+pub(crate) use tuning::PAGE as TUNING_PAGE;
 
 const NODES: [u16; 3] = [1, 2, 3];
 
@@ -100,12 +101,22 @@ const RUST_PRINTED: [&[&str]; 4] = [
     &["best seller: bread, 340", r#"cart: [b"bread", b"eggs"]"#, "visits: 11"],
 ];
 
+impl Program {
+    fn is_installed(&self) -> bool {
+        self.needs.iter().all(|name| find_program(name).is_some())
+    }
+}
+
+/// The languages whose examples this machine cannot run, separated by commas.
+pub(crate) fn missing_languages() -> String {
+    let missing = PROGRAMS.iter().filter(|program| !program.is_installed());
+    missing.map(|program| program.language).collect::<Vec<_>>().join(", ")
+}
+
 /// Runs every example whose language is installed.
 pub(crate) fn run(workspace: &Workspace, options: &Options) -> Result<()> {
-    let is_installed = |name: &&str| find_program(name).is_some();
-    let (installed, missing): (Vec<&Program>, Vec<&Program>) =
-        PROGRAMS.iter().partition(|program| program.needs.iter().all(is_installed));
-    let missing = missing.iter().map(|program| program.language).collect::<Vec<_>>().join(", ");
+    let installed: Vec<&Program> = PROGRAMS.iter().filter(|it| it.is_installed()).collect();
+    let missing = missing_languages();
     if options.require_all && !missing.is_empty() {
         bail!("not installed: {missing}; install them, or omit --require-all");
     }

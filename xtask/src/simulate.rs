@@ -12,7 +12,7 @@ use anyhow::{Context, Result};
 use crate::workspace::{Workspace, must_succeed};
 
 /// The crates whose tests switch planted bugs on.
-const TESTED: [&str; 4] =
+pub(crate) const TESTED: [&str; 4] =
     ["dynamo-datatypes", "dynamo-repair", "dynamo-register", "dynamo-simulator"];
 
 /// Switches on the planted bugs and every `debug_assert!`. The profile's `debug-assertions` would also

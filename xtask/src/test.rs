@@ -1,31 +1,79 @@
 //! `cargo xtask test`: every test of the workspace, doc tests included.
+//!
+//! Cargo runs one test program at a time, and the tests of real nodes mostly wait. So without
+//! arguments this task runs the programs itself, as [`suites`] in two lanes: the pure ones, and all
+//! others. As a command of `.ci/run`, it skips the suites that have passed with the same inputs.
+
+mod suites;
+
+use std::process::Command;
+use std::thread;
 
 use anyhow::Result;
 
+use crate::ci::{self, Checks, Done, Input};
 use crate::setup;
 use crate::workspace::{Workspace, must_succeed};
 
-#[derive(Debug, Default, clap::Args)]
+const STEP: &str = "test";
+const DOC_TESTS: &str = "doc tests";
+
+#[derive(Debug, clap::Args)]
 pub(crate) struct Options {
     /// Given to `cargo test` as they are: filters, `-p <crate>`, `-- --nocapture`.
     #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
-    pub(crate) arguments: Vec<String>,
+    arguments: Vec<String>,
 }
 
-/// Sets up and runs the tests, with all features unless the arguments choose: engines, test
-/// builders and the like hide behind them.
+/// Sets up and runs the tests.
 pub(crate) fn run(workspace: &Workspace, options: &Options) -> Result<()> {
-    setup::run(workspace)?;
+    if !options.arguments.is_empty() {
+        setup::run(workspace)?;
+        return must_succeed(&mut cargo_test(workspace, &options.arguments));
+    }
+    let checks = Checks::begin(workspace, ci::journal().is_some())?;
+    all(workspace, &checks);
+    checks.end()
+}
+
+/// Runs all tests, each suite as one check.
+pub(crate) fn all(workspace: &Workspace, checks: &Checks) {
+    let build = || setup::run(workspace).and_then(|()| suites::build(workspace, checks));
+    let Some(suites) = checks.prepare(STEP, "the build of the tests", build) else { return };
+    let logs = workspace.target().join("test-logs");
+    let lane = |is_pure: bool| {
+        for suite in suites.iter().filter(|suite| suite.is_pure == is_pure) {
+            checks.run(STEP, &suite.name, &suite.inputs, || suite.run(&logs).map(|()| Done::All));
+        }
+    };
+    thread::scope(|scope| {
+        scope.spawn(|| lane(true));
+        lane(false);
+        let crates = checks.packages().iter().filter(|package| !package.layer().is_empty());
+        let inputs: Vec<Input> = crates.map(|package| Input::tests(&package.name)).collect();
+        checks.run(STEP, DOC_TESTS, &inputs, || {
+            let mut cargo = cargo_test(workspace, &[]);
+            suites::run_logged(cargo.arg("--doc"), DOC_TESTS, &logs).map(|()| Done::All)
+        });
+    });
+}
+
+/// `cargo test` with all features unless the arguments choose: engines, test builders and the like
+/// hide behind them.
+fn cargo_test(workspace: &Workspace, arguments: &[String]) -> Command {
     let mut cargo = workspace.cargo();
     cargo.arg("test");
-    if !names(&options.arguments, &["-p", "--package", "--workspace", "--all"]) {
+    if !names(arguments, &["-p", "--package", "--workspace", "--all"]) {
         cargo.arg("--workspace");
     }
-    if !names(&options.arguments, &["-F", "--features", "--all-features", "--no-default-features"])
-    {
+    if !names(arguments, &["-F", "--features", "--all-features", "--no-default-features"]) {
         cargo.arg("--all-features");
     }
-    must_succeed(cargo.args(&options.arguments))
+    if !names(arguments, &["--no-fail-fast"]) {
+        cargo.arg("--no-fail-fast");
+    }
+    cargo.args(arguments);
+    cargo
 }
 
 /// Whether one of these options is among the arguments for Cargo, alone or with its value.

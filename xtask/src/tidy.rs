@@ -18,7 +18,7 @@ mod machines;
 mod manifests;
 mod module_graph;
 mod modules;
-mod packages;
+pub(crate) mod packages;
 mod planted_bugs;
 mod purity;
 mod source;
@@ -33,6 +33,7 @@ use crate::console::{progress, say};
 use crate::workspace::Workspace;
 use packages::Package;
 use source::Token;
+pub(crate) use tree::FOLDERS;
 use tree::Tree;
 
 type Rule = fn(&Tree, &[Package]) -> Vec<Finding>;

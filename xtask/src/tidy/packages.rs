@@ -9,24 +9,24 @@ use crate::workspace::{Workspace, cargo_program};
 
 /// One member of the workspace.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Package {
-    pub(super) name: String,
+pub(crate) struct Package {
+    pub(crate) name: String,
     /// Its folder, from the top of the tree.
-    pub(super) folder: String,
+    pub(crate) folder: String,
     /// Both workspace members and external crates.
-    pub(super) dependencies: Vec<Dependency>,
+    pub(crate) dependencies: Vec<Dependency>,
     /// The files that Cargo compiles; all others are reached from these.
-    pub(super) roots: Vec<Root>,
+    pub(crate) roots: Vec<Root>,
 }
 
 impl Package {
     /// Its manifest, from the top of the tree.
-    pub(super) fn manifest(&self) -> String {
+    pub(crate) fn manifest(&self) -> String {
         format!("{}/Cargo.toml", self.folder)
     }
 
     /// The layer in the folder `crates/<layer>/<name>`; empty for a package elsewhere.
-    pub(super) fn layer(&self) -> &str {
+    pub(crate) fn layer(&self) -> &str {
         let mut parts = self.folder.split('/');
         match (parts.next(), parts.next()) {
             (Some("crates"), Some(layer)) => layer,
@@ -37,25 +37,25 @@ impl Package {
 
 /// One use of a package by another.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Dependency {
-    pub(super) name: String,
+pub(crate) struct Dependency {
+    pub(crate) name: String,
     /// The dependency's key in the manifest. It differs from `name` if the manifest renames it.
-    pub(super) key: String,
+    pub(crate) key: String,
     /// Whether it is a dev-dependency, or enabled only by the feature `testing`.
-    pub(super) only_for_tests: bool,
+    pub(crate) only_for_tests: bool,
 }
 
 /// A file that Cargo compiles.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Root {
+pub(crate) struct Root {
     /// The file, from the top of the tree.
-    pub(super) path: String,
-    pub(super) kind: RootKind,
+    pub(crate) path: String,
+    pub(crate) kind: RootKind,
 }
 
 /// What Cargo builds from a root.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum RootKind {
+pub(crate) enum RootKind {
     Library,
     Program,
     /// A test, an example or a benchmark.
@@ -63,7 +63,7 @@ pub(super) enum RootKind {
 }
 
 /// Asks Cargo for the members.
-pub(super) fn read(workspace: &Workspace) -> Result<Vec<Package>> {
+pub(crate) fn read(workspace: &Workspace) -> Result<Vec<Package>> {
     let mut command = MetadataCommand::new();
     command.cargo_path(cargo_program()).manifest_path(workspace.root().join("Cargo.toml"));
     let metadata = command.no_deps().exec().context("cargo metadata failed")?;
@@ -114,7 +114,7 @@ fn is_enabled_by_testing(features: &BTreeMap<String, Vec<String>>, dependency: &
 #[cfg(test)]
 impl Package {
     /// A package for a test: `folder` ends with the name; dependencies with a `~` are for tests.
-    pub(super) fn of(folder: &str, dependencies: &[&str]) -> Self {
+    pub(crate) fn of(folder: &str, dependencies: &[&str]) -> Self {
         let name = folder.rsplit('/').next().unwrap_or(folder).to_owned();
         let dependencies = dependencies.iter().map(|written| Dependency {
             name: written.trim_start_matches('~').to_owned(),

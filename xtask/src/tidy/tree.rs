@@ -9,7 +9,8 @@ use fs_err as fs;
 use super::source::{Token, tokens};
 
 /// What is read below the top; the rest (`target/`, `.git/`) is not the project's text.
-const FOLDERS: [&str; 7] = [".cargo", ".ci", ".github", "crates", "docs", "scripts", "xtask"];
+pub(crate) const FOLDERS: [&str; 7] =
+    [".cargo", ".ci", ".github", "crates", "docs", "scripts", "xtask"];
 
 /// Paths from the top of the tree, with `/` between their parts, and the files' texts.
 #[derive(Debug, Default)]
