@@ -4,7 +4,7 @@
 //! profile, and keeps them in the cache of [`shared_cache`](crate::shared_cache):
 //!
 //! ```text
-//! ~/.cache/dynamo/release-0.1.1-f16f60e-dev/
+//! ~/.cache/dynamo/release-0.1.2-8135d8c-dev/
 //!     dynamo
 //!     dynamo-node
 //! ```
@@ -21,9 +21,9 @@ use crate::setup;
 use crate::shared_cache::{self, make_once};
 use crate::workspace::{Workspace, create_empty, must_succeed};
 
-/// The release, and its commit. The manifests of that commit say 0.1.0, and so do its programs.
-pub(crate) const VERSION: &str = "0.1.1";
-const COMMIT: &str = "f16f60eaa3ec2ad279b9323b91aee2ab4ada6d5f";
+/// The release, and its commit.
+pub(crate) const VERSION: &str = "0.1.2";
+const COMMIT: &str = "8135d8c005835ea1cd24630f1400c2f31be3251e";
 const PROGRAMS: [Program; 2] = [NODE, COMMAND];
 
 /// Builds the release's programs in a Cargo profile, unless they are there, and returns their

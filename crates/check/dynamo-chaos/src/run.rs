@@ -57,7 +57,7 @@ pub struct RunOptions {
     pub time: Duration,
     /// The `dynamo-node` program.
     pub program: PathBuf,
-    /// The directory with the programs of release 0.1.1. Only scenarios that upgrade need it.
+    /// The directory with the programs of the last release. Only scenarios that upgrade need it.
     pub old_programs: Option<PathBuf>,
     /// The directory for the cluster's files. It must not exist yet.
     pub directory: PathBuf,
@@ -128,9 +128,7 @@ pub async fn run(options: &RunOptions) -> Result<RunReport> {
         sessions.spawn(session.run(stopped.clone()));
     }
     let began = clock::now();
-    // The overview of release 0.1.1 does not say which keys can be read.
-    let watched = if options.scenario.upgrades() { Vec::new() } else { all };
-    let health = Watch::start(&watched, &cluster.http(), clock);
+    let health = Watch::start(&all, &cluster.http(), clock);
     let mut outcome = match releases {
         Some(releases) => {
             let (recorder, journal) = (recorder.clone(), journal.clone());
@@ -185,9 +183,7 @@ pub async fn run(options: &RunOptions) -> Result<RunReport> {
         Err(error) if options.scenario.upgrades() => broken("nodes_upgrade", &format!("{error:#}")),
         Err(error) => broken("nodes_run", &format!("{error:#}")),
     };
-    if !watched.is_empty() {
-        report.judgement = report.judgement.and(judgement::judge(&samples));
-    }
+    report.judgement = report.judgement.and(judgement::judge(&samples));
     if report.judgement.verdict != Verdict::Held {
         // Keep the verdict beside the logs for a later analysis, when the console output is gone.
         fs_err::write(options.directory.join(VERDICT), report.judgement.verdict.to_string())?;
@@ -213,7 +209,7 @@ fn releases(options: &RunOptions) -> Result<Option<Releases>> {
         return Ok(None);
     }
     let old = options.old_programs.as_ref();
-    let old = old.context("an upgrade needs the programs of release 0.1.1: set --old")?;
+    let old = old.context("an upgrade needs the programs of the last release: set --old")?;
     Ok(Some(Releases {
         old: NodeProgram::new(old.join("dynamo-node")),
         old_command: old.join("dynamo"),

@@ -59,7 +59,7 @@ pub struct Scenario {
 /// Steps in a fixed order, such as the work of an operator.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Procedure {
-    /// The nodes change between release 0.1.1 and this tree's program.
+    /// The nodes change between the last release and this tree's program.
     Upgrade,
     /// One node joins and another leaves. Nodes are killed during the transfers.
     Resize,
@@ -163,7 +163,7 @@ pub const ALL: [Scenario; 11] = [
     },
     Scenario {
         name: "upgrade",
-        about: "nodes change one by one from release 0.1.1 to this program, back, and again",
+        about: "nodes change one by one from the last release to this program, back, and again",
         process: &[],
         network: &[],
         procedure: Some(Procedure::Upgrade),
@@ -171,7 +171,7 @@ pub const ALL: [Scenario; 11] = [
 ];
 
 impl Scenario {
-    /// Whether the scenario needs the programs of release 0.1.1.
+    /// Whether the scenario needs the programs of the last release.
     #[must_use]
     pub fn upgrades(&self) -> bool {
         self.procedure == Some(Procedure::Upgrade)

@@ -248,7 +248,7 @@ mod tests {
         let read = parse(&text, Path::new("genesis.toml")).unwrap();
         assert_eq!(read.genesis.fingerprint(), sample().fingerprint());
         assert_eq!(read.format, Format::NEWEST);
-        let of_first_release = text.replace("format = 3\n", "");
+        let of_first_release = text.replace(&format!("format = {}\n", Format::NEWEST.0), "");
         assert_ne!(of_first_release, text);
         let read = parse(&of_first_release, Path::new("genesis.toml")).unwrap();
         assert_eq!(read.format, Format::FIRST);
@@ -257,12 +257,14 @@ mod tests {
     #[test]
     fn an_invalid_genesis_is_refused_with_its_file_name() {
         let text = render(&sample());
+        let [newest, later] =
+            [Format::NEWEST, Format::NEWEST.next()].map(|format| format!("format = {}", format.0));
         for (from, to, expected) in [
             ("replication = 3", "replication = 9", "`replication` is out of range"),
             ("replication = 3", "replication = 4", "the genesis is invalid"),
             ("partitions = 16", "partitions = 17", "`partitions` is invalid"),
             ("partitions = 16", "partition = 16", "unknown field"),
-            ("format = 3", "format = 4", "start a later one"),
+            (newest.as_str(), later.as_str(), "start a later one"),
             ("id = \"0000000000000001\"", "id = \"1\"", "`1` is not a valid node id"),
             ("id = \"0000000000000001\"", "id = \"0000000000000002\"", "the genesis is invalid"),
             ("ca_fingerprint = \"09", "ca_fingerprint = \"0", "64 hexadecimal digits"),

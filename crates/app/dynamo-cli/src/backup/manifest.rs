@@ -13,7 +13,8 @@ use super::part::Part;
 use crate::saved_settings::SavedSettings;
 
 pub(super) const FILE_NAME: &str = "manifest.ndjson";
-/// The format that backups are written in.
+/// The format that backups are written in, and the latest that can be read. It rises only when the
+/// files of a backup change, so that earlier releases can restore them until then.
 pub(super) const FORMAT: Format = Format(3);
 /// The longest line is the first, with the buckets of a command line, which Linux limits to less.
 const LINE_BYTES_MAX: u64 = 8 << 20;
@@ -112,7 +113,7 @@ impl Reader {
         let too_new = "a later release made the backup; use that release's `dynamo`";
         let entry = serde_json::from_str(line.entry.get()).context(too_new)?;
         if let Entry::Start(start) = &entry {
-            ensure!(start.format <= Format::NEWEST.0, too_new);
+            ensure!(start.format <= FORMAT.0, too_new);
         }
         Ok(Some(entry))
     }

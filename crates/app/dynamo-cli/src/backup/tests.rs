@@ -192,7 +192,8 @@ fn a_backup_never_writes_into_a_directory_that_holds_something_else() {
 #[test]
 fn a_backup_of_a_later_format_is_refused() {
     let directory = tempdir().unwrap();
-    let start = Start { format: u16::MAX, cluster: String::new(), at: String::new(), only: vec![] };
+    let format = manifest::FORMAT.next().0;
+    let start = Start { format, cluster: String::new(), at: String::new(), only: vec![] };
     let line = Place::default().encode(&Entry::Start(start)).unwrap();
     fs::write(directory.path().join(manifest::FILE_NAME), line).unwrap();
     assert_refused(check(directory.path(), &[], drop), "a later release");

@@ -1,5 +1,5 @@
-//! Nodes open the data that each release left on disk, and raise it to the newest format.
-//! `testdata/format-*/README.md` say how the data was made.
+//! Nodes open the data that each release left on disk, raise it to the newest format, and take its
+//! backups. `testdata/format-*/README.md` say how the data was made.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -12,13 +12,15 @@ use dynamo_node::identity_files::names;
 use dynamo_transport::certificates::{Authority, PEER_VALIDITY, PeerKey};
 use dynamo_transport::{PeerName, Role, public_key_digest};
 use dynamo_types::Format;
-use serde_json::json;
+use serde_json::{Value, json};
 
+use crate::backups::dynamo;
 use crate::cluster::{Cluster, until};
 use crate::http_client::get;
 
 const FORMAT_1: Release = Release { format: Format(1), hints: [10, 9, 4] };
 const FORMAT_2: Release = Release { format: Format(2), hints: [12, 7, 9] };
+const FORMAT_3: Release = Release { format: Format(3), hints: [13, 10, 11] };
 
 /// A cluster of four nodes that a release left on disk.
 struct Release {
@@ -46,7 +48,45 @@ impl Release {
                 objects.push((format!("tokens/expired-{i}"), vec![]));
             }
         }
+        if self.format >= FORMAT_3.format {
+            objects.extend([
+                ("logins/expired".into(), vec![]),
+                ("logins/renewed".into(), vec!["renewed".into()]),
+                ("logins/dated".into(), vec!["dated".into()]),
+            ]);
+        }
         objects
+    }
+
+    /// The buckets that have their own settings, in the order of their names.
+    fn settings(&self) -> Vec<Value> {
+        let mut buckets = vec![json!({"bucket": "catalogue", "profile": "read-engine", "r": 1,
+            "w": 3, "durability": "buffered"})];
+        if self.format >= FORMAT_3.format {
+            buckets.push(json!({"bucket": "orders", "quorum": "local", "degraded": "serve",
+                "sla": {"percentile": 99.9, "within_ms": 300}}));
+        }
+        let timestamp = |name: &str, expiry_ms: u64| {
+            json!({"bucket": name, "profile": "timestamp", "reconciliation": "last-write-wins",
+                "w": 3, "expiry_ms": expiry_ms})
+        };
+        buckets.push(timestamp("sessions", 3_153_600_000_000));
+        if self.format > Format::FIRST {
+            buckets.push(timestamp("tokens", 86_400_000));
+        }
+        let with_defaults = |bucket: Value| {
+            let mut all = json!({"profile": "business-logic", "reconciliation": "siblings", "n": 3,
+                "r": 2, "w": 2, "durability": "synced", "expiry_ms": null, "quorum": "any",
+                "degraded": "refuse", "sla": null, "version": 1});
+            all.as_object_mut().unwrap().extend(bucket.as_object().unwrap().clone());
+            all
+        };
+        buckets.into_iter().map(with_defaults).collect()
+    }
+
+    /// A file or folder of the release's test data.
+    fn path(&self, name: &str) -> String {
+        format!("{}/testdata/format-{}/{name}", env!("CARGO_MANIFEST_DIR"), self.format.0)
     }
 
     /// The objects that node 1 wrote while all other nodes were down.
@@ -60,11 +100,7 @@ impl Release {
 /// are new, and so are the certificates, which expire.
 fn restore(release: &Release) -> Cluster {
     let cluster = Cluster::create(4);
-    let archive = format!(
-        "{}/testdata/format-{}/cluster.tar.gz",
-        env!("CARGO_MANIFEST_DIR"),
-        release.format.0
-    );
+    let archive = release.path("cluster.tar.gz");
     let unpacked = Command::new("tar")
         .args(["--extract", "--file", &archive, "--directory"])
         .arg(cluster.path(""))
@@ -107,7 +143,7 @@ fn values(cluster: &Cluster, number: usize, name: &str) -> Vec<String> {
         }
         300 => {
             let siblings = found.json()["siblings"].as_array().unwrap().clone();
-            let value = |sibling: &serde_json::Value| sibling["value"].as_str().unwrap().to_owned();
+            let value = |sibling: &Value| sibling["value"].as_str().unwrap().to_owned();
             let values = siblings.iter().map(|sibling| STANDARD.decode(value(sibling)).unwrap());
             values.map(|value| text(&value)).collect::<BTreeSet<_>>().into_iter().collect()
         }
@@ -116,31 +152,50 @@ fn values(cluster: &Cluster, number: usize, name: &str) -> Vec<String> {
     }
 }
 
+/// The buckets that have their own settings at a node, without their limits.
+fn settings(cluster: &Cluster, number: usize) -> Vec<Value> {
+    let found = get(cluster.http(number), "/v1/buckets").json();
+    let mut buckets = found["buckets"].as_array().unwrap().clone();
+    for bucket in &mut buckets {
+        bucket.as_object_mut().unwrap().remove("limits");
+    }
+    buckets
+}
+
 fn assert_holds(cluster: &Cluster, number: usize, release: &Release, objects: &[Object]) {
+    assert_values(cluster, number, release, objects);
+    assert_eq!(settings(cluster, number), release.settings(), "node {number}");
+    if release.format >= FORMAT_3.format {
+        let found = get(cluster.http(number), "/v1/cluster/revocations").json();
+        let holders = found["revocations"].as_array().unwrap().iter().map(|it| &it["holder"]);
+        assert_eq!(holders.collect::<Vec<_>>(), ["lost.client.dynamo"], "node {number}");
+    }
+}
+
+/// Checks the objects, and from format 3 on also their own expiry times and the typed values.
+fn assert_values(cluster: &Cluster, number: usize, release: &Release, objects: &[Object]) {
     for (name, expected) in objects {
         assert_eq!(values(cluster, number, name), *expected, "{name} at node {number}");
     }
-    let mut settings = vec![
-        json!({"bucket": "catalogue", "profile": "read-engine", "reconciliation": "siblings", "n": 3,
-            "r": 1, "w": 3, "durability": "buffered", "expiry_ms": null, "version": 1}),
-        json!({"bucket": "sessions", "profile": "timestamp", "reconciliation": "last-write-wins",
-            "n": 3, "r": 2, "w": 3, "durability": "synced", "expiry_ms": 3_153_600_000_000_u64,
-            "version": 1}),
-    ];
-    if release.format > Format::FIRST {
-        settings.push(json!({"bucket": "tokens", "profile": "timestamp",
-            "reconciliation": "last-write-wins", "n": 3, "r": 2, "w": 3, "durability": "synced",
-            "expiry_ms": 86_400_000, "version": 1}));
+    if release.format < FORMAT_3.format {
+        return;
     }
-    let mut found = get(cluster.http(number), "/v1/buckets").json()["buckets"].clone();
-    for bucket in found.as_array_mut().unwrap() {
-        let bucket = bucket.as_object_mut().unwrap();
-        bucket.remove("limits");
-        assert_eq!(bucket.remove("quorum"), Some(json!("any")));
-        assert_eq!(bucket.remove("degraded"), Some(json!("refuse")));
-        assert_eq!(bucket.remove("sla"), Some(json!(null)));
+    let read = |name: &str| get(cluster.http(number), &format!("/v1/kv/{name}?timeout_ms=20000"));
+    let new_year = |year: u16| format!("{year}-01-01T00:00:00.000000Z");
+    for (name, year) in [("logins/dated", 2200), ("logins/renewed", 2201)] {
+        assert_eq!(read(name).header("dynamo-expires-at"), Some(&*new_year(year)), "{name}");
     }
-    assert_eq!(found, json!(settings), "node {number}");
+    for (key, kind, value, expires_at) in [
+        ("motto", "string", json!("fresh"), Some(new_year(2202))),
+        ("visits", "string", json!("42"), None),
+        ("cart", "set", json!(["bread", "eggs"]), None),
+        ("user", "hash", json!({"name": "Ada", "orders": "3"}), None),
+        ("sales", "sorted-set", json!([["bread", 1.5], ["milk", 8.5]]), None),
+    ] {
+        let expected = json!({"type": kind, "value": value, "expires_at": expires_at});
+        assert_eq!(read(&format!("@shop/{key}")).json(), expected, "{key} at node {number}");
+    }
+    assert_eq!(read("@shop/expired").status, 404);
 }
 
 #[test]
@@ -151,6 +206,31 @@ fn a_cluster_of_format_1_opens_with_all_that_it_held_and_rises_to_the_newest() {
 #[test]
 fn a_cluster_of_format_2_opens_with_all_that_it_held_and_rises_to_the_newest() {
     opens_and_rises(&FORMAT_2);
+}
+
+#[test]
+fn a_cluster_of_format_3_opens_with_all_that_it_held_and_rises_to_the_newest() {
+    opens_and_rises(&FORMAT_3);
+}
+
+#[test]
+fn a_backup_of_format_3_restores_all_that_it_holds() {
+    let (cluster, backup) = (Cluster::start(3), FORMAT_3.path("backup"));
+    dynamo(&cluster, ["restore", "--check", &backup]);
+    dynamo(&cluster, ["restore", &backup, "-w", "3"]);
+    // The new cluster counts the versions of its settings itself.
+    let without_versions = |mut buckets: Vec<Value>| {
+        for bucket in &mut buckets {
+            bucket["version"].take();
+        }
+        buckets
+    };
+    for number in 1..=3 {
+        until(&format!("node {number} has the saved settings"), || {
+            without_versions(settings(&cluster, number)) == without_versions(FORMAT_3.settings())
+        });
+        assert_values(&cluster, number, &FORMAT_3, &FORMAT_3.objects());
+    }
 }
 
 fn opens_and_rises(release: &Release) {

@@ -1,4 +1,4 @@
-//! Upgrades a cluster under load: from release 0.1.1 to this tree's program, back, and again.
+//! Upgrades a cluster under load: from the last release to this tree's program, back, and again.
 //!
 //! 1. Every node restarts once with the old program. This shows what restarts alone cost clients.
 //! 2. All nodes change to the new program, then back to the old one, then to the new one for good.
@@ -7,8 +7,8 @@
 //! 4. The old program refuses the data of a node and leaves it unchanged. The new one serves it.
 //!
 //! Nodes change one at a time, as `docs/operate/deploy.md` asks of operators. Whenever all of them are up,
-//! each must answer requests that need every replica of a key, and so must commands of release
-//! 0.1.1.
+//! each must answer requests that need every replica of a key, and so must commands of the last
+//! release.
 
 mod data_files;
 mod requests;
@@ -46,16 +46,16 @@ const CALM_WITHIN: Duration = Duration::from_secs(60);
 const COMMAND_WITHIN: Duration = Duration::from_secs(30);
 /// The bucket of the requests that must not fail. The other clients do not use it.
 const BUCKET: &str = "upgrade";
-/// What release 0.1.1 reports about data of a format that it does not know.
+/// What the last release reports about data of a format that it does not know.
 const REFUSAL: [&str; 2] =
-    ["the data has format 3 and needs dynamo-node ", "this one knows formats up to 2"];
+    ["the data has format 4 and needs dynamo-node ", "this one knows formats up to 3"];
 
 /// The programs that an upgrade changes between.
 #[derive(Debug, Clone)]
 pub struct Releases {
-    /// The node of release 0.1.1.
+    /// The node of the last release.
     pub old: NodeProgram,
-    /// The `dynamo` command of release 0.1.1.
+    /// The `dynamo` command of the last release.
     pub old_command: PathBuf,
     /// The node of this tree.
     pub new: NodeProgram,
@@ -185,7 +185,7 @@ impl<'a> UpgradeNemesis<'a> {
         Ok(())
     }
 
-    /// Puts and gets an object with the command of release 0.1.1.
+    /// Puts and gets an object with the command of the last release.
     async fn ask_with_old_command(&self, node: HostIndex) -> Result<()> {
         let (command, key) = (&self.releases.old_command, format!("{}-command", self.restarts));
         let all = REPLICATION.to_string();
@@ -199,7 +199,10 @@ impl<'a> UpgradeNemesis<'a> {
     async fn wait_for_new_format(&self) -> Result<()> {
         let has_begun = async |address| {
             let format: u16 = self.http.get_field(address, "/v1/cluster", "format").await?;
-            ensure!(format == NEW_FORMAT, "no node runs release 0.1.1, but its format is {format}");
+            ensure!(
+                format == NEW_FORMAT,
+                "no node runs the last release, but its format is {format}"
+            );
             Ok(())
         };
         self.cluster.wait_for_each(&self.cluster.members(), FORMAT_WITHIN, has_begun).await?;
@@ -211,24 +214,24 @@ impl<'a> UpgradeNemesis<'a> {
     /// continues with the same data.
     async fn old_program_refuses_data(&mut self) -> Result<()> {
         let node = draw_nodes(&mut self.random, 1)[0];
-        self.journal.fault("refusal", &format!("{node} stops, and release 0.1.1 gets its data"));
+        self.journal.fault("refusal", &format!("{node} stops, and the last release gets its data"));
         self.cluster.stop(node).await?;
         let data = self.cluster.data(node);
         let before = DataFiles::read(&data)?;
         let refusal = self.cluster.refusal(node, &self.releases.old).await;
-        let refusal =
-            refusal.with_context(|| format!("release 0.1.1 does not refuse the data of {node}"))?;
+        let refusal = refusal
+            .with_context(|| format!("the last release does not refuse the data of {node}"))?;
         ensure!(
             REFUSAL.iter().all(|part| refusal.contains(part)),
-            "release 0.1.1 refuses the data of {node} for another reason than its format:\n{refusal}"
+            "the last release refuses the data of {node} for another reason than its format:\n{refusal}"
         );
         let changed = before.differences(&DataFiles::read(&data)?);
         ensure!(
             changed.is_empty(),
-            "release 0.1.1 refuses the data of {node}, but changes {}",
+            "the last release refuses the data of {node}, but changes {}",
             changed.join(", ")
         );
-        self.journal.note("release 0.1.1 refuses the data and leaves it unchanged");
+        self.journal.note("the last release refuses the data and leaves it unchanged");
         self.restarts += 1;
         self.cluster.start(&[node]).await?;
         self.wait_until_calm().await?;

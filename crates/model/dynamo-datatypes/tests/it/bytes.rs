@@ -134,9 +134,13 @@ fn samples() -> Vec<(&'static str, Bytes)> {
     ]
 }
 
+/// The seals of the released files, from format 1 on. Typed values begin with format 3, so the
+/// earlier folders must be missing.
+const SEALS: [&str; 3] = ["missing", "missing", "d7b4c40f1ec79c380d320378d72c48c4"];
+
 #[test]
 fn states_commands_and_outcomes_have_their_golden_bytes() {
-    golden::check(env!("CARGO_MANIFEST_DIR"), &[], &samples());
+    golden::check(env!("CARGO_MANIFEST_DIR"), &SEALS, &samples());
     assert_eq!(Command::decode_all(&Command::encode_all(&commands())), Ok(commands()));
     assert_eq!(Outcome::decode_all(&Outcome::encode_all(&outcomes())), Ok(outcomes()));
 }

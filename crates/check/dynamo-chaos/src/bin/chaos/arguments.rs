@@ -46,7 +46,7 @@ pub(crate) struct Arguments {
     /// The `dynamo-node` program.
     #[arg(long, value_name = "PROGRAM")]
     pub(crate) node: PathBuf,
-    /// The directory with `dynamo-node` and `dynamo` of release 0.1.1. Without it, `all` leaves out
+    /// The directory with `dynamo-node` and `dynamo` of the last release. Without it, `all` leaves out
     /// the scenario `upgrade`.
     #[arg(long, value_name = "DIRECTORY")]
     pub(crate) old: Option<PathBuf>,

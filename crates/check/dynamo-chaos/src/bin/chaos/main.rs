@@ -3,7 +3,7 @@
 //! ```text
 //! chaos --node target/debug/dynamo-node                        all scenarios, 30 s each
 //! chaos --node … --scenario pause --seconds 120 --seed 7       one of them, longer, with another seed
-//! chaos --node … --scenario upgrade --old DIRECTORY            with programs of release 0.1.1
+//! chaos --node … --scenario upgrade --old DIRECTORY            with programs of the last release
 //! chaos drill two-down --binaries target/release               a drill instead of scenarios
 //! ```
 #![expect(clippy::print_stdout, reason = "the report is what this program is for")]
