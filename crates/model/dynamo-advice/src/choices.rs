@@ -21,15 +21,15 @@ pub struct Choice {
 }
 
 impl Choice {
-    /// The current choice, and those that are not wasteful: quorums that overlap in more replicas
-    /// than majorities do only take longer.
+    /// The current choice, and those that are not wasteful. Quorums that overlap in several replicas
+    /// only take longer, unless a client needs them to read its own writes.
     pub(crate) fn sensible(cluster: &Cluster<'_>) -> impl Iterator<Item = Self> {
         let (n, majority) =
             (cluster.bucket.replication.get(), cluster.bucket.replication.majority());
         let sizes = BTreeSet::from([1, n.min(2), n + 1 - majority, majority, n]);
         let pairs = sizes.iter().flat_map(|r| sizes.iter().map(|w| (*r, *w, QuorumScope::Any)));
         let mut quorums: Vec<_> =
-            pairs.filter(|(r, w, _)| r + w <= n + 1 || (*r, *w) == (majority, majority)).collect();
+            pairs.filter(|(r, w, _)| r + w <= n + 1 || *r == majority && *w >= majority).collect();
         if cluster.has_zones && !cluster.counts_by_zone {
             quorums.push((majority, majority, QuorumScope::Local));
         }
@@ -60,10 +60,20 @@ pub struct Promises {
     pub survives_zone_loss: bool,
     /// It survives a power failure of all nodes at once.
     pub survives_power_failure: bool,
-    /// Every get asks a replica of every acknowledged put, unless fallbacks have stood in.
+    /// Every copy that counts towards w is synced.
+    pub syncs_all_copies: bool,
+    /// Every get asks a replica of every acknowledged put, while no replica is away. A put with a
+    /// hint or below its quorum leaves a replica behind, and r = 1 may ask only that one.
     pub quorums_overlap: bool,
-    /// Gets and puts succeed while any one node is down.
+    /// The quorums overlap and are both majorities, as "Reading your own writes" in
+    /// `docs/use/guarantees.md` demands.
+    pub reads_own_writes: bool,
+    /// A client reads its own writes as long as it stays in one site.
+    pub site_reads_own_writes: bool,
+    /// Gets and puts succeed while any one node is down, if need be below their quorums.
     pub serves_without_a_node: bool,
+    /// Gets and puts reach their full quorums while any one node is down.
+    pub has_spare_node: bool,
 }
 
 impl Promises {
@@ -88,14 +98,23 @@ impl Promises {
         let holders =
             if cluster.counts_by_zone { cluster.zones() } else { cluster.bucket.members.len() };
         // A fallback stands in for a replica in a put. A get counts it only if it holds a hint.
-        let has_spare = choice.r < n && usize::from(choice.w) < holders;
+        let has_spare_node = choice.r < n && usize::from(choice.w) < holders;
+        let serves_degraded = cluster.bucket.serves_degraded && n > 1;
+        let syncs_all_copies = choice.durability == Durability::Synced;
+        let quorums_overlap = !is_local && choice.r + choice.w > n;
+        let majority = cluster.bucket.replication.majority();
+        let reads_own_writes = quorums_overlap && choice.r.min(choice.w) >= majority;
         Self {
             nodes_lost: copies - 1,
             survives_zone_loss: cluster.has_zones && !is_local && copies > copies_in_zone,
-            // One replica syncs a buffered put.
-            survives_power_failure: choice.durability == Durability::Synced || copies == n,
-            quorums_overlap: !is_local && choice.r + choice.w > n,
-            serves_without_a_node: has_spare || cluster.bucket.serves_degraded && n > 1,
+            // One replica syncs a buffered put, and a degraded put may lack that replica.
+            survives_power_failure: syncs_all_copies || copies == n && !serves_degraded,
+            syncs_all_copies,
+            quorums_overlap,
+            reads_own_writes,
+            site_reads_own_writes: reads_own_writes || is_local,
+            serves_without_a_node: has_spare_node || serves_degraded,
+            has_spare_node,
         }
     }
 }

@@ -10,7 +10,8 @@
 //! stall that delayed several replicas still does. The time from a put to a get of its key comes from
 //! the samples too.
 //!
-//! `choices` says what a choice promises, `puts` and `gets` replay requests, and [`advise`] sums up.
+//! `choices` says what a choice promises, and `guarantees` what a bucket would lose by it. `puts` and
+//! `gets` replay requests, and [`advise`] sums up.
 #![no_std]
 
 extern crate alloc;
@@ -18,6 +19,7 @@ extern crate alloc;
 mod choices;
 mod cluster;
 mod gets;
+mod guarantees;
 mod puts;
 
 use alloc::vec::Vec;
@@ -25,11 +27,12 @@ use core::cmp::Reverse;
 use core::time::Duration;
 
 use dynamo_messages::samples::Micros;
-use dynamo_types::{Durability, QuorumScope, Sla};
+use dynamo_types::{QuorumScope, Sla};
 use thiserror::Error;
 
 pub use choices::{Choice, Promises};
 pub use cluster::{Bucket, Member};
+pub use guarantees::Guarantee;
 
 use cluster::Cluster;
 use gets::Gets;
@@ -46,6 +49,8 @@ const SAMPLES_NEEDED_MAX: usize = 400;
 pub struct Advice {
     /// One for each sensible choice and for the current one, the safest first.
     pub predictions: Vec<Prediction>,
+    /// What the bucket's current settings guarantee.
+    pub current: Promises,
     /// The sampled requests of clients.
     pub samples: usize,
     /// Whether some of them lie beyond the SLA's percentile. If not, a latency is that of the
@@ -54,10 +59,22 @@ pub struct Advice {
 }
 
 impl Advice {
-    /// The safest choice that meets the SLA.
+    /// The safest choice that meets the SLA and keeps the bucket's guarantees. If the SLA rules that
+    /// out, the choice gives up the least important guarantees.
     #[must_use]
     pub fn recommended(&self) -> Option<&Prediction> {
-        self.predictions.iter().find(|prediction| prediction.meets_sla)
+        let losses = |prediction: &&Prediction| {
+            Guarantee::ALL.map(|guarantee| guarantee.is_lost(self.current, prediction.promises))
+        };
+        // Of equal choices this takes the first, which is the safest.
+        self.predictions.iter().filter(|prediction| prediction.meets_sla).min_by_key(losses)
+    }
+
+    /// The guarantees that the bucket has and would lose by a choice, the most important first.
+    #[must_use]
+    pub fn given_up(&self, prediction: &Prediction) -> Vec<Guarantee> {
+        let is_lost = |guarantee: &Guarantee| guarantee.is_lost(self.current, prediction.promises);
+        Guarantee::ALL.into_iter().filter(is_lost).collect()
     }
 }
 
@@ -119,7 +136,8 @@ pub fn advise(bucket: &Bucket, sla: Sla) -> Result<Advice, TooFewSamples> {
     };
     let mut predictions: Vec<Prediction> = Choice::sensible(&cluster).map(predict).collect();
     predictions.sort_by_key(|prediction| Reverse(safety(prediction)));
-    Ok(Advice { predictions, samples, resolves_percentile: samples >= resolving })
+    let current = Promises::of(bucket.current, &cluster);
+    Ok(Advice { predictions, current, samples, resolves_percentile: samples >= resolving })
 }
 
 fn replay(cluster: &Cluster<'_>, choice: Choice) -> (Latencies, Gets) {
@@ -139,9 +157,10 @@ fn safety(
     let freshness = |stale: Option<f64>| Reverse((stale.unwrap_or(0.0) * 1000.0) as u32);
     (
         (promises.nodes_lost > 0, promises.survives_power_failure),
-        (promises.quorums_overlap, promises.serves_without_a_node),
+        (promises.reads_own_writes, promises.quorums_overlap),
+        (promises.serves_without_a_node, promises.has_spare_node),
         (promises.survives_zone_loss, promises.nodes_lost),
-        choice.durability == Durability::Synced,
+        promises.syncs_all_copies,
         (freshness(*stale), freshness(*stale_after_put)),
         (choice.quorum == QuorumScope::Local, choice.r),
     )

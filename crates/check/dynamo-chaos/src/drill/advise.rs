@@ -109,6 +109,8 @@ struct Choice {
     durability: String,
     latency_ms: f64,
     stale: f64,
+    meets_sla: bool,
+    current: bool,
 }
 
 impl Choice {
@@ -161,6 +163,11 @@ async fn play(drill: &mut Drill<'_>, shape: Shape) -> Result<()> {
     ensure!(advice.choices.len() == choices.len(), "the choices have changed");
     let recommended = advice.recommended.name();
     say!("{}: {} samples recommend {recommended} for {sla}", shape.name(), advice.samples);
+    if advice.choices.iter().any(|choice| choice.current && choice.meets_sla) {
+        let Choice { r, w, quorum, durability, .. } = &advice.recommended;
+        let is_as_safe = *r >= 2 && *w >= 2 && quorum == "any" && durability == "synced";
+        drill.demand(is_as_safe, "the advice must keep the guarantees of the default settings");
+    }
     let mut rows = Vec::new();
     for choice in &advice.choices {
         let place = buckets.iter().position(|bucket| bucket.to_string() == choice.name());

@@ -1,6 +1,6 @@
 //! Clusters so regular that their predictions can be worked out by hand.
 
-use dynamo_advice::{TooFewSamples, advise};
+use dynamo_advice::{Guarantee, TooFewSamples, advise};
 
 use super::*;
 
@@ -144,7 +144,39 @@ fn the_advice_gives_up_as_little_as_the_sla_demands() {
         samples: Samples::default(),
         ..sites.members[0].clone()
     });
-    assert_eq!(advised(&sites, 300.0), Some(synced(1, 3)));
+    assert_eq!(advised(&sites, 300.0), Some(synced(2, 3)));
+}
+
+/// The recommended choice, and the guarantees that it gives up.
+fn advised(bucket: &Bucket, sla: Sla) -> (Choice, Vec<Guarantee>) {
+    let advice = advise(bucket, sla).unwrap();
+    let best = advice.recommended().unwrap();
+    (best.choice, advice.given_up(best))
+}
+
+#[test]
+fn degraded_answers_make_up_for_no_quorum() {
+    let sites = Bucket { serves_degraded: true, ..three_sites(500_000) };
+    assert_eq!(advised(&sites, sla(99.0, 300.0)), (synced(2, 2), vec![]));
+    let advice = advise(&sites, sla(99.0, 300.0)).unwrap();
+    let given_up = |choice| advice.given_up(&of(&advice, choice));
+    assert_eq!(given_up(synced(2, 3)), [Guarantee::FullQuorums]);
+    assert!(given_up(synced(1, 3)).contains(&Guarantee::OwnWrites));
+    assert!(given_up(buffered(synced(2, 3))).contains(&Guarantee::PowerFailure));
+}
+
+#[test]
+fn a_bucket_keeps_its_guarantees_although_another_choice_ranks_higher() {
+    let three_copies = Bucket { current: synced(1, 3), ..three_sites(500_000) };
+    assert_eq!(advised(&three_copies, sla(99.0, 300.0)), (synced(2, 3), vec![]));
+}
+
+#[test]
+fn the_advice_names_the_guarantees_that_the_sla_costs() {
+    use Guarantee::{FullQuorums, OwnWrites, OwnWritesInSite, Service};
+    // Half of the requests are gets, and only those with r = 1 stay in their site.
+    let lost = vec![OwnWrites, OwnWritesInSite, Service, FullQuorums];
+    assert_eq!(advised(&three_sites(500_000), sla(40.0, 10.0)), (synced(1, 3), lost));
 }
 
 #[test]

@@ -94,6 +94,24 @@ proptest! {
     }
 
     #[test]
+    fn advice_gives_up_no_guarantee_that_the_sla_lets_it_keep(
+        mut bucket in any_bucket(true),
+        (r, w, serves_degraded) in (0..5u8, 0..5u8, prop::bool::ANY),
+        within_ms in 20.0..120.0,
+    ) {
+        let n = bucket.replication.get();
+        (bucket.current, bucket.serves_degraded) = (synced(r % n + 1, w % n + 1), serves_degraded);
+        let advice = advise(&bucket, sla(90.0, within_ms)).unwrap();
+        for other in advice.predictions.iter().filter(|other| other.meets_sla) {
+            let best = advice.recommended().unwrap();
+            let (lost, others) = (advice.given_up(best), advice.given_up(other));
+            let loses_less = others.len() < lost.len() && others.iter().all(|one| lost.contains(one));
+            prop_assert!(!loses_less, "{best:?} {other:?}");
+            prop_assert!(other.choice != bucket.current || lost.is_empty(), "{best:?}");
+        }
+    }
+
+    #[test]
     fn the_current_choice_is_predicted_exactly_once(mut bucket in any_bucket(false), r in 0..5u8, w in 0..5u8) {
         let n = bucket.replication.get();
         bucket.current = Choice { quorum: QuorumScope::Local, ..synced(r % n + 1, w % n + 1) };

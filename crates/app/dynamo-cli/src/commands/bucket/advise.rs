@@ -4,7 +4,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context as _, bail, ensure};
-use dynamo_advice::{Advice, Choice, Member, Prediction, Promises};
+use dynamo_advice::{Advice, Choice, Guarantee, Member, Prediction, Promises};
 use dynamo_client::{Bucket, Client, Degraded, Sla};
 use dynamo_json::SlaBody;
 use dynamo_json::measurements::{Measurements, MeasuringNode, Tally};
@@ -177,6 +177,7 @@ impl Shown<'_> {
         let choice = |prediction: &Prediction| {
             let Prediction { choice, promises, latency, meets_sla, stale, stale_after_put } =
                 *prediction;
+            let given_up = self.advice.given_up(prediction).into_iter().map(|one| words(one).0);
             json!({
                 "r": choice.r,
                 "w": choice.w,
@@ -192,6 +193,8 @@ impl Shown<'_> {
                     "power_failure": promises.survives_power_failure,
                 },
                 "serves_without_a_node": promises.serves_without_a_node,
+                "own_writes": own_writes(promises),
+                "gives_up": given_up.collect::<Vec<_>>(),
                 "current": choice == self.current,
                 "command": self.command(choice),
             })
@@ -219,6 +222,7 @@ impl Shown<'_> {
             "SLA",
             "stale",
             "after a put",
+            "own writes",
             "node down",
             "a write survives",
         ];
@@ -226,8 +230,7 @@ impl Shown<'_> {
             advice.predictions.iter().map(|prediction| self.row(prediction)).collect();
         output::table(&head, &rows)?;
         let Some(best) = self.best else { return Ok(()) };
-        let state = if best.choice == self.current { ", which the bucket already has" } else { "" };
-        output::line(&format!("\nrecommended: the safest choice that meets the SLA{state}"))?;
+        output::line(&verdict(best.choice == self.current, &advice.given_up(best)))?;
         output::line(&self.command(best.choice))
     }
 
@@ -245,7 +248,8 @@ impl Shown<'_> {
             format!("{verdict}{mark}"),
             percent(stale),
             percent(stale_after_put),
-            if promises.serves_without_a_node { "serves" } else { "fails" }.to_owned(),
+            own_writes(promises).to_owned(),
+            without_a_node(promises).to_owned(),
             survived(promises),
         ]
     }
@@ -262,6 +266,56 @@ impl Shown<'_> {
             None => "too many requests fail with each; see `dynamo cluster health`".to_owned(),
         };
         format!("no choice meets the SLA of {}, {}: {why}", self.bucket, self.sla)
+    }
+}
+
+/// The lines above the recommended command.
+fn verdict(is_current: bool, given_up: &[Guarantee]) -> String {
+    let ending = match given_up {
+        [] if is_current => " and keeps all guarantees; the bucket already has it".to_owned(),
+        [] => " and keeps all guarantees".to_owned(),
+        _ => {
+            let lines: Vec<_> = given_up.iter().map(|guarantee| words(*guarantee).1).collect();
+            format!(", which demands giving up these guarantees:\n  {}", lines.join("\n  "))
+        }
+    };
+    format!("\nrecommended: the safest choice that meets the SLA{ending}")
+}
+
+/// A guarantee's name in JSON, and its sentence for people.
+fn words(guarantee: Guarantee) -> (&'static str, &'static str) {
+    match guarantee {
+        Guarantee::LostNode => ("lost-node", "a write survives a lost node"),
+        Guarantee::PowerFailure => ("power-failure", "a write survives a power failure"),
+        Guarantee::OwnWrites => ("own-writes", "a client reads its own writes at any node"),
+        Guarantee::Overlap => ("overlap", "no get is stale while all replicas keep up"),
+        Guarantee::OwnWritesInSite => {
+            ("own-writes-in-site", "a client reads its own writes within its site")
+        }
+        Guarantee::Service => ("service", "requests succeed while a node is down"),
+        Guarantee::FullQuorums => {
+            ("full-quorums", "requests reach their full quorums while a node is down")
+        }
+        Guarantee::LostZone => ("lost-zone", "a write survives a lost zone"),
+        Guarantee::LostNodes => ("lost-nodes", "a write survives as many lost nodes as now"),
+        Guarantee::SyncedCopies => ("synced-copies", "all w copies of a write are synced"),
+    }
+}
+
+/// Where a client reads its own writes.
+fn own_writes(promises: Promises) -> &'static str {
+    match (promises.reads_own_writes, promises.site_reads_own_writes) {
+        (true, _) => "yes",
+        (false, true) => "in-site",
+        (false, false) => "no",
+    }
+}
+
+fn without_a_node(promises: Promises) -> &'static str {
+    match (promises.has_spare_node, promises.serves_without_a_node) {
+        (true, _) => "serves",
+        (false, true) => "degraded",
+        (false, false) => "fails",
     }
 }
 
@@ -283,4 +337,25 @@ fn survived(promises: Promises) -> String {
     let power = promises.survives_power_failure.then(|| "a power failure".to_owned());
     let all: Vec<String> = [nodes, zone, power].into_iter().flatten().collect();
     if all.is_empty() { "only a crash of the process".to_owned() } else { all.join(", ") }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_verdict_names_each_guarantee_that_is_given_up() {
+        let said = verdict(false, &[Guarantee::LostNode, Guarantee::OwnWrites]);
+        let lines = "a write survives a lost node\n  a client reads its own writes at any node";
+        assert!(said.ends_with(&format!("giving up these guarantees:\n  {lines}")), "{said}");
+    }
+
+    #[test]
+    fn the_manual_has_the_name_of_every_guarantee() {
+        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../docs/use/tune.md");
+        let page = std::fs::read_to_string(path).unwrap();
+        for (name, _) in Guarantee::ALL.map(words) {
+            assert!(page.contains(&format!("`{name}`")), "{name}");
+        }
+    }
 }
