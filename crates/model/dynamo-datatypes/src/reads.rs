@@ -165,8 +165,8 @@ pub(crate) fn sample<T>(mut all: Vec<T>, count: u64, seed: u64) -> Vec<T> {
         let chosen = place + saturated(rng.next_u64() % (all.len() - place) as u64);
         all.swap(place, chosen);
     }
-    all.truncate(count);
-    all
+    // A new list, because a result is charged for its elements and not for spare capacity.
+    all.drain(..count).collect()
 }
 
 /// Like [`sample`], but a negative count asks for exactly that many elements, with repetitions.

@@ -111,19 +111,52 @@ impl Specification {
     fn remove_hidden(&mut self, now: WallTime) {
         let (lives, cleared) = (self.lives(), self.cleared);
         self.facts.retain(|_, fact| match fact {
-            Fact::Data { kind: Kind::String, change: Change::Value(_), written, .. }
-                if *written < cleared =>
-            {
-                false
+            Fact::Data { kind: Kind::String, change: Change::Value(_), written, .. } => {
+                *written >= cleared
             }
-            Fact::Data { generation, .. } => lives.get(generation).is_some_and(|life| life.1 > now),
-            Fact::Deadline { .. } => true,
+            Fact::Data { .. } | Fact::Deadline { .. } => true,
         });
         let newest = self.kind();
         self.facts
             .retain(|_, fact| !matches!(fact, Fact::Data { kind, .. } if Some(*kind) != newest));
+        // Expiry comes last, so a loser stays hidden after the winner has expired.
+        self.remove_losers(now);
+        self.facts.retain(|_, fact| match fact {
+            Fact::Data { generation, .. } => lives.get(generation).is_some_and(|life| life.1 > now),
+            Fact::Deadline { .. } => true,
+        });
         let used: BTreeSet<Dot> = self.data().map(|(.., generation, _)| generation).collect();
         self.facts.retain(|_, fact| !matches!(fact, Fact::Deadline { generation, .. } if !used.contains(generation)));
+    }
+
+    /// Removes what the newest value of each name beats in other generations: older values, and
+    /// increments if the value is text. A counter stays if it has changed since the text expired.
+    fn remove_losers(&mut self, now: WallTime) {
+        let (lives, mut winners, mut counted) = (self.lives(), BTreeMap::new(), BTreeMap::new());
+        for (kind, name, generation, change) in self.data() {
+            if let (Change::Value(value), true) = (change, kind != Kind::Set) {
+                winners.insert(name.clone(), (generation, parse_integer(value).is_none()));
+            }
+        }
+        for fact in self.facts.values() {
+            if let Fact::Data { name, generation, written, change: Change::Increment(_), .. } = fact
+            {
+                let last = counted.entry((name.clone(), *generation)).or_insert(written.wall());
+                *last = written.wall().max(*last);
+            }
+        }
+        self.facts.retain(|_, fact| {
+            let Fact::Data { name, generation, change, .. } = fact else { return true };
+            let Some((winner, is_text)) = winners.get(name) else { return true };
+            let deadline = lives.get(winner).map_or(NEVER, |life| life.1);
+            match change {
+                _ if generation == winner => true,
+                Change::Value(_) => false,
+                Change::Increment(_) => {
+                    !is_text || deadline <= now.min(counted[&(name.clone(), *generation)])
+                }
+            }
+        });
     }
 
     /// Kind, name, generation and change of all data, the oldest first.

@@ -1,10 +1,11 @@
 //! What a state shows at one moment.
 //!
 //! A merge keeps parts that no reader may see: expired ones, strings below a later `SET` or `DEL`,
-//! and those of another kind than the newest write. Commands work on a state without them.
+//! those of another kind than the newest write, and those that lost against another generation's
+//! value. Commands work on a state without them.
 
 use alloc::borrow::Cow;
-use alloc::collections::BTreeMap;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::ToString;
 use alloc::vec::Vec;
 use core::time::Duration;
@@ -29,14 +30,27 @@ impl State {
     /// This state with all parts removed that are hidden at `now`.
     pub(crate) fn visible(&self, now: WallTime) -> Cow<'_, Self> {
         let lives = self.lives();
-        let is_current = |id: &PartId, part: &Part| {
-            let is_string = id.kind == Kind::String && part.amount().is_none();
-            lives.get(&part.generation).is_none_or(|life| life.until > now)
-                && !(is_string && part.written < self.cleared)
+        let until = |part: &Part| lives.get(&part.generation).map_or(NEVER, |life| life.until);
+        let is_cleared = |id: &PartId, part: &Part| {
+            id.kind == Kind::String && part.amount().is_none() && part.written < self.cleared
         };
-        let current = self.live_parts().filter(|(id, part)| is_current(id, part));
-        let kind = current.max_by_key(|(id, part)| (part.written, id.tag)).map(|(id, _)| id.kind);
-        let is_hidden = |id: &PartId, part: &Part| Some(id.kind) != kind || !is_current(id, part);
+        // Expired parts compete too. Otherwise a loser would return at the winner's deadline.
+        let rivals = || self.live_parts().filter(|(id, part)| !is_cleared(id, part));
+        let kind = rivals().max_by_key(|(id, part)| (part.written, id.tag)).map(|(id, _)| id.kind);
+        let mut losers = BTreeSet::new();
+        // The parts of one generation expire together, and additions to a set do not compete.
+        if lives.len() > 1 && kind != Some(Kind::Set) {
+            let parts: Vec<_> = rivals().filter(|(id, _)| Some(id.kind) == kind).collect();
+            for of_name in parts.chunk_by(|a, b| a.0.name == b.0.name).filter(|all| all.len() > 1) {
+                losers.extend(losers_among(of_name, until, now));
+            }
+        }
+        let is_hidden = |id: &PartId, part: &Part| {
+            Some(id.kind) != kind
+                || until(part) <= now
+                || is_cleared(id, part)
+                || losers.contains(id)
+        };
         if !self.live_parts().any(|(id, part)| is_hidden(id, part))
             && lives.keys().all(|generation| self.uses(*generation))
         {
@@ -158,6 +172,29 @@ impl<'a> View<'a> {
         members.sort_by_key(|(_, score)| *score);
         members
     }
+}
+
+/// The parts of one name that lose against its newest value, and belong to another generation.
+fn losers_among<'a>(
+    parts: &[(&'a PartId, &'a Part)],
+    until: impl Fn(&Part) -> WallTime,
+    now: WallTime,
+) -> Vec<&'a PartId> {
+    let values = parts.iter().filter(|(_, part)| part.amount().is_none());
+    let Some((_, winner)) = values.max_by_key(|(id, part)| (part.written, id.tag)) else {
+        return Vec::new();
+    };
+    let is_text = matches!(&winner.body, Body::Value(value) if parse_integer(value).is_none());
+    // Text hides increments, unless their counter has gone on counting after the text expired.
+    let deadline = until(winner);
+    let is_later = |part: &Part| deadline <= now && deadline <= part.written.wall();
+    let later = parts.iter().filter(|(_, part)| part.amount().is_some() && is_later(part));
+    let survivors: BTreeSet<Dot> = later.map(|(_, part)| part.generation).collect();
+    let loses = |part: &Part| {
+        part.generation != winner.generation
+            && (part.amount().is_none() || is_text && !survivors.contains(&part.generation))
+    };
+    parts.iter().filter(|(_, part)| loses(part)).map(|(id, _)| *id).collect()
 }
 
 /// The newest value among the parts of one name, plus their increments. Text hides increments.

@@ -384,3 +384,31 @@ fn ranks_counts_and_ranges_agree_with_the_whole_sorted_set() {
         all.reverse();
     }
 }
+
+#[test]
+fn a_few_members_of_a_large_value_hold_no_memory_for_the_others() {
+    let names = || (0..1000).map(|number| Bytes::from(number.to_string()));
+    let [mut set, mut hash, mut sorted] = [1, 2, 3].map(|actor| Replica::new(ActorId(actor)));
+    set.run(at(1), Command::AddMembers { members: names().collect() });
+    let fields = names().map(|name| (name, Bytes::new())).collect();
+    hash.run(at(1), Command::SetFields { fields, only_if: None });
+    let members = names().map(|name| (name, 1.into())).collect();
+    let (only_if, comparison) = (None, None);
+    sorted.run(at(1), Command::SetScores { members, only_if, comparison, counts_changed: false });
+    let range = Range::Ranks { start: 0, stop: 1 };
+    for outcome in [
+        set.run(at(1), Command::RandomMembers { count: 2, seed: 1 }),
+        set.run(at(1), Command::RandomMembers { count: -2, seed: 1 }),
+        set.run(at(1), Command::PopMembers { count: 2, seed: 1 }),
+        hash.run(at(1), Command::RandomFields { count: 2, seed: 1 }),
+        sorted.run(at(1), Command::Range { range, reverse: false, offset: 0, limit: None }),
+    ] {
+        let (length, capacity) = match &outcome {
+            Outcome::Members(list) => (list.len(), list.capacity()),
+            Outcome::Fields(list) => (list.len(), list.capacity()),
+            Outcome::Scored(list) => (list.len(), list.capacity()),
+            other => panic!("{other:?}"),
+        };
+        assert!(length == 2 && capacity <= 4, "room for {capacity} in {outcome:?}");
+    }
+}

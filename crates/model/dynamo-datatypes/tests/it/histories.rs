@@ -88,7 +88,8 @@ impl History {
             (_, choice) => {
                 let expiry = (choice > 6).then(|| after(seconds));
                 let only_if = (choice == 11).then_some(Presence::Absent);
-                Command::Set { value: by.to_string().into(), expiry, only_if, returns_old: false }
+                let value = if by == 0 { "text".into() } else { by.to_string().into() };
+                Command::Set { value, expiry, only_if, returns_old: false }
             }
         }
     }
@@ -97,7 +98,7 @@ impl History {
         let commands: Vec<Command> = (0..=self.below(4) / 3 * 2).map(|_| self.command()).collect();
         let (number, now, node) = (self.versions.len(), at(self.second), &self.nodes[at_node]);
         let dot = Dot::new(ActorId(node.actor), number as u64 + 1);
-        let (timestamp, settled) = (Hlc(number as u64 + 1), self.settled(node));
+        let (timestamp, settled) = (Hlc(Hlc::at(now).0 + number as u64), self.settled(node));
         let mut writer = Writer::new(dot, timestamp, now);
         (writer.previous, writer.settled, writer.folds_above) = (node.previous, Some(&settled), 0);
         let mut state = self.state(node);

@@ -111,3 +111,31 @@ fn the_kind_with_the_newest_write_wins() {
     );
     assert_eq!(race(&[], &[sadd("m")], &[Command::set("a")], 11), string("a", None));
 }
+
+#[test]
+fn what_has_lost_does_not_return_when_the_winner_expires() {
+    let text = [set_for("x", 5)];
+    for (before, loser) in [(vec![], sadd("m")), (vec![], hset("f", "1")), (vec![incr(5)], incr(1))]
+    {
+        let loser = [loser];
+        assert_eq!(race(&before, &loser, &text, 11), string("x", Some(16)));
+        assert_eq!(race(&before, &loser, &text, 16), None);
+    }
+    assert_eq!(race(&[], &text, &[incr(1)], 15), None, "text also hides a later increment");
+    assert_eq!(race(&[], &[Command::set("a")], &[sadd("m"), expire(5)], 16), None);
+    assert_eq!(race(&[], &[zadd("m", 9)], &[zadd("m", 3), expire(5)], 16), None);
+    let only_g = key(Contents::Hash(vec![("g".into(), "1".into())]), None);
+    assert_eq!(
+        race(&[], &[hset("f", "1"), hset("g", "1")], &[hset("f", "2"), expire(5)], 16),
+        only_g
+    );
+}
+
+#[test]
+fn an_expired_value_takes_along_nothing_that_it_has_not_beaten() {
+    assert_eq!(race(&[], &[incr(1)], &[set_for("10", 5)], 16), string("1", None));
+    assert_eq!(race(&[], &[set_for("x", 1)], &[incr(1)], 11), string("1", None));
+    let set = key(Contents::Set(words("m")), None);
+    assert_eq!(race(&[], &[set_for("x", 5)], &[sadd("m")], 16), set);
+    assert_eq!(race(&[], &[sadd("m")], &[sadd("m"), expire(5)], 16), set);
+}
