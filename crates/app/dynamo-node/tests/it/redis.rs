@@ -109,6 +109,7 @@ fn a_scan_goes_on_at_any_node_and_lists_each_key_once() {
         let page = clients[pages % 3].call(&format!("SCAN {cursor} MATCH user:* TYPE string"));
         let mut words = page.split_whitespace().map(ToOwned::to_owned);
         cursor = words.next().unwrap();
+        assert!(cursor.parse::<u64>().unwrap() < 1 << 53, "{cursor} does not fit a double");
         listed.extend(words);
         pages += 1;
     }
@@ -138,7 +139,6 @@ fn the_known_scripts_run_at_nodes_that_never_loaded_them() {
         (format!("EVALSHA {LIMITS} 1 text 900 2"), "ERR value is not an integer"),
         ("TTL text".to_owned(), "-1"),
         (format!("EVALSHA {} 0", "0".repeat(40)), "NOSCRIPT"),
-        ("EVAL 'return 1' 0".to_owned(), "ERR unsupported (Dynamo has no Lua"),
     ]
     .into_iter()
     .enumerate()
@@ -146,6 +146,21 @@ fn the_known_scripts_run_at_nodes_that_never_loaded_them() {
         let reply = clients[step % 3].call(&request);
         assert!(reply.starts_with(expected), "{request}: {reply}");
     }
+}
+
+#[test]
+fn a_refused_script_has_a_code_of_its_own_and_a_few_lines_in_the_log() {
+    const SHA1: &str = "e0e1f9fabfc9d4800c877a703b823ac0578ff8db";
+    let cluster = start();
+    let mut client = Client::connect(&cluster, 1);
+    for request in ["EVAL 'return 1' 0".to_owned(), format!("EVALSHA {SHA1} 0")] {
+        for _ in 0..100 {
+            let reply = client.call(&request);
+            assert!(reply.starts_with("UNSUPPORTED ") && reply.contains(SHA1), "{reply}");
+        }
+    }
+    let lines = cluster.log(1).matches(SHA1).count();
+    assert!((1..100).contains(&lines), "{lines} lines");
 }
 
 #[test]

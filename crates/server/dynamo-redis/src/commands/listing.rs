@@ -31,25 +31,48 @@ const KEY_OVERHEAD: usize = 128;
 const KEYS_BYTES_MAX: usize = 64 << 20;
 /// Deletes that one command has in flight.
 const DELETES_MAX: usize = 64;
+/// Many clients keep a cursor in a signed integer or in a double, which is exact up to this size.
+const CURSOR_BITS: u32 = 53;
 
-/// The cursor is the top half of the position at which the next page begins, so it is valid on every
+/// The cursor is the top bits of the position at which the next page begins, so it is valid on every
 /// node and after a restart.
 pub(super) fn scan(session: &mut Session, mut arguments: Arguments) -> Planned {
-    let cursor = cursor(&mut arguments)?;
+    let start = start_of(cursor(&mut arguments)?);
     let Filter { pattern, count, kind } = Filter::read(&mut arguments, true)?;
     let mut pages = Pages::new(session, arguments.bucket, pattern)?;
-    pages.after = (u128::from(cursor) << 64).checked_sub(1).map(Position);
+    pages.after = start.0.checked_sub(1).map(Position);
     pages.limit = count.clamp(PAGE_KEYS_MIN, LIST_LIMIT_MAX);
     let has_kind = move |listed: &ListedKey| {
         let name = listed.kind.map_or("", type_name);
         kind.as_ref().is_none_or(|wanted| wanted.eq_ignore_ascii_case(name.as_bytes()))
     };
     Ok(Plan::alone(async move {
-        let keys = pages.next().await?.unwrap_or_default().into_iter().filter(has_kind);
-        let next = pages.after.map_or(0, |last| ((last.0 >> 64) as u64).wrapping_add(1));
-        let keys = Reply::array(keys.map(|listed| listed.key.as_bytes().clone()));
-        Ok(Reply::Array(vec![next.to_string().into(), keys]))
+        let mut keys = Vec::new();
+        // A cursor stands for a range of positions, and only a page that leaves it gains ground.
+        let next = loop {
+            keys.extend(pages.next().await?.into_iter().flatten().filter(&has_kind));
+            let next = pages.after.map(cursor_of);
+            if next.is_none_or(|next| start_of(next) > start) {
+                break next;
+            }
+        };
+        if let Some(next) = next {
+            // The page may end within the range of the next cursor, whose page lists all of it.
+            keys.retain(|listed| Position::of(&pages.bucket, &listed.key) < start_of(next));
+        }
+        let keys = Reply::array(keys.iter().map(|listed| listed.key.as_bytes().clone()));
+        Ok(Reply::Array(vec![next.unwrap_or(0).to_string().into(), keys]))
     }))
+}
+
+fn cursor_of(position: Position) -> u64 {
+    (position.0 >> (u128::BITS - CURSOR_BITS)) as u64
+}
+
+/// The first position of a cursor's range. Nodes of release 0.1.2 give out cursors of 64 bits.
+fn start_of(cursor: u64) -> Position {
+    let bits = if cursor >> CURSOR_BITS == 0 { CURSOR_BITS } else { u64::BITS };
+    Position(u128::from(cursor) << (u128::BITS - bits))
 }
 
 /// `SSCAN`, `HSCAN` and `ZSCAN`. A key is read as a whole, so the first page is the only one.

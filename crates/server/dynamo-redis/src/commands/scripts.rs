@@ -20,13 +20,28 @@ const NOT_LOADED: Error = Error::with_code("NOSCRIPT", "No matching script. Plea
 
 pub(super) fn eval(session: &mut Session, mut arguments: Arguments) -> Planned {
     let (text, keys) = (arguments.word()?, key_count(&mut arguments)?);
-    let (_, script) = session.shared.scripts.load(&text);
-    run(session, script, keys, arguments)
+    let (name, script) = session.shared.scripts.load(&text);
+    run(session, script.ok_or_else(|| refusal(session, &name))?, keys, arguments)
 }
 
 pub(super) fn evalsha(session: &mut Session, mut arguments: Arguments) -> Planned {
     let (name, keys) = (arguments.word()?, key_count(&mut arguments)?);
-    run(session, session.shared.scripts.find(&name).ok_or(NOT_LOADED)?, keys, arguments)
+    let script = session.shared.scripts.find(&name).ok_or(NOT_LOADED)?;
+    let refused = || refusal(session, &String::from_utf8_lossy(&name).to_ascii_lowercase());
+    run(session, script.ok_or_else(refused)?, keys, arguments)
+}
+
+/// The error for an unknown script. Its code is not `ERR`, which phpredis turns into `false`: a rate
+/// limiter then admits every request. Other libraries hide any error, so the node logs it too.
+fn refusal(session: &Session, sha1: &str) -> Error {
+    // The node's log limits how often a warning repeats.
+    tracing::warn!(sha1, client = %session.peer, "refused a Lua script of a Redis client");
+    let text = format!(
+        "Dynamo has no Lua, and cannot run script {sha1}; it knows only the scripts of \
+         rate-limit-redis, rate-limiter-flexible, the fixed window of limits and Flask-Limiter, \
+         and the increments of django-redis"
+    );
+    Error { code: "UNSUPPORTED", text: text.into(), kind: ProblemKind::Unsupported }
 }
 
 /// Accepts unknown scripts too, because applications load scripts that they never run.
@@ -57,18 +72,7 @@ fn key_count(arguments: &mut Arguments) -> Result<usize, Error> {
     }
 }
 
-fn run(
-    session: &Session,
-    script: Option<Script>,
-    keys: usize,
-    mut arguments: Arguments,
-) -> Planned {
-    let script = script.ok_or_else(|| {
-        let detail = "Dynamo has no Lua; it knows only the scripts of rate-limit-redis, \
-                      rate-limiter-flexible, the fixed window of limits and Flask-Limiter, and \
-                      the increments of django-redis";
-        Error::problem(ProblemKind::Unsupported, detail)
-    })?;
+fn run(session: &Session, script: Script, keys: usize, mut arguments: Arguments) -> Planned {
     if keys != 1 {
         return Err(Error::mistake("this script takes one key"));
     }

@@ -7,4 +7,5 @@ mod access;
 mod connections;
 mod failures;
 mod order;
+mod scans;
 mod stage;

@@ -101,12 +101,12 @@ async fn a_listing_waits_for_earlier_commands_and_later_ones_wait_for_it() {
     node.serve(set);
     let scan = node.next().await;
     let Request::ListFrom { after, prefix, .. } = &scan.request else { panic!() };
-    assert_eq!((after.unwrap().0 + 1, &prefix[..]), (5 << 64, &b"user:"[..]));
+    assert_eq!((after.unwrap().0 + 1, &prefix[..]), (5 << 75, &b"user:"[..]));
     assert!(node.arrived().await.is_empty());
-    scan.reply(Reply::Listed { keys: Vec::new(), next: Some(dynamo_types::Position(7 << 64)) });
+    scan.reply(Reply::Listed { keys: Vec::new(), next: Some(dynamo_types::Position(7 << 75)) });
     let get = node.next().await;
     node.serve(get);
-    client.expect("+OK|*2|$1|8|*0|$-1|").await;
+    client.expect("+OK|*2|$1|7|*0|$-1|").await;
 }
 
 #[tokio::test]
