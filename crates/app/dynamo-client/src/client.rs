@@ -25,7 +25,7 @@ use crate::operation::{
     AllBuckets, Delete, DeleteBucket, Get, List, PlannedChange, Put, Renew, TypedKey,
 };
 use crate::outcome::{AttemptError, Failed};
-use crate::retry::RetryBudget;
+use crate::retry::RetryBudgets;
 use crate::upkeep::{Cluster, Upkeep};
 
 pub(crate) use attempts::{Attempt, CallOptions};
@@ -53,7 +53,7 @@ struct Inner {
     connections: Arc<Connections>,
     cluster: Arc<Cluster>,
     in_flight: Semaphore,
-    budget: Mutex<RetryBudget>,
+    budgets: Mutex<RetryBudgets>,
     timeout: Duration,
     attempt_timeout: Duration,
     attempts_max: u32,
@@ -109,7 +109,7 @@ impl Client {
             connections,
             cluster,
             in_flight: Semaphore::new(config.in_flight_max.min(Semaphore::MAX_PERMITS)),
-            budget: Mutex::default(),
+            budgets: Mutex::default(),
             timeout: config.timeout,
             attempt_timeout: config.attempt_timeout,
             attempts_max: config.attempts_max,

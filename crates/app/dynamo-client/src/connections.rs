@@ -12,6 +12,7 @@ use dynamo_transport::{Event, Events, Lane, Link, LinkId, LinkSender, PeerName, 
 use dynamo_types::{Format, NodeId};
 use dynamo_versioning::Content;
 use tokio::sync::{Notify, oneshot};
+use tokio::time::Instant;
 use tracing::{debug, warn};
 
 use crate::clock;
@@ -40,6 +41,10 @@ struct LinkState {
     next_id: u64,
     broken: bool,
     latency: Latency,
+    /// When `waiting` last got its first request.
+    busy_since: Instant,
+    /// When the node last replied.
+    replied_at: Option<Instant>,
 }
 
 impl NodeLink {
@@ -49,6 +54,8 @@ impl NodeLink {
             next_id: 0,
             broken: false,
             latency: Latency::default(),
+            busy_since: clock::now(),
+            replied_at: None,
         };
         Self {
             node,
@@ -64,8 +71,20 @@ impl NodeLink {
     }
 
     fn candidate(&self) -> Candidate {
-        let state = self.state();
-        Candidate::new(self.node, state.latency.estimate(clock::now()), state.waiting.len())
+        let (state, now) = (self.state(), clock::now());
+        let mut latency = state.latency.estimate(now);
+        // A dead node keeps its good average until a request times out, and its link lasts longer
+        // still. So the time for which it has owed a reply counts as its latency.
+        if !state.waiting.is_empty() {
+            let since = state.replied_at.map_or(state.busy_since, |at| at.max(state.busy_since));
+            latency = latency.max(now.saturating_duration_since(since));
+        }
+        Candidate::new(self.node, latency, state.waiting.len())
+    }
+
+    /// Whether the node has replied to no request since that time.
+    pub(crate) fn is_silent_since(&self, since: Instant) -> bool {
+        self.state().replied_at.is_none_or(|at| at < since)
     }
 
     /// Sends a request and waits for its reply.
@@ -82,6 +101,9 @@ impl NodeLink {
             let mut state = self.state();
             if state.broken {
                 return Err(AttemptError::NotSent);
+            }
+            if state.waiting.is_empty() {
+                state.busy_since = asked_at;
             }
             let id = state.next_id;
             state.next_id += 1;
@@ -100,8 +122,12 @@ impl NodeLink {
             Ok(Err(_)) => Err(AttemptError::Lost),
             Err(_) => Err(AttemptError::TimedOut),
         };
-        let now = clock::now();
-        self.state().latency.record(now, now - asked_at);
+        let (now, mut state) = (clock::now(), self.state());
+        state.latency.record(now, now - asked_at);
+        if result.is_ok() {
+            state.replied_at = Some(now);
+        }
+        drop(state);
         result
     }
 

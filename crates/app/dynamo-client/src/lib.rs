@@ -12,7 +12,8 @@
 //! # What is retried, and what an error means
 //! Within its timeout, a request is tried at several coordinators. All attempts of a put carry one
 //! request id, so the cluster makes one version of them. Retries draw on a budget of a tenth of the
-//! requests, so they add little load to a cluster in trouble.
+//! requests, so they add little load to a cluster in trouble. Requests that find no quorum have a
+//! second such budget. A request whose node has died or fallen silent needs none.
 //!
 //! An error of a put or delete says either that it was **not applied**, which the client claims
 //! only if every attempt certainly failed, or that its **outcome is unknown**

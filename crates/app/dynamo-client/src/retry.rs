@@ -1,20 +1,52 @@
-//! The retry budget, and the pauses between attempts. No IO.
+//! The retry budgets, and the pauses between attempts. No IO.
 
 use std::time::Duration;
 
-/// The tokens that each request earns: a tenth of the cost of a retry. When everything fails,
-/// retries therefore add only a tenth to the load.
+use dynamo_messages::Failure;
+
+use crate::outcome::AttemptError;
+
+/// The tokens that each request earns: a tenth of the cost of a retry. The retries of one
+/// budget therefore add only a tenth to the load.
 const TOKENS_PER_REQUEST: u32 = 10;
 /// The tokens that a retry costs.
 const TOKENS_PER_RETRY: u32 = 100;
-/// The largest number of saved tokens. It covers the retries after the loss of a node with a few
-/// hundred requests in flight.
+/// The largest number of saved tokens. It covers a moment in which a node refuses a hundred
+/// requests.
 const TOKENS_MAX: u32 = BURST * TOKENS_PER_RETRY;
 const BURST: u32 = 128;
 
+/// Decides which failed attempts may be repeated.
+#[derive(Debug, Default)]
+pub(crate) struct RetryBudgets {
+    /// Requests for keys without a quorum fail at every node, and would use up a shared budget.
+    no_quorum: RetryBudget,
+    others: RetryBudget,
+}
+
+impl RetryBudgets {
+    /// Adds the tokens of a new request.
+    pub(crate) fn earn(&mut self) {
+        self.no_quorum.earn();
+        self.others.earn();
+    }
+
+    /// Pays for the retry after an error, and returns whether it may go ahead. `was_silent` says
+    /// that the node replied to no request at all during the attempt.
+    pub(crate) fn spend(&mut self, error: &AttemptError, was_silent: bool) -> bool {
+        match error {
+            // The node is gone, so the retry moves the request's load and does not add to it.
+            AttemptError::NotSent | AttemptError::Lost => true,
+            AttemptError::TimedOut if was_silent => true,
+            AttemptError::Refused(Failure::NotEnoughReplicas { .. }) => self.no_quorum.spend(),
+            _ => self.others.spend(),
+        }
+    }
+}
+
 /// Limits retries to a share of all requests.
 #[derive(Debug)]
-pub(crate) struct RetryBudget {
+struct RetryBudget {
     tokens: u32,
 }
 
@@ -25,13 +57,12 @@ impl Default for RetryBudget {
 }
 
 impl RetryBudget {
-    /// Adds the tokens of a new request.
-    pub(crate) fn earn(&mut self) {
+    fn earn(&mut self) {
         self.tokens = (self.tokens + TOKENS_PER_REQUEST).min(TOKENS_MAX);
     }
 
     /// Pays for one retry. Returns `false` if the tokens do not suffice.
-    pub(crate) fn spend(&mut self) -> bool {
+    fn spend(&mut self) -> bool {
         let enough = self.tokens >= TOKENS_PER_RETRY;
         if enough {
             self.tokens -= TOKENS_PER_RETRY;
@@ -68,6 +99,14 @@ mod tests {
             }
         }
         assert_eq!(retries, BURST + 999, "the burst, and a tenth");
+    }
+
+    #[test]
+    fn timeouts_at_a_node_that_still_replies_draw_on_the_budget() {
+        let mut budgets = RetryBudgets::default();
+        let allowed = (0..1000).filter(|_| budgets.spend(&AttemptError::TimedOut, false)).count();
+        assert_eq!(allowed, BURST as usize);
+        assert!(budgets.spend(&AttemptError::TimedOut, true));
     }
 
     #[test]

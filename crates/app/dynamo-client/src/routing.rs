@@ -69,7 +69,7 @@ impl Latency {
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Candidate {
     pub(crate) node: NodeId,
-    /// The average latency, multiplied by the number of waiting requests plus one.
+    /// The expected latency, multiplied by the number of waiting requests plus one.
     pub(crate) cost: Duration,
 }
 

@@ -12,7 +12,7 @@ use super::{Client, Inner, TIMEOUT_MAX};
 use crate::clock;
 use crate::connections::NodeLink;
 use crate::outcome::{AttemptError, Failed, Next};
-use crate::retry::{RetryBudget, pause};
+use crate::retry::{RetryBudgets, pause};
 use crate::routing::{Candidate, choose};
 
 /// How long a reply may travel, on top of the time that the node had for the request.
@@ -78,7 +78,7 @@ impl Client {
             }
             return Err(failed);
         };
-        inner.budget().earn();
+        inner.budgets().earn();
 
         let (mut attempts, mut preferred) = (0, options.preferred);
         let mut asked = Vec::new();
@@ -87,7 +87,8 @@ impl Client {
                 return Err(failed);
             };
             attempts += 1;
-            let left = deadline.saturating_duration_since(clock::now());
+            let began = clock::now();
+            let left = deadline.saturating_duration_since(began);
             // The node gives up a little before the deadline, so that its reason arrives in time.
             let transit = REPLY_TRANSIT_MAX.min(left / 10);
             let longest = left - transit;
@@ -119,7 +120,8 @@ impl Client {
                 // (protocol rule 7).
                 preferred = (next == Next::SameFirst && options.changes).then_some(link.node);
             }
-            if attempts >= inner.attempts_max || !inner.budget().spend() {
+            let was_silent = link.is_silent_since(began);
+            if attempts >= inner.attempts_max || !inner.budgets().spend(&failed.last, was_silent) {
                 return Err(failed);
             }
             let again_at = clock::now() + pause(attempts, at_least, rand::random());
@@ -132,8 +134,8 @@ impl Client {
 }
 
 impl Inner {
-    fn budget(&self) -> MutexGuard<'_, RetryBudget> {
-        self.budget.lock().unwrap_or_else(PoisonError::into_inner)
+    fn budgets(&self) -> MutexGuard<'_, RetryBudgets> {
+        self.budgets.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

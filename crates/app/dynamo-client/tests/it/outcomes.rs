@@ -5,6 +5,7 @@ use std::time::Duration;
 use dynamo_client::{DeleteError, GetError, Invalid, PutError};
 use dynamo_messages::{Failure, Mutation, Request};
 use dynamo_types::NodeId;
+use tokio::task::JoinSet;
 
 use crate::fake_cluster::{Behaviour, FakeCluster, connected, failed, healthy, in_turn, object};
 
@@ -142,6 +143,27 @@ async fn retries_stop_when_their_budget_is_spent() {
     }
     let retries = cluster.asked().len() - requests;
     assert!((128..=134).contains(&retries), "{retries} retries: a burst of 128 and a tenth of 60");
+}
+
+#[tokio::test]
+async fn requests_that_fail_everywhere_leave_other_keys_their_retries() {
+    let no_quorum = Failure::NotEnoughReplicas { reached: 1, needed: 2 };
+    let overloaded = || failed(Failure::Overloaded { retry_after_ms: 1 });
+    for (failure, mishaps) in [
+        (no_quorum, vec![overloaded(), overloaded()]),
+        (Failure::StorageFailed, vec![Behaviour::Silence, Behaviour::HangUp]),
+    ] {
+        let ((bucket, doomed), (_, sound)) = (object(1), object(2));
+        let (key, mut others) = (doomed.clone(), in_turn(mishaps));
+        let (_cluster, client) = connected(3, move |node, request| match request {
+            Request::Get { name, .. } if name.key == key => failed(failure.clone()),
+            _ => others(node, request),
+        })
+        .await;
+        let gets = (0..200).map(|_| client.get(&bucket, &doomed).send());
+        assert!(gets.collect::<JoinSet<_>>().join_all().await.iter().all(Result::is_err));
+        client.get(&bucket, &sound).await.unwrap();
+    }
 }
 
 #[tokio::test]

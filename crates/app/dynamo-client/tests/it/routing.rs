@@ -5,6 +5,7 @@ use std::time::Duration;
 use dynamo_client::{Client, ConnectError};
 use dynamo_messages::Request;
 use dynamo_types::NodeId;
+use tokio::task::JoinSet;
 
 use crate::fake_cluster::{Behaviour, FakeCluster, connected, healthy, object, until};
 
@@ -77,6 +78,33 @@ async fn the_client_keeps_working_while_a_node_is_down_and_reconnects_later() {
     until("the node is connected again", || client.connected_nodes().contains(&down)).await;
     let (bucket, key) = object(1);
     client.get(&bucket, &key).only_at(down).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_node_that_owes_a_reply_for_long_gets_no_further_requests() {
+    let (bucket, key) = object(1);
+    let mut dead = None;
+    let cluster = FakeCluster::start(2, move |node, request| match *dead.get_or_insert(node) {
+        dead if dead == node => Behaviour::Silence,
+        _ => healthy(node, request),
+    });
+    let mut config = cluster.config();
+    (config.timeout, config.attempt_timeout) = (Duration::MAX, Duration::MAX);
+    let client = Client::connect(config).await.unwrap();
+    until("both nodes are connected", || client.connected_nodes().len() == 2).await;
+    tokio::spawn(client.get(&bucket, &key).send());
+    until("the first get has arrived", || cluster.asked().len() == 1).await;
+    let dead = cluster.asked()[0].0;
+    let living = NodeId(3 - dead.0);
+
+    // Queues give the living node the worse average. The silence lasts longer than any of them.
+    for _ in 0..20 {
+        let gets = (0..50).map(|_| client.get(&bucket, &key).only_at(living).send());
+        assert!(gets.collect::<JoinSet<_>>().join_all().await.iter().all(Result::is_ok));
+    }
+    tokio::spawn(client.get(&bucket, &key).send());
+    until("the last get has arrived", || cluster.asked().len() == 1002).await;
+    assert_eq!(cluster.asked()[1001].0, living);
 }
 
 #[tokio::test]
