@@ -101,7 +101,7 @@ const TABLE: [Row; 33] = [
     row("server", "dynamo-redis", &[MODEL, TLS, SEAM]),
     row("app", "dynamo-client", &[MODEL, TEXT, TRANSPORT]),
     row("app", "dynamo-bench", &[MODEL, TEXT, TRANSPORT, TLS, CLIENT]),
-    row("app", "dynamo-node", &[MODEL, PROTOCOL, STORAGE, TRANSPORT, TLS, SEAM, WIRED]),
+    row("app", "dynamo-node", &[MODEL, PROTOCOL, STORAGE, TEXT, TRANSPORT, TLS, SEAM, WIRED]),
     row("app", "dynamo-cli", &[MODEL, TEXT, TRANSPORT, CLIENT, JSON, BENCH, &["dynamo-advice"]]),
     // The checker is independent of the crates that run a cluster.
     row("check", "dynamo-checker", &[MODEL]),

@@ -8,7 +8,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::Context as _;
-use clap::builder::{PossibleValuesParser, TypedValueParser};
+use clap::builder::{PathBufValueParser, PossibleValuesParser, TypedValueParser};
 use clap::{Args, Parser, Subcommand};
 use clap_complete::Shell;
 use dynamo_bench::BenchArguments;
@@ -32,6 +32,7 @@ pub struct Arguments {
     /// target/cluster/client/client.toml in this directory or one above it (a local cluster of the
     /// source tree), ~/.config/dynamo/client.toml, /etc/dynamo/client.toml.
     #[arg(long, short = 'c', value_name = "FILE", env = "DYNAMO_CONFIG", global = true)]
+    #[arg(value_parser = path())]
     pub config: Option<PathBuf>,
     /// What to do.
     #[command(subcommand)]
@@ -109,7 +110,7 @@ pub enum Command {
     /// Writes the manual: a page for dynamo and one for each subcommand.
     Man {
         /// Where to write the pages; created if it is missing.
-        #[arg(long, value_name = "DIRECTORY")]
+        #[arg(long, value_name = "DIRECTORY", value_parser = path())]
         dir: PathBuf,
     },
 }
@@ -279,7 +280,8 @@ pub enum BucketCommand {
     /// Predicts each choice of r, w, quorum and durability, and recommends one for the bucket's SLA.
     ///
     /// The predictions rest on the bucket's requests of the last minutes. The command changes
-    /// nothing. It fails if no choice meets the SLA, or if there are too few measurements.
+    /// nothing. It gives up a guarantee only if the SLA demands that, and then names it. It fails if
+    /// no choice meets the SLA, or if there are too few measurements.
     Advise {
         /// The bucket, which must have an SLA.
         #[arg(value_parser = bucket)]
@@ -314,6 +316,10 @@ pub struct BucketDeleteArguments {
     /// The bucket.
     #[arg(value_parser = bucket)]
     pub bucket: Bucket,
+    /// Replicas of each partition that must list their keys. With fewer than the default, a key may
+    /// survive. The default is all replicas if w is 1, or if the bucket is local or degraded.
+    #[arg(long, short = 'r', value_parser = clap::value_parser!(u8).range(1..))]
+    pub r: Option<u8>,
     /// Deletes without asking.
     #[arg(long)]
     pub yes: bool,
@@ -418,6 +424,7 @@ pub enum ClusterCommand {
 #[derive(Debug, Args)]
 pub struct RevokeArguments {
     /// The file with the certificate, such as cluster/shop/certificate.pem.
+    #[arg(value_parser = path())]
     pub certificate: PathBuf,
     /// Does not ask.
     #[arg(long)]
@@ -556,6 +563,10 @@ fn weight(text: &str) -> Result<(String, u32), String> {
 
 fn plan_id(text: &str) -> Result<u128, &'static str> {
     dynamo_json::parse_plan_id(text).ok_or("a plan's id is 32 hexadecimal digits")
+}
+
+fn path() -> impl TypedValueParser<Value = PathBuf> {
+    PathBufValueParser::new().try_map(dynamo_text::local_path)
 }
 
 fn bucket(text: &str) -> Result<Bucket, dynamo_types::BucketError> {

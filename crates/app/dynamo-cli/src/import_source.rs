@@ -58,8 +58,13 @@ impl Source {
             None => None,
         };
         let (bucket, path) = bucket.zip(file).context("name the bucket and the file")?;
+        let Ok(path) = dynamo_text::local_path_or_stream(path) else {
+            bail!(
+                "cannot read a URL as a file; pipe the file in and name `-`, or put --from before \
+                 the URL of a Redis server"
+            );
+        };
         let name = path.display().to_string();
-        ensure!(!name.contains("://") || path.exists(), "put --from before the URL of a server");
         let kind = tokio::task::spawn_blocking(move || Kind::open(&path, reader)).await??;
         Ok((bucket, Self { name, kind }))
     }

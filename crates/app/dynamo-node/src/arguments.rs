@@ -5,6 +5,7 @@ mod certificates;
 use std::net::IpAddr;
 use std::path::PathBuf;
 
+use clap::builder::{PathBufValueParser, TypedValueParser};
 use clap::{Args, CommandFactory as _, Parser, Subcommand};
 use clap_complete::Shell;
 use dynamo_init::{ClusterPlan, DATA_DIRECTORY, Machine, MachinesPlan, NodePlan};
@@ -67,7 +68,7 @@ pub enum Command {
     /// Write the man pages of this program and its commands.
     Man {
         /// Where the pages go; pages of the same name are replaced.
-        #[arg(long, value_name = "DIRECTORY")]
+        #[arg(long, value_name = "DIRECTORY", value_parser = path())]
         dir: PathBuf,
     },
 }
@@ -76,7 +77,7 @@ pub enum Command {
 #[derive(Debug, Args)]
 pub struct SettingsArguments {
     /// The node's configuration file.
-    #[arg(long, value_name = "FILE", default_value = INSTALLED_CONFIG)]
+    #[arg(long, value_name = "FILE", default_value = INSTALLED_CONFIG, value_parser = path())]
     pub config: PathBuf,
     /// Set a value that overrides the file and the environment; may repeat.
     #[arg(long = "set", value_name = "KEY=VALUE")]
@@ -88,7 +89,7 @@ pub struct SettingsArguments {
 #[command(group(clap::ArgGroup::new("what").required(true)))]
 pub struct ConfigArguments {
     /// The node's configuration file [default: /etc/dynamo/dynamo.toml].
-    #[arg(long, value_name = "FILE")]
+    #[arg(long, value_name = "FILE", value_parser = path())]
     pub config: Option<PathBuf>,
     /// Set a value that overrides the file and the environment; may repeat.
     #[arg(long = "set", value_name = "KEY=VALUE")]
@@ -108,7 +109,7 @@ pub struct ConfigArguments {
 #[derive(Debug, Args)]
 pub struct InitArguments {
     /// Where the files go; nothing is overwritten.
-    #[arg(long, value_name = "DIRECTORY")]
+    #[arg(long, value_name = "DIRECTORY", value_parser = path())]
     pub dir: PathBuf,
     /// A node on a machine of its own; repeat it for each node.
     ///
@@ -154,7 +155,7 @@ pub struct InitArguments {
 #[derive(Debug, Args)]
 pub struct AddNodeArguments {
     /// The directory that `init` made, with genesis.toml and ca/; nothing is overwritten.
-    #[arg(long, value_name = "DIRECTORY")]
+    #[arg(long, value_name = "DIRECTORY", value_parser = path())]
     pub dir: PathBuf,
     /// The node, on a machine of its own, as for `init`.
     #[arg(
@@ -193,6 +194,10 @@ pub struct AddNodeArguments {
     /// The node's failure zone. By default the node gets its own, unless the first nodes share zones.
     #[arg(long)]
     pub zone: Option<String>,
+}
+
+fn path() -> impl TypedValueParser<Value = PathBuf> {
+    PathBufValueParser::new().try_map(dynamo_text::local_path)
 }
 
 fn parse_replication(text: &str) -> Result<Replication, String> {
@@ -285,6 +290,14 @@ mod tests {
         }
         let said = refused(&["init", "--dir", "x", "--data", "/srv"]);
         assert!(said.contains("--node"), "{said}");
+    }
+
+    #[test]
+    fn no_directory_is_a_url_or_a_hyphen() {
+        for command in ["init", "add-node", "add-client", "renew", "man"] {
+            assert!(refused(&[command, "--dir", "s3://b"]).contains("URLs are not supported"));
+            assert!(refused(&[command, "--dir", "-"]).contains("stdin and stdout cannot"));
+        }
     }
 
     #[test]

@@ -6,7 +6,7 @@ use std::time::Duration;
 use clap::Args;
 use dynamo_client::Bucket;
 
-use super::bucket;
+use super::{bucket, path};
 
 /// Options of the requests that read a whole bucket.
 #[derive(Debug, Args, Clone, Copy)]
@@ -24,7 +24,7 @@ pub struct ReadArguments {
 #[derive(Debug, Args)]
 pub struct BackupArguments {
     /// A new or empty directory, or that of an unfinished backup.
-    #[arg(value_name = "DIR")]
+    #[arg(value_name = "DIR", value_parser = path())]
     pub directory: PathBuf,
     /// Saves only this bucket. Can be repeated.
     #[arg(long = "bucket", value_name = "BUCKET", value_parser = bucket)]
@@ -41,7 +41,7 @@ pub struct BackupArguments {
 #[derive(Debug, Args)]
 pub struct RestoreArguments {
     /// The directory of a backup. It is only read.
-    #[arg(value_name = "DIR")]
+    #[arg(value_name = "DIR", value_parser = path())]
     pub directory: PathBuf,
     /// Restores only this bucket. Can be repeated.
     #[arg(long = "bucket", value_name = "BUCKET", value_parser = bucket)]

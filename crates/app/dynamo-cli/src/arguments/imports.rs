@@ -4,7 +4,7 @@ use std::ffi::OsStr;
 use std::path::PathBuf;
 
 use clap::Args;
-use clap::builder::{EnumValueParser, PossibleValue, TypedValueParser};
+use clap::builder::{EnumValueParser, PathBufValueParser, PossibleValue, TypedValueParser};
 use dynamo_client::Bucket;
 
 use super::{ReadArguments, bucket};
@@ -64,6 +64,7 @@ pub struct ExportArguments {
     pub bucket: Bucket,
     /// The file to write; stdout if it is left out. Only a complete export replaces an existing
     /// file.
+    #[arg(value_parser = PathBufValueParser::new().try_map(dynamo_text::local_path_or_stream))]
     pub file: Option<PathBuf>,
     /// Begins with a line that holds the bucket's settings, which `dynamo import` restores.
     #[arg(long)]

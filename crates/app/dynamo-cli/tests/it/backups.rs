@@ -138,3 +138,23 @@ fn scattered_siblings_are_all_kept_and_a_repeated_key_verifies() {
     store.must(&["bucket", "set", "b", "--profile", "timestamp"]);
     assert_says(&run("import"), 0, "1 objects have siblings, but a get in b returns only one");
 }
+
+#[test]
+fn a_url_or_a_hyphen_is_taken_for_no_path() {
+    let (store, _) = store_with_backup();
+    let folder = tempfile::tempdir().unwrap();
+    let run = |line: String| {
+        let words: Vec<&str> = line.split(' ').collect();
+        store.command(&words).current_dir(folder.path()).output().unwrap()
+    };
+    for command in ["backup", "restore", "restore --check", "man --dir", "cluster revoke"] {
+        assert_says(&run(format!("{command} s3://backups/monday")), 2, "URLs are not supported");
+        assert_says(&run(format!("{command} -")), 2, "stdin and stdout cannot be used");
+    }
+    assert_says(&run("export b s3://backups/b".into()), 2, "URLs are not supported");
+    for command in ["import", "verify"] {
+        assert_says(&run(format!("{command} b s3://backups/b")), 1, "cannot read a URL as a file");
+    }
+    assert_eq!(text(&run("export b -".into()).stdout), EXPORT);
+    assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 0);
+}

@@ -125,6 +125,7 @@ impl IntoFuture for AllBuckets {
 pub struct DeleteBucket {
     client: Client,
     bucket: Bucket,
+    r: Option<u8>,
     stage: Stage,
 }
 
@@ -137,7 +138,15 @@ enum Stage {
 
 impl DeleteBucket {
     pub(crate) fn new(client: &Client, bucket: Bucket) -> Self {
-        Self { client: client.clone(), bucket, stage: Stage::KeysAfter(None) }
+        Self { client: client.clone(), bucket, r: None, stage: Stage::KeysAfter(None) }
+    }
+
+    /// Sets how many replicas of each partition must list their keys. By default, enough are asked to
+    /// meet every acknowledged put: all, if w is 1 or the bucket is local or degraded. With fewer, a
+    /// key survives if only the other replicas have it.
+    pub fn r(mut self, replicas: u8) -> Self {
+        self.r = Some(replicas);
+        self
     }
 
     /// Deletes up to 1,000 keys and returns how many, which may be 0. After the last keys, removes
@@ -159,7 +168,11 @@ impl DeleteBucket {
         let request = |attempt: Attempt| Request::DeleteKeys {
             bucket: self.bucket.clone(),
             after: after.clone(),
-            options: Options { timeout_ms: Some(attempt.timeout_ms), ..Options::default() },
+            options: Options {
+                r: self.r,
+                timeout_ms: Some(attempt.timeout_ms),
+                ..Options::default()
+            },
         };
         let error = |failed| DeleteBucketError::Keys(PutError::of(failed, RequestId(0)));
         let call = CallOptions { changes: true, ..page_call() };

@@ -6,11 +6,13 @@ use std::time::Duration;
 use clap::Args;
 use dynamo_init::{AuthorityStep, ClientPlan, ClientRole, RenewalPlan};
 
+use super::path;
+
 /// Options of a new client.
 #[derive(Debug, Args)]
 pub struct AddClientArguments {
     /// The directory that `init` made, with genesis.toml and ca/; nothing is overwritten.
-    #[arg(long, value_name = "DIRECTORY")]
+    #[arg(long, value_name = "DIRECTORY", value_parser = path())]
     dir: PathBuf,
     /// The client's name in the audit log, and the name of its directory.
     #[arg(long)]
@@ -26,7 +28,7 @@ pub struct AddClientArguments {
 #[derive(Debug, Args)]
 pub struct RenewArguments {
     /// The directory that `init` made, with ca/ and the directories of nodes and clients.
-    #[arg(long, value_name = "DIRECTORY")]
+    #[arg(long, value_name = "DIRECTORY", value_parser = path())]
     dir: PathBuf,
     /// Renew only this node or client; may repeat.
     #[arg(long, value_name = "NAME", conflicts_with = "authority")]

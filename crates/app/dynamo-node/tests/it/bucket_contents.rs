@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use crate::backups::dynamo;
+use crate::backups::{dynamo, try_dynamo};
 use crate::cluster::{Cluster, until};
 use crate::hints::PATIENT;
 use crate::http_client::{get, request};
@@ -52,4 +52,27 @@ fn buckets_are_found_and_deleted_with_their_settings() {
     dynamo(&cluster, "bucket list --all".split(' '));
     until("one bucket is left", || all_buckets(&cluster) == [sessions.clone()]);
     assert_eq!(get(cluster.http(3), &format!("/v1/kv/carts/k0?{PATIENT}")).status, 404);
+}
+
+#[test]
+fn while_a_node_is_down_only_a_bucket_with_single_copies_needs_r_for_its_deletion() {
+    let mut cluster = Cluster::start(3);
+    let object = |bucket| format!("/v1/kv/{bucket}/k?{PATIENT}");
+    for (bucket, options) in
+        [("measured", "--sla-percentile 99 --sla-within-ms 300"), ("degraded", "--degraded serve")]
+    {
+        dynamo(&cluster, format!("bucket set {bucket} {options}").split(' '));
+        let settings = |number| get(cluster.http(number), &format!("/v1/buckets/{bucket}")).json();
+        until("all nodes have the settings", || (1..=3).all(|n| settings(n)["version"] == 1));
+        assert_eq!(request(cluster.http(1), "PUT", &object(bucket), &[], Some(b"v")).status, 204);
+    }
+    assert!(cluster.terminate(3).success());
+
+    dynamo(&cluster, "bucket delete measured --yes".split(' '));
+    let refusal = try_dynamo(&cluster, "bucket delete degraded --yes".split(' ')).unwrap_err();
+    assert!(refusal.to_string().contains("with -r"), "{refusal}");
+    dynamo(&cluster, "bucket delete degraded --yes -r 2".split(' '));
+    for bucket in ["measured", "degraded"] {
+        assert_eq!(get(cluster.http(1), &object(bucket)).status, 404);
+    }
 }

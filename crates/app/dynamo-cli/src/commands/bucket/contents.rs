@@ -1,7 +1,7 @@
 //! `bucket list --all` and `bucket delete`.
 
 use anyhow::Context as _;
-use dynamo_client::{BucketUsage, Client};
+use dynamo_client::{BucketUsage, Client, DeleteBucketError, PutError};
 use dynamo_json::{BucketBody, DeletionBody, SizeBody};
 use serde::Serialize;
 
@@ -53,9 +53,12 @@ pub(super) async fn delete(
     client: &Client,
     arguments: BucketDeleteArguments,
 ) -> anyhow::Result<()> {
-    let BucketDeleteArguments { bucket, yes, json } = arguments;
+    let BucketDeleteArguments { bucket, r, yes, json } = arguments;
+    let (mut list, mut deletion) = (client.list(&bucket), client.delete_bucket(&bucket));
+    if let Some(r) = r {
+        (list, deletion) = (list.r(r), deletion.r(r));
+    }
     if !yes {
-        let mut list = client.list(&bucket);
         let listed = list.next_page().await.context("cannot list the keys")?.unwrap_or_default();
         let has_more = list.next_page().await.context("cannot list the keys")?.is_some();
         let keys = count_keys(listed.len() as u64);
@@ -63,7 +66,7 @@ pub(super) async fn delete(
         confirm(&format!("{bucket} has {keys}. Delete all its objects and its settings for good?"))
             .await?;
     }
-    let (mut deletion, mut progress) = (client.delete_bucket(&bucket), Progress::new("keys", None));
+    let mut progress = Progress::new("keys", None);
     let outcome = loop {
         match deletion.next_batch().await {
             Ok(Some(batch)) => progress.set(progress.done() + u64::from(batch)),
@@ -72,7 +75,14 @@ pub(super) async fn delete(
     };
     progress.finish();
     let keys = count_keys(progress.done());
-    outcome.with_context(|| format!("stopped after {keys}; repeat the command to go on"))?;
+    let remedy = match &outcome {
+        Err(DeleteBucketError::Keys(PutError::NotEnoughReplicas { .. })) if r.is_none() => {
+            "start the nodes that are down and repeat the command, or let fewer replicas list the \
+             keys with -r"
+        }
+        _ => "repeat the command to go on",
+    };
+    outcome.with_context(|| format!("stopped after {keys}; {remedy}"))?;
     if json {
         return Ok(output::json(&DeletionBody::new(&bucket, progress.done(), None))?);
     }

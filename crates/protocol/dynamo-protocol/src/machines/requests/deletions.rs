@@ -13,7 +13,9 @@ use dynamo_messages::{
     EXTRAS_FROM, Failure, Mutation, OperationId, Options, Reply, RequestExtras, ScannedKey,
 };
 use dynamo_types::limits::LIST_LIMIT_MAX;
-use dynamo_types::{Bucket, BucketPolicy, Instant, Key, ObjectName, Position, Reconciliation};
+use dynamo_types::{
+    Bucket, Degraded, Instant, Key, ObjectName, Position, QuorumScope, Reconciliation,
+};
 use dynamo_versioning::{ClientContext, Content};
 
 use super::lists::{ListPurpose, Listing};
@@ -63,8 +65,9 @@ impl Requests<'_> {
         }
         // The listing must meet every acknowledged put, even if the bucket's gets need not.
         // A local or degraded put may have a single copy.
-        let has_policy = self.buckets.policy(&bucket) != BucketPolicy::default();
-        let copies = if has_policy { 1 } else { quorum.w() };
+        let policy = self.buckets.policy(&bucket);
+        let keeps_w = policy.quorum == QuorumScope::Any && policy.degraded == Degraded::Refuse;
+        let copies = if keeps_w { quorum.w() } else { 1 };
         let overlapping = self.registers.replication().get() + 1 - copies;
         let listed_by = options.r.unwrap_or_else(|| quorum.r().max(overlapping));
         let now = self.base.now.monotonic;
