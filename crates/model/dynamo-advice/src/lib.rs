@@ -27,7 +27,7 @@ use core::cmp::Reverse;
 use core::time::Duration;
 
 use dynamo_messages::samples::Micros;
-use dynamo_types::{QuorumScope, Sla};
+use dynamo_types::Sla;
 use thiserror::Error;
 
 pub use choices::{Choice, Promises};
@@ -157,12 +157,12 @@ fn safety(
     let freshness = |stale: Option<f64>| Reverse((stale.unwrap_or(0.0) * 1000.0) as u32);
     (
         (promises.nodes_lost > 0, promises.survives_power_failure),
-        (promises.reads_own_writes, promises.quorums_overlap),
+        (promises.reads_own_writes, promises.quorums_overlap, promises.site_reads_own_writes),
         (promises.serves_without_a_node, promises.has_spare_node),
         (promises.survives_zone_loss, promises.nodes_lost),
         promises.syncs_all_copies,
         (freshness(*stale), freshness(*stale_after_put)),
-        (choice.quorum == QuorumScope::Local, choice.r),
+        choice.r,
     )
 }
 
