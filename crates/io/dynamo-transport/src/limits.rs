@@ -49,7 +49,8 @@ pub struct Limits {
     pub redial_pause: (Duration, Duration),
     /// Of two nodes, one dials and the other waits. If the waiting node has no link after this
     /// time, it dials too, in case the other one has an outdated address. 3 s: a few of the longest
-    /// pauses between dials, so that this rarely happens for other reasons.
+    /// pauses between dials, so that this rarely happens for other reasons. Before its first dial,
+    /// a node waits only a thirtieth of this time.
     pub dial_patience: Duration,
     /// How long a shutdown waits for queued frames to arrive.
     pub flush_timeout: Duration,

@@ -5,7 +5,9 @@ use dynamo_versioning::Record;
 
 use crate::client::{EXTRAS_FROM, RENEWALS_FROM, Reply, TYPES_FROM};
 use crate::listing::{BucketScanReply, LISTING_FROM};
-use crate::peer::{PeerMessage, ReadOutcome, ReplicaReadReply, ReplicaScanReply};
+use crate::peer::{
+    FORWARDED_SETTINGS_FROM, PeerMessage, ReadOutcome, ReplicaReadReply, ReplicaScanReply,
+};
 use crate::repair::{RepairMessage, StateMessage};
 use crate::revocation::REVOCATIONS_FROM;
 
@@ -58,6 +60,9 @@ impl PeerMessage {
             | Self::RemovalsForgotten { .. } => Needs::Cluster(EXTRAS_FROM),
             Self::ForwardUpdate { .. } | Self::ForwardReply { reply: Reply::Updated(_), .. } => {
                 Needs::Cluster(TYPES_FROM)
+            }
+            Self::ForwardWithSettings { .. } | Self::ForwardUpdateWithSettings { .. } => {
+                Needs::Cluster(FORWARDED_SETTINGS_FROM)
             }
             _ if self.brings_typed_bucket() => Needs::Cluster(TYPES_FROM),
             // The first byte of a bucket's entry is the format that introduced its layout.

@@ -20,6 +20,9 @@ use crate::samples::RecentPut;
 /// about 250 bytes, so the message stays far below the size of a frame.
 pub const REGISTERS_PER_MESSAGE: usize = 1024;
 
+/// The format from which forwarded puts and updates carry the settings of their bucket.
+pub const FORWARDED_SETTINGS_FROM: Format = Format(4);
+
 /// Names one operation of the sending node; the reply repeats it. The name is unique within a
 /// process. Each process starts counting at a random number, so two processes of a node do not
 /// share names either.
@@ -78,6 +81,34 @@ pub enum PeerMessage {
         extras: RequestExtras,
         /// Whether another coordinator may have run the commands, or may yet run them.
         is_in_doubt: bool,
+    },
+    /// Like `ForwardExtended`, for a bucket with settings. The coordinator may have missed them.
+    ForwardWithSettings {
+        /// The forwarding node's name for the request.
+        operation: OperationId,
+        /// How long the client will still wait, in milliseconds.
+        remaining_ms: u32,
+        /// The put, as the client sent it.
+        mutation: Mutation,
+        /// The put's further options.
+        extras: RequestExtras,
+        /// The bucket's row at the forwarding node, as in `Buckets`.
+        settings: Bytes,
+    },
+    /// Like `ForwardUpdate`, for a bucket with settings. The home may have missed them.
+    ForwardUpdateWithSettings {
+        /// The forwarding node's name for the request.
+        operation: OperationId,
+        /// How long the client will still wait, in milliseconds.
+        remaining_ms: u32,
+        /// The update, as the client sent it.
+        update: Update,
+        /// The update's further options.
+        extras: RequestExtras,
+        /// Whether another coordinator may have run the commands, or may yet run them.
+        is_in_doubt: bool,
+        /// The bucket's row at the forwarding node, as in `Buckets`.
+        settings: Bytes,
     },
     /// Answers a forwarded put or update.
     ForwardReply {
@@ -601,4 +632,23 @@ pub struct ReplicaScanReply {
     pub reached: Option<(Position, Key)>,
     /// Whether the replica could scan. If not, the answer does not count.
     pub complete: bool,
+}
+
+impl PeerMessage {
+    /// The operation and the object of a forwarded put or update; `None` for all other messages.
+    #[must_use]
+    pub fn forwarded(&self) -> Option<(OperationId, &ObjectName)> {
+        match self {
+            Self::Forward { operation, mutation, .. }
+            | Self::ForwardExtended { operation, mutation, .. }
+            | Self::ForwardWithSettings { operation, mutation, .. } => {
+                Some((*operation, &mutation.name))
+            }
+            Self::ForwardUpdate { operation, update, .. }
+            | Self::ForwardUpdateWithSettings { operation, update, .. } => {
+                Some((*operation, &update.name))
+            }
+            _ => None,
+        }
+    }
 }

@@ -253,6 +253,20 @@ planted_bugs! {
     RepairWaitsForQuiet = "repair_waits_for_quiet" by Simulator,
     /// Coordinators do not apply a w that an operator has raised.
     RaisedQuorumIgnored = "raised_quorum_ignored" by Simulator,
+    /// A starting node answers from its own state before it has tried its peers.
+    StartAnswersAlone = "start_answers_alone" by Simulator,
+    /// A starting node runs updates before it can know whether its disk was set back.
+    UpdatesSkipStart = "updates_skip_start" by Simulator,
+    /// A starting node answers its peers' reads before it can know whether its disk was set back.
+    UncheckedCopyAnswers = "unchecked_copy_answers" by MachineTests,
+    /// A node that has never had the cluster's settings serves the buckets of Redis degraded.
+    EmptyDiskServesDegraded = "empty_disk_serves_degraded" by MachineTests,
+    /// A coordinator acknowledges a version that it made under settings that have changed.
+    OldSettingsAcknowledged = "old_settings_acknowledged" by Simulator,
+    /// A retry acknowledges a version whose expiry comes from settings that have changed.
+    RetryAcknowledgesOldExpiry = "retry_acknowledges_old_expiry" by MachineTests,
+    /// A forwarded put does not carry the settings that its entry node knows.
+    ForwardDropsSettings = "forward_drops_settings" by MachineTests,
     /// A node without any link refuses puts, even if it is the whole cluster.
     LoneNodeRefusesPuts = "lone_node_refuses_puts" by Simulator,
     /// A typed value's run is named by its process alone.

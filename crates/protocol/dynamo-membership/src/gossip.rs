@@ -33,7 +33,7 @@ use rand_core::{Rng, SeedableRng};
 use rand_xoshiro::Xoshiro256PlusPlus;
 
 use crate::members::{Member, MemberStatus, Members};
-use encoding::{GossipMessage, check_plausible, check_sound, entry_digest};
+use encoding::{EntryDigest, GossipMessage, check_plausible, check_sound, entry_digest};
 
 pub use encoding::{DecodeGossipError, Fingerprint, MEMBERS_KNOWN_MAX, fingerprint};
 
@@ -135,6 +135,29 @@ impl Gossip {
         self.fingerprint
     }
 
+    /// A message that every node answers with a summary of its members: a digest that matches none.
+    #[must_use]
+    pub fn question() -> Bytes {
+        GossipMessage::Digest(Fingerprint::default()).encode()
+    }
+
+    /// Whether the sender of a message knows the same members as this node. `None` if the message does
+    /// not tell, like a [`question`](Self::question).
+    #[must_use]
+    pub fn shows_same_members(&self, bytes: &[u8]) -> Option<bool> {
+        match GossipMessage::decode(bytes).ok()? {
+            GossipMessage::Digest(theirs) => {
+                (theirs != Fingerprint::default()).then_some(theirs == self.fingerprint)
+            }
+            GossipMessage::Summary(theirs) => Some(theirs == self.summary()),
+            GossipMessage::Entries { .. } => None,
+        }
+    }
+
+    fn summary(&self) -> Vec<(NodeId, EntryDigest)> {
+        self.members.iter().map(|(node, member)| (node, entry_digest(node, member))).collect()
+    }
+
     /// Takes in an event.
     pub fn handle(&mut self, _now: Instant, event: GossipEvent) {
         match event {
@@ -187,9 +210,7 @@ impl Gossip {
         match GossipMessage::decode(bytes)? {
             GossipMessage::Digest(theirs) => {
                 if theirs != self.fingerprint {
-                    let own = self.members.iter();
-                    let summary = own.map(|(node, m)| (node, entry_digest(node, m))).collect();
-                    self.send(from, &GossipMessage::Summary(summary));
+                    self.send(from, &GossipMessage::Summary(self.summary()));
                 }
             }
             GossipMessage::Summary(theirs) => self.answer_summary(from, theirs),

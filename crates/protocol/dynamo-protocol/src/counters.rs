@@ -41,6 +41,12 @@ dynamo_types::counters! {
     puts_degraded,
     /// Requests refused before any work because too many were in progress.
     requests_refused_overload,
+    /// Requests that arrived before this process had tried its peers.
+    requests_held_at_start,
+    /// Those of them that could not wait for that, and were refused.
+    requests_refused_at_start,
+    /// Puts with an unknown outcome because their bucket's expiry or reconciliation had changed.
+    puts_outdated,
     /// Requests refused because they are invalid.
     requests_refused_invalid,
     /// Contexts that were garbled, foreign or for another key.

@@ -23,6 +23,9 @@ pub(crate) mod placement;
 /// The settings of buckets.
 pub(crate) mod buckets;
 
+/// Holds requests back until a new process has tried its peers.
+pub(crate) mod start;
+
 /// The cluster's time.
 pub(crate) mod time;
 

@@ -38,6 +38,7 @@ use crate::machines::requests::{Requests, RequestsState};
 use crate::machines::revocations::{Revocations, RevocationsState};
 use crate::machines::sampling::{Sampling, SamplingState};
 use crate::machines::settling::{Settling, SettlingState};
+use crate::machines::start::{Start, StartState};
 use crate::machines::time::{Time, TimeState, last_write};
 use crate::machines::transfers::{TransferFacts, Transfers, TransfersState};
 use crate::machines::upkeep::{Upkeep, UpkeepState};
@@ -67,6 +68,9 @@ pub enum StartError {
 /// 3. At the time that [`poll_timeout`](Self::poll_timeout) returns, call
 ///    [`handle_timeout`](Self::handle_timeout), then poll the effects again.
 ///
+/// Requests wait for up to three seconds after [`new`](Self::new), until the node has
+/// [tried its peers](Self::is_starting).
+///
 /// Time never goes back. Everything stored between two polls that return `None` leaves as one
 /// store.
 #[derive(Debug)]
@@ -77,6 +81,7 @@ pub struct Node {
     registers: Registers,
     placement: PlacementState,
     buckets: BucketsState,
+    start: StartState,
     time: TimeState,
     holder: HolderState,
     handoff: HandoffState,
@@ -130,6 +135,7 @@ impl Node {
             registers,
             placement: PlacementState::recover(&config, recovered, &mut counters),
             buckets: BucketsState::new(config.layout.replication()),
+            start: StartState::new(now.monotonic),
             time: TimeState::recover(config.node, recovered, now, &mut counters),
             holder: HolderState::default(),
             handoff: HandoffState::new(),
@@ -153,6 +159,7 @@ impl Node {
         for intended in recovered.hints.keys() {
             node.handoff().handoff_event(HandoffEvent::Pending(*intended));
         }
+        node.end_start_if_due();
         Ok(node)
     }
 
@@ -172,7 +179,11 @@ impl Node {
                 if !self.membership.is_removed(from) {
                     self.base.replica.clock.observe(envelope.hlc);
                 }
+                let comparison = self.start().compare(&envelope.message);
                 self.received(from, envelope.message);
+                if let Some(comparison) = comparison {
+                    self.start().compared(from, comparison);
+                }
             }
             Event::Datagram { from, bytes } => self.swim_event(SwimEvent::Datagram { from, bytes }),
             Event::LoopLag(lag) => self.swim_event(SwimEvent::LoopLag(lag)),
@@ -188,6 +199,7 @@ impl Node {
                 self.scanned(Page { scan, rows: &rows, end, failed: failed.is_some() });
             }
         }
+        self.end_start_if_due();
         self.base.replica.continue_collecting();
         self.settle();
     }
@@ -195,6 +207,8 @@ impl Node {
     /// Does the work that is due. Poll the effects afterwards.
     pub fn handle_timeout(&mut self, now: Now) {
         let now = self.time().set_time(now);
+        self.start().start_timeout();
+        self.end_start_if_due();
         if self.upkeep.take_checkpoint_turn(&self.base) {
             self.bucket_settings().store_refused_buckets();
             self.base.replica.checkpoint(now, &mut self.base.counters);
@@ -226,6 +240,7 @@ impl Node {
             self.base.replica.poll_timeout(),
             self.membership.poll_timeout(),
             self.revocations.poll_timeout(),
+            self.start.poll_timeout(),
             self.handoff.poll_timeout(),
             self.exchanges.poll_timeout(),
             self.requests.poll_timeout(),
@@ -323,6 +338,8 @@ impl Node {
         if let Some(format) = self.membership().format_due() {
             self.raise_format(format);
         }
+        let format = self.membership.format();
+        self.bucket_settings().store_settings_known(format);
         self.base.prune_send_windows(|id| self.handoff.awaits(id) || self.transfers.awaits(id));
         self.settling().tick();
         self.sampling().tick();
@@ -348,6 +365,11 @@ impl Node {
 
     fn bucket_settings(&mut self) -> Buckets<'_> {
         Buckets { state: &mut self.buckets, base: &mut self.base }
+    }
+
+    fn start(&mut self) -> Start<'_> {
+        let Self { start: state, base, membership, registers, buckets, .. } = self;
+        Start { state, base, membership, registers, buckets }
     }
 
     fn time(&mut self) -> Time<'_> {

@@ -13,6 +13,7 @@
 //! | meta | `m` | all members, as `dynamo-membership` writes them |
 //! | meta | `g`, partition (2) | configuration and promises, as `dynamo-register` writes them |
 //! | meta | `l`, partition (2) | empty: the node may hold orphaned data of this partition |
+//! | meta | `s` | empty: the disk has had the cluster's bucket settings |
 //! | meta | `t` | [`TimeRow`] |
 //! | meta | `V` | the revoked keys, as `dynamo-membership` writes them |
 //! | meta | `w` | the target layout, as `dynamo-membership` writes it |
@@ -24,7 +25,9 @@
 //! a row. Integers are big endian. `docs/internals/storage-format.md` describes every row in full.
 
 use bytes::{BufMut, Bytes, BytesMut};
-use dynamo_types::{Bucket, Key, NodeId, ObjectName, PartitionCount, PartitionId, Position};
+use dynamo_types::{
+    Bucket, Format, Key, NodeId, ObjectName, PartitionCount, PartitionId, Position,
+};
 
 /// First byte of a row with the settings of a bucket.
 pub const BUCKET: u8 = b'b';
@@ -50,6 +53,10 @@ pub const REVOCATIONS: u8 = b'V';
 pub const TIME: u8 = b't';
 /// The only byte in the key of the row that says which removals of bucket settings are forgotten.
 pub const FORGOTTEN_REMOVALS: u8 = b'F';
+/// The only byte in the key of the row that says that the disk has had the cluster's bucket settings.
+pub const SETTINGS_KNOWN: u8 = b's';
+/// The format that introduced that row.
+pub const SETTINGS_KNOWN_FROM: Format = Format(4);
 
 mod checkpoint;
 mod checkpoint_names;
@@ -73,6 +80,12 @@ pub(crate) use index::{index_end, index_key_behind, index_range};
 pub use journal::{JournalEntry, JournalRow, RecordChange};
 pub use report::Report;
 pub use time::TimeRow;
+
+/// The key of the row that says that the disk has had the cluster's bucket settings.
+#[must_use]
+pub fn settings_known_key() -> Bytes {
+    Bytes::from_static(&[SETTINGS_KNOWN])
+}
 
 /// The key of an object's row.
 #[must_use]

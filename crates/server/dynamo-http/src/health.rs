@@ -88,7 +88,7 @@ pub(crate) async fn readiness(state: &HttpState) -> Result<Response<Body>, Probl
     let names = |nodes: &[NodeId]| -> Vec<String> {
         nodes.iter().map(|node| state.name_of(*node)).collect()
     };
-    if status.awaited.is_empty() {
+    if status.awaited.is_empty() && !status.is_starting {
         state.was_ready.store(true, Ordering::Relaxed);
     }
     if state.was_ready.load(Ordering::Relaxed) {
@@ -97,7 +97,12 @@ pub(crate) async fn readiness(state: &HttpState) -> Result<Response<Body>, Probl
         let state = status.own_status.map(MemberStatus::name);
         return Ok(json(&ReadyBody { status: "ready", state, unreachable, disk }));
     }
-    let detail = format!("no connection yet to {}", names(&status.awaited).join(", "));
+    let detail = if status.awaited.is_empty() {
+        "this node has just started, and still compares its state with the other members'"
+            .to_owned()
+    } else {
+        format!("no connection yet to {}", names(&status.awaited).join(", "))
+    };
     Err(Problem::retry(ProblemKind::NotReady, detail, READY_RETRY_MS))
 }
 

@@ -83,6 +83,7 @@ impl Problem {
             kind @ ProblemKind::Stopping => {
                 Self::retry(kind, "the node is stopping; ask another one", 0)
             }
+            kind if error == AskError::Starting => Self::retry(kind, error.to_string(), 200),
             kind => Self::new(kind, error.to_string()),
         }
     }
@@ -96,12 +97,13 @@ impl Problem {
         self
     }
 
-    /// The same problem for a write that may be a retry. A node that is overloaded or stopping has
+    /// The same problem for a write that may be a retry. A node that is overloaded, starting or stopping has
     /// not looked for earlier attempts, so it says that its answer leaves their outcome open
     /// (history 41).
     #[must_use]
     pub fn of_retry(mut self) -> Self {
-        if matches!(self.kind, ProblemKind::Overloaded | ProblemKind::Stopping) {
+        use ProblemKind::{NotReady, Overloaded, Stopping};
+        if matches!(self.kind, NotReady | Overloaded | Stopping) {
             self.detail += "; an earlier attempt with this Idempotency-Key may have been applied";
         } else if self.kind == ProblemKind::OutcomeUnknown && self.reached == Some(0) {
             self.detail += "; if this repeats, the key may have too many siblings or bytes (get it, \

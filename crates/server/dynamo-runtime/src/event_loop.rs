@@ -13,10 +13,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use dynamo_membership::{ClockOffset, Liveness, Member, MemberStatus};
-use dynamo_messages::{Failure, Mutation, PeerMessage, ReplicaWrite, Reply, Request, Update};
+use dynamo_messages::{Failure, PeerMessage, Reply, Request};
 use dynamo_protocol::{ClientId, Effect, Event, Node};
 use dynamo_service::clock::Clock;
-use dynamo_service::input::{Input, NodeStatus};
+use dynamo_service::input::{Input, NodeStatus, Starting};
 use dynamo_service::quota::SMALL_BYTES_MAX;
 use dynamo_transport::{Events, LinkId, PeerIdentity, Role};
 use dynamo_types::{Format, Instant, NodeId, Now};
@@ -82,13 +82,30 @@ pub(crate) struct EventLoop {
     /// When to stop at the latest. Set by [`Input::Stop`].
     stop_at: Option<Instant>,
     clock_warning: ClockWarning,
+    /// Kept until the node has tried its peers.
+    starting: Option<Starting>,
 }
 
 impl EventLoop {
-    pub(crate) fn new(node: Node, clock: Clock, executor: EffectExecutor, survey: Survey) -> Self {
+    pub(crate) fn new(
+        node: Node,
+        clock: Clock,
+        executor: EffectExecutor,
+        survey: Survey,
+        starting: Starting,
+    ) -> Self {
         let node = Box::new(node);
         let (last_turn, clock_warning) = (Duration::ZERO, ClockWarning::new());
-        Self { node, clock, executor, survey, last_turn, stop_at: None, clock_warning }
+        Self {
+            node,
+            clock,
+            executor,
+            survey,
+            last_turn,
+            stop_at: None,
+            clock_warning,
+            starting: Some(starting),
+        }
     }
 
     /// Runs until [`Input::Stop`] has arrived and no request is in progress, or until the time to
@@ -137,6 +154,10 @@ impl EventLoop {
                     "this machine's clock is ahead of the other nodes' clocks, or behind them if \
                      negative: synchronize it, for example by NTP"
                 );
+            }
+            if self.starting.take_if(|_| !self.node.is_starting()).is_some() {
+                let unreachable = self.node.unreachable_members().len();
+                tracing::info!(unreachable, "this node has tried its peers, and serves clients");
             }
             if self.is_done() {
                 break;
@@ -221,6 +242,7 @@ impl EventLoop {
             leftover_partitions: self.node.leftover_partitions(),
             index_complete: self.node.is_indexed().into(),
             own_status: self.own_status(),
+            is_starting: self.node.is_starting(),
             is_retiring: self.node.is_retiring(),
             revocations: self.node.revoked().iter().len(),
             expiries: self.survey.expiries.get(),
@@ -414,12 +436,11 @@ impl<'a> Turn<'a> {
         let large = (frame.len() > SMALL_BYTES_MAX).then(|| frame.clone());
         let admission = read_memory.decode(frame).and_then(|envelope| match large {
             Some(frame) => {
-                if let PeerMessage::Write(ReplicaWrite { name, .. })
-                | PeerMessage::ForwardUpdate { update: Update { name, .. }, .. }
-                | PeerMessage::Forward { mutation: Mutation { name, .. }, .. }
-                | PeerMessage::ForwardExtended { mutation: Mutation { name, .. }, .. } =
-                    &envelope.message
-                {
+                let written = match &envelope.message {
+                    PeerMessage::Write(write) => Some(&write.name),
+                    message => message.forwarded().map(|(_, name)| name),
+                };
+                if let Some(name) = written {
                     large_gets.note_write(name, frame.len());
                 }
                 peer_writes.admit(envelope, frame)

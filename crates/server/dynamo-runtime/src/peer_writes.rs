@@ -37,10 +37,7 @@ impl PeerWrites {
 
     /// Counts the large `frame` from which `envelope` was decoded, if it holds a write.
     pub(crate) fn admit(&self, envelope: Envelope, frame: Bytes) -> Result<Admission, DecodeError> {
-        let (quota, refusal) = if let PeerMessage::Forward { operation, .. }
-        | PeerMessage::ForwardExtended { operation, .. }
-        | PeerMessage::ForwardUpdate { operation, .. } = envelope.message
-        {
+        let (quota, refusal) = if let Some((operation, _)) = envelope.message.forwarded() {
             let reply = native::overloaded();
             (&self.forwarded, Some(PeerMessage::ForwardReply { operation, reply }))
         } else if let PeerMessage::Write(write) = &envelope.message {

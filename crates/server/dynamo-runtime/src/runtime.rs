@@ -74,7 +74,7 @@ impl Runtime {
         let survey = Survey::new(own, Arc::clone(&disk.engine), settings);
         let expiries = survey.expiries.clone();
         let (executor, results) = EffectExecutor::start(disk, settings, native, peers)?;
-        let event_loop = EventLoop::new(machine, clock, executor, survey);
+        let event_loop = EventLoop::new(machine, clock, executor, survey, handle.starting());
         let watch = |seed: &String| seeds::watch(Arc::clone(endpoint), seed.clone());
         let mut watchers: JoinSet<()> = settings.seeds.iter().map(watch).collect();
         watchers.spawn(copies::watch(Arc::clone(endpoint), handle.clone(), names.clone()));

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use dynamo_messages::{Reply, Request};
+use dynamo_messages::{Failure, Reply, Request};
 use dynamo_types::Instant;
 use thiserror::Error;
 use tokio::sync::{mpsc, oneshot};
@@ -58,6 +58,19 @@ pub enum AskError {
          another node, and stop this process"
     )]
     Copy,
+    /// The node has yet to try its peers, and the request could not wait; nothing was done.
+    #[error("this node has just started, and still waits for the other members; try again")]
+    Starting,
+}
+
+/// While this exists, the handles report a busy node as [`AskError::Starting`].
+#[derive(Debug)]
+pub struct Starting(Arc<AtomicBool>);
+
+impl Drop for Starting {
+    fn drop(&mut self) {
+        self.0.store(false, Ordering::Relaxed);
+    }
 }
 
 /// Sends inputs to the event loop. All clones share its queue.
@@ -65,6 +78,7 @@ pub enum AskError {
 pub struct NodeHandle {
     inputs: mpsc::Sender<Input>,
     is_copy: Arc<AtomicBool>,
+    is_starting: Arc<AtomicBool>,
     /// Shared by all listeners, which each count their own clients.
     pub(crate) metrics: RequestMetrics,
     audit: Audit,
@@ -75,8 +89,8 @@ impl NodeHandle {
     #[must_use]
     pub fn channel(inputs_max: usize) -> (Self, mpsc::Receiver<Input>) {
         let (inputs, receiver) = mpsc::channel(inputs_max.max(1));
-        let (is_copy, metrics, audit) = Default::default();
-        (Self { inputs, is_copy, metrics, audit }, receiver)
+        let (is_copy, is_starting, metrics, audit) = Default::default();
+        (Self { inputs, is_copy, is_starting, metrics, audit }, receiver)
     }
 
     /// The audit log that the doors of all listeners write to.
@@ -93,7 +107,21 @@ impl NodeHandle {
         self.check_original()?;
         let (answer, answered) = oneshot::channel();
         self.submit(Input::Request { request, answer })?;
-        answered.await.map_err(|_| AskError::Abandoned)
+        match answered.await.map_err(|_| AskError::Abandoned)? {
+            Reply::Failed(Failure::Overloaded { .. })
+                if self.is_starting.load(Ordering::Relaxed) =>
+            {
+                Err(AskError::Starting)
+            }
+            reply => Ok(reply),
+        }
+    }
+
+    /// Says that the node has yet to try its peers, until the result is dropped.
+    #[must_use]
+    pub fn starting(&self) -> Starting {
+        self.is_starting.store(true, Ordering::Relaxed);
+        Starting(Arc::clone(&self.is_starting))
     }
 
     /// Makes all later requests fail with [`AskError::Copy`]. State and overview stay available.

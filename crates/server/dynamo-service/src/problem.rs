@@ -137,7 +137,7 @@ impl ProblemKind {
     pub fn of_ask(error: AskError, mutates: bool) -> Self {
         match error {
             AskError::Overloaded => Self::Overloaded,
-            AskError::Copy => Self::NotReady,
+            AskError::Copy | AskError::Starting => Self::NotReady,
             AskError::Abandoned if mutates => Self::OutcomeUnknown,
             AskError::Stopping | AskError::Abandoned => Self::Stopping,
         }
@@ -156,7 +156,8 @@ pub fn describe(failure: &Failure) -> String {
             format!("{reached} of {needed} copies were confirmed; the change may take effect")
         }
         Failure::Overloaded { .. } => {
-            "the node is busy or leaving and did not apply this request; try again".to_owned()
+            "the node is busy, starting or leaving and did not apply this request; try again"
+                .to_owned()
         }
         Failure::StorageFull => {
             "a disk, or the space for hints, is full; nothing was applied".to_owned()

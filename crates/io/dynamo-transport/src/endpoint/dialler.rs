@@ -27,6 +27,10 @@ use crate::tls::Protocol;
 /// certificate is checked after the handshake.
 const SERVER_NAME: &str = "node.dynamo";
 
+/// The wait before the first dial is this part of `Limits::dial_patience`, by default 100 ms. Two
+/// nodes that start together then rarely dial at the same moment, which would cost them both links.
+const FIRST_PATIENCE_DIVISOR: u32 = 30;
+
 /// Connects to a node once.
 pub(super) async fn connect(
     shared: &Arc<Shared>,
@@ -174,12 +178,15 @@ async fn dial_forever(shared: &Arc<Shared>, name: &PeerName) {
     // The first address is tried even if another one replaces it before the first dial. Otherwise
     // the copies of a whole cluster could find each other, and never meet the originals.
     let mut untried = shared.copies.own_id.map(|_| *address.borrow());
+    // The other node does not know that this one has started, and may pause for seconds between dials.
+    let mut patience = shared.limits.dial_patience / FIRST_PATIENCE_DIVISOR;
     loop {
         if is_second && shared.registry().node_link_ended(name).is_none() {
             // The other node has the smaller name, so it dials. Give it time to do so. A new
             // address is only used afterwards.
-            sleep(shared.limits.dial_patience).await;
+            sleep(patience).await;
         }
+        patience = shared.limits.dial_patience;
         let began = clock::now();
         let Some(target) = shared.copies.dial_target(name, *address.borrow_and_update()) else {
             return;

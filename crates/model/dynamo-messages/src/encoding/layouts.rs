@@ -120,6 +120,21 @@ messages! {
             mutation: Mutation,
             extras: RequestExtras,
         },
+        42 "forward with settings" => ForwardWithSettings {
+            operation: OperationId,
+            remaining_ms: u32,
+            mutation: Mutation,
+            extras: RequestExtras,
+            settings: Bounded<BUCKET_ENTRY_BYTES_MAX>,
+        },
+        43 "forward update with settings" => ForwardUpdateWithSettings {
+            operation: OperationId,
+            remaining_ms: u32,
+            update: Update,
+            extras: RequestExtras,
+            is_in_doubt: bool,
+            settings: Bounded<BUCKET_ENTRY_BYTES_MAX>,
+        },
         56 "removals forgotten" => RemovalsForgotten { up_to: u64 },
         57 "settled point" => SettledPoint {
             partition: PartitionId,

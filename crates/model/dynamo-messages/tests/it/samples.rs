@@ -205,6 +205,16 @@ pub(crate) fn peer() -> Vec<(&'static str, PeerMessage)> {
         ("format_in_use", PeerMessage::FormatInUse { format: Format(0x0203) }),
     ];
     messages.extend(clock_messages::samples());
+    messages.push((
+        "forward_with_settings",
+        PeerMessage::ForwardWithSettings {
+            operation,
+            remaining_ms: 1500,
+            mutation: mutation(),
+            extras: RequestExtras::default(),
+            settings: Bytes::from_static(&[1, 2]),
+        },
+    ));
     messages.extend(crate::update_messages::peer());
     messages.extend(listing_messages::peer());
     messages.extend(register_messages::samples());

@@ -33,6 +33,17 @@ pub(crate) fn peer() -> Vec<(&'static str, PeerMessage)> {
             "forward_update",
             PeerMessage::ForwardUpdate { operation, remaining_ms, update, extras, is_in_doubt },
         ),
+        (
+            "forward_update_with_settings",
+            PeerMessage::ForwardUpdateWithSettings {
+                operation,
+                remaining_ms,
+                update: self::update(),
+                extras,
+                is_in_doubt,
+                settings: Bytes::from_static(&[1, 2]),
+            },
+        ),
         ("forward_reply_updated", PeerMessage::ForwardReply { operation, reply: updated() }),
         ("buckets_typed", PeerMessage::Buckets { acknowledge: None, entries }),
     ]

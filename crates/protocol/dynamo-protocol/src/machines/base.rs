@@ -37,6 +37,8 @@ pub(crate) struct Base {
     pub(crate) counters: Counters,
     pub(crate) replica: Replica,
     pub(crate) health: PeerHealth,
+    /// Whether this process has yet to try its peers (protocol rule 11). Only `start` changes it.
+    pub(crate) is_starting: bool,
     effects: VecDeque<Effect>,
     send_windows: SendWindows,
     budget: BackgroundBudget,
@@ -84,6 +86,7 @@ impl Base {
             counters,
             replica,
             health: PeerHealth::new(),
+            is_starting: true,
             effects: VecDeque::new(),
             send_windows: SendWindows::default(),
             budget: BackgroundBudget::new(config.background, now.monotonic),

@@ -4,6 +4,7 @@
 //! A change is sent to all members at once. Each round of gossip also compares digests, and the two
 //! nodes exchange what differs.
 
+mod known;
 mod removals;
 
 use alloc::string::ToString;
@@ -20,6 +21,7 @@ use crate::effect::{Column, Lane, StoreWrite};
 use crate::machines::base::{Base, invalid};
 use crate::replica::MetaTag;
 use crate::rows;
+use known::Known;
 use removals::KnownRemovals;
 
 /// Settings in one message: far below a frame.
@@ -31,6 +33,7 @@ pub(crate) struct BucketsState {
     replication: Replication,
     /// Whether the disk may lack some of these settings.
     is_unstored: bool,
+    known: Known,
     known_removals: KnownRemovals,
 }
 
@@ -45,6 +48,7 @@ impl BucketsState {
             table: BucketTable::new(replication),
             replication,
             is_unstored: false,
+            known: Known::Never,
             known_removals: KnownRemovals::default(),
         }
     }
@@ -87,6 +91,7 @@ impl BucketsState {
     /// The disk has refused some settings.
     pub(crate) fn store_refused(&mut self) {
         self.is_unstored = true;
+        self.known = self.known.min(Known::InMemory);
     }
 }
 
@@ -108,6 +113,7 @@ impl Buckets<'_> {
             }
         }
         self.recover_forgotten(recovered);
+        self.state.known = Known::recover(recovered);
     }
 
     /// Tells the replica how the bucket reconciles versions, on which garbage collection depends.
@@ -254,6 +260,7 @@ impl Buckets<'_> {
     /// answer has a digest for each group of buckets.
     pub(crate) fn buckets_fingerprint_received(&mut self, from: NodeId, fingerprint: u128) {
         if fingerprint == self.state.table.fingerprint() {
+            self.state.table_confirmed();
             self.state.known_removals.table_equals(from, self.state.table.greatest_version());
         } else {
             let groups = self.state.table.groups().to_vec();
@@ -268,7 +275,9 @@ impl Buckets<'_> {
             return;
         };
         let groups = self.state.table.differing_groups(groups);
-        if groups != 0 {
+        if groups == 0 {
+            self.state.table_confirmed();
+        } else {
             self.send_buckets_in(from, groups);
             self.base.send(from, Lane::Background, PeerMessage::AskBucketGroups { groups });
         }

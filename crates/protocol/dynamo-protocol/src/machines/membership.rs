@@ -107,6 +107,11 @@ impl MembershipState {
         self.gossip.members()
     }
 
+    /// See [`Gossip::shows_same_members`].
+    pub(crate) fn shows_same_members(&self, gossip: &[u8]) -> Option<bool> {
+        self.gossip.shows_same_members(gossip)
+    }
+
     /// The current members, this node included.
     pub(crate) fn current_members(&self) -> impl Iterator<Item = (NodeId, &Member)> {
         self.members().iter().filter(|(_, member)| member.status != MemberStatus::Removed)

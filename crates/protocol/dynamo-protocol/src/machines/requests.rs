@@ -13,7 +13,7 @@
 //! | change of a bucket's settings | `settings` |
 //!
 //! `extras` checks the further options of any request, and `leeway` decides on local and degraded
-//! quorums. `operations` and `table` keep the operations between two events.
+//! quorums. `terms` checks a stored put against newer settings. `operations` and `table` keep the operations between two events.
 //!
 //! Puts and gets form one machine because they call each other: a delete without a context begins a
 //! get, which mints the delete.
@@ -34,6 +34,7 @@ mod replication;
 mod settings;
 mod slow_disks;
 mod table;
+mod terms;
 mod updates;
 
 use alloc::collections::VecDeque;

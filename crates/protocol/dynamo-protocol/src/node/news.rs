@@ -23,6 +23,7 @@ impl Node {
             return;
         }
         self.base.health.connected(node, self.base.now.monotonic);
+        self.start().peer_connected(node);
         // Ask for the clock first: the expiry of new versions depends on the cluster's time.
         self.time().ask_clock(node);
         self.revocations().send_fingerprint(node);
@@ -44,6 +45,7 @@ impl Node {
             return;
         }
         self.base.link_broke(node);
+        self.start.peer_lost(node);
         self.handoff().handoff_event(HandoffEvent::Down(node));
         self.exchanges().repair_event(AntiEntropyEvent::PeerLost { node });
         self.settling().link_changed(node);

@@ -23,6 +23,29 @@ const BUSY: Failure = Failure::Overloaded { retry_after_ms: 1_000 };
 
 impl Node {
     pub(super) fn requested(&mut self, client: ClientId, request: Request) {
+        let is_full = self.base.requests_under_way() >= self.base.config.requests_max;
+        self.base.request_began();
+        if is_full {
+            return self.refuse_as_busy(client);
+        }
+        if let Some(request) = self.start().hold(client, request) {
+            self.serve(client, request);
+        }
+    }
+
+    /// Serves the requests that have waited, once the node has tried its peers.
+    pub(super) fn end_start_if_due(&mut self) {
+        for (client, request) in self.start().end_if_due() {
+            self.serve(client, request);
+        }
+    }
+
+    fn refuse_as_busy(&mut self, client: ClientId) {
+        self.base.counters.requests_refused_overload += 1;
+        self.base.reply(client, Reply::Failed(BUSY));
+    }
+
+    fn serve(&mut self, client: ClientId, request: Request) {
         let (request, extras) = request.into_parts();
         let is_data = matches!(
             request,
@@ -36,13 +59,9 @@ impl Node {
                 | Request::DeleteKeys { .. }
                 | Request::Explain { .. }
         );
-        let is_full = self.base.requests_under_way() >= self.base.config.requests_max;
-        if is_full || is_data && self.transfer_facts().refuses_clients() || self.is_barred(&request)
-        {
-            self.base.counters.requests_refused_overload += 1;
-            return self.base.emit(Effect::Reply { client, reply: Reply::Failed(BUSY) });
+        if is_data && self.transfer_facts().refuses_clients() || self.is_barred(&request) {
+            return self.refuse_as_busy(client);
         }
-        self.base.request_began();
         match self.begin(client, request, extras) {
             Ok(None) => {}
             Ok(Some(reply)) => self.base.reply(client, reply),
@@ -196,6 +215,29 @@ impl Node {
                 let update = Forwarded::Update { update, is_in_doubt };
                 self.requests().forward_received(from, operation, remaining_ms, update, extras);
             }
+            PeerMessage::ForwardWithSettings {
+                operation,
+                remaining_ms,
+                mutation,
+                extras,
+                settings,
+            } => {
+                self.requests().forwarded_settings_received(from, &mutation.name.bucket, settings);
+                let put = Forwarded::Put(mutation);
+                self.requests().forward_received(from, operation, remaining_ms, put, extras);
+            }
+            PeerMessage::ForwardUpdateWithSettings {
+                operation,
+                remaining_ms,
+                update,
+                extras,
+                is_in_doubt,
+                settings,
+            } => {
+                self.requests().forwarded_settings_received(from, &update.name.bucket, settings);
+                let update = Forwarded::Update { update, is_in_doubt };
+                self.requests().forward_received(from, operation, remaining_ms, update, extras);
+            }
             PeerMessage::ForwardReply { operation, reply } => {
                 self.requests().forward_replied(operation, from, reply);
             }
@@ -208,11 +250,7 @@ impl Node {
             }
             PeerMessage::Census(reply) => self.requests().census_answered(from, reply),
             PeerMessage::Buckets { acknowledge, entries } => {
-                for (bucket, version) in
-                    self.bucket_settings().buckets_received(from, acknowledge, entries)
-                {
-                    self.requests().settings_received(&bucket, version);
-                }
+                self.requests().settings_received(from, acknowledge, entries);
             }
             PeerMessage::RemovalsForgotten { up_to } => {
                 self.bucket_settings().forget_removals(up_to)

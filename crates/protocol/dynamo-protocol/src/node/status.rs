@@ -82,6 +82,13 @@ impl Node {
         unreachable
     }
 
+    /// Whether this process has yet to try its peers (protocol rule 11). Meanwhile, requests wait for up
+    /// to half of their timeout, and are then refused as overloaded.
+    #[must_use]
+    pub fn is_starting(&self) -> bool {
+        self.base.is_starting
+    }
+
     /// What the members together think of a node, as far as this one has heard. A node always
     /// considers itself up. This is an opinion: where a link to the node can be checked, trust the
     /// link instead.
@@ -183,6 +190,7 @@ impl Node {
     #[must_use]
     pub fn is_idle(&self) -> bool {
         self.requests.operations_under_way() == 0
+            && !self.start.holds_requests()
             && !self.base.has_effects()
             && self.base.replica.is_idle()
     }

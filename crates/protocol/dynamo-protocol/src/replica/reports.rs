@@ -135,6 +135,13 @@ impl Replica {
             .map_or(0, |known_by| members.iter().filter(|node| known_by.contains_key(node)).count())
     }
 
+    /// Whether the partition has other members, and none has said by which checkpoints it knows this
+    /// node.
+    pub(crate) fn lacks_rollback_check(&self, id: PartitionId) -> bool {
+        let partition = self.partitions.get(id);
+        partition.is_some_and(|p| !p.standing.others.is_empty() && p.known_by.is_empty())
+    }
+
     /// The checkpoints by which this node knows a member.
     pub(crate) fn checkpoints_of(&self, id: PartitionId, member: NodeId) -> Vec<CheckpointName> {
         let report = self.partitions.get(id).and_then(|p| p.reports.get(&member));

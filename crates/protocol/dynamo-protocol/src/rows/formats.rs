@@ -8,7 +8,8 @@ use dynamo_versioning::StoredRecord;
 
 use super::{
     BUCKET, CHECKPOINT, FORGOTTEN_REMOVALS, Hint, INDEX, INDEX_FROM, INDEX_STATE, JOURNAL,
-    LEFTOVER, MEMBERS, NAMES, REGISTER, REPORT, REVOCATIONS, TIME, TimeRow, WANTED_LAYOUT,
+    LEFTOVER, MEMBERS, NAMES, REGISTER, REPORT, REVOCATIONS, SETTINGS_KNOWN, SETTINGS_KNOWN_FROM,
+    TIME, TimeRow, WANTED_LAYOUT,
 };
 use crate::effect::Column;
 
@@ -42,6 +43,7 @@ fn format_of_value(column: Column, key: &[u8], value: &Bytes) -> Option<Format> 
         Column::Hints if Hint::decode(value)?.minted.is_empty() => true,
         Column::Hints => return Some(Hint::MINTED_FROM),
         Column::Meta if key == [REVOCATIONS] => return Some(REVOCATIONS_FROM),
+        Column::Meta if key == [SETTINGS_KNOWN] => return Some(SETTINGS_KNOWN_FROM),
         Column::Meta if key == [TIME] => return Some(TimeRow::KNOWN_FROM),
         Column::Meta if key == [FORGOTTEN_REMOVALS] => return Some(EXTRAS_FROM),
         Column::Meta if key.first() == Some(&BUCKET) => {

@@ -143,6 +143,7 @@ fn rows() -> Samples {
         ("register_key", rows::register_key(PARTITION)),
         ("leftover_key", rows::leftover_key(PARTITION)),
         ("wanted_layout_key", rows::wanted_layout_key()),
+        ("settings_known_key", rows::settings_known_key()),
         ("time_key", rows::time_key()),
         ("time", rows::TimeRow(WallTime(0x0506)).encode()),
         ("index_key", rows::index_key(&name().bucket, Position::of_object(&name()), &name().key)),

@@ -95,6 +95,8 @@ node_status! {
         pub hint_bytes: u64,
         /// This node's membership status, as far as this node knows.
         pub own_status: Option<MemberStatus>,
+        /// Whether this process has yet to try its peers. Requests wait meanwhile.
+        pub is_starting: bool,
         /// Whether this node has handed over everything. It still serves its clients, but they
         /// should use other nodes.
         pub is_retiring: bool,

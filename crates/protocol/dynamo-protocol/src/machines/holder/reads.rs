@@ -232,11 +232,26 @@ impl Holder<'_> {
     /// its promises for the partition.
     fn is_complete_for(&self, partition: PartitionId) -> bool {
         let mut is_complete = self.base.replica.is_complete(partition)
-            && self.registers.remembers_promises(partition);
+            && self.registers.remembers_promises(partition)
+            && !self.may_be_set_back(partition);
         if planted(PlantedBug::FormerMemberAnswers) {
             is_complete |= !self.registers.is_involved(partition, self.base.here);
         }
         is_complete
+    }
+
+    /// Whether this node is starting, and no other replica has checked its disk for a rollback yet.
+    pub(super) fn may_be_set_back(&self, partition: PartitionId) -> bool {
+        if planted(PlantedBug::UncheckedCopyAnswers) {
+            return false;
+        }
+        if planted(PlantedBug::StartAnswersAlone) {
+            return false;
+        }
+        if planted(PlantedBug::UpdatesSkipStart) {
+            return false;
+        }
+        self.base.is_starting && self.base.replica.lacks_rollback_check(partition)
     }
 
     fn answer_read(

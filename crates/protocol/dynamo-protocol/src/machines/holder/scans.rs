@@ -138,6 +138,7 @@ impl Holder<'_> {
         self.registers.is_involved(id, self.base.here)
             && self.registers.remembers_promises(id)
             && self.base.replica.is_complete(id)
+            && !self.may_be_set_back(id)
     }
 
     /// The rows from the next position that was asked for; `None` if there is no such position.

@@ -3,6 +3,7 @@
 use alloc::boxed::Box;
 use alloc::vec::Vec;
 
+use bytes::Bytes;
 use dynamo_coordination::forward::{Forward, ForwardEffect, ForwardEvent, ForwardPlan};
 use dynamo_messages::{Failure, Mutation, OperationId, PeerMessage, Reply, RequestExtras, Update};
 use dynamo_types::planted::{PlantedBug, planted};
@@ -64,16 +65,34 @@ impl Forwarded {
         operation: OperationId,
         remaining_ms: u32,
         extras: RequestExtras,
+        settings: Option<Bytes>,
     ) -> PeerMessage {
-        match self {
-            Self::Put(mutation) if extras == RequestExtras::default() => {
+        match (self, settings) {
+            (Self::Put(mutation), None) if extras == RequestExtras::default() => {
                 PeerMessage::Forward { operation, remaining_ms, mutation }
             }
-            Self::Put(mutation) => {
+            (Self::Put(mutation), None) => {
                 PeerMessage::ForwardExtended { operation, remaining_ms, mutation, extras }
             }
-            Self::Update { update, is_in_doubt } => {
+            (Self::Put(mutation), Some(settings)) => PeerMessage::ForwardWithSettings {
+                operation,
+                remaining_ms,
+                mutation,
+                extras,
+                settings,
+            },
+            (Self::Update { update, is_in_doubt }, None) => {
                 PeerMessage::ForwardUpdate { operation, remaining_ms, update, extras, is_in_doubt }
+            }
+            (Self::Update { update, is_in_doubt }, Some(settings)) => {
+                PeerMessage::ForwardUpdateWithSettings {
+                    operation,
+                    remaining_ms,
+                    update,
+                    extras,
+                    is_in_doubt,
+                    settings,
+                }
             }
         }
     }
@@ -115,7 +134,9 @@ impl Requests<'_> {
                     }
                     let lane = lane_of(Position::of_object(attempt.name()));
                     let remaining_ms = self.base.remaining_ms(deadline);
-                    self.base.send(node, lane, attempt.into_message(id, remaining_ms, extras));
+                    let settings = self.settings_to_forward(node, lane, &attempt.name().bucket);
+                    let message = attempt.into_message(id, remaining_ms, extras, settings);
+                    self.base.send(node, lane, message);
                 }
                 ForwardEffect::Reply(reply) => self.answer(origin, reply),
             }
@@ -159,6 +180,11 @@ impl Requests<'_> {
         if self.base.requests_under_way() > self.base.config.requests_max {
             self.base.counters.requests_refused_overload += 1;
             return self.fail(origin, Failure::Overloaded { retry_after_ms: RETRY_AFTER_MS });
+        }
+        if self.base.is_starting {
+            // To hold the request would leave the sender in doubt. After this answer it tries the
+            // next coordinator at once, as it did while this node was away.
+            return self.fail(origin, Failure::NotEnoughReplicas { reached: 0, needed: 1 });
         }
         // A put is forwarded at most once. A node that is no replica of the key stands in for one.
         let deadline = self.base.deadline_in(remaining_ms);

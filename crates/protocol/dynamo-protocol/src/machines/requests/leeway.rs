@@ -51,7 +51,9 @@ impl Requests<'_> {
             QuorumScope::Any => None,
             QuorumScope::Local => self.local_quorum(name),
         };
-        Leeway { local, may_degrade: policy.degraded == Degraded::Serve }
+        // The buckets of Redis serve degraded by default, but the cluster may have forbidden that.
+        let may_degrade = policy.degraded == Degraded::Serve && self.buckets.has_cluster_settings();
+        Leeway { local, may_degrade }
     }
 
     fn local_quorum(&self, name: &ObjectName) -> Option<LocalQuorum> {

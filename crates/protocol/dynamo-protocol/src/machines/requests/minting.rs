@@ -19,6 +19,7 @@ use dynamo_versioning::{ClientContext, Hlc, Put, Record};
 use super::gets::GetPurpose;
 use super::operations::{Minting, Operation, RetryCheck};
 use super::puts::{PutIntent, RETRY_AFTER_MS};
+use super::terms::Terms;
 use super::updates::{unreadable, with_outcomes};
 use super::{Origin, Requests, enough};
 use crate::machines::base::invalid;
@@ -146,6 +147,7 @@ impl Requests<'_> {
             return self.refuse(&intent, failure);
         }
         let settings = self.buckets.get(&intent.name.bucket).settings;
+        intent.terms = Terms::of(&intent, &settings);
         let expiry = intent.expiry.or(settings.expiry.map(Expiry::After));
         let expires_at = expiry.and_then(|expiry| expiry.moment(self.base.now.wall));
         let place = self.preference().own_place(position);
@@ -214,6 +216,11 @@ impl Requests<'_> {
         if let Err(failure) = self.recall_outcomes(&mut intent, record) {
             return self.fail(intent.origin, failure);
         }
+        let Some(terms) = self.terms_of_known(&intent, record.sibling(known.dot)) else {
+            let failure = self.outdated(intent.needed);
+            return self.fail(intent.origin, failure);
+        };
+        intent.terms = terms;
         // One piece is enough: the version, or what replaced it.
         let Some(piece) = record.pieces().find(|piece| piece.covers(known.dot)) else {
             return self.answer_without_record(intent, known);

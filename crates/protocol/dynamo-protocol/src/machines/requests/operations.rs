@@ -24,6 +24,7 @@ use super::gets::{GetPurpose, Query};
 use super::lists::ListOperation;
 use super::puts::PutIntent;
 use super::settings::SetBucket;
+use super::terms::Terms;
 use super::{Origin, Requests};
 use crate::replica::Place;
 
@@ -106,6 +107,7 @@ pub(super) struct PutOperation {
     pub(super) sent: BTreeMap<NodeId, Instant>,
     /// That of the bucket when the put began.
     pub(super) durability: Durability,
+    pub(super) terms: Terms,
 }
 
 /// Asks whether a retried put was made before.

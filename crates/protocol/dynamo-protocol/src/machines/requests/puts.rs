@@ -14,6 +14,7 @@ use dynamo_types::{Expiry, Instant, ObjectName, Position, QuorumScope, RequestId
 use dynamo_versioning::{BodyDigest, ClientContext, Content, Dot};
 
 use super::forwarding::Forwarded;
+use super::terms::Terms;
 use super::updates::Commands;
 use super::{Origin, Requests, enough};
 use crate::event::ClientId;
@@ -52,6 +53,8 @@ pub(super) struct PutIntent {
     pub(super) needed: u8,
     /// For an update: its commands. The slot then computes the content and the context.
     pub(super) commands: Option<Box<Commands>>,
+    /// Set when the version is made, or found.
+    pub(super) terms: Terms,
 }
 
 /// How far a coordinator has searched for earlier attempts of a put, without finding one.
@@ -226,6 +229,7 @@ impl Requests<'_> {
             deadline,
             needed,
             commands: None,
+            terms: Terms::default(),
         };
         if planted(PlantedBug::RetryMintsAgain) {
             return self.cover_and_mint(intent);

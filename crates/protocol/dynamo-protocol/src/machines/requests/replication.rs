@@ -22,6 +22,7 @@ use super::leeway::Leeway;
 use super::operations::{Minting, Operation, PutOperation};
 use super::puts::{PutIntent, RETRY_AFTER_MS};
 use super::settings::GatedReply;
+use super::terms::Review;
 use super::updates::with_outcomes;
 use crate::machines::base::lane_of;
 use crate::replica::{IncomingWrite, Job, Place, ReplyTo};
@@ -99,6 +100,7 @@ impl Requests<'_> {
             register,
             resent: 0,
             durability,
+            terms: intent.terms,
             sent: BTreeMap::new(),
         });
         let here = self.base.here;
@@ -202,27 +204,17 @@ impl Requests<'_> {
                     self.stand_in(id, &mut put, member, acknowledging);
                     continue;
                 }
-                PutEffect::Stored { copies } => {
-                    self.base.counters.puts_stored += 1;
-                    self.sampling().put_acknowledged(id, &put.name.bucket);
-                    let context = core::mem::take(&mut put.context);
-                    let receipt = self.receipt(&copies);
-                    let reply = match put.renewed {
-                        None => Reply::Stored { context, receipt },
-                        Some((version, expires_at)) => {
-                            self.base.counters.renewals_stored += 1;
-                            Reply::Renewed { version, expires_at, receipt }
-                        }
-                    };
-                    let reply = with_outcomes(reply, put.updated.take());
-                    let met = if put.has_read_degraded {
-                        QuorumMet::Degraded
-                    } else {
-                        put.machine.quorum_met()
-                    };
-                    self.succeed(put.origin, reply, met);
-                    continue;
-                }
+                PutEffect::Stored { copies } => match self.review(&put, &copies) {
+                    Review::Valid => {
+                        self.acknowledge(id, &mut put, &copies);
+                        continue;
+                    }
+                    Review::Unsynced if put.resent < STALE_MAX => {
+                        self.end(id);
+                        return self.replicate_again(*put);
+                    }
+                    Review::Unsynced | Review::Outdated => Reply::Failed(self.outdated(put.needed)),
+                },
                 PutEffect::Unknown { reached, needed } => {
                     self.base.counters.puts_unknown += 1;
                     Reply::Failed(Failure::OutcomeUnknown { reached, needed })
@@ -249,6 +241,24 @@ impl Requests<'_> {
             }
         }
         self.keep(id, Operation::Put(put));
+    }
+
+    fn acknowledge(&mut self, id: OperationId, put: &mut PutOperation, copies: &[Copy]) {
+        self.base.counters.puts_stored += 1;
+        self.sampling().put_acknowledged(id, &put.name.bucket);
+        let context = core::mem::take(&mut put.context);
+        let receipt = self.receipt(copies);
+        let reply = match put.renewed {
+            None => Reply::Stored { context, receipt },
+            Some((version, expires_at)) => {
+                self.base.counters.renewals_stored += 1;
+                Reply::Renewed { version, expires_at, receipt }
+            }
+        };
+        let reply = with_outcomes(reply, put.updated.take());
+        let met =
+            if put.has_read_degraded { QuorumMet::Degraded } else { put.machine.quorum_met() };
+        self.succeed(put.origin, reply, met);
     }
 
     pub(super) fn receipt(&self, copies: &[Copy]) -> Receipt {
@@ -327,8 +337,8 @@ impl Requests<'_> {
         self.drive_put(id, put);
     }
 
-    /// Sends a version again to every holder under the current partition configuration, this node
-    /// included.
+    /// Sends a version again to every holder under the current partition configuration and
+    /// durability, this node included.
     fn replicate_again(&mut self, put: PutOperation) {
         let id = self.base.new_operation();
         let position = put.position;
@@ -352,6 +362,7 @@ impl Requests<'_> {
             machine: self.count_copies(plan, leeway),
             register,
             resent: put.resent + 1,
+            durability,
             sent: BTreeMap::new(),
             ..put
         };

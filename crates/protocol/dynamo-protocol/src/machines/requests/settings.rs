@@ -6,18 +6,22 @@
 //! A coordinator that has not heard of a change could answer too early, with the old r or w.
 //! Therefore each answer of a replica carries the version of the settings that the replica knows.
 //! If that is newer than the coordinator's, the coordinator fetches the settings before it counts
-//! the answer (protocol rule 2, history 28).
+//! the answer. A forwarded put brings the settings of its entry node along (protocol rule 2,
+//! history 28).
 
 use alloc::boxed::Box;
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 
+use bytes::Bytes;
 use dynamo_coordination::get::GetEvent;
 use dynamo_coordination::put::PutEvent;
 use dynamo_membership::BucketRow;
+use dynamo_messages::peer::FORWARDED_SETTINGS_FROM;
 use dynamo_messages::{
     EXTRAS_FROM, Failure, OperationId, PeerMessage, ReplicaReadReply, ReplicaWriteReply,
 };
+use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_types::{Bucket, BucketPolicy, BucketSettings, Instant, NodeId};
 
 use super::gets::Query;
@@ -142,9 +146,55 @@ impl Requests<'_> {
         self.keep(id, Operation::SetBucket(Box::new(set)));
     }
 
+    /// The row that a forwarded put must carry, if its bucket has one. Under an older format, the row
+    /// goes ahead of the put on its lane instead.
+    pub(super) fn settings_to_forward(
+        &mut self,
+        to: NodeId,
+        lane: Lane,
+        bucket: &Bucket,
+    ) -> Option<Bytes> {
+        if planted(PlantedBug::ForwardDropsSettings) {
+            return None;
+        }
+        let row = Some(self.buckets.table().row(bucket)).filter(|row| row.entry.version > 0)?;
+        if self.membership.format() >= FORWARDED_SETTINGS_FROM {
+            return Some(row.encode());
+        }
+        let entries = Vec::from([(bucket.clone(), row.encode())]);
+        self.base.send(to, lane, PeerMessage::Buckets { acknowledge: None, entries });
+        None
+    }
+
+    /// Merges the row that a forwarded put has brought.
+    pub(crate) fn forwarded_settings_received(
+        &mut self,
+        from: NodeId,
+        bucket: &Bucket,
+        row: Bytes,
+    ) {
+        // Nearly always this node has the same row, and a merge would compute three hashes.
+        if BucketRow::decode(&row) != Ok(self.buckets.table().row(bucket)) {
+            self.settings_received(from, None, Vec::from([(bucket.clone(), row)]));
+        }
+    }
+
+    /// Merges the rows that another node has sent, and applies them to the operations under way.
+    pub(crate) fn settings_received(
+        &mut self,
+        from: NodeId,
+        acknowledge: Option<OperationId>,
+        rows: Vec<(Bucket, Bytes)>,
+    ) {
+        let mut buckets = Buckets { state: self.buckets, base: self.base };
+        for (bucket, version) in buckets.buckets_received(from, acknowledge, rows) {
+            self.row_merged(&bucket, version);
+        }
+    }
+
     /// Another node has sent a bucket's row of this version. If a change under way has lost against
     /// it, this node had missed that row, and makes the change again above it (history 62).
-    pub(crate) fn settings_received(&mut self, bucket: &Bucket, version: u64) {
+    fn row_merged(&mut self, bucket: &Bucket, version: u64) {
         let row = self.buckets.table().row(bucket);
         let has_lost = |(id, operation): (OperationId, &Operation)| {
             matches!(operation, Operation::SetBucket(set) if set.bucket == *bucket && set.must_outbid(&row)).then_some(id)

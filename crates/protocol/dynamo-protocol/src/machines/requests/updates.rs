@@ -25,6 +25,7 @@ use super::forwarding::Forwarded;
 use super::gets::{GetPurpose, Query};
 use super::operations::{GetOperation, Operation};
 use super::puts::{EarlierAttempts, PutIntent};
+use super::terms::Terms;
 use super::{Origin, Requests, enough};
 use crate::event::ClientId;
 use crate::machines::base::invalid;
@@ -189,6 +190,7 @@ impl Requests<'_> {
             deadline,
             needed,
             commands: Some(Box::new(commands)),
+            terms: Terms::default(),
         };
         if retry {
             self.check_known(intent, None);

@@ -1,0 +1,108 @@
+//! Keeps a coordinator from acknowledging a version that it made under outdated settings (protocol
+//! rule 2, history 28).
+//!
+//! Newer settings often arrive with the first answer of a replica, when the version exists already.
+//! Its r and w can still change, and its copies can still be synced. But its expiry and what it has
+//! replaced are final. A second version could undo a delete, so the outcome of such a put is unknown.
+
+use core::time::Duration;
+
+use dynamo_coordination::put::Copy;
+use dynamo_messages::Failure;
+use dynamo_types::planted::{PlantedBug, planted};
+use dynamo_types::{BucketSettings, Durability, Reconciliation, WallTime};
+use dynamo_versioning::{Content, Sibling};
+
+use super::Requests;
+use super::operations::PutOperation;
+use super::puts::PutIntent;
+
+/// What a version has taken from its bucket's settings.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct Terms {
+    /// Whether the version is a value whose put named no expiry.
+    has_expiry_of_bucket: bool,
+    expiry: Option<Duration>,
+    /// Whether the version has also replaced what its client had not seen.
+    replaces_unseen: bool,
+}
+
+/// Whether a put with enough copies may be acknowledged under the present settings.
+pub(super) enum Review {
+    Valid,
+    /// The bucket's durability asks for syncs that some copies lack.
+    Unsynced,
+    Outdated,
+}
+
+impl Terms {
+    pub(super) fn of(intent: &PutIntent, settings: &BucketSettings) -> Self {
+        Self {
+            has_expiry_of_bucket: intent.expiry.is_none()
+                && matches!(intent.content, Content::Value { .. }),
+            expiry: settings.expiry,
+            replaces_unseen: settings.reconciliation == Reconciliation::LastWriteWins
+                && !intent.is_renewal(),
+        }
+    }
+}
+
+impl Requests<'_> {
+    pub(super) fn review(&self, put: &PutOperation, copies: &[Copy]) -> Review {
+        if planted(PlantedBug::OldSettingsAcknowledged) {
+            return Review::Valid;
+        }
+        let (terms, settings) = (put.terms, self.buckets.get(&put.name.bucket).settings);
+        if terms.has_expiry_of_bucket && terms.expiry != settings.expiry
+            || terms.replaces_unseen && settings.reconciliation == Reconciliation::Siblings
+        {
+            Review::Outdated
+        } else if settings.durability == Durability::Synced && copies.iter().any(|c| !c.synced) {
+            Review::Unsynced
+        } else {
+            Review::Valid
+        }
+    }
+
+    /// Counts a put whose version exists, but must not be acknowledged. Returns its failure.
+    pub(super) fn outdated(&mut self, needed: u8) -> Failure {
+        self.base.counters.puts_outdated += 1;
+        self.base.counters.puts_unknown += 1;
+        Failure::OutcomeUnknown { reached: 0, needed }
+    }
+
+    /// The terms of a version that an earlier attempt has made. `None` if its lifetime is not the one
+    /// that the bucket gives now: a retry must not acknowledge what the first attempt could not.
+    pub(super) fn terms_of_known(
+        &self,
+        intent: &PutIntent,
+        version: Option<&Sibling>,
+    ) -> Option<Terms> {
+        let entry = self.buckets.get(&intent.name.bucket);
+        let terms = Terms::of(intent, &entry.settings);
+        // A version that was replaced has no lifetime any more.
+        let Some(version) = version.filter(|_| terms.has_expiry_of_bucket) else {
+            return Some(terms);
+        };
+        if planted(PlantedBug::RetryAcknowledgesOldExpiry) {
+            return Some(terms);
+        }
+        let fits = match (version.expires_at, terms.expiry) {
+            (None, None) => true,
+            (None, Some(_)) | (Some(_), None) => false,
+            // These are the bucket's first settings, so no other lifetime has existed.
+            (Some(_), Some(_)) if entry.version == 1 => true,
+            (Some(expires_at), Some(lifetime)) => {
+                // The timestamp says when the version was made, unless a fast clock has advanced it.
+                // The put may have waited for its slot after its lifetime began.
+                let (stamped, slack) =
+                    (version.hlc.wall(), self.base.config.timing.request_timeout);
+                let life_from =
+                    |at: WallTime| Duration::from_micros(expires_at.0.saturating_sub(at.0));
+                life_from(stamped.min(self.base.now.wall)).saturating_add(slack) >= lifetime
+                    && life_from(stamped) <= lifetime.saturating_add(slack)
+            }
+        };
+        fits.then_some(terms)
+    }
+}

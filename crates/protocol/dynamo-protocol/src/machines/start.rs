@@ -1,0 +1,196 @@
+//! The start of a process: the node asks its peers before it acts on its own state (protocol rule 11).
+//!
+//! The disk may be old or empty, and the cluster has gone on meanwhile. So clients' requests wait until
+//! the other members have [briefed](briefing) this node. The wait ends at the first of these:
+//!
+//! 1. Every other member has briefed the node.
+//! 2. A majority has, and no further member has connected during a short grace.
+//! 3. The longest wait is over. The node then serves as if it were cut off.
+//! 4. The node learns that it was removed.
+//!
+//! The waits count ticks and not time, so that a paused process does not take its pause for the
+//! silence of its peers.
+
+mod briefing;
+mod held;
+
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::vec::Vec;
+use core::time::Duration;
+
+use dynamo_messages::{Failure, PeerMessage, Reply, Request};
+use dynamo_types::{Instant, NodeId};
+
+use crate::event::ClientId;
+use crate::machines::base::Base;
+use crate::machines::buckets::BucketsState;
+use crate::machines::membership::MembershipState;
+use crate::registers::Registers;
+use briefing::Briefing;
+use held::Held;
+
+pub(crate) use briefing::Comparison;
+
+const TICK: Duration = Duration::from_millis(100);
+
+/// How long the node waits for the remaining members after a majority has briefed it. All members are
+/// dialled at once, so a running one connects within a few round trips of the others.
+const GRACE_TICKS: u32 = 5;
+
+/// The longest wait. It covers two lost packets of a handshake, and the first question to the seeds.
+const WAIT_TICKS_MAX: u32 = 30;
+
+/// A question or its answer may get lost, so open questions are repeated this often.
+const REPEAT_TICKS: u32 = 5;
+
+/// The answer to a request that cannot wait any longer.
+const NOT_READY: Failure = Failure::Overloaded { retry_after_ms: 200 };
+
+#[derive(Debug)]
+pub(crate) struct StartState {
+    /// `None` once the start has ended.
+    next_tick: Option<Instant>,
+    ticks: u32,
+    /// The tick at which a majority had briefed this node.
+    majority_since: Option<u32>,
+    /// The briefings under way, at most one for each connected member.
+    briefings: BTreeMap<NodeId, Briefing>,
+    briefed_by: BTreeSet<NodeId>,
+    /// They count as requests under way, so `NodeConfig::requests_max` bounds them.
+    held: Vec<Held>,
+}
+
+pub(crate) struct Start<'a> {
+    pub(crate) state: &'a mut StartState,
+    pub(crate) base: &'a mut Base,
+    pub(crate) membership: &'a MembershipState,
+    pub(crate) registers: &'a Registers,
+    pub(crate) buckets: &'a BucketsState,
+}
+
+impl StartState {
+    pub(crate) fn new(now: Instant) -> Self {
+        Self {
+            next_tick: Some(now + TICK),
+            ticks: 0,
+            majority_since: None,
+            briefings: BTreeMap::new(),
+            briefed_by: BTreeSet::new(),
+            held: Vec::new(),
+        }
+    }
+
+    pub(crate) fn holds_requests(&self) -> bool {
+        !self.held.is_empty()
+    }
+
+    /// The next tick. A held request is refused at a tick, so that no timer has to search them all.
+    pub(crate) fn poll_timeout(&self) -> Option<Instant> {
+        self.next_tick
+    }
+
+    pub(crate) fn peer_lost(&mut self, node: NodeId) {
+        self.briefings.remove(&node);
+    }
+}
+
+impl Start<'_> {
+    /// Keeps a request until the start has ended, if its answer depends on this node's state. Returns
+    /// any other request.
+    pub(crate) fn hold(&mut self, client: ClientId, request: Request) -> Option<Request> {
+        if !self.base.is_starting {
+            return Some(request);
+        }
+        let held = match Held::of(client, request, self.base) {
+            Ok(held) => held,
+            Err(request) => return Some(*request),
+        };
+        self.base.counters.requests_held_at_start += 1;
+        if held.can_wait_until(self.state.next_tick.unwrap_or(self.base.now.monotonic)) {
+            self.state.held.push(held);
+        } else {
+            self.refuse(client);
+        }
+        None
+    }
+
+    fn refuse(&mut self, client: ClientId) {
+        self.base.counters.requests_refused_at_start += 1;
+        self.base.reply(client, Reply::Failed(NOT_READY));
+    }
+
+    pub(crate) fn peer_connected(&mut self, node: NodeId) {
+        if self.base.is_starting && !self.state.briefed_by.contains(&node) {
+            self.state.briefings.insert(node, Briefing::new());
+        }
+    }
+
+    /// Compares a message with this node's state, before any machine has merged it. Pass the result to
+    /// [`compared`](Self::compared) after they have.
+    pub(crate) fn compare(&self, message: &PeerMessage) -> Option<Comparison> {
+        self.base.is_starting.then(|| Comparison::of(message, self)).flatten()
+    }
+
+    pub(crate) fn compared(&mut self, from: NodeId, comparison: Comparison) {
+        let Some(briefing) = self.state.briefings.get_mut(&from) else { return };
+        briefing.note(from, comparison, self.base);
+        if briefing.is_complete(from, self.base) {
+            self.state.briefings.remove(&from);
+            self.state.briefed_by.insert(from);
+        }
+    }
+
+    pub(crate) fn start_timeout(&mut self) {
+        let now = self.base.now.monotonic;
+        if self.state.next_tick.is_none_or(|at| now < at) {
+            return;
+        }
+        let next_tick = now + TICK;
+        self.state.next_tick = Some(next_tick);
+        self.state.ticks += 1;
+        if self.state.ticks.is_multiple_of(REPEAT_TICKS) {
+            for (node, briefing) in &self.state.briefings {
+                briefing.ask_again(*node, self.base);
+            }
+        }
+        let late = self.state.held.extract_if(.., |held| !held.can_wait_until(next_tick));
+        for held in late.collect::<Vec<_>>() {
+            self.refuse(held.client());
+        }
+    }
+
+    /// Ends the start if the node has tried its peers. Returns the requests that have waited for that.
+    pub(crate) fn end_if_due(&mut self) -> Vec<(ClientId, Request)> {
+        if !self.base.is_starting || !self.has_tried_peers() {
+            return Vec::new();
+        }
+        self.base.is_starting = false;
+        self.state.next_tick = None;
+        self.state.briefings.clear();
+        self.state.briefed_by.clear();
+        let (now, mut released) = (self.base.now.monotonic, Vec::new());
+        for held in core::mem::take(&mut self.state.held) {
+            // After a pause of the process, too little of the timeout may be left.
+            if held.can_wait_until(now) {
+                released.push((held.client(), held.into_request(now)));
+            } else {
+                self.refuse(held.client());
+            }
+        }
+        released
+    }
+
+    fn has_tried_peers(&mut self) -> bool {
+        let StartState { ticks, majority_since, briefings, briefed_by, .. } = &mut *self.state;
+        let others = self.membership.other_members().count();
+        let briefed = self.membership.other_members().filter(|n| briefed_by.contains(n)).count();
+        if 2 * (briefed + 1) > others + 1 {
+            majority_since.get_or_insert(*ticks);
+        }
+        let is_grace_over = majority_since.is_some_and(|since| *ticks > since + GRACE_TICKS);
+        briefed == others
+            || is_grace_over && briefings.is_empty()
+            || *ticks >= WAIT_TICKS_MAX
+            || self.membership.is_removed(self.base.here)
+    }
+}
