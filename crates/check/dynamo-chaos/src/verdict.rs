@@ -76,6 +76,7 @@ const UNOBSERVABLE: &[&str] = &[
     invariants::hints_are_handed_over::NAME,
     invariants::local_reads_see_local_writes::NAME,
     invariants::renewed_values_last::NAME,
+    invariants::settings_are_current::NAME,
     invariants::typed_values_merge::NAME,
 ];
 

@@ -9,6 +9,7 @@ use dynamo_versioning::{Dot, Hlc};
 
 use crate::causality::Ancestry;
 use crate::history::{History, HostIndex, KeyIndex, Outcome, Read, Write, WriteId};
+use crate::invariants::settings_are_current::AcknowledgedPut;
 
 /// A version as it is stored on a disk.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -214,6 +215,8 @@ pub struct Evidence {
     pub times_to_live: BTreeMap<KeyIndex, Duration>,
     /// The histories of typed values.
     pub typed_keys: Vec<crate::typed::TypedKey>,
+    /// The acknowledged puts of a bucket whose settings change.
+    pub puts_under_changing_settings: Vec<AcknowledgedPut>,
     /// Renewals that were acknowledged.
     pub renewals: Vec<Renewal>,
     /// Values with an expiry that replicas have removed.

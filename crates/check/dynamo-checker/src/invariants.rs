@@ -14,6 +14,7 @@
 //! | no renewed value expires early | [`renewed_values_last`] |
 //! | typed values merge as specified, and lose no update | [`typed_values_merge`] |
 //! | a site reads its own writes | [`local_reads_see_local_writes`] |
+//! | no put is acknowledged under old settings | [`settings_are_current`] |
 //! | a healed cluster serves every request | [`healed_cluster_serves`] |
 //! | a fallback removes a hint only when its target has the data | [`hints_are_handed_over`] |
 //! | nodes agree on members, settings and liveness | [`members_agree`] |
@@ -40,6 +41,7 @@ pub mod no_invention;
 pub mod one_version_per_put;
 pub mod renewed_values_last;
 pub mod replicas_converge;
+pub mod settings_are_current;
 pub mod siblings_bounded;
 pub mod typed_values_merge;
 
@@ -106,12 +108,13 @@ impl fmt::Debug for Invariant {
 }
 
 /// All invariants, in the order in which a run checks them.
-pub const ALL: [Invariant; 15] = [
+pub const ALL: [Invariant; 16] = [
     Invariant { name: no_dot_twice::NAME, check: no_dot_twice::check },
     Invariant { name: typed_values_merge::NAME, check: typed_values_merge::check },
     Invariant { name: no_invention::NAME, check: no_invention::check },
     Invariant { name: failed_means_not_applied::NAME, check: failed_means_not_applied::check },
     Invariant { name: one_version_per_put::NAME, check: one_version_per_put::check },
+    Invariant { name: settings_are_current::NAME, check: settings_are_current::check },
     Invariant { name: healed_cluster_serves::NAME, check: healed_cluster_serves::check },
     Invariant { name: hints_are_handed_over::NAME, check: hints_are_handed_over::check },
     Invariant { name: members_agree::NAME, check: members_agree::check },

@@ -24,6 +24,11 @@ pub struct TypedKey {
     /// The rows with several versions that complete copies have stored. An incomplete copy may hold
     /// deleted data from an old disk, and nothing reads its row (history 72).
     pub merges: BTreeSet<Vec<Dot>>,
+    /// The versions that fallbacks have stored in hints.
+    pub hinted: BTreeSet<Dot>,
+    /// The versions that were made while a node, cut off from the other replicas, served an outdated
+    /// copy: its disk was set back, or they had replaced it.
+    pub made_beside_outdated_copy: BTreeSet<Dot>,
     /// What a right clock showed after healing, and the versions that each replica held then.
     pub healed: Option<(WallTime, Vec<Vec<Dot>>)>,
 }
@@ -32,8 +37,18 @@ impl TypedKey {
     /// The history of a key that nobody has used.
     #[must_use]
     pub fn new(name: ObjectName, settling_period: Duration) -> Self {
-        let (updates, steps, rows, merges) = Default::default();
-        Self { name, settling_period, updates, steps, rows, merges, healed: None }
+        let (updates, steps, rows, merges, hinted, made_beside_outdated_copy) = Default::default();
+        Self {
+            name,
+            settling_period,
+            updates,
+            steps,
+            rows,
+            merges,
+            hinted,
+            made_beside_outdated_copy,
+            healed: None,
+        }
     }
 }
 

@@ -6,6 +6,7 @@
 
 mod audit;
 mod changes;
+mod changing;
 mod clients;
 mod faults;
 mod formats;
@@ -18,6 +19,7 @@ mod quorums;
 mod renewals;
 mod sites;
 mod snapshots;
+mod starts;
 mod turn;
 mod typed;
 
@@ -156,6 +158,8 @@ pub enum Happening {
         /// The planned changes.
         changes: Vec<ClusterChange>,
     },
+    /// The next put to the bucket whose settings change is due.
+    ChangingBucketUsed,
     /// The next fault strikes.
     Fault,
     /// A fault ends.
@@ -214,6 +218,8 @@ pub(crate) struct Host {
     newest: Format,
     /// When the process started.
     started_at: Instant,
+    /// When the process before it started.
+    started_before: Instant,
     /// The process that last deleted journal rows, and the first row that it kept.
     journal_trimmed: Option<(u64, u64)>,
 }
@@ -266,6 +272,8 @@ pub struct Cluster {
     clients_work: bool,
     /// The buckets whose quorums an operator has raised, by index.
     raised: BTreeMap<usize, quorums::Raised>,
+    /// The bucket whose settings all change, if the seed has one.
+    changing: Option<changing::Changing>,
     healed_at: Instant,
     /// The node whose `meta` rows were damaged.
     meta_damaged_at: Option<HostIndex>,
@@ -407,6 +415,7 @@ impl Cluster {
             Happening::OperatorCommits { attempt, host, changes } => {
                 self.operator_commits(attempt, host, changes);
             }
+            Happening::ChangingBucketUsed => self.use_changing_bucket(),
             Happening::Fault => self.fault(),
             Happening::FaultEnds(end) => self.fault_ends(end),
         }

@@ -96,6 +96,16 @@ markers! {
     BucketSet = "bucket set", at_least 200;
     /// A client relied on quorums that an operator had raised during the run.
     RaisedQuorumUsed = "raised quorum used", at_least 500;
+    /// An operator changed all settings of a bucket in use.
+    SettingsInUseChanged = "settings in use changed", at_least 1000;
+    /// A request reached a node that had restarted on its own disk, and had not tried its peers yet.
+    AskedAtStart = "request at a start", at_least 2000;
+    /// The same on a disk that was set back.
+    AskedOnOldDisk = "request at a start on an old disk", at_least 50;
+    /// The same on an empty disk.
+    AskedOnNewDisk = "request at a start on a new disk", at_least 100;
+    /// The same at a node that the members had removed.
+    AskedAfterRemoval = "request at a start after a removal", at_least 10;
     /// A second disk was lost in one run.
     SecondDiskLost = "second lost disk", at_least 10;
     /// A client sent a retry after the retry window.

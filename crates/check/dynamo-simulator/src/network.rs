@@ -16,8 +16,8 @@ use core::time::Duration;
 use bytes::Bytes;
 use dynamo_checker::history::HostIndex;
 use dynamo_membership::Formats;
+use dynamo_messages::Envelope;
 use dynamo_messages::encoding::encode_peer;
-use dynamo_messages::{Envelope, PeerMessage};
 use dynamo_protocol::{Event, Lane};
 use dynamo_types::{Format, Instant, NodeId};
 
@@ -30,6 +30,8 @@ use crate::random::{Stream, nanoseconds};
 pub const IDLE_TIMEOUT: Duration = Duration::from_secs(3);
 /// The longest pause before two nodes connect again, as in `dynamo-transport`.
 pub const RECONNECT_MAX: Duration = Duration::from_secs(1);
+/// The same after a start: a new process dials all peers after 100 ms, as in `dynamo-transport`.
+const FIRST_CONNECT_MAX: Duration = Duration::from_millis(300);
 /// The longest message, as in `dynamo-transport`.
 const FRAME_BYTES_MAX: usize = 17 * 1024 * 1024 + 64 * 1024;
 /// Bytes that may wait on a lane, as in `dynamo-transport`. An empty lane takes any message.
@@ -324,12 +326,7 @@ impl Network {
         }
         let doubled = self.storm
             && self.random.chance(self.knobs.duplicate_per_mille)
-            && !matches!(
-                frame.envelope.message,
-                PeerMessage::Forward { .. }
-                    | PeerMessage::ForwardExtended { .. }
-                    | PeerMessage::ForwardUpdate { .. }
-            );
+            && frame.envelope.message.forwarded().is_none();
         if doubled {
             markers.hit(Marker::MessageDoubled);
             let delay = self.draw_delay(from, to);
@@ -441,7 +438,7 @@ impl Network {
         self.paused[host.index()] = false;
         for peer in self.peers(host) {
             self.link(host, peer).close();
-            self.update_reachability(now, host, peer, queue);
+            self.react(now, (host, peer), FIRST_CONNECT_MAX, queue);
         }
     }
 
@@ -520,6 +517,17 @@ impl Network {
         b: HostIndex,
         queue: &mut EventQueue<Happening>,
     ) {
+        self.react(now, (a, b), RECONNECT_MAX, queue);
+    }
+
+    /// Like [`Network::update_reachability`], with the longest pause before a new connection.
+    fn react(
+        &mut self,
+        now: Instant,
+        (a, b): (HostIndex, HostIndex),
+        pause_max: Duration,
+        queue: &mut EventQueue<Happening>,
+    ) {
         let reachable = self.reachable(a, b);
         let connected = self.link(a, b).open && self.link(b, a).open;
         let pair = self.pair(a, b);
@@ -548,7 +556,7 @@ impl Network {
                 }
             }
         } else {
-            let wait = self.random.duration(Duration::from_millis(1), RECONNECT_MAX);
+            let wait = self.random.duration(Duration::from_millis(1), pause_max);
             let event = NetworkEvent::Reconnect { host: a, peer: b, change };
             queue.push(now + self.unless_instant(wait), Happening::Network(event));
         }

@@ -133,6 +133,8 @@ pub struct WorkloadKnobs {
     pub renewals_per_mille: u32,
     /// Operations in a thousand that send commands for a typed value.
     pub updates_per_mille: u32,
+    /// Whether a further client puts values into a bucket whose settings all change.
+    pub changes_settings: bool,
 }
 
 /// Values that expire, and one node whose wall clock is wrong during the whole run.
@@ -290,6 +292,7 @@ impl SeedOptions {
                 large_per_mille: large.per_mille,
                 renewals_per_mille: 150,
                 updates_per_mille: 0,
+                changes_settings: false,
             },
             faults,
             fault_pause_max: milliseconds(random.magnitude(400, 6_400)),

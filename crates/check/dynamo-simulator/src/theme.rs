@@ -23,7 +23,7 @@ pub enum Theme {
     NetworkOnly,
     /// Clients go on after the faults, and the cluster has to heal meanwhile.
     HealingUnderLoad,
-    /// Operators raise r and w of buckets that clients use.
+    /// Operators raise r and w of buckets that clients use, and change all settings of one more.
     RaisedQuorums,
     /// A disk is set back. Other seeds rarely get that far: the fault takes two steps, and any
     /// earlier damage rules it out.
@@ -34,13 +34,16 @@ pub enum Theme {
     Renewals,
     /// Most operations are commands for typed values, in one site or in several.
     TypedValues,
+    /// One node at a time restarts under commands for typed values, once on an old or an empty disk.
+    /// Nothing else fails, and settings change meanwhile.
+    Restarts,
 }
 
 /// Themes take turns, so that a small batch has each. The other seeds of a round have none.
 const SEEDS_PER_ROUND: u64 = 16;
 
 impl Theme {
-    const ALL: [Self; 11] = [
+    const ALL: [Self; 12] = [
         Self::TinyCluster,
         Self::ManyReplicas,
         Self::TwoLostDisks,
@@ -52,6 +55,7 @@ impl Theme {
         Self::Sites,
         Self::Renewals,
         Self::TypedValues,
+        Self::Restarts,
     ];
 
     pub(crate) fn of_seed(seed: u64) -> Option<Self> {
@@ -134,38 +138,54 @@ impl Theme {
                 if random.chance(350) {
                     Self::Sites.arrange(options);
                 }
-                options.workload.updates_per_mille = 800;
-                (options.programs, options.expiry) = (Programs::New, None);
-                // Deadlines and the order of concurrent writes need clocks that roughly agree.
-                options.clock_offset_max = options.clock_offset_max.min(Duration::from_millis(100));
-                // The limits on damage to single rows know only plain keys.
-                let damage =
-                    [Fault::DamagedRow, Fault::DamagedHint, Fault::VanishedRow, Fault::DamagedMeta];
-                options
-                    .faults
-                    .retain(|fault| *fault != Fault::ClockJump && !damage.contains(fault));
-                options.faults.extend([Fault::Isolate, Fault::SplitGroups, Fault::Crash]);
-                // Settled points advance only between faults, and once in a round of anti-entropy.
-                options.fault_pause_max = Duration::from_secs(random.between(2, 16));
-                options.settling_period = options.settling_period.min(Duration::from_secs(2));
-                let timing = &mut options.timing;
-                timing.anti_entropy_interval =
-                    timing.anti_entropy_interval.min(Duration::from_millis(1_500));
-                timing.anti_entropy_pause =
-                    timing.anti_entropy_pause.min(Duration::from_millis(200));
-                timing.checkpoint_interval = Duration::from_millis(300);
-                // Only the scrub finds expired values, and it reads one partition at a time.
-                timing.background_interval = Duration::from_millis(50);
-                timing.scrub_interval = Duration::from_millis(20);
+                use_typed_values(options, &mut random);
             }
             Self::RaisedQuorums => {
                 // A node that lost its disk applies the default quorums until it learns the
                 // settings again.
                 keep_disks(options);
                 options.faults.extend([Fault::OperatorSetsBucket; 4]);
+                options.workload.changes_settings = true;
+            }
+            Self::Restarts => {
+                options.zones = None;
+                resize(options, *random.pick(&[3, 3, 5]), 3);
+                use_typed_values(options, &mut random);
+                let disk = *random.pick(&[Fault::OldDisk, Fault::OldDisk, Fault::LostDisk]);
+                options.faults = vec![Fault::Crash, Fault::PowerCut, disk, disk];
+                options.fault_pause_max = Duration::from_secs(6);
+                options.workload.changes_settings = true;
+                let (network, quick) = (&mut options.network, Duration::from_millis(3));
+                (network.delay_min, network.delay_max) = (quick / 100, quick);
+                (network.straggling_per_mille, network.loss_per_mille) = (0, 0);
+                network.reorder = false;
+                options.disk.sync_max = options.disk.sync_max.min(quick);
             }
         }
     }
+}
+
+/// Makes most operations commands for typed values, and lets settled points advance.
+fn use_typed_values(options: &mut SeedOptions, random: &mut Stream) {
+    use FaultClass as Fault;
+    options.workload.updates_per_mille = 800;
+    (options.programs, options.expiry) = (Programs::New, None);
+    // Deadlines and the order of concurrent writes need clocks that roughly agree.
+    options.clock_offset_max = options.clock_offset_max.min(Duration::from_millis(100));
+    // The limits on damage to single rows know only plain keys.
+    let damage = [Fault::DamagedRow, Fault::DamagedHint, Fault::VanishedRow, Fault::DamagedMeta];
+    options.faults.retain(|fault| *fault != Fault::ClockJump && !damage.contains(fault));
+    options.faults.extend([Fault::Isolate, Fault::SplitGroups, Fault::Crash]);
+    // Settled points advance only between faults, and once in a round of anti-entropy.
+    options.fault_pause_max = Duration::from_secs(random.between(2, 16));
+    options.settling_period = options.settling_period.min(Duration::from_secs(2));
+    let timing = &mut options.timing;
+    timing.anti_entropy_interval = timing.anti_entropy_interval.min(Duration::from_millis(1_500));
+    timing.anti_entropy_pause = timing.anti_entropy_pause.min(Duration::from_millis(200));
+    timing.checkpoint_interval = Duration::from_millis(300);
+    // Only the scrub finds expired values, and it reads one partition at a time.
+    timing.background_interval = Duration::from_millis(50);
+    timing.scrub_interval = Duration::from_millis(20);
 }
 
 /// Gives the cluster a fixed number of members, and this N.

@@ -8,8 +8,9 @@
 //!    replica has collected.
 //!
 //! One exemption holds for a difference from the specification. A node has relied on a settled
-//! version, and a concurrent one reached its first replica more than a settling period later: a very
-//! late hint can undo a removal.
+//! version, and a concurrent one reached its first replica more than a settling period later. The
+//! guarantees allow that for two kinds of version: one that waited in a hint, and one that a node made
+//! from an outdated copy while it was cut off.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -204,7 +205,8 @@ impl<'a> Replay<'a> {
         self.runs().any(|run| run.request == Some(request) && run.outcomes == outcomes)
     }
 
-    /// Whether a version missed the wait of a settled point that a node has relied on.
+    /// Whether a version missed the wait of a settled point that a node has relied on, for a reason
+    /// that the guarantees name.
     fn has_late_version(&self) -> bool {
         let mut arrivals: BTreeMap<usize, Instant> = BTreeMap::new();
         for (at, row) in &self.key.rows {
@@ -215,7 +217,9 @@ impl<'a> Replay<'a> {
         let is_late_for = |place: usize, settled: usize| {
             let version = &self.versions[place];
             let due = arrivals.get(&settled).map(|at| *at + self.key.settling_period);
-            !version.known.contains(&settled)
+            let TypedKey { hinted, made_beside_outdated_copy, .. } = self.key;
+            (hinted.contains(&version.dot) || made_beside_outdated_copy.contains(&version.dot))
+                && !version.known.contains(&settled)
                 && !version.collected.contains(&settled)
                 && due.is_some_and(|due| arrivals.get(&place).is_none_or(|at| *at > due))
                 && self.is_used(place, &arrivals)
@@ -355,9 +359,14 @@ mod tests {
     }
 
     #[test]
-    fn a_removed_member_may_return_only_with_a_version_that_missed_the_settling_period() {
-        for (second, is_excused) in [(11, false), (13, true)] {
+    fn a_removed_member_may_return_only_with_a_very_late_hint_or_from_a_cut_off_copy() {
+        let in_hint: fn(&mut TypedKey) = |key| _ = key.hinted.insert(dot(3));
+        let cut_off: fn(&mut TypedKey) = |key| _ = key.made_beside_outdated_copy.insert(dot(3));
+        let cases =
+            [(11, in_hint, false), (13, in_hint, true), (13, cut_off, true), (13, |_| {}, false)];
+        for (second, reason, is_excused) in cases {
             let mut key = key();
+            reason(&mut key);
             update(&mut key, 1, None, add("a"), 1);
             update(&mut key, 2, Some(1), Command::Delete, 2);
             update(&mut key, 3, Some(1), add("b"), second);

@@ -317,7 +317,10 @@ impl Cluster {
                 .map(|(key, value)| (key.clone(), value.cloned()))
                 .collect();
             for (row, value) in rows {
-                if rows::is_of_typed_bucket(Column::Objects, &row) {
+                let of_changing = rows::parse_object_key(&row).zip(self.changing.as_ref());
+                if rows::is_of_typed_bucket(Column::Objects, &row)
+                    || of_changing.is_some_and(|((_, name), changing)| changing.owns(&name))
+                {
                     continue;
                 }
                 let Some(key) = self.key_of_row.get(&row).copied() else {

@@ -325,6 +325,7 @@ impl Cluster {
             let state = self.host(host);
             state.settings_unknown_until = state.settings_unknown_until.max(until);
         }
+        self.note_request_at_start(host);
         self.deliver(host, Event::Requested { client: ClientId(attempt), request });
     }
 
@@ -386,6 +387,7 @@ impl Cluster {
 
     pub(super) fn answer_arrives(&mut self, attempt: u64, answer: Answer) {
         if self.attempts.get(&attempt).is_some_and(|waiting| waiting.client.is_none()) {
+            self.changing_put_answered(attempt, &answer);
             self.audit_answers.insert(attempt, answer);
             return;
         }
@@ -505,6 +507,7 @@ impl Cluster {
         let Some(operation) = self.clients[client].current.take() else { return };
         let (reply, extras) = reply.into_parts();
         self.note_quorum(&operation, host, extras.quorum);
+        self.check_answer_after_start(&operation, host, extras.quorum);
         match (operation.goal, reply) {
             (Goal::Read { key, r, strict, then }, Reply::Object(object)) => {
                 self.operations.ok += 1;

@@ -39,6 +39,7 @@ impl Cluster {
         for client in 0..self.clients.len() {
             self.schedule(Duration::from_millis(1), Happening::ClientWakes(client));
         }
+        self.use_changing_bucket();
         if !self.options.faults.is_empty() {
             self.schedule_fault();
         }
@@ -55,6 +56,9 @@ impl Cluster {
             return;
         }
         let class = *self.fault_random.pick(&self.options.faults);
+        if self.spares_restart(class) {
+            return self.schedule_fault();
+        }
         self.trace.note(self.now, 5, [class as u64, 0]);
         self.trace.line(self.now, || format!("FAULT {class:?}"));
         self.strike(class);
@@ -370,6 +374,7 @@ impl Cluster {
         self.trace.line(now, || format!("{host} STARTS as process {process}"));
         self.network.set_up(now, host, true, &mut self.queue);
         self.schedule_turn(host);
+        self.rush_to(host);
     }
 
     pub(crate) fn start_all(&mut self) {

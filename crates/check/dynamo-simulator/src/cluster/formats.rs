@@ -44,7 +44,7 @@ impl Cluster {
         let state = self.host(host);
         state.disk.format = in_use;
         state.newest = newest;
-        state.started_at = now;
+        state.started_before = core::mem::replace(&mut state.started_at, now);
         self.network.set_formats(host, formats);
         formats
     }

@@ -12,6 +12,7 @@ use dynamo_ring::Zone;
 use dynamo_types::{BucketPolicy, ClusterId, Expiry, Format, Key, NodeId, ObjectName, Position};
 use dynamo_versioning::ContextKey;
 
+use super::changing::Changing;
 use super::lockstep::Lockstep;
 use super::{Cluster, Host, OperationCounts};
 use crate::disk::Disk;
@@ -91,6 +92,7 @@ impl Cluster {
             storm: false,
             clients_work: false,
             raised: BTreeMap::new(),
+            changing: options.workload.changes_settings.then(|| Changing::new(seed)),
             healed_at: dynamo_types::Instant::ZERO,
             meta_damaged_at: None,
             rows_damaged_in: BTreeMap::new(),
@@ -283,6 +285,7 @@ fn host(options: &SeedOptions, index: usize, id: NodeId) -> Host {
         addresses: BTreeMap::new(),
         newest: Format::FIRST,
         started_at: dynamo_types::Instant::ZERO,
+        started_before: dynamo_types::Instant::ZERO,
     }
 }
 

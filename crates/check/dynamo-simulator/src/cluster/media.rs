@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use dynamo_checker::history::{HostIndex, KeyIndex, WriteId};
+use dynamo_datatypes::Command;
 use dynamo_protocol::{Column, rows};
 use dynamo_types::{Durability, PartitionId};
 use dynamo_versioning::{Record, Sibling, StoredRecord};
@@ -69,6 +70,7 @@ impl Cluster {
         let old = self.host_indices().find(|host| self.hosts[host.index()].disk.has_old());
         let Some(host) = old else {
             self.host(host).disk.put_aside();
+            self.update_dormant_key(host, Command::Delete);
             return;
         };
         if !self.crash(host, Crash::Power) {

@@ -64,6 +64,9 @@ impl Cluster {
                 let Some(machine) = state.machine.as_mut() else { return };
                 machine.handle(clock, event);
                 machine.check_invariants();
+                if let Some(changing) = &mut self.changing {
+                    changing.note_settings(machine);
+                }
                 if self.options.drain_each_event {
                     effects.extend(core::iter::from_fn(|| machine.poll_effect()));
                 }
@@ -75,6 +78,9 @@ impl Cluster {
                 self.trace.note(now, 2, [u64::from(host.0), 0]);
                 machine.handle_timeout(clock);
                 machine.check_invariants();
+                if let Some(changing) = &mut self.changing {
+                    changing.note_settings(machine);
+                }
             }
             effects.extend(core::iter::from_fn(|| machine.poll_effect()));
             self.observe_types(host);
@@ -191,8 +197,9 @@ impl Cluster {
                 self.observer.see(self.now, (partition, key), piece, host);
             }
         }
-        if let PeerMessage::Forward { mutation, .. } | PeerMessage::ForwardExtended { mutation, .. } =
-            &envelope.message
+        if let PeerMessage::Forward { mutation, .. }
+        | PeerMessage::ForwardExtended { mutation, .. }
+        | PeerMessage::ForwardWithSettings { mutation, .. } = &envelope.message
             && let Some(write) = WriteId::of_request(mutation.request)
             && let Some(coordinator) = self.index_of(to)
         {
@@ -209,6 +216,7 @@ impl Cluster {
             return;
         };
         self.check_sent_format(host, to, &envelope);
+        self.observe_changing(host, to, &envelope.message);
         let route = (host, to, lane);
         let carried: Vec<WriteId> = match &envelope.message {
             PeerMessage::Write(write) => {
@@ -403,8 +411,12 @@ impl Cluster {
             Column::Meta => return None,
         };
         let Some(key) = self.key_of_row.get(&object).copied() else {
-            if let (Column::Objects, Some(stored)) = (column, &stored) {
+            let ((_, name), stored) = rows::parse_object_key(&object).zip(stored)?;
+            self.observe_changing_record(&name, &stored.record);
+            if column == Column::Objects {
                 self.observe_typed_row(host, &object, &stored.record);
+            } else {
+                self.observe_typed_hint(&name, &stored.record);
             }
             return None;
         };

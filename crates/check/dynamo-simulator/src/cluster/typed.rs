@@ -53,6 +53,7 @@ impl Cluster {
             let name = ObjectName { bucket: random.pick(&buckets).clone(), key };
             self.evidence.typed_keys.push(TypedKey::new(name, self.options.settling_period));
         }
+        self.fill_dormant_key();
         if self.options.network.sites.is_some() {
             let [_, bucket] = buckets;
             let settings = BucketSettings::of_profile(Profile::default(), self.options.replication);
@@ -73,7 +74,7 @@ impl Cluster {
         if keys.is_empty() || !random.chance(self.options.workload.updates_per_mille) {
             return false;
         }
-        let number = random.index(keys.len());
+        let number = random.index(USES.len());
         let count = *random.pick(&[1, 1, 1, 3]);
         let commands = (0..count).flat_map(|_| draw_commands(random, USES[number])).collect();
         let key = &mut keys[number];
@@ -130,7 +131,11 @@ impl Cluster {
                     outcomes,
                     version,
                 });
+            let partition = self.options.partitions.partition_of(Position::of_object(&name));
+            let made = run.as_ref().and_then(|run| Some(run.version.as_ref()?.0));
+            let made = made.filter(|_| self.has_outdated_copy_in_service(partition));
             if let Some(key) = self.evidence.typed_keys.iter_mut().find(|key| key.name == name) {
+                key.made_beside_outdated_copy.extend(made);
                 let wall = WallClock::default().at(self.now);
                 key.steps.push(Step { at: self.now, wall, base, settled, is_complete, run });
             }
@@ -148,6 +153,13 @@ impl Cluster {
             if record.siblings().len() > 1 && machine.is_some_and(is_complete) {
                 key.merges.insert(record.dots().collect());
             }
+        }
+    }
+
+    /// Notes a fallback's new hint, if it is that of a typed key.
+    pub(super) fn observe_typed_hint(&mut self, name: &ObjectName, record: &Record) {
+        if let Some(key) = self.evidence.typed_keys.iter_mut().find(|key| key.name == *name) {
+            key.hinted.extend(record.dots());
         }
     }
 

@@ -62,6 +62,15 @@ impl Script {
         self.start(host);
     }
 
+    /// Lets time pass until a node that lacks some peers has stopped waiting for them.
+    ///
+    /// # Panics
+    /// If that takes longer than protocol rule 11 allows.
+    pub fn await_start(&mut self, host: HostIndex) {
+        let (within, step) = (Duration::from_secs(3), Duration::from_millis(100));
+        assert!(self.wait_for(within, step, |script| !script.node(host).is_starting()));
+    }
+
     /// Restarts a node under the address `m<site>.<its first address>`.
     pub fn restart_elsewhere(&mut self, host: HostIndex, site: u32) {
         self.cluster.host(host).address_changes = site;

@@ -223,6 +223,7 @@ fn calm(nodes: u8) -> SeedOptions {
             large_per_mille: 0,
             renewals_per_mille: 0,
             updates_per_mille: 0,
+            changes_settings: false,
         },
         faults: Vec::new(),
         fault_pause_max: Duration::ZERO,

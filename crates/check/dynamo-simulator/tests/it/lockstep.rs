@@ -18,6 +18,7 @@ pub(crate) mod leaving;
 mod listings;
 mod membership;
 mod object_expiry;
+pub(crate) mod old_settings;
 mod outcomes;
 mod puts;
 mod record_cache;

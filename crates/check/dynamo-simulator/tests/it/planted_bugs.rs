@@ -8,6 +8,7 @@ use dynamo_types::planted::{Finder, PlantedBug, plant};
 use crate::lockstep::{bucket_removals::*, retry_histories::*, sites::*, stores::*};
 use crate::lockstep::{buffered::*, revocations::*};
 use crate::lockstep::{clock_histories::*, journal_histories::*, leaving::*, reports::*};
+use crate::lockstep::{old_settings::*, updates::starts::*};
 use crate::lockstep::{renewals::*, settled_point::*, updates::*};
 use crate::{collected::*, garbage_collection::*, hints::*, join_speed::*, large::*};
 use crate::{machine_faults::*, member_changes::*, operators::*, transfer_races::*, zones::*};
@@ -77,6 +78,10 @@ const PANICS_WITH: &[(PlantedBug, fn())] = &[
     (UpdateTrustsAnyRow, history_72_an_incomplete_copy_builds_on_no_deleted_member),
     (GetIgnoresRequestId, history_73_a_slow_coordinator_does_not_repeat_its_successor),
     (IncrementForwardedAgain, history_74_an_increment_in_doubt_is_not_forwarded_again),
+    (UncheckedCopyAnswers, history_81_an_unchecked_copy_answers_no_read_of_a_peer),
+    (EmptyDiskServesDegraded, history_82_a_disk_without_the_settings_serves_nothing_degraded),
+    (RetryAcknowledgesOldExpiry, history_28_no_attempt_is_acknowledged_with_an_old_expiry),
+    (ForwardDropsSettings, history_28_a_forwarded_put_brings_the_settings_of_its_entry_node),
     (AnyCopyIsLocal, r_and_w_apply_if_a_replica_of_the_site_stays_silent_or_refuses),
     (LocalAtCoordinator, history_61_a_put_that_another_site_coordinates_is_not_local),
     (DegradedDeleteTrustsHints, history_25_a_degraded_delete_needs_a_replica_and_a_get_only_a_hint),

@@ -134,6 +134,7 @@ fn cluster_with_a_slow_clock() -> (Script, HostIndex) {
 fn a_session_made_alone_is_there(mut script: Script, slow: HostIndex) {
     script.isolate(slow, true);
     script.restart(slow);
+    script.await_start(slow);
     stored(&script.mutate(slow, "k", Some("logged in"), &[], one_copy()));
     script.isolate(slow, false);
     script.wait(MINUTE);
@@ -153,6 +154,7 @@ fn history_46_a_fast_clock_alone_after_a_restart_hides_nothing() {
     script.write(fast, "k", "logged in", &[]);
     script.isolate(fast, true);
     script.restart(fast);
+    script.await_start(fast);
     let reply = script.get(fast, "k", Some(1));
     assert!(matches!(&reply, Reply::Object(object) if object.siblings.len() == 1), "{reply:?}");
 }

@@ -233,6 +233,7 @@ fn a_plain_change_of_settings_keeps_the_policy_through_a_restart() {
     script.request(node(2), set(Profile::Timestamp));
     script.isolate(node(3), true);
     script.restart(node(3));
+    script.await_start(node(3));
     let (_, extras) = script.request(node(3), Request::ListBuckets).into_parts();
     assert_eq!(extras.policy(0), serving(local()));
 }

@@ -1,5 +1,7 @@
 //! Updates of typed values (protocol rule 10).
 
+pub(crate) mod starts;
+
 use core::time::Duration;
 
 use dynamo_checker::history::HostIndex;
@@ -238,6 +240,7 @@ fn typed_buckets_take_only_commands_and_need_the_new_format() {
     cluster.script.request(node(1), put(BucketSettings { w: 3, ..plain }));
     cluster.script.isolate(node(2), true);
     cluster.script.restart(node(2));
+    cluster.script.await_start(node(2));
     let (reply, extras) =
         cluster.script.request(node(2), Request::GetBucket { bucket: bucket.clone() }).into_parts();
     assert!(matches!(reply, Reply::Bucket { settings, .. } if settings.w == 3));
@@ -310,6 +313,7 @@ fn history_46_a_deadline_is_not_early_at_a_node_that_knows_only_an_old_time() {
     cluster.script.wait(MINUTE);
     cluster.script.isolate(home, true);
     cluster.script.restart(home);
+    cluster.script.await_start(home);
     assert_eq!(cluster.run(home, Command::expire(Expiry::After(30 * SECOND))), Flag(true));
     cluster.script.isolate(home, false);
     cluster.script.wait(29 * SECOND);
@@ -364,6 +368,7 @@ pub(crate) fn history_72_an_incomplete_copy_builds_on_no_deleted_member() {
     assert!(cluster.replicas.iter().all(|at| cluster.record(*at).is_empty()));
     cluster.script.isolate(home, true);
     cluster.script.restore(home);
+    cluster.script.await_start(home);
     // The node cannot notice its old disk alone, but a damaged row makes its copy incomplete too.
     cluster.script.plant_row(home, &dynamo_simulator::script::name("other"), "damaged".into());
     cluster.script.get(home, "other", Some(1));

@@ -1,0 +1,170 @@
+//! The first moments of a process: it answers only what it knows (protocol rule 11).
+
+use dynamo_checker::history::HostIndex;
+use dynamo_datatypes::Outcome::Integer;
+use dynamo_datatypes::{Command, Kind};
+use dynamo_messages::{Failure, Options, Reply, Request, RequestExtras};
+use dynamo_simulator::options::Programs;
+use dynamo_simulator::script::{self, Asked, Script};
+use dynamo_types::{Bucket, BucketPolicy, Format, Profile, QuorumMet};
+
+use super::{INCR, Typed, add, members, updated, value};
+use crate::lockstep::{MINUTE, SECOND, is_stored, node, put_with_w, settings_of};
+use crate::steps::committed;
+
+impl Typed {
+    /// Restarts a node by `restart`, and sends it a command before its links are up.
+    fn ask_at_start(&mut self, at: HostIndex, restart: Restart, command: Command) -> Asked {
+        self.script.isolate(at, true);
+        restart(&mut self.script, at);
+        let update = self.update(&[command]);
+        let asked = self.script.ask(at, Request::Update(update));
+        self.script.wait(SECOND / 5);
+        assert_eq!(self.script.answer(asked), None, "the node has tried no peer yet");
+        self.script.isolate(at, false);
+        asked
+    }
+
+    /// Leaves a deleted and collected set in the copy of the home's disk. Returns the home.
+    fn with_deleted_set_on_old_disk(&mut self) -> HostIndex {
+        let home = self.replicas[0];
+        self.run(home, add("deleted"));
+        self.script.back_up(home);
+        self.run(home, Command::Delete);
+        self.script.wait(2 * MINUTE);
+        assert!(self.replicas.iter().all(|at| self.record(*at).is_empty()));
+        home
+    }
+}
+
+type Restart = fn(&mut Script, HostIndex);
+
+fn is_refused_as_busy(reply: &Reply) -> bool {
+    matches!(reply, Reply::Failed(Failure::Overloaded { .. }))
+}
+
+#[test]
+fn history_80_a_restarted_node_answers_from_a_quorum_in_every_format_with_typed_values() {
+    for programs in [Programs::New, Programs::Old(Format(3))] {
+        let mut cluster = Typed::of(Script::lockstep_with(3, 3, |of| of.programs = programs));
+        let [home, second, _] = cluster.three();
+        cluster.run(home, INCR);
+        cluster.script.isolate(home, true);
+        cluster.run(second, INCR);
+        let asked = cluster.ask_at_start(home, Script::restart, INCR);
+        let (reply, extras) = cluster.script.answer(asked).unwrap().clone().into_parts();
+        assert_eq!(updated(&reply).outcomes, [Integer(3)]);
+        assert_eq!(extras.quorum, QuorumMet::Regular);
+    }
+}
+
+#[test]
+fn history_81_an_old_disk_lends_no_deleted_member_to_the_first_update() {
+    let mut cluster = Typed::new(3);
+    let home = cluster.with_deleted_set_on_old_disk();
+    let asked = cluster.ask_at_start(home, Script::restore, add("new"));
+    cluster.script.wait(MINUTE);
+    assert!(updated(cluster.script.answer(asked).unwrap()).receipt.is_some());
+    assert_eq!(cluster.members(home), members(&["new"]));
+}
+
+/// The old disk reaches only a node that is no replica, and so cannot notice the rollback.
+#[test]
+pub(crate) fn history_81_an_unchecked_copy_answers_no_read_of_a_peer() {
+    let mut cluster = Typed::new(4);
+    let home = cluster.with_deleted_set_on_old_disk();
+    let ([_, second, third], asker) = (cluster.three(), cluster.others[0]);
+    cluster.script.split(&[second, third], true);
+    cluster.script.restore(home);
+    let mut read = cluster.update(&[Command::Members { kind: Kind::Set }]);
+    read.options.r = Some(1);
+    let reply = cluster.send(asker, read);
+    assert!(matches!(reply, Reply::Failed(Failure::NotEnoughReplicas { .. })), "{reply:?}");
+}
+
+#[test]
+fn history_81_a_removed_node_that_starts_again_runs_no_command() {
+    let mut cluster = Typed::new(4);
+    let [home, second, _] = cluster.three();
+    cluster.run(home, add("deleted"));
+    cluster.script.isolate(home, true);
+    cluster.script.wait(10 * SECOND);
+    committed(&cluster.script.change(second, &[script::remove(home)]));
+    cluster.run(second, Command::Delete);
+    cluster.script.wait(3 * MINUTE);
+    let asked = cluster.ask_at_start(home, Script::restart, add("new"));
+    assert!(cluster.script.answer(asked).is_some_and(is_refused_as_busy));
+    cluster.script.wait(MINUTE);
+    assert_eq!(cluster.members(second), members(&[]));
+}
+
+#[test]
+fn a_node_that_starts_alone_refuses_at_half_of_the_timeout_and_serves_after_three_seconds() {
+    let mut cluster = Typed::new(3);
+    cluster.run(node(1), INCR);
+    cluster.script.wait(SECOND);
+    cluster.script.isolate(node(1), true);
+    cluster.script.restart(node(1));
+    let began = cluster.script.elapsed();
+    assert!(is_refused_as_busy(&cluster.reply(node(1), &[INCR])));
+    assert_eq!(cluster.script.elapsed() - began, SECOND);
+    assert!(matches!(cluster.script.request(node(1), Request::Cluster), Reply::Cluster(_)));
+    cluster.script.wait_until(began + 3 * SECOND);
+    assert!(is_stored(&put_with_w(&mut cluster.script, node(1), "k", "v", 1)));
+    assert_eq!(cluster.run(node(1), Command::Get), value("1"), "its disk has had the settings");
+}
+
+#[test]
+fn a_dead_member_delays_a_start_by_less_than_a_request_may_wait() {
+    let mut cluster = Typed::new(3);
+    let [home, second, dead] = cluster.three();
+    cluster.script.isolate(dead, true);
+    cluster.script.restart(home);
+    assert!(cluster.script.node(home).is_starting());
+    assert_eq!(cluster.run(second, INCR), Integer(1));
+    assert!(cluster.script.node(home).is_starting(), "the next home has not waited");
+    assert_eq!(cluster.run(home, INCR), Integer(2));
+}
+
+#[test]
+fn a_held_request_ends_within_its_own_timeout() {
+    let mut script = Script::lockstep(3, 3);
+    script.isolate(node(3), true);
+    script.restart(node(1));
+    script.faults().held_loads.insert(node(2));
+    let options = Options { timeout_ms: Some(1_500), ..Options::default() };
+    let asked = script.ask(node(1), Request::Get { name: script::name("k"), options });
+    script.wait(SECOND * 3 / 2);
+    let reply = script.answer(asked);
+    assert!(matches!(reply, Some(Reply::Failed(Failure::NotEnoughReplicas { .. }))), "{reply:?}");
+}
+
+#[test]
+fn a_pause_during_the_start_does_not_count_as_the_silence_of_the_peers() {
+    let mut script = Script::lockstep(3, 3);
+    script.isolate(node(1), true);
+    script.restart(node(1));
+    script.pause(node(1));
+    script.wait(MINUTE);
+    script.resume(node(1));
+    script.wait(SECOND);
+    assert!(script.node(node(1)).is_starting());
+}
+
+#[test]
+pub(crate) fn history_82_a_disk_without_the_settings_serves_nothing_degraded() {
+    let mut cluster = Typed::new(3);
+    let (bucket, settings) = (Bucket::redis(0), settings_of(Profile::BusinessLogic));
+    let mut extras = RequestExtras::default();
+    extras.policy = Some(BucketPolicy::default());
+    cluster.script.request(node(1), Request::PutBucket { bucket, settings }.with(extras));
+    cluster.script.isolate(node(3), true);
+    cluster.script.lose_disk_unnoticed(node(3));
+    // The second process finds rows of the first, but still none of the cluster's settings.
+    for _ in 0..2 {
+        cluster.script.restart(node(3));
+        cluster.script.wait(MINUTE);
+        let reply = cluster.reply(node(3), &[INCR]);
+        assert!(matches!(reply, Reply::Failed(Failure::NotEnoughReplicas { .. })), "{reply:?}");
+    }
+}
