@@ -3,10 +3,12 @@
 //! - `options` configures RocksDB and gives the reason for each value.
 //! - `columns` holds the open columns and adds new ones.
 //! - `recovery` opens the database and detects missing writes, with the help of `log_tail`.
+//! - `instance` is one opening. `reopening` replaces it after the disk ran out of space.
 //! - `rebuild` copies the readable rows of a damaged database into a new one.
 //! - `status` classifies RocksDB's errors.
-//! - `scan` continues past damage. `statistics` reads estimates.
-//! - `free_space` keeps a reserve of disk space. `backlog` tells how far compaction lags.
+//! - `rows` adds and verifies checksums. `scan` continues past damage. `statistics` reads estimates.
+//! - `free_space` keeps a reserve of disk space, and `headroom` fits it to the levels.
+//! - `backlog` tells how far compaction lags. `pacing` slows puts if the disk has no room for that.
 //! - `maintenance` runs the engine's own threads (`worker`). From each column's `usage` and the bytes
 //!   that writes have `replaced`, `shape` sizes its tables, and `reclaim` decides when to compact it.
 //! - `removal` frees the space of deleted files in small steps. `orphans` removes the half-written
@@ -16,17 +18,14 @@ use std::fmt;
 use std::fs::File;
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use bytes::Bytes;
 use rocksdb::checkpoint::Checkpoint;
-use rocksdb::{
-    Cache, DBRecoveryMode, ErrorKind, Range, ReadOptions, ReadTier, SnapshotWithThreadMode,
-    WriteBatch, WriteOptions,
-};
+use rocksdb::{ErrorKind, Range, ReadOptions, ReadTier, SnapshotWithThreadMode, WriteOptions};
+use self_cell::self_cell;
 
 use crate::batch::{Batch, Column, ColumnSpec, Durability, Write, adds_rows};
-use crate::checksum::CHECKSUM_BYTES;
 use crate::engine::{Backlog, CachedRead, Snapshot, Statistics, StorageEngine, Visit};
 use crate::error::{
     CheckpointError, CreateColumnError, ReadError, ScanError, StatisticsError, WriteError,
@@ -37,15 +36,20 @@ mod backlog;
 mod blob_files;
 mod columns;
 mod free_space;
+mod headroom;
+mod instance;
 mod log_tail;
 mod maintenance;
 mod options;
 mod orphans;
+mod pacing;
 mod rebuild;
 mod reclaim;
 mod recovery;
 mod removal;
+mod reopening;
 mod replaced;
+mod rows;
 mod scan;
 mod shape;
 mod statistics;
@@ -56,10 +60,16 @@ mod worker;
 pub use options::OpenOptions;
 pub use recovery::{OpenError, Recovery};
 
-use backlog::BacklogMeter;
-use columns::{Columns, Database, Handle};
-use free_space::Reserve;
+use columns::Database;
+use free_space::Free;
+use instance::{Common, Instance};
 use maintenance::Maintenance;
+use reopening::{Current, View};
+use statistics::StatisticsReader;
+use worker::Worker;
+
+/// Why a read fails after a reopening has failed. The log has the cause.
+const CLOSED: &str = "the database is closed after a failure of its disk";
 
 /// The disk counts as nearly full this far above the reserve. Batches of about this size may be
 /// queued already when the owner learns of it.
@@ -73,27 +83,23 @@ pub type ReserveRule = fn(&dyn StorageEngine, Column, &[u8], &Bytes) -> bool;
 ///
 /// While the engine lives, nothing else can open the database. Dropping the engine closes the
 /// database, but buffered writes may not be synced yet.
+///
+/// If a flush or a compaction runs out of space, the engine reopens the database by itself, and
+/// loses no write. Calls that may wait for the disk wait for that. A snapshot delays it.
 pub struct RocksDbEngine {
-    /// Declared before `db`, so that its threads end before the database closes. `None` during a
-    /// rebuild.
-    _maintenance: Option<Maintenance>,
-    db: Arc<Database>,
-    columns: Arc<Columns>,
-    backlog: Arc<BacklogMeter>,
-    /// For columns created later. They share the cache with the others.
-    options: OpenOptions,
-    cache: Cache,
+    /// Declared first, so that this thread ends before the database closes. `None` during a rebuild.
+    _reopener: Option<Worker>,
+    current: Arc<Current>,
+    common: Arc<Common>,
+    statistics: StatisticsReader,
     recovery: Recovery,
-    reserve: Reserve,
     reserve_rule: ReserveRule,
     nearly_full: AtomicBool,
-    /// Whether RocksDB has refused the last write, which it does if the disk filled unnoticed.
-    was_refused: AtomicBool,
+    /// What is left of the last refused write, whose batches the owner may repeat one by one.
+    refused_bytes: AtomicU64,
     buffered: WriteOptions,
     synced: WriteOptions,
     cached: ReadOptions,
-    /// Set by the first failed write whose outcome is unknown. Never cleared.
-    stopped: AtomicBool,
     /// A lock on the directory. It keeps another opening from taking unfinished files for orphans.
     _lock: Option<File>,
 }
@@ -112,8 +118,11 @@ impl RocksDbEngine {
         let options = &options.staggered();
         removal::finish(&options.directory);
         rebuild::run_if_requested(options)?;
-        let mut engine = Self::open_without_maintenance(options, true)?;
-        engine._maintenance = Some(Maintenance::start(&engine).map_err(|error| OpenError::Io {
+        // The maintenance switches compaction on once it knows that the disk has room.
+        let mut engine = Self::open_with(options, false, |instance, common| {
+            Maintenance::start(instance, common, false).map(Some)
+        })?;
+        engine._reopener = Some(engine.current.watch().map_err(|error| OpenError::Io {
             path: options.directory.clone(),
             detail: error.to_string(),
         })?);
@@ -123,45 +132,47 @@ impl RocksDbEngine {
     /// Opens the database without a rebuild and without the engine's own threads. Without
     /// `compacts`, compaction is off: it would read damaged files and stop all writes.
     fn open_without_maintenance(options: &OpenOptions, compacts: bool) -> Result<Self, OpenError> {
-        let cache = Cache::new_lru_cache(options.cache_bytes);
-        let reserve = Reserve::new(options.directory.clone(), options.reserve_bytes);
+        Self::open_with(options, compacts, |_, _| Ok(None))
+    }
+
+    fn open_with(
+        options: &OpenOptions,
+        compacts: bool,
+        maintain: impl FnOnce(&Instance, &Arc<Common>) -> Result<Option<Maintenance>, OpenError>,
+    ) -> Result<Self, OpenError> {
+        let common = Common::new(options);
+        let reserve = &common.reserve;
         // Without the lock, the directory is missing or in use. RocksDB reports the latter below.
         let lock = || File::open(&options.directory).ok().filter(|file| file.try_lock().is_ok());
         let early_lock = lock();
         if early_lock.is_some() && reserve.is_near() {
-            let open = || recovery::open_for_reading(options, &cache, DBRecoveryMode::PointInTime);
-            if let Err(error) = orphans::remove_while_closed(&options.directory, open) {
-                tracing::warn!(%error, "cannot remove half-written files");
-            }
+            common.remove_orphans(options);
         }
-        let (db, recovery) = recovery::open(options, &cache, compacts)?;
-        let db = Arc::new(db);
+        let (db, recovery) = recovery::open(options, &common.cache, compacts)?;
+        let mut instance = Instance::new(db, options);
+        instance.maintenance = maintain(&instance, &common)?;
         let mut synced = WriteOptions::default();
         synced.set_sync(true);
         let mut cached = ReadOptions::default();
         cached.set_read_tier(ReadTier::BlockCache);
         Ok(Self {
-            _maintenance: None,
-            columns: Arc::new(Columns::new(&db, &options.columns)),
-            backlog: Arc::default(),
-            db,
-            options: options.clone(),
-            cache,
+            _reopener: None,
+            current: Arc::new(Current::new(Arc::clone(&common), instance)),
+            statistics: StatisticsReader::new(&common),
             recovery,
-            nearly_full: reserve.check(reserve.free(), NEARLY_FULL_BYTES).is_err().into(),
-            reserve,
             reserve_rule: |_, _, _, _| false,
+            nearly_full: reserve.check(reserve.free(), NEARLY_FULL_BYTES).is_err().into(),
+            refused_bytes: AtomicU64::new(0),
+            common,
             buffered: WriteOptions::default(),
             synced,
             cached,
-            was_refused: AtomicBool::new(false),
-            stopped: AtomicBool::new(false),
             _lock: early_lock.or_else(lock),
         })
     }
 
     /// Lets some puts use the reserve, for an owner that deletes by writing tombstones. The rule
-    /// runs only when a write would otherwise be refused, and must admit all puts of that write.
+    /// runs only when a write would otherwise be refused or slowed, and must admit all its puts.
     #[must_use]
     pub fn with_reserve_rule(self, reserve_rule: ReserveRule) -> Self {
         Self { reserve_rule, ..self }
@@ -180,7 +191,7 @@ impl RocksDbEngine {
     /// # Errors
     /// The marker that records the loss cannot be removed durably.
     pub fn acknowledge_recovery(&self) -> std::io::Result<()> {
-        recovery::acknowledge(self.db.path())
+        recovery::acknowledge(&self.common.options.directory)
     }
 
     /// Overwrites a row so that its checksum does not match. Returns whether the row existed.
@@ -190,72 +201,90 @@ impl RocksDbEngine {
     #[cfg(feature = "testing")]
     pub fn damage(&self, column: Column, key: &[u8]) -> Result<bool, Box<dyn std::error::Error>> {
         let Some(value) = self.get(column, key)? else { return Ok(false) };
+        let instance = self.current.writable()?;
+        let column = instance.columns.get(column);
         let mut row = Vec::new();
-        self.columns.get(column).checksum.seal(key, &value, &mut row);
+        column.checksum.seal(key, &value, &mut row);
         if let Some(last) = row.last_mut() {
             *last ^= 1;
         }
-        self.db.put_cf_opt(self.family(column), key, row, &self.synced)?;
+        instance.db.put_cf_opt(column.family(), key, row, &self.synced)?;
         Ok(true)
     }
 
-    fn family(&self, column: Column) -> &Handle<'_> {
-        self.columns.get(column).family()
+    /// Reopens the database as after a lack of space, even if the disk has no room for that.
+    /// Returns whether a new opening takes writes.
+    #[cfg(feature = "testing")]
+    pub fn reopen(&self) -> bool {
+        self.current.reopen()
     }
 
-    fn check_space(&self, batches: &[Batch]) -> Result<(), WriteError> {
+    /// Refuses a write that would use the reserve, and slows one that adds to the lag of compaction.
+    fn admit(&self, batches: &[Batch]) -> Result<(), WriteError> {
+        let Common { reserve, backlog, options, .. } = &*self.common;
         let bytes = batches.iter().map(|batch| batch.encoded_bytes() as u64).sum();
-        let free = self.reserve.free();
-        let is_nearly_full = self.reserve.check(free, bytes + NEARLY_FULL_BYTES).is_err();
+        let free = self.measured_free(bytes);
+        let is_nearly_full = reserve.check(free, bytes + NEARLY_FULL_BYTES).is_err();
         self.nearly_full.store(is_nearly_full, Ordering::Relaxed);
-        let Err(refusal) = self.reserve.check(free, bytes) else { return Ok(()) };
         let is_admitted = |write: &Write| match write {
             Write::Put { column, key, value } => (self.reserve_rule)(self, *column, key, value),
             Write::Delete { .. } | Write::DeleteRange { .. } => true,
         };
-        if !batches.iter().flat_map(|batch| &batch.0).all(is_admitted) {
+        let may_use_reserve = || batches.iter().flat_map(|batch| &batch.0).all(is_admitted);
+        // The batches of a refused group are not slowed: their pauses would add up without a bound.
+        let refused = self.refused_bytes.load(Ordering::Relaxed);
+        self.refused_bytes.store(refused.saturating_sub(bytes), Ordering::Relaxed);
+        if let Err(refusal) = reserve.check(free, bytes) {
+            if may_use_reserve() {
+                return reserve.check_within(free, bytes, options.write_buffer_bytes);
+            }
+            if batches.len() > 1 {
+                self.refused_bytes.store(bytes, Ordering::Relaxed);
+            }
             return Err(refusal);
         }
-        self.reserve.check_within(free, bytes, self.options.write_buffer_bytes)
+        let pause = reserve.lag.pause(reserve.room(free), bytes);
+        if !pause.is_zero() && refused == 0 && !may_use_reserve() {
+            backlog.paced();
+            reserve.lag.wait(pause);
+        }
+        Ok(())
     }
 
-    fn encode(&self, batches: &[Batch]) -> WriteBatch {
-        let estimate = batches.iter().map(Batch::encoded_bytes).sum();
-        let mut encoded = WriteBatch::with_capacity_bytes(estimate);
-        let mut row = Vec::new();
-        for write in batches.iter().flat_map(|batch| &batch.0) {
-            match write {
-                Write::Put { column, key, value } => {
-                    row.reserve(value.len() + CHECKSUM_BYTES);
-                    let column = self.columns.get(*column);
-                    column.checksum.seal(key, value, &mut row);
-                    encoded.put_cf(column.family(), key, &row);
-                }
-                Write::Delete { column, key } => encoded.delete_cf(self.family(*column), key),
-                // RocksDB rejects the whole batch if a range ends before it begins.
-                Write::DeleteRange { from, to, .. } if from >= to => {}
-                Write::DeleteRange { column, from, to } => {
-                    encoded.delete_range_cf(self.family(*column), from, to);
-                }
-            }
+    /// The free space before a write of `bytes`. The maintenance measures the levels once a second,
+    /// and a nearly full disk can fill in less, so this measures them too if it must.
+    fn measured_free(&self, bytes: u64) -> Free {
+        let Common { reserve, options, .. } = &*self.common;
+        let free = reserve.free();
+        if !reserve.is_outdated_by(free, bytes, self.common.buffer()) {
+            return free;
         }
-        encoded
+        let Some(instance) = self.current.get() else { return free };
+        let mut outcome = headroom::measure(&instance.db, &instance.columns, &self.common);
+        if reserve.is_near() {
+            outcome = outcome.and(removal::release(&options.directory));
+        }
+        if let Err(error) = outcome {
+            tracing::warn!(%error, "cannot update the reserve of disk space");
+        }
+        reserve.free()
     }
 
     /// Tells the maintenance about applied writes.
-    fn note_applied(&self, batches: &[Batch]) {
+    fn note_applied(&self, instance: &Instance, batches: &[Batch]) {
+        let backlog = &self.common.backlog;
         for write in batches.iter().flat_map(|batch| &batch.0) {
-            self.backlog.written(write.encoded_bytes());
+            backlog.written(write.encoded_bytes());
             match write {
                 Write::Put { column, key, .. } | Write::Delete { column, key } => {
-                    self.columns.get(*column).replaced.row_written(key);
+                    instance.columns.get(*column).replaced.row_written(key);
                 }
                 Write::DeleteRange { from, to, .. } if from >= to => {}
                 Write::DeleteRange { column, from, to } => {
-                    self.backlog.range_deleted(*column, from, to);
-                    let column = self.columns.get(*column);
+                    backlog.range_deleted(*column, from, to);
+                    let column = instance.columns.get(*column);
                     let range = [Range::new(from, to)];
-                    let sizes = self.db.get_approximate_sizes_cf(column.family(), &range);
+                    let sizes = instance.db.get_approximate_sizes_cf(column.family(), &range);
                     // Even a range that is too small to measure must be known to exist.
                     column.replaced.range_deleted(sizes.iter().sum::<u64>().max(1));
                 }
@@ -270,107 +299,86 @@ impl RocksDbEngine {
         if error.is_certain() {
             return error;
         }
-        self.stopped.store(true, Ordering::Release);
+        self.common.stopped.store(true, Ordering::Release);
         tracing::error!(%error, "the database has stopped all writes; check the disk, then restart");
         if status::needs_rebuild(cause)
-            && let Err(error) = rebuild::request(self.db.path())
+            && let Err(error) = rebuild::request(&self.common.options.directory)
         {
             tracing::error!(%error, "cannot ask for a rebuild at the next start");
         }
         error
     }
-
-    fn read(
-        &self,
-        column: Column,
-        key: &[u8],
-        options: &ReadOptions,
-    ) -> Result<Option<Bytes>, rocksdb::Error> {
-        let column = self.columns.get(column);
-        let row = self.db.get_pinned_cf_opt(column.family(), key, options)?;
-        if let Some(row) = &row {
-            column.replaced.row_read(key, row.len());
-        }
-        // An intact row ends with its checksum, so `verified` reports an empty one as damaged.
-        Ok(row.map(|row| Bytes::copy_from_slice(&row)))
-    }
-
-    /// Verifies a stored row and returns its value without the checksum.
-    fn verified(&self, column: Column, key: &[u8], mut row: Bytes) -> Result<Bytes, ReadError> {
-        match self.columns.get(column).checksum.open(key, &row).map(<[u8]>::len) {
-            Some(value_bytes) => {
-                row.truncate(value_bytes);
-                Ok(row)
-            }
-            None => Err(ReadError::Damaged { column, key: Bytes::copy_from_slice(key) }),
-        }
-    }
-
-    fn get_with(
-        &self,
-        column: Column,
-        key: &[u8],
-        options: &ReadOptions,
-    ) -> Result<Option<Bytes>, ReadError> {
-        match self.read(column, key, options) {
-            Ok(None) => Ok(None),
-            Ok(Some(row)) => self.verified(column, key, row).map(Some),
-            Err(error) => Err(status::read_error(&error, column, key)),
-        }
-    }
 }
 
 impl StorageEngine for RocksDbEngine {
     fn write(&self, batches: &[Batch], durability: Durability) -> Result<(), WriteError> {
-        if self.stopped.load(Ordering::Acquire) {
+        if self.common.stopped.load(Ordering::Acquire) {
             return Err(WriteError::Stopped);
         }
         if adds_rows(batches) {
-            self.check_space(batches)?;
+            self.admit(batches)?;
         }
         let options = match durability {
             Durability::Buffered => &self.buffered,
             Durability::Synced => &self.synced,
         };
-        let written = self.db.write_opt(self.encode(batches), options);
-        self.was_refused.store(written.is_err(), Ordering::Release);
-        written.map_err(|error| self.failed(&error))?;
-        self.note_applied(batches);
-        Ok(())
+        loop {
+            let instance = self.current.writable()?;
+            let written = instance.db.write_opt(instance.encode(batches), options);
+            // Only a reopening shuts RocksDB down under a write, which then has not reached the log.
+            if written.as_ref().is_err_and(|error| error.kind() == ErrorKind::ShutdownInProgress) {
+                continue;
+            }
+            self.common.was_refused.store(written.is_err(), Ordering::Release);
+            written.map_err(|error| self.failed(&error))?;
+            self.note_applied(&instance, batches);
+            return Ok(());
+        }
     }
 
     fn sync(&self) -> Result<(), WriteError> {
         // RocksDB recovers from an append that found the disk full, but not from a sync of that log
         // meanwhile. A write checks first. Only a sync during that very append can still stop writes.
-        let has_failed = |flag: &AtomicBool| flag.load(Ordering::Acquire);
-        if self.is_nearly_full() || has_failed(&self.was_refused) || has_failed(&self.stopped) {
+        if self.is_nearly_full() || self.common.was_refused.load(Ordering::Acquire) {
             return self.write(&[], Durability::Synced);
         }
-        self.db.flush_wal(true).map_err(|error| self.failed(&error))
+        self.current.writable()?.db.flush_wal(true).map_err(|error| self.failed(&error))
     }
 
     fn get(&self, column: Column, key: &[u8]) -> Result<Option<Bytes>, ReadError> {
-        self.get_with(column, key, &ReadOptions::default())
+        let instance = self.current.get().ok_or_else(|| ReadError::Io { detail: CLOSED.into() })?;
+        instance.get_with(column, key, &ReadOptions::default())
     }
 
     fn get_cached(&self, column: Column, key: &[u8]) -> Result<CachedRead, ReadError> {
-        match self.read(column, key, &self.cached) {
+        let Some(instance) = self.current.try_get() else { return Ok(CachedRead::NotCached) };
+        match instance.read(column, key, &self.cached) {
             Ok(None) => Ok(CachedRead::Absent),
-            Ok(Some(row)) => self.verified(column, key, row).map(CachedRead::Found),
+            Ok(Some(row)) => instance.verified(column, key, row).map(CachedRead::Found),
             Err(error) if error.kind() == ErrorKind::Incomplete => Ok(CachedRead::NotCached),
             Err(error) => Err(status::read_error(&error, column, key)),
         }
     }
 
     fn create_column(&self, spec: ColumnSpec) -> Result<Column, CreateColumnError> {
-        self.columns.find_or_create(&self.db, spec, || {
-            if self.stopped.load(Ordering::Acquire) {
-                return Err(WriteError::Stopped);
+        let Common { options, cache, reserve, stopped, .. } = &*self.common;
+        let refusal = || {
+            if stopped.load(Ordering::Acquire) {
+                return WriteError::Stopped;
+            }
+            reopening::no_room()
+        };
+        // A view, because a reopening must not shut RocksDB down under the creation.
+        let view = self.current.view().ok_or_else(refusal)?;
+        let Instance { db, columns, is_read_only, .. } = &*view.instance;
+        columns.find_or_create(db, spec, || {
+            if *is_read_only || stopped.load(Ordering::Acquire) {
+                return Err(refusal());
             }
             // The column itself takes almost no space, but rows will follow.
-            self.reserve.check(self.reserve.free(), 0)?;
-            let options = self.options.family(&spec, &self.cache);
-            self.db.create_cf(spec.name, &options).map_err(|error| self.failed(&error))
+            reserve.check(reserve.free(), 0)?;
+            db.create_cf(spec.name, &options.family(&spec, cache))
+                .map_err(|error| self.failed(&error))
         })
     }
 
@@ -380,21 +388,23 @@ impl StorageEngine for RocksDbEngine {
         range: &KeyRange,
         visit: &mut Visit<'_>,
     ) -> Result<(), ScanError> {
-        scan::scan(self, &self.db.snapshot(), column, range, visit)
+        DiskSnapshot::of(self).scan(column, range, visit)
     }
 
     fn snapshot(&self) -> Box<dyn Snapshot + '_> {
-        Box::new(DiskSnapshot { engine: self, snapshot: self.db.snapshot() })
+        Box::new(DiskSnapshot::of(self))
     }
 
     fn checkpoint(&self, target: &Path) -> Result<(), CheckpointError> {
-        Checkpoint::new(&self.db)
+        let view = self.current.view();
+        let view = view.ok_or_else(|| CheckpointError::Io { detail: CLOSED.into() })?;
+        Checkpoint::new(&view.instance.db)
             .and_then(|checkpoint| checkpoint.create_checkpoint(target))
             .map_err(|error| CheckpointError::Io { detail: error.into_string() })
     }
 
     fn statistics(&self) -> Result<Statistics, StatisticsError> {
-        statistics::read(self)
+        self.statistics.read(self.current.try_get().as_deref(), &self.common)
     }
 
     fn is_nearly_full(&self) -> bool {
@@ -402,35 +412,54 @@ impl StorageEngine for RocksDbEngine {
     }
 
     fn reserved_bytes(&self) -> u64 {
-        self.reserve.bytes()
+        self.common.reserve.bytes()
     }
 
     fn backlog(&self) -> Backlog {
-        self.backlog.get()
+        self.common.backlog.get()
     }
 }
 
 impl fmt::Debug for RocksDbEngine {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let columns = self.current.try_get().map_or(0, |instance| instance.columns.iter().count());
         f.debug_struct("RocksDbEngine")
-            .field("directory", &self.db.path())
-            .field("columns", &self.columns.iter().count())
+            .field("directory", &self.common.options.directory)
+            .field("columns", &columns)
             .field("recovery", &self.recovery)
-            .field("stopped", &self.stopped)
+            .field("stopped", &self.common.stopped)
             .finish_non_exhaustive()
     }
 }
 
-struct DiskSnapshot<'a> {
-    engine: &'a RocksDbEngine,
-    snapshot: SnapshotWithThreadMode<'a, Database>,
+type Moment<'a> = SnapshotWithThreadMode<'a, Database>;
+
+self_cell! {
+    /// RocksDB's snapshot, with the opening that it borrows from.
+    struct OpenSnapshot {
+        owner: View,
+
+        #[covariant]
+        dependent: Moment,
+    }
 }
 
-impl Snapshot for DiskSnapshot<'_> {
+/// `None` if the database is closed.
+struct DiskSnapshot(Option<OpenSnapshot>);
+
+impl DiskSnapshot {
+    fn of(engine: &RocksDbEngine) -> Self {
+        let view = engine.current.view();
+        Self(view.map(|view| OpenSnapshot::new(view, |view| view.instance.db.snapshot())))
+    }
+}
+
+impl Snapshot for DiskSnapshot {
     fn get(&self, column: Column, key: &[u8]) -> Result<Option<Bytes>, ReadError> {
+        let open = self.0.as_ref().ok_or_else(|| ReadError::Io { detail: CLOSED.into() })?;
         let mut options = ReadOptions::default();
-        options.set_snapshot(&self.snapshot);
-        self.engine.get_with(column, key, &options)
+        options.set_snapshot(open.borrow_dependent());
+        open.borrow_owner().instance.get_with(column, key, &options)
     }
 
     fn scan(
@@ -439,6 +468,7 @@ impl Snapshot for DiskSnapshot<'_> {
         range: &KeyRange,
         visit: &mut Visit<'_>,
     ) -> Result<(), ScanError> {
-        scan::scan(self.engine, &self.snapshot, column, range, visit)
+        let open = self.0.as_ref().ok_or_else(|| ScanError::Io { detail: CLOSED.into() })?;
+        scan::scan(&open.borrow_owner().instance, open.borrow_dependent(), column, range, visit)
     }
 }

@@ -216,4 +216,12 @@ pub struct Backlog {
     /// How many of these ranges overlapped the previous one of their column. The cost of
     /// overlapping ranges grows with the square of their number, so this count should stay small.
     pub range_deletes_overlapping: u64,
+    /// Whether compaction waits until the disk has room for it.
+    pub is_compaction_paused: bool,
+    /// Whether the disk is so full that even the writes that may use the reserve are refused.
+    pub refuses_deletes: bool,
+    /// How many flushes and compactions have failed, usually for lack of space.
+    pub background_failures: u64,
+    /// How often the engine has reopened its database to recover from such a failure.
+    pub reopenings: u64,
 }

@@ -112,9 +112,11 @@ fn disk_state(state: &HttpState, report: &DiskReport) -> &'static str {
         engine.statistics().inspect_err(warn).ok()
     });
     let (free_bytes, stopped) = statistics.map_or((None, false), |s| (s.free_bytes, s.stopped));
+    let engine = state.sources.engine.as_ref();
+    let refuses_deletes = engine.is_some_and(|engine| engine.backlog().refuses_deletes);
     if stopped {
         "failed"
-    } else if report.is_full(free_bytes, free_bytes_min(state)) {
+    } else if refuses_deletes || report.is_full(free_bytes, free_bytes_min(state)) {
         "full"
     } else if report.is_behind {
         "behind"

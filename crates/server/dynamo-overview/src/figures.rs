@@ -46,6 +46,8 @@ pub struct Figures {
     pub free_bytes_min: u64,
     pub storage_stopped: bool,
     pub disk_full: bool,
+    /// Whether the disk is so full that deletes are refused too.
+    pub refuses_deletes: bool,
     /// Second processes of other nodes, which this member has lately refused.
     pub copies: Vec<RefusedCopy>,
     /// Set if this process is itself a second one. No member hears from it then.

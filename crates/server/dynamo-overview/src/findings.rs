@@ -153,6 +153,13 @@ impl Judge<'_> {
 
     fn disk_full(&self) -> Option<Finding> {
         let names = self.facts.reporting(|figures| figures.disk_full);
+        let blocked = self.facts.reporting(|figures| figures.refuses_deletes);
+        let detail = if blocked.is_empty() {
+            "Gets and deletes still work. Delete data, make room, or add a node.".into()
+        } else {
+            let refusal = clause(&blocked, "refuses deletes too", "refuse deletes too");
+            format!("{refusal}. Gets still work. Remove other files, or enlarge the disk.")
+        };
         Some(Finding {
             level: Level::Act,
             kind: "disk_full",
@@ -161,7 +168,7 @@ impl Judge<'_> {
                 "stores no puts: its disk is full",
                 "store no puts: their disks are full",
             ),
-            detail: "Gets and deletes still work. Delete data, make room, or add a node.".into(),
+            detail,
             since: None,
             commands: vec![self.facts.tools.enlarge(names.first()?)],
         })

@@ -326,3 +326,16 @@ fn a_name_stays_one_word_in_a_command() {
     let command = Tools::Installed.dynamo("", &["get", "a'; echo $b\n"]).command;
     assert_eq!(command, r"dynamo get 'a'\''; echo $b?'");
 }
+
+#[test]
+fn a_full_disk_is_said_to_take_deletes_only_if_it_does() {
+    for (refuses_deletes, start) in
+        [(false, "Gets and deletes still work."), (true, "node-4 refuses deletes too.")]
+    {
+        let overview = six_nodes(|facts| {
+            let figures = figures(facts, 4);
+            (figures.disk_full, figures.refuses_deletes) = (true, refuses_deletes);
+        });
+        assert!(overview.findings[0].detail.starts_with(start), "{:?}", overview.findings);
+    }
+}

@@ -208,6 +208,7 @@ impl Survey {
         let (free_bytes, stopped) = disk.map_or((None, false), |d| (d.free_bytes, d.stopped));
         let report = shell.disk.report(shell.now.monotonic);
         let free_bytes_min = self.engine.reserved_bytes();
+        let refuses_deletes = self.engine.backlog().refuses_deletes;
         let overdue = shell.node.settled_age().saturating_sub(shell.node.settling_period());
         let endpoint = shell.peers.endpoint();
         let expiring = self.expiries.get().into_iter().flat_map(|all| all.near(shell.now.wall));
@@ -217,7 +218,8 @@ impl Survey {
                 .collect(),
             copies: endpoint.as_deref().map(copies::refused).unwrap_or_default(),
             copy_refusal: endpoint.as_deref().and_then(copies::refusal),
-            disk_full: report.is_full(free_bytes, free_bytes_min),
+            disk_full: refuses_deletes || report.is_full(free_bytes, free_bytes_min),
+            refuses_deletes,
             disk_behind: report.is_behind,
             refuses_puts: report.refuses_puts,
             version: env!("CARGO_PKG_VERSION").to_owned(),

@@ -220,6 +220,14 @@ fn render_backlog(page: &mut TextFormat, backlog: &Backlog) {
         let help = format!("Seconds for which the database {state} writes.");
         page.counter(&format!("dynamo_storage_{state}_seconds"), &help, time.as_secs_f64());
     }
+    let help = "1 while compaction waits until the disk has room for it.";
+    page.gauge("dynamo_storage_compaction_paused", help, u8::from(backlog.is_compaction_paused));
+    let help = "1 while the disk is so full that the node refuses deletes too.";
+    page.gauge("dynamo_storage_refuses_deletes", help, u8::from(backlog.refuses_deletes));
+    let help = "Flushes and compactions that failed, usually for lack of space.";
+    page.counter("dynamo_storage_background_failures", help, backlog.background_failures);
+    let help = "Times that the node reopened its database after a lack of space.";
+    page.counter("dynamo_storage_reopenings", help, backlog.reopenings);
     let help = "Ranges of rows that were deleted.";
     page.counter("dynamo_storage_range_deletes", help, backlog.range_deletes);
     let help = "Deleted ranges that overlapped the previous one of their column.";

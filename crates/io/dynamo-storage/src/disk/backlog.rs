@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -20,6 +20,8 @@ pub(super) const SAMPLE_PAUSE: Duration = Duration::from_millis(200);
 pub(super) struct BacklogMeter {
     state: Mutex<State>,
     written_bytes: AtomicU64,
+    /// Whether the engine itself has slowed a put since the last sample.
+    has_paced: AtomicBool,
 }
 
 #[derive(Default)]
@@ -34,6 +36,14 @@ impl BacklogMeter {
         self.lock().backlog
     }
 
+    pub(super) fn update(&self, change: impl FnOnce(&mut Backlog)) {
+        change(&mut self.lock().backlog);
+    }
+
+    pub(super) fn paced(&self) {
+        self.has_paced.store(true, Ordering::Relaxed);
+    }
+
     /// To be called after each [`SAMPLE_PAUSE`].
     pub(super) fn sample(&self, db: &Database, columns: &Columns) -> io::Result<()> {
         let is_set = |name| match db.property_int_value(name) {
@@ -41,7 +51,8 @@ impl BacklogMeter {
             Err(error) => Err(io::Error::other(error)),
         };
         let is_stalled = is_set("rocksdb.is-write-stopped")?;
-        let is_slowed = !is_stalled && is_set("rocksdb.actual-delayed-write-rate")?;
+        let has_paced = self.has_paced.swap(false, Ordering::Relaxed);
+        let is_slowed = !is_stalled && (has_paced || is_set("rocksdb.actual-delayed-write-rate")?);
         let debt = columns.compaction_debt(db).map_err(io::Error::other)?;
         let backlog = &mut self.lock().backlog;
         backlog.compaction_debt_bytes = debt;

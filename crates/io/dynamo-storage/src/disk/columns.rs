@@ -61,6 +61,15 @@ impl OpenColumn {
     pub(super) fn figure(&self, db: &Database, name: &str) -> Result<u64, rocksdb::Error> {
         Ok(db.property_int_value_cf(self.family(), name)?.unwrap_or(0))
     }
+
+    /// Changes options of the column until the database closes.
+    pub(super) fn set(&self, db: &Database, options: &[(&str, &str)]) {
+        // RocksDB applies the options first. On a full disk it then fails to save them in a file,
+        // which no opening reads.
+        if let Err(error) = db.set_options_cf(self.family(), options) {
+            tracing::warn!(%error, ?options, "cannot save the options of a column");
+        }
+    }
 }
 
 /// All open columns, by number.

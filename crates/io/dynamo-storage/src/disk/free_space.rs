@@ -2,11 +2,13 @@
 //! and compaction, which free space, can still run.
 
 use std::path::PathBuf;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Mutex, PoisonError};
 
 use nix::sys::statvfs::statvfs;
 
+use super::pacing::Lag;
+use super::shape::WorkingSpace;
 use crate::error::WriteError;
 
 /// Free inodes that belong to a reserve: enough for the logs and tables of several flushes.
@@ -15,13 +17,21 @@ const FILES_MIN: u64 = 64;
 /// A minimum of free bytes on the file system of a directory.
 ///
 /// Compaction and deletes need some space before they free any. On a completely full disk, neither
-/// can run. Clones share their state.
-#[derive(Debug, Clone)]
+/// can run.
+#[derive(Debug)]
 pub(super) struct Reserve {
     directory: PathBuf,
     /// What the owner asked for. With 0, there is no reserve at all.
     bytes_min: u64,
-    bytes: Arc<AtomicU64>,
+    /// The last measurement.
+    working: Mutex<WorkingSpace>,
+    /// What it asks puts to leave free, for readers that must not wait.
+    working_bytes: AtomicU64,
+    /// What the running round needs for the values that it relocates.
+    relocation_bytes: AtomicU64,
+    /// The size of the writes since the last measurement.
+    unmeasured_bytes: AtomicU64,
+    pub(super) lag: Lag,
 }
 
 /// What a file system has left.
@@ -33,18 +43,59 @@ pub(super) struct Free {
 
 impl Reserve {
     pub(super) fn new(directory: PathBuf, bytes: u64) -> Self {
-        Self { directory, bytes_min: bytes, bytes: Arc::new(bytes.into()) }
-    }
-
-    /// Keeps this many bytes from now on, if that is more than the owner asked for.
-    pub(super) fn raise_to(&self, bytes: u64) {
-        if self.bytes_min > 0 {
-            self.bytes.store(bytes.max(self.bytes_min), Ordering::Relaxed);
+        Self {
+            directory,
+            bytes_min: bytes,
+            working: Mutex::default(),
+            working_bytes: AtomicU64::new(0),
+            relocation_bytes: AtomicU64::new(0),
+            unmeasured_bytes: AtomicU64::new(0),
+            lag: Lag::default(),
         }
     }
 
+    /// Notes that the next [`follow`](Self::follow) will cover all writes so far.
+    pub(super) fn begin_measuring(&self) {
+        self.unmeasured_bytes.store(0, Ordering::Relaxed);
+    }
+
+    /// Keeps the working space from now on, if that is more than the owner asked for.
+    pub(super) fn follow(&self, working: WorkingSpace) {
+        *self.working.lock().unwrap_or_else(PoisonError::into_inner) = working;
+        if self.bytes_min > 0 {
+            self.working_bytes.store(working.with_deletes(), Ordering::Relaxed);
+            self.lag.set(working.lag);
+        }
+    }
+
+    pub(super) fn working_space(&self) -> WorkingSpace {
+        *self.working.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Keeps this many more bytes for a round. Otherwise puts could take the space that it counts on.
+    pub(super) fn keep_for_relocation(&self, bytes: u64) {
+        if self.bytes_min > 0 {
+            self.relocation_bytes.store(bytes, Ordering::Relaxed);
+        }
+    }
+
+    /// Counts a write, and tells whether the levels must be measured before it. Each written byte
+    /// may enlarge a compaction by one byte, so the last measurement holds until the writes have
+    /// taken an eighth of the room.
+    pub(super) fn is_outdated_by(&self, free: Free, bytes: u64, buffer: u64) -> bool {
+        let unmeasured = self.unmeasured_bytes.fetch_add(bytes, Ordering::Relaxed) + bytes;
+        self.bytes_min > 0 && unmeasured > self.room(free).max(buffer) / 8
+    }
+
     pub(super) fn bytes(&self) -> u64 {
-        self.bytes.load(Ordering::Relaxed)
+        let [working, relocation] =
+            [&self.working_bytes, &self.relocation_bytes].map(|part| part.load(Ordering::Relaxed));
+        self.bytes_min.max(working + relocation)
+    }
+
+    /// The free bytes above the reserve.
+    pub(super) fn room(&self, free: Free) -> u64 {
+        free.bytes.saturating_sub(self.bytes())
     }
 
     /// Asks the file system, which costs about a microsecond.

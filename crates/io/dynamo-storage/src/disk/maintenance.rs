@@ -7,20 +7,25 @@ use std::time::Duration;
 
 use rocksdb::{BottommostLevelCompaction, CompactOptions, FlushOptions};
 
-use super::backlog::{BacklogMeter, SAMPLE_PAUSE};
+use super::backlog::SAMPLE_PAUSE;
 use super::columns::{Columns, Database, OpenColumn};
-use super::free_space::Reserve;
+use super::headroom::{self, CompactionSwitch};
+use super::instance::{Common, Instance};
 use super::reclaim::{Load, Round, Situation};
 use super::shape::{Shape, WorkingSpace};
 use super::usage::Usage;
 use super::worker::Worker;
-use super::{RocksDbEngine, blob_files, orphans, removal};
+use super::{OpenError, blob_files, orphans, removal};
 
 /// Pause between two looks at the columns.
 const LOOK_PAUSE: Duration = Duration::from_secs(1);
 
 /// The disk is quiet if less than a sixteenth of the write buffer was written in this many looks.
 const QUIET_LOOKS: usize = 15;
+
+/// For this many looks after a lack of space, a round runs only if its whole input fits. A wrong
+/// estimate of the garbage thus fills the disk at most once a minute.
+const CAUTIOUS_LOOKS: u32 = 60;
 
 /// The option that makes compactions relocate the values of old blob files.
 const RELOCATES: &str = "enable_blob_garbage_collection";
@@ -32,24 +37,51 @@ pub(super) struct Maintenance {
 }
 
 impl Maintenance {
-    pub(super) fn start(engine: &RocksDbEngine) -> io::Result<Self> {
+    /// Takes over a database that was opened without compaction. `is_reopened` says that the last
+    /// opening ran out of space.
+    pub(super) fn start(
+        instance: &Instance,
+        common: &Arc<Common>,
+        is_reopened: bool,
+    ) -> Result<Self, OpenError> {
+        let parts = Parts {
+            db: Arc::clone(&instance.db),
+            columns: Arc::clone(&instance.columns),
+            common: Arc::clone(common),
+        };
+        let workers = Self::start_workers(parts, is_reopened).map_err(|error| OpenError::Io {
+            path: common.options.directory.clone(),
+            detail: error.to_string(),
+        })?;
+        Ok(Self { db: Arc::clone(&instance.db), _workers: workers })
+    }
+
+    fn start_workers(parts: Parts, is_reopened: bool) -> io::Result<[Worker; 4]> {
+        // The disk may be full already, so the first write must find the real reserve.
+        headroom::measure(&parts.db, &parts.columns, &parts.common)?;
+        let mut switch = CompactionSwitch::default();
+        switch.review(&parts.db, &parts.columns, &parts.common)?;
         let mut compactor = Compactor {
-            parts: Parts::of(engine),
+            parts: parts.clone(),
             shapes: BTreeMap::new(),
             compacted: BTreeSet::new(),
             written: VecDeque::new(),
+            cautious_looks: if is_reopened { CAUTIOUS_LOOKS } else { 0 },
         };
-        let (sampled, watched) = (Parts::of(engine), Parts::of(engine));
-        let workers = [
+        let (sampled, watched) = (parts.clone(), parts.clone());
+        Ok([
             // A round can take minutes, so the compactor shares its thread with nothing.
             Worker::repeat("storage-compact", LOOK_PAUSE, move || compactor.look())?,
             Worker::repeat("storage-backlog", SAMPLE_PAUSE, move || {
-                sampled.backlog.sample(&sampled.db, &sampled.columns)
+                switch.review(&sampled.db, &sampled.columns, &sampled.common)?;
+                sampled.common.backlog.sample(&sampled.db, &sampled.columns)
             })?,
-            Worker::repeat("storage-space", LOOK_PAUSE, move || watched.watch_space())?,
-            removal::start(&engine.options.directory, engine.reserve.clone())?,
-        ];
-        Ok(Self { db: Arc::clone(&engine.db), _workers: workers })
+            Worker::repeat("storage-space", LOOK_PAUSE, move || {
+                headroom::measure(&watched.db, &watched.columns, &watched.common)?;
+                orphans::remove_while_open(&watched.db, &watched.columns)
+            })?,
+            removal::start(parts.common)?,
+        ])
     }
 }
 
@@ -61,45 +93,21 @@ impl Drop for Maintenance {
 }
 
 /// What the threads share with the engine.
+#[derive(Clone)]
 struct Parts {
     db: Arc<Database>,
     columns: Arc<Columns>,
-    backlog: Arc<BacklogMeter>,
-    reserve: Reserve,
-    buffer: u64,
+    common: Arc<Common>,
 }
 
 impl Parts {
-    fn of(engine: &RocksDbEngine) -> Self {
-        Self {
-            db: Arc::clone(&engine.db),
-            columns: Arc::clone(&engine.columns),
-            backlog: Arc::clone(&engine.backlog),
-            reserve: engine.reserve.clone(),
-            buffer: engine.options.write_buffer_bytes as u64,
-        }
-    }
-
     fn working_space(&self, columns: &[(&OpenColumn, Usage)]) -> WorkingSpace {
-        WorkingSpace::of(columns.iter().map(|(_, usage)| *usage), self.buffer)
-    }
-
-    fn watch_space(&self) -> io::Result<()> {
-        let columns = Usage::of_all(&self.db, &self.columns)?;
-        self.reserve.raise_to(self.working_space(&columns).with_deletes());
-        orphans::remove_while_open(&self.db, &self.columns)
-    }
-
-    fn set(&self, column: &OpenColumn, options: &[(&str, &str)]) {
-        // RocksDB applies the options first. On a full disk it then fails to save them in a file,
-        // which no opening reads.
-        if let Err(error) = self.db.set_options_cf(column.family(), options) {
-            tracing::warn!(%error, ?options, "cannot save the options of a column");
-        }
+        WorkingSpace::of(columns.iter().map(|(_, usage)| *usage), self.common.buffer())
     }
 
     /// Runs a round to its end. Returns whether it ran and succeeded.
     fn run(&self, column: &OpenColumn, situation: &Situation, round: Round) -> io::Result<bool> {
+        let mut copied = 0;
         let cutoff = match round {
             Round::Merge => None,
             Round::Relocate => {
@@ -108,6 +116,7 @@ impl Parts {
                 if count == 0 {
                     return Ok(false);
                 }
+                copied = files[..count].iter().map(|file| file.live_bytes).sum();
                 // RocksDB multiplies the cutoff by the number of files, and rounds down.
                 Some(((count as f64 + 0.5) / files.len() as f64).min(1.0).to_string())
             }
@@ -115,8 +124,9 @@ impl Parts {
         tracing::debug!(column = column.spec.name, ?situation, cutoff, "compacting a column");
         let (errors, version) = self.progress(column)?;
         if let Some(cutoff) = &cutoff {
-            self.set(
-                column,
+            self.common.reserve.keep_for_relocation(copied);
+            column.set(
+                &self.db,
                 &[(RELOCATES, "true"), ("blob_garbage_collection_age_cutoff", cutoff)],
             );
         }
@@ -127,7 +137,8 @@ impl Parts {
         options.set_bottommost_level_compaction(BottommostLevelCompaction::ForceOptimized);
         self.db.compact_range_cf_opt(column.family(), None::<&[u8]>, None::<&[u8]>, &options);
         if cutoff.is_some() {
-            self.set(column, &[(RELOCATES, "false")]);
+            column.set(&self.db, &[(RELOCATES, "false")]);
+            self.common.reserve.keep_for_relocation(0);
         }
         // The binding drops the result. A failure either counts as an error, or comes before any work.
         let (errors_after, version_after) = self.progress(column)?;
@@ -158,20 +169,24 @@ struct Compactor {
     compacted: BTreeSet<&'static str>,
     /// The total of written bytes at each of the last [`QUIET_LOOKS`] looks.
     written: VecDeque<u64>,
+    /// What is left of [`CAUTIOUS_LOOKS`].
+    cautious_looks: u32,
 }
 
 impl Compactor {
     fn look(&mut self) -> io::Result<()> {
         let load = self.load();
+        self.cautious_looks = self.cautious_looks.saturating_sub(1);
         let parts = &self.parts;
+        let (buffer, reserve) = (parts.common.buffer(), &parts.common.reserve);
         let mut columns = Usage::of_all(&parts.db, &parts.columns)?;
         for index in 0..columns.len() {
             let (column, usage) = columns[index];
-            let (name, shape) = (column.spec.name, Shape::of(&usage, parts.buffer));
-            let initial = Shape::of(&Usage::default(), parts.buffer);
+            let (name, shape) = (column.spec.name, Shape::of(&usage, buffer));
+            let initial = Shape::of(&Usage::default(), buffer);
             if self.shapes.insert(name, shape).unwrap_or(initial) != shape {
-                parts.set(
-                    column,
+                column.set(
+                    &parts.db,
                     &[
                         ("target_file_size_base", &shape.table.to_string()),
                         ("max_bytes_for_level_base", &shape.base_level.to_string()),
@@ -183,12 +198,13 @@ impl Compactor {
                 usage,
                 replaced: column.replaced.get(),
                 is_first: !self.compacted.contains(name),
+                is_cautious: self.cautious_looks > 0,
                 load,
-                buffer: parts.buffer,
-                free: parts.reserve.free().bytes,
+                buffer,
+                free: reserve.free().bytes,
                 kept: match load {
                     Load::Full => parts.working_space(&columns).bytes(),
-                    Load::Busy | Load::Quiet => parts.reserve.bytes(),
+                    Load::Busy | Load::Quiet => reserve.bytes(),
                 },
             };
             if let Some(round) = situation.round() {
@@ -201,14 +217,15 @@ impl Compactor {
         }
         // The log may be full of rows that were deleted since, and only a flush removes it.
         let unflushed: u64 = columns.iter().map(|(_, usage)| usage.unflushed).sum();
-        if load == Load::Quiet && unflushed > parts.buffer / 4 {
+        if load == Load::Quiet && unflushed > buffer / 4 {
             parts.flush()?;
         }
         Ok(())
     }
 
     fn load(&mut self) -> Load {
-        let Parts { backlog, reserve, buffer, .. } = &self.parts;
+        let Common { backlog, reserve, .. } = &*self.parts.common;
+        let buffer = self.parts.common.buffer();
         let written = backlog.written_bytes();
         self.written.push_back(written);
         let earlier =

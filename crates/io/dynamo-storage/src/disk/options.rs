@@ -36,6 +36,10 @@ const RANGE_DELETES_MAX: &str = "memtable_max_range_deletions=500";
 /// An opening reads the whole manifest, and by default it grows to 1 GiB.
 const MANIFEST_BYTES: usize = 4 << 20;
 
+/// A manifest takes its space in steps of this size. By default it takes 4 MiB at once, which an
+/// opening on a full disk needs for its log.
+const MANIFEST_STEP_BYTES: usize = 64 << 10;
+
 /// The share of a write buffer that its Bloom filter takes, so that most reads need not search it.
 const BUFFER_FILTER_SHARE: f64 = 0.01;
 
@@ -77,7 +81,7 @@ pub struct OpenOptions {
     /// not flush at the same moment.
     pub write_buffer_bytes: usize,
     /// Free space that puts must leave on the file system, in bytes. 256 MiB by default. Unless it
-    /// is 0, the engine keeps more if its flushes and compactions need more: at most 27 write buffers
+    /// is 0, the engine keeps more if its flushes and compactions need more: at most 51 write buffers
     /// while compaction keeps up. [`reserved_bytes`](crate::StorageEngine::reserved_bytes) tells how much.
     pub reserve_bytes: u64,
     /// Maximum number of open files. 512 by default: half of the usual limit of a process, so that
@@ -126,6 +130,7 @@ impl OpenOptions {
         options.set_max_total_wal_size(4 * self.write_buffer_bytes as u64);
         options.set_db_write_buffer_size(self.write_buffer_bytes);
         options.set_max_manifest_file_size(MANIFEST_BYTES);
+        options.set_manifest_preallocation_size(MANIFEST_STEP_BYTES);
         options.set_max_open_files(i32::try_from(self.open_files_max).unwrap_or(i32::MAX));
         options.set_max_background_jobs(BACKGROUND_JOBS);
         COMPACTION_POOL.call_once(start_compaction_threads);

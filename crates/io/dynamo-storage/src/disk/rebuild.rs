@@ -88,7 +88,7 @@ fn copy_readable_rows(options: &OpenOptions, new: &Path) -> Result<(), OpenError
             .and_then(|()| target.write(&[batch], Durability::Buffered))
             .map_err(|error| failed(error.to_string()))?;
     }
-    target.db.flush_wal(true).map_err(|error| failed(error.into_string()))?;
+    target.sync().map_err(|error| failed(error.to_string()))?;
     recovery::mark(new, Recovery::Shortened).map_err(|error| failed(error.to_string()))?;
     tracing::warn!(damaged, "rebuilt; damaged rows and ranges were left out");
     Ok(())

@@ -40,6 +40,8 @@ pub(super) struct Situation {
     pub(super) replaced: Replaced,
     /// Whether the column has had no round since the opening, so that `replaced` may be too low.
     pub(super) is_first: bool,
+    /// Whether the disk has lately run out of space, perhaps because the garbage was overestimated.
+    pub(super) is_cautious: bool,
     pub(super) load: Load,
     /// The size of the write buffer, the unit of all thresholds.
     pub(super) buffer: u64,
@@ -55,7 +57,8 @@ impl Situation {
         let (hidden, known) = (self.hidden_garbage(), usage.blob_garbage);
         // A compaction that does not fit would take the last space away from the deletes.
         let input = largest_compaction(usage, *buffer) + usage.unflushed;
-        if self.free < input - share(input, hidden, usage.total()) {
+        let dropped = if self.is_cautious { 0 } else { share(input, hidden, usage.total()) };
+        if self.free < input - dropped {
             return None;
         }
         let tolerated = self.tolerated_garbage();
@@ -88,7 +91,9 @@ impl Situation {
         // Each round rewrites all tables, so it should relocate at least as much.
         let wanted = (self.usage.blobs / 4).max(self.usage.tables).max(self.buffer);
         // RocksDB takes a share of the files, so it relocates more as the round adds files.
-        let allowed = wanted.min(self.free.saturating_sub(self.kept) / 2);
+        // The copies also enlarge the reserve during the round, which must leave room for puts.
+        let parts = if self.load == Load::Full { 2 } else { 4 };
+        let allowed = wanted.min(self.free.saturating_sub(self.kept) / parts);
         let mut copied = 0;
         let fitting = live_bytes.enumerate().take_while(|(index, bytes)| {
             copied += bytes;
@@ -141,6 +146,7 @@ mod tests {
             usage,
             replaced: Replaced::default(),
             is_first: false,
+            is_cautious: false,
             load,
             buffer: 64 * MIB,
             free: 1 << 40,
@@ -181,6 +187,17 @@ mod tests {
             Situation { usage, free: free_mib * MIB, ..large_values(Load::Full, 0) }.round()
         };
         assert_eq!([round(10, 90), round(10, 89), round(50, 50)], [MERGE, None, MERGE]);
+    }
+
+    #[test]
+    fn after_a_lack_of_space_a_round_does_not_count_on_its_garbage() {
+        let round = |free_mib| {
+            let usage =
+                Usage { tables: 100 * MIB, put_count: 100, deletion_count: 50, ..Usage::default() };
+            let full = large_values(Load::Full, 0);
+            Situation { usage, free: free_mib * MIB, is_cautious: true, ..full }.round()
+        };
+        assert_eq!([round(99), round(100)], [None, MERGE]);
     }
 
     #[test]

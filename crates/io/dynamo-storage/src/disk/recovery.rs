@@ -130,8 +130,17 @@ pub(super) fn open(
     let end_if_torn = if follows { None } else { end_of_torn_log(options, cache) };
     let loss = unacknowledged.unwrap_or(Recovery::Shortened);
     mark(&options.directory, loss).map_err(io_error)?;
-    let db = open_as(options, cache, compacts, DBRecoveryMode::PointInTime)
-        .map_err(|error| open_error(&error, options))?;
+    let db = match open_as(options, cache, compacts, DBRecoveryMode::PointInTime) {
+        Ok(db) => db,
+        Err(error) => {
+            // A full disk both tears the log and fails the opening. That alone is no loss.
+            let end = || open_unchanged(options, cache).map(|(db, _)| db.latest_sequence_number());
+            if unacknowledged.is_none() && end_if_torn.is_some_and(|torn| end() == Ok(torn)) {
+                acknowledge(&options.directory).map_err(io_error)?;
+            }
+            return Err(open_error(&error, options));
+        }
+    };
     // If both openings reach the same sequence number, only the unfinished record is missing, and
     // no later one from this log file or the next.
     if end_if_torn == Some(db.latest_sequence_number()) {
@@ -204,8 +213,17 @@ fn end_of_torn_log(options: &OpenOptions, cache: &Cache) -> Option<u64> {
         .map(|(db, _)| db.latest_sequence_number())
 }
 
+/// Opens the database for reading, with its log up to the first fault. That needs no disk space.
+/// Also returns the names of its columns.
+pub(super) fn open_unchanged(
+    options: &OpenOptions,
+    cache: &Cache,
+) -> Result<(Database, Vec<String>), rocksdb::Error> {
+    open_for_reading(options, cache, DBRecoveryMode::PointInTime)
+}
+
 /// Opens the database without changing it. Also returns the names of its columns.
-pub(super) fn open_for_reading(
+fn open_for_reading(
     options: &OpenOptions,
     cache: &Cache,
     mode: DBRecoveryMode,

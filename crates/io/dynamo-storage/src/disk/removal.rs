@@ -15,9 +15,10 @@ use std::fs::{self, OpenOptions};
 use std::io;
 use std::os::unix::fs::{DirEntryExt as _, MetadataExt as _};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 
-use super::free_space::Reserve;
+use super::instance::Common;
 use super::worker::Worker;
 
 /// The subdirectory of the database that holds the second links.
@@ -47,15 +48,15 @@ const SCAN_PAUSE: Duration = Duration::from_secs(1);
 
 /// Starts the thread that frees space. When it stops, the next opening frees what is left
 /// ([`finish`]).
-pub(super) fn start(directory: &Path, reserve: Reserve) -> io::Result<Worker> {
-    let files = HeldFiles::new(directory);
+pub(super) fn start(common: Arc<Common>) -> io::Result<Worker> {
+    let files = HeldFiles::new(&common.options.directory);
     Worker::start("storage-remove", move |stop| {
         let pause = || stop.wait(STEP_PAUSE);
         let (mut logged, mut freed) = (None, false);
         while !stop.wait(if freed { Duration::ZERO } else { SCAN_PAUSE }) {
             // A nearly full disk needs each file's space at once: between two scans, a compaction
             // could write more than the reserve.
-            let scanned = if reserve.is_near() {
+            let scanned = if common.reserve.is_near() {
                 files.release().map(|()| false)
             } else {
                 files.scan(&pause)
@@ -68,6 +69,12 @@ pub(super) fn start(directory: &Path, reserve: Reserve) -> io::Result<Worker> {
             logged = failed;
         }
     })
+}
+
+/// Gives up the gradual removal of the present files. A writer calls this if it fills the disk
+/// faster than the thread scans.
+pub(super) fn release(directory: &Path) -> io::Result<()> {
+    HeldFiles::new(directory).release()
 }
 
 /// Deletes at once the files that a stop or a crash left over. Runs before the database is opened
@@ -105,7 +112,7 @@ impl HeldFiles {
 
     /// Removes all second links, so that RocksDB frees the space of its files by itself.
     fn release(&self) -> io::Result<()> {
-        files_in(&self.names)?.values().try_for_each(fs::remove_file)
+        files_in(&self.names)?.values().try_for_each(|path| unless_released(fs::remove_file(path)))
     }
 
     /// Links new files, then frees one file that RocksDB has deleted. A file that fails does not
@@ -140,7 +147,7 @@ impl HeldFiles {
         let is_behind = count > WAITING_MAX;
         let step = (STEP_BYTES * count as u64).min(STEP_BYTES_MAX);
         for (_, path) in waiting() {
-            match free(path, step, if is_behind { &|| false } else { pause }) {
+            match unless_released(free(path, step, if is_behind { &|| false } else { pause })) {
                 Ok(()) if is_behind => {}
                 Ok(()) => return Ok(true),
                 Err(error) => outcome = outcome.and(Err(error)),
@@ -148,6 +155,12 @@ impl HeldFiles {
         }
         outcome
     }
+}
+
+/// Ignores that another thread has removed a second link first.
+fn unless_released(outcome: io::Result<()>) -> io::Result<()> {
+    outcome
+        .or_else(|error| if error.kind() == io::ErrorKind::NotFound { Ok(()) } else { Err(error) })
 }
 
 /// The files of a directory by inode number. Empty if the directory does not exist.

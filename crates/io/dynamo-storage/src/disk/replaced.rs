@@ -73,6 +73,13 @@ impl ReplacedCounter {
         }
     }
 
+    /// Adds the garbage that an earlier opening has counted.
+    pub(super) fn add(&self, earlier: Replaced) {
+        self.blob_bytes.fetch_add(earlier.blob_bytes, Relaxed);
+        self.inline_bytes.fetch_add(earlier.inline_bytes, Relaxed);
+        self.range_bytes.fetch_add(earlier.range_bytes, Relaxed);
+    }
+
     /// Subtracts an earlier result of [`get`](Self::get), whose garbage a compaction has met.
     pub(super) fn freed(&self, earlier: Replaced) {
         self.blob_bytes.fetch_sub(earlier.blob_bytes, Relaxed);

@@ -8,7 +8,8 @@ use std::ops::ControlFlow;
 
 use rocksdb::{DBRawIteratorWithThreadMode, ReadOptions, SnapshotWithThreadMode};
 
-use super::{Database, RocksDbEngine, status};
+use super::instance::Instance;
+use super::{Database, status};
 use crate::batch::Column;
 use crate::engine::{ScanItem, Visit};
 use crate::error::ScanError;
@@ -18,20 +19,20 @@ type Rows<'a> = DBRawIteratorWithThreadMode<'a, Database>;
 
 /// One scan of a column, as of a snapshot.
 struct Scan<'a> {
-    engine: &'a RocksDbEngine,
+    instance: &'a Instance,
     snapshot: &'a SnapshotWithThreadMode<'a, Database>,
     column: Column,
     span: Span,
 }
 
 pub(super) fn scan(
-    engine: &RocksDbEngine,
+    instance: &Instance,
     snapshot: &SnapshotWithThreadMode<'_, Database>,
     column: Column,
     range: &KeyRange,
     visit: &mut Visit<'_>,
 ) -> Result<(), ScanError> {
-    let scan = Scan { engine, snapshot, column, span: Span::of(range) };
+    let scan = Scan { instance, snapshot, column, span: Span::of(range) };
     if scan.span.is_empty() {
         return Ok(());
     }
@@ -74,7 +75,8 @@ impl Scan<'_> {
         if let Some(until) = &self.span.until {
             options.set_iterate_upper_bound(until.clone());
         }
-        let mut rows = self.snapshot.raw_iterator_cf_opt(self.engine.family(self.column), options);
+        let family = self.instance.columns.get(self.column).family();
+        let mut rows = self.snapshot.raw_iterator_cf_opt(family, options);
         rows.seek(key);
         rows
     }
@@ -87,7 +89,7 @@ impl Scan<'_> {
         from: &mut Vec<u8>,
         visit: &mut Visit<'_>,
     ) -> ControlFlow<()> {
-        let checksum = &self.engine.columns.get(self.column).checksum;
+        let checksum = &self.instance.columns.get(self.column).checksum;
         while let Some((key, row)) = rows.item() {
             let flow = visit(match checksum.open(key, row) {
                 Some(value) => ScanItem::Row { key, value },
@@ -164,11 +166,11 @@ impl Scan<'_> {
     /// them in turn finds the end of the damage even if several files are damaged.
     fn file_boundaries(&self, from: &[u8]) -> Result<Vec<Vec<u8>>, ScanError> {
         let files = self
-            .engine
+            .instance
             .db
             .live_files()
             .map_err(|error| ScanError::Io { detail: error.into_string() })?;
-        let name = self.engine.columns.get(self.column).spec.name;
+        let name = self.instance.columns.get(self.column).spec.name;
         let until = self.span.until.as_ref();
         let mut boundaries: Vec<_> = files
             .into_iter()

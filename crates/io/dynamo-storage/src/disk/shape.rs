@@ -12,6 +12,10 @@ const TABLES: u64 = 128;
 /// A compaction below level 0 merges one table with about ten of the next level.
 const TABLES_PER_COMPACTION: u64 = 12;
 
+/// While compaction keeps up, level 0 and the level below hold at most this many times the target of
+/// the latter: each may hold twice the target before its compaction ends.
+const TARGETS_IN_SHAPE: u64 = 4;
+
 /// Sizes in bytes. They are rounded down to powers of two, so that they change seldom.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Shape {
@@ -41,8 +45,13 @@ impl Shape {
 
 /// The input of the column's largest compaction: of level 0 with the level below, or of later levels.
 pub(super) fn largest_compaction(usage: &Usage, buffer: u64) -> u64 {
-    let shape = Shape::of(usage, buffer);
-    (usage.level_0 + shape.base_level).max(shape.compaction()).min(usage.tables)
+    let later = Shape::of(usage, buffer).compaction();
+    (usage.level_0 + usage.base_level).max(later).min(usage.tables)
+}
+
+/// The input of a compaction that may run beside the largest. It takes other tables.
+fn second_compaction(usage: &Usage, buffer: u64) -> u64 {
+    Shape::of(usage, buffer).compaction().min(usage.tables - largest_compaction(usage, buffer))
 }
 
 fn round_down(bytes: u64) -> u64 {
@@ -50,32 +59,54 @@ fn round_down(bytes: u64) -> u64 {
 }
 
 /// The free space that a database needs to go on working.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, Default)]
 pub(super) struct WorkingSpace {
-    /// For the largest compaction, which removes its input only at its end.
-    compaction: u64,
-    /// For one flush. A database that is smaller than its write buffer needs less.
+    /// For the two compactions that may run at once. Each removes its input only at its end.
+    compactions: u64,
+    /// For the input of compactions that end while the largest runs. That one keeps all tables of its
+    /// start on disk, and the other thread writes about as much meanwhile.
+    pinned: u64,
+    /// For one flush, or for all that are due. A database smaller than its write buffer needs less.
+    flush: u64,
+    /// For one log.
     buffer: u64,
+    /// The part of `compactions` that is needed only because compaction lags.
+    pub(super) lag: u64,
 }
 
 impl WorkingSpace {
     pub(super) fn of(columns: impl Iterator<Item = Usage>, buffer: u64) -> Self {
-        let (mut compaction, mut total) = (0, 0);
+        let mut inputs = Vec::new();
+        let (mut total, mut tables, mut unflushed, mut lag) = (0, 0, 0, 0);
         for usage in columns {
-            compaction = largest_compaction(&usage, buffer).max(compaction);
+            inputs.extend([largest_compaction(&usage, buffer), second_compaction(&usage, buffer)]);
             total += usage.total();
+            tables += usage.tables;
+            unflushed += usage.unflushed;
+            let in_shape = TARGETS_IN_SHAPE * Shape::of(&usage, buffer).base_level;
+            lag = (usage.level_0 + usage.base_level).saturating_sub(in_shape).max(lag);
         }
-        Self { compaction, buffer: buffer.min(total / 2) }
+        inputs.sort_unstable();
+        let buffer = buffer.min(total / 2);
+        let (largest, second) = (inputs.pop().unwrap_or(0), inputs.pop().unwrap_or(0));
+        let pinned = (largest - second).min(tables - largest - second);
+        Self { compactions: largest + second, pinned, flush: buffer.max(unflushed), buffer, lag }
     }
 
-    /// Room for a compaction, a flush and a log.
+    /// Room for the compactions, a flush and a log.
     pub(super) fn bytes(self) -> u64 {
-        self.compaction + 2 * self.buffer
+        self.compactions + self.pinned + self.flush + self.buffer
     }
 
     /// What puts must leave free: the working space, and room for the deletes that free a full disk.
     pub(super) fn with_deletes(self) -> u64 {
         self.bytes() + self.buffer
+    }
+
+    /// The least free space in which compactions may start. It is lower if they are switched on
+    /// already, so that a small change does not switch them back and forth.
+    pub(super) fn to_compact(self, is_on: bool) -> u64 {
+        self.compactions + self.buffer + if is_on { 0 } else { self.buffer / 2 }
     }
 }
 
@@ -96,12 +127,31 @@ mod tests {
         assert_eq!(base(80 * MIB, 20_000 * MIB), 4);
     }
 
+    fn working_space(tables: u64, level_0: u64, base_level: u64) -> WorkingSpace {
+        let usage = Usage { tables, level_0, base_level, ..Usage::default() };
+        WorkingSpace::of([usage].into_iter(), 64 * MIB)
+    }
+
     #[test]
     fn the_working_space_is_bounded_however_large_the_database_is() {
-        let needed = |tables| {
-            let usage = Usage { tables, level_0: tables.min(128 * MIB), ..Usage::default() };
-            WorkingSpace::of([usage].into_iter(), 64 * MIB).with_deletes() / MIB
+        let needed = |tables: u64| {
+            let level = (tables / 2).min(128 * MIB);
+            let working = working_space(tables, level, level);
+            assert_eq!(working.lag, 0);
+            working.with_deletes() / MIB
         };
-        assert_eq!([0, 4000 * MIB, 1 << 40].map(needed), [0, 448, 1728]);
+        assert_eq!([0, 4000 * MIB, 1 << 40, 1 << 45].map(needed), [0, 704, 3264, 3264]);
+    }
+
+    #[test]
+    fn the_working_space_follows_a_level_that_outgrows_its_target() {
+        let working = working_space(4000 * MIB, 512 * MIB, 2000 * MIB);
+        assert_eq!((working.compactions / MIB, working.lag / MIB), (2512 + 192, 2000));
+        assert_eq!(working.with_deletes() / MIB, 4000 + 192);
+    }
+
+    #[test]
+    fn two_compactions_need_no_more_than_all_tables() {
+        assert_eq!(working_space(300 * MIB, 128 * MIB, 128 * MIB).compactions, 300 * MIB);
     }
 }

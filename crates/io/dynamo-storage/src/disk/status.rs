@@ -46,6 +46,11 @@ pub(super) fn write_error(error: &rocksdb::Error) -> WriteError {
     classify_write(error.to_string())
 }
 
+/// Whether a lack of space is among the causes that a message names.
+pub(super) fn mentions_no_space(text: &str) -> bool {
+    text.contains("No space left on device")
+}
+
 fn reports_damage(text: &str) -> bool {
     let is_unreadable =
         text.contains("Input/output error") && FAILED_READS.iter().any(|read| text.contains(read));
@@ -68,7 +73,11 @@ fn classify_write(detail: String) -> WriteError {
     } else if detail.contains(FAILED_CREATION) && detail.contains(".log: ") {
         // RocksDB never resumes after it failed to create its next log, even if space returns.
         WriteError::Io { detail }
-    } else if detail.starts_with("IO error: No space left on device") {
+    } else if detail
+        // A write that waited in vain for a failed compaction quotes the error of that compaction.
+        .trim_start_matches("Result incomplete: ")
+        .starts_with("IO error: No space left on device")
+    {
         WriteError::DiskFull { detail }
     } else {
         WriteError::Io { detail }
@@ -96,6 +105,7 @@ mod tests {
         let full = "IO error: No space left on device: While appending to file: /d/000012.log: \
                     No space left on device";
         assert!(classify_write(full.into()).is_certain());
+        assert!(classify_write(format!("Result incomplete: {full}")).is_certain());
         for text in [
             "IO error: While appending to file: /d/000012.log: Input/output error",
             "Corruption: block checksum mismatch in No space left on device.sst",

@@ -16,6 +16,8 @@ pub(super) struct Usage {
     pub(super) tables: u64,
     /// The part of `tables` that flushes wrote, and no compaction has merged yet.
     pub(super) level_0: u64,
+    /// The part of `tables` in the level that level 0 is merged into.
+    pub(super) base_level: u64,
     pub(super) blobs: u64,
     /// The part of `blobs` that compaction has found to be obsolete.
     pub(super) blob_garbage: u64,
@@ -42,6 +44,7 @@ impl Usage {
         let figure = |name| column.figure(db, name).map_err(io::Error::other);
         let deletion_count = figure("rocksdb.num-deletes-active-mem-table")?;
         let entry_count = figure("rocksdb.num-entries-active-mem-table")?;
+        let base_level = figure("rocksdb.base-level")?;
         let mut usage = Self {
             blobs: figure("rocksdb.live-blob-file-size")?,
             blob_garbage: figure("rocksdb.live-blob-file-garbage-size")?,
@@ -54,7 +57,11 @@ impl Usage {
         for table in tables.iter().filter(|table| table.column_family_name == column.spec.name) {
             let bytes = table.size as u64;
             usage.tables += bytes;
-            usage.level_0 += if table.level == 0 { bytes } else { 0 };
+            if table.level == 0 {
+                usage.level_0 += bytes;
+            } else if u64::try_from(table.level) == Ok(base_level) {
+                usage.base_level += bytes;
+            }
             usage.deletion_count += table.num_deletions;
             usage.put_count += match table.num_entries {
                 0 => bytes / UNCOUNTED_ENTRY_BYTES,

@@ -8,6 +8,7 @@ mod garbage;
 mod kill;
 mod log;
 mod missing;
+mod reopening;
 mod space;
 
 use std::collections::BTreeSet;

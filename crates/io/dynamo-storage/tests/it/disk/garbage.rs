@@ -16,7 +16,7 @@ use super::options;
 const MIB: u64 = 1 << 20;
 
 /// Keys are spread like hashes, so that every flush covers all of them.
-fn key(number: u32) -> Bytes {
+pub(super) fn key(number: u32) -> Bytes {
     number.wrapping_mul(2_654_435_761).to_be_bytes().to_vec().into()
 }
 

@@ -1,7 +1,7 @@
 //! A disk that fills up.
 
 use std::fs::File;
-use std::io::ErrorKind;
+use std::io::{ErrorKind, Write as _};
 use std::path::Path;
 use std::process::{Command, Stdio};
 
@@ -9,7 +9,7 @@ use dynamo_storage::conformance::{OBJECTS, ROWS};
 use dynamo_storage::{
     Batch, Column, Durability, OpenOptions, Recovery, RocksDbEngine, StorageEngine, WriteError,
 };
-use tempfile::TempDir;
+use tempfile::{NamedTempFile, TempDir};
 
 use super::garbage::{replace, value, wait_until};
 use super::options;
@@ -44,14 +44,14 @@ fn writes_stop_at_the_reserve_and_removals_do_not() {
 }
 
 /// A small file system in memory, mounted for one test.
-struct Small {
+pub(super) struct Small {
     place: TempDir,
 }
 
 impl Small {
     /// `None` if this process may not mount file systems.
     #[expect(clippy::print_stdout, reason = "a test says what it could not check")]
-    fn mount(limits: &str) -> Option<Self> {
+    pub(super) fn mount(limits: &str) -> Option<Self> {
         let place = tempfile::tempdir().unwrap();
         let mounted = Command::new("mount")
             .args(["-t", "tmpfs", "-o", limits, "none"])
@@ -65,8 +65,19 @@ impl Small {
         Some(Self { place })
     }
 
-    fn options(&self, reserve_bytes: u64) -> OpenOptions {
+    pub(super) fn options(&self, reserve_bytes: u64) -> OpenOptions {
         OpenOptions { write_buffer_bytes: 2 << 20, reserve_bytes, ..options(&self.place) }
+    }
+
+    /// Takes all space but `bytes`, until the result is dropped.
+    pub(super) fn leave_free(&self, bytes: u64) -> NamedTempFile {
+        let mut ballast = NamedTempFile::new_in(self.path()).unwrap();
+        let piece = vec![1; 1 << 20];
+        let full = std::iter::repeat_with(|| ballast.write_all(&piece)).find_map(Result::err);
+        assert_eq!(full.unwrap().kind(), ErrorKind::StorageFull);
+        let file = ballast.as_file();
+        file.set_len(file.metadata().unwrap().len() - bytes).unwrap();
+        ballast
     }
 
     /// Uses up all inodes, until the result is dropped.
@@ -151,12 +162,17 @@ fn a_disk_that_is_really_full_refuses_whole_writes_and_recovers_by_itself() {
     assert!(engine.get(ROWS, &(1_u32 << 20).to_be_bytes()).unwrap().is_some());
 }
 
+pub(super) fn wait_for_compaction(engine: &RocksDbEngine) {
+    let debt = || engine.statistics().unwrap().pending_compaction_bytes;
+    wait_until("compaction has caught up", || debt() == 0);
+}
+
 fn wait_for_writes(engine: &RocksDbEngine) {
     wait_until("writes come back", || is_applied(engine.write(&put(1 << 20), Durability::Synced)));
 }
 
 /// `false` if the disk is full. No other failure may occur.
-fn is_applied(result: Result<(), WriteError>) -> bool {
+pub(super) fn is_applied(result: Result<(), WriteError>) -> bool {
     assert!(matches!(result, Ok(()) | Err(WriteError::DiskFull { .. })), "{result:?}");
     result.is_ok()
 }
@@ -215,16 +231,42 @@ fn a_compacted_database_may_take_most_of_the_disk() {
     };
     for number in 0..10_000 {
         write(number, Some(value(number, 3000)));
-        // The reserve follows the backlog once a second, and half of this disk fills in less.
+        // Lagging compaction would enlarge the reserve.
         if number % 500 == 499 {
-            let backlog = || engine.statistics().unwrap().pending_compaction_bytes;
-            wait_until("compaction has caught up", || backlog() == 0);
+            wait_for_compaction(&engine);
         }
     }
     (0..10_000).step_by(2).for_each(|number| write(number, None));
     let bytes = || engine.statistics().unwrap().columns[OBJECTS.0].bytes;
     wait_until("a round has ended", || bytes() < 17 << 20);
     (10_000..16_000).for_each(|number| write(number, Some(value(number, 3000))));
+}
+
+#[test]
+fn puts_at_full_speed_leave_room_for_every_compaction() {
+    let Some(disk) = Small::mount("size=64m") else { return };
+    let options = OpenOptions { write_buffer_bytes: 1 << 20, ..disk.options(1) };
+    let engine = RocksDbEngine::open(&options).unwrap();
+    // Compression works on single blocks of two rows, so repeated values do not shrink.
+    let values: Vec<_> = (0..251).map(|number| value(number, 3600)).collect();
+    let put = |number: u32| replace(&engine, number, Some(values[number as usize % 251].clone()));
+    let (mut count, mut is_full) = (0, false);
+    while !is_full {
+        let first = count;
+        let refusal = loop {
+            match put(count) {
+                Ok(()) => count += 1,
+                Err(refusal) => break refusal,
+            }
+        };
+        assert!(refusal.to_string().contains("kept in reserve"), "{refusal}");
+        wait_for_compaction(&engine);
+        is_full = count == first;
+    }
+    assert!(count * 3600 > 32 << 20, "only {count} values fit");
+    (0..count).step_by(2).for_each(|number| replace(&engine, number, None).unwrap());
+    wait_until("puts come back", || is_applied(put(count)));
+    assert_eq!(engine.backlog().background_failures, 0);
 }
 
 #[test]

@@ -1,0 +1,68 @@
+//! Keeps the reserve in step with the levels, and lets RocksDB compact only what fits on the disk.
+//!
+//! A compaction that does not fit fills the disk to its last byte, fails, and starts again. So
+//! RocksDB starts none of its own while less is free than two of them need. That happens if another
+//! program occupies the reserve, or a long compaction keeps obsolete tables on disk. RocksDB then
+//! also stops no writes for them, and deletes go on. The rounds of `reclaim` check their own space.
+
+use std::io;
+
+use super::columns::{Columns, Database};
+use super::instance::Common;
+use super::shape::WorkingSpace;
+use super::usage::Usage;
+
+/// Measures the levels, and sets the reserve and the lag from them.
+pub(super) fn measure(db: &Database, columns: &Columns, common: &Common) -> io::Result<()> {
+    common.reserve.begin_measuring();
+    let usages = Usage::of_all(db, columns)?.into_iter().map(|(_, usage)| usage);
+    common.reserve.follow(WorkingSpace::of(usages, common.buffer()));
+    Ok(())
+}
+
+/// A pause is reported after this many reviews without a running compaction. The end of one frees
+/// its input a moment later, which usually ends the pause.
+const IDLE_REVIEWS: u32 = 10;
+
+/// Switches RocksDB's own compactions on and off. They are off when the database opens.
+#[derive(Default)]
+pub(super) struct CompactionSwitch {
+    is_on: bool,
+    /// What is left of [`IDLE_REVIEWS`].
+    reviews_to_report: u32,
+}
+
+impl CompactionSwitch {
+    /// Switches the compactions if the free space and the last measurement demand it.
+    pub(super) fn review(
+        &mut self,
+        db: &Database,
+        columns: &Columns,
+        common: &Common,
+    ) -> io::Result<()> {
+        let needed_bytes = common.reserve.working_space().to_compact(self.is_on);
+        let free_bytes = common.reserve.free().bytes;
+        let is_on = free_bytes >= needed_bytes;
+        if std::mem::replace(&mut self.is_on, is_on) != is_on {
+            let option = ("disable_auto_compactions", if is_on { "false" } else { "true" });
+            columns.iter().for_each(|column| column.set(db, &[option]));
+        }
+        let running = db.property_int_value("rocksdb.num-running-compactions");
+        let is_working = is_on || running.map_err(io::Error::other)? != Some(0);
+        self.reviews_to_report =
+            if is_working { IDLE_REVIEWS } else { self.reviews_to_report.saturating_sub(1) };
+        let was_paused = common.backlog.get().is_compaction_paused;
+        let is_paused = !is_on && (was_paused || self.reviews_to_report == 0);
+        common.backlog.update(|backlog| backlog.is_compaction_paused = is_paused);
+        if was_paused && !is_paused {
+            tracing::info!(free_bytes, "compaction has room again");
+        } else if is_paused && !was_paused {
+            tracing::warn!(
+                free_bytes,
+                needed_bytes,
+                "compaction pauses because the disk is too full; free some space or delete data"
+            );
+        }
+        Ok(())
+    }
+}
