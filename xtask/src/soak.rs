@@ -18,7 +18,7 @@ pub(crate) struct Options {
 }
 
 impl Options {
-    /// Two minutes of all lives, with the programs that the tests have built.
+    /// Two minutes of the steady lives and then a full disk, with the programs that the tests have built.
     pub(crate) fn for_ci() -> Self {
         Self { profile: DEV.to_owned(), arguments: vec!["--time=2min".to_owned()] }
     }

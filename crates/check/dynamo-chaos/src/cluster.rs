@@ -146,8 +146,9 @@ impl Cluster {
         let host = Ipv4Addr::from(u32::from(Ipv4Addr::new(127, 64, 0, 0)) | std::process::id());
         let offset = u16::from(slot) * PORTS_PER_SLOT;
         let (quic, http) = (PORT_BASES.0 + offset, PORT_BASES.1 + offset);
+        let replication = REPLICATION.min(total);
         let options = format!(
-            "--nodes {total} --replication {REPLICATION} --partitions {partitions} --host {host} \
+            "--nodes {total} --replication {replication} --partitions {partitions} --host {host} \
              --quic-base {quic} --http-base {http}"
         );
         let files = Files::create(&program.path, directory, &options)?;

@@ -1,14 +1,16 @@
 //! The soak: finds resources that keep growing while the live data does not.
 //!
 //! Each life is a steady load on three real nodes whose periods are shortened. All lives run side by
-//! side. `docs/internals/soak.md` describes them.
+//! side. Then one more life fills a small disk. `docs/internals/soak.md` describes them.
 //!
 //! # Map, in reading order
 //! - `options`: the command line. `life`: the loads and the nodes' settings.
 //! - `rounds`: runs one life and samples it. `load`: its requests. `usage`: what the system counts.
 //! - `quantity`: what is sampled, and the tolerances. `growth`: judges a series.
 //! - `report`: the verdict and table of a life.
+//! - `filling`: the life that fills a disk. `small_disk`: that disk.
 
+mod filling;
 mod growth;
 mod life;
 mod load;
@@ -16,6 +18,7 @@ mod options;
 mod quantity;
 mod report;
 mod rounds;
+mod small_disk;
 mod usage;
 
 use std::path::Path;
@@ -28,18 +31,21 @@ use crate::drill::console::{say, table};
 
 pub use options::SoakOptions;
 
+use options::Choice;
 use report::Samples;
 
 /// Runs the chosen lives, each on a new cluster below `directory`, and prints their tables.
 ///
 /// # Errors
-/// If a quantity keeps growing, a request fails, or a node ends by itself.
+/// If a quantity keeps growing, a request fails, a disk overflows, or a node ends by itself.
 pub async fn run(options: &SoakOptions, directory: &Path) -> Result<()> {
     let program = options.binaries.join("dynamo-node");
     let is_this_release = is_this_release(&program)?;
     fs_err::create_dir_all(directory)?;
     let lives = options.lives();
-    say!("{} for {}", program.display(), humantime::format_duration(options.time));
+    if !lives.is_empty() {
+        say!("{} for {}", program.display(), humantime::format_duration(options.time));
+    }
     let running = lives.iter().map(async |life| {
         let mut samples = Samples::default();
         let directory = directory.join(life.name());
@@ -56,8 +62,16 @@ pub async fn run(options: &SoakOptions, directory: &Path) -> Result<()> {
         failures.extend(found.chain(report.failures).map(|failure| format!("{name}: {failure}")));
         samples.write(&directory.join(format!("{name}.csv")))?;
     }
+    // It runs alone, because its busy process would distort the samples of the others.
+    if options.includes(Choice::FullDisk) {
+        let directory = directory.join(filling::NAME);
+        let outcome = Box::pin(filling::run(options, is_this_release, &directory)).await;
+        failures.extend(outcome.err().map(|error| format!("{}: {error:#}", filling::NAME)));
+    }
     ensure!(failures.is_empty(), "the soak failed\n{}", failures.join("\n"));
-    say!("nothing keeps growing");
+    if !lives.is_empty() {
+        say!("nothing keeps growing");
+    }
     Ok(())
 }
 

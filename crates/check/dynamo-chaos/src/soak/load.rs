@@ -168,7 +168,7 @@ impl Load {
 }
 
 /// Bytes that compression cannot shrink.
-fn value(step: u64, length: usize) -> Bytes {
+pub(super) fn value(step: u64, length: usize) -> Bytes {
     let mut bytes = vec![0; length];
     blake3::Hasher::new().update(&step.to_le_bytes()).finalize_xof().fill(&mut bytes);
     bytes.into()

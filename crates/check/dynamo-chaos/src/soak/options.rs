@@ -1,10 +1,13 @@
 //! The command line of the soak.
 
 use std::path::PathBuf;
+use std::sync::LazyLock;
 use std::time::Duration;
 
-use clap::{ValueEnum as _, value_parser};
+use clap::builder::PossibleValue;
+use clap::{ValueEnum, value_parser};
 
+use super::filling;
 use super::life::Life;
 
 /// In a shorter run, the nodes are still warming up when they are judged.
@@ -16,15 +19,22 @@ const TIME_MAX: Duration = Duration::from_secs(30 * 24 * 3600);
 #[derive(Debug, Clone, clap::Args)]
 #[command(args_override_self = true)]
 pub struct SoakOptions {
-    /// The time of the whole run, such as `2min` or `1h`.
+    /// The time of the steady lives, such as `2min` or `1h`.
     #[arg(long, default_value = "10min", value_parser = time)]
     pub(super) time: Duration,
     /// The lives to run, separated by commas; all by default.
     #[arg(long, value_delimiter = ',')]
-    lives: Vec<Life>,
+    lives: Vec<Choice>,
     /// Send requests this many times as often, and shorten the periods as much again.
     #[arg(long, default_value_t = 1, value_parser = value_parser!(u32).range(1..=10))]
     pub(super) pace: u32,
+    /// The size of the disk of `full-disk`, in MB. It lies in memory. From 8000 on, the node has the
+    /// default settings.
+    #[arg(long, default_value_t = 48, value_parser = value_parser!(u64).range(48..=64_000))]
+    pub(super) disk_mb: u64,
+    /// The size of the values of `full-disk`. From 4 KiB on, they cause little compaction.
+    #[arg(long, default_value_t = 3600, value_parser = value_parser!(u32).range(1000..=1 << 20))]
+    pub(super) value_bytes: u32,
     /// Run `dynamo-node` of any release from this directory instead of building it.
     #[arg(long, value_name = "DIRECTORY", default_value = "target/release")]
     pub(super) binaries: PathBuf,
@@ -37,10 +47,45 @@ pub struct SoakOptions {
 }
 
 impl SoakOptions {
-    /// The chosen lives, each once.
+    /// The chosen steady lives, each once.
     pub(super) fn lives(&self) -> Vec<Life> {
         let all = Life::value_variants().iter().copied();
-        all.filter(|life| self.lives.is_empty() || self.lives.contains(life)).collect()
+        all.filter(|life| self.includes(Choice::Steady(*life))).collect()
+    }
+
+    pub(super) fn includes(&self, choice: Choice) -> bool {
+        self.lives.is_empty() || self.names(choice)
+    }
+
+    /// Whether the command line asks for this life by its name.
+    pub(super) fn names(&self, choice: Choice) -> bool {
+        self.lives.contains(&choice)
+    }
+}
+
+/// A value of `--lives`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Choice {
+    Steady(Life),
+    FullDisk,
+}
+
+impl ValueEnum for Choice {
+    fn value_variants<'a>() -> &'a [Self] {
+        static ALL: LazyLock<Vec<Choice>> = LazyLock::new(|| {
+            let steady = Life::value_variants().iter().copied().map(Choice::Steady);
+            steady.chain([Choice::FullDisk]).collect()
+        });
+        &ALL
+    }
+
+    fn to_possible_value(&self) -> Option<PossibleValue> {
+        match self {
+            Self::Steady(life) => life.to_possible_value(),
+            Self::FullDisk => {
+                Some(PossibleValue::new(filling::NAME).help("Puts fill a small disk, then deletes"))
+            }
+        }
     }
 }
 
