@@ -32,6 +32,9 @@ pub(crate) struct Options {
     /// Whether reads help replicas to converge after healing [default: reads].
     #[arg(long, value_name = "reads|alone")]
     pub(crate) converge: Option<String>,
+    /// How many restarts each rolling restart has, in the scenario `restarts` [default: 3].
+    #[arg(long)]
+    pub(crate) restarts: Option<u64>,
     /// The Cargo profile of the nodes [default: dev].
     #[arg(long)]
     pub(crate) profile: Option<String>,
@@ -59,6 +62,7 @@ impl Options {
             ("--scenario", self.scenario.clone()),
             ("--seconds", self.seconds.map(number)),
             ("--seed", self.seed.map(number)),
+            ("--restarts", self.restarts.map(number)),
             ("--converge", self.converge.clone()),
         ];
         let mut arguments = Vec::new();
@@ -127,6 +131,7 @@ mod tests {
             "--scenario cut --seconds 60 --seed 7 --keep --verbose"
         );
         assert_eq!(arguments("--wipe --converge alone"), "--converge alone --wipe");
+        assert_eq!(arguments("--restarts 20"), "--restarts 20");
     }
 
     #[test]

@@ -24,6 +24,13 @@ pub(crate) fn time_of_day() -> String {
     humantime::format_rfc3339_seconds(SystemTime::now()).to_string()[11..19].to_owned()
 }
 
+/// The moment of a past time of the system's clock, such as that of a file's last change.
+#[expect(clippy::disallowed_methods, reason = "this is the crate's clock")]
+pub(crate) fn moment_of(time: SystemTime) -> Instant {
+    let (now, age) = (now(), SystemTime::now().duration_since(time).unwrap_or_default());
+    now.checked_sub(age).unwrap_or(now)
+}
+
 /// Waits for the duration of a fault or of a client's pause.
 pub async fn pass(time: Duration) {
     tokio::time::sleep(time).await;
@@ -50,7 +57,12 @@ impl RunClock {
     /// The time since the beginning.
     #[must_use]
     pub fn elapsed(&self) -> Duration {
-        now() - self.began
+        self.at(now())
+    }
+
+    /// The time from the beginning to a moment.
+    pub(crate) fn at(&self, moment: Instant) -> Duration {
+        moment - self.began
     }
 
     /// The time since the beginning, as an instant for histories.

@@ -3,16 +3,16 @@
 mod files;
 mod releases;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
 use dynamo_bench::process::{Process, Signal, log_end};
 use dynamo_checker::history::HostIndex;
-use dynamo_client::{ClientConfig, Identity, Trust};
+use dynamo_client::{Client, ClientConfig, Identity, Trust};
 use dynamo_types::{ClusterId, NodeId};
 use dynamo_versioning::ContextKey;
 use tokio::time::Instant;
@@ -20,11 +20,12 @@ use tokio::time::Instant;
 use crate::clock;
 use crate::http::HttpClient;
 use crate::proxy::Proxy;
+use crate::starts::{self, Starts};
 
 pub use files::NodeKnobs;
 pub use releases::NodeProgram;
 
-use files::{Files, Listening};
+use files::{Files, Listening, copy_directory};
 
 /// How many nodes a scenario has.
 pub const NODES: u8 = 5;
@@ -89,6 +90,31 @@ pub struct Secrets {
     pub nodes: Vec<NodeId>,
 }
 
+/// One node, as native clients reach it.
+#[derive(Debug)]
+pub(crate) struct NativeTarget {
+    pub(crate) id: NodeId,
+    directory: PathBuf,
+    address: SocketAddr,
+}
+
+impl NativeTarget {
+    /// Connects a new client whose only seed is this node.
+    pub(crate) async fn connect(&self) -> Result<Client> {
+        let config = client_config(&self.directory, vec![self.address.to_string()])?;
+        Ok(Client::connect(config).await?)
+    }
+}
+
+fn client_config(directory: &Path, seeds: Vec<String>) -> Result<ClientConfig> {
+    let read = |path: &str| fs_err::read(directory.join(path));
+    let (certificate, key) =
+        (read("client/identity/certificate.pem")?, read("client/identity/key.pem")?);
+    let identity = Identity::from_pem(&certificate, &key).context("the client's identity")?;
+    let trust = Trust::from_pem(&read("ca/certificate.pem")?).context("the authority")?;
+    Ok(ClientConfig::new(seeds, identity, trust))
+}
+
 /// A cluster of processes. Dropping it kills all of them.
 #[derive(Debug)]
 pub struct Cluster {
@@ -103,6 +129,7 @@ pub struct Cluster {
     advertised: Vec<SocketAddr>,
     http: Addresses,
     redis: Addresses,
+    starts: Starts,
 }
 
 /// The loopback address that a node sends from. The proxy recognises the node by it.
@@ -200,6 +227,7 @@ impl Cluster {
             advertised,
             http: Addresses::default(),
             redis: Addresses::default(),
+            starts: Starts::default(),
         }
     }
 
@@ -269,6 +297,11 @@ impl Cluster {
         self.redis.clone()
     }
 
+    /// When the nodes last began to listen.
+    pub(crate) fn starts(&self) -> Starts {
+        self.starts.clone()
+    }
+
     /// What the audit needs to open contexts and to recognise requests.
     #[must_use]
     pub fn secrets(&self) -> Secrets {
@@ -280,13 +313,13 @@ impl Cluster {
     /// # Errors
     /// If the client's certificate cannot be read.
     pub fn client_config(&self) -> Result<ClientConfig> {
-        let read = |path: &str| fs_err::read(self.files.directory.join(path));
-        let (certificate, key) =
-            (read("client/identity/certificate.pem")?, read("client/identity/key.pem")?);
-        let identity = Identity::from_pem(&certificate, &key).context("the client's identity")?;
-        let trust = Trust::from_pem(&read("ca/certificate.pem")?).context("the authority")?;
         let seeds = self.members.iter().map(|node| self.advertised(*node).to_string()).collect();
-        Ok(ClientConfig::new(seeds, identity, trust))
+        client_config(&self.files.directory, seeds)
+    }
+
+    pub(crate) fn native_target(&self, node: HostIndex) -> NativeTarget {
+        let (directory, address) = (self.files.directory.clone(), self.advertised(node));
+        NativeTarget { id: self.files.secrets.nodes[node.index()], directory, address }
     }
 
     /// Starts nodes in parallel, and waits until they listen.
@@ -298,13 +331,16 @@ impl Cluster {
             self.launch(*node)?;
         }
         let deadline = clock::now() + START_WITHIN;
-        for node in which {
-            while !self.listens(*node)? {
+        // Check all nodes in turn, so that a slow one does not keep clients from the others.
+        let mut starting = VecDeque::from(which.to_vec());
+        while let Some(node) = starting.pop_front() {
+            if !self.listens(node)? {
                 self.check_running()?;
                 if clock::now() >= deadline {
-                    bail!("{node} does not listen in time\n{}", self.log_end(*node));
+                    bail!("{node} does not listen in time\n{}", self.log_end(node));
                 }
-                clock::pause().await;
+                starting.push_back(node);
+                clock::pass(starts::CHECK_EVERY).await;
             }
         }
         Ok(())
@@ -322,7 +358,7 @@ impl Cluster {
 
     /// Whether a started node listens. If it does, this notes its addresses.
     pub(crate) fn listens(&self, node: HostIndex) -> Result<bool> {
-        let Some(Listening { quic, http, redis }) = self.files.addresses(node)? else {
+        let Some(Listening { quic, http, redis, since }) = self.files.addresses(node)? else {
             return Ok(false);
         };
         if let Some(proxy) = &self.proxy {
@@ -332,6 +368,7 @@ impl Cluster {
         if let Some(redis) = redis {
             self.redis.set(node, redis);
         }
+        self.starts.announce(node, clock::moment_of(since));
         Ok(true)
     }
 
@@ -372,6 +409,17 @@ impl Cluster {
     /// If the directory cannot be removed.
     pub fn wipe(&mut self, node: HostIndex) -> Result<()> {
         Ok(fs_err::remove_dir_all(self.files.data(node))?)
+    }
+
+    /// Keeps a copy of the data of a node, which must not be running.
+    pub(crate) fn save_disk(&self, node: HostIndex) -> Result<()> {
+        copy_directory(&self.files.data(node), &self.files.saved_data(node))
+    }
+
+    /// Replaces the data of a node, which must not be running, by the saved copy.
+    pub(crate) fn restore_disk(&mut self, node: HostIndex) -> Result<()> {
+        self.wipe(node)?;
+        copy_directory(&self.files.saved_data(node), &self.files.data(node))
     }
 
     /// Whether the node's process was started and not killed since.

@@ -14,6 +14,7 @@
 //!   saw.
 //! - [`audit`]: what the healed cluster shows. [`bridge`]: turns this into the checker's evidence.
 //! - [`typed`]: the scenario `redis`, which has clients and checks of its own.
+//! - `restarts`: the scenario of that name, likewise. `starts`: tells clients when a node listens.
 //! - [`health`]: compares the nodes' overviews with what requests meet.
 //! - [`verdict`]: the outcome of a run. [`clock`]: the only clock.
 //! - [`drill`]: measures an operator's events on larger clusters.
@@ -39,10 +40,12 @@ pub mod network;
 pub mod observations;
 pub mod paper;
 pub mod proxy;
+mod restarts;
 pub mod run;
 pub mod scenario;
 pub mod session;
 pub mod soak;
+mod starts;
 pub mod typed;
 pub mod verdict;
 pub mod workload;

@@ -58,7 +58,7 @@ impl Journal {
         self.lock().lines.push(line);
     }
 
-    fn fault(&self, name: &'static str, what: &str) {
+    pub(crate) fn fault(&self, name: &'static str, what: &str) {
         self.note(what);
         *self.lock().counts.entry(name).or_default() += 1;
     }

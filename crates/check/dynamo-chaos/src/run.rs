@@ -31,9 +31,10 @@ use crate::observations::Recorder;
 use crate::proxy::LinkCounters;
 use crate::scenario::{Procedure, ProcessFault, Scenario};
 use crate::session::{Session, Way};
-use crate::typed;
+use crate::starts::Protocol;
 use crate::verdict::{self, Judgement, Verdict};
 use crate::workload::Workload;
+use crate::{restarts, typed};
 
 /// How many clients use HTTP.
 const HTTP_CLIENTS: u16 = 6;
@@ -65,6 +66,8 @@ pub struct RunOptions {
     pub wipes: bool,
     /// Whether reads or only the nodes themselves make replicas agree after healing.
     pub convergence: Convergence,
+    /// How many restarts each rolling restart of the scenario `restarts` has.
+    pub restarts: u8,
 }
 
 /// The result of a run.
@@ -97,6 +100,9 @@ pub async fn run(options: &RunOptions) -> Result<RunReport> {
     if options.scenario.procedure == Some(Procedure::Redis) {
         return Box::pin(typed::run(options)).await;
     }
+    if options.scenario.procedure == Some(Procedure::Restarts) {
+        return Box::pin(restarts::run(options)).await;
+    }
     let clock = RunClock::start();
     let journal = Journal::new(clock);
     let workload = Arc::new(Workload::draw(options.seed, options.wipes));
@@ -126,6 +132,20 @@ pub async fn run(options: &RunOptions) -> Result<RunReport> {
     let mut sessions = JoinSet::new();
     for session in start_sessions(options, &cluster, &workload, &recorder).await? {
         sessions.spawn(session.run(stopped.clone()));
+    }
+    // An upgrade compares shares of failed requests, which early clients would distort.
+    let followed = if options.scenario.upgrades() { &[][..] } else { &all };
+    let mut numbers = HTTP_CLIENTS + NATIVE_CLIENTS..;
+    for node in followed.iter().copied() {
+        let native = cluster.native_target(node);
+        let kinds = [(Protocol::Http, None), (Protocol::Native, Some(native))];
+        for ((protocol, native), number) in kinds.into_iter().zip(&mut numbers) {
+            let way = Way::Http(HttpClient::default(), cluster.http());
+            let session =
+                Session::new(number, options.seed, way, workload.clone(), recorder.clone());
+            let follower = cluster.starts().follow(node, protocol);
+            sessions.spawn(session.run_early(follower, native, stopped.clone()));
+        }
     }
     let began = clock::now();
     let health = Watch::start(&all, &cluster.http(), clock);
@@ -184,6 +204,7 @@ pub async fn run(options: &RunOptions) -> Result<RunReport> {
         Err(error) => broken("nodes_run", &format!("{error:#}")),
     };
     report.judgement = report.judgement.and(judgement::judge(&samples));
+    report.judgement.checked.extend(cluster.starts().early_requests());
     if report.judgement.verdict != Verdict::Held {
         // Keep the verdict beside the logs for a later analysis, when the console output is gone.
         fs_err::write(options.directory.join(VERDICT), report.judgement.verdict.to_string())?;

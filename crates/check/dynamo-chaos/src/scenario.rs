@@ -69,6 +69,8 @@ pub enum Procedure {
     /// Redis clients change typed values. Times of faults alternate with calm times, in which the
     /// settled point advances.
     Redis,
+    /// Nodes restart in turn on intact, old and empty disks, and clients meet each of them at once.
+    Restarts,
 }
 
 const MIXED_PROCESS: [ProcessFault; 4] =
@@ -85,7 +87,7 @@ const MIXED_NETWORK: [NetworkFault; 8] = [
 ];
 
 /// All scenarios.
-pub const ALL: [Scenario; 11] = [
+pub const ALL: [Scenario; 12] = [
     Scenario {
         name: "kill",
         about: "nodes are killed and start again",
@@ -146,6 +148,13 @@ pub const ALL: [Scenario; 11] = [
         process: &MIXED_PROCESS,
         network: &MIXED_NETWORK,
         procedure: Some(Procedure::Redis),
+    },
+    Scenario {
+        name: "restarts",
+        about: "nodes restart in turn on intact, old and empty disks, and a removed one returns",
+        process: &[],
+        network: &[],
+        procedure: Some(Procedure::Restarts),
     },
     Scenario {
         name: "resize",

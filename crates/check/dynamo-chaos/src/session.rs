@@ -16,12 +16,14 @@ use dynamo_client::Client;
 use dynamo_messages::Receipt;
 use dynamo_simulator::random::Stream;
 use dynamo_simulator::workload::{Intent, KeyMemory, Known, Then, draw_intent};
+use dynamo_types::NodeId;
 use tokio::sync::watch;
 
 use crate::clock;
-use crate::cluster::{Addresses, REPLICATION};
+use crate::cluster::{Addresses, NativeTarget, REPLICATION};
 use crate::http::{HttpClient, Query};
 use crate::observations::{BegunWrite, Recorder, Shown};
+use crate::starts::{CHECK_EVERY, EARLY_OPERATIONS, Follower};
 use crate::workload::{Workload, sees_unseen_deletes, uses_any_quorum};
 
 /// The longest pause between two operations of a client.
@@ -50,6 +52,10 @@ pub struct Session {
     way: Way,
     patience: Duration,
     favourite: HostIndex,
+    /// The only node that an early client asks.
+    only: Option<HostIndex>,
+    /// The id of that node, for the client library.
+    only_id: Option<NodeId>,
     workload: Arc<Workload>,
     recorder: Recorder,
 }
@@ -97,6 +103,8 @@ impl Session {
             way,
             patience,
             favourite: HostIndex(0),
+            only: None,
+            only_id: None,
             workload,
             recorder,
         }
@@ -111,6 +119,41 @@ impl Session {
             let think = self.random.duration(Duration::ZERO, THINK_MAX);
             // Clients sometimes hurry, so that their operations overlap.
             clock::pass(if self.random.chance(300) { think / 20 } else { think }).await;
+        }
+    }
+
+    /// Works as an [early client](crate::starts) until told to stop. With `native`, it connects a
+    /// new client of the library after each start, because a connected one dials much later.
+    pub(crate) async fn run_early(
+        mut self,
+        mut follower: Follower,
+        native: Option<NativeTarget>,
+        stopped: watch::Receiver<bool>,
+    ) {
+        (self.favourite, self.only) = (follower.node, Some(follower.node));
+        while !*stopped.borrow() {
+            if !follower.has_restarted() {
+                clock::pass(CHECK_EVERY).await;
+                continue;
+            }
+            if let Some(target) = &native {
+                // Connecting asks the node for its members. It fails if the node is killed again.
+                follower.count_request();
+                let Ok(client) = target.connect().await else {
+                    self.recorder.count(false);
+                    continue;
+                };
+                (self.way, self.only_id) = (Way::Native(client), Some(target.id));
+            }
+            for _ in 0..EARLY_OPERATIONS {
+                let key = self.workload.draw_key(&mut self.random);
+                let intent = draw_intent(&mut self.random);
+                // The library sends listings to any node.
+                if !*stopped.borrow() && !(native.is_some() && matches!(intent, Intent::List)) {
+                    follower.count_request();
+                    self.perform(key, intent).await;
+                }
+            }
         }
     }
 
@@ -203,6 +246,6 @@ impl Session {
 
     fn draw_host(&mut self) -> HostIndex {
         let nodes: Vec<HostIndex> = crate::cluster::nodes().collect();
-        *self.random.pick(&nodes)
+        self.only.unwrap_or_else(|| *self.random.pick(&nodes))
     }
 }

@@ -13,7 +13,7 @@
 //!   sends them. `judgement`: the checks.
 
 mod clients;
-mod connection;
+pub(crate) mod connection;
 mod history;
 mod judgement;
 
@@ -110,7 +110,7 @@ impl Run {
         let time = self.random.duration(FAULTS_LAST.0, FAULTS_LAST.1);
         // A write below its quorum may rest on one disk, so no disk is wiped.
         let faults = RunOptions { seed, time, wipes: false, ..options.clone() };
-        let clients = Clients::start(&self.keys, &self.cluster.redis(), self.clock, seed);
+        let clients = Clients::start(&self.keys, &self.cluster, self.clock, seed);
         let survived = self.fail_and_heal(&faults).await;
         self.keys = clients.stop().await?;
         self.worked += time;
@@ -200,6 +200,7 @@ impl Run {
             let idle = run::unknown(&format!("{name} found nothing to look at"));
             self.judgement = self.judgement.and(idle);
         }
+        self.judgement.checked.extend(self.cluster.starts().early_requests());
         if self.judgement.verdict != Verdict::Held {
             let verdict = self.judgement.verdict.to_string();
             fs_err::write(options.directory.join(run::VERDICT), verdict)?;

@@ -5,6 +5,7 @@ use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
+use std::time::SystemTime;
 
 use anyhow::{Context as _, Result, bail};
 use dynamo_checker::history::HostIndex;
@@ -39,6 +40,8 @@ pub(super) struct Listening {
     pub(super) quic: SocketAddr,
     pub(super) http: SocketAddr,
     pub(super) redis: Option<SocketAddr>,
+    /// When the node wrote the file.
+    pub(super) since: SystemTime,
 }
 
 /// The files of a cluster, and the secrets in them.
@@ -87,6 +90,11 @@ impl Files {
 
     pub(super) fn data(&self, node: HostIndex) -> PathBuf {
         self.node_directory(node).join("data")
+    }
+
+    /// Where a copy of a node's data is kept.
+    pub(super) fn saved_data(&self, node: HostIndex) -> PathBuf {
+        self.node_directory(node).join("saved-data")
     }
 
     /// The log of programs other than the node's own that were started for this node.
@@ -166,7 +174,8 @@ impl Files {
             address.with_context(|| format!("{} names no {name} address", path.display()))
         };
         let redis = table.contains_key("redis").then(|| address("redis")).transpose()?;
-        Ok(Some(Listening { quic: address("quic")?, http: address("http")?, redis }))
+        let since = fs_err::metadata(&path)?.modified()?;
+        Ok(Some(Listening { quic: address("quic")?, http: address("http")?, redis, since }))
     }
 
     pub(super) fn forget_addresses(&self, node: HostIndex) -> Result<()> {
@@ -211,6 +220,22 @@ fn read_secrets(directory: &Path) -> Result<Secrets> {
     let secret = blake3::Hash::from_hex(secret.trim()).ok();
     let secret = *secret.context("the cluster's secret is malformed")?.as_bytes();
     Ok(Secrets { cluster, secret, context_key: ContextKey::derive(&secret), nodes })
+}
+
+/// Copies a directory with all that it holds, and with its permissions.
+pub(super) fn copy_directory(from: &Path, to: &Path) -> Result<()> {
+    fs_err::create_dir(to)?;
+    fs_err::set_permissions(to, fs_err::metadata(from)?.permissions())?;
+    for entry in fs_err::read_dir(from)? {
+        let entry = entry?;
+        let target = to.join(entry.file_name());
+        if entry.file_type()?.is_dir() {
+            copy_directory(&entry.path(), &target)?;
+        } else {
+            fs_err::copy(entry.path(), target)?;
+        }
+    }
+    Ok(())
 }
 
 fn read_table(path: &Path) -> Result<Table> {

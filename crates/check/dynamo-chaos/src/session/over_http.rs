@@ -8,8 +8,14 @@ use crate::observations::NATIVE;
 use crate::workload::sees_unseen_deletes;
 
 /// Problems that any valid request may get during the faults.
-const REFUSALS: [&str; 5] =
-    ["not-enough-replicas", "overloaded", "storage-failed", "stopping", "storage-full"];
+const REFUSALS: [&str; 6] = [
+    "not-enough-replicas",
+    "not-ready",
+    "overloaded",
+    "storage-failed",
+    "stopping",
+    "storage-full",
+];
 
 impl Session {
     /// The node that the history records for this session's requests.

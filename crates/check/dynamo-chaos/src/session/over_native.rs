@@ -30,6 +30,9 @@ impl Session {
         if query.strict {
             get = get.strict();
         }
+        if let Some(node) = self.only_id {
+            get = get.only_at(node);
+        }
         match get.send().await {
             Ok(object) => {
                 let values = object.siblings.into_iter().map(|sibling| ShownValue {
@@ -81,6 +84,9 @@ impl Session {
             if let Some(w) = writing.query.w {
                 put = put.w(w);
             }
+            if let Some(node) = self.only_id {
+                put = put.only_at(node);
+            }
             put.send().await.map_err(|error| of_put(&error))
         } else {
             let mut delete = client.delete(&name.bucket, &name.key);
@@ -88,6 +94,9 @@ impl Session {
             delete = contexts().fold(delete, dynamo_client::Delete::context);
             if let Some(w) = writing.query.w {
                 delete = delete.w(w);
+            }
+            if let Some(node) = self.only_id {
+                delete = delete.only_at(node);
             }
             delete.send().await.map_err(|error| of_delete(&error))
         };

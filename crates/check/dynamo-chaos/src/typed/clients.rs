@@ -1,5 +1,5 @@
 //! The Redis clients of a round. Each is a thread that sends one command at a time to a random
-//! node, and never sends a command again.
+//! node, and never sends a command again. Each node also has an [early client](crate::starts).
 
 use std::collections::BTreeMap;
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError, Sender};
@@ -15,7 +15,8 @@ use super::connection::Connection;
 use super::history::{Change, Command, Element, KeyHistory, Kind, Outcome};
 use super::judgement::DOUBTFUL_INCREMENTS_MAX;
 use crate::clock::RunClock;
-use crate::cluster::{Addresses, nodes};
+use crate::cluster::{Addresses, Cluster, nodes};
+use crate::starts::{CHECK_EVERY, EARLY_OPERATIONS, Follower, Protocol};
 
 /// A fault holds up the clients that meet it, so there are enough for others to go on.
 const CLIENTS: usize = 10;
@@ -56,7 +57,7 @@ struct Client {
 impl Clients {
     pub(super) fn start(
         histories: &[KeyHistory],
-        addresses: &Addresses,
+        cluster: &Cluster,
         clock: RunClock,
         seed: u64,
     ) -> Self {
@@ -66,17 +67,21 @@ impl Clients {
         };
         let keys = Arc::new(Mutex::new(histories.iter().map(key).collect()));
         let mut clients = Self { keys, running: Vec::new(), threads: JoinSet::new() };
-        for number in 0..CLIENTS {
+        let followers = nodes().map(|node| Some(cluster.starts().follow(node, Protocol::Redis)));
+        for (number, follower) in (0..CLIENTS).map(|_| None).chain(followers).enumerate() {
             let client = Client {
                 keys: clients.keys.clone(),
-                addresses: addresses.clone(),
+                addresses: cluster.redis(),
                 connections: BTreeMap::new(),
                 clock,
                 random: Stream::new(seed, &format!("Redis client {number}")),
             };
             let (running, stopped) = mpsc::channel();
             clients.running.push(running);
-            clients.threads.spawn_blocking(move || client.run(&stopped));
+            clients.threads.spawn_blocking(move || match follower {
+                Some(follower) => client.run_early(follower, &stopped),
+                None => client.run(&stopped),
+            });
         }
         clients
     }
@@ -100,6 +105,23 @@ impl Client {
             }
             let node = *self.random.pick(&nodes().collect::<Vec<_>>());
             if let Some(connection) = self.connect(node) {
+                self.send_one(node, connection);
+            }
+        }
+    }
+
+    fn run_early(mut self, mut follower: Follower, stopped: &Receiver<()>) {
+        let node = follower.node;
+        while stopped.recv_timeout(CHECK_EVERY) == Err(RecvTimeoutError::Timeout) {
+            if !follower.has_restarted() {
+                continue;
+            }
+            let Some(address) = self.addresses.get(node) else { continue };
+            self.connections
+                .extend(Connection::open_without_greeting(address).map(|new| (node, new)));
+            for _ in 0..EARLY_OPERATIONS {
+                let Some(connection) = self.connect(node) else { break };
+                follower.count_request();
                 self.send_one(node, connection);
             }
         }

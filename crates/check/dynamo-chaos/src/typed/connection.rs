@@ -6,26 +6,38 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
-use redis::{Cmd, Value};
+use redis::{Cmd, IntoConnectionInfo as _, RedisConnectionInfo, Value};
 
 use super::history::{Change, Contents, Element, KeyHistory, Kind, Outcome};
 
 const CONNECT_WITHIN: Duration = Duration::from_millis(500);
-/// Longer than the nodes' timeout of two seconds, so that their errors are seen.
-const REPLY_WITHIN: Duration = Duration::from_secs(4);
+/// Longer than a starting node's wait for its peers and its timeout of two seconds, so that the
+/// nodes' errors are seen.
+const REPLY_WITHIN: Duration = Duration::from_secs(6);
 /// The errors that promise that nothing was applied: docs/use/redis.md.
 const REFUSALS: [&str; 4] = ["not-enough-replicas", "overloaded", "not-ready", "stopping"];
 /// No run lasts until such a deadline.
 const RENEWAL_SECONDS: u32 = 86_400;
 
-pub(super) struct Connection {
+pub(crate) struct Connection {
     pub(super) address: SocketAddr,
     inner: redis::Connection,
 }
 
 impl Connection {
+    /// Connects, and waits for the node to answer a greeting. A paused node gives no connection.
     pub(super) fn open(address: SocketAddr) -> Result<Self> {
-        let client = redis::Client::open(format!("redis://{address}"))?;
+        Self::open_with(address, RedisConnectionInfo::default())
+    }
+
+    /// Connects without a round trip, so the first command may arrive before the node reads any.
+    pub(crate) fn open_without_greeting(address: SocketAddr) -> Result<Self> {
+        Self::open_with(address, RedisConnectionInfo::default().set_skip_set_lib_name())
+    }
+
+    fn open_with(address: SocketAddr, settings: RedisConnectionInfo) -> Result<Self> {
+        let target = format!("redis://{address}").into_connection_info()?;
+        let client = redis::Client::open(target.set_redis_settings(settings))?;
         let inner = client.get_connection_with_timeout(CONNECT_WITHIN)?;
         inner.set_read_timeout(Some(REPLY_WITHIN))?;
         inner.set_write_timeout(Some(REPLY_WITHIN))?;
@@ -54,11 +66,16 @@ impl Connection {
 
     /// Sends commands in one pipeline, and returns the last reply.
     fn call(&mut self, lines: &[String]) -> Result<Value> {
+        Ok(self.pipeline(lines)?.pop().unwrap_or(Value::Nil))
+    }
+
+    /// Sends commands, whose words are separated by spaces, and returns all replies.
+    pub(crate) fn pipeline(&mut self, lines: &[String]) -> Result<Vec<Value>> {
         let pack = |line: &String| {
             Cmd::new().arg(line.split(' ').collect::<Vec<_>>()).get_packed_command()
         };
         self.inner.send_packed_command(&lines.iter().flat_map(pack).collect::<Vec<u8>>())?;
-        lines.iter().try_fold(Value::Nil, |_, _| Ok(self.inner.recv_response()?))
+        lines.iter().map(|_| Ok(self.inner.recv_response()?)).collect()
     }
 }
 
@@ -104,7 +121,7 @@ fn outcome(change: Change, reply: Value) -> Result<Outcome> {
     let removed = match (change, reply) {
         (_, Value::ServerError(error)) => {
             let text = error.details().unwrap_or_default().to_owned();
-            ensure!(REFUSALS.iter().any(|refusal| text.starts_with(refusal)), "{text}");
+            ensure!(is_refusal(&text), "{text}");
             return Ok(Outcome::Refused(text));
         }
         (Change::Remove(element), Value::Int(1)) => BTreeSet::from([element]),
@@ -114,7 +131,12 @@ fn outcome(change: Change, reply: Value) -> Result<Outcome> {
     Ok(Outcome::Applied { removed })
 }
 
-fn numbers(reply: Value) -> Result<Vec<Element>> {
+/// Whether an error promises that nothing was applied.
+pub(crate) fn is_refusal(text: &str) -> bool {
+    REFUSALS.iter().any(|refusal| text.starts_with(refusal))
+}
+
+pub(crate) fn numbers(reply: Value) -> Result<Vec<Element>> {
     let words: Vec<String> = redis::from_redis_value(reply)?;
     words.iter().map(|word| word.parse().with_context(|| format!("no element: {word}"))).collect()
 }

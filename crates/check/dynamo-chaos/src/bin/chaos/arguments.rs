@@ -15,6 +15,8 @@ use dynamo_chaos::soak::SoakOptions;
 /// key, and in twenty minutes the busiest key gets some thirty thousand. To test for longer, run
 /// more seeds.
 const SECONDS_MAX: u64 = 1200;
+/// By default, a rolling restart stops each of its three nodes once.
+const RESTARTS: u8 = 3;
 
 /// Runs real nodes under faults, and checks every promise.
 #[derive(Debug, Parser)]
@@ -72,6 +74,9 @@ pub(crate) struct Arguments {
     /// Whether reads help replicas to converge after healing.
     #[arg(long, value_enum, default_value = "reads")]
     pub(crate) converge: Convergence,
+    /// How many restarts each of the three rolling restarts has, in the scenario `restarts`.
+    #[arg(long, default_value_t = RESTARTS, value_parser = clap::value_parser!(u8).range(1..))]
+    pub(crate) restarts: u8,
     /// Print everything that was done.
     #[arg(long)]
     pub(crate) verbose: bool,
@@ -108,6 +113,9 @@ impl Arguments {
         }
         if self.converge == Convergence::Alone {
             command.push_str(" --converge alone");
+        }
+        if self.restarts != RESTARTS {
+            command.push_str(&format!(" --restarts {}", self.restarts));
         }
         command
     }

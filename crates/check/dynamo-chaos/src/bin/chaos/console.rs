@@ -24,18 +24,21 @@ pub(crate) fn report(arguments: &Arguments, report: &RunReport) {
     let seconds = report.worked.as_secs_f64();
     println!("  seed {}, {seconds:.0} s of faults: {}", arguments.seed, faults.join(", "));
     let network = &report.network;
-    println!(
-        "  network: {} packets passed, {} lost, {} cut off, {} late, {} overtaken, {} doubled, {} \
+    // A scenario without the proxy has no such figures.
+    if network.bytes > 0 {
+        println!(
+            "  network: {} packets passed, {} lost, {} cut off, {} late, {} overtaken, {} doubled, {} \
          for nodes that had not started, {} dropped from a full queue",
-        network.passed,
-        network.lost,
-        network.cut,
-        network.delayed,
-        network.reordered,
-        network.duplicated,
-        network.homeless,
-        network.overflowed,
-    );
+            network.passed,
+            network.lost,
+            network.cut,
+            network.delayed,
+            network.reordered,
+            network.duplicated,
+            network.homeless,
+            network.overflowed,
+        );
+    }
     let [answered, failed, unknown] = report.requests;
     println!("  clients: {answered} requests answered, {failed} failed, {unknown} unknown");
     if let Some(time) = report.settled_after {

@@ -166,6 +166,7 @@ async fn run_all(arguments: &Arguments) -> Result<ExitCode> {
             directory: directory.path.clone(),
             wipes: arguments.wipe,
             convergence: arguments.converge,
+            restarts: arguments.restarts,
         };
         println!("{}: {}", scenario.name, scenario.about);
         let report = run::run(&options).await;

@@ -1,0 +1,211 @@
+//! One Redis client for each node. It knows only that node's address, and reconnects by itself.
+//!
+//! The clients hand a few strings round, so a client that has just reconnected works on strings
+//! that others changed while its node was down.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::net::SocketAddr;
+use std::sync::mpsc::{self, Receiver, RecvTimeoutError, Sender};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use anyhow::{Context as _, Result};
+use dynamo_checker::history::HostIndex;
+use dynamo_simulator::random::Stream;
+use dynamo_types::ObjectName;
+use redis::Value;
+use tokio::task::JoinSet;
+
+use super::history::{Command, Element, Exchange, KeyHistory, Kind, Reply};
+use super::{DATABASE, object};
+use crate::clock::RunClock;
+use crate::starts::{CHECK_EVERY, Protocol};
+use crate::typed::connection::{Connection, is_refusal, numbers};
+
+/// How many strings a client sends commands for in one pipeline.
+pub(super) const PIPELINE: usize = 12;
+/// The longest pause between two pipelines of a client. It sends about 40 commands a second.
+const PAUSE_MAX: Duration = Duration::from_millis(600);
+
+/// The histories of all keys, and the work that waits for the clients. Clones share both.
+#[derive(Clone)]
+pub(super) struct Ledger {
+    state: Arc<Mutex<State>>,
+    clock: RunClock,
+}
+
+#[derive(Default)]
+pub(super) struct State {
+    pub(super) keys: Vec<KeyHistory>,
+    /// The strings that no client works on, and whether each has a value. Clients make new strings
+    /// only when these run out, so there is at most one pipeline of them for each client.
+    idle: VecDeque<(usize, bool)>,
+    /// The sets to which a node's client adds a member as soon as it has reconnected.
+    pub(super) first_additions: BTreeMap<HostIndex, Vec<usize>>,
+    /// The nodes whose clients take their connection for open.
+    pub(super) connected: BTreeSet<HostIndex>,
+    /// How many pipelines of each node's client have ended.
+    pub(super) pipelines: BTreeMap<HostIndex, usize>,
+    elements: Element,
+}
+
+impl State {
+    /// Begins the history of a new key, and returns its index.
+    pub(super) fn add_key(&mut self, bucket: &str, kind: Kind) -> usize {
+        let name = object(bucket, &format!("{kind:?}-{}", self.keys.len()));
+        self.keys.push(KeyHistory { name, kind, exchanges: Vec::new() });
+        self.keys.len() - 1
+    }
+
+    pub(super) fn new_element(&mut self) -> Element {
+        self.elements += 1;
+        self.elements
+    }
+
+    /// The next command for a string. A string is set once, deleted once, and then read once more.
+    fn next_command(&mut self, random: &mut Stream) -> (usize, Command) {
+        let Some((key, has_value)) = self.idle.pop_front() else {
+            return (self.add_key(DATABASE, Kind::String), Command::Claim(self.new_element()));
+        };
+        let choices = [Command::Read, Command::Claim(self.new_element()), Command::Delete];
+        (key, if has_value { *random.pick(&choices) } else { Command::Read })
+    }
+
+    /// Hands a string to the next client, unless its life has ended or its value is in doubt.
+    fn release(&mut self, key: usize) {
+        let KeyHistory { kind, exchanges, .. } = &self.keys[key];
+        let has_value = exchanges.iter().try_fold(None, |has_value, exchange| {
+            match (exchange.command, &exchange.reply) {
+                (Command::Read, Reply::Found(_)) if has_value == Some(false) => None,
+                (Command::Read, _) | (_, Reply::Refused(_)) => Some(has_value),
+                (command, Reply::Changed(_)) => Some(Some(command != Command::Delete)),
+                _ => None,
+            }
+        });
+        if let (Kind::String, Some(Some(has_value))) = (kind, has_value) {
+            self.idle.push_back((key, has_value));
+        }
+    }
+}
+
+impl Ledger {
+    pub(super) fn new(clock: RunClock) -> Self {
+        Self { state: Arc::default(), clock }
+    }
+
+    pub(super) fn lock(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) fn name(&self, key: usize) -> ObjectName {
+        self.lock().keys[key].name.clone()
+    }
+
+    /// Sends commands in one pipeline, and records them. Returns their replies.
+    pub(super) fn send(
+        &self,
+        (node, connection): (HostIndex, &mut Connection),
+        commands: &[(usize, Command)],
+    ) -> Vec<Reply> {
+        let line = |(key, command): &(usize, Command)| line(&self.lock().keys[*key], *command);
+        let lines: Vec<String> = commands.iter().map(line).collect();
+        let sent = self.clock.elapsed();
+        let mut values = connection.pipeline(&lines).into_iter().flatten();
+        let mut state = self.lock();
+        let record = |&(key, command): &(usize, Command)| {
+            let reply = values.next().map_or(Reply::Lost, |value| reply(command, value));
+            let protocol = Protocol::Redis;
+            let exchange = Exchange { command, protocol, node, sent, reply: reply.clone() };
+            state.keys[key].exchanges.push(exchange);
+            reply
+        };
+        commands.iter().map(record).collect()
+    }
+}
+
+pub(super) struct Clients {
+    /// A client ends when its sender is dropped.
+    running: Vec<Sender<()>>,
+    threads: JoinSet<()>,
+}
+
+impl Clients {
+    pub(super) fn start(ledger: &Ledger, nodes: &[(HostIndex, SocketAddr)], seed: u64) -> Self {
+        let mut clients = Self { running: Vec::new(), threads: JoinSet::new() };
+        for (node, address) in nodes.iter().copied() {
+            let (ledger, random) = (ledger.clone(), Stream::new(seed, &format!("client {node}")));
+            let (running, stopped) = mpsc::channel();
+            clients.running.push(running);
+            clients
+                .threads
+                .spawn_blocking(move || work(&ledger, (node, address), random, &stopped));
+        }
+        clients
+    }
+
+    /// Waits for the commands in progress.
+    pub(super) async fn stop(mut self) -> Result<()> {
+        self.running.clear();
+        while let Some(ended) = self.threads.join_next().await {
+            ended.context("a client broke off")?;
+        }
+        Ok(())
+    }
+}
+
+fn work(
+    ledger: &Ledger,
+    (node, address): (HostIndex, SocketAddr),
+    mut random: Stream,
+    stopped: &Receiver<()>,
+) {
+    let goes_on_after = |pause| stopped.recv_timeout(pause) == Err(RecvTimeoutError::Timeout);
+    while goes_on_after(CHECK_EVERY) {
+        let Ok(mut connection) = Connection::open_without_greeting(address) else { continue };
+        ledger.lock().connected.insert(node);
+        let mut sets = ledger.lock().first_additions.remove(&node).unwrap_or_default();
+        loop {
+            let mut state = ledger.lock();
+            let add = |set| (set, Command::Add(state.new_element()));
+            let mut commands: Vec<_> = sets.drain(..).map(add).collect();
+            commands.extend((0..PIPELINE).map(|_| state.next_command(&mut random)));
+            drop(state);
+            let replies = ledger.send((node, &mut connection), &commands);
+            let mut state = ledger.lock();
+            commands.iter().for_each(|(key, _)| state.release(*key));
+            *state.pipelines.entry(node).or_default() += 1;
+            drop(state);
+            if replies.contains(&Reply::Lost)
+                || !goes_on_after(random.duration(Duration::ZERO, PAUSE_MAX))
+            {
+                break;
+            }
+        }
+        ledger.lock().connected.remove(&node);
+    }
+}
+
+fn line(history: &KeyHistory, command: Command) -> String {
+    let key = &history.name.key;
+    match command {
+        Command::Claim(element) => format!("SET {key} {element} NX"),
+        Command::Add(element) => format!("SADD {key} {element}"),
+        Command::Delete => format!("DEL {key}"),
+        Command::Read if history.kind == Kind::Set => format!("SMEMBERS {key}"),
+        Command::Read => format!("GET {key}"),
+        Command::Put(_) => unreachable!("puts go over HTTP or the native protocol"),
+    }
+}
+
+fn reply(command: Command, value: Value) -> Reply {
+    match value {
+        Value::ServerError(error) => {
+            let text = error.details().unwrap_or_default().to_owned();
+            if is_refusal(&text) { Reply::Refused(text) } else { Reply::Unknown(text) }
+        }
+        // A reply that does not fit its command fails the judgement.
+        value if command == Command::Read => numbers(value)
+            .map_or(Reply::Changed(false), |found| Reply::Found(found.into_iter().collect())),
+        value => Reply::Changed(matches!(value, Value::Okay | Value::Int(1))),
+    }
+}
