@@ -75,6 +75,7 @@ const MAY_FIND_NOTHING: [&str; 1] = [invariants::failed_means_not_applied::NAME]
 const UNOBSERVABLE: &[&str] = &[
     invariants::hints_are_handed_over::NAME,
     invariants::local_reads_see_local_writes::NAME,
+    invariants::one_home_at_rest::NAME,
     invariants::renewed_values_last::NAME,
     invariants::settings_are_current::NAME,
     invariants::typed_values_merge::NAME,

@@ -217,6 +217,8 @@ pub struct Evidence {
     pub typed_keys: Vec<crate::typed::TypedKey>,
     /// The acknowledged puts of a bucket whose settings change.
     pub puts_under_changing_settings: Vec<AcknowledgedPut>,
+    /// Commands that all nodes were sent at once, in the healed cluster.
+    pub races: Vec<crate::typed::Race>,
     /// Renewals that were acknowledged.
     pub renewals: Vec<Renewal>,
     /// Values with an expiry that replicas have removed.

@@ -13,6 +13,7 @@
 //! | a deleted value stays deleted | [`deleted_stays_deleted`] |
 //! | no renewed value expires early | [`renewed_values_last`] |
 //! | typed values merge as specified, and lose no update | [`typed_values_merge`] |
+//! | at rest, one node orders the updates of a key | [`one_home_at_rest`] |
 //! | a site reads its own writes | [`local_reads_see_local_writes`] |
 //! | no put is acknowledged under old settings | [`settings_are_current`] |
 //! | a healed cluster serves every request | [`healed_cluster_serves`] |
@@ -38,6 +39,7 @@ pub mod members_agree;
 pub mod no_dot_twice;
 pub mod no_false_overwrite;
 pub mod no_invention;
+pub mod one_home_at_rest;
 pub mod one_version_per_put;
 pub mod renewed_values_last;
 pub mod replicas_converge;
@@ -108,7 +110,7 @@ impl fmt::Debug for Invariant {
 }
 
 /// All invariants, in the order in which a run checks them.
-pub const ALL: [Invariant; 16] = [
+pub const ALL: [Invariant; 17] = [
     Invariant { name: no_dot_twice::NAME, check: no_dot_twice::check },
     Invariant { name: typed_values_merge::NAME, check: typed_values_merge::check },
     Invariant { name: no_invention::NAME, check: no_invention::check },
@@ -128,6 +130,7 @@ pub const ALL: [Invariant; 16] = [
         check: local_reads_see_local_writes::check,
     },
     Invariant { name: siblings_bounded::NAME, check: siblings_bounded::check },
+    Invariant { name: one_home_at_rest::NAME, check: one_home_at_rest::check },
 ];
 
 #[cfg(test)]

@@ -105,3 +105,16 @@ pub struct Run {
     /// The new version, if there is one.
     pub version: Option<(Dot, Hlc, State)>,
 }
+
+/// One command for a new key, which every node was sent at the same moment.
+#[derive(Debug, Clone)]
+pub struct Race {
+    /// An increment by 1, or a `SET` on condition that the key is absent.
+    pub command: Command,
+    /// What each node has answered; `None` for a failure.
+    pub outcomes: Vec<Option<Outcome>>,
+    /// How long the last answer took.
+    pub took: Duration,
+    /// How long a node waits for the key's home before it turns to the next replica.
+    pub hop_timeout: Duration,
+}

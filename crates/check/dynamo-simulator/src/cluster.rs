@@ -16,6 +16,7 @@ mod lockstep;
 mod media;
 mod membership;
 mod quorums;
+mod races;
 mod renewals;
 mod sites;
 mod snapshots;
@@ -402,7 +403,7 @@ impl Cluster {
                     let (rows, end) =
                         disk.scan(scan.column, &scan.from, scan.to.as_ref(), scan.limits);
                     let event = Event::Scanned { scan: scan.scan, rows, end, failed: None };
-                    self.deliver(host, event);
+                    self.deliver_page(host, process, event);
                 }
             }
             Happening::ClientWakes(client) => self.client_wakes(client),

@@ -295,6 +295,24 @@ planted_bugs! {
     GetIgnoresRequestId = "get_ignores_request_id" by MachineTests,
     /// An increment is forwarded again although its silent coordinator may have applied it.
     IncrementForwardedAgain = "increment_forwarded_again" by MachineTests,
+    /// A write to a partition makes the scrub read its page again.
+    WritesVoidScrubPage = "writes_void_scrub_page" by MachineTests,
+    /// The scrub believes a page's row although the row was written while the page was read.
+    ScrubTrustsWrittenRow = "scrub_trusts_written_row" by MachineTests,
+    /// The scrub misses a write to a row that it has read, in a leaf that it has not finished.
+    ScrubMissesPassedRow = "scrub_misses_passed_row" by MachineTests,
+    /// A replica that has forgotten its promises counts exchanges towards its refill.
+    RefillsInOldEpoch = "refills_in_old_epoch" by MachineTests,
+    /// An incomplete copy stops waiting for a member that left, and never asks its successor.
+    RefillSkipsNewMembers = "refill_skips_new_members" by MachineTests,
+    /// An update that changes nothing is answered from a record that is not stored yet.
+    AnswersFromUnstoredRecord = "answers_from_unstored_record" by MachineTests,
+    /// A fallback reserves no numbers for a busy key, so the key's context grows with each version.
+    FallbackScattersDots = "fallback_scatters_dots" by MachineTests,
+    /// A key's former home runs an update although it knows its successor.
+    FormerHomeGoesOn = "former_home_goes_on" by MachineTests,
+    /// Each replica runs the updates of its own clients.
+    EveryReplicaIsHome = "every_replica_is_home" by Simulator,
     /// The cache keeps a record that a repair or a collection has replaced, and serves it.
     CacheServesStaleRecord = "cache_serves_stale_record" by Simulator,
     /// A put is sent to five replicas at most.

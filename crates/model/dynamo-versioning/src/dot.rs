@@ -78,6 +78,15 @@ impl DotMint {
         Dot { actor: self.actor, counter: self.last }
     }
 
+    /// Skips the next `count` counters, and returns a mint that begins with the first of them. The
+    /// caller must take at most `count` dots from that mint.
+    #[must_use]
+    pub fn reserve(&mut self, count: u32) -> Self {
+        let block = Self::after(self.actor, self.last);
+        self.last = self.last.checked_add(count.into()).expect("2^64 versions outlast any process");
+        block
+    }
+
     /// No interval that ends at or below this counter may be extended.
     #[must_use]
     pub fn floor(&self) -> u64 {

@@ -245,6 +245,7 @@ impl Registers {
         };
         Standing {
             tag: Some(self.tag(id)),
+            epoch: Some(register.epoch),
             others,
             members,
             leavers,

@@ -10,6 +10,7 @@ mod checkpoints;
 mod collection;
 mod completeness;
 mod digests;
+mod dot_blocks;
 mod hint_space;
 mod index;
 mod jobs;

@@ -91,6 +91,7 @@ impl Cluster {
         self.inspect_disks();
         self.write_everywhere();
         self.audit_typed_keys();
+        self.race_at_rest();
     }
 
     fn read_repairs(&self) -> u64 {

@@ -28,6 +28,8 @@ pub struct Faults {
     pub held_late_syncs: BTreeSet<HostIndex>,
     /// Nodes whose reads of single rows wait.
     pub held_loads: BTreeSet<HostIndex>,
+    /// Nodes whose scans read their rows at once, but do not report them.
+    pub held_pages: BTreeSet<HostIndex>,
     /// Nodes whose reads of single rows fail.
     pub failing_loads: BTreeSet<HostIndex>,
     /// Nodes whose write queue has no room.
@@ -61,6 +63,8 @@ pub(crate) struct Lockstep {
     held: Vec<(HostIndex, u64, Effect)>,
     /// Late syncs whose end waits, likewise.
     late_syncs: Vec<(HostIndex, u64, StoreId)>,
+    /// Results of scans that wait, likewise.
+    pages: Vec<(HostIndex, u64, Event)>,
 }
 
 impl Cluster {
@@ -104,6 +108,24 @@ impl Cluster {
     pub(crate) fn end_held_late_syncs(&mut self) {
         for (host, process, store) in core::mem::take(&mut self.lockstep.late_syncs) {
             self.end_late_sync(host, process, store);
+        }
+        self.run_until_idle();
+    }
+
+    /// Hands a node the result of a scan, unless the script holds it.
+    pub(super) fn deliver_page(&mut self, host: HostIndex, process: u64, page: Event) {
+        if self.lockstep.faults.held_pages.contains(&host) {
+            self.lockstep.pages.push((host, process, page));
+        } else {
+            self.deliver(host, page);
+        }
+    }
+
+    pub(crate) fn deliver_held_pages(&mut self) {
+        for (host, process, page) in core::mem::take(&mut self.lockstep.pages) {
+            if self.is_current(host, process) {
+                self.deliver(host, page);
+            }
         }
         self.run_until_idle();
     }

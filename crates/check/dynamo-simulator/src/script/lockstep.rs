@@ -43,6 +43,11 @@ impl Script {
         self.cluster.end_held_late_syncs();
     }
 
+    /// Delivers the results of scans that are held now. The fault stays on for later ones.
+    pub fn deliver_pages(&mut self) {
+        self.cluster.deliver_held_pages();
+    }
+
     /// Lets all held reads end.
     pub fn release_loads(&mut self) {
         self.faults().held_loads.clear();

@@ -9,6 +9,7 @@ use crate::lockstep::{bucket_removals::*, retry_histories::*, sites::*, stores::
 use crate::lockstep::{buffered::*, revocations::*};
 use crate::lockstep::{clock_histories::*, journal_histories::*, leaving::*, reports::*};
 use crate::lockstep::{old_settings::*, updates::starts::*};
+use crate::lockstep::{refills::*, scrub::*};
 use crate::lockstep::{renewals::*, settled_point::*, updates::*};
 use crate::{collected::*, garbage_collection::*, hints::*, join_speed::*, large::*};
 use crate::{machine_faults::*, member_changes::*, operators::*, transfer_races::*, zones::*};
@@ -82,6 +83,14 @@ const PANICS_WITH: &[(PlantedBug, fn())] = &[
     (EmptyDiskServesDegraded, history_82_a_disk_without_the_settings_serves_nothing_degraded),
     (RetryAcknowledgesOldExpiry, history_28_no_attempt_is_acknowledged_with_an_old_expiry),
     (ForwardDropsSettings, history_28_a_forwarded_put_brings_the_settings_of_its_entry_node),
+    (AnswersFromUnstoredRecord, history_75_a_condition_does_not_lose_against_a_refused_write),
+    (FormerHomeGoesOn, history_76_a_former_home_passes_its_updates_on),
+    (FallbackScattersDots, the_hint_of_a_busy_key_stays_small_and_its_delete_is_collected),
+    (WritesVoidScrubPage, a_rebuild_ends_although_a_key_is_written_during_every_page),
+    (ScrubTrustsWrittenRow, the_scrub_keeps_a_right_tree_right_under_steady_writes),
+    (ScrubMissesPassedRow, the_scrub_keeps_a_right_tree_right_under_steady_writes),
+    (RefillsInOldEpoch, history_49_a_refill_counts_only_in_an_epoch_after_the_loss),
+    (RefillSkipsNewMembers, history_50_a_refill_asks_the_successor_of_a_member_that_left),
     (AnyCopyIsLocal, r_and_w_apply_if_a_replica_of_the_site_stays_silent_or_refuses),
     (LocalAtCoordinator, history_61_a_put_that_another_site_coordinates_is_not_local),
     (DegradedDeleteTrustsHints, history_25_a_degraded_delete_needs_a_replica_and_a_get_only_a_hint),

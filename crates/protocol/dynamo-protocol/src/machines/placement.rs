@@ -4,14 +4,15 @@
 mod preference;
 
 use alloc::boxed::Box;
-use alloc::collections::BTreeSet;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
+use core::time::Duration;
 
 use bytes::Bytes;
 use dynamo_coordination::put::Zones;
 use dynamo_membership::{MemberStatus, Members, WantedLayout};
 use dynamo_register::{Goal, Register};
-use dynamo_types::{NodeId, PartitionId};
+use dynamo_types::{Instant, NodeId, PartitionId};
 
 use crate::config::{NodeConfig, Recovered};
 use crate::counters::Counters;
@@ -20,6 +21,10 @@ use crate::registers::Registers;
 use crate::rows;
 
 pub(crate) use preference::Preference;
+
+/// For how long a former home passes updates on. Gossip tells every node of the new home within this
+/// time, so a later update comes from a node that could not use the new home.
+const HOME_HANDOVER: Duration = Duration::from_secs(5);
 
 #[derive(Debug)]
 pub(crate) struct PlacementState {
@@ -33,6 +38,8 @@ pub(crate) struct PlacementState {
     admitted: Option<BTreeSet<NodeId>>,
     /// The zone of each member, if copies count by zone.
     zones: Option<Zones>,
+    /// When this node last stopped being the first replica of a partition. At most Q entries.
+    home_moved_at: BTreeMap<PartitionId, Instant>,
 }
 
 impl PlacementState {
@@ -56,6 +63,7 @@ impl PlacementState {
             fallback_orders: count.partitions().map(|_| None).collect(),
             admitted: None,
             zones: None,
+            home_moved_at: BTreeMap::new(),
         }
     }
 
@@ -102,6 +110,16 @@ impl PlacementState {
     /// Forgets the order of a partition's fallbacks, because its configuration has changed.
     pub(crate) fn forget_fallbacks_of(&mut self, id: PartitionId) {
         self.fallback_orders[usize::from(id.0)] = None;
+    }
+
+    /// Notes that another node has taken this one's place as the first replica of a partition.
+    pub(crate) fn note_home_moved(&mut self, id: PartitionId, now: Instant) {
+        self.home_moved_at.insert(id, now);
+    }
+
+    /// Whether some nodes may still take this one for the home of a partition's keys.
+    pub(crate) fn was_home_lately(&self, id: PartitionId, now: Instant) -> bool {
+        self.home_moved_at.get(&id).is_some_and(|at| now < *at + HOME_HANDOVER)
     }
 
     /// Nodes that hold a partition, or shall hold one under the target layout. A joining node among

@@ -4,9 +4,9 @@
 //! A copy is *incomplete* if it may lack acknowledged writes, or may have missed deletes. The cause
 //! is a corrupt row, a missing version, a wiped or rolled-back disk, or a time outside the
 //! partition. An incomplete copy publishes no clock, does not count in reads and collects nothing.
-//! It becomes complete by one complete exchange with every other member. A complete copy reports
-//! the clock of its last synced checkpoint. The versions that all reports have in common are the
-//! causally stable set.
+//! It becomes complete by one complete exchange with every other member, in an epoch in which this
+//! node takes part. A complete copy reports the clock of its last synced checkpoint. The versions
+//! that all reports have in common are the causally stable set.
 
 use alloc::vec::Vec;
 

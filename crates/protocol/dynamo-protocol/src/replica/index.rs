@@ -273,7 +273,7 @@ impl Replica {
         }
     }
 
-    /// Looks up some records of a page that the scrub has read while its partition was at rest.
+    /// Looks up some records that the scrub has read, and that no store has touched since.
     pub(super) fn check_index(&mut self, id: PartitionId, page: &[ScannedRow]) {
         if !self.is_indexed() || !self.index.checks.is_empty() {
             return;

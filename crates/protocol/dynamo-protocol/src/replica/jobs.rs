@@ -202,6 +202,16 @@ impl Job {
         values + JOB_BYTES
     }
 
+    /// Makes an update that has waited for a failed store repeat its get: the other replicas may
+    /// have stored what this one could not.
+    pub(super) fn awaited_store_failed(&mut self, now: Instant) {
+        if let Self::Put(LocalPut { update: Some(update), .. }) = self
+            && update.awaits_store
+        {
+            update.stale_at = Some(now);
+        }
+    }
+
     /// Whether the job is a part of a client's request. Only such a job uses the cache.
     pub(super) fn serves_client(&self) -> bool {
         match self {

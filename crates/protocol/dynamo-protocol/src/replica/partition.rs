@@ -10,6 +10,7 @@ use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_types::{ActorId, CheckpointName, NodeId, ObjectName, PartitionCount, PartitionId};
 use dynamo_versioning::{Dot, DotClock, DotMint, DotSet};
 
+use super::dot_blocks::DotBlocks;
 use super::roles::{Role, Standing};
 use super::settled_point::SettledPoint;
 use crate::rows::{Checkpoint, RecordChange, Report};
@@ -18,6 +19,8 @@ use crate::rows::{Checkpoint, RecordChange, Report};
 #[derive(Debug)]
 pub(super) struct Partition {
     pub(super) mint: DotMint,
+    /// Counters of the mint that this node has reserved for single keys, as a fallback.
+    pub(super) blocks: DotBlocks,
     pub(super) clock: DotClock,
     pub(super) tree: SumTree,
     /// The size of this node's copy, on which the plans of transfers rely.
@@ -59,11 +62,12 @@ pub(super) struct Partition {
     pub(super) row_losses: u64,
     /// Corrupt rows that no store has replaced yet.
     pub(super) corrupt: BTreeSet<ObjectName>,
-    /// Grows whenever a store of records starts or ends. The scrub uses a page only if this number
-    /// has not changed.
+    /// Grows whenever a store of records starts or ends.
     pub(super) revision: u64,
     /// Stores of records that have started and not ended.
     pub(super) in_flight: u32,
+    /// Whether one of these stores deletes all rows.
+    pub(super) is_being_deleted: bool,
 }
 
 /// What collection knows of a dead record without reading it.
@@ -326,9 +330,15 @@ impl Partition {
         incomplete.learned.join(clock);
         // A joining node is not among those awaited, because it may have nothing yet.
         incomplete.has_exchanged |= incomplete.waiting.contains(&with);
+        // A put may have counted a copy that this node has lost since, and its other copy may reach
+        // a disk only after this exchange. The next epoch ends all such puts (history 49).
+        let mut takes_part = self.standing.remembers_promises;
+        if planted(PlantedBug::RefillsInOldEpoch) {
+            takes_part = true;
+        }
         // While this node joins, it relies on a majority of complete copies. An exchange with an
         // incomplete one does not count.
-        if !from_incomplete || incomplete.spared == 0 {
+        if takes_part && (!from_incomplete || incomplete.spared == 0) {
             incomplete.waiting.remove(&with);
         }
         if planted(PlantedBug::RefilledFromOne) {
@@ -353,10 +363,17 @@ impl Partition {
         }
     }
 
-    /// Stops waiting for nodes that no longer hold the partition. Returns whether that made the
-    /// copy complete.
-    pub(super) fn await_only_members(&mut self) -> bool {
+    /// Decides which members an incomplete copy waits for, after its standing has changed. Returns
+    /// whether that made the copy complete.
+    pub(super) fn await_members_after(&mut self, before: &Standing) -> bool {
         let others = &self.standing.members;
+        // An awaited member may have handed the only copy of a write to its successor, or to a
+        // member that this copy has already asked (history 50). This node may hear that the member
+        // is removed before it hears of the new epoch, so either news counts.
+        let mut begins_again = before.epoch != self.standing.epoch || before.members != *others;
+        if planted(PlantedBug::RefillSkipsNewMembers) {
+            begins_again = false;
+        }
         let Some(incomplete) = &mut self.incomplete else { return false };
         match self.standing.role {
             // A joining node needs a majority of the current set, even if members of that set were
@@ -368,10 +385,9 @@ impl Partition {
                 incomplete.spared = 0;
                 incomplete.waiting = others.iter().copied().collect();
             }
-            // A node that left has handed over its data, or was given up.
             Role::Outside | Role::Member => {
                 incomplete.waiting.retain(|node| others.contains(node));
-                if incomplete.waiting.is_empty() && !incomplete.has_exchanged {
+                if begins_again || incomplete.waiting.is_empty() && !incomplete.has_exchanged {
                     incomplete.waiting = others.iter().copied().collect();
                 }
             }
@@ -427,6 +443,7 @@ impl Partitions {
         }
         let empty = || Partition {
             mint: DotMint::new(actor),
+            blocks: DotBlocks::default(),
             clock: DotClock::default(),
             tree: SumTree::new(count, depth),
             counted: CopySize::default(),
@@ -449,6 +466,7 @@ impl Partitions {
             corrupt: BTreeSet::new(),
             revision: 0,
             in_flight: 0,
+            is_being_deleted: false,
         };
         self.known[place].get_or_insert_with(|| Box::new(empty()))
     }

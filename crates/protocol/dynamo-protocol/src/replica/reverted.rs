@@ -8,7 +8,7 @@
 //! (history 11).
 
 use dynamo_types::planted::{PlantedBug, planted};
-use dynamo_types::{CheckpointName, PartitionId};
+use dynamo_types::{CheckpointName, PartitionId, Position};
 use dynamo_versioning::DotSet;
 
 use super::{Replica, ReplicaEffect};
@@ -28,6 +28,18 @@ impl Replica {
     pub(super) fn check_own_dots(&mut self, id: PartitionId, dots: &DotSet) {
         let Some((_, last)) = dots.last_interval(self.partitions.actor) else { return };
         if last > self.partitions.get(id).map_or(0, |partition| partition.mint.last()) {
+            self.end_process();
+        }
+    }
+
+    /// Ends the process if a key's history has a dot that is still reserved for that key.
+    pub(super) fn check_reserved_dots(&mut self, id: PartitionId, key: Position, dots: &DotSet) {
+        let partition = self.partitions.get_mut(id);
+        if partition
+            .blocks
+            .next_reserved(&partition.mint, key)
+            .is_some_and(|dot| dots.contains(dot))
+        {
             self.end_process();
         }
     }

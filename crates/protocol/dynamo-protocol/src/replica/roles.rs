@@ -12,12 +12,12 @@
 //! joiner still has data from an earlier membership, it offers that as delayed, and drops what the
 //! members refuse. To complete its copy, a joiner needs an exchange with a majority of the members
 //! that hold the partition, each made after that member has promised the transfer. Every other
-//! incomplete copy needs an exchange with all other members.
+//! incomplete copy needs an exchange with all other members, within one epoch.
 
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 
-use dynamo_register::requests;
+use dynamo_register::{Epoch, requests};
 use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_types::{NodeId, PartitionId, RegisterTag};
 use dynamo_versioning::{DotClock, DotSet};
@@ -50,6 +50,7 @@ pub(crate) enum Role {
 pub(crate) struct Standing {
     /// The configuration's tag. `None` if this process has never had a role in the partition.
     pub(crate) tag: Option<RegisterTag>,
+    pub(crate) epoch: Option<Epoch>,
     /// The other nodes of the current and the next replica set, without removed ones.
     pub(crate) others: Vec<NodeId>,
     /// Those of `others` that hold the partition. Joining nodes hold it only once the transfer is
@@ -109,13 +110,13 @@ impl Replica {
             // No interval of the new role may cover what was written in the old one.
             partition.mint.raise_floor();
         }
-        partition.standing = standing;
+        let before = core::mem::replace(&mut partition.standing, standing);
         match (was_own, is_own) {
             (false, true) => self.begin_joining(id, counters),
             (true, false) => self.become_outside(id),
             (true, true) if begins_anew => self.become_incomplete_for(id, Doubt::Deletes, counters),
             _ => {
-                if self.partitions.get_mut(id).await_only_members() {
+                if self.partitions.get_mut(id).await_members_after(&before) {
                     self.became_complete(id);
                 }
                 self.partitions.get_mut(id).update_stable_set();
@@ -254,7 +255,9 @@ impl Replica {
             return;
         }
         // Scans of this partition are meaningless until the deletion has ended.
+        self.abandon_scrub(id);
         let partition = self.partitions.get_mut(id);
+        partition.is_being_deleted = true;
         partition.in_flight += 1;
         partition.revision += 1;
         let revision = partition.revision;
@@ -276,6 +279,7 @@ impl Replica {
     pub(crate) fn copy_deleted(&mut self, id: PartitionId, revision: u64, stored: bool) {
         self.uncache_partition(id);
         let partition = self.partitions.get_mut(id);
+        partition.is_being_deleted = false;
         partition.in_flight -= 1;
         // The node may have become a member again in the meantime, and stored new rows.
         let is_same = partition.revision == revision;

@@ -8,53 +8,40 @@
 //! - A stored version that the clock lacks is added to the clock.
 //! - A record that the index of names lacks starts a rebuild of the index.
 //!
-//! A page counts only if no store touched its partition while the page was read. Otherwise the
-//! scrub reads it again. Incomplete copies come first. They are compared with other members only
-//! after the scrub has rebuilt their whole hash tree, because that tree must not cover a row that
-//! cannot be read.
+//! Writes never hold the scrub up. A page may show any state of a row that is written while the page
+//! is read, so the scrub takes that row from its slot instead. It also follows the writes to rows
+//! that it has already read.
+//!
+//! Incomplete copies come first. They are compared with other members only after the scrub has
+//! rebuilt their whole hash tree, because that tree must not cover a row that cannot be read.
+
+mod cursor;
 
 use alloc::collections::BTreeSet;
+use alloc::vec::Vec;
 
 use bytes::Bytes;
 use dynamo_merkle::{NodePath, Sum};
-use dynamo_types::PartitionId;
+use dynamo_types::planted::{PlantedBug, planted};
+use dynamo_types::{PartitionId, Position};
+use dynamo_versioning::Record;
 
-use super::digests::{item_digest, record_bytes};
-use super::partition::{CopySize, Recount};
+use super::partition::{Partition, Recount};
+use super::slot::{SlotKey, State};
 use super::{Job, Place, Replica};
 use crate::counters::Counters;
 use crate::event::ScannedRow;
 use crate::rows;
+use cursor::{Cursor, Tally};
 
 /// The maximum number of rows in a page: a few milliseconds of disk work.
 pub(crate) const PAGE_ROWS: u32 = 1024;
 /// The number of bytes after which a page ends.
 pub(crate) const PAGE_BYTES: u32 = 4 << 20;
 
-/// How often stores may interrupt the reading of a leaf. After that, the scrub leaves the partition
-/// until the next round.
+/// How often in a row the reading of a page may fail. After that, the scrub turns to the other
+/// partitions.
 const TRIES_MAX: u32 = 50;
-
-/// The scrub's position in a partition.
-#[derive(Debug)]
-struct Cursor {
-    partition: PartitionId,
-    /// The leaf that the next row may belong to.
-    leaf: u32,
-    /// The sum and the size of the rows of that leaf that were already read.
-    sum: Sum,
-    counted: CopySize,
-    /// The last row that was read, or `None` to read from the beginning of the leaf.
-    last_read: Option<Bytes>,
-    /// The partition's `revision` when the scrub began to read at the beginning of a leaf.
-    revision: u64,
-    /// How often the scrub had to read the leaf again.
-    tries: u32,
-    /// Whether the pass rebuilds the hash tree of an incomplete copy.
-    rebuilds: bool,
-    /// The partition's `row_losses` that the pass has already accounted for.
-    row_losses: u64,
-}
 
 /// The scrub of one node.
 #[derive(Debug, Default)]
@@ -64,6 +51,8 @@ pub(super) struct Scrub {
     last: Option<PartitionId>,
     /// Partitions whose hash trees may be wrong and that come next, at most Q.
     soon: BTreeSet<PartitionId>,
+    /// The last partition whose rebuild was given up. It comes after all others that wait for one.
+    postponed: Option<PartitionId>,
     /// Whether a page is being read.
     reading: bool,
 }
@@ -80,40 +69,29 @@ impl Replica {
         if interrupt || self.scrub.cursor.is_none() {
             let soon = if urgent.is_none() { self.scrub.soon.pop_first() } else { None };
             let id = urgent.or(soon).or_else(|| self.next_in_round())?;
-            let partition = self.partitions.get_mut(id);
-            let cursor = Cursor {
-                partition: id,
-                leaf: 0,
-                sum: Sum::EMPTY,
-                counted: CopySize::default(),
-                last_read: None,
-                revision: partition.revision,
-                tries: 0,
-                rebuilds: urgent.is_some(),
-                row_losses: partition.row_losses,
-            };
-            partition.recount = Some(Recount::default());
-            self.scrub.cursor = Some(cursor);
+            self.scrub.cursor = Some(self.begin_pass(id, urgent.is_some()));
             if urgent.is_none() && soon.is_none() {
                 self.scrub.last = Some(id);
             }
         }
-        let cursor = self.scrub.cursor.as_mut()?;
-        let partition = self.partitions.get_mut(cursor.partition);
-        let at_rest = partition.in_flight == 0;
-        let leaf = NodePath::new(partition.tree.depth(), cursor.leaf).expect("a leaf of this tree");
-        if cursor.last_read.is_none() {
-            cursor.revision = partition.revision;
-        }
-        if !at_rest {
+        let cursor = self.scrub.cursor.as_ref()?;
+        if self.partitions.get_mut(cursor.partition).is_being_deleted {
             return None;
         }
         self.scrub.reading = true;
-        let positions = leaf.positions(self.partitions.count, cursor.partition);
-        let first = Bytes::copy_from_slice(&positions.start().0.to_be_bytes());
-        let from = cursor.last_read.as_ref().map_or(first, |row| rows::behind(row));
-        let (_, to) = rows::partition_range(self.partitions.count, cursor.partition);
-        Some((from, to))
+        let (first, to) = rows::partition_range(self.partitions.count, cursor.partition);
+        Some((cursor.last_read.as_ref().map_or(first, |row| rows::behind(row)), to))
+    }
+
+    fn begin_pass(&mut self, id: PartitionId, rebuilds: bool) -> Cursor {
+        let partition = self.partitions.get_mut(id);
+        partition.recount = Some(Recount::default());
+        Cursor::new(id, rebuilds, partition.row_losses)
+    }
+
+    /// Ends the pass over a partition whose rows are about to be deleted.
+    pub(super) fn abandon_scrub(&mut self, id: PartitionId) {
+        self.scrub.cursor.take_if(|cursor| cursor.partition == id);
     }
 
     /// Whether a partition waits for the scrub, because its copy is incomplete or its hash tree may
@@ -123,10 +101,8 @@ impl Replica {
     }
 
     fn next_to_rebuild(&self) -> Option<PartitionId> {
-        let waits = |partition: &super::partition::Partition| {
-            partition.incomplete.as_ref().is_some_and(|incomplete| !incomplete.rebuilt)
-        };
-        self.partitions.iter().find(|(_, partition)| waits(partition)).map(|(id, _)| id)
+        let waiting = self.partitions.iter().filter(|(_, partition)| awaits_rebuild(partition));
+        waiting.map(|(id, _)| id).min_by_key(|id| Some(*id) <= self.scrub.postponed)
     }
 
     fn next_in_round(&self) -> Option<PartitionId> {
@@ -138,6 +114,27 @@ impl Replica {
         next.or(first)
     }
 
+    /// Follows a store that has replaced a row of this node's own copy.
+    pub(super) fn scrub_sees_store(&mut self, key: &SlotKey, before: &Record, after: &Record) {
+        let id = self.partitions.count.partition_of(key.position);
+        let Some(mut cursor) = self.scrub.cursor.take_if(|cursor| cursor.partition == id) else {
+            return;
+        };
+        let row = rows::object_key_at(key.position, &key.name.bucket, &key.name.key);
+        if !cursor.has_passed(&row) {
+            // A page that is asked for later shows the new row.
+            if self.scrub.reading {
+                let tally = self.take_in(id, &row, after);
+                cursor.note_written(row, tally);
+            }
+        } else if self.leaf_of(id, key.position) == cursor.leaf {
+            // The leaves before this one are corrected, and follow all stores by themselves.
+            let tally_of = |record| Tally::of(&self.partitions.tree_key, &row, record);
+            cursor.replace(tally_of(before), tally_of(after));
+        }
+        self.scrub.cursor = Some(cursor);
+    }
+
     /// Takes a page that was read. Returns the partition if its hash tree is now rebuilt.
     pub(crate) fn scrubbed(
         &mut self,
@@ -147,40 +144,32 @@ impl Replica {
         counters: &mut Counters,
     ) -> Option<PartitionId> {
         self.scrub.reading = false;
-        let mut cursor = self.scrub.cursor.take()?;
+        counters.loads_failed += u64::from(failed);
+        // After a failed store, no slot knows what its row holds.
+        let mut cursor = self.scrub.cursor.take().filter(|_| !self.stopped)?;
         let id = cursor.partition;
         let partition = self.partitions.get_mut(id);
-        let lost = partition.row_losses != cursor.row_losses;
-        if lost {
-            // A row that was already read may have become corrupt, and its leaf still covers it.
-            // Begin again at the first leaf.
-            (cursor.leaf, cursor.row_losses) = (0, partition.row_losses);
-            partition.recount = Some(Recount::default());
-        }
-        let rebuilds_still = partition.incomplete.as_ref().is_some_and(|i| !i.rebuilt);
-        if failed {
-            counters.loads_failed += 1;
-        }
-        let was_written = partition.revision != cursor.revision || partition.in_flight > 0;
-        if failed || was_written || lost || (cursor.rebuilds && !rebuilds_still) {
-            // Read the leaf again from its beginning.
-            (cursor.sum, cursor.counted, cursor.last_read) =
-                (Sum::EMPTY, CopySize::default(), None);
-            cursor.tries += 1;
-            if cursor.rebuilds == rebuilds_still && (cursor.rebuilds || cursor.tries < TRIES_MAX) {
-                self.scrub.cursor = Some(cursor);
-            }
+        if cursor.rebuilds != awaits_rebuild(partition) {
             return None;
         }
-        for row in page {
-            self.scrub_row(&mut cursor, row, counters);
+        if partition.row_losses != cursor.row_losses {
+            // A row that was already read may have become corrupt, and its leaf still covers it.
+            self.scrub.cursor = Some(self.begin_pass(id, cursor.rebuilds));
+            return None;
         }
-        // Rows found corrupt on this page are in no sum, so the pass need not begin again for them.
-        cursor.row_losses = self.partitions.get_mut(id).row_losses;
-        counters.rows_scrubbed += page.len() as u64;
-        self.check_index(id, page);
-        cursor.last_read = page.last().map(|row| row.key.clone()).or(cursor.last_read.take());
-        if !end {
+        if failed {
+            self.read_again(cursor);
+            return None;
+        }
+        self.note_rows_being_stored(&mut cursor);
+        if planted(PlantedBug::WritesVoidScrubPage) {
+            // The first write voids the page.
+            if cursor.has_written_rows() {
+                self.read_again(cursor);
+                return None;
+            }
+        }
+        if !self.scrub_rows(&mut cursor, page, end, counters) {
             self.scrub.cursor = Some(cursor);
             return None;
         }
@@ -200,34 +189,92 @@ impl Replica {
         Some(id)
     }
 
-    fn scrub_row(&mut self, cursor: &mut Cursor, row: &ScannedRow, counters: &mut Counters) {
-        let Some((position, name)) = rows::parse_object_key(&row.key) else {
-            counters.rows_damaged += 1;
-            return;
-        };
-        let depth = self.partitions.get_mut(cursor.partition).tree.depth();
-        let leaf = NodePath::of(self.partitions.count, position, depth).index();
-        if leaf > cursor.leaf {
-            self.leaves_done(cursor, leaf, counters);
+    /// Keeps the cursor for another try at its page, unless there were too many.
+    fn read_again(&mut self, mut cursor: Cursor) {
+        if cursor.discard_page() < TRIES_MAX {
+            self.scrub.cursor = Some(cursor);
+        } else if cursor.rebuilds {
+            self.scrub.postponed = Some(cursor.partition);
         }
+    }
+
+    /// Notes the unread rows whose stores have not ended. The hash tree still has their old records.
+    fn note_rows_being_stored(&mut self, cursor: &mut Cursor) {
+        let count = self.partitions.count;
+        let own = self.slots.iter().filter(|(key, _)| {
+            key.place == Place::Own && count.partition_of(key.position) == cursor.partition
+        });
+        let storing = own.filter_map(|(key, slot)| {
+            let State::Storing { before, .. } = &slot.state else { return None };
+            let row = rows::object_key_at(key.position, &key.name.bucket, &key.name.key);
+            (!cursor.has_passed(&row)).then(|| (row, before.stored.record.clone()))
+        });
+        for (row, record) in storing.collect::<Vec<_>>() {
+            let tally = self.take_in(cursor.partition, &row, &record);
+            cursor.note_written(row, tally);
+        }
+    }
+
+    /// Counts the rows of a page, and the written rows in its range. Returns whether the partition
+    /// has no further row.
+    fn scrub_rows(
+        &mut self,
+        cursor: &mut Cursor,
+        page: &[ScannedRow],
+        end: bool,
+        counters: &mut Counters,
+    ) -> bool {
+        let id = cursor.partition;
+        let (read, mut tallies, is_last) = cursor.take_page(page, end);
+        for row in &read {
+            let tally = self.scrub_row(id, row, counters);
+            tallies.insert(row.key.clone(), tally);
+        }
+        // Rows found corrupt on this page are in no sum, so the pass need not begin again for them.
+        cursor.row_losses = self.partitions.get_mut(id).row_losses;
+        counters.rows_scrubbed += tallies.len() as u64;
+        self.check_index(id, &read);
+        for (row, tally) in tallies {
+            let position = row.first_chunk().map(|bytes| Position(u128::from_be_bytes(*bytes)));
+            let leaf = position.map_or(cursor.leaf, |position| self.leaf_of(id, position));
+            if leaf > cursor.leaf {
+                self.leaves_done(cursor, leaf, counters);
+            }
+            cursor.pass(row, tally);
+        }
+        is_last
+    }
+
+    fn scrub_row(&mut self, id: PartitionId, row: &ScannedRow, counters: &mut Counters) -> Tally {
+        let Some((_, name)) = rows::parse_object_key(&row.key) else {
+            counters.rows_damaged += 1;
+            return Tally::NOTHING;
+        };
         let Some(stored) = row.stored() else {
             self.found_corrupt_row(&name, counters);
-            if self.is_complete(cursor.partition) {
+            if self.is_complete(id) {
                 // No other member could replace the row. An earlier attempt to delete it was
                 // refused, so try again.
                 self.submit(&name, Place::Own, Job::DropCorrupt);
             }
-            return;
+            return Tally::NOTHING;
         };
-        let digest = item_digest(&self.partitions.tree_key, &row.key, &stored.record);
-        cursor.sum = digest.map_or(cursor.sum, |digest| cursor.sum.with(digest));
-        let bytes = record_bytes(&row.key, &stored.record);
-        cursor.counted.add(CopySize { records: 1, bytes });
-        // A version that is stored here was incorporated, even if the clock has lost it.
-        let partition = self.partitions.get_mut(cursor.partition);
-        partition.changed |= stored.record.dots().any(|dot| !partition.clock.includes(dot));
-        partition.clock.incorporate(&stored.record);
+        let tally = self.take_in(id, &row.key, &stored.record);
         self.note_if_collectable(&name, &stored.record);
+        tally
+    }
+
+    /// Adds the versions of a stored record to the clock, which may have lost them. Returns what the
+    /// record adds to its leaf.
+    fn take_in(&mut self, id: PartitionId, row: &[u8], record: &Record) -> Tally {
+        let partition = self.partitions.get_mut(id);
+        partition.changed |= record.dots().any(|dot| !partition.clock.includes(dot));
+        partition.clock.incorporate(record);
+        Tally::of(&self.partitions.tree_key, row, record)
+    }
+
+    fn leaf_of(&mut self, id: PartitionId, position: Position) -> u32 {
+        self.partitions.get_mut(id).tree.leaf_of(position).index()
     }
 
     /// Scrubs this partition next, unless another one is more urgent.
@@ -242,31 +289,32 @@ impl Replica {
         let mut has_drifted = false;
         for index in cursor.leaf..until {
             let leaf = NodePath::new(depth, index).expect("a leaf of this tree");
-            let drift = partition.tree.correct_leaf(leaf, cursor.sum);
+            let found = cursor.take_leaf();
+            let drift = partition.tree.correct_leaf(leaf, found.sum);
             if drift != Sum::EMPTY {
                 counters.leaves_corrected += u64::from(!cursor.rebuilds);
                 partition.changed = true;
                 has_drifted = true;
             }
             if let Some(recount) = &mut partition.recount {
-                recount.counted.add(cursor.counted);
+                recount.counted.add(found.size);
                 recount.leaves = index + 1;
             }
-            (cursor.sum, cursor.counted) = (Sum::EMPTY, CopySize::default());
         }
         if has_drifted {
             // A row may have vanished from the disk.
             self.uncache_partition(cursor.partition);
         }
         cursor.leaf = until;
-        cursor.tries = 0;
     }
+}
+
+fn awaits_rebuild(partition: &Partition) -> bool {
+    partition.incomplete.as_ref().is_some_and(|incomplete| !incomplete.rebuilt)
 }
 
 #[cfg(test)]
 mod tests {
-    use alloc::vec::Vec;
-
     use dynamo_membership::Formats;
     use dynamo_ring::{RingMember, Zone, first_layout};
     use dynamo_types::{

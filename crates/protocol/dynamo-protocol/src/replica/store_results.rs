@@ -143,8 +143,8 @@ impl Replica {
         }
     }
 
-    /// Tells the scrub that these stores of records have ended. A store that was applied has
-    /// replaced its row, so that row is no longer corrupt.
+    /// Notes that these stores of records have ended. A store that was applied has replaced its
+    /// row, so that row is no longer corrupt.
     fn records_at_rest(&mut self, slots: &[SlotKey], applied: bool) {
         for key in slots.iter().filter(|key| key.place == Place::Own) {
             let id = self.partitions.count.partition_of(key.position);
@@ -176,8 +176,16 @@ impl Replica {
             return;
         };
         let restored = (!applied && key.place == Place::Own).then(|| before.stored.record.clone());
-        slot.state = State::Ready(if applied { after } else { before });
+        if !applied {
+            slot.queue.iter_mut().for_each(|job| job.awaited_store_failed(now.monotonic));
+        }
         let idle = slot.queue.is_empty();
+        if applied && key.place == Place::Own {
+            self.scrub_sees_store(key, &before.stored.record, &after.stored.record);
+        }
+        if let Some(slot) = self.slots.get_mut(key).filter(|_| !idle) {
+            slot.state = State::Ready(if applied { after } else { before });
+        }
         if key.place == Place::Own {
             self.update_cache(key, row_to_cache.filter(|_| applied));
         }

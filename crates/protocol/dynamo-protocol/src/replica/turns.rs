@@ -164,6 +164,10 @@ impl Replica {
                 }
             }
         }
+        for job in turn.postponed.drain(..).rev() {
+            turn.bytes -= job.held_bytes();
+            slot.queue.push_front(job);
+        }
         if turn.lost {
             // Until all other members have been asked, this copy may not report anything as
             // missing.
@@ -296,6 +300,8 @@ pub(super) struct SlotTurn {
     pub(super) durability: Durability,
     pub(super) entries: Vec<JournalEntry>,
     pub(super) awaiting: Vec<ReplyTo>,
+    /// Jobs that begin the next turn, after this one's store has ended.
+    pub(super) postponed: Vec<Job>,
     bytes: usize,
     /// Whether a job was a part of a client's request.
     serves_client: bool,
@@ -327,6 +333,7 @@ impl Default for SlotTurn {
             durability: Durability::Buffered,
             entries: Vec::new(),
             awaiting: Vec::new(),
+            postponed: Vec::new(),
             bytes: 0,
             serves_client: false,
         }

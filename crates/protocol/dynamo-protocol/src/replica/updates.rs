@@ -27,6 +27,9 @@ pub(crate) struct LocalUpdate {
     pub(crate) is_in_doubt: bool,
     /// From when the slot refuses the update as stale, because its get is too old.
     pub(crate) stale_at: Option<Instant>,
+    /// Whether the commands have changed nothing in a record that was not stored yet. They run again
+    /// when that store has ended.
+    pub(crate) awaits_store: bool,
     /// What the update's get has found.
     pub(crate) read: Record,
     pub(crate) has_read_replica: bool,
@@ -56,7 +59,7 @@ impl Replica {
         let timestamp =
             self.clock.clone().tick(at.now.wall, base.hlc_max().max(held.stored.record.hlc_max()));
         let partition = self.partitions.get_mut(at.partition);
-        let dot = Dot::new(partition.mint.actor(), partition.mint.last() + 1);
+        let dot = partition.blocks.next_dot(&partition.mint, at.position);
         let mut writer = Writer::new(dot, timestamp, update.now);
         writer.previous = last_own_write(held, at.place, &partition.mint);
         writer.settled = is_complete.then(|| partition.settled.dots());
@@ -68,6 +71,9 @@ impl Replica {
         let has_failed =
             applied.outcomes.iter().any(|outcome| matches!(outcome, Outcome::Failed(_)));
         let makes_version = applied.has_changed && !(update.atomic && has_failed);
+        if update.awaits_store && !makes_version {
+            return Ok(false);
+        }
         if makes_version {
             (job.put.content, job.put.expires_at) = state.to_version(update.now);
             if matches!(&job.put.content, Content::Value { bytes, .. } if bytes.len() > OBJECT_BYTES_MAX)

@@ -14,7 +14,7 @@ use super::collection::collected_of;
 use super::partition::Partition;
 use super::slot::{Place, RowContent};
 use super::turns::{At, SlotTurn};
-use super::{IncomingWrite, LocalPut, PutRefusal, Replica, ReplicaEffect, ReplyTo};
+use super::{IncomingWrite, Job, LocalPut, PutRefusal, Replica, ReplicaEffect, ReplyTo, Role};
 use crate::counters::Counters;
 use crate::rows::{Hint, JournalEntry};
 
@@ -39,6 +39,7 @@ impl Replica {
         // If this machine was reverted, the client's context may name versions that this process
         // has forgotten.
         self.check_own_dots(partition, &job.put.context);
+        self.check_reserved_dots(partition, position, &job.put.context);
         let (request, digest) = (job.put.request, job.put.digest);
         let mut earlier_attempt = self.retries.find(position, request);
         if planted(PlantedBug::RetryMintsAgain) {
@@ -52,9 +53,20 @@ impl Replica {
                 refused(PutRefusal::RequestIdReused)
             });
         }
-        if let Some(update) = job.update.take() {
+        if let Some(mut update) = job.update.take() {
+            self.check_reserved_dots(partition, position, update.read.context());
+            // Outcomes without a version rest on the record alone, and every disk may yet refuse it
+            // (history 75).
+            update.awaits_store = turn.changed;
+            if planted(PlantedBug::AnswersFromUnstoredRecord) {
+                update.awaits_store = false;
+            }
+            let again = update.awaits_store.then(|| update.clone());
             match self.run_commands(at, held, *update, &mut job) {
                 Ok(true) => {}
+                Ok(false) if again.is_some() => {
+                    return turn.postponed.push(Job::Put(LocalPut { update: again, ..job }));
+                }
                 Ok(false) => return,
                 Err(refusal) => return self.effects.push_back(refused(refusal)),
             }
@@ -63,7 +75,9 @@ impl Replica {
             return self.effects.push_back(refused(PutRefusal::ObjectTooLarge(too_large)));
         }
         let settled = self.settled_history(partition, place, &held.stored.record, &job.put.context);
-        let Partition { mint, clock: known, .. } = self.partitions.get_mut(partition);
+        let Partition { mint: shared, blocks, clock: known, standing, .. } =
+            self.partitions.get_mut(partition);
+        let mint = blocks.mint_for(shared, position);
         let (stored, clock) = (&mut held.stored, &mut self.clock);
         let applied = match job.renews {
             None => apply_put(stored, mint, clock, now.wall, job.put, job.siblings_max),
@@ -77,6 +91,10 @@ impl Replica {
             Ok(mut applied) => {
                 applied.reply_context.subtract(&settled);
                 let dot = applied.dot;
+                // A replica's intervals must not span reserved counters: some are never used.
+                if standing.role == Role::Outside {
+                    blocks.minted(shared, position, held.stored.record.context(), now.monotonic);
+                }
                 let until = now.monotonic + self.retry_window;
                 let known = KnownRequest { request, digest, dot };
                 self.retries.remember(now.monotonic, until, position, known);

@@ -14,14 +14,15 @@ use dynamo_messages::{
 use dynamo_protocol::{Column, rows};
 use dynamo_simulator::network::Sites;
 use dynamo_simulator::options::Programs;
-use dynamo_simulator::script::Script;
+use dynamo_simulator::script::{Asked, Script, join, leave};
 use dynamo_types::{
-    Bucket, BucketSettings, Degraded, Expiry, Format, Key, ObjectName, PartitionCount, Position,
-    Profile, QuorumMet, QuorumScope, RequestId,
+    Bucket, BucketSettings, Degraded, Expiry, Format, Key, ObjectName, PartitionCount, PartitionId,
+    Position, Profile, QuorumMet, QuorumScope, RequestId,
 };
 use dynamo_versioning::{Content, Record, StoredRecord};
 
 use super::{MINUTE, SECOND, is_invalid, is_unknown, messages, node, settings_of};
+use crate::steps::committed;
 
 const INCR: Command = Command::Increment { by: 1 };
 
@@ -31,6 +32,11 @@ fn name(key: &str) -> ObjectName {
 
 fn add(member: &'static str) -> Command {
     Command::AddMembers { members: vec![member.into()] }
+}
+
+fn set_if_absent(value: &'static str) -> Command {
+    let only_if = Some(Presence::Absent);
+    Command::Set { value: value.into(), expiry: None, only_if, returns_old: false }
 }
 
 fn value(text: &'static str) -> Outcome {
@@ -70,6 +76,17 @@ impl Typed {
     fn update(&mut self, commands: &[Command]) -> Update {
         self.requests += 1;
         Update::new(name("k"), commands.to_vec(), RequestId(self.requests))
+    }
+
+    /// Sends a command, and does not wait for the answer.
+    fn ask(&mut self, at: HostIndex, command: Command) -> Asked {
+        let mut update = self.update(&[command]);
+        update.options.timeout_ms = Some(20_000);
+        self.script.ask(at, Request::Update(update))
+    }
+
+    fn outcome(&self, asked: Asked) -> Outcome {
+        updated(self.script.answer(asked).expect("an answer")).outcomes[0].clone()
     }
 
     fn send(&mut self, at: HostIndex, update: Update) -> Reply {
@@ -141,12 +158,7 @@ fn the_home_orders_the_updates_of_all_nodes_and_reads_stay_where_they_arrive() {
 #[test]
 fn a_refused_condition_and_a_failed_atomic_update_write_nothing() {
     let mut cluster = Typed::new(3);
-    let once = Command::Set {
-        value: "x".into(),
-        expiry: None,
-        only_if: Some(Presence::Absent),
-        returns_old: false,
-    };
+    let once = set_if_absent("x");
     assert_eq!(cluster.run(node(1), once.clone()), Flag(true));
     let written = cluster.script.object_rows_written();
     assert_eq!(
@@ -464,4 +476,95 @@ fn a_recognised_retry_does_not_acknowledge_a_command_that_failed() {
     first.retry = true;
     let reply = cluster.send(node(2), first);
     assert_eq!(updated(&reply).outcomes, [Flag(true), Failed(CommandError::ResultLost)]);
+}
+
+/// Two `SET NX` meet in one turn of the home's slot, while some disks refuse stores.
+fn two_claims(full_disks: usize) -> (Typed, [Asked; 2]) {
+    let mut cluster = Typed::new(3);
+    let home = cluster.replicas[0];
+    cluster.script.wait(SECOND);
+    cluster.script.faults().held_loads.insert(home);
+    let asked = ["first", "second"].map(|value| cluster.ask(home, set_if_absent(value)));
+    cluster.script.wait(SECOND);
+    cluster.script.faults().full_disks.extend(&cluster.replicas[..full_disks]);
+    cluster.script.release_loads();
+    (cluster, asked)
+}
+
+#[test]
+pub(crate) fn history_75_a_condition_does_not_lose_against_a_refused_write() {
+    let (mut cluster, asked) = two_claims(3);
+    for reply in asked.map(|asked| cluster.script.answer(asked).unwrap()) {
+        assert!(matches!(reply, Reply::Failed(_)), "{reply:?}");
+    }
+    assert_eq!(cluster.run(node(1), Command::Get), Outcome::Value(None));
+}
+
+#[test]
+fn history_75_a_condition_loses_against_a_write_that_any_two_disks_have() {
+    for full_disks in [0, 1] {
+        let (cluster, asked) = two_claims(full_disks);
+        assert_eq!(asked.map(|asked| cluster.outcome(asked)), [Flag(true), Flag(false)]);
+    }
+}
+
+/// An increment waits at the old home while the next replica set is decided.
+#[test]
+pub(crate) fn history_76_a_former_home_passes_its_updates_on() {
+    for enters_at_home in [true, false] {
+        let mut script = Script::lockstep_with(4, 3, |options| {
+            (options.founders, options.partitions) = (3, PartitionCount::new(1).unwrap());
+            options.timing.hop_timeout = 10 * SECOND;
+        });
+        script.wait(3 * SECOND);
+        let mut cluster = Typed::of(script);
+        let ([old, second, _], joiner) = (cluster.three(), cluster.others[0]);
+        cluster.script.faults().held_loads.insert(old);
+        let early = cluster.ask(if enters_at_home { old } else { second }, INCR);
+        cluster.script.wait(SECOND);
+        committed(&cluster.script.change(second, &[join(joiner), leave(old)]));
+        let home = |script: &Script| script.replica_set(old, PartitionId(0))[0];
+        assert!(cluster.script.wait_for(5 * SECOND, SECOND / 10, |script| home(script) != old));
+        let new = home(&cluster.script);
+        cluster.script.faults().held_loads.insert(new);
+        let late = cluster.ask(new, INCR);
+        cluster.script.wait(SECOND);
+        // The new home has run its increment, but no get finds that version yet.
+        let all = cluster.script.hosts();
+        cluster.script.faults().held_disks.extend(all);
+        cluster.script.release_loads();
+        cluster.script.release_disks();
+        assert_eq!([late, early].map(|asked| cluster.outcome(asked)), [Integer(1), Integer(2)]);
+    }
+}
+
+/// Two keys of one partition take turns at a fallback that reaches no replica.
+#[test]
+pub(crate) fn the_hint_of_a_busy_key_stays_small_and_its_delete_is_collected() {
+    let one_partition = PartitionCount::new(1).unwrap();
+    let script = Script::lockstep_with(4, 3, |options| options.partitions = one_partition);
+    let mut cluster = Typed::of(script);
+    let (home, alone) = (cluster.replicas[0], cluster.others[0]);
+    let on_both = |cluster: &mut Typed, at, command: Command| {
+        ["k", "other"].map(|key| {
+            let mut update = cluster.update(core::slice::from_ref(&command));
+            update.name = name(key);
+            updated(&cluster.send(at, update)).outcomes[0].clone()
+        })
+    };
+    cluster.script.wait(SECOND);
+    cluster.script.isolate(alone, true);
+    let [early, late] = [0; 2].map(|_| {
+        for _ in 0..100 {
+            on_both(&mut cluster, alone, INCR);
+        }
+        cluster.script.node(alone).hint_bytes()
+    });
+    assert!(late <= early + 16, "the hints have grown from {early} to {late} bytes");
+    cluster.script.isolate(alone, false);
+    cluster.script.wait(MINUTE);
+    assert_eq!(on_both(&mut cluster, home, Command::Get), [value("200"), value("200")]);
+    on_both(&mut cluster, home, Command::Delete);
+    cluster.script.wait(3 * MINUTE);
+    assert!(cluster.script.hosts().iter().all(|at| cluster.script.object_rows(*at) == 0));
 }

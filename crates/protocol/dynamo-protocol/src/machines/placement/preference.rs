@@ -120,6 +120,9 @@ impl Preference<'_> {
             homes.retain(|node| *node != here);
         }
         homes.sort_by_key(|node| !self.base.is_healthy(*node));
+        if planted(PlantedBug::EveryReplicaIsHome) {
+            homes.sort_by_key(|node| *node != here);
+        }
         if homes.first() != Some(&here) || self.base.replica.is_stopped() {
             homes.extend(self.healthy_fallbacks(partition, COORDINATING_FALLBACKS_MAX));
         }
@@ -127,6 +130,17 @@ impl Preference<'_> {
             homes.retain(|node| *node != here);
         }
         homes
+    }
+
+    /// The new home of a partition's keys, if it is healthy and has just taken this node's place.
+    /// Only the first replica counts, so an update that is passed on twice has met a later
+    /// configuration, and cannot go round in circles.
+    pub(crate) fn successor(&self, partition: PartitionId) -> Option<NodeId> {
+        if !self.state.was_home_lately(partition, self.base.now.monotonic) {
+            return None;
+        }
+        let first = self.registers.read_set(partition).first();
+        (first != self.base.here && self.base.is_healthy(first)).then_some(first)
     }
 
     /// Nodes that could keep a copy now, beginning with the read set: at most N. If copies count by

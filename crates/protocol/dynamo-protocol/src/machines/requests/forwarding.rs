@@ -186,7 +186,8 @@ impl Requests<'_> {
             // next coordinator at once, as it did while this node was away.
             return self.fail(origin, Failure::NotEnoughReplicas { reached: 0, needed: 1 });
         }
-        // A put is forwarded at most once. A node that is no replica of the key stands in for one.
+        // Only a former home forwards a request again. Any other node that is no replica of the key
+        // stands in for one.
         let deadline = self.base.deadline_in(remaining_ms);
         self.coordinate_forwarded(origin, request, extras, deadline);
     }

@@ -16,8 +16,10 @@ use dynamo_messages::{
     Failure, Invalid, OperationId, Options, Reply, Request, RequestExtras, TYPES_FROM, Update,
     Updated,
 };
+use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_types::{
-    BucketSettings, Expiry, Instant, ObjectName, Position, QuorumMet, QuorumScope, Reconciliation,
+    BucketSettings, Expiry, Instant, NodeId, ObjectName, Position, QuorumMet, QuorumScope,
+    Reconciliation,
 };
 use dynamo_versioning::{BodyDigest, ClientContext, Content, DotSet, Record};
 
@@ -28,7 +30,7 @@ use super::puts::{EarlierAttempts, PutIntent};
 use super::terms::Terms;
 use super::{Origin, Requests, enough};
 use crate::event::ClientId;
-use crate::machines::base::invalid;
+use crate::machines::base::{invalid, lane_of};
 use crate::replica::LocalUpdate;
 use crate::trace::{CommandRun, TypeTrace};
 
@@ -43,6 +45,8 @@ pub(super) struct Commands {
     /// The sum of the commands' sizes.
     size: usize,
     atomic: bool,
+    /// Whether the client or a node has made an earlier attempt.
+    is_retry: bool,
     /// Whether another coordinator may have run the commands, or may yet run them.
     is_in_doubt: bool,
     /// When the get began, unless it is a repeated one.
@@ -164,6 +168,7 @@ impl Requests<'_> {
             list: commands.into(),
             size,
             atomic,
+            is_retry: retry,
             is_in_doubt,
             first_read_began: None,
             stale_at: None,
@@ -222,6 +227,11 @@ impl Requests<'_> {
     /// answered it, and its client may have written again. The slot then asks for another get, which
     /// finds the request id.
     fn mint_update(&mut self, mut intent: PutIntent) {
+        if let Some(successor) = self.successor_for(&intent)
+            && let Some(commands) = intent.commands.take()
+        {
+            return self.pass_on(intent, &commands, successor);
+        }
         if let Some(commands) = &mut intent.commands
             && matches!(intent.origin, Origin::Peer { .. } | Origin::Forward(_))
             && commands.is_idempotent()
@@ -232,6 +242,45 @@ impl Requests<'_> {
             commands.stale_at = Some(since + self.base.config.timing.hop_timeout);
         }
         self.mint(intent);
+    }
+
+    /// The key's new home, if this node has just lost that role and shall pass the update on
+    /// (history 76).
+    fn successor_for(&mut self, intent: &PutIntent) -> Option<NodeId> {
+        if planted(PlantedBug::FormerHomeGoesOn) {
+            return None;
+        }
+        let partition = self.registers.partition_of(intent.position);
+        let successor = self.preference().successor(partition)?;
+        // After another attempt, this node is a substitute for the home. Under a local quorum, it
+        // may still be the home of its site.
+        let stays = intent.commands.as_ref()?.is_retry
+            || matches!(intent.origin, Origin::Forward(_))
+            || self.base.replica.known_request(intent.position, intent.request).is_some()
+            || self.leeway(&intent.name, &intent.options, intent.scope).local.is_some();
+        (!stays).then_some(successor)
+    }
+
+    /// Forwards an update that has not run here to the key's new home.
+    fn pass_on(&mut self, intent: PutIntent, commands: &Commands, successor: NodeId) {
+        let PutIntent { origin, name, position, request, options, scope, deadline, needed, .. } =
+            intent;
+        // On the update's lane, the configuration reaches the successor first.
+        let announcement = self.registers.announcement(self.registers.partition_of(position));
+        self.base.send(successor, lane_of(position), announcement.clone());
+        let homes = if let Origin::Peer { node, .. } = origin {
+            self.base.send(node, lane_of(position), announcement);
+            // If the successor fails, that node tries the other candidates.
+            Vec::from([successor])
+        } else {
+            self.preference().homes(position)
+        };
+        let mut update = Update::new(name, commands.list.to_vec(), request);
+        (update.atomic, update.options) = (commands.atomic, options);
+        let mut extras = RequestExtras::default();
+        extras.quorum = scope;
+        let update = Forwarded::Update { update, is_in_doubt: false };
+        self.forward(origin, update, extras, homes, needed, deadline);
     }
 
     pub(super) fn update_after_read(
@@ -275,6 +324,7 @@ impl Requests<'_> {
             atomic: commands.atomic,
             is_in_doubt: commands.is_in_doubt,
             stale_at: commands.stale_at,
+            awaits_store: false,
             read: commands.read.clone(),
             has_read_replica: commands.has_read_replica,
             now: time.likely,

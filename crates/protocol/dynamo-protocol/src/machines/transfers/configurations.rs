@@ -7,6 +7,7 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 use dynamo_messages::PeerMessage;
 use dynamo_messages::peer::REGISTERS_PER_MESSAGE;
+use dynamo_register::requests::read_set;
 use dynamo_register::{AcceptorEffect, Answer, Register, Request};
 use dynamo_repair::anti_entropy::AntiEntropyEvent;
 use dynamo_types::{NodeId, PartitionId};
@@ -172,6 +173,9 @@ impl Transfers<'_> {
         let is_forced = before.epoch.force != after.epoch.force;
         self.set_standing(id, is_forced && !held);
         self.placement.forget_fallbacks_of(id);
+        if read_set(before).first() == here && read_set(&after).first() != here {
+            self.placement.note_home_moved(id, self.base.now.monotonic);
+        }
         self.exchanges().repair_event(AntiEntropyEvent::RegisterChanged { partition: id });
         self.exchanges().share_partition(id);
         let new = after.everyone();
