@@ -299,7 +299,8 @@ impl Judge<'_> {
     fn refill_stalled(&self) -> Option<Finding> {
         let all = self.facts.reports().map(|(member, f)| (member, f.incomplete_partitions));
         let (member, left) = all.max_by_key(|(_, left)| left.stalled_seconds)?;
-        (left.stalled_seconds >= REFILL_SECONDS && self.away().next().is_none()).then(|| Finding {
+        let has_known_cause = self.away().next().is_some() || self.without_voters().is_some();
+        (left.stalled_seconds >= REFILL_SECONDS && !has_known_cause).then(|| Finding {
             level: Level::Look,
             kind: "refill_stalled",
             title: format!("{} still fills {}", member.name, count(left.count, "partition")),

@@ -117,8 +117,14 @@ fn only_complete_copies_that_remember_their_votes_count() {
         (2..=3).for_each(|n| figures(facts, n).incomplete_partitions.count = 60);
     });
     assert_eq!(titles(&of_old_release), ["100 % of all keys cannot be read"]);
-    let forgot =
-        of_nodes(3, |facts| (2..=3).for_each(|n| figures(facts, n).forgotten_promises = first(6)));
+    let forgot = of_nodes(3, |facts| {
+        for number in 2..=3 {
+            let lost = figures(facts, number);
+            (lost.forgotten_promises, lost.incomplete_copies) = (first(6), Some(first(6)));
+            (lost.incomplete_partitions.count, lost.incomplete_partitions.stalled_seconds) =
+                (6, 900);
+        }
+    });
     assert_eq!(
         titles(&forgot),
         [
