@@ -374,6 +374,8 @@ pub(crate) fn history_72_an_incomplete_copy_builds_on_no_deleted_member() {
     let mut cluster = Typed::of(script);
     let home = cluster.replicas[0];
     cluster.run(home, add("a"));
+    // Only a disk that has had the cluster's settings serves degraded.
+    cluster.script.wait(MINUTE);
     cluster.script.back_up(home);
     cluster.run(home, Command::Delete);
     cluster.script.wait(2 * MINUTE);
