@@ -169,3 +169,24 @@ impl NodeHandle {
         })
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_busy_node_is_not_ready_only_while_it_starts() {
+        let (handle, mut inputs) = NodeHandle::channel(1);
+        let busy = Reply::Failed(Failure::Overloaded { retry_after_ms: 1 });
+        let reply = busy.clone();
+        tokio::spawn(async move {
+            while let Some(Input::Request { answer, .. }) = inputs.recv().await {
+                answer.send(reply.clone()).unwrap();
+            }
+        });
+        let starting = handle.starting();
+        assert_eq!(handle.ask(Request::ListBuckets).await, Err(AskError::Starting));
+        drop(starting);
+        assert_eq!(handle.ask(Request::ListBuckets).await, Ok(busy));
+    }
+}

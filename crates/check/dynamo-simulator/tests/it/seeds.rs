@@ -52,6 +52,13 @@ fn holds(seed: u64) {
     assert!(report.failure.is_none(), "seed {seed}: {:?}", report.failure);
 }
 
+/// Two nodes with empty disks meet first, and must not acknowledge a put with the default w. A script
+/// in `lockstep/old_settings.rs` plays exactly that.
+#[test]
+fn seed_5618_a_node_with_an_empty_disk_learns_the_settings_before_it_serves() {
+    holds(5618);
+}
+
 /// A cached row vanishes from the disk, so the build of the index skips it. The next put must add
 /// its name.
 #[test]

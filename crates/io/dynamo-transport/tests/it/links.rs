@@ -164,6 +164,16 @@ async fn a_node_dials_if_its_peer_has_an_outdated_address() {
 }
 
 #[tokio::test]
+async fn a_node_that_starts_dials_long_before_its_patience_ends() {
+    let world = World::new();
+    let mut a = world.node("a");
+    let patience = crate::world::DEADLINE + Duration::from_secs(1);
+    let b = world.peer(Role::Node, "b", |config| config.limits.dial_patience = patience);
+    b.add(&a);
+    assert_eq!(a.connected().await.peer, *b.endpoint.identity());
+}
+
+#[tokio::test]
 async fn a_dial_ends_when_the_peer_connects_first() {
     let world = World::new();
     let mut a = world.node("a");

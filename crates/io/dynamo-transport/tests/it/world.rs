@@ -33,7 +33,8 @@ pub(crate) fn hello() -> HelloConfig {
 
 /// Limits under which nothing times out by accident.
 pub(crate) fn limits() -> Limits {
-    let (idle_timeout, handshake_timeout, dial_patience) = (DEADLINE, DEADLINE, DEADLINE);
+    // The wait before a first dial is a thirtieth of the patience.
+    let (idle_timeout, handshake_timeout, dial_patience) = (DEADLINE, DEADLINE, 30 * DEADLINE);
     Limits { idle_timeout, handshake_timeout, dial_patience, ..Limits::default() }
 }
 

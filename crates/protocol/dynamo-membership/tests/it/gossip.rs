@@ -288,3 +288,21 @@ fn a_node_refuses_its_own_decision_if_others_would() {
     assert_eq!(cluster.refused, 2);
     assert_eq!(cluster.nodes[0].members(), &first_members(3));
 }
+
+#[test]
+fn the_answer_to_a_question_shows_whether_two_nodes_know_the_same_members() {
+    let gossip = |place, nodes| {
+        Gossip::new(Instant::ZERO, GossipConfig::new(id(place)), first_members(nodes), 1)
+    };
+    let asker = gossip(0, 3);
+    assert_eq!(asker.shows_same_members(&Gossip::question()), None);
+    for nodes in [2, 3, 4] {
+        let mut asked = gossip(1, nodes);
+        asked.handle(
+            Instant::ZERO,
+            GossipEvent::Received { from: id(0), bytes: Gossip::question() },
+        );
+        let Some(GossipEffect::Send { bytes, .. }) = asked.poll_effect() else { panic!() };
+        assert_eq!(asker.shows_same_members(&bytes), Some(nodes == 3));
+    }
+}

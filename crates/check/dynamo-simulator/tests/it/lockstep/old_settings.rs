@@ -7,7 +7,7 @@ use dynamo_simulator::options::Programs;
 use dynamo_simulator::script::Script;
 use dynamo_types::{BucketSettings, Durability, Format, Profile, Reconciliation};
 
-use super::{DAY, HOUR, MINUTE, bucket, is_stored, is_unknown, node, settings_of};
+use super::{DAY, HOUR, MINUTE, SECOND, bucket, is_stored, is_unknown, node, settings_of};
 
 fn plain() -> BucketSettings {
     settings_of(Profile::BusinessLogic)
@@ -79,4 +79,24 @@ pub(crate) fn history_28_a_forwarded_put_brings_the_settings_of_its_entry_node()
         script.write(others[0], "k", "v", &[]);
         assert_eq!(script.record(replicas[0], "k").siblings()[0].expires_at, None);
     }
+}
+
+/// Two fallbacks start with empty disks, and meet each other before any other node. Together they
+/// would make the default w.
+#[test]
+pub(crate) fn seed_5618_two_empty_disks_acknowledge_no_put_with_the_default_quorum() {
+    let mut script = Script::lockstep(5, 3);
+    script.set_bucket(BucketSettings { w: 3, ..plain() });
+    let (_, fallbacks) = script.replicas_of("k");
+    script.split(&fallbacks, true);
+    script.lose_disks(&fallbacks);
+    script.wait(SECOND / 10);
+    let asked = script.ask_put(fallbacks[0], "k", Some("v"), &[]);
+    script.wait(SECOND / 2);
+    script.split(&fallbacks, false);
+    let reply = script.answer(asked);
+    assert!(
+        matches!(reply, Some(Reply::Stored { receipt, .. }) if receipt.copies == 3),
+        "{reply:?}"
+    );
 }
