@@ -68,8 +68,8 @@ pub enum StartError {
 /// 3. At the time that [`poll_timeout`](Self::poll_timeout) returns, call
 ///    [`handle_timeout`](Self::handle_timeout), then poll the effects again.
 ///
-/// Requests wait for up to three seconds after [`new`](Self::new), until the node has
-/// [tried its peers](Self::is_starting).
+/// Requests wait for up to three seconds after [`new`](Self::new), and after a timer that is two seconds
+/// late, until the node has [tried its peers](Self::is_starting).
 ///
 /// Time never goes back. Everything stored between two polls that return `None` leaves as one
 /// store.
@@ -166,6 +166,7 @@ impl Node {
     /// Takes in one event. Poll the effects afterwards.
     pub fn handle(&mut self, now: Now, event: Event) {
         let now = self.time().set_time(now);
+        self.notice_pause();
         match event {
             Event::Connected { node, format } => {
                 self.membership().format_agreed(node, format);
@@ -207,6 +208,7 @@ impl Node {
     /// Does the work that is due. Poll the effects afterwards.
     pub fn handle_timeout(&mut self, now: Now) {
         let now = self.time().set_time(now);
+        self.notice_pause();
         self.start().start_timeout();
         self.end_start_if_due();
         if self.upkeep.take_checkpoint_turn(&self.base) {
@@ -328,6 +330,11 @@ impl Node {
         self.sampling.store_ended(now.monotonic, store);
         self.base.replica.found_queue_full(now, store, &mut self.base.counters);
         self.settle();
+    }
+
+    fn notice_pause(&mut self) {
+        let due = self.upkeep.poll_timeout();
+        self.start().notice_pause(due);
     }
 
     fn background_tick(&mut self) {

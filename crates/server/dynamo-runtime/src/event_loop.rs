@@ -82,8 +82,7 @@ pub(crate) struct EventLoop {
     /// When to stop at the latest. Set by [`Input::Stop`].
     stop_at: Option<Instant>,
     clock_warning: ClockWarning,
-    /// Kept until the node has tried its peers.
-    starting: Option<Starting>,
+    starting: Starting,
 }
 
 impl EventLoop {
@@ -94,18 +93,10 @@ impl EventLoop {
         survey: Survey,
         starting: Starting,
     ) -> Self {
+        starting.set(node.is_starting());
         let node = Box::new(node);
         let (last_turn, clock_warning) = (Duration::ZERO, ClockWarning::new());
-        Self {
-            node,
-            clock,
-            executor,
-            survey,
-            last_turn,
-            stop_at: None,
-            clock_warning,
-            starting: Some(starting),
-        }
+        Self { node, clock, executor, survey, last_turn, stop_at: None, clock_warning, starting }
     }
 
     /// Runs until [`Input::Stop`] has arrived and no request is in progress, or until the time to
@@ -155,10 +146,7 @@ impl EventLoop {
                      negative: synchronize it, for example by NTP"
                 );
             }
-            if self.starting.take_if(|_| !self.node.is_starting()).is_some() {
-                let unreachable = self.node.unreachable_members().len();
-                tracing::info!(unreachable, "this node has tried its peers, and serves clients");
-            }
+            self.note_start();
             if self.is_done() {
                 break;
             }
@@ -176,6 +164,21 @@ impl EventLoop {
         drop((inputs, results));
         self.executor.finish();
         events
+    }
+
+    /// Tells the listeners and the log when the node begins or ends to wait for its peers.
+    fn note_start(&self) {
+        let is_starting = self.node.is_starting();
+        if is_starting == self.starting.get() {
+            return;
+        }
+        self.starting.set(is_starting);
+        if is_starting {
+            tracing::warn!("this process stood still; requests wait until it has tried its peers");
+        } else {
+            let unreachable = self.node.unreachable_members().len();
+            tracing::info!(unreachable, "this node has tried its peers");
+        }
     }
 
     fn wake_at(&self) -> Option<Instant> {

@@ -59,17 +59,27 @@ pub enum AskError {
     )]
     Copy,
     /// The node has yet to try its peers, and the request could not wait; nothing was done.
-    #[error("this node has just started, and still waits for the other members; try again")]
+    #[error(
+        "this node has just started or resumed, and still waits for the other members; try again"
+    )]
     Starting,
 }
 
-/// While this exists, the handles report a busy node as [`AskError::Starting`].
-#[derive(Debug)]
+/// Whether the node has yet to try its peers. While it is set, the handles report a busy node as
+/// [`AskError::Starting`].
+#[derive(Debug, Clone, Default)]
 pub struct Starting(Arc<AtomicBool>);
 
-impl Drop for Starting {
-    fn drop(&mut self) {
-        self.0.store(false, Ordering::Relaxed);
+impl Starting {
+    /// Whether the node is starting.
+    #[must_use]
+    pub fn get(&self) -> bool {
+        self.0.load(Ordering::Relaxed)
+    }
+
+    /// Only the event loop calls this.
+    pub fn set(&self, is_starting: bool) {
+        self.0.store(is_starting, Ordering::Relaxed);
     }
 }
 
@@ -78,7 +88,7 @@ impl Drop for Starting {
 pub struct NodeHandle {
     inputs: mpsc::Sender<Input>,
     is_copy: Arc<AtomicBool>,
-    is_starting: Arc<AtomicBool>,
+    starting: Starting,
     /// Shared by all listeners, which each count their own clients.
     pub(crate) metrics: RequestMetrics,
     audit: Audit,
@@ -89,8 +99,8 @@ impl NodeHandle {
     #[must_use]
     pub fn channel(inputs_max: usize) -> (Self, mpsc::Receiver<Input>) {
         let (inputs, receiver) = mpsc::channel(inputs_max.max(1));
-        let (is_copy, is_starting, metrics, audit) = Default::default();
-        (Self { inputs, is_copy, is_starting, metrics, audit }, receiver)
+        let (is_copy, starting, metrics, audit) = Default::default();
+        (Self { inputs, is_copy, starting, metrics, audit }, receiver)
     }
 
     /// The audit log that the doors of all listeners write to.
@@ -108,20 +118,17 @@ impl NodeHandle {
         let (answer, answered) = oneshot::channel();
         self.submit(Input::Request { request, answer })?;
         match answered.await.map_err(|_| AskError::Abandoned)? {
-            Reply::Failed(Failure::Overloaded { .. })
-                if self.is_starting.load(Ordering::Relaxed) =>
-            {
+            Reply::Failed(Failure::Overloaded { .. }) if self.starting.get() => {
                 Err(AskError::Starting)
             }
             reply => Ok(reply),
         }
     }
 
-    /// Says that the node has yet to try its peers, until the result is dropped.
+    /// The flag that all clones of this handle share.
     #[must_use]
     pub fn starting(&self) -> Starting {
-        self.is_starting.store(true, Ordering::Relaxed);
-        Starting(Arc::clone(&self.is_starting))
+        self.starting.clone()
     }
 
     /// Makes all later requests fail with [`AskError::Copy`]. State and overview stay available.
@@ -184,9 +191,9 @@ mod tests {
                 answer.send(reply.clone()).unwrap();
             }
         });
-        let starting = handle.starting();
+        handle.starting().set(true);
         assert_eq!(handle.ask(Request::ListBuckets).await, Err(AskError::Starting));
-        drop(starting);
+        handle.starting().set(false);
         assert_eq!(handle.ask(Request::ListBuckets).await, Ok(busy));
     }
 }

@@ -9,7 +9,7 @@
 //! 4. The node learns that it was removed.
 //!
 //! The waits count ticks and not time, so that a paused process does not take its pause for the
-//! silence of its peers.
+//! silence of its peers. A long pause costs a process its links, so the start then begins again.
 
 mod briefing;
 mod held;
@@ -19,6 +19,7 @@ use alloc::vec::Vec;
 use core::time::Duration;
 
 use dynamo_messages::{Failure, PeerMessage, Reply, Request};
+use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_types::{Instant, NodeId};
 
 use crate::event::ClientId;
@@ -43,6 +44,10 @@ const WAIT_TICKS_MAX: u32 = 30;
 /// A question or its answer may get lost, so open questions are repeated this often.
 const REPEAT_TICKS: u32 = 5;
 
+/// After a pause this long, the peers may have given up their links: they do so after three seconds of
+/// silence, of which one may have passed since the last keep-alive.
+const LONG_PAUSE: Duration = Duration::from_secs(2);
+
 /// The answer to a request that cannot wait any longer.
 const NOT_READY: Failure = Failure::Overloaded { retry_after_ms: 200 };
 
@@ -58,6 +63,8 @@ pub(crate) struct StartState {
     briefed_by: BTreeSet<NodeId>,
     /// They count as requests under way, so `NodeConfig::requests_max` bounds them.
     held: Vec<Held>,
+    /// The due time of the timer that showed the last long pause.
+    paused_at: Option<Instant>,
 }
 
 pub(crate) struct Start<'a> {
@@ -77,6 +84,7 @@ impl StartState {
             briefings: BTreeMap::new(),
             briefed_by: BTreeSet::new(),
             held: Vec::new(),
+            paused_at: None,
         }
     }
 
@@ -95,6 +103,27 @@ impl StartState {
 }
 
 impl Start<'_> {
+    /// Begins the start again if a regular timer, which was due at `due`, shows a long pause. Call this
+    /// before any event is handled.
+    pub(crate) fn notice_pause(&mut self, due: Instant) {
+        let now = self.base.now.monotonic;
+        if now < due + LONG_PAUSE || self.state.paused_at == Some(due) {
+            return;
+        }
+        if planted(PlantedBug::ResumedNodeAnswersAlone) {
+            return;
+        }
+        let held = core::mem::take(&mut self.state.held);
+        *self.state = StartState { held, paused_at: Some(due), ..StartState::new(now) };
+        self.base.is_starting = true;
+        // Only an answer shows which of the links still work.
+        for member in self.membership.connected(self.base) {
+            let briefing = Briefing::new();
+            briefing.ask_again(member, self.base);
+            self.state.briefings.insert(member, briefing);
+        }
+    }
+
     /// Keeps a request until the start has ended, if its answer depends on this node's state. Returns
     /// any other request.
     pub(crate) fn hold(&mut self, client: ClientId, request: Request) -> Option<Request> {

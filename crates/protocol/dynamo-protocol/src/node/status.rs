@@ -82,8 +82,8 @@ impl Node {
         unreachable
     }
 
-    /// Whether this process has yet to try its peers (protocol rule 11). Meanwhile, requests wait for up
-    /// to half of their timeout, and are then refused as overloaded.
+    /// Whether this process has yet to try its peers, after its start or a long pause (protocol rule 11).
+    /// Meanwhile, requests wait for up to half of their timeout, and are then refused as overloaded.
     #[must_use]
     pub fn is_starting(&self) -> bool {
         self.base.is_starting

@@ -59,6 +59,18 @@ fn history_80_a_restarted_node_answers_from_a_quorum_in_every_format_with_typed_
 }
 
 #[test]
+pub(crate) fn history_80_a_node_that_was_paused_tries_its_peers_again() {
+    let mut cluster = Typed::new(3);
+    let [home, second, _] = cluster.three();
+    cluster.run(home, INCR);
+    cluster.script.pause(home);
+    cluster.script.wait(10 * SECOND);
+    cluster.run(second, INCR);
+    let asked = cluster.ask_at_start(home, Script::resume, INCR);
+    assert_eq!(updated(cluster.script.answer(asked).unwrap()).outcomes, [Integer(3)]);
+}
+
+#[test]
 fn history_81_an_old_disk_lends_no_deleted_member_to_the_first_update() {
     let mut cluster = Typed::new(3);
     let home = cluster.with_deleted_set_on_old_disk();
