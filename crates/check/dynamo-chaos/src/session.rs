@@ -149,7 +149,8 @@ impl Session {
                 let key = self.workload.draw_key(&mut self.random);
                 let intent = draw_intent(&mut self.random);
                 // The library sends listings to any node.
-                if !*stopped.borrow() && !(native.is_some() && matches!(intent, Intent::List)) {
+                let is_native_list = native.is_some() && matches!(intent, Intent::List);
+                if !*stopped.borrow() && !is_native_list {
                     follower.count_request();
                     self.perform(key, intent).await;
                 }

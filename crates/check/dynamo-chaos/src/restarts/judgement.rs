@@ -189,7 +189,8 @@ mod tests {
     #[test]
     fn each_wrong_reply_breaks_its_check() {
         let refused = (Claim(1), Reply::Refused("not-ready".into()));
-        let cases: [(Kind, &[(Command, Reply)], &str); 11] = [
+        type Case<'a> = (Kind, &'a [(Command, Reply)], &'a str);
+        let cases: [Case<'_>; 11] = [
             (Kind::String, &[WON, read(&[])], READS),
             (Kind::String, &[refused, read(&[1])], READS),
             (Kind::String, &[WON, (Claim(2), Lost), read(&[2])], READS),
