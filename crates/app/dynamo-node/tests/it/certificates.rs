@@ -185,7 +185,9 @@ fn a_revocation_reaches_a_member_that_was_away_and_outlasts_restarts() {
     cluster.kill(2);
     cluster.run(3);
     cluster.wait(3, "there", |_| true);
-    let listed = get(cluster.http(3), "/v1/cluster/revocations").json();
+    let list = || get(cluster.http(3), "/v1/cluster/revocations");
+    until("node 3 has tried its peers", || list().status == 200);
+    let listed = list().json();
     assert_eq!(listed["revocations"][0]["key"], revoked["key"]);
     assert_refused(&cluster);
 }
