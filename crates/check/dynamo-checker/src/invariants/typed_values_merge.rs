@@ -7,10 +7,12 @@
 //! 3. No removed item returns: a complete copy shows the same with and without the updates that some
 //!    replica has collected.
 //!
-//! One exemption holds for a difference from the specification. A node has relied on a settled
-//! version, and a concurrent one reached its first replica more than a settling period later. The
-//! guarantees allow that for two kinds of version: one that waited in a hint, and one that a node made
-//! from an outdated copy while it was cut off.
+//! The guarantees excuse a difference from the specification in two cases.
+//!
+//! - A node has relied on a settled version, and a concurrent one reached its first replica more than
+//!   a settling period later. It waited in a hint, or a node made it from an outdated copy while it
+//!   was cut off.
+//! - A node has used a replaced version from an old disk, and no other replica exists to correct it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -40,7 +42,7 @@ pub fn check(evidence: &Evidence) -> Result<u64, Violation> {
         let mut replay = Replay::new(key);
         let difference = replay.compare_with_specification().err();
         let finding = match difference {
-            Some(_) if replay.has_late_version() => continue,
+            Some(_) if replay.has_late_version() || replay.uses_revived_version() => continue,
             Some(difference) => Some(difference),
             None => replay.judge_updates(evidence.lost_disks.len()).err(),
         };
@@ -231,6 +233,12 @@ impl<'a> Replay<'a> {
         })
     }
 
+    fn uses_revived_version(&self) -> bool {
+        let TypedKey { steps, merges, revived_in_only_copy, .. } = self.key;
+        let mut used = steps.iter().map(|step| &step.base).chain(merges).flatten();
+        used.any(|dot| revived_in_only_copy.contains(dot))
+    }
+
     /// Whether a version has reached a replica, or any step. A lost one can change nothing.
     fn is_used(&self, place: usize, arrivals: &BTreeMap<usize, Instant>) -> bool {
         let dot = self.versions[place].dot;
@@ -379,6 +387,21 @@ mod tests {
                 is_complete: true,
                 run: None,
             });
+            assert_eq!(verdict(key, &[3]).is_ok(), is_excused);
+        }
+    }
+
+    #[test]
+    fn a_removed_member_may_return_with_the_old_disk_of_the_only_copy() {
+        for (revived, is_excused) in [(1, true), (9, false)] {
+            let mut key = key();
+            key.revived_in_only_copy.insert(dot(revived));
+            update(&mut key, 1, None, add("a"), 1);
+            update(&mut key, 2, Some(1), Command::Delete, 2);
+            let (settled, base) = ([1, 2].map(dot).into_iter().collect(), vec![dot(2)]);
+            let wall = WallTime(1);
+            key.steps.push(Step { at: at(12), wall, base, settled, is_complete: true, run: None });
+            update(&mut key, 3, Some(1), add("b"), 13);
             assert_eq!(verdict(key, &[3]).is_ok(), is_excused);
         }
     }

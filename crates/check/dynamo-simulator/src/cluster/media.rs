@@ -80,7 +80,9 @@ impl Cluster {
         let now = self.now;
         self.evidence.lost_disks.push((now, host));
         self.evidence.rollbacks.push((now, host));
+        let newer = self.typed_versions_on(host);
         self.host(host).disk.roll_back();
+        self.observe_revived_versions(host, &newer);
         self.observer.disk_may_differ(host, &self.hosts[host.index()].disk);
     }
 

@@ -13,7 +13,7 @@ use dynamo_types::{
     Bucket, BucketPolicy, BucketSettings, Degraded, Expiry, Key, ObjectName, Position, Profile,
     QuorumScope, RequestId,
 };
-use dynamo_versioning::{Record, StoredRecord};
+use dynamo_versioning::{Dot, Record, StoredRecord};
 
 use super::Cluster;
 use crate::markers::Marker;
@@ -160,6 +160,24 @@ impl Cluster {
     pub(super) fn observe_typed_hint(&mut self, name: &ObjectName, record: &Record) {
         if let Some(key) = self.evidence.typed_keys.iter_mut().find(|key| key.name == *name) {
             key.hinted.extend(record.dots());
+        }
+    }
+
+    /// The versions that a node's own copy holds of each typed key.
+    pub(super) fn typed_versions_on(&self, host: HostIndex) -> Vec<Vec<Dot>> {
+        let held = |key: &TypedKey| self.own_record(host, &key.name).unwrap_or_default();
+        self.evidence.typed_keys.iter().map(|key| held(key).dots().collect()).collect()
+    }
+
+    /// Notes what an old disk has brought back in place of the `newer` versions, if no other replica
+    /// can tell the node so.
+    pub(super) fn observe_revived_versions(&mut self, host: HostIndex, newer: &[Vec<Dot>]) {
+        if self.options.replication.get() > 1 {
+            return;
+        }
+        let older = self.typed_versions_on(host);
+        for ((key, older), newer) in self.evidence.typed_keys.iter_mut().zip(older).zip(newer) {
+            key.revived_in_only_copy.extend(older.into_iter().filter(|dot| !newer.contains(dot)));
         }
     }
 

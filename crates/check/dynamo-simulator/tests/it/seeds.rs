@@ -249,3 +249,10 @@ fn seed_25_renewals_come_out_of_their_encoding_unchanged() {
 fn seed_1498_an_incomplete_copy_may_hold_a_deleted_typed_value() {
     holds(1498);
 }
+
+/// With n = 1, an old disk brings a deleted member back beside newer hints. No other replica can tell
+/// the node so, and the guarantees say it.
+#[test]
+fn seed_1034_an_old_disk_revives_a_member_in_the_only_copy() {
+    holds(1034);
+}
