@@ -148,7 +148,12 @@ impl Cluster {
         if let Some(key) = self.evidence.typed_keys.iter_mut().find(|key| key.name == name) {
             key.rows.push((self.now, record.dots().collect()));
             let partition = self.options.partitions.partition_of(position);
-            let is_complete = |node: &Node| node.incomplete_copies().all(|id| id != partition);
+            // A node learns during its start that its disk is old.
+            let has_old_disk = self.evidence.rollbacks.iter().any(|(_, of)| *of == host);
+            let is_complete = |node: &Node| {
+                !(has_old_disk && node.is_starting())
+                    && node.incomplete_copies().all(|id| id != partition)
+            };
             let machine = self.hosts[host.index()].machine.as_ref();
             if record.siblings().len() > 1 && machine.is_some_and(is_complete) {
                 key.merges.insert(record.dots().collect());

@@ -256,3 +256,10 @@ fn seed_1498_an_incomplete_copy_may_hold_a_deleted_typed_value() {
 fn seed_1034_an_old_disk_revives_a_member_in_the_only_copy() {
     holds(1034);
 }
+
+/// A starting node stores a new version beside a deleted one, a millisecond before a report tells it
+/// that its disk is old. Nothing reads that row.
+#[test]
+fn seed_1099_a_starting_node_may_hold_a_deleted_typed_value() {
+    holds(1099);
+}
