@@ -1,4 +1,4 @@
-//! `--beside`, `--fill` and the other options that `bench-runner` of `dynamo-bench` carries out.
+//! `--beside`, `--fill` and the other options that `bench-runner` of `dynamo-testbed` carries out.
 
 use std::os::unix::process::CommandExt as _;
 use std::path::PathBuf;
@@ -13,7 +13,7 @@ use crate::release;
 use crate::setup::toolchain::{Need, find_program, provide};
 use crate::workspace::{Workspace, must_succeed};
 
-const RUNNER: Program = ("dynamo-bench", "bench-runner");
+const RUNNER: Program = ("dynamo-testbed", "bench-runner");
 
 const ETCD: Need = Need {
     name: "etcd",

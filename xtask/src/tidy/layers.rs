@@ -60,11 +60,11 @@ const ALL: &[&[&str]] = &[
     SEAM,
     WIRED,
     BENCH,
-    &["dynamo-node", "dynamo-cli"],
+    &["dynamo-node", "dynamo-cli", "dynamo-testbed"],
     &["dynamo-checker", "dynamo-simulator", "dynamo-chaos", "dynamo-experiments"],
 ];
 
-const TABLE: [Row; 33] = [
+const TABLE: [Row; 34] = [
     row("model", "dynamo-types", &[]),
     row("model", "dynamo-ring", &[TYPES]),
     row("model", "dynamo-versioning", &[TYPES]),
@@ -101,6 +101,8 @@ const TABLE: [Row; 33] = [
     row("server", "dynamo-redis", &[MODEL, TLS, SEAM]),
     row("app", "dynamo-client", &[MODEL, TEXT, TRANSPORT]),
     row("app", "dynamo-bench", &[MODEL, TEXT, TRANSPORT, TLS, CLIENT]),
+    // The testbed starts nodes as processes, so it can also run those of another release.
+    row("app", "dynamo-testbed", &[MODEL, TLS, CLIENT, BENCH]),
     row("app", "dynamo-node", &[MODEL, PROTOCOL, STORAGE, TEXT, TRANSPORT, TLS, SEAM, WIRED]),
     row("app", "dynamo-cli", &[MODEL, TEXT, TRANSPORT, CLIENT, JSON, BENCH, &["dynamo-advice"]]),
     // The checker is independent of the crates that run a cluster.

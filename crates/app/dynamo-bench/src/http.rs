@@ -22,7 +22,8 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 /// What a client needs for nodes that serve HTTPS or demand a token. The default has neither.
 #[derive(Debug, Clone, Default)]
 pub struct HttpAccess {
-    pub(crate) trust: Connector,
+    /// Opens TLS connections to the nodes.
+    pub trust: Connector,
     authorization: Option<HeaderValue>,
 }
 
@@ -41,7 +42,7 @@ impl HttpAccess {
 
 /// The nodes of a cluster, reached over HTTP in turn.
 #[derive(Debug, Clone)]
-pub(crate) struct HttpTarget {
+pub struct HttpTarget {
     client: Client<HttpsConnector<HttpConnector>, Full<Bytes>>,
     bases: Vec<String>,
     authorization: Option<HeaderValue>,
@@ -49,11 +50,12 @@ pub(crate) struct HttpTarget {
 
 impl HttpTarget {
     /// A target in clear for the nodes at these `host:port` addresses.
-    pub(crate) fn new(addresses: Vec<String>) -> Self {
+    pub fn new(addresses: Vec<String>) -> Self {
         Self::with("http", &addresses, HttpAccess::default())
     }
 
-    pub(crate) fn with(scheme: &str, addresses: &[String], access: HttpAccess) -> Self {
+    /// A target for the nodes at these `host:port` addresses. The scheme is `http` or `https`.
+    pub fn with(scheme: &str, addresses: &[String], access: HttpAccess) -> Self {
         let mut connector = HttpConnector::new();
         connector.set_nodelay(true);
         connector.enforce_http(false);
@@ -108,7 +110,7 @@ impl HttpTarget {
     }
 
     /// Writes an object through the `turn`th node, and returns the new context.
-    pub(crate) async fn put(
+    pub async fn put(
         &self,
         turn: u64,
         bucket: &Bucket,
@@ -131,8 +133,7 @@ impl HttpTarget {
     }
 
     /// Reads an object through the `turn`th node, and returns the length of its value, if any.
-    #[cfg(feature = "trials")]
-    pub(crate) async fn value_length(
+    pub async fn value_length(
         &self,
         turn: u64,
         bucket: &Bucket,
@@ -147,8 +148,7 @@ impl HttpTarget {
     }
 
     /// Whether the `turn`th server answers a path with 200.
-    #[cfg(feature = "trials")]
-    pub(crate) async fn is_ok(&self, turn: u64, path: &str) -> bool {
+    pub async fn is_ok(&self, turn: u64, path: &str) -> bool {
         self.fetch(turn, path).await.is_ok_and(|answer| answer.status == StatusCode::OK)
     }
 
@@ -173,6 +173,6 @@ struct Answer {
 }
 
 /// The path of an object. The keys of a benchmark need no escaping.
-pub(crate) fn path(bucket: &Bucket, key: &Key) -> String {
+pub fn path(bucket: &Bucket, key: &Key) -> String {
     format!("/v1/kv/{bucket}/{key}")
 }

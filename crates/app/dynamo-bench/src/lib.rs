@@ -18,9 +18,6 @@
 //!   the timing of an open loop.
 //! - `recorder`: histograms and errors. `process_cpu`: CPU time of the nodes. [`report`]: the
 //!   result.
-//! - `disk_use`: the size of a data directory.
-//! - `process`, behind the feature of that name: a child process with a log.
-//! - `trials`, behind the feature of that name: starts Dynamo and etcd, and compares or fills them.
 //!
 //! # What it does not do
 //! [`run`] does not start a cluster, and it does not print. It does not check values either; the
@@ -28,23 +25,17 @@
 
 pub mod arguments;
 mod clock;
-mod disk_use;
-mod http;
+pub mod http;
 mod load;
 mod pacer;
-#[cfg(feature = "process")]
-pub mod process;
-mod process_cpu;
-mod recorder;
+pub mod process_cpu;
+pub mod recorder;
 pub mod report;
 mod run;
-mod target;
-#[cfg(feature = "trials")]
-pub mod trials;
+pub mod target;
 pub mod workload;
 
 pub use arguments::BenchArguments;
-pub use disk_use::sum_over_files;
 pub use http::HttpAccess;
 pub use pacer::Pacer;
 pub use report::Report;

@@ -45,12 +45,12 @@ impl CpuSource {
 }
 
 /// The CPU time of this process.
-pub(crate) fn own() -> Option<Duration> {
+pub fn own() -> Option<Duration> {
     of_process("self")
 }
 
 /// The CPU time of the process with this id.
-pub(crate) fn of_process(pid: &str) -> Option<Duration> {
+pub fn of_process(pid: &str) -> Option<Duration> {
     in_stat(&std::fs::read_to_string(format!("/proc/{pid}/stat")).ok()?)
 }
 

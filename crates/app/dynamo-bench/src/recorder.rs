@@ -13,14 +13,16 @@ const DIGITS: u8 = 3;
 
 /// The measured latencies and errors.
 #[derive(Debug, Default)]
-pub(crate) struct Recorder {
-    pub(crate) latencies: BTreeMap<Class, Histogram<u64>>,
-    pub(crate) errors: BTreeMap<String, u64>,
+pub struct Recorder {
+    /// Microseconds of the operations that succeeded.
+    pub latencies: BTreeMap<Class, Histogram<u64>>,
+    /// The number of errors of each kind.
+    pub errors: BTreeMap<String, u64>,
 }
 
 impl Recorder {
     /// Records an operation that ended this long after it began or was due.
-    pub(crate) fn record(&mut self, class: Class, latency: Duration, result: Result<(), String>) {
+    pub fn record(&mut self, class: Class, latency: Duration, result: Result<(), String>) {
         match result {
             Ok(()) => {
                 let new = || {
@@ -34,7 +36,7 @@ impl Recorder {
     }
 
     /// How many operations succeeded.
-    pub(crate) fn succeeded(&self) -> u64 {
+    pub fn succeeded(&self) -> u64 {
         self.latencies.values().map(Histogram::len).sum()
     }
 }

@@ -111,7 +111,8 @@ fn recall<T: Clone>(contexts: &Contexts<T>, record: u64) -> Option<T> {
     contexts.lock().unwrap_or_else(PoisonError::into_inner).get(&record).cloned()
 }
 
-pub(crate) fn get_kind(error: &GetError) -> &'static str {
+/// The name under which a report counts this error of a get.
+pub fn get_kind(error: &GetError) -> &'static str {
     match error {
         GetError::Invalid { .. } => "invalid",
         GetError::NotEnoughReplicas { .. } => "not enough replicas",
@@ -123,7 +124,8 @@ pub(crate) fn get_kind(error: &GetError) -> &'static str {
     }
 }
 
-pub(crate) fn put_kind(error: &PutError) -> &'static str {
+/// The name under which a report counts this error of a put.
+pub fn put_kind(error: &PutError) -> &'static str {
     match error {
         PutError::Invalid { .. } => "invalid",
         PutError::NotEnoughReplicas { .. } => "not enough replicas",

@@ -10,9 +10,9 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
-use dynamo_bench::process::{Process, Signal, log_end};
 use dynamo_checker::history::HostIndex;
 use dynamo_client::{Client, ClientConfig, Identity, Trust};
+use dynamo_testbed::process::{Process, Signal, log_end};
 use dynamo_types::{ClusterId, NodeId};
 use dynamo_versioning::ContextKey;
 use tokio::time::Instant;

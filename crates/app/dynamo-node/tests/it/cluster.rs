@@ -11,7 +11,7 @@ use std::process::{Command, ExitStatus, Output, Stdio};
 use std::sync::atomic::{AtomicU16, Ordering};
 use std::time::{Duration, Instant};
 
-use dynamo_bench::process::{Process, Signal};
+use dynamo_testbed::process::{Process, Signal};
 use tempfile::TempDir;
 
 use crate::http_client::{Connection, Response};

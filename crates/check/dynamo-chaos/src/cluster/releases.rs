@@ -6,8 +6,8 @@ use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use dynamo_bench::process::{Process, Signal, confined, log_end};
 use dynamo_checker::history::HostIndex;
+use dynamo_testbed::process::{Process, Signal, confined, log_end};
 
 use super::Cluster;
 

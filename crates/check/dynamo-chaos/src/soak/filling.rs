@@ -12,8 +12,8 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
 use bytes::Bytes;
-use dynamo_bench::process::{Process, confined};
 use dynamo_checker::history::HostIndex;
+use dynamo_testbed::process::{Process, confined};
 use dynamo_types::{Bucket, Key, ObjectName};
 use futures_util::future::try_join_all;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};

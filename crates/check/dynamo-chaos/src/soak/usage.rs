@@ -4,7 +4,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
-use dynamo_bench::process::field;
+use dynamo_testbed::process::field;
 use nix::time::clock_getcpuclockid;
 use nix::unistd::Pid;
 
@@ -42,7 +42,7 @@ impl Usage {
 
 /// The lengths of all files below a directory.
 pub(super) fn directory_bytes(directory: &Path) -> Result<f64> {
-    let bytes = dynamo_bench::sum_over_files(directory, std::fs::Metadata::len);
+    let bytes = dynamo_testbed::sum_over_files(directory, std::fs::Metadata::len);
     Ok(bytes.with_context(|| format!("cannot measure {}", directory.display()))? as f64)
 }
 

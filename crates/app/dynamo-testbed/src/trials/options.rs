@@ -5,8 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use clap::{Parser, ValueEnum};
-
-use crate::arguments::Distribution;
+use dynamo_bench::arguments::Distribution;
 
 /// What a store keeps per record besides the value, roughly.
 const RECORD_OVERHEAD_BYTES: u64 = 200;

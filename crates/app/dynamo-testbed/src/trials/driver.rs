@@ -3,13 +3,13 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use dynamo_bench::http::HttpTarget;
+use dynamo_bench::target::{get_kind, put_kind};
+use dynamo_bench::workload::key_of;
 use dynamo_client::{Bucket, Client, DeleteError};
 
 use super::grpc::Grpc;
 use super::light_http::{self, LightHttp};
-use crate::http::HttpTarget;
-use crate::target::{get_kind, put_kind};
-use crate::workload::key_of;
 
 /// A server that hangs must not hang the trial. The native client gives up earlier by itself.
 const TIMEOUT: Duration = Duration::from_secs(15);

@@ -1,11 +1,11 @@
-//! The program behind `cargo xtask bench --fill` and `--beside`: see [`dynamo_bench::trials`].
+//! The program behind `cargo xtask bench --fill` and `--beside`: see [`dynamo_testbed::trials`].
 
 #![expect(clippy::print_stdout, clippy::print_stderr, reason = "a command-line program")]
 
 use std::process::ExitCode;
 
 use clap::Parser as _;
-use dynamo_bench::trials::{self, Options};
+use dynamo_testbed::trials::{self, Options};
 
 // One thread, so that the generator leaves the other cores to the servers.
 #[tokio::main(flavor = "current_thread")]

@@ -4,13 +4,13 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context as _, Result, ensure};
+use dynamo_bench::http::HttpAccess;
 use dynamo_client::{
     Bucket, BucketSettings, Client, ClientConfig, Durability, Identity, Profile, Trust,
 };
 
 use super::options::Options;
 use super::server::{HOST, Launch, free_ports};
-use crate::http::HttpAccess;
 
 /// What a native client needs to reach a cluster.
 #[derive(Debug)]

@@ -9,6 +9,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
+use dynamo_bench::process_cpu;
 use dynamo_client::Durability;
 
 use super::callers::{Callers, Extent, Failures, Tally};
@@ -18,7 +19,7 @@ use super::options::{Options, Row};
 use super::store::{QUIET_CPU_SHARE, Store};
 use super::summary::{self, Sample};
 use super::{nodes, turns};
-use crate::{clock, process_cpu};
+use crate::clock;
 
 /// A turn warms up for a fifth of its duration, and at most this long.
 const WARM_UP_MAX: Duration = Duration::from_secs(2);

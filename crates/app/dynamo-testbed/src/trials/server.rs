@@ -7,9 +7,9 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
+use dynamo_bench::process_cpu;
 
 use crate::process::{Process, confined, field, log_end, open_log};
-use crate::process_cpu;
 
 /// Where servers listen. Connections come from 127.0.0.1, so none takes the port of a server that
 /// is restarting.

@@ -6,14 +6,15 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
 use bytes::Bytes;
+use dynamo_bench::Pacer;
+use dynamo_bench::arguments::Mix;
+use dynamo_bench::recorder::Recorder;
+use dynamo_bench::workload::{Class, Workload};
 use tokio::task::JoinSet;
 
 use super::driver::{Action, Driver};
 use super::options::Options;
-use crate::arguments::Mix;
-use crate::recorder::Recorder;
-use crate::workload::{Class, Workload};
-use crate::{Pacer, clock};
+use crate::clock;
 
 /// A prime above the largest number of records. Multiples of it visit every record once, out of
 /// order, so that no storage engine profits from sorted input.

@@ -5,13 +5,12 @@ use std::io;
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use dynamo_bench::http;
+use dynamo_bench::workload::key_of;
 use dynamo_client::Bucket;
 use dynamo_tls::{Connector, Stream};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
-
-use crate::http;
-use crate::workload::key_of;
 
 /// The gets of one write. A node still serves and answers them one by one.
 pub(super) const PIPELINE: u64 = 16;

@@ -6,6 +6,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
+use dynamo_bench::http::{HttpAccess, HttpTarget};
 use dynamo_client::{Bucket, Durability};
 use tokio::time::{sleep, timeout};
 
@@ -16,7 +17,6 @@ use super::options::{Options, Program};
 use super::server::{Launch, Usage};
 use super::{etcd, nodes, redis, scratch};
 use crate::clock;
-use crate::http::{HttpAccess, HttpTarget};
 use crate::process::{Process, log_end};
 
 /// A start may replay much data, and a trial should report that time rather than give up.

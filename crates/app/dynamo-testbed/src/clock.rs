@@ -1,0 +1,9 @@
+//! The only module of this crate that reads a clock.
+
+use std::time::Instant;
+
+/// The current monotonic time.
+#[expect(clippy::disallowed_methods, reason = "this is the shell's clock")]
+pub(crate) fn now() -> Instant {
+    Instant::now()
+}
