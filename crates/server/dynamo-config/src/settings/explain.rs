@@ -173,5 +173,5 @@ with `admin`.
 
 `/healthz`, `/readyz` and `/v1/openapi.json` need no token: they tell nothing about the data. Without an entry, a node on
 a loopback address serves everyone on its machine, and a node on any other address starts only with
-`http.insecure = true`. Beyond loopback, a node warns if it takes tokens without [HTTPS](deploy.md#https).
+`http.insecure = true`. Beyond loopback, a node warns if it takes tokens without [HTTPS](security.md#turn-on-https).
 "#;
