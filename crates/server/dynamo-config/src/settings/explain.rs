@@ -158,20 +158,12 @@ buckets = ["carts", "shop-*"]   # without this line, all buckets
 
 Once there is an entry, every request to `/v1/…` and `/metrics` needs the header `Authorization: Bearer TOKEN`.
 
-| permission | allows |
-|---|---|
-| `monitor` | `/metrics`, `/v1/overview` and the page, without its keys and its table of buckets |
-| `read` | the same, and every other GET and HEAD |
-| `write` | PUT, PATCH and DELETE of objects |
-| `admin` | changes of bucket settings, the deletion of a bucket, and everything below `/v1/cluster/`, which changes the members |
-
-`write` and `admin` include no other permission. [Permissions](permissions.md) has every route.
+[Roles](security.md#roles) says what each permission allows, and [Permissions](permissions.md) has every route.
 
 A token with `buckets` uses only those: each entry is a name, such as `carts` or `@redis-0`, or the beginning of names and
 a `*`. The lists of buckets, the overview and the page name no other bucket. Such a token cannot change the members, even
 with `admin`.
 
-`/healthz`, `/readyz` and `/v1/openapi.json` need no token: they tell nothing about the data. Without an entry, a node on
-a loopback address serves everyone on its machine, and a node on any other address starts only with
-`http.insecure = true`. Beyond loopback, a node warns if it takes tokens without [HTTPS](security.md#turn-on-https).
+Without an entry, a node on a loopback address serves everyone on its machine. Beyond loopback, a node warns if it
+takes tokens without [HTTPS](security.md#turn-on-https).
 "#;
