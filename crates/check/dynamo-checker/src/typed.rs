@@ -29,8 +29,8 @@ pub struct TypedKey {
     /// The versions that were made while a node, cut off from the other replicas, served an outdated
     /// copy: its disk was set back, or they had replaced it.
     pub made_beside_outdated_copy: BTreeSet<Dot>,
-    /// The replaced versions that came back with an old disk, in a cluster that keeps one copy.
-    pub revived_in_only_copy: BTreeSet<Dot>,
+    /// When an old disk first brought back a replaced version, in a cluster that keeps one copy.
+    pub revived_in_only_copy_at: Option<Instant>,
     /// What a right clock showed after healing, and the versions that each replica held then.
     pub healed: Option<(WallTime, Vec<Vec<Dot>>)>,
 }
@@ -49,7 +49,7 @@ impl TypedKey {
             merges,
             hinted,
             made_beside_outdated_copy,
-            revived_in_only_copy: BTreeSet::new(),
+            revived_in_only_copy_at: None,
             healed: None,
         }
     }

@@ -12,7 +12,8 @@
 //! - A node has relied on a settled version, and a concurrent one reached its first replica more than
 //!   a settling period later. It waited in a hint, or a node made it from an outdated copy while it
 //!   was cut off.
-//! - A node has used a replaced version from an old disk, and no other replica exists to correct it.
+//! - An old disk has brought back a replaced version, and no other replica exists to correct it. That
+//!   excuses only later differences.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -42,7 +43,7 @@ pub fn check(evidence: &Evidence) -> Result<u64, Violation> {
         let mut replay = Replay::new(key);
         let difference = replay.compare_with_specification().err();
         let finding = match difference {
-            Some(_) if replay.has_late_version() || replay.uses_revived_version() => continue,
+            Some(_) if replay.has_late_version() => continue,
             Some(difference) => Some(difference),
             None => replay.judge_updates(evidence.lost_disks.len()).err(),
         };
@@ -86,18 +87,26 @@ impl<'a> Replay<'a> {
     }
 
     fn compare_with_specification(&mut self) -> Result<(), String> {
+        let TypedKey { steps, rows, merges, healed, revived_in_only_copy_at: revived_at, .. } =
+            self.key;
+        let is_judged = |at: Instant| revived_at.is_none_or(|revived_at| at < revived_at);
         // All steps are replayed even after a difference, because the exemption looks at them.
         let mut first = Ok(());
-        for step in &self.key.steps {
+        for step in steps {
             let result = self.replay(step).map_err(|why| format!("at {}, {why}", seconds(step.at)));
-            first = first.and(result);
+            if is_judged(step.at) {
+                first = first.and(result);
+            }
         }
         first?;
-        for row in &self.key.merges {
+        let is_early = |merge: &&Vec<Dot>| {
+            revived_at.is_none() || rows.iter().any(|(at, row)| row == *merge && is_judged(*at))
+        };
+        for row in merges.iter().filter(is_early) {
             let newest = row.iter().filter_map(|dot| self.time_of(*dot)).max();
             self.compare("a row", row, &self.known_by(row), newest.unwrap_or(WallTime(0)))?;
         }
-        let Some((now, rows)) = &self.key.healed else { return Ok(()) };
+        let (Some((now, rows)), None) = (healed, revived_at) else { return Ok(()) };
         let surviving = self.surviving();
         rows.iter().try_for_each(|row| self.compare("a healed replica", row, &surviving, *now))
     }
@@ -231,12 +240,6 @@ impl<'a> Replay<'a> {
             let mut unknown = (0..self.versions.len()).filter(|place| !known.contains(place));
             unknown.any(|place| settled().any(|settled| is_late_for(place, *settled)))
         })
-    }
-
-    fn uses_revived_version(&self) -> bool {
-        let TypedKey { steps, merges, revived_in_only_copy, .. } = self.key;
-        let mut used = steps.iter().map(|step| &step.base).chain(merges).flatten();
-        used.any(|dot| revived_in_only_copy.contains(dot))
     }
 
     /// Whether a version has reached a replica, or any step. A lost one can change nothing.
@@ -393,15 +396,16 @@ mod tests {
 
     #[test]
     fn a_removed_member_may_return_with_the_old_disk_of_the_only_copy() {
-        for (revived, is_excused) in [(1, true), (9, false)] {
+        for (revived_at, is_excused) in [(Some(13), true), (Some(14), false), (None, false)] {
             let mut key = key();
-            key.revived_in_only_copy.insert(dot(revived));
+            key.revived_in_only_copy_at = revived_at.map(at);
             update(&mut key, 1, None, add("a"), 1);
             update(&mut key, 2, Some(1), Command::Delete, 2);
             let (settled, base) = ([1, 2].map(dot).into_iter().collect(), vec![dot(2)]);
             let wall = WallTime(1);
             key.steps.push(Step { at: at(12), wall, base, settled, is_complete: true, run: None });
             update(&mut key, 3, Some(1), add("b"), 13);
+            key.steps.last_mut().unwrap().at = at(13);
             assert_eq!(verdict(key, &[3]).is_ok(), is_excused);
         }
     }

@@ -151,7 +151,7 @@ impl Cluster {
             // A node learns during its start that its disk is old.
             let has_old_disk = self.evidence.rollbacks.iter().any(|(_, of)| *of == host);
             let is_complete = |node: &Node| {
-                !(has_old_disk && node.is_starting())
+                !(has_old_disk && node.awaits_rollback_check(partition))
                     && node.incomplete_copies().all(|id| id != partition)
             };
             let machine = self.hosts[host.index()].machine.as_ref();
@@ -174,15 +174,17 @@ impl Cluster {
         self.evidence.typed_keys.iter().map(|key| held(key).dots().collect()).collect()
     }
 
-    /// Notes what an old disk has brought back in place of the `newer` versions, if no other replica
-    /// can tell the node so.
+    /// Notes the keys for which an old disk has brought back other than the `newer` versions, if no other
+    /// replica can tell the node so.
     pub(super) fn observe_revived_versions(&mut self, host: HostIndex, newer: &[Vec<Dot>]) {
         if self.options.replication.get() > 1 {
             return;
         }
         let older = self.typed_versions_on(host);
         for ((key, older), newer) in self.evidence.typed_keys.iter_mut().zip(older).zip(newer) {
-            key.revived_in_only_copy.extend(older.into_iter().filter(|dot| !newer.contains(dot)));
+            if older.iter().any(|dot| !newer.contains(dot)) {
+                key.revived_in_only_copy_at.get_or_insert(self.now);
+            }
         }
     }
 

@@ -13,7 +13,7 @@ use bytes::Bytes;
 use dynamo_membership::PeerHealth;
 use dynamo_messages::{Envelope, Failure, Invalid, OperationId, Options, PeerMessage, Reply};
 use dynamo_types::limits::TIMEOUT_MS_MAX;
-use dynamo_types::{Instant, NodeId, Now, Position};
+use dynamo_types::{Instant, NodeId, Now, PartitionId, Position};
 
 use crate::config::NodeConfig;
 use crate::counters::Counters;
@@ -208,6 +208,11 @@ impl Base {
     /// Counts a client's request or a forwarded put as under way, until its reply.
     pub(crate) fn request_began(&mut self) {
         self.requests += 1;
+    }
+
+    /// Whether this node is starting, and no other replica has checked its disk for a rollback yet.
+    pub(crate) fn awaits_rollback_check(&self, partition: PartitionId) -> bool {
+        self.is_starting && self.replica.lacks_rollback_check(partition)
     }
 
     pub(crate) fn requests_under_way(&self) -> usize {

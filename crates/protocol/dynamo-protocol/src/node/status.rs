@@ -89,6 +89,13 @@ impl Node {
         self.base.is_starting
     }
 
+    /// Whether this starting node keeps its copy of a partition out of reads, because no other replica
+    /// has checked the disk for a rollback yet.
+    #[must_use]
+    pub fn awaits_rollback_check(&self, partition: PartitionId) -> bool {
+        self.base.awaits_rollback_check(partition)
+    }
+
     /// What the members together think of a node, as far as this one has heard. A node always
     /// considers itself up. This is an opinion: where a link to the node can be checked, trust the
     /// link instead.

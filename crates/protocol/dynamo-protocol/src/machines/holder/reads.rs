@@ -240,7 +240,7 @@ impl Holder<'_> {
         is_complete
     }
 
-    /// Whether this node is starting, and no other replica has checked its disk for a rollback yet.
+    /// Whether this node's copy must stay out of reads until its disk has been checked.
     pub(super) fn may_be_set_back(&self, partition: PartitionId) -> bool {
         if planted(PlantedBug::UncheckedCopyAnswers) {
             return false;
@@ -251,7 +251,7 @@ impl Holder<'_> {
         if planted(PlantedBug::UpdatesSkipStart) {
             return false;
         }
-        self.base.is_starting && self.base.replica.lacks_rollback_check(partition)
+        self.base.awaits_rollback_check(partition)
     }
 
     fn answer_read(
