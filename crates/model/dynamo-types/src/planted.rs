@@ -259,6 +259,8 @@ planted_bugs! {
     UpdatesSkipStart = "updates_skip_start" by Simulator,
     /// After a long pause, a node answers from its own state before its links are up again.
     ResumedNodeAnswersAlone = "resumed_node_answers_alone" by MachineTests,
+    /// After a long pause, answers that have waited since before it end the start.
+    BacklogBriefs = "backlog_briefs" by MachineTests,
     /// A starting node answers its peers' reads before it can know whether its disk was set back.
     UncheckedCopyAnswers = "unchecked_copy_answers" by MachineTests,
     /// A node that has never had the cluster's settings serves the buckets of Redis degraded.

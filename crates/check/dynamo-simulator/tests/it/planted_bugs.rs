@@ -81,6 +81,7 @@ const PANICS_WITH: &[(PlantedBug, fn())] = &[
     (IncrementForwardedAgain, history_74_an_increment_in_doubt_is_not_forwarded_again),
     (StartAnswersAlone, seed_5618_two_empty_disks_acknowledge_no_put_with_the_default_quorum),
     (ResumedNodeAnswersAlone, history_80_a_node_that_was_paused_tries_its_peers_again),
+    (BacklogBriefs, history_80_answers_from_before_a_pause_brief_nobody),
     (UncheckedCopyAnswers, history_81_an_unchecked_copy_answers_no_read_of_a_peer),
     (EmptyDiskServesDegraded, history_82_a_disk_without_the_settings_serves_nothing_degraded),
     (RetryAcknowledgesOldExpiry, history_28_no_attempt_is_acknowledged_with_an_old_expiry),

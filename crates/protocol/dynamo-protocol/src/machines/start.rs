@@ -44,9 +44,10 @@ const WAIT_TICKS_MAX: u32 = 30;
 /// A question or its answer may get lost, so open questions are repeated this often.
 const REPEAT_TICKS: u32 = 5;
 
-/// After a pause this long, the peers may have given up their links: they do so after three seconds of
-/// silence, of which one may have passed since the last keep-alive.
-const LONG_PAUSE: Duration = Duration::from_secs(2);
+/// A timer that is this late shows a pause. The peers may have given up their links after two seconds:
+/// they do so after three seconds of silence, of which one may have passed since the last keep-alive.
+/// And the timer may have been due a tenth of a second after the pause began.
+const LONG_PAUSE: Duration = Duration::from_millis(1_900);
 
 /// The answer to a request that cannot wait any longer.
 const NOT_READY: Failure = Failure::Overloaded { retry_after_ms: 200 };
@@ -65,6 +66,9 @@ pub(crate) struct StartState {
     held: Vec<Held>,
     /// The due time of the timer that showed the last long pause.
     paused_at: Option<Instant>,
+    /// Whether the first tick after a pause is still to come. Until then, the node reads what has
+    /// queued up during the pause, and no such message briefs it.
+    is_reading_backlog: bool,
 }
 
 pub(crate) struct Start<'a> {
@@ -85,6 +89,7 @@ impl StartState {
             briefed_by: BTreeSet::new(),
             held: Vec::new(),
             paused_at: None,
+            is_reading_backlog: false,
         }
     }
 
@@ -114,8 +119,20 @@ impl Start<'_> {
             return;
         }
         let held = core::mem::take(&mut self.state.held);
-        *self.state = StartState { held, paused_at: Some(due), ..StartState::new(now) };
+        *self.state = StartState {
+            held,
+            paused_at: Some(due),
+            is_reading_backlog: true,
+            ..StartState::new(now)
+        };
         self.base.is_starting = true;
+        if planted(PlantedBug::BacklogBriefs) {
+            self.ask_after_pause();
+        }
+    }
+
+    fn ask_after_pause(&mut self) {
+        self.state.is_reading_backlog = false;
         // Only an answer shows which of the links still work.
         for member in self.membership.connected(self.base) {
             let briefing = Briefing::new();
@@ -149,7 +166,8 @@ impl Start<'_> {
     }
 
     pub(crate) fn peer_connected(&mut self, node: NodeId) {
-        if self.base.is_starting && !self.state.briefed_by.contains(&node) {
+        let StartState { is_reading_backlog, briefed_by, .. } = &*self.state;
+        if self.base.is_starting && !is_reading_backlog && !briefed_by.contains(&node) {
             self.state.briefings.insert(node, Briefing::new());
         }
     }
@@ -177,6 +195,9 @@ impl Start<'_> {
         let next_tick = now + TICK;
         self.state.next_tick = Some(next_tick);
         self.state.ticks += 1;
+        if self.state.is_reading_backlog {
+            self.ask_after_pause();
+        }
         if self.state.ticks.is_multiple_of(REPEAT_TICKS) {
             for (node, briefing) in &self.state.briefings {
                 briefing.ask_again(*node, self.base);

@@ -71,6 +71,30 @@ pub(crate) fn history_80_a_node_that_was_paused_tries_its_peers_again() {
 }
 
 #[test]
+pub(crate) fn history_80_answers_from_before_a_pause_brief_nobody() {
+    let (paused, one_way) = (node(1), SECOND / 50);
+    let mut script = Script::lockstep_with(3, 3, |of| {
+        (of.network.delay_min, of.network.delay_max) = (one_way, one_way);
+    });
+    // In one of these rounds, the second pause begins while the answers are on their way.
+    for between_pauses in (0..10).map(|hops| one_way * hops + one_way / 2) {
+        script.pause(paused);
+        script.wait(2 * SECOND);
+        script.resume(paused);
+        script.wait(between_pauses);
+        script.pause(paused);
+        script.wait(5 * SECOND);
+        script.isolate(paused, true);
+        script.resume(paused);
+        script.wait(SECOND);
+        assert!(script.node(paused).is_starting(), "after {between_pauses:?}");
+        script.isolate(paused, false);
+        script.wait(5 * SECOND);
+        assert!(!script.node(paused).is_starting());
+    }
+}
+
+#[test]
 fn history_81_an_old_disk_lends_no_deleted_member_to_the_first_update() {
     let mut cluster = Typed::new(3);
     let home = cluster.with_deleted_set_on_old_disk();
