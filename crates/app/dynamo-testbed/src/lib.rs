@@ -1,14 +1,36 @@
-//! Clusters of real nodes on one machine, for tests, drills and benchmarks.
+//! Clusters of real nodes on one machine, for tests, chaos runs, drills and benchmarks.
+//!
+//! ```no_run
+//! use dynamo_testbed::{Cluster, NodeProgram};
+//!
+//! # fn main() -> anyhow::Result<()> {
+//! let program = NodeProgram::new("target/debug/dynamo-node".into());
+//! let mut cluster = Cluster::create(&program, "target/example".as_ref(), 3, "--partitions 16")?;
+//! cluster.numbers().try_for_each(|number| cluster.launch(number))?;
+//! let url = format!("http://{}/readyz", cluster.http(1));
+//! # Ok(())
+//! # }
+//! ```
 //!
 //! # Map, in reading order
-//! - [`process`]: a child process with a log. `disk_use`: the size of a data directory.
-//! - `trials`, behind the feature of that name: starts Dynamo, etcd or Redis, and compares or fills
-//!   them.
+//! - [`Cluster`]: the files, addresses and processes of nodes. [`NodeProgram`]: what a node runs.
+//! - [`Ports`]: addresses that no other cluster uses. [`process`]: a child process with a log.
+//! - [`usage`]: what a process and a directory take of the machine.
+//! - `trials`, behind the feature of that name: the measurements of `cargo xtask bench`.
+//!
+//! # What it does not do
+//! It has no faulty network and judges no history: `dynamo-chaos` adds both. No node outlives the
+//! program that started it; `cargo xtask cluster` starts nodes that do.
 
 mod clock;
-mod disk_use;
+mod cluster;
+mod ports;
 pub mod process;
+mod program;
 #[cfg(feature = "trials")]
 pub mod trials;
+pub mod usage;
 
-pub use disk_use::sum_over_files;
+pub use cluster::{Cluster, Listening, client_config, node_name};
+pub use ports::Ports;
+pub use program::NodeProgram;

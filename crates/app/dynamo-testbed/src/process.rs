@@ -1,5 +1,4 @@
-//! A child process with a log. The trials, the chaos runs and the node's tests start their servers
-//! with it.
+//! A child process with a log.
 
 use std::fs::{self, File};
 use std::os::unix::process::CommandExt as _;
@@ -8,9 +7,11 @@ use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, bail};
+use anyhow::{Context as _, Result, anyhow, bail};
 pub use nix::sys::signal::Signal;
 use nix::unistd::Pid;
+
+use crate::usage::Usage;
 
 const LOG_LINES_SHOWN: usize = 15;
 /// The pause between two checks whether a process has ended.
@@ -55,9 +56,22 @@ impl Process {
     /// Fails with the end of the log if the process has ended.
     pub fn check_running(&self) -> Result<()> {
         match self.ended()? {
-            Some(status) => bail!("the process ended with {status}\n{}", log_end(&self.log)),
+            Some(status) => bail!("the process ended with {status}\n{}", self.log_end()),
             None => Ok(()),
         }
+    }
+
+    /// What the process has used so far. Fails with the end of the log if it has ended.
+    pub fn usage(&self) -> Result<Usage> {
+        self.check_running()?;
+        let id = self.child().id();
+        Usage::of(id).map_err(|error| anyhow!("{error:#}; {}", self.log_end()))
+    }
+
+    /// The last lines of the log, for an error message.
+    #[must_use]
+    pub fn log_end(&self) -> String {
+        log_end(&self.log)
     }
 
     /// Waits until the process ends by itself. Fails with the end of the log after this time.
@@ -68,7 +82,7 @@ impl Process {
                 return Ok(status);
             }
             if crate::clock::now() >= deadline {
-                bail!("the process still runs after {time:?}\n{}", log_end(&self.log));
+                bail!("the process still runs after {time:?}\n{}", self.log_end());
             }
             tokio::time::sleep(POLL_INTERVAL).await;
         }
@@ -107,13 +121,6 @@ pub fn log_end(log: &Path) -> String {
     let lines: Vec<&str> = text.lines().collect();
     let shown = &lines[lines.len().saturating_sub(LOG_LINES_SHOWN)..];
     format!("the end of {}:\n  {}", log.display(), shown.join("\n  "))
-}
-
-/// The number in the line `name: number` of a file in `/proc`.
-pub fn field(text: &str, name: &str) -> Result<u64> {
-    let rest = text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'));
-    let number = rest.and_then(|rest| rest.split_whitespace().next()?.parse().ok());
-    number.with_context(|| format!("/proc does not report {name}"))
 }
 
 #[cfg(test)]
@@ -155,13 +162,5 @@ mod tests {
         process.signal(Signal::SIGTERM).unwrap();
         let status = process.end_within(Duration::from_secs(60)).await.unwrap();
         assert_eq!(status.signal(), Some(Signal::SIGTERM as i32));
-    }
-
-    #[test]
-    fn a_field_is_found_by_its_whole_name() {
-        let text = "cancelled_write_bytes: 1\nwrite_bytes_x: 2\nwrite_bytes: 3\nVmRSS:\t 4 kB\n";
-        assert_eq!(field(text, "write_bytes").unwrap(), 3);
-        assert_eq!(field(text, "VmRSS").unwrap(), 4);
-        assert!(field(text, "VmHWM").is_err());
     }
 }

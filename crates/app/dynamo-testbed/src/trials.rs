@@ -2,8 +2,8 @@
 //!
 //! # Map, in reading order
 //! - `options`: the command line. `scratch`: the directory, and the guards of disk and memory.
-//! - `server`: one server and what it uses. `nodes`, `etcd`, `redis`: how each kind of cluster
-//!   starts. `store`: a running cluster of any kind.
+//! - `store`: a running cluster of any kind. `nodes`: the settings of Dynamo's. `etcd`, `redis`: the
+//!   command lines of the others, whose servers `server` starts.
 //! - `driver`: one operation, over any interface. `grpc`: etcd's interface. `light_http`: cheap
 //!   gets over HTTPS. `callers`: the load.
 //! - `fill`: takes one store through phases. `compare`: measures stores by turns, and

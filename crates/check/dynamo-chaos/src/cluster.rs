@@ -1,4 +1,6 @@
-//! Real nodes: their files, processes and addresses.
+//! The testbed's cluster with what chaos runs add: the proxy, pauses, and addresses that clients share.
+//!
+//! Nodes have the indexes of the checker's histories here, which count from 0.
 
 mod files;
 mod releases;
@@ -11,8 +13,9 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
 use dynamo_checker::history::HostIndex;
-use dynamo_client::{Client, ClientConfig, Identity, Trust};
-use dynamo_testbed::process::{Process, Signal, log_end};
+use dynamo_client::{Client, ClientConfig};
+use dynamo_testbed::process::{Signal, log_end};
+use dynamo_testbed::{self as testbed, Listening};
 use dynamo_types::{ClusterId, NodeId};
 use dynamo_versioning::ContextKey;
 use tokio::time::Instant;
@@ -23,9 +26,9 @@ use crate::proxy::Proxy;
 use crate::starts::{self, Starts};
 
 pub use files::NodeKnobs;
-pub use releases::NodeProgram;
+pub use testbed::NodeProgram;
 
-use files::{Files, Listening, copy_directory};
+use files::copy_directory;
 
 /// How many nodes a scenario has.
 pub const NODES: u8 = 5;
@@ -36,23 +39,25 @@ pub const REPLICATION: u8 = 3;
 
 /// Q in scenarios. There are few partitions, so that keys share partitions and their clocks.
 pub(crate) const PARTITIONS: u32 = 16;
-/// Without a proxy, node `i` listens for QUIC and HTTP on these ports plus `i`. They are below the
-/// range that the system hands out, so they stay free while a node is down.
-const PORT_BASES: (u16, u16) = (17_100, 18_100);
-/// The distance between the ports of clusters that one process runs side by side.
-const PORTS_PER_SLOT: u16 = 100;
 /// How long a node may take from its start until it listens. It reads its database log first, and
 /// even a slow machine needs far less than this.
 const START_WITHIN: Duration = Duration::from_secs(60);
+/// The folder in a node's directory with a copy of its data.
+const SAVED_DATA: &str = "saved-data";
 
 /// All nodes of a scenario, in order.
 pub fn nodes() -> impl Iterator<Item = HostIndex> + Clone {
     (0..NODES).map(HostIndex)
 }
 
+/// A node's number in the testbed.
+fn number(node: HostIndex) -> usize {
+    node.index() + 1
+}
+
 /// A node's name among the members, which is also that of its directory.
 pub(crate) fn name(node: HostIndex) -> String {
-    format!("node-{}", node.0 + 1)
+    testbed::node_name(number(node))
 }
 
 /// The addresses where nodes currently serve one protocol, shared with all clients.
@@ -101,28 +106,16 @@ pub(crate) struct NativeTarget {
 impl NativeTarget {
     /// Connects a new client whose only seed is this node.
     pub(crate) async fn connect(&self) -> Result<Client> {
-        let config = client_config(&self.directory, vec![self.address.to_string()])?;
-        Ok(Client::connect(config).await?)
+        Ok(Client::connect(testbed::client_config(&self.directory, [self.address])?).await?)
     }
-}
-
-fn client_config(directory: &Path, seeds: Vec<String>) -> Result<ClientConfig> {
-    let read = |path: &str| fs_err::read(directory.join(path));
-    let (certificate, key) =
-        (read("client/identity/certificate.pem")?, read("client/identity/key.pem")?);
-    let identity = Identity::from_pem(&certificate, &key).context("the client's identity")?;
-    let trust = Trust::from_pem(&read("ca/certificate.pem")?).context("the authority")?;
-    Ok(ClientConfig::new(seeds, identity, trust))
 }
 
 /// A cluster of processes. Dropping it kills all of them.
 #[derive(Debug)]
 pub struct Cluster {
-    /// What each node runs from its next start on.
-    programs: Vec<NodeProgram>,
-    files: Files,
+    nodes: testbed::Cluster,
+    secrets: Secrets,
     members: Vec<HostIndex>,
-    processes: Vec<Option<Process>>,
     paused: Vec<bool>,
     /// Most drills have no proxy, because it would distort what they measure.
     proxy: Option<Arc<Proxy>>,
@@ -137,6 +130,19 @@ fn host(node: HostIndex) -> IpAddr {
     IpAddr::V4(Ipv4Addr::new(127, 0, 1, node.0 + 1))
 }
 
+fn init(
+    program: &NodeProgram,
+    directory: &Path,
+    nodes: u8,
+    options: &str,
+) -> Result<testbed::Cluster> {
+    testbed::Cluster::create(program, directory, nodes.into(), &format!("--name chaos {options}"))
+}
+
+fn indexes(nodes: &testbed::Cluster) -> impl Iterator<Item = HostIndex> + use<> {
+    (0..).map(HostIndex).take(nodes.numbers().count())
+}
+
 impl Cluster {
     /// Creates the files of a cluster whose nodes know each other only by the proxy's addresses. No
     /// node runs yet.
@@ -149,40 +155,26 @@ impl Cluster {
         knobs: &[NodeKnobs],
         seed: u64,
     ) -> Result<Self> {
-        let proxy = Proxy::start(nodes().map(host).collect(), seed);
-        let proxy = Arc::new(proxy.await.context("the proxy gets no sockets")?);
-        let fronts: Vec<SocketAddr> = nodes().map(|node| proxy.front(node)).collect();
-        let options =
-            format!("--nodes {NODES} --replication {REPLICATION} --partitions {PARTITIONS}");
-        let files = Files::create(&program.path, directory, &options)?;
-        files.redirect(&fronts, knobs)?;
-        Ok(Self::new(program, files, NODES, fronts, Some(proxy)))
+        let options = format!("--replication {REPLICATION} --partitions {PARTITIONS}");
+        let nodes = init(program, directory, NODES, &options)?;
+        Self::behind_proxy(nodes, knobs, seed).await
     }
 
     /// Creates the files of `total` nodes that have the default settings and reach each other
-    /// directly. The first `members` are in the genesis file; the others may join. A process
-    /// with several clusters gives each its own `slot` of ports.
+    /// directly. The first `members` are in the genesis file; the others may join.
     pub(crate) fn create_direct(
         program: &NodeProgram,
         directory: &Path,
         (members, total): (u8, u8),
         partitions: u32,
-        slot: u8,
+        _slot: u8,
     ) -> Result<Self> {
-        // A loopback address from the process id keeps this cluster apart from all others.
-        let host = Ipv4Addr::from(u32::from(Ipv4Addr::new(127, 64, 0, 0)) | std::process::id());
-        let offset = u16::from(slot) * PORTS_PER_SLOT;
-        let (quic, http) = (PORT_BASES.0 + offset, PORT_BASES.1 + offset);
-        let replication = REPLICATION.min(total);
-        let options = format!(
-            "--nodes {total} --replication {replication} --partitions {partitions} --host {host} \
-             --quic-base {quic} --http-base {http}"
-        );
-        let files = Files::create(&program.path, directory, &options)?;
-        (0..total).try_for_each(|node| files.set_ready_file(HostIndex(node)))?;
-        (members..total).rev().try_for_each(|node| files.keep_spare(HostIndex(node)))?;
-        let advertised = (1..=total).map(|number| (host, quic + u16::from(number)).into());
-        Ok(Self::new(program, files, members, advertised.collect(), None))
+        let options = format!("--replication {} --partitions {partitions}", REPLICATION.min(total));
+        let nodes = init(program, directory, total, &options)?;
+        let advertised = nodes.numbers().map(|number| nodes.quic(number)).collect();
+        let mut cluster = Self::new(nodes, advertised, None)?;
+        (members..total).try_for_each(|_| cluster.keep_spare())?;
+        Ok(cluster)
     }
 
     /// Creates the files of nodes with the default settings, behind the proxy. Each site has two
@@ -193,51 +185,51 @@ impl Cluster {
         (sites, replication): (u8, u8),
         partitions: u32,
     ) -> Result<Self> {
-        let members = 2 * sites;
-        let all = || (0..=members).map(HostIndex);
-        let proxy = Proxy::start(all().map(host).collect(), 0);
-        let proxy = Arc::new(proxy.await.context("the proxy gets no sockets")?);
-        let fronts: Vec<SocketAddr> = all().map(|node| proxy.front(node)).collect();
         let zones: Vec<String> = (1..=sites).map(|site| format!("site-{site}")).collect();
-        let options = format!(
-            "--nodes {} --replication {replication} --partitions {partitions} --zones {}",
-            fronts.len(),
-            zones.join(",")
-        );
-        let files = Files::create(&program.path, directory, &options)?;
-        files.redirect(&fronts, &[])?;
-        files.keep_spare(HostIndex(members))?;
-        Ok(Self::new(program, files, members, fronts, Some(proxy)))
+        let zones = zones.join(",");
+        let options =
+            format!("--replication {replication} --partitions {partitions} --zones {zones}");
+        let nodes = init(program, directory, 2 * sites + 1, &options)?;
+        let mut cluster = Self::behind_proxy(nodes, &[], 0).await?;
+        cluster.keep_spare()?;
+        Ok(cluster)
+    }
+
+    async fn behind_proxy(nodes: testbed::Cluster, knobs: &[NodeKnobs], seed: u64) -> Result<Self> {
+        let proxy = Proxy::start(indexes(&nodes).map(host).collect(), seed);
+        let proxy = Arc::new(proxy.await.context("the proxy gets no sockets")?);
+        let fronts: Vec<SocketAddr> = indexes(&nodes).map(|node| proxy.front(node)).collect();
+        files::redirect(&nodes, &fronts, knobs)?;
+        Self::new(nodes, fronts, Some(proxy))
     }
 
     fn new(
-        program: &NodeProgram,
-        files: Files,
-        members: u8,
+        nodes: testbed::Cluster,
         advertised: Vec<SocketAddr>,
         proxy: Option<Arc<Proxy>>,
-    ) -> Self {
-        Self {
-            programs: vec![program.clone(); advertised.len()],
-            files,
-            members: (0..members).map(HostIndex).collect(),
-            processes: advertised.iter().map(|_| None).collect(),
+    ) -> Result<Self> {
+        nodes.turn_on_ready_files()?;
+        Ok(Self {
+            secrets: files::read_secrets(&nodes)?,
+            members: indexes(&nodes).collect(),
             paused: vec![false; advertised.len()],
+            nodes,
             proxy,
             advertised,
             http: Addresses::default(),
             redis: Addresses::default(),
             starts: Starts::default(),
-        }
+        })
     }
 
-    /// Takes [`SPARE`] out of the genesis, so that it has to join. No node may have run yet.
+    /// Takes the last member out of the genesis, so that it has to join. In a scenario that is
+    /// [`SPARE`]. No node may have run yet.
     ///
     /// # Errors
     /// If the files cannot be changed.
     pub fn keep_spare(&mut self) -> Result<()> {
-        self.members.retain(|node| *node != SPARE);
-        self.files.keep_spare(SPARE)
+        let spare = self.members.pop().context("the cluster has no members")?;
+        files::keep_spare(&self.nodes, spare)
     }
 
     /// The nodes that have joined and not left.
@@ -267,7 +259,7 @@ impl Cluster {
     }
 
     fn all(&self) -> impl Iterator<Item = HostIndex> + use<> {
-        (0..).map(HostIndex).take(self.processes.len())
+        indexes(&self.nodes)
     }
 
     /// The nodes that were started and not killed since, members or not.
@@ -277,13 +269,12 @@ impl Cluster {
 
     /// The node with this id, as the HTTP interface writes it.
     pub(crate) fn node_of_id(&self, id: &str) -> Result<HostIndex> {
-        let found =
-            self.all().find(|node| self.files.secrets.nodes[node.index()].to_string() == id);
+        let found = self.all().find(|node| self.secrets.nodes[node.index()].to_string() == id);
         found.with_context(|| format!("no node has the id {id}"))
     }
 
     pub(crate) fn process_id(&self, node: HostIndex) -> Option<u32> {
-        self.processes[node.index()].as_ref().map(|process| process.child().id())
+        self.nodes.process(number(node)).map(|process| process.child().id())
     }
 
     /// The addresses where nodes serve HTTP. A dead node keeps its last one, where no process answers.
@@ -305,7 +296,7 @@ impl Cluster {
     /// What the audit needs to open contexts and to recognise requests.
     #[must_use]
     pub fn secrets(&self) -> Secrets {
-        self.files.secrets.clone()
+        self.secrets.clone()
     }
 
     /// The configuration of a native client. It reaches the nodes through the proxy.
@@ -313,13 +304,13 @@ impl Cluster {
     /// # Errors
     /// If the client's certificate cannot be read.
     pub fn client_config(&self) -> Result<ClientConfig> {
-        let seeds = self.members.iter().map(|node| self.advertised(*node).to_string()).collect();
-        client_config(&self.files.directory, seeds)
+        let seeds = self.members.iter().map(|node| self.advertised(*node));
+        testbed::client_config(self.nodes.directory(), seeds)
     }
 
     pub(crate) fn native_target(&self, node: HostIndex) -> NativeTarget {
-        let (directory, address) = (self.files.directory.clone(), self.advertised(node));
-        NativeTarget { id: self.files.secrets.nodes[node.index()], directory, address }
+        let (directory, address) = (self.nodes.directory().to_owned(), self.advertised(node));
+        NativeTarget { id: self.secrets.nodes[node.index()], directory, address }
     }
 
     /// Starts nodes in parallel, and waits until they listen.
@@ -348,17 +339,14 @@ impl Cluster {
 
     /// Starts a node's process without waiting for it.
     pub(crate) fn launch(&mut self, node: HostIndex) -> Result<()> {
-        self.files.forget_addresses(node)?;
-        let program = &self.programs[node.index()];
-        let process = program.start(&self.files.config(node), &self.files.log(node))?;
-        self.processes[node.index()] = Some(process);
         self.paused[node.index()] = false;
-        Ok(())
+        self.nodes.launch(number(node))
     }
 
     /// Whether a started node listens. If it does, this notes its addresses.
     pub(crate) fn listens(&self, node: HostIndex) -> Result<bool> {
-        let Some(Listening { quic, http, redis, since }) = self.files.addresses(node)? else {
+        let Some(Listening { quic, http, redis, since }) = self.nodes.listening(number(node))?
+        else {
             return Ok(false);
         };
         if let Some(proxy) = &self.proxy {
@@ -377,17 +365,8 @@ impl Cluster {
     /// # Errors
     /// If a process cannot be killed.
     pub fn kill(&mut self, which: &[HostIndex]) -> Result<()> {
-        let mut dying = Vec::new();
-        for node in which {
-            if let Some(process) = self.processes[node.index()].take() {
-                self.redis.forget(*node);
-                process.child().kill().with_context(|| format!("cannot kill {node}"))?;
-                dying.push(process);
-            }
-        }
-        // Dropping a process waits for its end.
-        drop(dying);
-        Ok(())
+        which.iter().for_each(|node| self.redis.forget(*node));
+        self.nodes.kill(which.iter().copied().map(number))
     }
 
     /// Pauses a node with SIGSTOP, or resumes it with SIGCONT.
@@ -395,12 +374,18 @@ impl Cluster {
     /// # Errors
     /// If the signal cannot be sent.
     pub fn set_paused(&mut self, node: HostIndex, paused: bool) -> Result<()> {
-        if let Some(process) = &self.processes[node.index()] {
+        if self.is_up(node) {
             let signal = if paused { Signal::SIGSTOP } else { Signal::SIGCONT };
-            process.signal(signal).with_context(|| format!("cannot pause or resume {node}"))?;
+            self.nodes.signal(number(node), signal)?;
             self.paused[node.index()] = paused;
         }
         Ok(())
+    }
+
+    /// The data directory of a node.
+    #[must_use]
+    pub fn data(&self, node: HostIndex) -> PathBuf {
+        self.nodes.file(number(node), "data")
     }
 
     /// Deletes the data of a node, which must not be running.
@@ -408,24 +393,24 @@ impl Cluster {
     /// # Errors
     /// If the directory cannot be removed.
     pub fn wipe(&mut self, node: HostIndex) -> Result<()> {
-        Ok(fs_err::remove_dir_all(self.files.data(node))?)
+        Ok(fs_err::remove_dir_all(self.data(node))?)
     }
 
     /// Keeps a copy of the data of a node, which must not be running.
     pub(crate) fn save_disk(&self, node: HostIndex) -> Result<()> {
-        copy_directory(&self.files.data(node), &self.files.saved_data(node))
+        copy_directory(&self.data(node), &self.nodes.file(number(node), SAVED_DATA))
     }
 
     /// Replaces the data of a node, which must not be running, by the saved copy.
     pub(crate) fn restore_disk(&mut self, node: HostIndex) -> Result<()> {
         self.wipe(node)?;
-        copy_directory(&self.files.saved_data(node), &self.files.data(node))
+        copy_directory(&self.nodes.file(number(node), SAVED_DATA), &self.data(node))
     }
 
     /// Whether the node's process was started and not killed since.
     #[must_use]
     pub fn is_up(&self, node: HostIndex) -> bool {
-        self.processes[node.index()].is_some()
+        self.nodes.process(number(node)).is_some()
     }
 
     /// Whether the node is paused by SIGSTOP.
@@ -439,11 +424,7 @@ impl Cluster {
     /// # Errors
     /// If a node has ended by itself. The error has the end of its log.
     pub fn check_running(&self) -> Result<()> {
-        for node in self.all() {
-            let Some(process) = &self.processes[node.index()] else { continue };
-            process.check_running().with_context(|| format!("{node} ended by itself"))?;
-        }
-        Ok(())
+        self.nodes.check_running()
     }
 
     /// Repeats an attempt, with pauses, until it succeeds. Fails with its last error after the
@@ -499,14 +480,14 @@ impl Cluster {
     }
 
     pub(crate) fn log(&self, node: HostIndex) -> Result<String> {
-        let text = fs_err::read(self.files.log(node))?;
+        let text = fs_err::read(self.nodes.log(number(node)))?;
         Ok(String::from_utf8_lossy(&text).into_owned())
     }
 
     /// The last lines of a node's log.
     #[must_use]
     pub fn log_end(&self, node: HostIndex) -> String {
-        log_end(&self.files.log(node))
+        log_end(&self.nodes.log(number(node)))
     }
 
     /// The lines in all logs that report a panic.

@@ -8,7 +8,7 @@
 //!
 //! # Map, in reading order
 //! - [`scenario`]: the faults. [`run`]: one scenario from beginning to end.
-//! - [`cluster`]: files and processes. [`proxy`]: the network. [`nemesis`]: causes faults in both, or
+//! - [`cluster`]: nodes of `dynamo-testbed`. [`proxy`]: the network. [`nemesis`]: causes faults in both, or
 //!   upgrades the nodes.
 //! - [`workload`], [`session`]: the clients. [`http`]: how they speak. [`observations`]: what they
 //!   saw.

@@ -68,8 +68,7 @@ const ASK_EVERY: Duration = Duration::from_millis(100);
 /// Runs the scenario with `options.restarts` restarts in each of its three rolling restarts.
 pub(crate) async fn run(options: &RunOptions) -> Result<RunReport> {
     let clock = RunClock::start();
-    let program =
-        NodeProgram { settings: SETTINGS.into(), ..NodeProgram::new(options.program.clone()) };
+    let program = NodeProgram::new(options.program.clone()).with_settings(SETTINGS);
     let mut cluster = Cluster::create_direct(&program, &options.directory, (4, 4), PARTITIONS, 0)?;
     for node in cluster.members() {
         // Redis clients use the TCP port with the number of the node's UDP port.

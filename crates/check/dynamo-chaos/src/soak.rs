@@ -5,7 +5,7 @@
 //!
 //! # Map, in reading order
 //! - `options`: the command line. `life`: the loads and the nodes' settings.
-//! - `rounds`: runs one life and samples it. `load`: its requests. `usage`: what the system counts.
+//! - `rounds`: runs one life and samples it. `load`: its requests.
 //! - `quantity`: what is sampled, and the tolerances. `growth`: judges a series.
 //! - `report`: the verdict and table of a life.
 //! - `filling`: the life that fills a disk. `small_disk`: that disk.
@@ -19,7 +19,6 @@ mod quantity;
 mod report;
 mod rounds;
 mod small_disk;
-mod usage;
 
 use std::path::Path;
 use std::process::Command;

@@ -61,8 +61,7 @@ pub(crate) async fn run(options: &RunOptions) -> Result<RunReport> {
     let clock = RunClock::start();
     let mut random = Stream::new(options.seed, "rounds");
     let knobs: Vec<NodeKnobs> = nodes().map(|_| NodeKnobs::draw(&mut random)).collect();
-    let program =
-        NodeProgram { settings: SETTINGS.into(), ..NodeProgram::new(options.program.clone()) };
+    let program = NodeProgram::new(options.program.clone()).with_settings(SETTINGS);
     let mut cluster = Cluster::create(&program, &options.directory, &knobs, options.seed).await?;
     cluster.start(&cluster.members()).await?;
     cluster.wait_ready(&cluster.members(), SETTLE_WITHIN).await?;

@@ -1,17 +1,13 @@
-//! Clusters of real processes, each on a loopback address of its own.
-//!
-//! All of 127.0.0.0/8 is loopback on Linux. The address follows from the id of the test process,
-//! and the ports come from a counter, below the range that the system hands out. So two clusters on
-//! a machine never use the same address and port, and no test has to guess a free one.
+//! The testbed's clusters as tests use them: in a temporary directory, and with panics for errors.
 
 use std::io;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitStatus, Output, Stdio};
-use std::sync::atomic::{AtomicU16, Ordering};
 use std::time::{Duration, Instant};
 
-use dynamo_testbed::process::{Process, Signal};
+use dynamo_testbed::process::Signal;
+use dynamo_testbed::{self as testbed, NodeProgram, node_name};
 use tempfile::TempDir;
 
 use crate::http_client::{Connection, Response};
@@ -19,24 +15,27 @@ use crate::http_client::{Connection, Response};
 /// How long a test waits for a condition before it fails.
 const DEADLINE: Duration = Duration::from_secs(60);
 
-/// The distance from a cluster's QUIC ports to its HTTP ports.
-const HTTP_ABOVE_QUIC: u16 = 20;
-
-static CLUSTERS: AtomicU16 = AtomicU16::new(0);
+const PROGRAM: &str = env!("CARGO_BIN_EXE_dynamo-node");
 
 /// The files of a cluster and its running nodes. Dropping it kills the nodes.
 pub(crate) struct Cluster {
+    /// Comes first, so that the nodes end before their directory is removed.
+    nodes: testbed::Cluster,
     directory: TempDir,
-    host: String,
-    http_base: u16,
-    nodes: Vec<Option<Process>>,
 }
 
 /// The program under test.
 pub(crate) fn program() -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_dynamo-node"));
+    let mut command = Command::new(PROGRAM);
     command.stdin(Stdio::null()).env_remove("DYNAMO_CONFIG");
     command
+}
+
+/// The program under test as the nodes run it. They obey variables such as `DYNAMO_THREADS`.
+fn node_program() -> NodeProgram {
+    let mut program = NodeProgram::new(PROGRAM.into()).with_own_environment();
+    program.environment.retain(|(name, _)| name != "DYNAMO_CONFIG");
+    program
 }
 
 /// Runs the program to its end.
@@ -51,20 +50,15 @@ pub(crate) fn errors(output: &Output) -> String {
 
 /// Runs a subcommand that makes files in a directory. Spaces separate the words of `line`.
 pub(crate) fn make(line: &str, directory: &Path) {
-    let made = program().args(line.split(' ')).arg("--dir").arg(directory).output().unwrap();
-    assert!(made.status.success(), "{}", errors(&made));
+    node_program().make(line, directory).unwrap();
 }
 
 impl Cluster {
     /// Chooses addresses for a cluster that has no files yet.
     pub(crate) fn plan(nodes: usize) -> Self {
-        let process = std::process::id();
-        let [_, high, middle, low] = process.to_be_bytes();
-        let host = format!("127.{}.{middle}.{low}", 64 + (high & 0x3f));
-        let base = 7000 + CLUSTERS.fetch_add(1, Ordering::Relaxed) * 40;
         let directory = tempfile::tempdir().unwrap();
-        let http_base = base + HTTP_ABOVE_QUIC;
-        Self { directory, host, http_base, nodes: (0..nodes).map(|_| None).collect() }
+        let nodes = testbed::Cluster::plan(&node_program(), directory.path(), nodes).unwrap();
+        Self { nodes, directory }
     }
 
     /// Makes the files of a cluster with N = 3; no node runs yet.
@@ -72,17 +66,12 @@ impl Cluster {
         Self::create_with(nodes, "")
     }
 
-    /// `options` are further options of `init`, each after a space.
+    /// `options` are further options of `init`.
     fn create_with(nodes: usize, options: &str) -> Self {
-        let cluster = Self::plan(nodes);
-        let quic_base = cluster.http_base - HTTP_ABOVE_QUIC;
-        let Self { host, http_base, directory, .. } = &cluster;
-        let ports = format!("--quic-base {quic_base} --http-base {http_base}");
-        make(
-            &format!("init --partitions 16 --host {host} --nodes {nodes} {ports}{options}"),
-            directory.path(),
-        );
-        cluster
+        let (directory, options) =
+            (tempfile::tempdir().unwrap(), format!("--partitions 16 {options}"));
+        let nodes = testbed::Cluster::create(&node_program(), directory.path(), nodes, &options);
+        Self { nodes: nodes.unwrap(), directory }
     }
 
     /// Makes the files of a cluster with N = 3 and a machine for each node. Then moves the
@@ -92,7 +81,7 @@ impl Cluster {
         let made = cluster.path("made");
         let machines: Vec<String> = (1..=nodes).map(|number| cluster.machine(number)).collect();
         make(&format!("init --partitions 16 --data data {}", machines.join(" ")), &made);
-        for directory in (1..=nodes).map(|number| format!("node-{number}")) {
+        for directory in (1..=nodes).map(node_name) {
             std::fs::rename(made.join(&directory), cluster.path(&directory)).unwrap();
         }
         std::fs::rename(made.join("client"), cluster.path("client")).unwrap();
@@ -102,8 +91,8 @@ impl Cluster {
 
     /// The option of `init` that names a node and its machine.
     pub(crate) fn machine(&self, number: usize) -> String {
-        let (quic, http) = (self.quic(number).port(), self.http(number).port());
-        format!("--node node-{number}={},quic={quic},http={http}", self.host)
+        let (quic, http) = (self.quic(number), self.http(number));
+        format!("--node node-{number}={},quic={},http={}", quic.ip(), quic.port(), http.port())
     }
 
     /// A cluster whose nodes are all ready.
@@ -113,14 +102,14 @@ impl Cluster {
 
     /// A ready cluster of `n` nodes with N = `n`.
     pub(crate) fn start_with_replication(n: usize) -> Self {
-        Self::create_with(n, &format!(" --replication {n}")).run_all()
+        Self::create_with(n, &format!("--replication {n}")).run_all()
     }
 
     /// The files of a cluster of one node. Its configuration begins with `settings`, and has a token
     /// for each principal with these further lines. [`token`] returns the tokens.
     pub(crate) fn create_alone(settings: &str, principals: &[(&str, &str)]) -> Self {
-        let cluster = Self::create_with(1, " --replication 1");
-        let path = cluster.path("node-1/dynamo.toml");
+        let cluster = Self::create_with(1, "--replication 1");
+        let path = cluster.nodes.config(1);
         let mut text = format!("{settings}\n{}", std::fs::read_to_string(&path).unwrap());
         for (name, lines) in principals {
             let token = token(name);
@@ -132,7 +121,7 @@ impl Cluster {
 
     /// Starts all nodes, and waits until they are ready.
     pub(crate) fn run_all(mut self) -> Self {
-        let numbers = 1..=self.nodes.len();
+        let numbers = self.nodes.numbers();
         numbers.clone().for_each(|number| self.run(number));
         numbers.for_each(|number| self.wait_ready(number));
         self
@@ -140,19 +129,14 @@ impl Cluster {
 
     /// Makes the files of one more node, which does not run yet. Returns its number.
     pub(crate) fn add(&mut self) -> usize {
-        let number = self.nodes.len() + 1;
-        let addresses =
-            format!("--address {} --http-address {}", self.quic(number), self.http(number));
-        make(&format!("add-node --name node-{number} {addresses}"), self.directory.path());
-        self.nodes.push(None);
-        number
+        self.nodes.add().unwrap()
     }
 
     /// What node `at` says of node `number` in `/v1/cluster`; null if it does not know it.
     pub(crate) fn member(&self, at: usize, number: usize) -> serde_json::Value {
         let view = try_get(self.http(at), "/v1/cluster").unwrap().json();
         let members = view["members"].as_array().unwrap();
-        let name = format!("node-{number}");
+        let name = node_name(number);
         members.iter().find(|member| member["name"] == name).cloned().unwrap_or_default()
     }
 
@@ -162,34 +146,27 @@ impl Cluster {
 
     /// Where node `number` (from 1) speaks HTTP.
     pub(crate) fn http(&self, number: usize) -> SocketAddr {
-        let port = self.http_base + u16::try_from(number).unwrap();
-        SocketAddr::new(self.host.parse().unwrap(), port)
+        self.nodes.http(number)
     }
 
     /// Where node `number` (from 1) speaks QUIC.
     pub(crate) fn quic(&self, number: usize) -> SocketAddr {
-        let mut address = self.http(number);
-        address.set_port(address.port() - HTTP_ABOVE_QUIC);
-        address
+        self.nodes.quic(number)
     }
 
     /// The command that runs a node.
     pub(crate) fn command(&self, number: usize) -> Command {
-        let mut command = program();
-        let config = self.path(&format!("node-{number}/dynamo.toml"));
-        command.arg("run").arg("--config").arg(config);
-        command
+        self.nodes.command(number)
     }
 
     /// Starts a node without waiting for it.
     pub(crate) fn run(&mut self, number: usize) {
-        self.run_command(number, self.command(number));
+        self.nodes.launch(number).unwrap();
     }
 
     /// Starts a node by this command, without waiting for it.
     pub(crate) fn run_command(&mut self, number: usize, mut command: Command) {
-        let log = self.path(&format!("node-{number}/log"));
-        self.nodes[number - 1] = Some(Process::start(command.stdout(Stdio::null()), &log).unwrap());
+        self.nodes.launch_with(number, command.stdout(Stdio::null())).unwrap();
     }
 
     /// Waits until a node is ready; panics with its log if it ends before.
@@ -201,7 +178,7 @@ impl Cluster {
     pub(crate) fn wait(&mut self, number: usize, what: &str, wanted: impl Fn(&Response) -> bool) {
         let address = self.http(number);
         until(&format!("node {number} is {what}"), || {
-            self.nodes[number - 1].as_ref().unwrap().check_running().unwrap();
+            self.nodes.process(number).unwrap().check_running().unwrap();
             try_get(address, "/readyz").is_ok_and(|response| wanted(&response))
         });
     }
@@ -221,7 +198,7 @@ impl Cluster {
 
     /// What a node logged so far.
     pub(crate) fn log(&self, number: usize) -> String {
-        std::fs::read_to_string(self.path(&format!("node-{number}/log"))).unwrap_or_default()
+        std::fs::read_to_string(self.nodes.log(number)).unwrap_or_default()
     }
 
     /// Sends SIGHUP, and waits until the node has logged `expected` once more.
@@ -233,7 +210,7 @@ impl Cluster {
     }
 
     pub(crate) fn signal(&self, number: usize, signal: Signal) {
-        self.nodes[number - 1].as_ref().unwrap().signal(signal).unwrap();
+        self.nodes.signal(number, signal).unwrap();
     }
 
     /// The status of a request that needs a token.
@@ -244,29 +221,25 @@ impl Cluster {
 
     /// Runs `config --check` for a node.
     pub(crate) fn check(&self, number: usize) -> Output {
-        let config = self.path(&format!("node-{number}/dynamo.toml"));
+        let config = self.nodes.config(number);
         run(&["config", "--check", "--config", config.to_str().unwrap()])
     }
 
     /// Sends SIGKILL to a node if it runs, and waits until it has ended.
     pub(crate) fn kill(&mut self, number: usize) {
-        self.nodes[number - 1] = None;
+        self.nodes.kill([number]).unwrap();
     }
 
     /// Sends SIGTERM, and returns how the node ended.
     pub(crate) fn terminate(&mut self, number: usize) -> ExitStatus {
-        let process = self.nodes[number - 1].take().unwrap();
-        process.signal(Signal::SIGTERM).unwrap();
-        process.child().wait().unwrap()
+        self.nodes.terminate(number).unwrap().child().wait().unwrap()
     }
 }
 
 impl Drop for Cluster {
     fn drop(&mut self) {
-        // The nodes must end before their directory is removed.
-        self.nodes.fill_with(|| None);
         if std::thread::panicking() {
-            for number in 1..=self.nodes.len() {
+            for number in self.nodes.numbers() {
                 eprintln!("log of node {number}:\n{}", self.log(number));
             }
         }

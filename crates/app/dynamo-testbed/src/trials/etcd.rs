@@ -6,7 +6,8 @@ use std::path::Path;
 use anyhow::{Context as _, Result};
 
 use super::options::Options;
-use super::server::{HOST, Launch, free_ports};
+use super::server::Launch;
+use crate::Ports;
 
 /// etcd refuses puts once its file reaches the quota, 2 GiB by default, and it keeps every replaced
 /// version. This quota is out of reach; the trial itself guards the disk.
@@ -16,13 +17,13 @@ const REQUEST_BYTES: u32 = 3 << 19;
 
 /// How to start the members. All settings that affect speed or durability keep their defaults.
 pub(super) fn create(program: &Path, directory: &Path, options: &Options) -> Result<Vec<Launch>> {
-    let members = options.nodes;
-    let first = free_ports(2 * members)?;
-    let peer = |member| format!("http://{HOST}:{}", first + members + member);
+    let members = usize::from(options.nodes);
+    let (clients, peers) = (Ports::reserve(members)?, Ports::reserve(members)?);
+    let peer = |member| format!("http://{}", peers.address(member));
     let all: Vec<String> =
-        (0..members).map(|member| format!("m{member}={}", peer(member))).collect();
+        (1..=members).map(|member| format!("m{member}={}", peer(member))).collect();
     let launch = |member| {
-        let address = (HOST, first + member).into();
+        let address = clients.address(member);
         let flags = [
             format!("--name=m{member}"),
             format!("--listen-client-urls=http://{address}"),
@@ -44,5 +45,5 @@ pub(super) fn create(program: &Path, directory: &Path, options: &Options) -> Res
     };
     std::fs::create_dir(directory)
         .with_context(|| format!("cannot create {}", directory.display()))?;
-    Ok((0..members).map(launch).collect())
+    Ok((1..=members).map(launch).collect())
 }

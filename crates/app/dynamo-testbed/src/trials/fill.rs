@@ -12,9 +12,9 @@ use super::callers::{Callers, Extent, Failures};
 use super::driver::Action;
 use super::options::{Options, Phase};
 use super::scratch::size;
-use super::server::Usage;
 use super::store::Store;
 use crate::clock;
+use crate::usage::Usage;
 
 /// A pass reports after each gigabyte of values, or after each tenth if that is less.
 const STEP_BYTES: u64 = 1_000_000_000;

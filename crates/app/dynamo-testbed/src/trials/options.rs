@@ -1,6 +1,6 @@
 //! The command line of the trials. `cargo xtask bench` holds the defaults and the help for users.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
@@ -156,6 +156,14 @@ pub(super) enum Program {
     Redis(PathBuf),
 }
 
+impl Program {
+    pub(super) fn path(&self) -> &Path {
+        let (Self::Dynamo(path) | Self::Https { path, .. } | Self::Etcd(path) | Self::Redis(path)) =
+            self;
+        path
+    }
+}
+
 impl Options {
     /// Refuses combinations that cannot be measured, before anything starts.
     pub(super) fn check(&self) -> Result<()> {
@@ -174,10 +182,7 @@ impl Options {
             ensure!(self.etcd.is_none() || !row.is_buffered(), "etcd has no buffered puts");
         }
         for (_, program) in self.sides() {
-            let (Program::Dynamo(path)
-            | Program::Https { path, .. }
-            | Program::Etcd(path)
-            | Program::Redis(path)) = program;
+            let path = program.path();
             ensure!(path.is_file(), "there is no program {}", path.display());
         }
         Ok(())

@@ -10,7 +10,8 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 
 use super::options::Options;
-use super::server::{HOST, Launch, free_ports};
+use super::server::Launch;
+use crate::Ports;
 use crate::process::{Process, confined, log_end};
 
 /// No load of a trial takes this long.
@@ -18,39 +19,26 @@ const END_WITHIN: Duration = Duration::from_secs(3600);
 
 /// How to start the servers; the first is the primary. Each syncs every write to its log.
 pub(super) fn create(program: &Path, directory: &Path, options: &Options) -> Result<Vec<Launch>> {
-    let first = free_ports(options.nodes)?;
+    let servers = usize::from(options.nodes);
+    let ports = Ports::reserve(servers)?;
     let launch = |server| {
-        let (home, port) = (directory.join(format!("server-{server}")), first + server);
+        let (home, address) = (directory.join(format!("server-{server}")), ports.address(server));
+        let (host, port) = (address.ip(), address.port());
         std::fs::create_dir_all(&home)
             .with_context(|| format!("cannot create {}", home.display()))?;
         // Without the last two settings, Redis refuses its replicas' address and lets them wait.
         let mut line = format!(
-            "--bind {HOST} --port {port} --appendonly yes --appendfsync always \
+            "--bind {host} --port {port} --appendonly yes --appendfsync always \
              --protected-mode no --repl-diskless-sync-delay 0"
         );
-        if server > 0 {
-            line += &format!(" --replicaof {HOST} {first}");
+        if server > 1 {
+            line += &format!(" --replicaof {host} {}", ports.address(1).port());
         }
         let mut arguments: Vec<OsString> = line.split(' ').map(OsString::from).collect();
         arguments.extend(["--save".into(), "".into(), "--dir".into(), home.clone().into()]);
-        let (program, address) = (program.to_owned(), (HOST, port).into());
-        Ok(Launch { program, arguments, log: home.join("log"), address })
+        Ok(Launch { program: program.to_owned(), arguments, log: home.join("log"), address })
     };
-    (0..options.nodes).map(launch).collect()
-}
-
-/// Lets the first of these nodes serve Redis clients, and returns its address.
-pub(super) fn turn_on_listener(nodes: &mut [Launch], options: &Options) -> Result<SocketAddr> {
-    // The nodes have not bound their own ports yet.
-    let is_apart =
-        |port: u16| nodes.iter().all(|it| it.address.port().abs_diff(port) > options.nodes);
-    let mut port = free_ports(1)?;
-    while !is_apart(port) {
-        port = free_ports(1)?;
-    }
-    let address = (HOST, port).into();
-    nodes[0].arguments.push(format!("--set=redis.address={address}").into());
-    Ok(address)
+    (1..=servers).map(launch).collect()
 }
 
 /// Runs `redis-cli` and `redis-benchmark` against one address.

@@ -1,15 +1,13 @@
 //! The directory of a trial, and the guards that keep a trial from exhausting the machine.
 
 use std::fs::{self, File, TryLockError};
-use std::io;
-use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context as _, Error, Result, bail, ensure};
 
-use crate::process::field;
+use crate::usage::field;
 
 /// A trial ends when less disk space or memory is free, so that the machine stays usable.
 const DISK_BYTES_MIN: u64 = 1 << 30;
@@ -94,11 +92,6 @@ fn free_bytes(path: &Path) -> Result<u64> {
     let text = String::from_utf8_lossy(&output.stdout);
     let free = text.lines().nth(1).and_then(|line| line.trim().parse().ok());
     free.with_context(|| format!("df reports no free space for {}", path.display()))
-}
-
-/// The space that the files below a directory occupy.
-pub(super) fn disk_use(path: &Path) -> io::Result<u64> {
-    crate::sum_over_files(path, |file| file.blocks() * 512)
 }
 
 /// An amount of data in decimal units.

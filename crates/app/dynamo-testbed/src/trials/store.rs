@@ -1,23 +1,25 @@
 //! A running cluster of Dynamo, etcd or Redis.
 
 use std::net::SocketAddr;
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
 use dynamo_bench::http::{HttpAccess, HttpTarget};
-use dynamo_client::{Bucket, Durability};
+use dynamo_client::{Bucket, Client, Durability};
 use tokio::time::{sleep, timeout};
 
 use super::driver::Driver;
 use super::grpc::Grpc;
 use super::light_http::LightHttp;
 use super::options::{Options, Program};
-use super::server::{Launch, Usage};
-use super::{etcd, nodes, redis, scratch};
-use crate::clock;
-use crate::process::{Process, log_end};
+use super::server::Launch;
+use super::{etcd, nodes, redis};
+use crate::process::Process;
+use crate::usage::{Usage, sum_over_files};
+use crate::{Cluster, NodeProgram, client_config, clock};
 
 /// A start may replay much data, and a trial should report that time rather than give up.
 const START_WITHIN: Duration = Duration::from_secs(600);
@@ -38,14 +40,73 @@ pub(super) struct Store {
     pub(super) name: &'static str,
     pub(super) version: String,
     directory: PathBuf,
-    launches: Vec<Launch>,
-    processes: Vec<Process>,
-    /// Only Dynamo has a native client.
-    client: Option<nodes::Access>,
+    servers: Servers,
+    /// The most requests that a native client has under way.
+    callers: usize,
     /// Only if the servers speak HTTPS.
     https: Option<HttpAccess>,
     /// Only in a comparison with Redis.
     pub(super) redis: Option<redis::Tools>,
+}
+
+#[derive(Debug)]
+enum Servers {
+    Dynamo(Cluster),
+    Other(Vec<Launch>, Vec<Process>),
+}
+
+impl Servers {
+    fn create(program: &Program, directory: &Path, options: &Options) -> Result<Self> {
+        let launches = match program {
+            Program::Dynamo(path) | Program::Https { path, .. } => {
+                let mut node = NodeProgram::new(path.clone()).with_settings(&options.settings);
+                if let Program::Https { threads: Some(count), .. } = program {
+                    node.settings.push(format!("threads={count}"));
+                }
+                let replication = format!("--replication {}", options.replication());
+                let cluster = Cluster::create(&node, directory, options.nodes.into(), &replication);
+                return cluster.map(Self::Dynamo);
+            }
+            Program::Etcd(path) => etcd::create(path, directory, options)?,
+            Program::Redis(path) => redis::create(path, directory, options)?,
+        };
+        Ok(Self::Other(launches, Vec::new()))
+    }
+
+    fn launch(&mut self) -> Result<()> {
+        match self {
+            Self::Dynamo(cluster) => cluster.numbers().try_for_each(|node| cluster.launch(node))?,
+            Self::Other(launches, processes) => {
+                *processes = launches.iter().map(Launch::start).collect::<Result<_>>()?;
+            }
+        }
+        Ok(())
+    }
+
+    fn kill(&mut self) -> Result<()> {
+        match self {
+            Self::Dynamo(cluster) => cluster.kill(cluster.numbers())?,
+            Self::Other(_, processes) => processes.clear(),
+        }
+        Ok(())
+    }
+
+    fn processes(&self) -> Vec<&Process> {
+        match self {
+            Self::Dynamo(cluster) => {
+                cluster.numbers().filter_map(|it| cluster.process(it)).collect()
+            }
+            Self::Other(_, processes) => processes.iter().collect(),
+        }
+    }
+
+    /// Where Dynamo serves HTTP, and the other stores their own protocols.
+    fn addresses(&self) -> Vec<SocketAddr> {
+        match self {
+            Self::Dynamo(cluster) => cluster.numbers().map(|node| cluster.http(node)).collect(),
+            Self::Other(launches, _) => launches.iter().map(|launch| launch.address).collect(),
+        }
+    }
 }
 
 impl Store {
@@ -56,31 +117,20 @@ impl Store {
         options: &Options,
     ) -> Result<Self> {
         let directory = parent.join(name.replace(' ', "-"));
-        let (mut launches, client) = match &program {
-            Program::Dynamo(path) | Program::Https { path, .. } => {
-                let (launches, client) = nodes::create(path, &directory, options)?;
-                (launches, Some(client))
-            }
-            Program::Etcd(path) => (etcd::create(path, &directory, options)?, None),
-            Program::Redis(path) => (redis::create(path, &directory, options)?, None),
-        };
-        let mut redis = None;
+        let mut servers = Servers::create(&program, &directory, options)?;
+        let (mut redis, mut https) = (None, None);
         if let Some(programs) = options.redis.clone() {
-            let address = match client {
-                Some(_) => redis::turn_on_listener(&mut launches, options)?,
-                None => launches[0].address,
+            let address = match &mut servers {
+                Servers::Dynamo(cluster) => nodes::turn_on_redis(cluster)?,
+                Servers::Other(launches, _) => launches[0].address,
             };
             redis = Some(redis::Tools { programs, address, directory: directory.clone() });
         }
-        if let Program::Https { threads: Some(count), .. } = program {
-            let setting = || format!("--set=threads={count}").into();
-            launches.iter_mut().for_each(|launch| launch.arguments.push(setting()));
+        if let (Program::Https { .. }, Servers::Dynamo(cluster)) = (&program, &mut servers) {
+            https = Some(nodes::turn_on_https(cluster)?);
         }
-        let https = matches!(program, Program::Https { .. });
-        let https = https.then(|| nodes::turn_on_https(&directory, &mut launches)).transpose()?;
-        let (version, processes) = (version(&launches[0].program)?, Vec::new());
-        let mut store =
-            Self { name, version, directory, launches, processes, client, https, redis };
+        let (version, callers) = (version(program.path())?, options.clients as usize);
+        let mut store = Self { name, version, directory, servers, callers, https, redis };
         store.restart().await?;
         if store.redis.is_none()
             && let Driver::Native(client, bucket) = store.connect().await?
@@ -92,15 +142,15 @@ impl Store {
 
     /// Sends SIGKILL to all servers and starts them. Returns the time from start until all are ready.
     pub(super) async fn restart(&mut self) -> Result<Duration> {
-        self.processes.clear();
+        self.servers.kill()?;
         let began = clock::now();
-        self.processes = self.launches.iter().map(Launch::start).collect::<Result<_>>()?;
-        let http = self.http();
-        for server in 0..self.processes.len() {
+        self.servers.launch()?;
+        let (http, processes) = (self.http(), self.servers.processes());
+        for (server, process) in (0..).zip(&processes) {
             while timeout(PROBE_TIMEOUT, self.is_ready(&http, server)).await != Ok(true) {
-                self.processes.iter().try_for_each(Process::check_running)?;
+                processes.iter().try_for_each(|process| process.check_running())?;
                 if clock::now() - began > START_WITHIN {
-                    let log = log_end(&self.launches[server].log);
+                    let log = process.log_end();
                     bail!("a server of {} is not ready after {START_WITHIN:?}; {log}", self.name);
                 }
                 sleep(READY_INTERVAL).await;
@@ -109,25 +159,27 @@ impl Store {
         Ok(clock::now() - began)
     }
 
-    async fn is_ready(&self, http: &HttpTarget, server: usize) -> bool {
-        match (&self.client, &self.redis) {
-            (Some(_), _) => http.is_ok(server as u64, "/readyz").await,
-            (None, Some(tools)) => tools.has_replicas(self.launches.len() - 1).await,
-            (None, None) => http.is_ok(server as u64, "/health").await,
+    async fn is_ready(&self, http: &HttpTarget, server: u64) -> bool {
+        match (&self.servers, &self.redis) {
+            (Servers::Dynamo(_), _) => http.is_ok(server, "/readyz").await,
+            (Servers::Other(all, _), Some(tools)) => tools.has_replicas(all.len() - 1).await,
+            (Servers::Other(..), None) => http.is_ok(server, "/health").await,
         }
     }
 
     pub(super) fn is_etcd(&self) -> bool {
-        self.client.is_none() && self.redis.is_none()
+        matches!(self.servers, Servers::Other(..)) && self.redis.is_none()
     }
 
     /// Connects over the store's own protocol.
     pub(super) async fn connect(&self) -> Result<Driver> {
-        let Some(access) = &self.client else {
-            let addresses: Vec<SocketAddr> = self.launches.iter().map(|it| it.address).collect();
-            return Ok(Driver::Etcd(Grpc::connect(&addresses).await?));
+        let Servers::Dynamo(cluster) = &self.servers else {
+            return Ok(Driver::Etcd(Grpc::connect(&self.servers.addresses()).await?));
         };
-        let client = access.connect().await;
+        let seeds = cluster.numbers().map(|node| cluster.quic(node));
+        let mut config = client_config(&self.directory, seeds)?;
+        config.in_flight_max = config.in_flight_max.max(self.callers);
+        let client = Client::connect(config).await;
         let client = client.with_context(|| format!("cannot connect to {}", self.name))?;
         Ok(Driver::Native(client, bucket()))
     }
@@ -140,12 +192,11 @@ impl Store {
     /// Connects to Dynamo's HTTPS interface, for gets only.
     pub(super) fn connect_lightly(&self, records: u64) -> Result<Driver> {
         let trust = self.https.clone().context("the light client needs HTTPS")?.trust;
-        let addresses = self.launches.iter().map(|it| it.address).collect();
-        Ok(Driver::LightHttp(LightHttp::new(addresses, trust, records), bucket()))
+        Ok(Driver::LightHttp(LightHttp::new(self.servers.addresses(), trust, records), bucket()))
     }
 
     fn http(&self) -> HttpTarget {
-        let addresses: Vec<_> = self.launches.iter().map(|it| it.address.to_string()).collect();
+        let addresses: Vec<_> = self.servers.addresses().iter().map(ToString::to_string).collect();
         match self.https.clone() {
             Some(access) => HttpTarget::with("https", &addresses, access),
             None => HttpTarget::new(addresses),
@@ -154,17 +205,14 @@ impl Store {
 
     /// The sum over all servers. Fails if a server has ended.
     pub(super) fn usage(&self) -> Result<Usage> {
-        let mut total = Usage::default();
-        for (launch, process) in self.launches.iter().zip(&self.processes) {
-            launch
-                .add_usage(process, &mut total)
-                .with_context(|| format!("cannot measure {}", self.name))?;
-        }
-        Ok(total)
+        let mut usages = self.servers.processes().into_iter().map(Process::usage);
+        let total = usages.try_fold(Usage::default(), |total, usage| usage.map(|it| total + it));
+        total.with_context(|| format!("cannot measure {}", self.name))
     }
 
+    /// The space that the store's files occupy.
     pub(super) fn disk_use(&self) -> Result<u64> {
-        scratch::disk_use(&self.directory).context("cannot measure the disk use")
+        sum_over_files(&self.directory, |file| file.blocks() * 512)
     }
 
     /// Waits until the background work has ended. Returns false if it still runs after `patience`.
@@ -187,9 +235,8 @@ impl Store {
 
     /// Kills the servers and deletes their data.
     pub(super) fn remove(mut self) -> Result<()> {
-        self.processes.clear();
-        std::fs::remove_dir_all(&self.directory)
-            .with_context(|| format!("cannot remove {}", self.directory.display()))
+        self.servers.kill()?;
+        Ok(fs_err::remove_dir_all(&self.directory)?)
     }
 }
 

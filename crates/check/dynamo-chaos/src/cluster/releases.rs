@@ -1,57 +1,26 @@
 //! Nodes that change their program, and commands of another release.
 
-use std::ffi::OsString;
-use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
+use std::path::Path;
+use std::process::Stdio;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use dynamo_checker::history::HostIndex;
-use dynamo_testbed::process::{Process, Signal, confined, log_end};
+use dynamo_testbed::process::{Process, confined, log_end};
 
-use super::Cluster;
+use super::{Cluster, NodeProgram, files, number};
 
 /// How long a node may take to end after SIGTERM. It lets requests finish for up to 5 s.
 const STOP_WITHIN: Duration = Duration::from_secs(30);
 /// How long a node may take to refuse a data directory.
 const END_WITHIN: Duration = Duration::from_secs(30);
-
-/// A program for nodes.
-#[derive(Debug, Clone)]
-pub struct NodeProgram {
-    /// The executable.
-    pub path: PathBuf,
-    /// Settings in addition to those of the node's file, as `KEY=VALUE`. Other releases may not
-    /// know them.
-    pub settings: Vec<&'static str>,
-    /// Environment variables of the process.
-    pub environment: Vec<(OsString, OsString)>,
-}
-
-impl NodeProgram {
-    /// A program without settings of its own.
-    #[must_use]
-    pub fn new(path: PathBuf) -> Self {
-        Self { path, settings: Vec::new(), environment: Vec::new() }
-    }
-
-    pub(super) fn start(&self, config: &Path, log: &Path) -> Result<Process> {
-        let mut run = command(&self.path);
-        run.args(["run", "--config"]).arg(config).envs(self.environment.iter().cloned());
-        Process::start(run.args(self.settings.iter().flat_map(|setting| ["--set", setting])), log)
-    }
-}
-
-fn command(program: &Path) -> Command {
-    let mut command = confined(program);
-    command.env("RUST_BACKTRACE", "1");
-    command
-}
+/// The log of programs other than the node's own that were started for a node.
+const OTHER_LOG: &str = "log-of-others";
 
 impl Cluster {
     /// Sets the program that a node runs from its next start on.
     pub fn set_program(&mut self, node: HostIndex, program: &NodeProgram) {
-        self.programs[node.index()] = program.clone();
+        *self.nodes.program_mut(number(node)) = program.clone();
     }
 
     /// Stops a node with SIGTERM, as an operator does, and waits until it has ended.
@@ -59,18 +28,14 @@ impl Cluster {
     /// # Errors
     /// If the node does not end in time, or reports a failure.
     pub async fn stop(&mut self, node: HostIndex) -> Result<()> {
-        let Some(process) = self.processes[node.index()].take() else { return Ok(()) };
-        process.signal(Signal::SIGTERM)?;
+        if !self.is_up(node) {
+            return Ok(());
+        }
+        let process = self.nodes.terminate(number(node))?;
         let status = process.end_within(STOP_WITHIN).await;
         let status = status.with_context(|| format!("{node} does not stop after SIGTERM"))?;
         ensure!(status.success(), "{node} stopped with {status}\n{}", self.log_end(node));
         Ok(())
-    }
-
-    /// The data directory of a node.
-    #[must_use]
-    pub fn data(&self, node: HostIndex) -> PathBuf {
-        self.files.data(node)
     }
 
     /// Starts a program with the files of a stopped node, and waits until it ends with a failure.
@@ -79,8 +44,8 @@ impl Cluster {
     /// # Errors
     /// If the program goes on running, or ends without a failure.
     pub async fn refusal(&self, node: HostIndex, program: &NodeProgram) -> Result<String> {
-        let log = self.files.other_log(node);
-        let process = program.start(&self.files.config(node), &log)?;
+        let log = self.nodes.file(number(node), OTHER_LOG);
+        let process = Process::start(&mut program.command(&self.nodes.config(number(node))), &log)?;
         let status = process.end_within(END_WITHIN).await?;
         ensure!(!status.success(), "the program ended without a failure\n{}", log_end(&log));
         Ok(fs_err::read_to_string(&log)?)
@@ -98,9 +63,10 @@ impl Cluster {
         arguments: &[&str],
         within: Duration,
     ) -> Result<String> {
-        let config = self.files.write_client(node, self.advertised(node))?;
-        let log = self.files.other_log(node);
-        let mut dynamo = command(program);
+        let config = files::write_client(&self.nodes, node, self.advertised(node))?;
+        let log = self.nodes.file(number(node), OTHER_LOG);
+        let mut dynamo = confined(program);
+        dynamo.env("RUST_BACKTRACE", "1");
         dynamo.arg("--config").arg(config).args(arguments).stdout(Stdio::piped());
         let process = Process::start(&mut dynamo, &log)?;
         let status = process.end_within(within).await;

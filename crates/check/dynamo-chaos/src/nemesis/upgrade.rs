@@ -98,7 +98,7 @@ impl<'a> UpgradeNemesis<'a> {
         let pace = time / (ROUNDS * u32::from(NODES));
         let Releases { old, new, .. } = self.releases.clone();
         let mut last = new.clone();
-        last.settings.push(SHORT_WINDOW);
+        last.settings.push(SHORT_WINDOW.to_owned());
         let alone = self.restart_all("restart", &old, pace).await?;
         for (name, program) in [("upgrade", &new), ("return", &old), ("second upgrade", &last)] {
             let requests = self.restart_all(name, program, pace).await?;

@@ -3,12 +3,14 @@
 //! Every round has the same requests and then a quiet moment. A slow machine therefore takes fewer
 //! samples, and each still stands for the same work.
 
+use std::fs::Metadata;
 use std::net::SocketAddr;
 use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use dynamo_checker::history::HostIndex;
+use dynamo_testbed::usage::{Usage, sum_over_files};
 
 use super::growth::SAMPLES_MIN;
 use super::life::{Life, MEBIBYTE};
@@ -16,7 +18,6 @@ use super::load::Load;
 use super::options::SoakOptions;
 use super::quantity::Quantity;
 use super::report::Samples;
-use super::usage::{Usage, directory_bytes};
 use crate::clock;
 use crate::cluster::{Cluster, NodeProgram, name};
 use crate::http::HttpClient;
@@ -91,8 +92,8 @@ impl Run<'_> {
                     self.cluster.stop(RESTARTED).await?;
                 }
                 let start = self.restart(RESTARTED).await?;
-                self.samples.push(Quantity::StartCpu, start.cpu);
-                self.samples.push(Quantity::StartMemory, start.memory_peak);
+                self.samples.push(Quantity::StartCpu, start.cpu.as_secs_f64());
+                self.samples.push(Quantity::StartMemory, start.peak_unmapped_bytes() as f64);
             } else if self.samples.rounds == EARLY_START_ROUND {
                 early_start = Some(self.restart(RESTARTED).await?);
             }
@@ -104,8 +105,10 @@ impl Run<'_> {
         // all the time.
         if let Some(early) = early_start {
             let late = self.restart(STEADY[0]).await?;
-            self.samples.set_pair(Quantity::StartCpu, early.cpu, late.cpu);
-            self.samples.set_pair(Quantity::StartMemory, early.memory_peak, late.memory_peak);
+            let [early_cpu, late_cpu] = [early, late].map(|start| start.cpu.as_secs_f64());
+            self.samples.set_pair(Quantity::StartCpu, early_cpu, late_cpu);
+            let [early, late] = [early, late].map(|start| start.peak_unmapped_bytes() as f64);
+            self.samples.set_pair(Quantity::StartMemory, early, late);
         }
         self.load.verify(self.cluster.address(STEADY[0])?).await
     }
@@ -129,12 +132,16 @@ impl Run<'_> {
         let mut push = |quantity, of_node: &dyn Fn(usize) -> f64| {
             self.samples.push(quantity, of_node(0).max(of_node(1)));
         };
-        push(Quantity::Memory, &|node| after[node].memory);
-        push(Quantity::OpenFiles, &|node| after[node].open_files);
-        push(Quantity::DiskWrites, &|node| after[node].written - before[node].written);
-        push(Quantity::IdleCpu, &|node| (after[node].cpu - loaded[node].cpu) / quiet_seconds);
+        push(Quantity::Memory, &|node| after[node].anonymous_bytes as f64);
+        push(Quantity::OpenFiles, &|node| after[node].open_files as f64);
+        push(Quantity::DiskWrites, &|node| {
+            (after[node].write_call_bytes - before[node].write_call_bytes) as f64
+        });
+        push(Quantity::IdleCpu, &|node| {
+            (after[node].cpu - loaded[node].cpu).as_secs_f64() / quiet_seconds
+        });
         if steps > 0 {
-            push(Quantity::BusyCpu, &|node| loaded[node].cpu - before[node].cpu);
+            push(Quantity::BusyCpu, &|node| (loaded[node].cpu - before[node].cpu).as_secs_f64());
         }
         self.samples.push(Quantity::DiskUse, self.disk_use()?);
         if let Some(bytes) = self.load.take_longest_context() {
@@ -200,8 +207,8 @@ impl Run<'_> {
 
     /// The size of the largest data directory.
     fn disk_use(&self) -> Result<f64> {
-        let mut sizes = NODES.iter().map(|node| directory_bytes(&self.cluster.data(*node)));
-        sizes.try_fold(0.0, |largest: f64, bytes| Ok(largest.max(bytes?)))
+        let size = |node: &HostIndex| sum_over_files(&self.cluster.data(*node), Metadata::len);
+        NODES.iter().try_fold(0.0, |largest: f64, node| Ok(largest.max(size(node)? as f64)))
     }
 
     /// The usage of the steady nodes. Fails if any node has ended or passed the bound on memory.
@@ -214,10 +221,10 @@ impl Run<'_> {
     fn usage(&self, node: HostIndex) -> Result<Usage> {
         let usage = Usage::of(self.cluster.process_id(node).context("the node does not run")?)?;
         ensure!(
-            usage.memory_peak <= MEMORY_BYTES_MAX as f64,
+            usage.peak_unmapped_bytes() <= MEMORY_BYTES_MAX,
             "the memory of {} reached {}; allowed: {} MiB",
             name(node),
-            Quantity::Memory.show(usage.memory_peak),
+            Quantity::Memory.show(usage.peak_unmapped_bytes() as f64),
             MEMORY_BYTES_MAX / MEBIBYTE
         );
         Ok(usage)

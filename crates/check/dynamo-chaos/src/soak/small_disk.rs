@@ -7,7 +7,7 @@ use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, anyhow, ensure};
-use dynamo_testbed::process::field;
+use dynamo_testbed::usage::field;
 use nix::sys::statvfs::statvfs;
 
 use crate::drill::console::say;

@@ -1,0 +1,64 @@
+//! The program `dynamo-node`, of this or another release.
+
+use std::ffi::OsString;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+
+use anyhow::{Context as _, Result, ensure};
+
+use crate::process::confined;
+
+/// What a node runs.
+#[derive(Debug, Clone)]
+pub struct NodeProgram {
+    /// The executable.
+    pub path: PathBuf,
+    /// Settings that override the node's file, as `KEY=VALUE`. Other releases may not know them.
+    pub settings: Vec<String>,
+    /// The environment of the process, which inherits only `PATH`.
+    pub environment: Vec<(OsString, OsString)>,
+}
+
+impl NodeProgram {
+    /// A program without settings of its own.
+    #[must_use]
+    pub fn new(path: PathBuf) -> Self {
+        Self { path, settings: Vec::new(), environment: Vec::new() }
+    }
+
+    /// Adds to [`Self::settings`].
+    #[must_use]
+    pub fn with_settings(mut self, settings: impl IntoIterator<Item: ToString>) -> Self {
+        self.settings.extend(settings.into_iter().map(|setting| setting.to_string()));
+        self
+    }
+
+    /// Passes on the environment of this process, so that a user can configure the nodes with it.
+    #[must_use]
+    pub fn with_own_environment(mut self) -> Self {
+        self.environment.extend(std::env::vars_os());
+        self
+    }
+
+    /// Runs a subcommand that writes files to a directory, such as `init` or `renew`. Spaces separate
+    /// the words of `line`.
+    pub fn make(&self, line: &str, directory: &Path) -> Result<()> {
+        let mut command = Command::new(&self.path);
+        command.args(line.split_whitespace()).arg("--dir").arg(directory);
+        let made = command.stdin(Stdio::null()).output();
+        let made = made.with_context(|| format!("cannot run {}", self.path.display()))?;
+        let errors = String::from_utf8_lossy(&made.stderr);
+        ensure!(made.status.success(), "`dynamo-node {line}` failed: {errors}");
+        Ok(())
+    }
+
+    /// The [`confined`] command that runs a node with this configuration file.
+    #[must_use]
+    pub fn command(&self, config: &Path) -> Command {
+        let mut command = confined(&self.path);
+        command.env("RUST_BACKTRACE", "1").envs(self.environment.iter().cloned());
+        command.args(["run", "--config"]).arg(config);
+        command.args(self.settings.iter().flat_map(|setting| ["--set", setting]));
+        command
+    }
+}
