@@ -9,6 +9,7 @@ RESP3, and sends a few hundred commands, many of them wrong. A round depends onl
 
 import argparse
 import io
+import os
 import random
 import re
 import socket
@@ -18,12 +19,14 @@ import tempfile
 import time
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack
+from ipaddress import IPv4Address
 from pathlib import Path
 from typing import NamedTuple, TypeVar
 
 T = TypeVar("T")
 
 NODES = 3
+QUIC_BASE, HTTP_BASE, REDIS_BASE = 17100, 17200, 17300
 COMMANDS_PER_ROUND = 300
 PATIENCE_SECONDS = 60
 
@@ -271,36 +274,31 @@ def start_redis(stack: ExitStack, program: str, directory: Path) -> Callable[[],
     return connect
 
 
-def free_port(kind: socket.SocketKind) -> int:
-    with socket.socket(type=kind) as probe:
-        probe.bind(("127.0.0.1", 0))
-        return int(probe.getsockname()[1])
-
-
 def start_nodes(stack: ExitStack, program: Path, directory: Path) -> list[Callable[[], Client]]:
-    names = [f"node-{number}" for number in range(NODES)]
-    machines = [
-        f"--node={name}=127.0.0.1,quic={free_port(socket.SOCK_DGRAM)},http={1 + i}" for i, name in enumerate(names)
-    ]
-    init: list[str | Path] = [program, "init", "--dir", directory, "--partitions=16", "--data=data", *machines]
-    subprocess.run(init, check=True, stdout=subprocess.DEVNULL)
-    settings = ["http.address=127.0.0.1:0", "redis.address=127.0.0.1:0", "log.filter=error,audit=off"]
-    for name in names:
-        options = [f"--set={setting}" for setting in [*settings, f"ready_file={directory / name / 'ready'}"]]
-        start(stack, program, "run", "--config", directory / name / "dynamo.toml", *options)
-    return [node_client(directory / name) for name in names]
+    """Runs a cluster until the stack is closed. Returns a function for each node that connects to it."""
+    # `cargo xtask clients` names its own program, which Cargo must not build again while it runs.
+    xtask = [os.environ["XTASK"]] if "XTASK" in os.environ else ["cargo", "xtask"]
+
+    def cluster(*words: str) -> None:
+        command = [*xtask, "cluster", f"--dir={directory}", *words]
+        subprocess.run(command, check=True, cwd=Path(__file__).parent, stdout=subprocess.DEVNULL)
+
+    # A process id has at most 22 bits, so each run has a loopback address of its own.
+    host = str(IPv4Address("127.64.0.0") + os.getpid())
+    ports = [f"--quic-base={QUIC_BASE}", f"--http-base={HTTP_BASE}", f"--redis-base={REDIS_BASE}"]
+    binaries = f"--binaries={program.resolve().parent}"
+    stack.callback(cluster, "wipe")
+    cluster("up", binaries, f"--nodes={NODES}", "--partitions=16", f"--host={host}", *ports)
+    return [node_client(host, REDIS_BASE + node) for node in range(1, NODES + 1)]
 
 
-def node_client(home: Path) -> Callable[[], Client]:
+def node_client(host: str, port: int) -> Callable[[], Client]:
     """Waits until a node reaches the others, and returns a function that connects to it."""
-    found = wait_for("a node", lambda: re.search(r'redis = ".*:(\d+)"', (home / "ready").read_text()))
 
     def connect() -> Client:
-        client = Client(socket.create_connection(("127.0.0.1", int(found[1]))))
-        client.call("AUTH", (home / "http-token").read_text().strip())
-        return client
+        return Client(socket.create_connection((host, port)))
 
-    client = connect()
+    client = wait_for("a node", connect)
     wait_for("the cluster", lambda: True if client.call("DBSIZE").marker == ":" else None)
     return connect
 

@@ -1,91 +1,64 @@
-//! `cargo xtask bench`: measures the rows of docs/operate/performance.md on three local nodes.
-//!
-//! Load generator and nodes share the processors, so throughput says what this machine can do; CPU
-//! per operation is the figure to compare, since it hardly moves when the machine is busy.
-//! [`trials`] compares with another store, and fills a store with much data.
+//! `cargo xtask bench`: builds or finds the stores, and lets `bench-runner` of `dynamo-testbed`
+//! measure them.
 
-mod trials;
-
-use std::path::{Path, PathBuf};
+use std::os::unix::process::CommandExt as _;
+use std::path::PathBuf;
 use std::process::Command;
 
-use anyhow::Result;
+use anyhow::{Context, Result};
 
-use crate::cluster;
-use crate::console::{progress, say};
+use crate::clients::REDIS;
+use crate::passed::Passed;
+use crate::programs::{self, COMMAND, DEV, NODE, Program, RELEASE};
+use crate::release;
+use crate::setup::toolchain::{Need, find_program, provide};
 use crate::workspace::{Workspace, must_succeed};
 
-#[derive(Debug, clap::Args)]
-pub(crate) struct Options {
-    /// How long each row is measured, such as 10s [default: 10s, in rounds 4s].
-    #[arg(long)]
-    duration: Option<String>,
-    /// Number of concurrent callers.
-    #[arg(long, default_value_t = 64)]
-    clients: u32,
-    /// Bytes of a value.
-    #[arg(long, default_value_t = 1024)]
-    value_bytes: u32,
-    /// Node I speaks QUIC on this port plus I. The default differs from that of `cluster up`, so
-    /// that both can run.
-    #[arg(long, default_value_t = 7300)]
-    quic_base: u16,
-    /// Node I serves HTTP on this port plus I.
-    #[arg(long, default_value_t = 8300)]
-    http_base: u16,
-    #[command(flatten)]
-    trial: trials::Options,
+const RUNNER: Program = ("dynamo-testbed", "bench-runner");
+
+const ETCD: Need = Need {
+    name: "etcd",
+    why: "to measure it beside Dynamo",
+    debian_package: "etcd-server",
+    is_there: || find_program("etcd").is_some(),
+};
+
+/// Builds the programs and becomes the runner, so that a signal reaches the process that cleans up.
+pub(crate) fn run(workspace: &Workspace, mut passed: Passed) -> Result<()> {
+    let profile = passed.value("--profile").unwrap_or_else(|| RELEASE.to_owned());
+    let runner = build_runner(workspace, &profile)?;
+    if !passed.asks_for_help() {
+        passed.check_with(&mut Command::new(&runner))?;
+        passed.default_to("--default-dir", || Ok(workspace.own_target()))?;
+        if passed.value("--binaries").is_none() {
+            let build = || programs::build(workspace, &[NODE, COMMAND], &profile);
+            passed.default_to("--default-binaries", build)?;
+        }
+        let other = "--beside-binaries";
+        match passed.value("--beside").as_deref() {
+            Some("release") => passed.default_to(other, || release::build(workspace, &profile))?,
+            Some("redis") => passed.default_to(other, || installed(REDIS, "redis-server"))?,
+            Some("etcd") => passed.default_to(other, || installed(ETCD, "etcd"))?,
+            _ => {}
+        }
+    }
+    Err(Command::new(runner).args(passed.words()).exec()).context("cannot start bench-runner")
 }
 
-impl Options {
-    /// The arguments that `dynamo bench` and the runner of the trials share.
-    fn load(&self) -> [String; 2] {
-        [format!("--clients={}", self.clients), format!("--value-bytes={}", self.value_bytes)]
-    }
+/// The directory of a program on the PATH.
+fn installed(need: Need, program: &str) -> Result<PathBuf> {
+    provide(&[need])?;
+    let found = find_program(program).with_context(|| format!("{program} is not on the PATH"))?;
+    Ok(found.with_file_name(""))
 }
 
-/// The name of each row, and its extra arguments for `dynamo bench`.
-const ROWS: [(&str, &[&str]); 9] = [
-    ("put, native", &["--mix", "put"]),
-    ("get, native", &["--mix", "get", "--no-load"]),
-    ("put, HTTP", &["--mix", "put", "--http"]),
-    ("get, HTTP", &["--mix", "get", "--http", "--no-load"]),
-    ("put, native, buffered", &["--mix", "put", "--buffered"]),
-    ("YCSB A, native", &["--mix", "a", "--bucket", "ycsb"]),
-    ("YCSB B, native", &["--mix", "b", "--bucket", "ycsb", "--no-load"]),
-    ("YCSB D, native", &["--mix", "d", "--bucket", "ycsb"]),
-    ("YCSB F, native", &["--mix", "f", "--bucket", "ycsb"]),
-];
-
-/// Starts a cluster of its own, measures every row, and removes the cluster, also after a failure.
-pub(crate) fn run(workspace: &Workspace, options: &Options) -> Result<()> {
-    if options.trial.are_given() {
-        return trials::run(
-            workspace,
-            &options.trial,
-            options.duration.as_deref(),
-            &options.load(),
-        );
+/// The runner has a build of its own, so that the features of its libraries do not reach the node.
+fn build_runner(workspace: &Workspace, profile: &str) -> Result<PathBuf> {
+    let (package, program) = RUNNER;
+    if profile == DEV {
+        return Ok(programs::build(workspace, &[RUNNER], DEV)?.join(program));
     }
-    let directory = workspace.own_target().join("bench-cluster");
-    let mut up = cluster::command(&directory, &["up", "--nodes", "3"])?;
-    up.arg(format!("--quic-base={}", options.quic_base));
-    must_succeed(up.arg(format!("--http-base={}", options.http_base)))?;
-    let measured = measure(workspace, options, &directory);
-    must_succeed(&mut cluster::command(&directory, &["wipe"])?)?;
-    measured
-}
-
-fn measure(workspace: &Workspace, options: &Options, directory: &Path) -> Result<()> {
-    let dynamo: PathBuf = workspace.target().join("release/dynamo");
-    for (name, further) in ROWS {
-        progress(&format!("measuring: {name}"));
-        say(&format!("# {name}"));
-        let mut command = Command::new(&dynamo);
-        command.arg("--config").arg(directory.join("client/client.toml")).arg("bench");
-        command.args(["--duration", options.duration.as_deref().unwrap_or("10s")]);
-        command.args(options.load());
-        must_succeed(command.args(further))?;
-    }
-    Ok(())
+    let arguments = ["build", "--profile", profile, "--package", package, "--features", "trials"];
+    must_succeed(workspace.cargo().args(arguments))?;
+    Ok(workspace.target().join(programs::folder(profile)).join(program))
 }

@@ -8,85 +8,41 @@ use std::process::Command;
 
 use anyhow::Result;
 
-use crate::programs::{self, CHAOS, NODE, Program};
+use crate::passed::Passed;
+use crate::programs::{self, CHAOS, DEV, NODE, Program};
 use crate::release;
 use crate::workspace::{Workspace, must_succeed};
 
-#[derive(Debug, Default, clap::Args)]
-pub(crate) struct Options {
-    /// Which scenario, or `all` in turn [default: all].
-    #[arg(long, value_name = "NAME|all")]
-    pub(crate) scenario: Option<String>,
-    /// How long clients work under faults, in each scenario [default: 30].
-    #[arg(long)]
-    pub(crate) seconds: Option<u64>,
-    /// Decides the faults and the clients' choices [default: 1].
-    #[arg(long)]
-    pub(crate) seed: Option<u64>,
-    /// Keep the clusters' files even if every promise held.
-    #[arg(long)]
-    pub(crate) keep: bool,
-    /// Also empty the disks of nodes, where a scenario kills.
-    #[arg(long)]
-    pub(crate) wipe: bool,
-    /// Whether reads help replicas to converge after healing [default: reads].
-    #[arg(long, value_name = "reads|alone")]
-    pub(crate) converge: Option<String>,
-    /// How many restarts each rolling restart has, in the scenario `restarts` [default: 3].
-    #[arg(long)]
-    pub(crate) restarts: Option<u64>,
-    /// The Cargo profile of the nodes [default: dev].
-    #[arg(long)]
-    pub(crate) profile: Option<String>,
-    /// Further arguments for `chaos`.
-    #[arg(last = true)]
-    pub(crate) further: Vec<String>,
-    /// Whether `all` leaves out the scenario `upgrade`.
-    #[arg(skip)]
-    pub(crate) without_upgrade: bool,
-}
-
-impl Options {
-    /// Whether these scenarios need the programs of the last release.
-    fn upgrades(&self) -> bool {
-        match self.scenario.as_deref() {
-            None | Some("all") => !self.without_upgrade,
-            Some(name) => name == "upgrade",
-        }
-    }
-
-    /// The program's own arguments.
-    fn arguments(&self) -> Vec<String> {
-        let number = |number: u64| number.to_string();
-        let named = [
-            ("--scenario", self.scenario.clone()),
-            ("--seconds", self.seconds.map(number)),
-            ("--seed", self.seed.map(number)),
-            ("--restarts", self.restarts.map(number)),
-            ("--converge", self.converge.clone()),
-        ];
-        let mut arguments = Vec::new();
-        for (name, value) in named {
-            arguments.extend(value.map(|value| [name.to_owned(), value]).into_iter().flatten());
-        }
-        arguments.extend(self.keep.then(|| "--keep".to_owned()));
-        arguments.extend(self.wipe.then(|| "--wipe".to_owned()));
-        arguments.extend(self.further.iter().cloned());
-        arguments
-    }
-}
-
 /// Runs scenarios; fails when one of them breaks a promise or cannot be judged.
-pub(crate) fn run(workspace: &Workspace, options: &Options) -> Result<()> {
-    let profile = options.profile.as_deref().unwrap_or(programs::DEV);
-    let programs = programs::build(workspace, &[NODE, CHAOS], profile)?;
-    let mut chaos = Command::new(programs.join("chaos"));
-    chaos.arg("--node").arg(programs.join("dynamo-node"));
-    chaos.arg("--dir").arg(workspace.own_target().join("chaos"));
-    if options.upgrades() {
-        chaos.arg("--old").arg(release::build(workspace, programs::DEV)?);
+pub(crate) fn run(workspace: &Workspace, passed: Passed) -> Result<()> {
+    let with_release = upgrades(&passed);
+    run_scenarios(workspace, passed, with_release)
+}
+
+/// Runs all scenarios but `upgrade`.
+pub(crate) fn run_without_upgrade(workspace: &Workspace) -> Result<()> {
+    run_scenarios(workspace, Passed::of(""), false)
+}
+
+/// Whether the chosen scenarios need the programs of the last release.
+fn upgrades(passed: &Passed) -> bool {
+    matches!(passed.value("--scenario").as_deref(), None | Some("all" | "upgrade"))
+}
+
+fn run_scenarios(workspace: &Workspace, mut passed: Passed, with_release: bool) -> Result<()> {
+    let profile = passed.take("--profile").unwrap_or_else(|| DEV.to_owned());
+    let needed: &[Program] = if passed.asks_for_help() { &[CHAOS] } else { &[NODE, CHAOS] };
+    let programs = programs::build(workspace, needed, &profile)?;
+    let chaos = || Command::new(programs.join("chaos"));
+    if !passed.asks_for_help() {
+        passed.check_with(&mut chaos())?;
+        passed.default_to("--node", || Ok(programs.join("dynamo-node")))?;
+        passed.default_to("--dir", || Ok(workspace.own_target().join("chaos")))?;
+        if with_release {
+            passed.default_to("--old", || release::build(workspace, DEV))?;
+        }
     }
-    must_succeed(chaos.args(options.arguments()))
+    must_succeed(chaos().args(passed.words()))
 }
 
 /// Runs a subcommand of `chaos`. Builds the `measured` programs too, unless the arguments name
@@ -109,36 +65,11 @@ pub(crate) fn run_subcommand(
 
 #[cfg(test)]
 mod tests {
-    use clap::Parser;
-
-    use super::Options;
-
-    #[derive(Parser)]
-    struct Line {
-        #[command(flatten)]
-        options: Options,
-    }
-
-    #[test]
-    fn options_reach_the_program_under_their_own_names() {
-        let arguments = |line: &str| {
-            let words = std::iter::once("chaos").chain(line.split_whitespace());
-            Line::try_parse_from(words).unwrap().options.arguments().join(" ")
-        };
-        assert_eq!(arguments(""), "");
-        assert_eq!(
-            arguments("--seed 7 --scenario cut --keep --seconds 60 -- --verbose"),
-            "--scenario cut --seconds 60 --seed 7 --keep --verbose"
-        );
-        assert_eq!(arguments("--wipe --converge alone"), "--converge alone --wipe");
-        assert_eq!(arguments("--restarts 20"), "--restarts 20");
-    }
+    use super::{Passed, upgrades};
 
     #[test]
     fn only_an_upgrade_needs_the_last_release() {
-        let named = |name: &str| Options { scenario: Some(name.to_owned()), ..Options::default() };
-        assert!(Options::default().upgrades() && named("all").upgrades());
-        assert!(named("upgrade").upgrades() && !named("kill").upgrades());
-        assert!(!Options { without_upgrade: true, ..Options::default() }.upgrades());
+        let lines = ["", "--scenario all", "--seed 2 --scenario=upgrade", "--scenario kill"];
+        assert_eq!(lines.map(|line| upgrades(&Passed::of(line))), [true, true, true, false]);
     }
 }

@@ -14,8 +14,9 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 
+use crate::passed::Passed;
 use crate::programs::{CHAOS, COMMAND, DEV, NODE, Program};
-use crate::simulate::{self, SimulateOptions, Simulator};
+use crate::simulate::{self, Simulator};
 use crate::workspace::{Workspace, must_succeed};
 use crate::{
     alerts, browser, chaos, clients, clock, crates, examples, model, openapi, package, paper,
@@ -180,9 +181,7 @@ fn programs(workspace: &Workspace, end: Option<Instant>) -> Result<Vec<Step>> {
         step("shop", inputs(&[NODE, CHAOS], &["scripts/shop", "scripts/clients"]), |workspace| {
             shop::run(workspace, &shop::Options::default())
         }),
-        step("paper", inputs(&[NODE, CHAOS], &[]), |workspace| {
-            paper::run(workspace, &paper::Options::for_ci(workspace))
-        }),
+        step("paper", inputs(&[NODE, CHAOS], &[]), paper::run_briefly),
         step("crates", packed, crates::run),
         // After `crates`, whose compiled dependencies it uses.
         partial_step("semver", api, semver),
@@ -196,9 +195,7 @@ fn programs(workspace: &Workspace, end: Option<Instant>) -> Result<Vec<Step>> {
         step("soak", inputs(&[NODE, CHAOS], &[]), |workspace| {
             soak::run(workspace, &soak::Options::for_ci())
         }),
-        step("chaos", inputs(&[NODE, CHAOS], &[]), |workspace| {
-            chaos::run(workspace, &chaos::Options { without_upgrade: true, ..Default::default() })
-        }),
+        step("chaos", inputs(&[NODE, CHAOS], &[]), chaos::run_without_upgrade),
         partial_step("upgrade", inputs(&[NODE, CHAOS], &[]), move |it| upgrade(it, end)),
     ])
 }
@@ -249,16 +246,11 @@ fn upgrade(workspace: &Workspace, end: Option<Instant>) -> Result<Done> {
     if has_passed(end) {
         return Ok(no_time_for("chaos --scenario upgrade"));
     }
-    let options = chaos::Options { scenario: Some("upgrade".to_owned()), ..Default::default() };
-    chaos::run(workspace, &options).map(|()| Done::All)
+    chaos::run(workspace, Passed::of("--scenario upgrade")).map(|()| Done::All)
 }
 
 fn planted_bugs(workspace: &Workspace) -> Result<()> {
-    let options = SimulateOptions {
-        planted: Some("all".to_owned()),
-        expect_found_within: Some(PLANTED_WITHIN),
-        ..SimulateOptions::default()
-    };
+    let options = Passed::of(&format!("--planted all --expect-found-within {PLANTED_WITHIN}"));
     let by_seeds = Simulator::build_with_tests(workspace)?.run(&options);
     let by_tests = must_succeed(simulate::planted_bug_tests(workspace).arg("--no-fail-fast"));
     match (by_seeds, by_tests) {
@@ -281,9 +273,9 @@ fn play_until(workspace: &Workspace, checks: &Checks, end: Option<Instant>) {
     }
 }
 
-fn play(checks: &Checks, first: u64, runs: u64, work: impl Fn(&SimulateOptions) -> Result<Done>) {
+fn play(checks: &Checks, first: u64, runs: u64, work: impl Fn(&Passed) -> Result<Done>) {
     let name = format!("seeds {first} to {}", first + runs - 1);
-    let seeds = SimulateOptions { first_seed: Some(first), runs: Some(runs), ..Default::default() };
+    let seeds = Passed::of(&format!("--first-seed {first} --runs {runs}"));
     checks.run("simulate", &name, &[Input::code(SIMULATOR)], || work(&seeds));
 }
 

@@ -17,7 +17,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::Duration;
 
-use anyhow::{Result, bail, ensure};
+use anyhow::{Context, Result, bail, ensure};
 
 use crate::clock;
 use crate::console::{progress, say, table};
@@ -169,5 +169,6 @@ fn compare(workspace: &Workspace, programs: &Path) -> Result<()> {
     provide(&[REDIS])?;
     let mut script = Command::new("python3");
     script.arg(workspace.root().join(COMPARISON)).arg("--node").arg(programs.join(NODE.1));
+    script.env("XTASK", std::env::current_exe().context("cannot find this program")?);
     must_succeed(script.arg(format!("--rounds={COMPARISON_ROUNDS}")))
 }

@@ -8,7 +8,7 @@
 //! Beneath them: [`workspace`] finds the tree and runs Cargo, [`programs`] builds others,
 //! [`release`] builds those of the last release, [`shared_cache`] keeps what all clones share,
 //! [`tools`], [`python`] and [`npm`] install third-party programs, [`clock`] waits on conditions,
-//! [`console`] prints.
+//! [`passed`] holds the options for the program that a task runs, [`console`] prints.
 
 mod alerts;
 mod bench;
@@ -29,6 +29,7 @@ mod npm;
 mod openapi;
 mod package;
 mod paper;
+mod passed;
 mod programs;
 mod python;
 mod release;
@@ -49,6 +50,7 @@ use std::process::ExitCode;
 
 use clap::{CommandFactory, Parser, Subcommand};
 
+use crate::passed::Passed;
 use crate::workspace::Workspace;
 
 #[derive(Debug, Parser)]
@@ -75,15 +77,15 @@ enum Task {
     /// Check and test the alert rules for Prometheus.
     Alerts,
     /// Run seeded clusters in one thread under faults, and check every promise.
-    Simulate(simulate::SimulateOptions),
+    Simulate(Passed),
     /// Play random histories of the rules of replication, with and without each rule.
     Model(model::Options),
     /// Replay a recorded event log or a seed, step by step.
-    Replay(simulate::ReplayOptions),
+    Replay(Passed),
     /// Feed mutated inputs to every parser.
     Fuzz(fuzz::Options),
     /// Run real nodes under faults, and check every promise.
-    Chaos(chaos::Options),
+    Chaos(Passed),
     /// Measure an operator's event on real nodes, such as a lost disk or a growing cluster.
     Drill(drill::Options),
     /// Run real nodes with shortened periods, and fail if their use of a resource keeps growing.
@@ -91,7 +93,7 @@ enum Task {
     /// Start and stop a local cluster of real processes, and inject faults.
     Cluster(cluster::Options),
     /// Measure local nodes, alone or beside etcd, Redis or the last release: see docs/operate/performance.md.
-    Bench(bench::Options),
+    Bench(Passed),
     /// Check the script of the nodes' page, and test the page in Chromium.
     Browser(browser::Options),
     /// Run the programs of docs/use/clients.md, in every language that is installed, and the
@@ -105,8 +107,8 @@ enum Task {
     Shop(shop::Options),
     /// Repeat the paper's experiments, and write the results to docs/paper.
     ///
-    /// Without a command, this runs the five experiments on real nodes, in under four minutes.
-    Paper(paper::Options),
+    /// Without an experiment's name, this runs the five experiments on real nodes, in under four minutes.
+    Paper(Passed),
     /// Make a Debian package and an archive of both programs.
     Package(package::Options),
     /// Package the libraries, and check that each package compiles and has docs without dead links.
@@ -117,7 +119,9 @@ enum Task {
 
 /// The definition of the command line, against which `tidy` checks the documents.
 fn command_line() -> clap::Command {
-    Arguments::command()
+    // The experiments are passed on as words, but documents must name them correctly too.
+    let experiments = paper::ON_NODES.into_iter().chain(paper::ON_MODELS).map(clap::Command::new);
+    Arguments::command().mut_subcommand("paper", |paper| paper.subcommands(experiments))
 }
 
 fn main() -> ExitCode {
@@ -132,21 +136,21 @@ fn main() -> ExitCode {
         Task::Tidy => tidy::run(&workspace),
         Task::Scripts(options) => scripts::run(&workspace, &options),
         Task::Alerts => alerts::run(&workspace),
-        Task::Simulate(options) => simulate::run(&workspace, &options),
+        Task::Simulate(passed) => simulate::run(&workspace, &passed),
         Task::Model(options) => model::run(&workspace, &options),
-        Task::Replay(options) => simulate::replay(&workspace, &options),
+        Task::Replay(passed) => simulate::replay(&workspace, &passed),
         Task::Fuzz(options) => fuzz::run(&workspace, &options),
-        Task::Chaos(options) => chaos::run(&workspace, &options),
+        Task::Chaos(passed) => chaos::run(&workspace, passed),
         Task::Drill(options) => drill::run(&workspace, &options),
         Task::Soak(options) => soak::run(&workspace, &options),
         Task::Cluster(options) => cluster::run(&workspace, options),
-        Task::Bench(options) => bench::run(&workspace, &options),
+        Task::Bench(passed) => bench::run(&workspace, passed),
         Task::Browser(options) => browser::run(&workspace, &options),
         Task::Examples(options) => examples::run(&workspace, &options),
         Task::Openapi(options) => openapi::run(&workspace, &options),
         Task::Clients(options) => clients::run(&workspace, &options),
         Task::Shop(options) => shop::run(&workspace, &options),
-        Task::Paper(options) => paper::run(&workspace, &options),
+        Task::Paper(passed) => paper::run(&workspace, passed),
         Task::Package(options) => package::run(&workspace, &options),
     });
     match outcome {

@@ -9,6 +9,8 @@ use std::process::Command;
 
 use anyhow::{Context, Result};
 
+use crate::console::progress;
+use crate::passed::Passed;
 use crate::workspace::{Workspace, must_succeed};
 
 /// The crates whose tests switch planted bugs on.
@@ -19,75 +21,16 @@ pub(crate) const TESTED: [&str; 4] =
 /// check each pointer inside the standard library, which is slow and finds nothing in safe code.
 const FLAGS: &str = r#"build.rustflags=["--cfg=planted_bugs","--cfg=debug_assertions","--allow=explicit_builtin_cfgs_in_flags"]"#;
 
-#[derive(Debug, clap::Args, Default)]
-pub(crate) struct SimulateOptions {
-    /// How many seeds to run, one cluster each.
-    #[arg(long)]
-    pub(crate) runs: Option<u64>,
-    /// Run this one seed: repeats a failure exactly.
-    #[arg(long, conflicts_with_all = ["runs", "first_seed"])]
-    pub(crate) seed: Option<u64>,
-    /// The first of the seeds; the others follow it.
-    #[arg(long)]
-    pub(crate) first_seed: Option<u64>,
-    /// Switch on a planted bug, or each in turn with `all`, and demand that it is found.
-    #[arg(long, value_name = "NAME|all")]
-    pub(crate) planted: Option<String>,
-    /// A planted bug must be found within this many seeds (the simulator's own default is 200).
-    #[arg(long, value_name = "SEEDS", requires = "planted")]
-    pub(crate) expect_found_within: Option<u64>,
-    /// Simulated seconds of each run.
-    #[arg(long)]
-    pub(crate) seconds: Option<u64>,
-    /// Seeds that run side by side; one for each processor unless told otherwise.
-    #[arg(long)]
-    pub(crate) jobs: Option<u32>,
-    /// Given to the simulator as they are.
-    #[arg(last = true)]
-    pub(crate) further: Vec<String>,
-}
-
-impl SimulateOptions {
-    /// The simulator's own arguments.
-    fn arguments(&self) -> Vec<String> {
-        let number = |number: u64| number.to_string();
-        let named = [
-            ("--runs", self.runs.map(number)),
-            ("--seed", self.seed.map(number)),
-            ("--first-seed", self.first_seed.map(number)),
-            ("--planted", self.planted.clone()),
-            ("--expect-found-within", self.expect_found_within.map(number)),
-            ("--seconds", self.seconds.map(number)),
-            ("--jobs", self.jobs.map(|jobs| jobs.to_string())),
-        ];
-        let mut arguments = Vec::new();
-        for (name, value) in named {
-            arguments.extend(value.map(|value| [name.to_owned(), value]).into_iter().flatten());
-        }
-        arguments.extend(self.further.iter().cloned());
-        arguments
-    }
-}
-
-#[derive(Debug, clap::Args)]
-pub(crate) struct ReplayOptions {
-    /// The event log that a failed run wrote, or its seed.
-    #[arg(value_name = "EVENT_LOG|SEED")]
-    what: String,
-    /// Given to the simulator as they are.
-    #[arg(last = true)]
-    further: Vec<String>,
-}
-
 /// Runs seeds; fails when one of them breaks a promise or a planted bug stays hidden.
-pub(crate) fn run(workspace: &Workspace, options: &SimulateOptions) -> Result<()> {
-    must_succeed(simulator(workspace).args(options.arguments()))
+pub(crate) fn run(workspace: &Workspace, passed: &Passed) -> Result<()> {
+    must_succeed(simulator(workspace, passed).args(passed.words()))
 }
 
-/// Runs one recorded event log again.
-pub(crate) fn replay(workspace: &Workspace, options: &ReplayOptions) -> Result<()> {
-    let what = replayed(&options.what)?;
-    must_succeed(simulator(workspace).arg("replay").arg(what).args(&options.further))
+/// Runs a recorded event log or a seed again. The first word names it.
+pub(crate) fn replay(workspace: &Workspace, passed: &Passed) -> Result<()> {
+    let mut words = passed.words().peekable();
+    let what = words.next_if(|word| !word.starts_with('-')).map(replayed).transpose()?;
+    must_succeed(simulator(workspace, passed).arg("replay").args(what).args(words))
 }
 
 /// The log by its full path, since the simulator runs at the top of the tree; a seed as it is.
@@ -120,13 +63,16 @@ impl Simulator {
         Ok(Self(workspace.target().join("simulation/simulation/simulate")))
     }
 
-    pub(crate) fn run(&self, options: &SimulateOptions) -> Result<()> {
-        must_succeed(Command::new(&self.0).args(options.arguments()))
+    pub(crate) fn run(&self, passed: &Passed) -> Result<()> {
+        must_succeed(Command::new(&self.0).args(passed.words()))
     }
 }
 
 /// `cargo run` of the simulator, up to its own arguments.
-fn simulator(workspace: &Workspace) -> Command {
+fn simulator(workspace: &Workspace, passed: &Passed) -> Command {
+    if passed.asks_for_help() {
+        progress("the simulator lists its options once it is built, which may take minutes");
+    }
     let mut cargo = with_planted_bugs(workspace, "run");
     cargo.args(["--package", "dynamo-simulator", "--bin", "simulate", "--"]);
     cargo
@@ -145,39 +91,7 @@ pub(crate) fn with_planted_bugs(workspace: &Workspace, command: &str) -> Command
 
 #[cfg(test)]
 mod tests {
-    use clap::Parser;
-
-    use super::{SimulateOptions, replayed};
-
-    #[derive(Parser)]
-    struct Line {
-        #[command(flatten)]
-        options: SimulateOptions,
-    }
-
-    fn arguments(line: &str) -> String {
-        let words = std::iter::once("simulate").chain(line.split_whitespace());
-        match Line::try_parse_from(words) {
-            Ok(line) => line.options.arguments().join(" "),
-            Err(error) => error.kind().to_string(),
-        }
-    }
-
-    #[test]
-    fn options_reach_the_simulator_under_their_own_names() {
-        assert_eq!(arguments(""), "");
-        assert_eq!(arguments("--runs 2000 --first-seed 7"), "--runs 2000 --first-seed 7");
-        assert_eq!(
-            arguments("--planted all --expect-found-within 50 -- --verbose"),
-            "--planted all --expect-found-within 50 --verbose"
-        );
-    }
-
-    #[test]
-    fn one_seed_is_one_run() {
-        assert_eq!(arguments("--seed 42"), "--seed 42");
-        assert!(arguments("--seed 42 --runs 3").contains("cannot be used with"));
-    }
+    use super::replayed;
 
     #[test]
     fn a_log_is_found_from_where_the_user_stands_and_a_seed_stays_a_number() {

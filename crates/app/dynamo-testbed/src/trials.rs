@@ -1,4 +1,4 @@
-//! Trials that start their own servers: `cargo xtask bench --fill` and `--beside`.
+//! The measurements of `cargo xtask bench`, which start their own servers.
 //!
 //! # Map, in reading order
 //! - `options`: the command line. `scratch`: the directory, and the guards of disk and memory.
@@ -6,6 +6,7 @@
 //!   command lines of the others, whose servers `server` starts.
 //! - `driver`: one operation, over any interface. `grpc`: etcd's interface. `light_http`: cheap
 //!   gets over HTTPS. `callers`: the load.
+//! - `plain`: the rows that are measured without further options.
 //! - `fill`: takes one store through phases. `compare`: measures stores by turns, and
 //!   `beside_redis` does so with Redis clients. `turns`: what both share. `summary`: the medians
 //!   and ratios of a comparison.
@@ -20,6 +21,7 @@ mod grpc;
 mod light_http;
 mod nodes;
 mod options;
+mod plain;
 mod redis;
 mod scratch;
 mod server;
@@ -32,6 +34,7 @@ use tokio::signal::unix::{SignalKind, signal};
 
 pub use options::Options;
 
+use options::Other;
 use scratch::Scratch;
 
 /// Runs the trial that the options describe, and passes each line of its output to `say`. No server
@@ -44,14 +47,16 @@ pub async fn run(options: &Options, say: fn(&str)) -> Result<()> {
     let mut interrupt = signal(SignalKind::interrupt())?;
     let mut terminate = signal(SignalKind::terminate())?;
     let mut hangup = signal(SignalKind::hangup())?;
-    let scratch = Scratch::create(&options.dir, options.disk_bytes_needed())?;
+    let scratch = Scratch::create(options.dir(), options.disk_bytes_needed())?;
     let trial = Box::pin(async {
-        if options.redis.is_some() {
+        if !options.is_trial {
+            plain::run(options, scratch.path(), say).await
+        } else if options.is_beside(Other::Redis) {
             beside_redis::run(options, scratch.path(), say).await
-        } else if options.phases.is_empty() {
-            compare::run(options, scratch.path(), say).await
-        } else {
+        } else if options.fill {
             fill::run(options, scratch.path(), say).await
+        } else {
+            compare::run(options, scratch.path(), say).await
         }
     });
     // Dropping the trial kills its servers, so the directory can be removed afterwards.

@@ -15,7 +15,7 @@ use dynamo_client::Durability;
 use super::callers::{Callers, Extent, Failures, Tally};
 use super::driver::{Action, Driver};
 use super::light_http::PIPELINE;
-use super::options::{Options, Row};
+use super::options::{Options, Other, Row};
 use super::store::{QUIET_CPU_SHARE, Store};
 use super::summary::{self, Sample};
 use super::{nodes, turns};
@@ -36,13 +36,13 @@ pub(super) async fn run(options: &Options, directory: &Path, say: fn(&str)) -> R
             sides.iter().map(|side| (side.store.name, &*side.samples[&side.row(*row)])).collect();
         say("");
         summary::lines(row.name(), &columns).iter().for_each(|line| say(line));
-        if options.threads {
+        if options.is_beside(Other::Threads) {
             let lines = summary::table("state machine's thread", &summary::STATE_MACHINE, &columns);
             lines.iter().for_each(|line| say(line));
         }
     }
     say(turns::MEDIANS);
-    if options.threads && options.rows.contains(&Row::HttpGet) {
+    if options.is_beside(Other::Threads) && options.rows.contains(&Row::HttpGet) {
         say(&format!(
             "Gets over HTTPS go in pipelines of {PIPELINE}. A latency is that of a pipeline."
         ));
@@ -154,7 +154,9 @@ impl Side {
             nodes::set_up(client, bucket, durability).await?;
         }
         match row {
-            Row::HttpGet if options.threads => self.store.connect_lightly(options.records),
+            Row::HttpGet if options.is_beside(Other::Threads) => {
+                self.store.connect_lightly(options.records)
+            }
             row if row == row.native() => Ok(self.native.clone()),
             _ => Ok(self.store.connect_http()),
         }

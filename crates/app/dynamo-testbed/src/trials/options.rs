@@ -1,10 +1,13 @@
-//! The command line of the trials. `cargo xtask bench` holds the defaults and the help for users.
+//! The command line of `cargo xtask bench`.
 
+use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use clap::{Parser, ValueEnum};
+use clap::error::ErrorKind;
+use clap::parser::ValueSource;
+use clap::{ArgGroup, CommandFactory as _, FromArgMatches as _, Parser, ValueEnum, value_parser};
 use dynamo_bench::arguments::Distribution;
 
 /// What a store keeps per record besides the value, roughly.
@@ -14,67 +17,121 @@ const COPIES_ON_DISK: u64 = 3;
 /// Logs and reserves of one server.
 const SERVER_BYTES: u64 = 1 << 30;
 
-/// Starts stores on this machine and measures them. Use it through `cargo xtask bench`.
+/// The options that the plain rows obey. Any other option selects a trial instead.
+const OF_PLAIN_ROWS: [&str; 7] = [
+    "duration",
+    "clients",
+    "value_bytes",
+    "quic_base",
+    "http_base",
+    "default_dir",
+    "default_binaries",
+];
+/// The group of all other options.
+const TRIAL: &str = "trial";
+const ROUND_DURATION: Duration = Duration::from_secs(4);
+
+/// Measure local nodes, alone or beside etcd, Redis or the last release: see docs/operate/performance.md.
 #[derive(Debug, Parser)]
+#[command(name = "cargo xtask bench", bin_name = "cargo xtask bench")]
 pub struct Options {
-    /// The data goes into a subdirectory of this directory.
+    /// How long each row is measured [default: 10s, in rounds 4s].
+    #[arg(long, default_value = "10s", hide_default_value = true)]
+    #[arg(value_parser = humantime::parse_duration)]
+    pub(super) duration: Duration,
+    /// Number of concurrent callers.
+    #[arg(long, default_value_t = 64, value_parser = value_parser!(u32).range(1..=65_536))]
+    pub(super) clients: u32,
+    /// Bytes of a value.
+    #[arg(long, default_value_t = 1024, value_parser = value_parser!(u32).range(0..=16_777_216))]
+    pub(super) value_bytes: u32,
+    /// Node I speaks QUIC on this port plus I. The default differs from that of `cluster up`, so
+    /// that both can run.
+    #[arg(long, default_value_t = 7300, conflicts_with = TRIAL)]
+    pub(super) quic_base: u16,
+    /// Node I serves HTTP on this port plus I.
+    #[arg(long, default_value_t = 8300, conflicts_with = TRIAL)]
+    pub(super) http_base: u16,
+
+    /// Run the same load on this store too, and print the ratios.
+    #[arg(long, value_enum)]
+    pub(super) beside: Option<Other>,
+    /// Rounds; each measures every row once on each store.
+    #[arg(long, default_value_t = 5, conflicts_with = "fill")]
+    #[arg(value_parser = value_parser!(u32).range(1..=1000))]
+    pub(super) rounds: u32,
+    /// The rows of a round. A `half-` row is an open loop at half the throughput of the row `put` or
+    /// `get`, which must come before it [default: the first four, beside the release all].
+    #[arg(long, value_enum, value_delimiter = ',', conflicts_with = "fill")]
+    pub(super) rows: Vec<Row>,
+    /// Write every record at full speed, and report speed, disk and memory through --phases.
     #[arg(long)]
-    pub(super) dir: PathBuf,
-    /// The directory of the `dynamo-node` to measure.
-    #[arg(long)]
-    binaries: PathBuf,
-    /// The directory of a `dynamo-node` to compare with.
-    #[arg(long, conflicts_with = "etcd")]
-    release: Option<PathBuf>,
-    /// The etcd program to compare with.
-    #[arg(long)]
-    etcd: Option<PathBuf>,
-    /// Compares with the same nodes when they serve HTTPS.
-    #[arg(long, conflicts_with_all = ["release", "etcd"])]
-    https: bool,
-    /// Compares two threads with one. The nodes serve HTTPS, and a light client makes those gets.
-    #[arg(long, conflicts_with_all = ["release", "etcd", "https"])]
-    pub(super) threads: bool,
-    /// The directory of `redis-server`, `redis-cli` and `redis-benchmark`, to compare with Redis. That
-    /// comparison has rows of its own.
-    #[arg(long, conflicts_with_all = ["release", "etcd", "https", "threads", "phases"])]
-    pub(super) redis: Option<PathBuf>,
-    /// Servers of each store.
-    #[arg(long, value_parser = clap::value_parser!(u16).range(1..=9))]
+    pub(super) fill: bool,
+    /// The phases of a fill, in order. `restart` sends SIGKILL, `get` lasts for --duration, and
+    /// `rest` is idle for --rest.
+    #[arg(long, value_enum, value_delimiter = ',', requires = "fill")]
+    #[arg(default_value = "put,get,restart,overwrite,delete")]
+    pub(super) phases: Vec<Phase>,
+    /// The length of the phase `rest`.
+    #[arg(long, default_value = "60s", requires = "fill", value_parser = humantime::parse_duration)]
+    pub(super) rest: Duration,
+    /// Number of keys.
+    #[arg(long, default_value_t = 10_000)]
+    #[arg(value_parser = value_parser!(u64).range(1..=1_000_000_000))]
+    pub(super) records: u64,
+    /// How timed loads choose keys. Only uniform keys defeat the caches.
+    #[arg(long, value_enum, default_value_t = Distribution::Uniform)]
+    pub(super) distribution: Distribution,
+    /// Servers of each store; up to three hold each key [default: 3, with --fill or beside threads 1].
+    #[arg(long, default_value_t = 3, hide_default_value = true)]
+    #[arg(value_parser = value_parser!(u16).range(1..=9))]
     pub(super) nodes: u16,
-    /// A setting of all Dynamo nodes.
+    /// A setting of all Dynamo nodes, also those of the release. May be repeated.
     #[arg(long = "set", value_name = "NAME=VALUE")]
     pub(super) settings: Vec<String>,
-    /// Number of keys.
-    #[arg(long, value_parser = clap::value_parser!(u64).range(1..=1_000_000_000))]
-    pub(super) records: u64,
-    /// Bytes of a value.
-    #[arg(long, value_parser = clap::value_parser!(u32).range(1..=16_777_216))]
-    pub(super) value_bytes: u32,
-    /// Concurrent callers.
-    #[arg(long, value_parser = clap::value_parser!(u32).range(1..=65_536))]
-    pub(super) clients: u32,
-    /// How timed loads choose their keys.
-    #[arg(long, value_enum)]
-    pub(super) distribution: Distribution,
-    /// The length of a timed load.
-    #[arg(long, value_parser = humantime::parse_duration)]
-    pub(super) duration: Duration,
-    /// The longest wait for a store to finish its background work.
-    #[arg(long, value_parser = humantime::parse_duration)]
+    /// The longest wait for a store's background work after a load.
+    #[arg(long, default_value = "60s", value_parser = humantime::parse_duration)]
     pub(super) settle: Duration,
-    /// The length of the phase `rest`.
-    #[arg(long, value_parser = humantime::parse_duration)]
-    pub(super) rest: Duration,
-    /// Rounds of a comparison.
-    #[arg(long, value_parser = clap::value_parser!(u32).range(1..=1000))]
-    pub(super) rounds: u32,
-    /// Rows of a comparison.
-    #[arg(long, value_enum, value_delimiter = ',', required_unless_present = "phases")]
-    pub(super) rows: Vec<Row>,
-    /// Fills each store in these phases, instead of comparing by turns.
-    #[arg(long, value_enum, value_delimiter = ',', conflicts_with = "rows")]
-    pub(super) phases: Vec<Phase>,
+    /// Keep the data below this directory during the run [default: in the target directory].
+    #[arg(long, value_name = "DIRECTORY")]
+    dir: Option<PathBuf>,
+    /// The Cargo profile of all programs, the load generator included [default: release].
+    #[arg(long)]
+    profile: Option<String>,
+    /// Measure the `dynamo-node` of this directory instead of building this tree's.
+    #[arg(long, value_name = "DIRECTORY", value_parser = directory)]
+    binaries: Option<PathBuf>,
+    /// Take the other store's `dynamo-node`, its `etcd` or the programs of Redis from this directory.
+    #[arg(long, value_name = "DIRECTORY", requires = "beside", value_parser = directory)]
+    beside_binaries: Option<PathBuf>,
+
+    // `cargo xtask` sets these two. It cannot use --dir and --binaries, which select a trial.
+    #[arg(long, hide = true, default_value = "target")]
+    default_dir: PathBuf,
+    #[arg(long, hide = true, default_value = "target/release")]
+    default_binaries: PathBuf,
+    /// Whether the options ask for rounds or a fill, and not for the plain rows.
+    #[arg(skip)]
+    pub(super) is_trial: bool,
+}
+
+fn directory(path: &str) -> Result<PathBuf, &'static str> {
+    Path::new(path).is_dir().then(|| path.into()).ok_or("there is no such directory")
+}
+
+/// What to compare this tree's nodes with.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub(super) enum Other {
+    /// etcd from the PATH, over gRPC.
+    Etcd,
+    /// Redis from the PATH. `redis-benchmark` then loads both stores, in rows of its own.
+    Redis,
+    /// The last release of Dynamo.
+    Release,
+    /// The same nodes with HTTPS turned on. The rows are then those of HTTP.
+    Https,
+    /// The same nodes with two threads against one, by default with gets over HTTPS.
+    Threads,
 }
 
 /// A load of a comparison.
@@ -136,10 +193,10 @@ impl Row {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(super) enum Phase {
     Put,
-    Overwrite,
-    Delete,
     Get,
     Restart,
+    Overwrite,
+    Delete,
     Rest,
 }
 
@@ -165,21 +222,70 @@ impl Program {
 }
 
 impl Options {
+    /// Parses a command line, and chooses the defaults that depend on other options.
+    pub fn from_words(words: impl IntoIterator<Item = OsString>) -> Result<Self, clap::Error> {
+        let mut command =
+            Self::command().group(ArgGroup::new(TRIAL).multiple(true)).mut_args(|it| {
+                if OF_PLAIN_ROWS.contains(&it.get_id().as_str()) {
+                    return it;
+                }
+                it.group(TRIAL).help_heading("Puts and gets in rounds, or a fill")
+            });
+        let matches = command.try_get_matches_from_mut(words)?;
+        let is_given = |id| matches.value_source(id) == Some(ValueSource::CommandLine);
+        let mut options = Self::from_arg_matches(&matches)?;
+        if options.is_beside(Other::Redis)
+            && ["fill", "rows", "distribution"].map(is_given).contains(&true)
+        {
+            let problem =
+                "--beside redis has a load of its own; omit --fill, --rows and --distribution";
+            return Err(command.error(ErrorKind::ArgumentConflict, problem));
+        }
+
+        options.is_trial = is_given(TRIAL);
+        if !is_given("nodes") && (options.fill || options.is_beside(Other::Threads)) {
+            options.nodes = 1;
+        }
+        let has_rounds = options.is_trial && !options.fill;
+        if has_rounds && !is_given("duration") {
+            options.duration = ROUND_DURATION;
+        }
+        if has_rounds && !is_given("rows") {
+            options.rows = match options.beside {
+                Some(Other::Release) => Row::value_variants().to_vec(),
+                Some(Other::Https) => vec![Row::HttpPut, Row::HttpGet],
+                Some(Other::Threads) => vec![Row::HttpGet],
+                Some(Other::Etcd | Other::Redis) | None => {
+                    vec![Row::Put, Row::Get, Row::HttpPut, Row::HttpGet]
+                }
+            };
+        }
+        Ok(options)
+    }
+
     /// Refuses combinations that cannot be measured, before anything starts.
     pub(super) fn check(&self) -> Result<()> {
         ensure!(!self.duration.is_zero(), "--duration must be longer than zero");
-        let first = self.phases.first();
-        ensure!(first.is_none_or(|phase| *phase == Phase::Put), "--phases must begin with put");
+        ensure!(!self.is_trial || self.value_bytes > 0, "--value-bytes must be at least 1");
+        ensure!(self.phases.first() == Some(&Phase::Put), "--phases must begin with put");
         ensure!(
-            (self.etcd.is_none() && self.redis.is_none()) || self.nodes <= 3,
+            !matches!(self.beside, Some(Other::Etcd | Other::Redis)) || self.nodes <= 3,
             "etcd and Redis copy a key to all servers, Dynamo to three; give at most --nodes 3"
+        );
+        ensure!(
+            !matches!(self.beside, Some(Other::Https | Other::Threads))
+                || self.beside_binaries.is_none(),
+            "--beside https and --beside threads take no --beside-binaries"
         );
         for (at, row) in self.rows.iter().enumerate() {
             ensure!(
                 row.full_load().is_none_or(|full| self.rows[..at].contains(&full)),
                 "a row at half load takes its rate from the row `put` or `get`; name that one first"
             );
-            ensure!(self.etcd.is_none() || !row.is_buffered(), "etcd has no buffered puts");
+            ensure!(
+                !self.is_beside(Other::Etcd) || !row.is_buffered(),
+                "etcd has no buffered puts"
+            );
         }
         for (_, program) in self.sides() {
             let path = program.path();
@@ -188,22 +294,41 @@ impl Options {
         Ok(())
     }
 
+    pub(super) fn is_beside(&self, other: Other) -> bool {
+        self.beside == Some(other)
+    }
+
+    /// The directory below which the data goes.
+    pub(super) fn dir(&self) -> &Path {
+        self.dir.as_ref().unwrap_or(&self.default_dir)
+    }
+
+    /// The directory of the `dynamo-node` to measure.
+    pub(super) fn binaries(&self) -> &Path {
+        self.binaries.as_ref().unwrap_or(&self.default_binaries)
+    }
+
+    /// The directory of the other store's programs.
+    pub(super) fn beside_binaries(&self) -> PathBuf {
+        self.beside_binaries.clone().unwrap_or_default()
+    }
+
     /// The names and programs of the stores, this tree's first.
     pub(super) fn sides(&self) -> Vec<(&'static str, Program)> {
-        let node = |directory: &PathBuf| Program::Dynamo(directory.join("dynamo-node"));
-        let https = |threads| Program::Https { path: self.binaries.join("dynamo-node"), threads };
-        if self.https {
-            return vec![("HTTPS", https(None)), ("HTTP", node(&self.binaries))];
+        let node = || self.binaries().join("dynamo-node");
+        let https = |threads| Program::Https { path: node(), threads };
+        let other = |name| self.beside_binaries().join(name);
+        let own = ("this tree", Program::Dynamo(node()));
+        match self.beside {
+            None => vec![own],
+            Some(Other::Etcd) => vec![own, ("etcd", Program::Etcd(other("etcd")))],
+            Some(Other::Redis) => vec![own, ("Redis", Program::Redis(other("redis-server")))],
+            Some(Other::Release) => vec![own, ("release", Program::Dynamo(other("dynamo-node")))],
+            Some(Other::Https) => vec![("HTTPS", https(None)), ("HTTP", Program::Dynamo(node()))],
+            Some(Other::Threads) => {
+                vec![("2 threads", https(Some(2))), ("1 thread", https(Some(1)))]
+            }
         }
-        if self.threads {
-            return vec![("2 threads", https(Some(2))), ("1 thread", https(Some(1)))];
-        }
-        let mut sides = vec![("this tree", node(&self.binaries))];
-        sides.extend(self.release.iter().map(|directory| ("release", node(directory))));
-        sides.extend(self.etcd.iter().map(|program| ("etcd", Program::Etcd(program.clone()))));
-        let server = |directory: &PathBuf| Program::Redis(directory.join("redis-server"));
-        sides.extend(self.redis.iter().map(|directory| ("Redis", server(directory))));
-        sides
     }
 
     /// N, the number of copies of a key.
@@ -213,7 +338,11 @@ impl Options {
 
     /// An estimate. A fill holds one store at a time, a comparison all of them.
     pub(super) fn disk_bytes_needed(&self) -> u64 {
-        let stores = if self.phases.is_empty() { self.sides().len() as u64 } else { 1 };
+        if !self.is_trial {
+            // The plain rows write as much as the machine manages, so only the guard can stop them.
+            return 0;
+        }
+        let stores = if self.fill { 1 } else { self.sides().len() as u64 };
         let data = self.records * (u64::from(self.value_bytes) + RECORD_OVERHEAD_BYTES);
         let copies = u64::from(self.replication()) * COPIES_ON_DISK;
         stores * (data * copies + u64::from(self.nodes) * SERVER_BYTES)
@@ -229,5 +358,49 @@ impl Options {
              {clients} callers, synced writes{settings}",
             self.replication()
         )
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn parse(line: &str) -> Result<Options, ErrorKind> {
+        let words = ["bench"].into_iter().chain(line.split_whitespace());
+        Options::from_words(words.map(OsString::from)).map_err(|error| error.kind())
+    }
+
+    #[test]
+    fn the_defaults_follow_from_the_kind_of_measurement() {
+        // Whether it is a trial, its nodes, the seconds of a load, and the rows of a round.
+        for (line, expected) in [
+            ("", (false, 3, 10, 0)),
+            ("--clients 8 --http-base 9000 --default-binaries x", (false, 3, 10, 0)),
+            ("--profile dev", (true, 3, 4, 4)),
+            ("--beside release", (true, 3, 4, 8)),
+            ("--beside https --duration 3s", (true, 3, 3, 2)),
+            ("--beside threads", (true, 1, 4, 1)),
+            ("--nodes 2 --rows put", (true, 2, 4, 1)),
+            ("--fill", (true, 1, 10, 0)),
+            ("--fill --nodes 3 --phases put,rest", (true, 3, 10, 0)),
+        ] {
+            let Options { is_trial, nodes, duration, rows, .. } = parse(line).unwrap();
+            assert_eq!((is_trial, nodes, duration.as_secs(), rows.len()), expected, "{line}");
+        }
+        assert_eq!(parse("--fill").unwrap().phases, Phase::value_variants()[..5]);
+    }
+
+    #[test]
+    fn options_of_different_measurements_are_refused() {
+        for line in [
+            "--quic-base 9000 --rounds 1",
+            "--fill --rows put",
+            "--beside redis --distribution uniform",
+            "--beside redis --fill",
+        ] {
+            assert_eq!(parse(line).unwrap_err(), ErrorKind::ArgumentConflict, "{line}");
+        }
+        assert_eq!(parse("--phases put").unwrap_err(), ErrorKind::MissingRequiredArgument);
+        assert_eq!(parse("--binaries /nowhere").unwrap_err(), ErrorKind::ValueValidation);
     }
 }

@@ -14,7 +14,7 @@ use tokio::time::{sleep, timeout};
 use super::driver::Driver;
 use super::grpc::Grpc;
 use super::light_http::LightHttp;
-use super::options::{Options, Program};
+use super::options::{Options, Other, Program};
 use super::server::Launch;
 use super::{etcd, nodes, redis};
 use crate::process::Process;
@@ -119,7 +119,8 @@ impl Store {
         let directory = parent.join(name.replace(' ', "-"));
         let mut servers = Servers::create(&program, &directory, options)?;
         let (mut redis, mut https) = (None, None);
-        if let Some(programs) = options.redis.clone() {
+        if options.is_beside(Other::Redis) {
+            let programs = options.beside_binaries();
             let address = match &mut servers {
                 Servers::Dynamo(cluster) => nodes::turn_on_redis(cluster)?,
                 Servers::Other(launches, _) => launches[0].address,

@@ -17,10 +17,19 @@ use dynamo_chaos::soak::SoakOptions;
 const SECONDS_MAX: u64 = 1200;
 /// By default, a rolling restart stops each of its three nodes once.
 const RESTARTS: u8 = 3;
+/// `cargo xtask paper` also runs the experiments of `dynamo-experiments`.
+const PAPER_ON_MODELS: &str = "\
+Two more experiments start no nodes, and take only --seed and --out:
+  load-balance  Figure 8: the three strategies of section 6.2, and ours beside them
+  ring-scale    Balance, movement, planning time and gossip from 3 to 1,000 nodes
+
+--profile is the Cargo profile of all programs [default: release].";
 
 /// Runs real nodes under faults, and checks every promise.
 #[derive(Debug, Parser)]
 #[command(name = "chaos", args_conflicts_with_subcommands = true, subcommand_negates_reqs = true)]
+#[command(override_usage = "cargo xtask chaos [--profile PROFILE] [OPTIONS]")]
+#[command(after_help = "--profile is the Cargo profile of all programs [default: dev].")]
 pub(crate) struct CommandLine {
     #[command(subcommand)]
     pub(crate) command: Option<Command>,
@@ -37,7 +46,8 @@ pub(crate) enum Command {
     #[command(override_usage = "cargo xtask soak [--profile PROFILE] [OPTIONS]")]
     Soak(SoakOptions),
     /// Repeat the paper's experiments on real nodes.
-    #[command(override_usage = "cargo xtask paper [EXPERIMENT] [OPTIONS]")]
+    #[command(override_usage = "cargo xtask paper [EXPERIMENT] [--profile PROFILE] [OPTIONS]")]
+    #[command(after_help = PAPER_ON_MODELS)]
     Paper(PaperOptions),
     /// Be the network between the sites of a local cluster. `cargo xtask cluster up` starts this.
     Network(NetworkOptions),
@@ -45,7 +55,7 @@ pub(crate) enum Command {
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Arguments {
-    /// The `dynamo-node` program.
+    /// The `dynamo-node` program. `cargo xtask` builds it, and also the last release.
     #[arg(long, value_name = "PROGRAM")]
     pub(crate) node: PathBuf,
     /// The directory with `dynamo-node` and `dynamo` of the last release. Without it, `all` leaves out

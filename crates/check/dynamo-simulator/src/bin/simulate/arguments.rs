@@ -6,7 +6,7 @@ use clap::{Parser, Subcommand};
 
 /// Runs clusters of Dynamo nodes under a virtual clock, with faults, and checks every promise.
 #[derive(Debug, Clone, Parser)]
-#[command(name = "simulate")]
+#[command(name = "simulate", override_usage = "cargo xtask simulate [OPTIONS]")]
 pub(crate) struct Arguments {
     /// An action other than running a batch of seeds.
     #[command(subcommand)]
@@ -24,13 +24,13 @@ pub(crate) struct Arguments {
     #[arg(long, default_value_t = 60, global = true)]
     pub(crate) seconds: u64,
     /// Run only this seed and print its outcome.
-    #[arg(long)]
+    #[arg(long, conflicts_with_all = ["runs", "first_seed"])]
     pub(crate) seed: Option<u64>,
     /// Switch on a planted bug, or `all` in turn, and demand that it is found.
     #[arg(long, global = true)]
     pub(crate) planted: Option<String>,
     /// The number of seeds within which a planted bug must be found.
-    #[arg(long, default_value_t = 200)]
+    #[arg(long, default_value_t = 200, requires = "planted")]
     pub(crate) expect_found_within: u64,
     /// Write the event log of the seed, or of the first seed that fails, to this file.
     #[arg(long, global = true)]
@@ -47,6 +47,7 @@ pub(crate) struct Arguments {
 #[derive(Debug, Clone, Subcommand)]
 pub(crate) enum Command {
     /// Print a seed step by step.
+    #[command(override_usage = "cargo xtask replay <WHAT> [OPTIONS]")]
     Replay {
         /// A seed, or the event log of one.
         what: String,
@@ -62,5 +63,20 @@ impl Arguments {
 
     pub(crate) fn duration(&self) -> core::time::Duration {
         core::time::Duration::from_secs(self.seconds)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::error::ErrorKind;
+
+    use super::*;
+
+    #[test]
+    fn one_seed_is_one_run() {
+        let parse = |line: &str| Arguments::try_parse_from(line.split(' '));
+        assert_eq!(parse("simulate --seed 42").unwrap().seed, Some(42));
+        let refused = parse("simulate --seed 42 --runs 3").unwrap_err();
+        assert_eq!(refused.kind(), ErrorKind::ArgumentConflict);
     }
 }
