@@ -26,7 +26,7 @@
 pub mod arguments;
 mod clock;
 pub mod http;
-mod load;
+mod measurement;
 mod pacer;
 pub mod process_cpu;
 pub mod recorder;

@@ -12,7 +12,7 @@ use tokio::time::sleep_until;
 use crate::arguments::BenchArguments;
 use crate::clock;
 use crate::http::{HttpAccess, HttpTarget};
-use crate::load::{Load, closed_loop, open_loop, write_records};
+use crate::measurement::{Load, closed_loop, open_loop, write_records};
 use crate::process_cpu::{self, CpuSource};
 use crate::report::Report;
 use crate::target::{Protocol, Target};
