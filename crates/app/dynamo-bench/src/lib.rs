@@ -14,8 +14,8 @@
 //!
 //! # Map, in reading order
 //! - [`arguments`]: the options. [`workload`]: which operation on which key comes next.
-//! - `target`: performs an operation, natively or over HTTP. `load`: the two loops. [`Pacer`]:
-//!   the timing of an open loop.
+//! - [`Load`]: the engine, which the drills and experiments use too. [`Pacer`]: its timer.
+//! - `target`: performs an operation, natively or over HTTP. `measurement`: the benchmark's loads.
 //! - `recorder`: histograms and errors. `process_cpu`: CPU time of the nodes. [`report`]: the
 //!   result.
 //!
@@ -26,6 +26,7 @@
 pub mod arguments;
 mod clock;
 pub mod http;
+mod load;
 mod measurement;
 mod pacer;
 pub mod process_cpu;
@@ -37,6 +38,7 @@ pub mod workload;
 
 pub use arguments::BenchArguments;
 pub use http::HttpAccess;
+pub use load::{Load, Turn};
 pub use pacer::Pacer;
 pub use report::Report;
 pub use run::{BenchError, run, run_with_access};

@@ -1,6 +1,6 @@
 //! A whole benchmark: prepare the bucket, write the records, warm up, measure.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Mutex;
 
 use dynamo_client::{
     BucketSettings, Client, ClientConfig, ConnectError, DescribeError, Durability, Profile,
@@ -12,7 +12,7 @@ use tokio::time::sleep_until;
 use crate::arguments::BenchArguments;
 use crate::clock;
 use crate::http::{HttpAccess, HttpTarget};
-use crate::measurement::{Load, closed_loop, open_loop, write_records};
+use crate::measurement::{record_operations, write_records};
 use crate::process_cpu::{self, CpuSource};
 use crate::report::Report;
 use crate::target::{Protocol, Target};
@@ -87,43 +87,38 @@ pub async fn run_with_access(
         Protocol::Native(client, Mutex::default())
     };
     let with_contexts = arguments.profile != Profile::Timestamp;
-    let mut target = Target { bucket: arguments.bucket.clone(), protocol, with_contexts };
+    let target = Target { bucket: arguments.bucket.clone(), protocol, with_contexts };
     let workload = |seed| {
         let BenchArguments { mix, distribution, records, value_bytes, .. } = arguments;
         Workload::new(mix, distribution, records, value_bytes as usize, seed)
     };
     if !arguments.no_load {
         let values = workload(arguments.seed.wrapping_add(1));
-        let written = write_records(target, values, arguments.records, arguments.clients).await;
-        target = written.map_err(|kind| BenchError::Records { kind })?;
+        let written = write_records(&arguments, &target, values).await;
+        written.map_err(|kind| BenchError::Records { kind })?;
     }
     let cpu = CpuSource::new(&arguments.pids, http);
-    Ok(measure(&arguments, target, workload(arguments.seed), &cpu).await)
+    Ok(measure(&arguments, &target, workload(arguments.seed), &cpu).await)
 }
 
 async fn measure(
     arguments: &BenchArguments,
-    target: Target,
+    target: &Target,
     workload: Workload,
     cpu: &CpuSource,
 ) -> Report {
-    let BenchArguments { warm_up, duration, operations, .. } = *arguments;
-    let load = Arc::new(Load::new(target, workload, warm_up, duration, operations));
+    let measure_from = clock::now() + arguments.warm_up;
     let running = async {
-        match arguments.rate {
-            Some(rate) => open_loop(&load, rate, arguments.clients).await,
-            None => closed_loop(&load, arguments.clients).await,
-        }
-        (clock::now(), process_cpu::own(), cpu.read().await)
+        let recorder = record_operations(arguments, target, workload, measure_from).await;
+        (recorder, clock::now(), process_cpu::own(), cpu.read().await)
     };
     let before = async {
-        sleep_until(load.measure_from().into()).await;
+        sleep_until(measure_from.into()).await;
         (process_cpu::own(), cpu.read().await)
     };
-    let ((ended, own_after, nodes_after), (own_before, nodes_before)) =
+    let ((recorder, ended, own_after, nodes_after), (own_before, nodes_before)) =
         tokio::join!(running, before);
-    let seconds = (ended - load.measure_from()).as_secs_f64();
-    let recorder = Arc::into_inner(load).expect("all tasks have ended").into_recorder();
+    let seconds = (ended - measure_from).as_secs_f64();
     let spent = |before: Option<_>, after: Option<std::time::Duration>| after?.checked_sub(before?);
     Report {
         arguments: arguments.clone(),

@@ -28,9 +28,6 @@ pub(crate) struct Target {
 pub(crate) enum Protocol {
     Native(Client, Contexts<Context>),
     Http(HttpTarget, Contexts<HeaderValue>),
-    /// A server that takes this long for the first operation, and no time for the others.
-    #[cfg(test)]
-    StallsOnce(std::time::Duration),
 }
 
 impl Target {
@@ -43,13 +40,6 @@ impl Target {
         record: u64,
         value: Bytes,
     ) -> Result<(), String> {
-        #[cfg(test)]
-        if let Protocol::StallsOnce(stall) = &self.protocol {
-            if turn == 0 {
-                tokio::time::sleep(*stall).await;
-            }
-            return Ok(());
-        }
         let key = key_of(record);
         match class {
             Class::Read => self.get(turn, record, &key).await,
@@ -72,8 +62,6 @@ impl Target {
                 let context = http.get(turn, &self.bucket, key).await?;
                 self.remember(contexts, record, context);
             }
-            #[cfg(test)]
-            Protocol::StallsOnce(_) => unreachable!("it is answered at once"),
         }
         Ok(())
     }
@@ -93,8 +81,6 @@ impl Target {
                 let context = http.put(turn, &self.bucket, key, value, context).await?;
                 self.remember(contexts, record, context);
             }
-            #[cfg(test)]
-            Protocol::StallsOnce(_) => unreachable!("it is answered at once"),
         }
         Ok(())
     }

@@ -5,7 +5,7 @@
 //!
 //! # Map, in reading order
 //! - `options`: the command line. `testbed`: a cluster and its client.
-//! - `load`: the open loop and its latencies. `day`: how the load rises and falls.
+//! - `load`: the requests and their latencies. `day`: how the load rises and falls.
 //! - The experiments: `latency` (Figures 4 and 5), `imbalance` (Figure 6), `versions` (§6.3) and
 //!   `routing` (Table 2).
 

@@ -11,7 +11,7 @@ use dynamo_experiments::table::Table;
 use dynamo_types::{Bucket, Durability, Profile};
 
 use super::day::{self, PERIODS, Window};
-use super::load::Load;
+use super::load::Requests;
 use super::testbed::{Testbed, growth};
 use super::{Results, percent};
 
@@ -82,7 +82,7 @@ async fn measure(
         Case::ByTheRing => (all, Vec::new()),
     };
     let (workload, first_key) = (testbed.workload(keys), testbed.random.below(all));
-    let load = Load { bucket, workload, first_key, entrances: &entrances };
+    let load = Requests { bucket, workload, first_key, entrances: &entrances };
     let before = testbed.counters(COUNTERS).await?;
     load.measure(testbed, window.arrivals).await?;
     let nodes = growth(&before, &testbed.counters(COUNTERS).await?);

@@ -9,7 +9,7 @@ use dynamo_experiments::table::Table;
 use dynamo_types::{Durability, Profile};
 
 use super::day::{self, PERIODS, Window};
-use super::load::{Latencies, Load, Sample};
+use super::load::{Latencies, Requests, Sample};
 use super::testbed::Testbed;
 use super::{Results, latency_axis};
 
@@ -65,7 +65,8 @@ async fn measure<const N: usize>(
     for window in day::windows(testbed.options.peak, time / u32::try_from(N)?) {
         for (day, bucket) in days.iter_mut().zip(&buckets) {
             let workload = testbed.workload(testbed.options.keys);
-            let latencies = Load::new(bucket, workload).measure(testbed, window.arrivals).await?;
+            let latencies =
+                Requests::new(bucket, workload).measure(testbed, window.arrivals).await?;
             day.windows.push((window, latencies));
         }
     }

@@ -1,19 +1,16 @@
-//! The open loop of the experiments, and the latencies that it measures.
+//! The requests of the experiments, and their latencies.
 
 use std::cell::RefCell;
-use std::iter::successors;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use dynamo_bench::Pacer;
 use dynamo_bench::workload::{Class, Operation, Workload, key_of};
+use dynamo_bench::{Load, Turn};
 use dynamo_simulator::random::Stream;
 use dynamo_types::{Bucket, NodeId};
-use futures_util::{TryStreamExt as _, stream};
 use hdrhistogram::Histogram;
 
 use super::testbed::Testbed;
-use crate::clock;
 
 /// The most requests under way, which is the limit of the native client too.
 const AT_ONCE_MAX: usize = 1024;
@@ -28,41 +25,27 @@ pub(super) struct Arrivals {
 }
 
 impl Arrivals {
-    /// Begins `request` at each arrival, without waiting for earlier requests, up to the first error.
-    /// `request` gets the moment when it was due.
+    /// Begins `visit` at each arrival, up to the first error.
     pub(super) async fn play(
         self,
         seed: u64,
-        request: impl AsyncFn(Instant) -> Result<()>,
+        visit: impl AsyncFn(Turn) -> Result<()>,
     ) -> Result<()> {
-        let began = clock::now().into_std();
-        let pacer = Pacer::start(self.offsets(seed).map(move |offset| began + offset));
-        let moments =
-            stream::unfold(pacer, |mut pacer| async { Some((Ok(pacer.due().await?), pacer)) });
-        let begin = async |due: Instant| {
+        let Self { per_second, time } = self;
+        let visit_in_time = async |turn: Turn| {
             ensure!(
-                since(due) <= LATE_MAX,
-                "this machine cannot keep up with {:.0} requests a second; lower --peak",
-                self.per_second
+                turn.latency() <= LATE_MAX,
+                "this machine cannot keep up with {per_second:.0} requests a second; lower --peak"
             );
-            request(due).await
+            visit(turn).await
         };
-        moments.try_for_each_concurrent(AT_ONCE_MAX, &begin).await
-    }
-
-    /// A Poisson process: the gaps between arrivals are distributed exponentially.
-    fn offsets(self, seed: u64) -> impl Iterator<Item = Duration> + Send {
-        let mut random = Stream::new(seed, "arrivals");
-        let next = move |last: &Duration| {
-            let uniform = (random.bits() as f64 + 1.0) / 2f64.powi(64);
-            Some(*last + Duration::from_secs_f64(uniform.ln().abs() / self.per_second))
-        };
-        successors(Some(Duration::ZERO), next).take_while(move |offset| *offset < self.time)
+        let load = Load::poisson(per_second, seed, AT_ONCE_MAX);
+        load.play(|turn| turn.offset < time, &visit_in_time).await
     }
 }
 
 /// Gets and puts without contexts.
-pub(super) struct Load<'a> {
+pub(super) struct Requests<'a> {
     pub(super) bucket: &'a Bucket,
     pub(super) workload: Workload,
     /// The key that the workload's first record stands for.
@@ -71,7 +54,7 @@ pub(super) struct Load<'a> {
     pub(super) entrances: &'a [NodeId],
 }
 
-impl<'a> Load<'a> {
+impl<'a> Requests<'a> {
     pub(super) fn new(bucket: &'a Bucket, workload: Workload) -> Self {
         Self { bucket, workload, first_key: 0, entrances: &[] }
     }
@@ -92,7 +75,7 @@ impl<'a> Load<'a> {
             (workload.next(), workload.value(), entrance)
         };
         let latencies = RefCell::new(Latencies::default());
-        let request = async |due| {
+        let request = async |turn: Turn| {
             let (Operation { class, record }, value, entrance) = choose();
             let key = key_of((first_key + record) % testbed.options.keys);
             if class == Class::Read {
@@ -101,24 +84,20 @@ impl<'a> Load<'a> {
                     get = get.only_at(node);
                 }
                 get.await.context("a get failed; if the machine is overloaded, lower --peak")?;
-                latencies.borrow_mut().gets.record(since(due));
+                latencies.borrow_mut().gets.record(turn.latency());
             } else {
                 let mut put = testbed.client.put(bucket, &key, value);
                 if let Some(node) = entrance {
                     put = put.only_at(node);
                 }
                 put.await.context("a put failed; if the machine is overloaded, lower --peak")?;
-                latencies.borrow_mut().puts.record(since(due));
+                latencies.borrow_mut().puts.record(turn.latency());
             }
             Ok(())
         };
         arrivals.play(seed, request).await?;
         Ok(latencies.into_inner())
     }
-}
-
-fn since(moment: Instant) -> Duration {
-    clock::now().into_std() - moment
 }
 
 /// The latencies of gets and of puts.
@@ -181,36 +160,7 @@ impl Sample {
 
 #[cfg(test)]
 mod tests {
-    use std::cell::Cell;
-
-    use tokio::sync::Barrier;
-
     use super::*;
-
-    #[test]
-    fn arrivals_have_their_rate_and_exponential_gaps() {
-        let arrivals = Arrivals { per_second: 1000.0, time: Duration::from_secs(10) };
-        let offsets: Vec<Duration> = arrivals.offsets(1).collect();
-        assert!((9600..10_400).contains(&offsets.len()), "{}", offsets.len());
-        // A share of 1/e of the gaps is longer than the mean.
-        let long = offsets.windows(2).filter(|pair| pair[1] - pair[0] > Duration::from_millis(1));
-        assert!((3500..3900).contains(&long.count()));
-        assert!(arrivals.offsets(1).eq(offsets.clone()) && arrivals.offsets(2).ne(offsets));
-    }
-
-    #[tokio::test]
-    async fn requests_begin_although_no_earlier_one_has_ended() {
-        let arrivals = Arrivals { per_second: 2000.0, time: Duration::from_millis(10) };
-        let count = arrivals.offsets(1).count();
-        let (all_begun, ended) = (Barrier::new(count), Cell::new(0));
-        let played = arrivals.play(1, async |_| {
-            all_begun.wait().await;
-            ended.set(ended.get() + 1);
-            Ok(())
-        });
-        tokio::time::timeout(LATE_MAX, played).await.unwrap().unwrap();
-        assert!(count > 1 && ended.get() == count);
-    }
 
     #[test]
     fn added_latencies_have_the_percentiles_of_all_requests() {

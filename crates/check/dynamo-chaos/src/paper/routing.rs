@@ -9,7 +9,7 @@ use dynamo_experiments::chart::{Axis, Chart, Line, Scale};
 use dynamo_experiments::table::Table;
 use dynamo_types::{Durability, NodeId, Profile};
 
-use super::load::{Arrivals, Latencies, Load, Sample};
+use super::load::{Arrivals, Latencies, Requests, Sample};
 use super::testbed::{Testbed, growth};
 use super::{Results, latency_axis, percent};
 
@@ -24,7 +24,7 @@ struct Route {
     name: &'static str,
     /// The paper's mean and 99.9th percentile in milliseconds, of gets and of puts.
     paper: [(f64, f64); 2],
-    /// See [`Load::entrances`].
+    /// See [`Requests::entrances`].
     entrances: Vec<NodeId>,
     latencies: Latencies,
     forwarded_puts: f64,
@@ -44,7 +44,7 @@ pub(super) async fn run(testbed: &mut Testbed<'_>, time: Duration) -> Result<Res
     for _ in 0..TURNS {
         for route in &mut routes {
             let workload = testbed.workload(testbed.options.keys);
-            let load = Load { entrances: &route.entrances, ..Load::new(&bucket, workload) };
+            let load = Requests { entrances: &route.entrances, ..Requests::new(&bucket, workload) };
             let before = testbed.counters(COUNTERS).await?;
             route.latencies.add(&load.measure(testbed, arrivals).await?);
             for [forwarded, cpu] in growth(&before, &testbed.counters(COUNTERS).await?) {

@@ -6,10 +6,10 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use dynamo_bench::arguments::{Distribution, Mix};
 use dynamo_bench::workload::{Workload, key_of};
+use dynamo_bench::{Load, Turn};
 use dynamo_client::Client;
 use dynamo_simulator::random::Stream;
 use dynamo_types::{Bucket, BucketSettings, Durability, Profile, Replication};
-use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 
 use super::PaperOptions;
 use crate::clock;
@@ -72,9 +72,12 @@ impl<'a> Testbed<'a> {
         self.cluster.wait_for_each(&members, READY_WITHIN, agrees).await?;
 
         let mut workload = self.workload(self.options.keys);
-        let put = |record| self.client.put(&bucket, &key_of(record), workload.value()).send();
-        let puts = stream::iter(0..self.options.keys).map(put).buffer_unordered(FILLING_MAX);
-        let filled = puts.try_for_each(async |_| Ok(())).await;
+        let put = |turn: Turn| {
+            let stored = self.client.put(&bucket, &key_of(turn.number), workload.value()).send();
+            async { stored.await.map(drop) }
+        };
+        let keys = self.options.keys;
+        let filled = Load::closed(FILLING_MAX).play(|turn| turn.number < keys, put).await;
         filled.with_context(|| format!("cannot fill the bucket {bucket}"))?;
         Ok(bucket)
     }

@@ -119,11 +119,11 @@ impl Run<'_> {
         let steps = (busy.as_secs_f64() * f64::from(rate)).round() as u32;
         let addresses = self.addresses()?;
         let (began, before) = (clock::now(), self.steady_usage()?);
-        for step in 1..=steps {
-            self.load.step(&addresses).await?;
-            clock::pass((began + busy * step / steps).saturating_duration_since(clock::now()))
-                .await;
-        }
+        // Each step checks what the earlier ones wrote, so only one runs at a time.
+        let client = tokio::sync::Mutex::new(&mut self.load);
+        let step = async |_| client.lock().await.step(&addresses).await;
+        let load = dynamo_bench::Load::even(f64::from(steps) / busy.as_secs_f64(), 1);
+        load.play(|turn| turn.number < steps.into(), &step).await?;
         clock::pass((began + busy).saturating_duration_since(clock::now())).await;
         let (quiet_began, loaded) = (clock::now(), self.steady_usage()?);
         clock::pass(quiet).await;
