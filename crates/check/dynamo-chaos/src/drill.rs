@@ -8,10 +8,10 @@ mod advise;
 mod clocks;
 pub(crate) mod console;
 mod elastic;
-mod latency;
 mod options;
 mod outages;
 mod sites;
+mod transfers;
 
 use std::path::Path;
 use std::time::Duration;
@@ -59,8 +59,8 @@ pub async fn run(options: &DrillOptions, directory: &Path) -> Result<()> {
         Kind::Wiped => on_one_cluster(options, program, directory, outages::wiped).await,
         Kind::Deletes => on_one_cluster(options, program, directory, outages::deletes).await,
         Kind::Elastic => on_one_cluster(options, program, directory, elastic::run).await,
-        Kind::Grow => on_one_cluster(options, program, directory, latency::at_full_load).await,
-        Kind::Latency => on_one_cluster(options, program, directory, latency::at_part_load).await,
+        Kind::Grow => on_one_cluster(options, program, directory, transfers::at_full_load).await,
+        Kind::Latency => on_one_cluster(options, program, directory, transfers::at_part_load).await,
         Kind::Clocks => on_one_cluster(options, program, directory, clocks::run).await,
         Kind::Sites => sites::run(options, &program, directory).await,
         Kind::Advise => advise::run(options, &program, directory).await,
