@@ -2,12 +2,15 @@
 //!
 //! A drill prints what it measures, and fails if one of its demands is not met. Its nodes have the
 //! default settings and, unless the drill needs a slow network, reach each other without the proxy.
+//! With `--small` it ends in seconds, and judges only the demands that hold at any speed.
 //! `docs/internals/testing.md` lists the drills. This file has the steps that several of them share.
 
 mod advise;
 mod clocks;
 pub(crate) mod console;
 mod elastic;
+mod machine;
+mod numbers;
 mod options;
 mod outages;
 mod sites;
@@ -41,6 +44,21 @@ const REQUESTS_MAX: usize = 16;
 /// A wait checks its condition at most this often. Long waits thus disturb the nodes little, and
 /// short ones are precise.
 const CHECKS_MAX: u32 = 600;
+/// With `--small`, every wait has at least so many seconds, so that a busy machine fails none.
+const SMALL_PATIENCE_SECONDS: u32 = 120;
+/// The nodes' settings with `--small`. Short periods bring repair and collection within seconds.
+/// Long timeouts keep a stall of a busy machine from failing a request or causing a hint. They
+/// are no longer because a leaving node waits for two request timeouts.
+const SMALL_SETTINGS: [(&str, &str); 8] = [
+    ("DYNAMO_TIMING_CHECKPOINT_INTERVAL", "500ms"),
+    ("DYNAMO_TIMING_ANTI_ENTROPY_INTERVAL", "1s"),
+    ("DYNAMO_TIMING_SCRUB_INTERVAL", "100ms"),
+    ("DYNAMO_TIMING_GOSSIP_PERIOD", "300ms"),
+    ("DYNAMO_TIMING_REQUEST_TIMEOUT", "5s"),
+    ("DYNAMO_TIMING_HOP_TIMEOUT", "2500ms"),
+    ("DYNAMO_TIMING_STAND_IN_DELAY", "2500ms"),
+    ("DYNAMO_TIMING_SUSPICION_MIN", "5s"),
+];
 const HINTS: &str = "dynamo_hints";
 const INCOMPLETE: &str = "dynamo_incomplete_partitions";
 const BYTES_SENT: &str = "dynamo_transport_bytes_sent_total";
@@ -51,43 +69,71 @@ const BYTES_SENT: &str = "dynamo_transport_bytes_sent_total";
 /// If a demand is not met, or the drill cannot go on.
 pub async fn run(options: &DrillOptions, directory: &Path) -> Result<()> {
     let mut program = NodeProgram::new(options.binaries.join("dynamo-node"));
+    if options.small {
+        program.environment.extend(SMALL_SETTINGS.map(|(name, value)| (name.into(), value.into())));
+    }
     // Variables let an operator measure the effect of a setting.
     program.environment.extend(std::env::vars_os());
-    say!("{} keys, {} partitions, seed {}", options.keys(), options.partitions, options.seed);
-    let unmet = match options.drill {
-        Kind::TwoDown => on_one_cluster(options, program, directory, outages::two_down).await,
-        Kind::Wiped => on_one_cluster(options, program, directory, outages::wiped).await,
-        Kind::Deletes => on_one_cluster(options, program, directory, outages::deletes).await,
-        Kind::Elastic => on_one_cluster(options, program, directory, elastic::run).await,
-        Kind::Grow => on_one_cluster(options, program, directory, transfers::at_full_load).await,
-        Kind::Latency => on_one_cluster(options, program, directory, transfers::at_part_load).await,
-        Kind::Clocks => on_one_cluster(options, program, directory, clocks::run).await,
-        Kind::Sites => sites::run(options, &program, directory).await,
-        Kind::Advise => advise::run(options, &program, directory).await,
+    say!("{} keys, {} partitions, seed {}", options.keys(), options.partitions(), options.seed);
+    let stage = Stage { options, program, directory };
+    let unmet = match &options.drill {
+        Kind::TwoDown => stage.play(outages::NODES, outages::two_down).await,
+        Kind::Wiped => stage.play(outages::NODES, outages::wiped).await,
+        Kind::Deletes => stage.play(outages::NODES, outages::deletes).await,
+        Kind::Clocks => stage.play(clocks::NODES, clocks::run).await,
+        Kind::Elastic(own) => {
+            stage.play(elastic::NODES, async |it| elastic::run(it, own).await).await
+        }
+        Kind::Grow(own) => stage.play_transfers(&own.script(options)).await,
+        Kind::Latency(own) => stage.play_transfers(&own.script(options)).await,
+        Kind::Sites(own) => sites::run(&stage, own).await,
+        Kind::Advise(own) => advise::run(&stage, own).await,
     }?;
     ensure!(unmet == 0, "unmet demands: {unmet}");
     say!("every demand was met");
     Ok(())
 }
 
-/// Plays a drill on nodes that reach each other directly. Returns how many demands were not met.
-async fn on_one_cluster<'a>(
+/// What a drill needs to create its clusters.
+struct Stage<'a> {
     options: &'a DrillOptions,
     program: NodeProgram,
-    directory: &Path,
-    play: impl AsyncFnOnce(&mut Drill<'a>) -> Result<()>,
-) -> Result<u32> {
-    let cluster =
-        Cluster::create_direct(&program, directory, options.nodes(), options.partitions, 0)?;
-    let mut drill = Drill::start(options, program, cluster).await?;
-    let outcome = play(&mut drill).await;
-    drill.cluster.conclude(outcome)?;
-    Ok(drill.unmet)
+    directory: &'a Path,
+}
+
+impl<'a> Stage<'a> {
+    /// Plays a drill on nodes that reach each other directly. `nodes` says how many it begins with,
+    /// and how many it uses in all. Returns how many demands were not met.
+    async fn play(
+        &self,
+        nodes: (u8, u8),
+        play: impl AsyncFnOnce(&mut Drill<'a>) -> Result<()>,
+    ) -> Result<u32> {
+        let partitions = self.options.partitions();
+        let cluster = Cluster::create_direct(&self.program, self.directory, nodes, partitions, 0)?;
+        self.play_on(cluster, play).await
+    }
+
+    async fn play_on(
+        &self,
+        cluster: Cluster,
+        play: impl AsyncFnOnce(&mut Drill<'a>) -> Result<()>,
+    ) -> Result<u32> {
+        let mut drill = Drill::start(self, cluster).await?;
+        let outcome = play(&mut drill).await;
+        drill.cluster.conclude(outcome)?;
+        Ok(drill.unmet)
+    }
+
+    async fn play_transfers(&self, script: &transfers::Script) -> Result<u32> {
+        self.play(script.nodes(), async |drill| transfers::run(drill, script).await).await
+    }
 }
 
 struct Drill<'a> {
     options: &'a DrillOptions,
     program: NodeProgram,
+    directory: &'a Path,
     cluster: Cluster,
     http: HttpClient,
     /// How many demands were not met so far.
@@ -112,13 +158,10 @@ impl Step {
 
 impl<'a> Drill<'a> {
     /// Starts the members of a cluster, and waits until they are ready.
-    async fn start(
-        options: &'a DrillOptions,
-        program: NodeProgram,
-        cluster: Cluster,
-    ) -> Result<Self> {
-        let http = HttpClient::with_patience(PATIENCE);
-        let mut drill = Self { options, program, cluster, http, unmet: 0 };
+    async fn start(stage: &Stage<'a>, cluster: Cluster) -> Result<Self> {
+        let Stage { options, directory, .. } = *stage;
+        let (program, http) = (stage.program.clone(), HttpClient::with_patience(PATIENCE));
+        let mut drill = Self { options, program, directory, cluster, http, unmet: 0 };
         let members = drill.cluster.members();
         drill.cluster.start(&members).await?;
         drill.wait_ready(&members).await?;
@@ -133,10 +176,29 @@ impl<'a> Drill<'a> {
         }
     }
 
+    /// Like [`Self::demand`], for a demand that a slow or busy machine can miss. `--small` only
+    /// prints it.
+    fn demand_speed(&mut self, is_met: bool, otherwise: &str) {
+        if !self.options.small {
+            self.demand(is_met, otherwise);
+        } else if !is_met {
+            say!("not judged with --small: {otherwise}");
+        }
+    }
+
+    /// How many visits of an open loop may be under way, each with a connection. Later ones wait,
+    /// which counts as their latency. With `--small` they wait early, so that a machine that cannot
+    /// keep up has its backlog in the drill, where no request times out.
+    fn visits_max(&self) -> usize {
+        self.options.sized(1024, 16)
+    }
+
     /// Waits for at most `seconds` until a check passes. Returns the seconds that this took.
     async fn wait(&self, seconds: u32, check: impl AsyncFnMut() -> Result<()>) -> Result<f64> {
+        let pause = Duration::from_secs(seconds.into()) / CHECKS_MAX;
+        let seconds = self.options.sized(seconds, seconds.max(SMALL_PATIENCE_SECONDS));
         let (began, within) = (clock::now(), Duration::from_secs(seconds.into()));
-        let waited = self.cluster.retry(began + within, within / CHECKS_MAX, check).await;
+        let waited = self.cluster.retry(began + within, pause, check).await;
         waited.with_context(|| format!("gave up after {:.0} s", clock::seconds_since(began)))?;
         Ok(clock::seconds_since(began))
     }

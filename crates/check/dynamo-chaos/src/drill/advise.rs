@@ -6,20 +6,21 @@
 mod visits;
 
 use std::collections::BTreeSet;
-use std::path::Path;
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, bail, ensure};
+use anyhow::{Context as _, Result, ensure};
 use dynamo_checker::history::HostIndex;
-use dynamo_json::latencies::{BOUNDS, step_of};
+use dynamo_json::latencies::{BOUNDS, Latencies, step_of};
 use dynamo_json::measurements::{Measurements, Tally};
 use dynamo_types::Bucket;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::console::table;
-use super::{Drill, DrillOptions, FIRST, PATIENCE, percentile, say};
-use crate::cluster::{Cluster, NodeProgram};
+use super::machine::Stalls;
+use super::numbers::{number, positive, rate_or};
+use super::{Drill, FIRST, PATIENCE, Stage, say};
+use crate::cluster::Cluster;
 use crate::proxy::{Rule, Sites};
 use visits::Seen;
 
@@ -28,15 +29,33 @@ const SAMPLED: &str = "sampled";
 /// The bucket whose short load warms the cluster up, and shows which choices there are.
 const FIRST_LOOK: &str = "first-look";
 const LATENCY_ERROR_MAX: f64 = 0.3;
+/// The standard deviations of sampling error that a comparison allows for: 99 % confidence.
+const DEVIATIONS: f64 = 2.58;
 const STALE_FACTOR_MAX: f64 = 2.0;
 /// Smaller shares of stale gets are not judged.
 const STALE_SHARE_MIN: f64 = 0.01;
 /// The least and the greatest delay of each packet to or from the slow node.
 const SLOW_LINK: (Duration, Duration) = (Duration::from_millis(5), Duration::from_millis(25));
 
+#[derive(Debug, Clone, clap::Args)]
+pub(super) struct Options {
+    /// Play only this cluster.
+    #[arg(long)]
+    cluster: Option<Shape>,
+    /// The round trip between sites.
+    #[arg(long, default_value = "40ms", value_parser = humantime::parse_duration)]
+    round_trip: Duration,
+    /// Requests per second in each bucket [default: 90].
+    #[arg(long, value_parser = number)]
+    rate: Option<f64>,
+    /// Seconds of the measurement [default: 70].
+    #[arg(long, value_parser = positive)]
+    window: Option<f64>,
+}
+
 /// A cluster on which the drill runs. Clients ask all of its nodes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
-pub(super) enum Shape {
+enum Shape {
     /// Four nodes without a proxy.
     OneSite,
     /// Six nodes in three sites.
@@ -61,23 +80,16 @@ impl Shape {
         json!({ "percentile": 99, "within_ms": if self == Self::SlowNode { 100 } else { 30 } })
     }
 
-    async fn create(
-        self,
-        options: &DrillOptions,
-        program: &NodeProgram,
-        directory: &Path,
-    ) -> Result<Cluster> {
+    async fn create(self, stage: &Stage<'_>, round_trip: Duration) -> Result<Cluster> {
+        let Stage { options, program, .. } = stage;
+        let (directory, partitions) = (&stage.directory.join(self.name()), options.partitions());
         match self {
-            Self::OneSite => {
-                Cluster::create_direct(program, directory, (4, 4), options.partitions, 0)
-            }
+            Self::OneSite => Cluster::create_direct(program, directory, (4, 4), partitions, 0),
             Self::ThreeSites => {
                 let cluster =
-                    Cluster::create_in_sites(program, directory, (3, 3), options.partitions)
-                        .await?;
+                    Cluster::create_in_sites(program, directory, (3, 3), partitions).await?;
                 let of_nodes = (0..6).map(|node| node % 3).collect();
-                Sites { of_nodes, round_trip: options.round_trip, cut: BTreeSet::new() }
-                    .apply(&cluster.proxy());
+                Sites { of_nodes, round_trip, cut: BTreeSet::new() }.apply(&cluster.proxy());
                 Ok(cluster)
             }
             Self::SlowNode => {
@@ -121,31 +133,24 @@ impl Choice {
 }
 
 /// Plays the drill on each cluster in turn. Returns how many demands were not met.
-pub(super) async fn run(
-    options: &DrillOptions,
-    program: &NodeProgram,
-    directory: &Path,
-) -> Result<u32> {
+pub(super) async fn run(stage: &Stage<'_>, options: &Options) -> Result<u32> {
+    let only = options.cluster.or(stage.options.small.then_some(Shape::OneSite));
     let mut unmet = 0;
-    for shape in
-        Shape::ALL.into_iter().filter(|shape| options.cluster.is_none_or(|only| only == *shape))
-    {
-        let cluster = shape.create(options, program, &directory.join(shape.name())).await?;
-        let mut drill = Drill::start(options, program.clone(), cluster).await?;
-        let outcome = play(&mut drill, shape).await;
-        drill.cluster.conclude(outcome)?;
-        unmet += drill.unmet;
+    for shape in Shape::ALL.into_iter().filter(|shape| only.is_none_or(|only| only == *shape)) {
+        let cluster = shape.create(stage, options.round_trip).await?;
+        unmet += stage.play_on(cluster, async |drill| play(drill, options, shape).await).await?;
     }
     Ok(unmet)
 }
 
-async fn play(drill: &mut Drill<'_>, shape: Shape) -> Result<()> {
+async fn play(drill: &mut Drill<'_>, options: &Options, shape: Shape) -> Result<()> {
     dynamo(drill, &["cluster", "wait"]).await?;
-    let sla = shape.sla();
-    // The command fails if no choice meets the SLA, and one stall decides so short a load.
-    let lax = json!({ "sla": { "percentile": 50, "within_ms": 1000 } });
-    let first_look = create_bucket(drill, FIRST_LOOK, lax).await?;
-    visits::run(drill, &[first_look], 100.0, Duration::from_secs(3)).await?;
+    // The command fails if no choice meets the SLA, and one stall decides a short load.
+    let lax = json!({ "percentile": 50, "within_ms": 10_000 });
+    let sla = drill.options.sized(shape.sla(), json!({ "percentile": 99, "within_ms": 10_000 }));
+    let first_look = create_bucket(drill, FIRST_LOOK, json!({ "sla": lax })).await?;
+    visits::run(drill, &[first_look], drill.options.sized(300.0, 150.0), Duration::from_secs(3))
+        .await?;
     let choices = advise(drill, FIRST_LOOK).await?.choices;
     create_bucket(drill, FIRST_LOOK, json!({ "sla": null })).await?;
 
@@ -155,9 +160,13 @@ async fn play(drill: &mut Drill<'_>, shape: Shape) -> Result<()> {
             json!({ "r": r, "w": w, "quorum": quorum, "durability": durability, "sla": sla });
         buckets.push(create_bucket(drill, &choice.name(), settings).await?);
     }
-    let (rate, window) = (drill.options.visits_per_second(), drill.options.window);
-    say!("{}: {} buckets get {} requests a second each", shape.name(), buckets.len(), 3.0 * rate);
-    let seen = visits::run(drill, &buckets, rate, Duration::from_secs_f64(window)).await?;
+    let rate = rate_or(options.rate, drill.options.sized(90.0, 45.0));
+    let window = Duration::from_secs_f64(options.window.unwrap_or(drill.options.sized(70.0, 8.0)));
+    say!("{}: {} buckets get {rate} requests a second each", shape.name(), buckets.len());
+    let load = Box::pin(visits::run(drill, &buckets, rate, window));
+    let (seen, stalls) = Stalls::during(drill.directory, load).await?;
+    let seen = seen?;
+    say!("{}: {stalls}", shape.name());
 
     let advice = advise(drill, SAMPLED).await?;
     ensure!(advice.choices.len() == choices.len(), "the choices have changed");
@@ -173,40 +182,87 @@ async fn play(drill: &mut Drill<'_>, shape: Shape) -> Result<()> {
         let place = buckets.iter().position(|bucket| bucket.to_string() == choice.name());
         let seen = &seen[place.context("the choices have changed")?];
         let requests = requests_at_listeners(drill, &choice.name()).await?;
-        rows.push(judge(drill, choice, &requests, seen)?);
+        let measured = MeasuredP99::of(&requests.latencies, advice.samples);
+        let measured =
+            measured.with_context(|| format!("no request of {} counted", choice.name()))?;
+        rows.push(judge(drill, choice, measured, seen, &stalls));
         if choice.name() == recommended {
             let (misses, all) = (requests.misses(), requests.requests);
             say!("{recommended}: {misses} of {all} requests miss the SLA");
-            drill.demand(misses <= all / 100, "the recommended choice must meet the SLA");
+            drill.demand_speed(misses <= all / 100, "the recommended choice must meet the SLA");
         }
     }
-    table("choice|p99 ms predicted|measured|error|at clients|stale predicted|measured", &rows);
+    let heading = "choice|p99 ms predicted|measured|error|measured range|at clients|\
+                   stale predicted|measured";
+    table(heading, &rows);
     Ok(())
 }
 
+/// A bucket's 99th percentile in milliseconds, with the range that chance allows.
+///
+/// Latencies come in steps: one trip between sites, or two. If about one request in a hundred takes
+/// the longer step, a few requests more or less move the p99 from one step to the other. Two equal
+/// buckets then differ by a factor of two, and no prediction is near both. The range spans the ranks
+/// that chance can swap, so it is wide only at such a step.
+#[derive(Debug, Clone, Copy, PartialEq)]
+struct MeasuredP99 {
+    p99: f64,
+    least: f64,
+    most: f64,
+}
+
+impl MeasuredP99 {
+    /// `samples` counts the requests behind the prediction, which has its own sampling error.
+    fn of(latencies: &Latencies, samples: u64) -> Option<Self> {
+        let all = latencies.count() as f64;
+        // The standard error of the difference between two shares of about 1 %.
+        let chance = DEVIATIONS * (0.01 * 0.99 * (1.0 / all + 1.0 / samples as f64)).sqrt();
+        let exceeded_by = |share: f64| {
+            let step = step_of(latencies.bound_without((all * share).max(0.0) as u64)?);
+            // The middle of the histogram's step, which is at most a tenth wide.
+            Some((BOUNDS[step.saturating_sub(1)] + BOUNDS[step]) as f64 / 2000.0)
+        };
+        let [p99, least, most] = [0.01, 0.01 + chance, 0.01 - chance].map(exceeded_by);
+        Some(Self { p99: p99?, least: least?, most: most? })
+    }
+
+    /// Whether a prediction is within 30 % of some value in the range.
+    fn confirms(self, predicted: f64) -> bool {
+        (predicted / predicted.clamp(self.least, self.most) - 1.0).abs() <= LATENCY_ERROR_MAX
+    }
+}
+
 /// Compares a choice's predictions with its bucket's requests. Returns its row of the table.
-fn judge(drill: &mut Drill<'_>, choice: &Choice, requests: &Tally, seen: &Seen) -> Result<String> {
-    let name = choice.name();
+fn judge(
+    drill: &mut Drill<'_>,
+    choice: &Choice,
+    measured: MeasuredP99,
+    seen: &Seen,
+    stalls: &Stalls,
+) -> String {
+    let (name, MeasuredP99 { p99, least, most }) = (choice.name(), measured);
     drill.demand(seen.failed == 0, &format!("{name}: {} requests failed", seen.failed));
-    let Some(bound) = requests.latencies.bound_without(requests.requests / 100) else {
-        bail!("the listeners have counted no request of {name}");
-    };
-    // The middle of the histogram's step, which is at most a tenth wide.
-    let step = step_of(bound);
-    let measured = (BOUNDS[step.saturating_sub(1)] + BOUNDS[step]) as f64 / 2000.0;
     let (predicted, stale) = (choice.latency_ms, seen.stale as f64 / seen.gets as f64);
-    let error = predicted / measured - 1.0;
-    drill.demand(error.abs() <= LATENCY_ERROR_MAX, &format!("{name}: the p99 must be within 30 %"));
+    let error = predicted / p99 - 1.0;
+    if error.abs() > LATENCY_ERROR_MAX {
+        // Between the two figures lies the step that one of them has taken.
+        say!("{name}: {}", seen.explain_slower(predicted.midpoint(p99), stalls));
+    }
+    drill.demand_speed(
+        measured.confirms(predicted),
+        &format!("{name}: the p99 must be within 30 %"),
+    );
     let (less, more) = (stale.min(choice.stale), stale.max(choice.stale));
-    drill.demand(
+    drill.demand_speed(
         more <= STALE_SHARE_MIN || more <= less * STALE_FACTOR_MAX,
         &format!("{name}: the share of stale gets must be within a factor of two"),
     );
-    let at_clients = percentile(seen.milliseconds.iter().copied(), 0.99);
+    let at_clients = seen.milliseconds(0.99);
     let [error, predicted_stale, stale] = [error, choice.stale, stale].map(|share| share * 100.0);
-    Ok(format!(
-        "{name}|{predicted:.2}|{measured:.2}|{error:+.0} %|{at_clients:.2}|{predicted_stale:.2} %|{stale:.2} %"
-    ))
+    format!(
+        "{name}|{predicted:.2}|{p99:.2}|{error:+.0} %|{least:.1} to {most:.1}|{at_clients:.2}|\
+         {predicted_stale:.2} %|{stale:.2} %"
+    )
 }
 
 async fn create_bucket(drill: &Drill<'_>, name: &str, settings: Value) -> Result<Bucket> {
@@ -235,4 +291,28 @@ async fn requests_at_listeners(drill: &Drill<'_>, bucket: &str) -> Result<Tally>
         requests.add(&report.requests.hour.total());
     }
     Ok(requests)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::iter::repeat_n;
+
+    use super::*;
+
+    /// 6,300 requests, of which these take two trips of 41 ms and the others one.
+    fn with_second_trips(count: usize) -> MeasuredP99 {
+        let all = repeat_n(41, 6300 - count).chain(repeat_n(82, count));
+        MeasuredP99::of(&all.map(Duration::from_millis).collect(), 6300).unwrap()
+    }
+
+    #[test]
+    fn either_step_is_a_right_prediction_only_if_chance_decides_between_them() {
+        let confirmed =
+            |count| [25.0, 41.0, 82.0, 120.0].map(|ms| with_second_trips(count).confirms(ms));
+        assert_eq!(confirmed(30), [false, true, false, false]);
+        assert_eq!(confirmed(55), [false, true, true, false]);
+        assert_eq!(confirmed(70), [false, true, true, false]);
+        assert_eq!(confirmed(95), [false, false, true, false]);
+        assert_eq!(MeasuredP99::of(&Latencies::default(), 6300), None);
+    }
 }

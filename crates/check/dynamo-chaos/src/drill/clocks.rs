@@ -18,12 +18,10 @@ use crate::cluster::{REPLICATION, name};
 use crate::http::{Change, Query};
 use crate::{clock, run};
 
+pub(super) const NODES: (u8, u8) = (5, 5);
 /// The seconds by which each node's clock is ahead. The disk beside the fast clock is replaced last,
 /// so that it refills the others first.
 const AHEAD: [f64; 5] = [0.0, 0.0, 0.0, -3_600.0, 86_400.0];
-/// The buckets, and how long their values live.
-const LIFETIMES: [(&str, Duration); 2] =
-    [("minute", Duration::from_mins(1)), ("day", Duration::from_hours(24))];
 /// By how much nodes may misjudge the cluster's time.
 const TOLERANCE: Duration = Duration::from_secs(2);
 const PATIENT: Query = Query { r: None, w: None, strict: false, timeout_ms: Some(15_000) };
@@ -61,7 +59,7 @@ impl Clocks<'_, '_> {
         self.restart_all().await?;
         let settings =
             BucketSettings::of_profile(Profile::Timestamp, Replication::new(REPLICATION)?);
-        for (bucket, lifetime) in LIFETIMES {
+        for (bucket, lifetime) in self.lifetimes() {
             let settings = BucketSettings { expiry: Some(lifetime), ..settings };
             run::declare_bucket(&self.drill.cluster, &Bucket::new(bucket)?, &settings).await?;
         }
@@ -72,7 +70,8 @@ impl Clocks<'_, '_> {
             self.drill.write(FIRST, Change { query: PATIENT, ..blind(&marker, value) }).await?;
         }
         self.wait_gone(vec![&marker]).await?;
-        for node in self.drill.cluster.members() {
+        // `--small` replaces only the disk beside the fast clock.
+        for node in self.drill.cluster.members().into_iter().skip(self.drill.options.sized(0, 4)) {
             self.drill.cluster.kill(&[node])?;
             self.drill.cluster.wipe(node)?;
             self.write().await?;
@@ -82,11 +81,17 @@ impl Clocks<'_, '_> {
         }
         self.write().await?;
         self.read_all().await?;
-        self.wait_expired("minute").await?;
+        self.wait_expired("brief").await?;
         say!("all clocks advance by 25 hours");
         self.skipped = Duration::from_hours(25);
         self.restart_all().await?;
         self.wait_expired("day").await
+    }
+
+    /// The buckets, and how long their values live.
+    fn lifetimes(&self) -> [(&'static str, Duration); 2] {
+        let brief = Duration::from_secs(self.drill.options.sized(60, 4));
+        [("brief", brief), ("day", Duration::from_hours(24))]
     }
 
     fn now(&self) -> Instant {
@@ -141,7 +146,7 @@ impl Clocks<'_, '_> {
     /// Puts new keys into both buckets, through the running nodes in turn.
     async fn write(&mut self) -> Result<()> {
         let nodes = self.drill.cluster.running();
-        for (bucket, lifetime) in LIFETIMES {
+        for (bucket, lifetime) in self.lifetimes() {
             for node in nodes.iter().cycle().take(self.drill.options.keys()) {
                 let object = object(bucket, self.written.len());
                 let lives_until = self.now() + lifetime - TOLERANCE;

@@ -9,18 +9,21 @@ mod verdict;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
+use clap::value_parser;
 use dynamo_checker::history::HostIndex;
 use dynamo_simulator::random::Stream;
 use tokio::time::Instant;
 
 use super::console::table;
-use super::{BYTES_SENT, Drill, DrillOptions, FIRST, Step, say};
+use super::numbers::{Pace, number, positive};
+use super::{BYTES_SENT, Drill, FIRST, Step, say};
 use crate::clock::{self, seconds_since};
 use crate::cluster::name;
 use crate::http::Plan;
 
 use clients::Clients;
 
+pub(super) const NODES: (u8, u8) = (3, 6);
 const STEPS: [(&str, Step, &[HostIndex]); 3] = [
     ("join 4", Step::Join, &[HostIndex(3)]),
     ("join 5+6", Step::Join, &[HostIndex(4), HostIndex(5)]),
@@ -30,8 +33,6 @@ const STEPS: [(&str, Step, &[HostIndex]); 3] = [
 const CHANGE_WITHIN: f64 = 180.0;
 /// The seconds within which a killed node must be ready again.
 const READY_WITHIN: f64 = 60.0;
-/// The seconds for which clients run at full speed.
-const CALIBRATION: f64 = 4.0;
 /// By how many percent a node's share of the copies may differ from the ideal one.
 const IMBALANCE_MAX: f64 = 2.0;
 /// All bytes between the nodes, and the records and bytes that anti-entropy sends.
@@ -41,15 +42,40 @@ const COUNTERS: [&str; 3] = [
     "dynamo_anti_entropy_record_bytes_sent_total",
 ];
 
-pub(super) async fn run(drill: &mut Drill<'_>) -> Result<()> {
-    let clients = Clients::start(drill).await?;
+#[derive(Debug, Clone, clap::Args)]
+pub(super) struct Options {
+    /// Bytes of a value.
+    #[arg(long, default_value_t = 1024)]
+    size: usize,
+    /// Seconds of one measurement [default: 6].
+    #[arg(long, value_parser = positive)]
+    window: Option<f64>,
+    #[command(flatten)]
+    pace: Pace,
+    /// How many clients.
+    #[arg(long, default_value_t = 8, value_parser = value_parser!(u16).range(1..))]
+    clients: u16,
+    /// Kill and restart nodes during the transfers.
+    #[arg(long)]
+    kill: bool,
+    /// The longest pause before a kill, in seconds.
+    #[arg(long, default_value_t = 1.5, value_parser = number)]
+    kill_pause: f64,
+    /// Send no requests to a node once its leave is committed.
+    #[arg(long)]
+    drain: bool,
+}
+
+pub(super) async fn run(drill: &mut Drill<'_>, options: &Options) -> Result<()> {
+    let clients = Clients::start(drill, options).await?;
     let random = Stream::new(drill.options.seed, "drill");
     let (leaving, of_killed, windows) = Default::default();
-    Elastic { drill, clients, random, leaving, of_killed, windows }.play().await
+    Elastic { drill, options, clients, random, leaving, of_killed, windows }.play().await
 }
 
 struct Elastic<'a, 'b> {
     drill: &'a mut Drill<'b>,
+    options: &'a Options,
     clients: Clients,
     random: Stream,
     /// The nodes of the leave that is under way.
@@ -62,10 +88,16 @@ struct Elastic<'a, 'b> {
 
 impl Elastic<'_, '_> {
     async fn play(mut self) -> Result<()> {
-        let DrillOptions { window, partitions, .. } = *self.drill.options;
-        self.rest("full speed".to_owned(), CALIBRATION).await?;
-        self.clients.slow_down(self.drill.options);
-        clock::pass(Duration::from_secs(1)).await;
+        let shared = self.drill.options;
+        let (window, partitions) =
+            (self.options.window.unwrap_or(shared.sized(6.0, 0.5)), shared.partitions());
+        self.rest("full speed".to_owned(), shared.sized(4.0, 1.0)).await?;
+        // The checker's time grows with the requests, so `--small` takes a quick cluster for a slow one.
+        let highest = self.clients.throughput().min(shared.sized(f64::INFINITY, 60.0));
+        let rate = self.options.pace.rate(highest);
+        say!("{:.0} operations/s at full speed; {rate:.0} from now on", self.clients.throughput());
+        self.clients.shared().rate = Some(rate);
+        clock::pass(Duration::from_secs_f64(shared.sized(1.0, 0.1))).await;
         let mut usual_before = self.rest("before".to_owned(), window).await?;
         let mut rows = Vec::new();
         for (what, step, nodes) in STEPS {
@@ -101,7 +133,7 @@ impl Elastic<'_, '_> {
                        extra MB|imbalance";
         table(heading, &rows);
         self.clients.report(self.drill, &self.windows);
-        verdict::judge(self.drill, &self.clients.groups).await
+        verdict::judge(self.drill, &self.clients.groups, self.options.kill).await
     }
 
     /// Measures a window without transfers. Returns the bytes per second between the nodes.
@@ -141,14 +173,14 @@ impl Elastic<'_, '_> {
         match step {
             Step::Join => {
                 self.drill.wait_ready(nodes).await?;
-                self.clients.load().serving.extend(nodes);
+                self.clients.shared().serving.extend(nodes);
             }
-            Step::Leave if self.drill.options.drain => {
-                self.clients.load().serving = others.into_iter().collect()
+            Step::Leave if self.options.drain => {
+                self.clients.shared().serving = others.into_iter().collect()
             }
             Step::Leave => self.leaving = nodes,
         }
-        if self.drill.options.kill {
+        if self.options.kill {
             self.kill_three(&plan, at).await?;
         }
         loop {
@@ -170,7 +202,7 @@ impl Elastic<'_, '_> {
         self.drill.cluster.check_running()?;
         for node in self.leaving {
             if !self.is_ready(*node).await? {
-                self.clients.load().serving.remove(node);
+                self.clients.shared().serving.remove(node);
             }
         }
         clock::pass(pause).await;
@@ -193,7 +225,7 @@ impl Elastic<'_, '_> {
         ];
         while !victims.is_empty() {
             let (role, node) = victims.swap_remove(self.random.index(victims.len()));
-            let pause_max = Duration::from_secs_f64(self.drill.options.kill_pause);
+            let pause_max = Duration::from_secs_f64(self.options.kill_pause);
             let at = clock::now() + self.random.duration(Duration::ZERO, pause_max);
             while clock::now() < at {
                 self.balance_load(Duration::from_millis(100)).await?;
@@ -215,7 +247,7 @@ impl Elastic<'_, '_> {
     async fn kill_and_restart(&mut self, node: HostIndex) -> Result<()> {
         self.of_killed = self.counters_with(&[node]).await?;
         self.drill.cluster.kill(&[node])?;
-        let (killed, was_serving) = (clock::now(), self.clients.load().serving.remove(&node));
+        let (killed, was_serving) = (clock::now(), self.clients.shared().serving.remove(&node));
         self.drill.cluster.start(&[node]).await?;
         while !self.is_ready(node).await? {
             if self.is_removed(node).await {
@@ -225,7 +257,7 @@ impl Elastic<'_, '_> {
             ensure!(seconds_since(killed) < READY_WITHIN, "{} is not ready again", name(node));
             self.balance_load(Duration::from_millis(100)).await?;
         }
-        self.clients.load().serving.extend(was_serving.then_some(node));
+        self.clients.shared().serving.extend(was_serving.then_some(node));
         say!("it is ready again after {:.2} s", seconds_since(killed));
         Ok(())
     }

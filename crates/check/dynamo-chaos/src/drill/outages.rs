@@ -11,6 +11,7 @@ use super::{BYTES_SENT, Drill, HINTS, INCOMPLETE, blind, each, object, say};
 use crate::clock::{self, seconds_since};
 use crate::http::{Change, Query};
 
+pub(super) const NODES: (u8, u8) = (5, 5);
 const FOURTH: HostIndex = HostIndex(3);
 const FIFTH: HostIndex = HostIndex(4);
 const OLD: &str = "before";
@@ -54,12 +55,23 @@ pub(super) async fn two_down(drill: &mut Drill<'_>) -> Result<()> {
     let took = drill.wait(60, async || drill.check_zero(&[INCOMPLETE, HINTS]).await).await?;
     say!("all partitions are complete {took:.1} s later");
 
+    if drill.options.small {
+        // On a busy machine, the last repairs may still be on their way.
+        let is_silent = async || check_silent(drill, Duration::from_secs(3)).await;
+        return drill.wait(30, is_silent).await.map(drop);
+    }
+    check_silent(drill, Duration::from_secs(60)).await
+}
+
+/// Fails if the nodes write a record during this time without requests.
+async fn check_silent(drill: &Drill<'_>, time: Duration) -> Result<()> {
     let nodes = drill.cluster.running();
     let before = (drill.total(WRITES, &nodes).await?, drill.total(BYTES_SENT, &nodes).await?);
-    clock::pass(Duration::from_secs(60)).await;
+    clock::pass(time).await;
     let written = drill.total(WRITES, &nodes).await? - before.0;
-    let rate = (drill.total(BYTES_SENT, &nodes).await? - before.1) / 60.0 / nodes.len() as f64;
-    say!("idle minute: {written} records written, {:.1} KiB/s per node", rate / 1024.0);
+    let sent = drill.total(BYTES_SENT, &nodes).await? - before.1;
+    let rate = sent / 1024.0 / time.as_secs_f64() / nodes.len() as f64;
+    say!("idle for {time:?}: {written} records written, {rate:.1} KiB/s per node");
     ensure!(written == 0.0, "an idle cluster writes records");
     Ok(())
 }
@@ -94,14 +106,15 @@ pub(super) async fn deletes(drill: &mut Drill<'_>) -> Result<()> {
     say!("node-5 is killed");
     write_all(drill, &objects, None).await?;
     // Time for several checkpoints and clock reports, after which tombstones are collected.
-    clock::pass(Duration::from_secs(30)).await;
+    let pause = Duration::from_secs(drill.options.sized(30, 3));
+    clock::pass(pause).await;
     let (alive, mut kept) = (drill.cluster.running(), Vec::new());
     for node in &alive {
         kept.push(drill.total(TOMBSTONES, &[*node]).await? as usize);
     }
     let hints = drill.total(HINTS, &alive).await?;
     let collected = drill.total("dynamo_records_collected_total", &alive).await?;
-    say!("half a minute later: {kept:?} tombstones, {hints} hints, {collected} collected");
+    say!("{pause:?} later: {kept:?} tombstones, {hints} hints, {collected} collected");
 
     // The two other replicas of each key of the fifth node keep a tombstone. A sample estimates
     // the number of these keys, to within a fifth.

@@ -3,26 +3,27 @@
 //! The layouts take turns where latency and bytes are measured. Their cuts run side by side.
 
 mod shoppers;
+mod slow_requests;
 mod traffic;
 
 use std::collections::{BTreeSet, VecDeque};
-use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Result, bail, ensure};
 use bytes::Bytes;
-use dynamo_checker::history::HostIndex;
 use dynamo_types::ObjectName;
 use futures_util::future::try_join_all;
 use serde_json::json;
 use tokio::time::Instant;
 
-use super::{Drill, DrillOptions, FIRST, blind, each, object, say};
+use super::machine::Stalls;
+use super::numbers::{number, positive, rate_or};
+use super::{Drill, FIRST, Stage, blind, each, object, say};
 use crate::clock::{self, seconds_since};
-use crate::cluster::{Cluster, NodeProgram};
+use crate::cluster::Cluster;
 use crate::http::{Change, Query};
 use crate::proxy::Sites;
-use shoppers::{Carts, Request, Tally};
+use shoppers::{Carts, Request, Shoppers, Tally};
 
 /// The numbers of sites and of replicas.
 const LAYOUTS: [(u8, u8); 2] = [(2, 4), (3, 3)];
@@ -39,17 +40,35 @@ const HEAL_PATIENCE_SECONDS: u32 = 90;
 /// Keys explained at once. Each takes a round trip, so fewer would blur the time of agreement.
 const EXPLAINED_AT_ONCE: usize = 64;
 
+#[derive(Debug, Clone, clap::Args)]
+pub(super) struct Options {
+    /// Play only the layout with this many sites.
+    #[arg(long, value_parser = clap::value_parser!(u8).range(2..=3))]
+    sites: Option<u8>,
+    /// The round trip between sites.
+    #[arg(long, default_value = "40ms", value_parser = humantime::parse_duration)]
+    round_trip: Duration,
+    /// Requests per second in each site [default: 100].
+    #[arg(long, value_parser = number)]
+    rate: Option<f64>,
+    /// Seconds of one measurement [default: 10].
+    #[arg(long, value_parser = positive)]
+    window: Option<f64>,
+    /// How long a site is cut off [default: 2min].
+    #[arg(long, value_parser = humantime::parse_duration)]
+    cut: Option<Duration>,
+    /// Bytes of a value that the join transfers.
+    #[arg(long, default_value_t = 384 << 10)]
+    size: usize,
+}
+
 /// Plays all trials on the layouts. Returns how many demands were not met.
-pub(super) async fn run(
-    options: &DrillOptions,
-    program: &NodeProgram,
-    directory: &Path,
-) -> Result<u32> {
+pub(super) async fn run(stage: &Stage<'_>, options: &Options) -> Result<u32> {
+    let only = options.sites.or(stage.options.small.then_some(2));
     let mut layouts = Vec::new();
     for (sites, n) in LAYOUTS {
-        if options.sites.is_none_or(|chosen| chosen == sites) {
-            let directory = directory.join(format!("{sites}-sites"));
-            layouts.push(Layout::start(options, program, &directory, (sites, n)).await?);
+        if only.is_none_or(|only| only == sites) {
+            layouts.push(Layout::start(stage, options, (sites, n)).await?);
         }
     }
     let outcome = play(&mut layouts).await;
@@ -78,6 +97,7 @@ async fn play(layouts: &mut [Layout<'_>]) -> Result<()> {
 /// One cluster with two nodes in each site.
 struct Layout<'a> {
     drill: Drill<'a>,
+    options: &'a Options,
     sites: u8,
     replication: u8,
     network: Sites,
@@ -86,26 +106,36 @@ struct Layout<'a> {
 
 impl<'a> Layout<'a> {
     async fn start(
-        options: &'a DrillOptions,
-        program: &NodeProgram,
-        directory: &Path,
+        stage: &Stage<'a>,
+        options: &'a Options,
         (sites, replication): (u8, u8),
     ) -> Result<Self> {
+        let directory = stage.directory.join(format!("{sites}-sites"));
+        let (shape, partitions) = ((sites, replication), stage.options.partitions());
         let cluster =
-            Cluster::create_in_sites(program, directory, (sites, replication), options.partitions)
-                .await?;
+            Cluster::create_in_sites(&stage.program, &directory, shape, partitions).await?;
         let of_nodes = (0..=2 * sites).map(|node| u32::from(node % sites)).collect();
         let network = Sites { of_nodes, round_trip: options.round_trip, cut: BTreeSet::new() };
         network.apply(&cluster.proxy());
-        let drill = Drill::start(options, program.clone(), cluster).await?;
-        Ok(Self { drill, sites, replication, network, carts: Carts::new(options.keys()) })
+        let (drill, carts) =
+            (Drill::start(stage, cluster).await?, Carts::new(stage.options.keys()));
+        Ok(Self { drill, options, sites, replication, network, carts })
+    }
+
+    fn name(&self) -> String {
+        format!("{} sites, N={}", self.sites, self.replication)
     }
 
     /// Prints a figure, and notes whether it meets its demand.
     fn report(&mut self, figure: &str, is_met: bool, demand: &str) {
-        let layout = format!("{} sites, N={}", self.sites, self.replication);
-        say!("{layout}: {figure}");
-        self.drill.demand(is_met, &format!("{layout}: {demand}"));
+        say!("{}: {figure}", self.name());
+        self.drill.demand(is_met, &format!("{}: {demand}", self.name()));
+    }
+
+    /// Like [`Self::report`], for a figure that depends on the speed of the machine.
+    fn report_speed(&mut self, figure: &str, is_met: bool, demand: &str) {
+        say!("{}: {figure}", self.name());
+        self.drill.demand_speed(is_met, &format!("{}: {demand}", self.name()));
     }
 
     /// A request that waits for all replicas.
@@ -158,22 +188,34 @@ impl<'a> Layout<'a> {
 
     /// Lets the shoppers of all sites change carts in these buckets.
     async fn shop(&self, buckets: &[&'static str], time: Duration) -> Result<Tally> {
-        let address = |node| self.drill.cluster.address(HostIndex(node));
-        let sites = (0..self.sites).map(|site| Ok([address(site)?, address(site + self.sites)?]));
-        let sites: Vec<_> = sites.collect::<Result<_>>()?;
-        Ok(self.carts.shop(&self.drill, &sites, buckets, time).await)
+        let rate = rate_or(self.options.rate, self.drill.options.sized(100.0, 30.0));
+        Shoppers { drill: &self.drill, carts: &self.carts, sites: self.sites }
+            .shop(buckets, rate, time)
+            .await
     }
 
-    fn window(&self) -> Duration {
-        Duration::from_secs_f64(self.drill.options.window)
+    /// Shops in one bucket for a window, and watches the machine and the nodes' counters meanwhile.
+    async fn measure(&self, bucket: &'static str) -> Result<(Tally, Stalls)> {
+        let window = self.options.window.unwrap_or(self.drill.options.sized(10.0, 1.0));
+        let (buckets, before) = ([bucket], self.detours().await?);
+        let shop = Box::pin(self.shop(&buckets, Duration::from_secs_f64(window)));
+        let (tally, stalls) = Stalls::during(self.drill.directory, shop).await?;
+        say!("{}: bucket `{bucket}`: {stalls}", self.name());
+        self.report_detours(before).await?;
+        Ok((tally?, stalls))
+    }
+
+    fn cut_time(&self) -> Duration {
+        self.options.cut.unwrap_or(Duration::from_secs(self.drill.options.sized(120, 5)))
     }
 
     async fn local_quorums(&mut self) -> Result<()> {
-        let tally = self.shop(&[LOCAL], self.window()).await?;
+        let (tally, stalls) = self.measure(LOCAL).await?;
         for request in [Request::Get, Request::Put] {
             let [median, p99] = [0.5, 0.99].map(|share| tally.milliseconds(request, share));
             let figure = format!("local {request}: median {median:.1} ms, p99 {p99:.1} ms");
-            self.report(&figure, p99 < LOCAL_P99_MS_MAX, "the p99 must be under 20 ms");
+            self.report_speed(&figure, p99 < LOCAL_P99_MS_MAX, "the p99 must be under 20 ms");
+            slow_requests::explain(&tally, request, LOCAL_P99_MS_MAX, &stalls);
         }
         self.report_local(&tally, "with a local quorum");
         Ok(())
@@ -188,7 +230,7 @@ impl<'a> Layout<'a> {
     }
 
     async fn one_trip(&mut self) -> Result<()> {
-        let tally = self.shop(&[PLAIN], self.window()).await?;
+        let (tally, stalls) = self.measure(PLAIN).await?;
         let [median, p95] = [0.5, 0.95].map(|share| tally.milliseconds(Request::Put, share));
         let failed = tally.failed(PLAIN, Duration::ZERO);
         let figure = format!(
@@ -196,12 +238,14 @@ impl<'a> Layout<'a> {
         );
         // A put that takes two trips cannot end before two round trips have passed.
         let two_trips = 2000.0 * self.network.round_trip.as_secs_f64();
-        self.report(&figure, p95 < two_trips && failed == 0, "it must take one trip between sites");
+        self.report_speed(&figure, p95 < two_trips, "it must take one trip between sites");
+        slow_requests::explain(&tally, Request::Put, two_trips, &stalls);
+        self.drill.demand(failed == 0, "no request with the default quorum may fail");
         Ok(())
     }
 
     async fn cut_and_heal(&mut self) -> Result<()> {
-        let (proxy, time) = (self.drill.cluster.proxy(), self.drill.options.cut);
+        let (proxy, time) = (self.drill.cluster.proxy(), self.cut_time());
         Sites { cut: [0].into(), ..self.network.clone() }.apply(&proxy);
         say!("{} sites: the first is cut off for {}", self.sites, humantime::format_duration(time));
         let tally = self.shop(&[LOCAL, DEGRADED], time).await?;
@@ -221,10 +265,15 @@ impl<'a> Layout<'a> {
 
         let [agreed_after, waited_for] = [agreed, waited].map(|at| (at - healed).as_secs_f64());
         let figure = format!("healed: all copies agree after {agreed_after:.1} s");
-        self.report(&figure, agreed_after <= AGREE_WITHIN_SECONDS, "they must agree within 10 s");
+        self.report_speed(
+            &figure,
+            agreed_after <= AGREE_WITHIN_SECONDS,
+            "they must agree within 10 s",
+        );
         let figure = format!("healed: `cluster wait` ends after {waited_for:.1} s");
-        let is_timely = differed.is_none_or(|at| at < waited) && waited_for <= AGREE_WITHIN_SECONDS;
-        self.report(&figure, is_timely, "it must end within 10 s, and not while copies differ");
+        self.report_speed(&figure, waited_for <= AGREE_WITHIN_SECONDS, "it must end within 10 s");
+        let has_waited = differed.is_none_or(|at| at < waited);
+        self.drill.demand(has_waited, "`cluster wait` must not end while copies differ");
 
         let query = Query { w: None, ..self.everywhere() };
         let lost = async |_, name: &ObjectName| {

@@ -3,13 +3,15 @@
 //! Unlike the sessions of a scenario, these clients use their buckets' quorums and are patient, so
 //! none of their requests may fail.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, VecDeque};
+use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::ops::Range;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
+use dynamo_bench::{Load, Turn};
 use dynamo_checker::history::{HostIndex, KeyIndex, WriteKind};
 use dynamo_simulator::random::Stream;
 use dynamo_simulator::workload::Known;
@@ -18,10 +20,11 @@ use futures_util::future::join_all;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
+use super::Options;
 use crate::clock::{self, RunClock};
 use crate::cluster::{Addresses, name};
 use crate::drill::console::table;
-use crate::drill::{Drill, DrillOptions, PATIENCE, percentile, say};
+use crate::drill::{Drill, PATIENCE, percentile, say};
 use crate::http::{Answer, Change, HttpClient, NoAnswer, Query};
 use crate::observations::{BegunWrite, Recorder};
 use crate::run;
@@ -31,8 +34,6 @@ use crate::workload::Workload;
 const GROUP_KEYS_MAX: usize = 500;
 /// How long a client resends a request whose connection broke, if the drill kills nodes.
 const RESEND_FOR: Duration = Duration::from_secs(15);
-/// A client that falls further behind skips the operations that it has missed.
-const BACKLOG_MAX: Duration = Duration::from_secs(5);
 /// How many failed requests are printed. The first ones explain the others.
 const FAILURES_SHOWN_MAX: usize = 10;
 /// The bytes that name a value's write and one parent, with the checksum.
@@ -46,11 +47,11 @@ pub(super) struct Group {
 
 /// What the drill tells its clients, and what they measure.
 #[derive(Default)]
-pub(super) struct Load {
+pub(super) struct Shared {
     /// The nodes that clients may ask.
     pub(super) serving: BTreeSet<HostIndex>,
-    /// The mean time from one operation of a client to its next; zero at full speed.
-    interval: Duration,
+    /// The operations per second of all clients; none at full speed.
+    pub(super) rate: Option<f64>,
     is_stopped: bool,
     operations: u32,
     failed: usize,
@@ -69,16 +70,16 @@ struct Timing {
 /// The running clients. Dropping this ends them.
 pub(super) struct Clients {
     pub(super) groups: Vec<Arc<Group>>,
-    load: Arc<Mutex<Load>>,
-    tasks: JoinSet<()>,
+    shared: Arc<Mutex<Shared>>,
+    task: JoinSet<()>,
     began: Instant,
 }
 
 impl Clients {
     /// Writes all keys, and then starts the clients at full speed.
-    pub(super) async fn start(drill: &Drill<'_>) -> Result<Self> {
+    pub(super) async fn start(drill: &Drill<'_>, own: &Options) -> Result<Self> {
         let Drill { cluster, options, .. } = drill;
-        let count = usize::from(options.clients);
+        let count = usize::from(own.clients);
         ensure!(options.keys() >= count, "{count} clients need at least --keys {count}");
         let (mut groups, mut keys) = (Vec::new(), Vec::new());
         let stride = options.keys().div_ceil(GROUP_KEYS_MAX);
@@ -91,50 +92,48 @@ impl Clients {
             groups.push(group);
         }
         let serving = cluster.members().into_iter().collect();
-        let load = Arc::new(Mutex::new(Load { serving, ..Load::default() }));
+        let shared = Arc::new(Mutex::new(Shared { serving, ..Shared::default() }));
         let keys_of = |client: usize| keys.iter().skip(client % count).step_by(count).cloned();
         let prepare = async |number: u16| {
             let mut client = Client {
                 number,
-                options: (*options).clone(),
+                options: own.clone(),
+                // Two clients share each key, so that their writes conflict.
+                keys: keys_of(number.into()).chain(keys_of(usize::from(number) + 1)).collect(),
                 random: Stream::new(options.seed, &format!("client {number}")),
                 http: HttpClient::with_patience(PATIENCE),
                 addresses: cluster.http(),
-                load: load.clone(),
+                shared: shared.clone(),
             };
-            let number = usize::from(number);
-            for (group, key) in keys_of(number) {
+            for (group, key) in keys_of(number.into()) {
                 client.write(&group, key, WriteKind::Value, None, clock::now()).await;
             }
-            // Two clients share each key, so that their writes conflict.
-            (client, keys_of(number).chain(keys_of(number + 1)).collect())
+            client
         };
-        let clients = join_all((0..options.clients).map(prepare)).await;
-        let tasks = clients.into_iter().map(|(client, keys)| client.run(keys)).collect();
-        Ok(Self { groups, load, tasks, began: clock::now() })
+        let clients = join_all((0..own.clients).map(prepare)).await;
+        // In a task of its own, the load goes on while the drill starts or kills a process.
+        let task = JoinSet::from_iter([play(clients, shared.clone(), options.seed)]);
+        Ok(Self { groups, shared, task, began: clock::now() })
     }
 
-    pub(super) fn load(&self) -> MutexGuard<'_, Load> {
-        lock(&self.load)
+    pub(super) fn shared(&self) -> MutexGuard<'_, Shared> {
+        lock(&self.shared)
     }
 
-    /// Changes from full speed to the rate that the options ask for.
-    pub(super) fn slow_down(&self, options: &DrillOptions) {
-        let highest = f64::from(self.load().operations) / clock::seconds_since(self.began);
-        let rate = options.rate(highest);
-        self.load().interval = Duration::from_secs_f64(f64::from(options.clients) / rate);
-        say!("{highest:.0} operations/s at full speed; {rate:.0} from now on");
+    /// The operations per second so far.
+    pub(super) fn throughput(&self) -> f64 {
+        f64::from(self.shared().operations) / clock::seconds_since(self.began)
     }
 
     pub(super) async fn stop(&mut self) -> Result<()> {
-        self.load().is_stopped = true;
-        while self.tasks.join_next().await.transpose()?.is_some() {}
+        self.shared().is_stopped = true;
+        while self.task.join_next().await.transpose()?.is_some() {}
         Ok(())
     }
 
     /// Prints the latencies of each window, and demands that no request has failed.
     pub(super) fn report(&self, drill: &mut Drill<'_>, windows: &[(String, Range<Instant>)]) {
-        let Load { timings, failed, resent, .. } = &*self.load();
+        let Shared { timings, failed, resent, .. } = &*self.shared();
         let row = |(what, window): &(String, Range<Instant>)| {
             let inside = || timings.iter().filter(|timing| window.contains(&timing.sent));
             let [gets, writes] = [true, false].map(|is_get| {
@@ -158,38 +157,40 @@ impl Clients {
     }
 }
 
-fn lock(load: &Mutex<Load>) -> MutexGuard<'_, Load> {
-    load.lock().unwrap_or_else(PoisonError::into_inner)
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// Runs the clients at full speed until the drill sets a rate, and then at that rate.
+async fn play(clients: Vec<Client>, shared: Arc<Mutex<Shared>>, seed: u64) {
+    // As many visits as clients may be under way, so one client is always idle.
+    let (count, idle) = (clients.len(), &Mutex::new(VecDeque::from(clients)));
+    let visit = |turn: Turn| async move {
+        let mut client = lock(idle).pop_front().expect("a client is idle");
+        client.visit(turn.due.into()).await;
+        lock(idle).push_back(client);
+        Ok::<_, Infallible>(())
+    };
+    let Ok(()) = Load::closed(count).play(|_| lock(&shared).rate.is_none(), visit).await;
+    let rate = lock(&shared).rate.expect("the closed loop has ended");
+    let Ok(()) = Load::poisson(rate, seed, count).play(|_| !lock(&shared).is_stopped, visit).await;
 }
 
 struct Client {
     number: u16,
-    options: DrillOptions,
+    options: Options,
+    keys: Vec<(Arc<Group>, KeyIndex)>,
     random: Stream,
     http: HttpClient,
     addresses: Addresses,
-    load: Arc<Mutex<Load>>,
+    shared: Arc<Mutex<Shared>>,
 }
 
 impl Client {
-    async fn run(mut self, keys: Vec<(Arc<Group>, KeyIndex)>) {
-        let mut next = clock::now();
-        while !lock(&self.load).is_stopped {
-            let (interval, now) = (lock(&self.load).interval, clock::now());
-            if interval.is_zero() || next + BACKLOG_MAX < now {
-                next = now;
-            }
-            let mut due = next;
-            if due > now {
-                clock::pass(due - now).await;
-                // Timers fire about a millisecond late, which is no latency of the nodes.
-                due = clock::now().min(due + Duration::from_millis(2));
-            }
-            let (group, key) = self.random.pick(&keys);
-            self.operate(group, *key, due).await;
-            lock(&self.load).operations += 1;
-            next += self.random.duration(interval / 2, interval * 3 / 2);
-        }
+    async fn visit(&mut self, due: Instant) {
+        let (group, key) = self.random.pick(&self.keys).clone();
+        self.operate(&group, key, due).await;
+        lock(&self.shared).operations += 1;
     }
 
     /// Of ten operations, five are gets, four are puts and one is a delete. Most writes read first.
@@ -272,7 +273,7 @@ impl Client {
     ) -> Option<(HostIndex, Answer)> {
         let (sent, mut broken) = (clock::now(), None);
         let (host, answer) = loop {
-            let mut hosts = Vec::from_iter(lock(&self.load).serving.iter().copied());
+            let mut hosts = Vec::from_iter(lock(&self.shared).serving.iter().copied());
             hosts.retain(|host| Some(*host) != broken);
             let host = *self.random.pick(&hosts);
             let answer =
@@ -283,15 +284,15 @@ impl Client {
             broken = Some(host);
             clock::pass(Duration::from_millis(5)).await;
         };
-        let (ended, mut load) = (clock::now(), lock(&self.load));
+        let (ended, mut shared) = (clock::now(), lock(&self.shared));
         if let Ok(answer @ (Answer::Object(..) | Answer::Stored(..))) = answer {
             let is_get = matches!(answer, Answer::Object(..));
-            load.timings.push(Timing { is_get, due, sent, ended });
-            load.resent += usize::from(broken.is_some());
+            shared.timings.push(Timing { is_get, due, sent, ended });
+            shared.resent += usize::from(broken.is_some());
             return Some((host, answer));
         }
-        load.failed += 1;
-        if load.failed <= FAILURES_SHOWN_MAX {
+        shared.failed += 1;
+        if shared.failed <= FAILURES_SHOWN_MAX {
             say!(
                 "a {kind} of {object} at {} fails after {:.2?}: {answer:?}",
                 name(host),

@@ -25,13 +25,17 @@ impl Counts {
     }
 }
 
-pub(super) async fn judge(drill: &mut Drill<'_>, groups: &[Arc<Group>]) -> Result<()> {
+pub(super) async fn judge(
+    drill: &mut Drill<'_>,
+    groups: &[Arc<Group>],
+    with_kills: bool,
+) -> Result<()> {
     let gauges = [HINTS, INCOMPLETE, "dynamo_leftover_partitions"];
     let took = drill.wait(60, async || drill.check_zero(&gauges).await).await?;
     say!("no hints and no orphaned data are left after {took:.1} s");
     // A restarted node finds its old tombstones by its scrub, at one partition per second. Until it
     // has collected them, it differs from the other replicas.
-    let scrub = if drill.options.kill { 2 * drill.options.partitions } else { 0 };
+    let scrub = if with_kills { 2 * drill.options.partitions() } else { 0 };
     let objects = groups
         .iter()
         .flat_map(|group| group.workload.key_indices().map(|key| group.workload.name(key).clone()));
@@ -45,9 +49,8 @@ pub(super) async fn judge(drill: &mut Drill<'_>, groups: &[Arc<Group>]) -> Resul
         }
         let audit = auditor.into_audit();
         let evidence = run::gather(&drill.cluster, recorder, audit, true)?;
-        let stale = workload
-            .key_indices()
-            .filter_map(|key| count(&evidence, key, drill.options.kill, &mut counts));
+        let stale =
+            workload.key_indices().filter_map(|key| count(&evidence, key, with_kills, &mut counts));
         if let [first, ..] = &stale.collect::<Vec<_>>()[..] {
             drill.demand(false, first);
         }

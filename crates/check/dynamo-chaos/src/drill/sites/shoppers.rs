@@ -6,20 +6,30 @@
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
-use std::net::SocketAddr;
 use std::time::Duration;
 
+use anyhow::{Context as _, Result};
 use bytes::Bytes;
+use dynamo_bench::{Load, Turn};
+use dynamo_checker::history::HostIndex;
 use dynamo_simulator::random::Stream;
 use dynamo_types::ObjectName;
-use futures_util::future::join_all;
-use tokio::time::{Instant, sleep_until};
+use dynamo_versioning::ClientContext;
+use tokio::time::Instant;
 
 use crate::clock;
+use crate::drill::machine::{Span, length};
 use crate::drill::{Drill, object, percentile};
-use crate::http::{Change, HttpClient, Query};
+use crate::http::{Change, Query};
 
 const REQUESTS_PER_VISIT: f64 = 3.0;
+
+/// The shoppers of all sites. Nodes are dealt out to the sites in turn.
+pub(super) struct Shoppers<'a> {
+    pub(super) drill: &'a Drill<'a>,
+    pub(super) carts: &'a Carts,
+    pub(super) sites: u8,
+}
 
 /// The carts, and the items whose puts were acknowledged. A cart's value is its items' numbers.
 pub(super) struct Carts {
@@ -47,6 +57,8 @@ impl fmt::Display for Request {
 pub(super) struct Tally {
     began: Instant,
     samples: RefCell<Vec<Sample>>,
+    /// When each put was due that a node of another site coordinated.
+    sent_far: RefCell<BTreeSet<Instant>>,
     /// The bucket of each get that missed the shopper's own put.
     missed: RefCell<Vec<&'static str>>,
 }
@@ -54,9 +66,8 @@ pub(super) struct Tally {
 struct Sample {
     bucket: &'static str,
     request: Request,
-    /// Since the beginning of the trial.
-    sent: Duration,
-    took: Duration,
+    /// From the moment when the request was due until its answer.
+    span: Span,
     has_failed: bool,
 }
 
@@ -65,7 +76,8 @@ struct Visit {
     bucket: &'static str,
     cart: ObjectName,
     /// The node of the change, and the node of the check.
-    nodes: [SocketAddr; 2],
+    nodes: [HostIndex; 2],
+    due: Instant,
 }
 
 impl Carts {
@@ -96,44 +108,46 @@ impl Carts {
         let acknowledged = self.acknowledged.borrow();
         acknowledged.get(cart).map_or(0, |items| items.difference(&items_of(values)).count())
     }
+}
 
-    /// Sends shoppers to each site at a fixed rate, however slow the answers are.
+impl Shoppers<'_> {
+    /// Sends `rate` requests a second to each site, however slow the answers are.
     pub(super) async fn shop(
         &self,
-        drill: &Drill<'_>,
-        sites: &[[SocketAddr; 2]],
         buckets: &[&'static str],
+        rate: f64,
         time: Duration,
-    ) -> Tally {
-        let tally =
-            Tally { began: clock::now(), samples: RefCell::default(), missed: RefCell::default() };
-        let per_second = drill.options.rate_in_site() * sites.len() as f64 / REQUESTS_PER_VISIT;
-        let mut random = Stream::new(drill.options.seed, &buckets.concat());
-        let visits = (0..(time.as_secs_f64() * per_second) as usize).map(|number| {
-            let mut nodes = sites[number % sites.len()];
+    ) -> Result<Tally> {
+        let (samples, sent_far, missed) = Default::default();
+        let tally = Tally { began: clock::now(), samples, sent_far, missed };
+        let mut random = Stream::new(self.drill.options.seed, &buckets.concat());
+        let sites = u64::from(self.sites);
+        let visit = |turn: Turn| {
+            let site = (turn.number % sites) as u8;
+            let mut nodes = [site, site + self.sites].map(HostIndex);
             if random.chance(500) {
                 nodes.reverse();
             }
-            let bucket = buckets[number / sites.len() % buckets.len()];
-            let cart = object(bucket, random.below(self.per_bucket as u64));
-            let (tally, due) = (&tally, Duration::from_secs_f64(number as f64 / per_second));
-            async move {
-                sleep_until(tally.began + due).await;
-                Box::pin(self.visit(&drill.http, tally, Visit { bucket, cart, nodes })).await
-            }
-        });
-        join_all(visits).await;
-        tally
+            let bucket = buckets[(turn.number / sites) as usize % buckets.len()];
+            let cart = object(bucket, random.below(self.carts.per_bucket as u64));
+            self.visit(&tally, Visit { bucket, cart, nodes, due: turn.due.into() })
+        };
+        let load = Load::even(rate * sites as f64 / REQUESTS_PER_VISIT, self.drill.visits_max());
+        load.play(|turn| turn.offset < time, visit).await?;
+        Ok(tally)
     }
 
-    /// `None` if a request has failed, which ends the visit.
-    async fn visit(&self, http: &HttpClient, tally: &Tally, visit: Visit) -> Option<()> {
-        let Visit { bucket, cart, nodes: [first, second] } = visit;
-        let get =
-            |node| tally.time(bucket, Request::Get, http.must_get(node, &cart, Query::default()));
-        let (values, context) = get(first).await?;
-        let item = self.last_item.get() + 1;
-        self.last_item.set(item);
+    /// A failed request ends the visit. It goes into the tally, and is no error.
+    async fn visit(&self, tally: &Tally, visit: Visit) -> Result<()> {
+        let (Visit { bucket, cart, nodes, due }, Drill { http, cluster, .. }) = (visit, self.drill);
+        let (first, second) = (cluster.address(nodes[0])?, cluster.address(nodes[1])?);
+        let get = |node, due| {
+            tally.time(bucket, Request::Get, due, http.must_get(node, &cart, Query::default()))
+        };
+        let Some((values, context)) = get(first, due).await else { return Ok(()) };
+
+        let item = self.carts.last_item.get() + 1;
+        self.carts.last_item.set(item);
         let items: Vec<String> =
             items_of(&values).iter().chain([&item]).map(u64::to_string).collect();
         let change = Change {
@@ -142,12 +156,26 @@ impl Carts {
             attempt: Some(1),
             ..Change::new(&cart, Some(items.join(" ").into()))
         };
-        tally.time(bucket, Request::Put, http.must_store(first, &change)).await?;
-        self.acknowledged.borrow_mut().entry(cart.clone()).or_default().insert(item);
-        if !items_of(&get(second).await?.0).contains(&item) {
+        let (due, put) = (clock::now(), http.must_store(first, &change));
+        let Some(context) = tally.time(bucket, Request::Put, due, put).await else { return Ok(()) };
+        self.carts.acknowledged.borrow_mut().entry(cart.clone()).or_default().insert(item);
+        if self.coordinator(&cart, &context)?.is_some_and(|node| !nodes.contains(&node)) {
+            tally.sent_far.borrow_mut().insert(due);
+        }
+
+        let checked = get(second, clock::now()).await;
+        if checked.is_some_and(|(values, _)| !items_of(&values).contains(&item)) {
             tally.missed.borrow_mut().push(bucket);
         }
-        Some(())
+        Ok(())
+    }
+
+    /// The node that coordinated a put. The put's context names it as the fastest.
+    fn coordinator(&self, cart: &ObjectName, context: &str) -> Result<Option<HostIndex>> {
+        let (cluster, secrets) = (&self.drill.cluster, self.drill.cluster.secrets());
+        let opened = ClientContext::open(context, &secrets.context_key, secrets.cluster, cart);
+        let opened = opened.with_context(|| format!("cannot open a context of {cart}"))?;
+        opened.fastest.map(|id| cluster.node_of_id(&id.to_string())).transpose()
     }
 }
 
@@ -163,35 +191,46 @@ impl Tally {
         &self,
         bucket: &'static str,
         request: Request,
-        answer: impl Future<Output = anyhow::Result<T>>,
+        due: Instant,
+        answer: impl Future<Output = Result<T>>,
     ) -> Option<T> {
-        let at = clock::now();
         let answer = answer.await;
-        let (sent, took, has_failed) = (at - self.began, clock::now() - at, answer.is_err());
+        let (span, has_failed) = (due..clock::now(), answer.is_err());
         let mut samples = self.samples.borrow_mut();
         if let Err(error) = &answer
             && !samples.iter().any(|sample| sample.has_failed && sample.bucket == bucket)
         {
-            crate::drill::say!("the first failure, sent after {sent:.1?}: {error:#}");
+            crate::drill::say!("the first failure, due after {:.1?}: {error:#}", due - self.began);
         }
-        samples.push(Sample { bucket, request, sent, took, has_failed });
+        samples.push(Sample { bucket, request, span, has_failed });
         answer.ok()
     }
 
     /// The latency within which this share of the requests ended.
     pub(super) fn milliseconds(&self, request: Request, share: f64) -> f64 {
+        let spans = self.spans(request);
+        percentile(spans.iter().map(|span| 1000.0 * length(span).as_secs_f64()), share)
+    }
+
+    pub(super) fn spans(&self, request: Request) -> Vec<Span> {
         let samples = self.samples.borrow();
         let of_kind = samples.iter().filter(|sample| sample.request == request);
-        percentile(of_kind.map(|sample| 1000.0 * sample.took.as_secs_f64()), share)
+        of_kind.map(|sample| sample.span.clone()).collect()
+    }
+
+    /// Whether a node of another site coordinated the request.
+    pub(super) fn was_sent_far(&self, request: &Span) -> bool {
+        self.sent_far.borrow().contains(&request.start)
     }
 
     pub(super) fn requests(&self, bucket: &str) -> usize {
         self.samples.borrow().iter().filter(|sample| sample.bucket == bucket).count()
     }
 
-    /// The failed requests that were sent at this time of the trial or later.
+    /// The failed requests that were due at this time of the trial or later.
     pub(super) fn failed(&self, bucket: &str, from: Duration) -> usize {
-        let counts = |s: &&Sample| s.bucket == bucket && s.has_failed && s.sent >= from;
+        let counts =
+            |s: &&Sample| s.bucket == bucket && s.has_failed && s.span.start >= self.began + from;
         self.samples.borrow().iter().filter(counts).count()
     }
 

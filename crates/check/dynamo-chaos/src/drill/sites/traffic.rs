@@ -24,7 +24,8 @@ impl Layout<'_> {
         let [across, all] = [across, all].map(|bytes| bytes as f64 / 1e6);
         let percent = 100.0 * across / all;
         let figure = format!("{trial}: {across:.1} of {all:.1} MB crossed sites, {percent:.1} %");
-        self.report(&figure, percent < 10.0, "under a tenth of the bytes may cross sites");
+        // Gossip and hedges cross sites too, and a slow machine sends more of both.
+        self.report_speed(&figure, percent < 10.0, "under a tenth of the bytes may cross sites");
     }
 
     /// A node joins the first site. All traffic between nodes counts, not only records. Votes and
@@ -32,7 +33,7 @@ impl Layout<'_> {
     pub(super) async fn join(&mut self) -> Result<()> {
         let objects: Vec<_> =
             (0..self.drill.options.keys()).map(|key| object("stock", key)).collect();
-        self.store(&objects, &Bytes::from(vec![b's'; self.drill.options.size])).await?;
+        self.store(&objects, &Bytes::from(vec![b's'; self.options.size])).await?;
         let new = [HostIndex(2 * self.sites)];
         self.drill.start_joining(&new).await?;
         let before = self.bytes();
@@ -50,7 +51,8 @@ impl Layout<'_> {
 
     /// Every node serves every value. The bytes between sites are compared with those served.
     pub(super) async fn large_gets(&mut self) -> Result<()> {
-        let objects: Vec<_> = (0..LARGE_KEYS).map(|key| object("photos", key)).collect();
+        let objects: Vec<_> =
+            (0..self.drill.options.sized(LARGE_KEYS, 1)).map(|key| object("photos", key)).collect();
         let value = Bytes::from(vec![b'p'; LARGE_BYTES]);
         self.store(&objects, &value).await?;
         let (before, mut served) = (self.bytes().0, 0);
