@@ -19,8 +19,8 @@ use crate::programs::{CHAOS, COMMAND, DEV, NODE, Program};
 use crate::simulate::{self, Simulator};
 use crate::workspace::{Workspace, must_succeed};
 use crate::{
-    alerts, browser, chaos, clients, clock, crates, examples, model, openapi, package, paper,
-    release, scripts, semver, setup, shop, soak, test, tidy,
+    alerts, browser, chaos, clients, clock, crates, drill, examples, model, openapi, package,
+    paper, release, scripts, semver, setup, shop, soak, test, tidy,
 };
 pub(crate) use checks::{Checks, Done};
 pub(crate) use inputs::{Input, named_paths};
@@ -35,13 +35,13 @@ const RUNS_AT_ONCE: u64 = 500;
 /// Each planted bug must be found within so many seeds, or the checks have lost their teeth.
 const PLANTED_WITHIN: u64 = 200;
 const SIMULATOR: &str = "dynamo-simulator";
-const NOT_QUICK: [&str; 8] =
-    ["crates", "semver", "package", "soak", "chaos", "upgrade", "planted bugs", "model"];
+const NOT_QUICK: [&str; 9] =
+    ["crates", "semver", "package", "soak", "drill", "chaos", "upgrade", "planted bugs", "model"];
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Options {
-    /// Fewer seeds, no planted bugs, no model, no packages, no soak and no chaos: for the minutes
-    /// before a commit.
+    /// Fewer seeds, no planted bugs, no model, no packages, no soak, no drill and no chaos: for
+    /// the minutes before a commit.
     #[arg(long)]
     quick: bool,
     /// Run only one part. The simulations can run beside the others.
@@ -195,6 +195,7 @@ fn programs(workspace: &Workspace, end: Option<Instant>) -> Result<Vec<Step>> {
         step("soak", inputs(&[NODE, CHAOS], &[]), |workspace| {
             soak::run(workspace, &soak::Options::for_ci())
         }),
+        partial_step("drill", inputs(&[NODE, COMMAND, CHAOS], &[]), drill::run_one),
         step("chaos", inputs(&[NODE, CHAOS], &[]), chaos::run_without_upgrade),
         partial_step("upgrade", inputs(&[NODE, CHAOS], &[]), move |it| upgrade(it, end)),
     ])

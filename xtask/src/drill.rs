@@ -1,11 +1,18 @@
 //! `cargo xtask drill`: builds the programs, and runs a drill of `dynamo-chaos`.
 
-use anyhow::Result;
+use std::process::Command;
+
+use anyhow::{Context as _, Result};
 
 use crate::chaos;
-use crate::programs::{COMMAND, NODE, RELEASE};
+use crate::ci::Done;
+use crate::programs::{COMMAND, DEV, NODE, RELEASE};
 use crate::setup::toolchain::{Need, find_program, provide};
-use crate::workspace::Workspace;
+use crate::workspace::{Workspace, output_of};
+
+/// The drills from which CI chooses.
+const DRILLS: [&str; 9] =
+    ["two-down", "wiped", "deletes", "elastic", "grow", "latency", "clocks", "sites", "advise"];
 
 const FAKETIME: Need = Need {
     name: "faketime",
@@ -36,4 +43,41 @@ pub(crate) fn run(workspace: &Workspace, options: &Options) -> Result<()> {
         &options.profile,
         &options.arguments,
     )
+}
+
+/// Plays one small drill with the programs that the tests have built. The commit chooses it, so a
+/// second run plays the same drill, and a few dozen commits play all.
+pub(crate) fn run_one(workspace: &Workspace) -> Result<Done> {
+    let mut git = Command::new("git");
+    let commit = match output_of(git.arg("-C").arg(workspace.root()).args(["rev-parse", "HEAD"])) {
+        Ok((commit, _)) => commit,
+        Err(error) => return Ok(Done::Less(format!("no commit chooses a drill: {error:#}"))),
+    };
+    let (drill, seed) = choose(&commit).with_context(|| format!("{commit} is no commit"))?;
+    if drill == "clocks"
+        && let Err(error) = provide(&[FAKETIME])
+    {
+        return Ok(Done::Less(format!("{error:#}")));
+    }
+    let arguments = [drill, "--small", &format!("--seed={seed}")].map(str::to_owned).into();
+    run(workspace, &Options { profile: DEV.to_owned(), arguments }).map(|()| Done::All)
+}
+
+/// The drill and the seed of a commit.
+fn choose(commit: &str) -> Option<(&'static str, usize)> {
+    let seed = usize::from_str_radix(commit.get(..7)?, 16).ok()?;
+    Some((DRILLS[seed % DRILLS.len()], seed))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{DRILLS, choose};
+
+    #[test]
+    fn every_drill_has_commits_that_choose_it() {
+        let chosen: Vec<_> =
+            (0..DRILLS.len()).map(|start| choose(&format!("{start:07x}ab"))).collect();
+        assert!(chosen.into_iter().eq(DRILLS.into_iter().zip(0..).map(Some)));
+        assert_eq!(choose("HEAD"), None);
+    }
 }
