@@ -2,19 +2,18 @@
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use bytes::Bytes;
-use dynamo_bench::Pacer;
 use dynamo_bench::arguments::Mix;
 use dynamo_bench::recorder::Recorder;
 use dynamo_bench::workload::{Class, Workload};
+use dynamo_bench::{Load, Turn};
 use tokio::task::JoinSet;
 
 use super::driver::{Action, Driver};
 use super::options::Options;
-use crate::clock;
 
 /// A prime above the largest number of records. Multiples of it visit every record once, out of
 /// order, so that no storage engine profits from sorted input.
@@ -43,7 +42,7 @@ pub(super) enum Extent {
 #[derive(Debug)]
 pub(super) struct Callers {
     shared: Arc<Shared>,
-    tasks: JoinSet<Result<()>>,
+    task: JoinSet<Result<()>>,
 }
 
 /// What a load has achieved so far.
@@ -68,18 +67,12 @@ struct Shared {
     driver: Driver,
     action: Action,
     extent: Extent,
-    records: u64,
-    began: Instant,
-    /// When the operations of a paced load are due.
-    due: Option<tokio::sync::Mutex<Pacer>>,
     state: Mutex<State>,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct State {
-    workload: Workload,
     recorder: Recorder,
-    begun: u64,
     elapsed: Duration,
 }
 
@@ -90,28 +83,34 @@ impl Callers {
         options: &Options,
         seed: u64,
     ) -> Self {
-        let Options { distribution, records, value_bytes, .. } = *options;
-        // Only the records and values of the workload are used, so its mix does not matter.
-        let workload = Workload::new(Mix::Get, distribution, records, value_bytes as usize, seed);
-        let state =
-            State { workload, recorder: Recorder::default(), begun: 0, elapsed: Duration::ZERO };
-        let (driver, began, state) = (driver.clone(), clock::now(), Mutex::new(state));
-        let due = match extent {
-            Extent::Paced(time, rate) => {
-                let moments =
-                    (0..).map(move |number| began + Duration::from_secs(1) / rate * number);
-                Some(Pacer::start(moments.take_while(move |at| *at < began + time)).into())
-            }
-            Extent::EveryRecord | Extent::For(_) => None,
+        let Options { distribution, records, value_bytes, clients, .. } = *options;
+        let (driver, state) = (driver.clone(), Mutex::default());
+        let shared = Arc::new(Shared { driver, action, extent, state });
+        let load = match extent {
+            Extent::EveryRecord | Extent::For(_) => Load::closed(clients as usize),
+            Extent::Paced(_, rate) => Load::even(rate.into(), clients as usize),
         };
-        let shared = Arc::new(Shared { driver, action, extent, records, began, due, state });
-        let tasks = (0..options.clients).map(|_| shared.clone().call()).collect();
-        Self { shared, tasks }
+        let goes_on = move |turn: Turn| match extent {
+            Extent::EveryRecord => turn.number < records,
+            Extent::For(time) | Extent::Paced(time, _) => turn.offset < time,
+        };
+        // Only the records and values of the workload are used, so its mix does not matter.
+        let mut workload =
+            Workload::new(Mix::Get, distribution, records, value_bytes as usize, seed);
+        let caller = shared.clone();
+        let call = move |turn: Turn| {
+            let record = match extent {
+                Extent::EveryRecord => scattered(turn.number, records),
+                Extent::For(_) | Extent::Paced(..) => workload.next().record,
+            };
+            caller.clone().call(turn, record, workload.value())
+        };
+        Self { shared, task: JoinSet::from_iter([load.play(goes_on, call)]) }
     }
 
     /// Waits for the end of the load. The wait may be cancelled and repeated.
     pub(super) async fn finish(&mut self) -> Result<()> {
-        while let Some(ended) = self.tasks.join_next().await {
+        if let Some(ended) = self.task.join_next().await {
             ended.context("a caller panicked")??;
         }
         Ok(())
@@ -169,56 +168,26 @@ impl Shared {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The work of one caller.
-    async fn call(self: Arc<Self>) -> Result<()> {
-        while let Some(began) = self.next_due().await
-            && let Some((turn, record, value)) = self.next()
-        {
-            while let Err(kind) = self.attempt(turn, record, value.clone(), began).await {
-                tokio::time::sleep(BACK_OFF).await;
-                if !matches!(self.extent, Extent::EveryRecord) {
-                    break;
-                }
-                let may_pass = !PERMANENT.contains(&&*kind) && clock::now() - began < RETRY_FOR;
-                let hint = if kind == "invalid" { SIZE_HINT } else { "" };
-                ensure!(may_pass, "gave up on record {record}: {kind}{hint}");
+    /// Performs one operation. Only a pass over all records retries it.
+    async fn call(self: Arc<Self>, turn: Turn, record: u64, value: Bytes) -> Result<()> {
+        while let Err(kind) = self.attempt(turn, record, value.clone()).await {
+            tokio::time::sleep(BACK_OFF).await;
+            if !matches!(self.extent, Extent::EveryRecord) {
+                break;
             }
+            let may_pass = !PERMANENT.contains(&&*kind) && turn.latency() < RETRY_FOR;
+            let hint = if kind == "invalid" { SIZE_HINT } else { "" };
+            ensure!(may_pass, "gave up on record {record}: {kind}{hint}");
         }
         Ok(())
     }
 
-    /// Waits until the next operation is due; none at the end of a paced load.
-    async fn next_due(&self) -> Option<Instant> {
-        let Some(due) = &self.due else { return Some(clock::now()) };
-        due.lock().await.due().await
-    }
-
-    /// The turn, record and value of the next operation; none at the end of the load.
-    fn next(&self) -> Option<(u64, u64, Bytes)> {
-        let mut state = self.lock();
-        let turn = state.begun;
-        let record = match self.extent {
-            Extent::EveryRecord if turn < self.records => scattered(turn, self.records),
-            Extent::For(time) if clock::now() - self.began < time => state.workload.next().record,
-            Extent::Paced(..) => state.workload.next().record,
-            Extent::EveryRecord | Extent::For(_) => return None,
-        };
-        state.begun += 1;
-        Some((turn, record, state.workload.value()))
-    }
-
-    async fn attempt(
-        &self,
-        turn: u64,
-        record: u64,
-        value: Bytes,
-        began: Instant,
-    ) -> Result<(), String> {
-        let result = self.driver.perform(turn, self.action, record, value).await;
-        let (now, mut state) = (clock::now(), self.lock());
-        state.elapsed = now - self.began;
+    async fn attempt(&self, turn: Turn, record: u64, value: Bytes) -> Result<(), String> {
+        let result = self.driver.perform(turn.number, self.action, record, value).await;
+        let (latency, mut state) = (turn.latency(), self.lock());
+        state.elapsed = turn.offset + latency;
         // A load has one kind of operation, so one class holds all latencies.
-        state.recorder.record(Class::Update, now - began, result.clone());
+        state.recorder.record(Class::Update, latency, result.clone());
         result
     }
 }
