@@ -57,9 +57,9 @@ pub(super) struct Options {
     /// How long a site is cut off [default: 2min].
     #[arg(long, value_parser = humantime::parse_duration)]
     cut: Option<Duration>,
-    /// Bytes of a value that the join transfers.
-    #[arg(long, default_value_t = 384 << 10)]
-    size: usize,
+    /// Bytes of a value that the join transfers [default: 393216].
+    #[arg(long)]
+    size: Option<usize>,
 }
 
 /// Plays all trials on the layouts. Returns how many demands were not met.

@@ -33,7 +33,8 @@ impl Layout<'_> {
     pub(super) async fn join(&mut self) -> Result<()> {
         let objects: Vec<_> =
             (0..self.drill.options.keys()).map(|key| object("stock", key)).collect();
-        self.store(&objects, &Bytes::from(vec![b's'; self.options.size])).await?;
+        let size = self.options.size.unwrap_or(self.drill.options.sized(384 << 10, 4 << 10));
+        self.store(&objects, &Bytes::from(vec![b's'; size])).await?;
         let new = [HostIndex(2 * self.sites)];
         self.drill.start_joining(&new).await?;
         let before = self.bytes();
