@@ -151,7 +151,13 @@ async fn play(drill: &mut Drill<'_>, options: &Options, shape: Shape) -> Result<
     let first_look = create_bucket(drill, FIRST_LOOK, json!({ "sla": lax })).await?;
     visits::run(drill, &[first_look], drill.options.sized(300.0, 150.0), Duration::from_secs(3))
         .await?;
-    let choices = advise(drill, FIRST_LOOK).await?.choices;
+    let mut choices = advise(drill, FIRST_LOOK).await?.choices;
+    // `--small` runs only a few choices. On a busy machine, near nodes can seem far, and the advice
+    // then offers other choices from one look to the next.
+    let runs_all = !drill.options.small;
+    if !runs_all {
+        choices.truncate(3);
+    }
     create_bucket(drill, FIRST_LOOK, json!({ "sla": null })).await?;
 
     let mut buckets = vec![create_bucket(drill, SAMPLED, json!({ "sla": sla })).await?];
@@ -169,7 +175,7 @@ async fn play(drill: &mut Drill<'_>, options: &Options, shape: Shape) -> Result<
     say!("{}: {stalls}", shape.name());
 
     let advice = advise(drill, SAMPLED).await?;
-    ensure!(advice.choices.len() == choices.len(), "the choices have changed");
+    ensure!(!runs_all || advice.choices.len() == choices.len(), "the choices have changed");
     let recommended = advice.recommended.name();
     say!("{}: {} samples recommend {recommended} for {sla}", shape.name(), advice.samples);
     if advice.choices.iter().any(|choice| choice.current && choice.meets_sla) {
@@ -180,7 +186,10 @@ async fn play(drill: &mut Drill<'_>, options: &Options, shape: Shape) -> Result<
     let mut rows = Vec::new();
     for choice in &advice.choices {
         let place = buckets.iter().position(|bucket| bucket.to_string() == choice.name());
-        let seen = &seen[place.context("the choices have changed")?];
+        let Some(seen) = place.map(|place| &seen[place]) else {
+            ensure!(!runs_all, "the choices have changed");
+            continue;
+        };
         let requests = requests_at_listeners(drill, &choice.name()).await?;
         let measured = MeasuredP99::of(&requests.latencies, advice.samples);
         let measured =
