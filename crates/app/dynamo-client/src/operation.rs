@@ -4,6 +4,7 @@
 mod contents;
 mod get;
 mod list;
+mod options;
 mod put;
 mod renew;
 mod typed;

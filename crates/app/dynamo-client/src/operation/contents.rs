@@ -8,6 +8,7 @@ use std::time::Duration;
 use dynamo_messages::{BucketSize, Options, Reply, Request};
 use dynamo_types::{Bucket, BucketPolicy, BucketSettings, Key, Profile, Replication, RequestId};
 
+use super::options::request_options;
 use crate::client::{Attempt, CallOptions, Client, unexpected};
 use crate::error::{DeleteBucketError, DescribeError, PutError};
 use crate::operation::BucketInfo;
@@ -51,26 +52,21 @@ impl BucketUsage {
 #[must_use = "nothing is sent until it is awaited"]
 pub struct AllBuckets {
     client: Client,
-    r: Option<u8>,
+    options: Options,
     call: CallOptions,
 }
 
 impl AllBuckets {
     pub(crate) fn new(client: &Client) -> Self {
-        Self { client: client.clone(), r: None, call: page_call() }
+        Self { client: client.clone(), options: Options::default(), call: page_call() }
     }
 
-    /// Sets how many replicas of each partition must answer, instead of a majority. All reachable
-    /// replicas are asked in any case.
-    pub fn r(mut self, replicas: u8) -> Self {
-        self.r = Some(replicas);
-        self
-    }
-
-    /// Sets how long all attempts at a page of 1,000 buckets may take, instead of 30 seconds.
-    pub fn timeout(mut self, timeout: Duration) -> Self {
-        self.call.timeout = Some(timeout);
-        self
+    request_options! {
+        /// Sets how many replicas of each partition must answer, instead of a majority. All reachable
+        /// replicas are asked in any case.
+        r,
+        /// Sets how long all attempts at a page of 1,000 buckets may take, instead of 30 seconds.
+        timeout,
     }
 
     async fn send(self) -> Result<Vec<BucketUsage>, DescribeError> {
@@ -84,8 +80,7 @@ impl AllBuckets {
         let mut after = None;
         loop {
             let request = |attempt: Attempt| {
-                let timeout_ms = Some(attempt.timeout_ms);
-                let options = Options { r: self.r, timeout_ms, ..Options::default() };
+                let options = Options { timeout_ms: Some(attempt.timeout_ms), ..self.options };
                 Request::BucketSizes { after: after.clone(), options }
             };
             let (_, reply) = self.client.call(self.call.clone(), request).await?;
@@ -125,7 +120,7 @@ impl IntoFuture for AllBuckets {
 pub struct DeleteBucket {
     client: Client,
     bucket: Bucket,
-    r: Option<u8>,
+    options: Options,
     stage: Stage,
 }
 
@@ -138,15 +133,19 @@ enum Stage {
 
 impl DeleteBucket {
     pub(crate) fn new(client: &Client, bucket: Bucket) -> Self {
-        Self { client: client.clone(), bucket, r: None, stage: Stage::KeysAfter(None) }
+        Self {
+            client: client.clone(),
+            bucket,
+            options: Options::default(),
+            stage: Stage::KeysAfter(None),
+        }
     }
 
-    /// Sets how many replicas of each partition must list their keys. By default, enough are asked to
-    /// meet every acknowledged put: all, if w is 1 or the bucket is local or degraded. With fewer, a
-    /// key survives if only the other replicas have it.
-    pub fn r(mut self, replicas: u8) -> Self {
-        self.r = Some(replicas);
-        self
+    request_options! {
+        /// Sets how many replicas of each partition must list their keys. By default, enough are
+        /// asked to meet every acknowledged put: all, if w is 1 or the bucket is local or degraded.
+        /// With fewer, a key survives if only the other replicas have it.
+        r,
     }
 
     /// Deletes up to 1,000 keys and returns how many, which may be 0. After the last keys, removes
@@ -168,11 +167,7 @@ impl DeleteBucket {
         let request = |attempt: Attempt| Request::DeleteKeys {
             bucket: self.bucket.clone(),
             after: after.clone(),
-            options: Options {
-                r: self.r,
-                timeout_ms: Some(attempt.timeout_ms),
-                ..Options::default()
-            },
+            options: Options { timeout_ms: Some(attempt.timeout_ms), ..self.options },
         };
         let error = |failed| DeleteBucketError::Keys(PutError::of(failed, RequestId(0)));
         let call = CallOptions { changes: true, ..page_call() };

@@ -2,11 +2,11 @@
 
 use std::future::{Future, IntoFuture};
 use std::pin::Pin;
-use std::time::Duration;
 
 use dynamo_messages::{ObjectReply, Options, Reply, Request, RequestExtras};
-use dynamo_types::{NodeId, ObjectName, QuorumScope};
+use dynamo_types::ObjectName;
 
+use super::options::request_options;
 use super::{Answer, Context, Object};
 use crate::client::{CallOptions, Client, unexpected};
 use crate::error::GetError;
@@ -29,34 +29,14 @@ impl Get {
         Self { client: client.clone(), name, options, extras, call }
     }
 
-    /// Sets how many replies to wait for, instead of the bucket's r.
-    pub fn r(mut self, r: u8) -> Self {
-        self.options.r = Some(r);
-        self
-    }
-
-    /// Counts only the partition's own replicas, no fallbacks.
-    pub fn strict(mut self) -> Self {
-        self.options.strict = true;
-        self
-    }
-
-    /// Sets whose answers to wait for, instead of the bucket's `quorum`.
-    pub fn quorum(mut self, scope: QuorumScope) -> Self {
-        self.extras.quorum = Some(scope);
-        self
-    }
-
-    /// Sets how long all attempts together may take, instead of the client's timeout.
-    pub fn timeout(mut self, timeout: Duration) -> Self {
-        self.call.timeout = Some(timeout);
-        self
-    }
-
-    /// Sends the read only to this node.
-    pub fn only_at(mut self, node: NodeId) -> Self {
-        self.call.only = Some(node);
-        self
+    request_options! {
+        /// Sets how many replies to wait for, instead of the bucket's r.
+        r,
+        strict,
+        quorum,
+        /// Sets how long all attempts together may take, instead of the client's timeout.
+        timeout,
+        only_at,
     }
 
     /// Sends the read and waits for the object.

@@ -1,12 +1,11 @@
 //! Listing the keys of a bucket.
 
-use std::time::Duration;
-
 use bytes::Bytes;
 use dynamo_messages::{ListPage, Options, Reply, Request};
 use dynamo_types::limits::LIST_LIMIT_MAX;
 use dynamo_types::{Bucket, Key};
 
+use super::options::request_options;
 use crate::client::{Attempt, CallOptions, Client, unexpected};
 use crate::error::ListError;
 
@@ -60,18 +59,13 @@ impl List {
         self
     }
 
-    /// Sets how many replicas of each partition must answer, instead of the bucket's r.
-    #[must_use]
-    pub fn r(mut self, replicas: u8) -> Self {
-        self.options.r = Some(replicas);
-        self
-    }
-
-    /// Sets how long all attempts at one page may take, instead of the client's timeout.
-    #[must_use]
-    pub fn timeout(mut self, timeout: Duration) -> Self {
-        self.call.timeout = Some(timeout);
-        self
+    request_options! {
+        /// Sets how many replicas of each partition must answer, instead of the bucket's r.
+        #[must_use]
+        r,
+        /// Sets how long all attempts at one page may take, instead of the client's timeout.
+        #[must_use]
+        timeout,
     }
 
     /// Returns the next page, or `None` after the last one. After an error, the next call asks for

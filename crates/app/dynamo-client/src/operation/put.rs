@@ -2,16 +2,16 @@
 
 use std::future::{Future, IntoFuture};
 use std::pin::Pin;
-use std::time::Duration;
 
 use bytes::Bytes;
 use dynamo_messages::{Invalid, Mutation, Options, Reply, Request, RequestExtras};
 use dynamo_types::limits::{
     CONTENT_TYPE_BYTES_MAX, CONTEXT_TEXT_BYTES_MAX, CONTEXTS_PER_PUT_MAX, VALUE_BYTES_CEILING,
 };
-use dynamo_types::{Expiry, NodeId, ObjectName, QuorumMet, QuorumScope, RequestId};
+use dynamo_types::{Expiry, ObjectName, QuorumMet, QuorumScope, RequestId};
 use dynamo_versioning::Content;
 
+use super::options::request_options;
 use super::{Answer, Context, Get, Stored};
 use crate::client::{Attempt, CallOptions, Client, invalid, unexpected};
 use crate::clock;
@@ -125,28 +125,14 @@ macro_rules! change_options {
             self
         }
 
-        /// Sets how many copies to store before the answer, instead of the bucket's w.
-        pub fn w(mut self, w: u8) -> Self {
-            self.change.options.w = Some(w);
-            self
-        }
-
-        /// Counts only the partition's own replicas, no fallbacks.
-        pub fn strict(mut self) -> Self {
-            self.change.options.strict = true;
-            self
-        }
-
-        /// Sets whose copies to wait for, instead of the bucket's `quorum`.
-        pub fn quorum(mut self, scope: QuorumScope) -> Self {
-            self.change.extras.quorum = Some(scope);
-            self
-        }
-
-        /// Sets how long all attempts together may take, instead of the client's timeout.
-        pub fn timeout(mut self, timeout: Duration) -> Self {
-            self.change.call.timeout = Some(timeout);
-            self
+        request_options! {
+            in change:
+            w,
+            strict,
+            quorum,
+            /// Sets how long all attempts together may take, instead of the client's timeout.
+            timeout,
+            only_at,
         }
 
         /// Sends the request under this id, which no other call has used. An application that
@@ -164,12 +150,6 @@ macro_rules! change_options {
         pub fn again_as(mut self, request: RequestId) -> Self {
             self.change.request = request;
             self.change.repeats = true;
-            self
-        }
-
-        /// Sends the request only to this node.
-        pub fn only_at(mut self, node: NodeId) -> Self {
-            self.change.call.only = Some(node);
             self
         }
     };

@@ -2,13 +2,13 @@
 
 use std::future::{Future, IntoFuture};
 use std::pin::Pin;
-use std::time::Duration;
 
 use dynamo_messages::{Options, Receipt, Reply, Request, RequestExtras};
-use dynamo_types::{Expiry, NodeId, ObjectName, QuorumScope, RequestId, WallTime};
+use dynamo_types::{Expiry, ObjectName, RequestId, WallTime};
 use dynamo_versioning::Dot;
 
 use super::Answer;
+use super::options::request_options;
 use crate::client::{Attempt, CallOptions, Client, unexpected};
 use crate::error::{PutError, RenewError};
 
@@ -48,40 +48,15 @@ impl Renew {
         }
     }
 
-    /// Sets how many replicas must say which value the key has, instead of the bucket's r.
-    pub fn r(mut self, r: u8) -> Self {
-        self.options.r = Some(r);
-        self
-    }
-
-    /// Sets how many copies to store before the answer, instead of the bucket's w.
-    pub fn w(mut self, w: u8) -> Self {
-        self.options.w = Some(w);
-        self
-    }
-
-    /// Counts only the partition's own replicas, no fallbacks.
-    pub fn strict(mut self) -> Self {
-        self.options.strict = true;
-        self
-    }
-
-    /// Sets whose answers to wait for, instead of the bucket's `quorum`.
-    pub fn quorum(mut self, scope: QuorumScope) -> Self {
-        self.extras.quorum = Some(scope);
-        self
-    }
-
-    /// Sets how long all attempts together may take, instead of the client's timeout.
-    pub fn timeout(mut self, timeout: Duration) -> Self {
-        self.call.timeout = Some(timeout);
-        self
-    }
-
-    /// Sends the request only to this node.
-    pub fn only_at(mut self, node: NodeId) -> Self {
-        self.call.only = Some(node);
-        self
+    request_options! {
+        /// Sets how many replicas must say which value the key has, instead of the bucket's r.
+        r,
+        w,
+        strict,
+        quorum,
+        /// Sets how long all attempts together may take, instead of the client's timeout.
+        timeout,
+        only_at,
     }
 
     /// Sends the renewal and waits until it has reached its quorum.

@@ -3,13 +3,13 @@
 use std::future::{Future, IntoFuture};
 use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
 
 use dynamo_datatypes::Command;
 use dynamo_messages::{Options, Reply, Request, RequestExtras, Updated};
-use dynamo_types::{Expiry, NodeId, ObjectName, QuorumScope, RequestId};
+use dynamo_types::{Expiry, ObjectName, RequestId};
 
 use super::Answer;
+use super::options::request_options;
 use crate::client::{Attempt, CallOptions, Client, unexpected};
 use crate::error::{PutError, UpdateError};
 use crate::outcome::{AttemptError, Failed};
@@ -23,6 +23,7 @@ use crate::outcome::{AttemptError, Failed};
 pub struct Update<T> {
     client: Client,
     update: dynamo_messages::Update,
+    options: Options,
     extras: RequestExtras,
     call: CallOptions,
     result: Reader<T>,
@@ -41,7 +42,8 @@ impl<T> Update<T> {
         let call = CallOptions { name: Some(name.clone()), ..CallOptions::default() };
         let mut update = dynamo_messages::Update::new(name, commands, RequestId(rand::random()));
         update.atomic = true;
-        Self { client: client.clone(), update, extras: RequestExtras::default(), call, result }
+        let (options, extras) = Default::default();
+        Self { client: client.clone(), update, options, extras, call, result }
     }
 
     /// Also sets when the key expires, in the same step.
@@ -50,34 +52,15 @@ impl<T> Update<T> {
         self
     }
 
-    /// Sets how many replicas must answer before the commands run, instead of the bucket's r.
-    pub fn r(mut self, r: u8) -> Self {
-        self.update.options.r = Some(r);
-        self
-    }
-
-    /// Sets how many copies to store before the answer, instead of the bucket's w.
-    pub fn w(mut self, w: u8) -> Self {
-        self.update.options.w = Some(w);
-        self
-    }
-
-    /// Counts only the partition's own replicas, no fallbacks.
-    pub fn strict(mut self) -> Self {
-        self.update.options.strict = true;
-        self
-    }
-
-    /// Sets whose answers to wait for, instead of the bucket's `quorum`.
-    pub fn quorum(mut self, scope: QuorumScope) -> Self {
-        self.extras.quorum = Some(scope);
-        self
-    }
-
-    /// Sets how long all attempts together may take, instead of the client's timeout.
-    pub fn timeout(mut self, timeout: Duration) -> Self {
-        self.call.timeout = Some(timeout);
-        self
+    request_options! {
+        /// Sets how many replicas must answer before the commands run, instead of the bucket's r.
+        r,
+        w,
+        strict,
+        quorum,
+        /// Sets how long all attempts together may take, instead of the client's timeout.
+        timeout,
+        only_at,
     }
 
     /// Sends the commands under this id, which no other call has used. An application that stores
@@ -94,12 +77,6 @@ impl<T> Update<T> {
         self
     }
 
-    /// Sends the commands only to this node.
-    pub fn only_at(mut self, node: NodeId) -> Self {
-        self.call.only = Some(node);
-        self
-    }
-
     /// Sends the commands, and waits until they have reached their quorum.
     ///
     /// # Errors
@@ -113,7 +90,7 @@ impl<T> Update<T> {
     /// # Errors
     /// See [`UpdateError`].
     pub async fn answer(self) -> Result<Answer<T>, UpdateError> {
-        let Self { client, update, extras, call, result } = self;
+        let Self { client, update, options, extras, call, result } = self;
         let changes = !update.is_read();
         let error = |failed: Failed| match (changes, update.retry) {
             (false, _) => UpdateError::Read(failed.into()),
@@ -129,7 +106,7 @@ impl<T> Update<T> {
         let request = |attempt: Attempt| {
             let mut update = update.clone();
             update.retry = changes && (update.retry || attempt.is_retry);
-            update.options = Options { timeout_ms: Some(attempt.timeout_ms), ..update.options };
+            update.options = Options { timeout_ms: Some(attempt.timeout_ms), ..options };
             was_retry.store(update.retry, Ordering::Relaxed);
             Request::Update(update).with(attempt.extras(extras))
         };
