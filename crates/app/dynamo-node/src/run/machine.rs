@@ -9,7 +9,8 @@ use dynamo_runtime::formats;
 use dynamo_storage::{StampError, directory, files};
 use dynamo_transport::BindError;
 
-use super::{Checked, RunError, directory_error, system};
+use super::check::Checked;
+use super::error::{RunError, directory_error, system};
 use crate::processor;
 
 /// Checks the processor, the directories that the node writes to, and its ports. The node may be
