@@ -17,6 +17,7 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 use std::sync::Arc;
 
+use dynamo_config::access::AccessTable;
 use dynamo_config::settings::Settings;
 use dynamo_config::{file_modes, identity_files};
 use dynamo_http::{HttpFacts, HttpServer, HttpState};
@@ -137,14 +138,17 @@ async fn serve_until_stopped(
         engine: Some(engine),
         transport: Some(Box::new(move || counters.counters().iter().collect())),
     };
-    let state = HttpState::new(handle.clone(), clock, facts, &settings, sources);
+    // All listeners share one table, so a reload replaces the tokens of all at once.
+    let tokens = AccessTable::new(settings.http.credentials.clone());
+    let state =
+        HttpState::with_tokens(handle.clone(), clock, facts, &settings, sources, tokens.clone());
     let tls = checked.https.map(Acceptor::new);
     let server = HttpServer::bind(http, Arc::clone(&state))
         .await
         .map_err(|source| RunError::Http { address: http, source })?
         .with_tls(tls.clone());
     let redis = settings.redis.address.map(|address| {
-        RedisServer::bind(address, handle.clone(), clock, replication, &settings, state.tokens())
+        RedisServer::bind(address, handle.clone(), clock, replication, &settings, tokens.clone())
             .map_err(|source| RunError::Redis { address, source })
     });
     let redis = redis.transpose()?.map(|redis| redis.with_tls(tls.clone()));
@@ -161,7 +165,7 @@ async fn serve_until_stopped(
         ca_fingerprint: genesis.ca_fingerprint,
         secret,
         endpoint: Arc::clone(&endpoint),
-        tokens: state.tokens(),
+        tokens,
         expiries: runtime.expiries.clone(),
         tls,
         http_address: http,

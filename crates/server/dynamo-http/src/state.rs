@@ -70,13 +70,26 @@ impl HttpState {
         settings: &Settings,
         sources: NodeSources,
     ) -> Arc<Self> {
-        let access = AccessTable::new(settings.http.credentials.clone());
+        let tokens = AccessTable::new(settings.http.credentials.clone());
+        Self::with_tokens(node, clock, facts, settings, sources, tokens)
+    }
+
+    /// Like [`new`](Self::new), with a table of tokens that the caller shares with other listeners.
+    #[must_use]
+    pub fn with_tokens(
+        node: NodeHandle,
+        clock: Clock,
+        facts: HttpFacts,
+        settings: &Settings,
+        sources: NodeSources,
+        tokens: AccessTable,
+    ) -> Arc<Self> {
         let door = Door::new(&node, Protocol::Http, clock, settings.bytes_in_flight_max);
         Arc::new(Self {
             node,
             clock,
             door,
-            access,
+            access: tokens,
             tls: OnceLock::new(),
             places: Quota::new(settings.http.requests_max),
             metrics: HttpMetrics::default(),
@@ -90,7 +103,7 @@ impl HttpState {
         })
     }
 
-    /// The tokens, for other listeners to share. Replacing them there replaces them here.
+    /// This listener's table of tokens. Replacing them there replaces them here.
     #[must_use]
     pub fn tokens(&self) -> AccessTable {
         self.access.clone()
