@@ -2,7 +2,7 @@
 //!
 //! | request | modules, in the order in which it passes them |
 //! |---|---|
-//! | put, delete | `puts`, `slow_disks`, `forwarding`, `minting`, `replication` |
+//! | put, delete | `writes`, `slow_disks`, `forwarding`, `minting`, `replication` |
 //! | get | `gets` |
 //! | renewal | `renewals`, then as a delete without a context |
 //! | update of a typed value | `updates`, `forwarding`, `gets`, `minting`, `replication` |
@@ -28,7 +28,6 @@ mod leeway;
 mod lists;
 mod minting;
 mod operations;
-mod puts;
 mod renewals;
 mod replication;
 mod settings;
@@ -36,6 +35,7 @@ mod slow_disks;
 mod table;
 mod terms;
 mod updates;
+mod writes;
 
 use alloc::collections::VecDeque;
 use alloc::string::String;

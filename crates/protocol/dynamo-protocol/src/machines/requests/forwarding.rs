@@ -11,7 +11,7 @@ use dynamo_types::{Instant, NodeId, ObjectName, Position};
 use dynamo_versioning::Content;
 
 use super::operations::{ForwardOperation, Operation};
-use super::puts::RETRY_AFTER_MS;
+use super::writes::RETRY_AFTER_MS;
 use super::{Origin, Requests};
 use crate::machines::base::lane_of;
 

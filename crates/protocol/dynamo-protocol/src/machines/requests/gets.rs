@@ -20,9 +20,9 @@ use dynamo_types::{
 use dynamo_versioning::{ClientContext, Content, Dot, Record, View};
 
 use super::operations::{GetOperation, Operation};
-use super::puts::PutIntent;
 use super::replication::STALE_MAX;
 use super::settings::GatedReply;
+use super::writes::PutIntent;
 use super::{Origin, Requests, enough};
 use crate::event::ClientId;
 use crate::machines::base::lane_of;

@@ -18,9 +18,9 @@ use dynamo_versioning::{ClientContext, Hlc, Put, Record};
 
 use super::gets::GetPurpose;
 use super::operations::{Minting, Operation, RetryCheck};
-use super::puts::{PutIntent, RETRY_AFTER_MS};
 use super::terms::Terms;
 use super::updates::{unreadable, with_outcomes};
+use super::writes::{PutIntent, RETRY_AFTER_MS};
 use super::{Origin, Requests, enough};
 use crate::machines::base::invalid;
 use crate::replica::{IncomingWrite, Job, LocalPut, Place, PutRefusal, ReplyTo};

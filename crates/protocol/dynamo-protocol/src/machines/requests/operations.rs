@@ -22,9 +22,9 @@ use super::deletions::Deletion;
 use super::forwarding::Forwarded;
 use super::gets::{GetPurpose, Query};
 use super::lists::ListOperation;
-use super::puts::PutIntent;
 use super::settings::SetBucket;
 use super::terms::Terms;
+use super::writes::PutIntent;
 use super::{Origin, Requests};
 use crate::replica::Place;
 

@@ -9,7 +9,7 @@ use dynamo_types::{Expiry, ObjectName};
 use dynamo_versioning::{Content, Record, View, later_expiry};
 
 use super::extras::check_expiry;
-use super::puts::PutIntent;
+use super::writes::PutIntent;
 use super::{Origin, Requests};
 use crate::event::ClientId;
 

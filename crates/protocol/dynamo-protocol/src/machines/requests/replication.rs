@@ -20,10 +20,10 @@ use dynamo_versioning::{Applied, ClientContext, Record};
 use super::Requests;
 use super::leeway::Leeway;
 use super::operations::{Minting, Operation, PutOperation};
-use super::puts::{PutIntent, RETRY_AFTER_MS};
 use super::settings::GatedReply;
 use super::terms::Review;
 use super::updates::with_outcomes;
+use super::writes::{PutIntent, RETRY_AFTER_MS};
 use crate::machines::base::lane_of;
 use crate::replica::{IncomingWrite, Job, Place, ReplyTo};
 

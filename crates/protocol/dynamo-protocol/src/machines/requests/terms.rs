@@ -15,7 +15,7 @@ use dynamo_versioning::{Content, Sibling};
 
 use super::Requests;
 use super::operations::PutOperation;
-use super::puts::PutIntent;
+use super::writes::PutIntent;
 
 /// What a version has taken from its bucket's settings.
 #[derive(Debug, Clone, Copy, Default)]
