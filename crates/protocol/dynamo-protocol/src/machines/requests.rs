@@ -2,18 +2,22 @@
 //!
 //! | request | modules, in the order in which it passes them |
 //! |---|---|
-//! | put, delete | `writes`, `slow_disks`, `forwarding`, `minting`, `replication` |
 //! | get | `gets` |
-//! | renewal | `renewals`, then as a delete without a context |
-//! | update of a typed value | `updates`, `forwarding`, `gets`, `minting`, `replication` |
+//! | put, delete | `writes`, `slow_disks`, `forwarding`, `minting`, `replication` |
+//! | renewal | `renewals`, then as a delete without a context, which passes `gets` too |
+//! | update of a typed value | `updates`, `writes`, `forwarding`, `gets`, `minting`, `replication` |
 //! | listing | `lists` |
 //! | sizes of all buckets | `censuses` |
 //! | deletion of a bucket's keys | `deletions`, `lists`, then as a delete |
 //! | explanation | `explains` |
 //! | change of a bucket's settings | `settings` |
 //!
+//! A write is a [`WriteRequest`] until its coordinator is chosen, an [`intent::WriteIntent`] until its
+//! version is minted, and then an [`operations::PutOperation`], which counts the copies.
+//!
 //! `extras` checks the further options of any request, and `leeway` decides on local and degraded
-//! quorums. `terms` checks a stored put against newer settings. `operations` and `table` keep the operations between two events.
+//! quorums. `terms` checks a stored put against newer settings. `operations` and `table` keep the
+//! operations between two events.
 //!
 //! Puts and gets form one machine because they call each other: a delete without a context begins a
 //! get, which mints the delete.
@@ -24,6 +28,7 @@ mod explains;
 mod extras;
 mod forwarding;
 mod gets;
+mod intent;
 mod leeway;
 mod lists;
 mod minting;
@@ -35,6 +40,7 @@ mod slow_disks;
 mod table;
 mod terms;
 mod updates;
+mod write_request;
 mod writes;
 
 use alloc::collections::VecDeque;
@@ -63,8 +69,8 @@ use settings::{GATED_MAX, Gated};
 use slow_disks::SlowDisks;
 use table::OperationTable;
 
-pub(crate) use forwarding::Forwarded;
 pub(crate) use lists::ListPurpose;
+pub(crate) use write_request::WriteRequest;
 
 #[derive(Debug)]
 pub(crate) struct RequestsState {

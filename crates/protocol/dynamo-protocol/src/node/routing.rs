@@ -14,7 +14,7 @@ use crate::effect::{Effect, Lane, LoadId};
 use crate::event::{ClientId, LoadedRow};
 use crate::machines::base::{Page, ScanOwner, invalid};
 use crate::machines::holder::OwnReply;
-use crate::machines::requests::{Forwarded, ListPurpose};
+use crate::machines::requests::{ListPurpose, WriteRequest};
 use crate::machines::transfers::{Commit, TransferFacts};
 use crate::replica::{CheckOrigin, MetaTag, ReplicaEffect, ReplyTo};
 
@@ -106,7 +106,7 @@ impl Node {
             }
             Request::Mutate(mutation) => self.requests().put_requested(client, mutation, extras),
             Request::Renew { name, expiry, options } => {
-                self.requests().renewal_requested(client, name, expiry, options, extras)?;
+                self.requests().renewal_requested(client, name, expiry, options, extras.quorum)?;
             }
             Request::List { bucket, after, prefix, limit, options } => {
                 let after = after.map(|key| Position::of(&bucket, &key));
@@ -117,7 +117,9 @@ impl Node {
                 let purpose = ListPurpose::AnswerWithPosition(client);
                 self.requests().list_requested(purpose, bucket, after, prefix, limit, options)?;
             }
-            Request::Update(update) => self.requests().update_requested(client, update, extras)?,
+            Request::Update(update) => {
+                self.requests().update_requested(client, update, extras.quorum)?
+            }
             Request::BucketSizes { after, options } => {
                 self.requests().bucket_sizes_requested(client, after, options)?;
             }
@@ -204,16 +206,28 @@ impl Node {
             PeerMessage::Read(read) => self.holder().replica_read_received(from, read),
             PeerMessage::ReadReply(reply) => self.requests().read_reply_received(from, reply),
             PeerMessage::Forward { operation, remaining_ms, mutation } => {
-                let (put, extras) = (Forwarded::Put(mutation), RequestExtras::default());
-                self.requests().forward_received(from, operation, remaining_ms, put, extras);
+                let write = WriteRequest::of_forwarded(mutation, None);
+                self.requests().forward_received(from, operation, remaining_ms, write, None);
             }
             PeerMessage::ForwardExtended { operation, remaining_ms, mutation, extras } => {
-                let put = Forwarded::Put(mutation);
-                self.requests().forward_received(from, operation, remaining_ms, put, extras);
+                let write = WriteRequest::of_forwarded(mutation, extras.expiry);
+                self.requests().forward_received(
+                    from,
+                    operation,
+                    remaining_ms,
+                    write,
+                    extras.quorum,
+                );
             }
             PeerMessage::ForwardUpdate { operation, remaining_ms, update, extras, is_in_doubt } => {
-                let update = Forwarded::Update { update, is_in_doubt };
-                self.requests().forward_received(from, operation, remaining_ms, update, extras);
+                let write = WriteRequest::Update { update, is_in_doubt };
+                self.requests().forward_received(
+                    from,
+                    operation,
+                    remaining_ms,
+                    write,
+                    extras.quorum,
+                );
             }
             PeerMessage::ForwardWithSettings {
                 operation,
@@ -223,8 +237,14 @@ impl Node {
                 settings,
             } => {
                 self.requests().forwarded_settings_received(from, &mutation.name.bucket, settings);
-                let put = Forwarded::Put(mutation);
-                self.requests().forward_received(from, operation, remaining_ms, put, extras);
+                let write = WriteRequest::of_forwarded(mutation, extras.expiry);
+                self.requests().forward_received(
+                    from,
+                    operation,
+                    remaining_ms,
+                    write,
+                    extras.quorum,
+                );
             }
             PeerMessage::ForwardUpdateWithSettings {
                 operation,
@@ -235,8 +255,14 @@ impl Node {
                 settings,
             } => {
                 self.requests().forwarded_settings_received(from, &update.name.bucket, settings);
-                let update = Forwarded::Update { update, is_in_doubt };
-                self.requests().forward_received(from, operation, remaining_ms, update, extras);
+                let write = WriteRequest::Update { update, is_in_doubt };
+                self.requests().forward_received(
+                    from,
+                    operation,
+                    remaining_ms,
+                    write,
+                    extras.quorum,
+                );
             }
             PeerMessage::ForwardReply { operation, reply } => {
                 self.requests().forward_replied(operation, from, reply);

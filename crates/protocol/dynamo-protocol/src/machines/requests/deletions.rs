@@ -9,9 +9,7 @@ use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 
 use bytes::Bytes;
-use dynamo_messages::{
-    EXTRAS_FROM, Failure, Mutation, OperationId, Options, Reply, RequestExtras, ScannedKey,
-};
+use dynamo_messages::{EXTRAS_FROM, Failure, Mutation, OperationId, Options, Reply, ScannedKey};
 use dynamo_types::limits::LIST_LIMIT_MAX;
 use dynamo_types::{
     Bucket, Degraded, Instant, Key, ObjectName, Position, QuorumScope, Reconciliation,
@@ -20,6 +18,7 @@ use dynamo_versioning::{ClientContext, Content};
 
 use super::lists::{ListPurpose, Listing};
 use super::operations::Operation;
+use super::write_request::WriteRequest;
 use super::{Origin, Requests};
 use crate::event::ClientId;
 
@@ -164,8 +163,9 @@ impl Requests<'_> {
             }
             let contexts = Vec::from([self.seal(&ClientContext::of_view(&record, None), &name)]);
             let delete = Mutation::new(name, Content::Tombstone, self.new_request_id());
-            let delete = Mutation { contexts, options, ..delete };
-            self.begin_put(Origin::Deletion(id), delete, RequestExtras::default());
+            let mutation = Mutation { contexts, options, ..delete };
+            let request = WriteRequest::Mutation { mutation, expiry: None };
+            self.begin_write(Origin::Deletion(id), request, None);
         }
     }
 

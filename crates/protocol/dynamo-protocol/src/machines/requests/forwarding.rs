@@ -1,110 +1,25 @@
-//! Forwards puts and updates to the nodes that coordinate them.
+//! Forwards writes to the nodes that coordinate them.
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;
 
-use bytes::Bytes;
 use dynamo_coordination::forward::{Forward, ForwardEffect, ForwardEvent, ForwardPlan};
-use dynamo_messages::{Failure, Mutation, OperationId, PeerMessage, Reply, RequestExtras, Update};
-use dynamo_types::planted::{PlantedBug, planted};
-use dynamo_types::{Instant, NodeId, ObjectName, Position};
-use dynamo_versioning::Content;
+use dynamo_messages::{Failure, OperationId, Reply};
+use dynamo_types::{Instant, NodeId, Position, QuorumScope};
 
 use super::operations::{ForwardOperation, Operation};
+use super::write_request::WriteRequest;
 use super::writes::RETRY_AFTER_MS;
 use super::{Origin, Requests};
 use crate::machines::base::lane_of;
-
-/// What a node hands to a coordinator.
-#[derive(Debug, Clone)]
-pub(crate) enum Forwarded {
-    Put(Mutation),
-    Update { update: Update, is_in_doubt: bool },
-}
-
-impl Forwarded {
-    fn name(&self) -> &ObjectName {
-        match self {
-            Self::Put(Mutation { name, .. }) | Self::Update { update: Update { name, .. }, .. } => {
-                name
-            }
-        }
-    }
-
-    /// The length of a put's value. The size of an update's result is not known here.
-    fn value_bytes(&self) -> usize {
-        match self {
-            Self::Put(Mutation { content: Content::Value { bytes, .. }, .. }) => bytes.len(),
-            Self::Put(Mutation { content: Content::Tombstone, .. }) | Self::Update { .. } => 0,
-        }
-    }
-
-    fn is_retry(&self) -> bool {
-        match self {
-            Self::Put(Mutation { retry, .. })
-            | Self::Update { update: Update { retry, .. }, .. } => *retry,
-        }
-    }
-
-    /// The next attempt. Its coordinator learns whether an earlier one `is_in_doubt`.
-    fn attempt(&self, retry: bool, mut is_in_doubt: bool) -> Self {
-        if planted(PlantedBug::IncrementForwardedAgain) {
-            is_in_doubt = false;
-        }
-        match self.clone() {
-            Self::Put(mutation) => Self::Put(Mutation { retry, ..mutation }),
-            Self::Update { mut update, .. } => {
-                update.retry = retry;
-                Self::Update { update, is_in_doubt }
-            }
-        }
-    }
-
-    fn into_message(
-        self,
-        operation: OperationId,
-        remaining_ms: u32,
-        extras: RequestExtras,
-        settings: Option<Bytes>,
-    ) -> PeerMessage {
-        match (self, settings) {
-            (Self::Put(mutation), None) if extras == RequestExtras::default() => {
-                PeerMessage::Forward { operation, remaining_ms, mutation }
-            }
-            (Self::Put(mutation), None) => {
-                PeerMessage::ForwardExtended { operation, remaining_ms, mutation, extras }
-            }
-            (Self::Put(mutation), Some(settings)) => PeerMessage::ForwardWithSettings {
-                operation,
-                remaining_ms,
-                mutation,
-                extras,
-                settings,
-            },
-            (Self::Update { update, is_in_doubt }, None) => {
-                PeerMessage::ForwardUpdate { operation, remaining_ms, update, extras, is_in_doubt }
-            }
-            (Self::Update { update, is_in_doubt }, Some(settings)) => {
-                PeerMessage::ForwardUpdateWithSettings {
-                    operation,
-                    remaining_ms,
-                    update,
-                    extras,
-                    is_in_doubt,
-                    settings,
-                }
-            }
-        }
-    }
-}
 
 impl Requests<'_> {
     /// Hands a request to the first of these candidates, and to the next ones if that fails.
     pub(super) fn forward(
         &mut self,
         origin: Origin,
-        request: Forwarded,
-        extras: RequestExtras,
+        request: WriteRequest,
+        scope: Option<QuorumScope>,
         candidates: Vec<NodeId>,
         needed: u8,
         deadline: Instant,
@@ -115,13 +30,13 @@ impl Requests<'_> {
         let plan = ForwardPlan { candidates, hop_timeout, deadline, retry, needed };
         let machine = Forward::new(plan, self.base.now.monotonic);
         let id = self.base.new_operation();
-        let forward = ForwardOperation { machine, origin, request, extras, deadline };
+        let forward = ForwardOperation { machine, origin, request, scope, deadline };
         self.drive_forward(id, Box::new(forward));
     }
 
-    /// Carries out the effects of a forwarded put.
+    /// Carries out the effects of a forwarded write.
     pub(super) fn drive_forward(&mut self, id: OperationId, mut forward: Box<ForwardOperation>) {
-        let ForwardOperation { origin, extras, deadline, .. } = *forward;
+        let ForwardOperation { origin, scope, deadline, .. } = *forward;
         let mut here = None;
         while let Some(effect) = forward.machine.poll_effect() {
             match effect {
@@ -135,32 +50,17 @@ impl Requests<'_> {
                     let lane = lane_of(Position::of_object(attempt.name()));
                     let remaining_ms = self.base.remaining_ms(deadline);
                     let settings = self.settings_to_forward(node, lane, &attempt.name().bucket);
-                    let message = attempt.into_message(id, remaining_ms, extras, settings);
+                    let message = attempt.into_message(id, remaining_ms, scope, settings);
                     self.base.send(node, lane, message);
                 }
                 ForwardEffect::Reply(reply) => self.answer(origin, reply),
             }
         }
         self.keep(id, Operation::Forward(forward));
-        // Coordinate last: the put may be answered at once, and the answer looks up the operation
+        // Coordinate last: the write may be answered at once, and the answer looks up the operation
         // kept above.
         if let Some(attempt) = here {
-            self.coordinate_forwarded(Origin::Forward(id), attempt, extras, deadline);
-        }
-    }
-
-    fn coordinate_forwarded(
-        &mut self,
-        origin: Origin,
-        request: Forwarded,
-        extras: RequestExtras,
-        deadline: Instant,
-    ) {
-        match request {
-            Forwarded::Put(mutation) => self.coordinate(origin, mutation, extras, deadline),
-            Forwarded::Update { update, is_in_doubt } => {
-                self.coordinate_update(origin, update, extras.quorum, is_in_doubt, deadline);
-            }
+            self.coordinate(Origin::Forward(id), attempt, scope, deadline);
         }
     }
 
@@ -169,12 +69,9 @@ impl Requests<'_> {
         from: NodeId,
         operation: OperationId,
         remaining_ms: u32,
-        request: Forwarded,
-        mut extras: RequestExtras,
+        request: WriteRequest,
+        scope: Option<QuorumScope>,
     ) {
-        if planted(PlantedBug::ForwardDropsExpiry) {
-            extras.expiry = None;
-        }
         let origin = Origin::Peer { node: from, operation };
         self.base.request_began();
         if self.base.requests_under_way() > self.base.config.requests_max {
@@ -189,10 +86,10 @@ impl Requests<'_> {
         // Only a former home forwards a request again. Any other node that is no replica of the key
         // stands in for one.
         let deadline = self.base.deadline_in(remaining_ms);
-        self.coordinate_forwarded(origin, request, extras, deadline);
+        self.coordinate(origin, request, scope, deadline);
     }
 
-    /// A candidate, which may be this node, answered a forwarded put.
+    /// A candidate, which may be this node, answered a forwarded write.
     pub(crate) fn forward_replied(&mut self, id: OperationId, from: NodeId, reply: Reply) {
         let Some(mut forward) = self.take_forward(id) else { return };
         forward.machine.handle(self.base.now.monotonic, ForwardEvent::Replied { from, reply });

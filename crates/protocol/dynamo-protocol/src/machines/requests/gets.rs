@@ -19,10 +19,10 @@ use dynamo_types::{
 };
 use dynamo_versioning::{ClientContext, Content, Dot, Record, View};
 
+use super::intent::WriteIntent;
 use super::operations::{GetOperation, Operation};
 use super::replication::STALE_MAX;
 use super::settings::GatedReply;
-use super::writes::PutIntent;
 use super::{Origin, Requests, enough};
 use crate::event::ClientId;
 use crate::machines::base::lane_of;
@@ -39,19 +39,25 @@ const NEARLY_IDLE: usize = 1;
 pub(super) enum GetPurpose {
     /// To answer a client.
     Answer(Origin),
-    /// A delete without a context covers what a get sees (protocol rule 7, history 25), and a renewal
-    /// names the value that it sees.
-    CoverForDelete(Box<PutIntent>),
     /// To answer commands that only read.
     Commands(Origin, Vec<Command>),
-    /// An update runs its commands on what a get sees.
-    Update(Box<PutIntent>),
+    /// A delete without a context covers what a get sees (protocol rule 7, history 25), a renewal
+    /// names the value that it sees, and an update runs its commands on that value.
+    Write(Box<WriteIntent>),
 }
 
 impl GetPurpose {
-    /// A delete needs only the context of what it covers.
+    /// The update for which the get reads, if any.
+    fn update(&self) -> Option<&WriteIntent> {
+        match self {
+            Self::Write(intent) => intent.write.commands().map(|_| &**intent),
+            Self::Answer(_) | Self::Commands(..) => None,
+        }
+    }
+
+    /// Deletes and renewals need only the versions.
     fn needs_values(&self) -> bool {
-        !matches!(self, Self::CoverForDelete(_))
+        !matches!(self, Self::Write(_)) || self.update().is_some()
     }
 
     /// The request whose earlier attempts the replicas shall report. A coordinator that was paused
@@ -60,10 +66,7 @@ impl GetPurpose {
         if planted(PlantedBug::GetIgnoresRequestId) {
             return None;
         }
-        match self {
-            Self::Update(intent) => Some(intent.request),
-            Self::Answer(_) | Self::CoverForDelete(_) | Self::Commands(..) => None,
-        }
+        self.update().map(|intent| intent.request)
     }
 }
 
@@ -78,7 +81,7 @@ pub(super) struct Query {
     pub(super) deadline: Instant,
 }
 
-impl PutIntent {
+impl WriteIntent {
     /// The get with which a delete, a renewal or an update begins.
     pub(super) fn query(&self) -> Query {
         let Self { position, options, scope, deadline, .. } = *self;
@@ -139,7 +142,7 @@ impl Requests<'_> {
             // A hint may lack most of what a delete must cover (history 25).
             degraded =
                 leeway.may_degrade.then(|| DegradedGet::new(self.degrade_at(deadline), !values));
-            if leeway.may_degrade && matches!(purpose, GetPurpose::Update(_)) {
+            if leeway.may_degrade && purpose.update().is_some() {
                 // Additions go on without any answer, and their put needs time too.
                 let degrade_at = self.degrade_at(deadline);
                 deadline = degrade_at + deadline.saturating_since(degrade_at) / 4;
@@ -171,7 +174,7 @@ impl Requests<'_> {
             name,
             position,
             asked: &plan.replicas[..plan.replicas.len().min(at_once.into())],
-            is_for_write: matches!(purpose, GetPurpose::Update(_) | GetPurpose::CoverForDelete(_)),
+            is_for_write: matches!(purpose, GetPurpose::Write(_)),
             is_node_idle: idle,
             hedge_delay: plan.hedge_delay,
         };
@@ -201,8 +204,7 @@ impl Requests<'_> {
             GetPurpose::Answer(origin) | GetPurpose::Commands(origin, _) => {
                 self.fail(origin, failure)
             }
-            GetPurpose::Update(intent) => self.update_without_read(*intent, failure),
-            GetPurpose::CoverForDelete(intent) => self.refuse(&intent, failure),
+            GetPurpose::Write(intent) => self.mint_without_get(*intent, failure),
         }
     }
 
@@ -233,22 +235,11 @@ impl Requests<'_> {
                     Some(GetPurpose::Commands(origin, commands)) => {
                         self.answer_commands(origin, commands, &record, &get);
                     }
-                    Some(GetPurpose::Update(intent)) => {
-                        self.update_after_read(*intent, record, &get)
-                    }
-                    Some(GetPurpose::CoverForDelete(mut intent)) => {
-                        intent.has_read_degraded = get.machine.has_degraded();
-                        if !get.is_local {
-                            // The get may have missed a local write, which `local` would promise
-                            // to have deleted.
-                            intent.scope = Some(QuorumScope::Any);
-                        }
-                        self.mint_after_get(*intent, &record);
-                    }
+                    Some(GetPurpose::Write(intent)) => self.mint_after_get(*intent, record, &get),
                     None => {}
                 },
                 GetEffect::Failed { reached, needed } => match get.purpose.take() {
-                    Some(GetPurpose::Update(intent)) if get.known.is_some() => {
+                    Some(GetPurpose::Write(intent)) if get.known.is_some() => {
                         self.check_known(*intent, get.known);
                     }
                     Some(purpose) if get.is_local => self.widen_get(purpose, &get),
@@ -267,15 +258,6 @@ impl Requests<'_> {
             self.note_silent(core::mem::take(&mut get.asked));
         }
         self.keep(id, Operation::Get(get));
-    }
-
-    fn mint_after_get(&mut self, mut intent: PutIntent, record: &Record) {
-        if intent.is_renewal() {
-            return self.renew(intent, record);
-        }
-        intent.context.dots.union_with(&record.context_of_reader());
-        intent.context.hlc_max = intent.context.hlc_max.max(record.hlc_max());
-        self.mint(intent);
     }
 
     fn ask_for_get(

@@ -1,7 +1,7 @@
-//! A put at its coordinator, until the key's slot mints its version.
+//! A write at its coordinator, until the key's slot mints its version.
 //!
-//! A retry first looks for the version of an earlier attempt. A delete without a context first
-//! reads what it shall cover.
+//! A retry first looks for the version of an earlier attempt. Renewals, updates and deletes without a
+//! context first read the key.
 
 use alloc::boxed::Box;
 use alloc::string::ToString;
@@ -11,17 +11,18 @@ use core::time::Duration;
 use dynamo_coordination::get::INLINE_VALUE_BYTES;
 use dynamo_coordination::known_request::{KnownRequestCheck, KnownRequestEffect, KnownRequestPlan};
 use dynamo_coordination::put::{Copy, Placement};
-use dynamo_messages::{Failure, Invalid, KnownRequest, OperationId, ReplicaRead, Reply};
+use dynamo_messages::{Failure, Invalid, KnownRequest, OperationId, ReplicaRead};
 use dynamo_types::planted::{PlantedBug, planted};
-use dynamo_types::{Durability, Expiry, NodeId, Reconciliation};
-use dynamo_versioning::{ClientContext, Hlc, Put, Record};
+use dynamo_types::{Durability, Expiry, NodeId, QuorumScope, Reconciliation};
+use dynamo_versioning::{ClientContext, Content, Hlc, Put, Record};
 
 use super::gets::GetPurpose;
-use super::operations::{Minting, Operation, RetryCheck};
+use super::intent::{Write, WriteIntent};
+use super::operations::{GetOperation, Minting, Operation, RetryCheck};
 use super::terms::Terms;
-use super::updates::{unreadable, with_outcomes};
-use super::writes::{PutIntent, RETRY_AFTER_MS};
-use super::{Origin, Requests, enough};
+use super::updates::unreadable;
+use super::writes::RETRY_AFTER_MS;
+use super::{Origin, Requests};
 use crate::machines::base::invalid;
 use crate::replica::{IncomingWrite, Job, LocalPut, Place, PutRefusal, ReplyTo};
 
@@ -33,7 +34,7 @@ impl Requests<'_> {
     /// Asks all replicas, and the fallbacks that may have stood in, whether an earlier attempt
     /// reached them (protocol rule 7); with `asks_all`, every other healthy node too. They send
     /// large values only if the attempt is `known`.
-    pub(super) fn check_known(&mut self, mut intent: PutIntent, known: Option<KnownRequest>) {
+    pub(super) fn check_known(&mut self, mut intent: WriteIntent, known: Option<KnownRequest>) {
         let (partition, members) = self.preference().reachable_replicas(intent.position);
         let n = self.registers.replication();
         // A sloppy quorum has at most N fallbacks. Ask them even if all members are reachable: a
@@ -106,7 +107,7 @@ impl Requests<'_> {
             KnownRequestEffect::Unknown => {
                 // Any node may have coordinated an earlier attempt, as a fallback that was cut off.
                 intent.earlier.lacks_answers = !(machine.all_answered() && self.all_are_healthy());
-                self.cover_and_mint(intent);
+                self.read_or_mint(intent);
             }
             KnownRequestEffect::Known { known, record } => {
                 if machine.lacks_values() && self.base.now.monotonic < intent.deadline {
@@ -121,52 +122,109 @@ impl Requests<'_> {
         }
     }
 
-    /// Hands a put to its slot. A delete without a context first reads the key, and covers what it
-    /// saw. A renewal reads the key too.
-    pub(super) fn cover_and_mint(&mut self, intent: PutIntent) {
-        if intent.commands.is_some() {
-            self.read_for_update(intent);
-        } else if intent.covers_what_is_read {
-            let query = intent.query();
-            self.begin_get(GetPurpose::CoverForDelete(Box::new(intent)), query, 0);
-        } else {
-            self.mint(intent);
+    /// No earlier attempt is known, so the write begins: with its get, if it needs one.
+    pub(super) fn read_or_mint(&mut self, mut intent: WriteIntent) {
+        if !intent.write.reads_first() {
+            return self.mint(intent);
+        }
+        if let Some(commands) = intent.write.commands_mut() {
+            if commands.may_count_twice() {
+                return self.leave_to_attempt_in_doubt(intent.origin, intent.needed);
+            }
+            commands.read_begins(self.base.now.monotonic);
+        }
+        let query = intent.query();
+        self.begin_get(GetPurpose::Write(Box::new(intent)), query, 0);
+    }
+
+    /// The write's get has found this record.
+    pub(super) fn mint_after_get(
+        &mut self,
+        mut intent: WriteIntent,
+        record: Record,
+        get: &GetOperation,
+    ) {
+        if get.known.is_some() {
+            return self.check_known(intent, get.known);
+        }
+        intent.has_read_degraded = get.machine.has_degraded();
+        if !get.is_local {
+            // The get may have missed a local write, which `local` would promise to have seen.
+            intent.scope = Some(QuorumScope::Any);
+        }
+        match &mut intent.write {
+            Write::Put { .. } | Write::Delete { .. } => {
+                intent.context.dots.union_with(&record.context_of_reader());
+                intent.context.hlc_max = intent.context.hlc_max.max(record.hlc_max());
+                self.mint(intent);
+            }
+            &mut Write::Renew { expiry, .. } => self.renew(intent, expiry, &record),
+            Write::Update(commands) => {
+                commands.read_ended(record, get);
+                self.mint_update(intent);
+            }
         }
     }
 
-    /// Hands a put to its key's slot.
-    pub(super) fn mint(&mut self, mut intent: PutIntent) {
+    /// The write's get has failed.
+    pub(super) fn mint_without_get(&mut self, mut intent: WriteIntent, failure: Failure) {
+        match intent.write {
+            // In a bucket that serves below its quorum, additions go on without the get.
+            Write::Update(_)
+                if self.leeway(&intent.name, &intent.options, intent.scope).may_degrade =>
+            {
+                (intent.has_read_degraded, intent.scope) = (true, Some(QuorumScope::Any));
+                self.mint_update(intent);
+            }
+            Write::Put { .. } | Write::Delete { .. } | Write::Renew { .. } | Write::Update(_) => {
+                self.refuse(&intent, failure);
+            }
+        }
+    }
+
+    /// Hands a write to its key's slot.
+    pub(super) fn mint(&mut self, mut intent: WriteIntent) {
         self.renew_quorum(&mut intent);
         let position = intent.position;
         let partition = self.registers.partition_of(position);
         let register = self.registers.tag(partition);
-        let holders = self.preference().available_holders(position, intent.options.strict);
         let leeway = self.leeway(&intent.name, &intent.options, intent.scope);
-        if let Err(failure) = enough(holders.len(), leeway.fewest_nodes().unwrap_or(intent.needed))
-        {
-            return self.refuse(&intent, failure);
-        }
+        let holders = match self.count_holders(position, &intent.options, &leeway, intent.needed) {
+            Ok(holders) => holders,
+            Err(failure) => return self.refuse(&intent, failure),
+        };
         let settings = self.buckets.get(&intent.name.bucket).settings;
-        intent.terms = Terms::of(&intent, &settings);
-        let expiry = intent.expiry.or(settings.expiry.map(Expiry::After));
+        intent.terms = Terms::of(&intent.write, &settings);
+        // Only a put brings its content along. The slot makes that of a renewal or an update.
+        let (content, expiry, renews, update) = match &intent.write {
+            Write::Put { content, expiry } => (content.clone(), *expiry, None, None),
+            Write::Delete { .. } => (Content::Tombstone, None, None, None),
+            Write::Renew { expiry, version } => {
+                let version = version.expect("the get of a renewal has chosen its version");
+                (Content::Tombstone, Some(*expiry), Some(version), None)
+            }
+            Write::Update(commands) => {
+                (Content::Tombstone, None, None, Some(self.local_update(&intent.name, commands)))
+            }
+        };
+        let expiry = expiry.or(settings.expiry.map(Expiry::After));
         let expires_at = expiry.and_then(|expiry| expiry.moment(self.base.now.wall));
         let place = self.preference().own_place(position);
         let id = self.base.new_operation();
         let entry =
             if let Origin::Peer { node, .. } = intent.origin { node } else { self.base.here };
-        let reads_first = intent.covers_what_is_read || intent.commands.is_some();
-        self.sampling().put_began(id, &intent.name.bucket, entry, reads_first);
+        self.sampling().put_began(id, &intent.name.bucket, entry, intent.write.reads_first());
         // With `buffered`, one of the other holders syncs its copy. Only a lone holder must sync
         // its own.
-        let durability = if holders.len() == 1 { Durability::Synced } else { settings.durability };
+        let durability = if holders == 1 { Durability::Synced } else { settings.durability };
         let put = LocalPut {
             operation: id,
             register,
-            renews: intent.renews,
+            renews,
             put: Put {
                 context: intent.context.dots.clone(),
                 context_hlc: intent.context.hlc_max,
-                content: intent.content.clone(),
+                content,
                 expires_at,
                 request: intent.request,
                 digest: intent.digest,
@@ -179,10 +237,7 @@ impl Requests<'_> {
             deadline: intent.deadline,
             siblings_max: self.base.config.limits.siblings_max,
             format: self.membership.format(),
-            update: intent
-                .commands
-                .as_deref()
-                .map(|commands| self.local_update(&intent.name, commands)),
+            update,
         };
         let name = intent.name.clone();
         self.keep(id, Operation::Minting(Box::new(Minting { intent, place, register })));
@@ -191,7 +246,7 @@ impl Requests<'_> {
 
     /// Looks up w again: the bucket's settings may have changed while replicas were asked
     /// (history 28).
-    pub(super) fn renew_quorum(&self, intent: &mut PutIntent) {
+    pub(super) fn renew_quorum(&self, intent: &mut WriteIntent) {
         if let Ok(quorum) = self.buckets.quorum(&intent.name.bucket, &intent.options) {
             intent.needed = quorum.w();
         }
@@ -206,7 +261,7 @@ impl Requests<'_> {
 
     /// Finishes a put that an earlier attempt has already made. It mints nothing: it sends again
     /// what the replicas hold of the version, and counts copies anew (protocol rule 7).
-    fn send_known_again(&mut self, mut intent: PutIntent, known: KnownRequest, record: &Record) {
+    fn send_known_again(&mut self, mut intent: WriteIntent, known: KnownRequest, record: &Record) {
         self.renew_quorum(&mut intent);
         if known.digest != intent.digest {
             self.base.counters.puts_failed += 1;
@@ -247,7 +302,7 @@ impl Requests<'_> {
     /// what replaced it. If every member had the version, the record has been collected or
     /// shortened since, and the put was stored (history 32). Otherwise a store may still be under
     /// way, so the outcome is unknown.
-    fn answer_without_record(&mut self, intent: PutIntent, known: KnownRequest) {
+    fn answer_without_record(&mut self, intent: WriteIntent, known: KnownRequest) {
         let partition = self.registers.partition_of(intent.position);
         if !self.base.replica.was_stable(partition, known.dot) {
             let needed = intent.needed;
@@ -259,12 +314,8 @@ impl Requests<'_> {
         let copies: Vec<Copy> = self.registers.read_set(partition).iter().map(own_copy).collect();
         let here = Some(self.base.here);
         let context = ClientContext::of_known(&intent.context, known.dot, Hlc::ZERO, here);
-        let context = self.seal(&context, &intent.name);
-        let reply = Reply::Stored { context, receipt: self.receipt(&copies) };
-        self.answer(
-            intent.origin,
-            with_outcomes(reply, intent.commands.map(|commands| commands.reply)),
-        );
+        let success = self.success(intent.write, &intent.name, &context, &[]);
+        self.answer(intent.origin, success.into_reply(self.receipt(&copies)));
     }
 
     /// The slot refused the put: nothing was applied or sent.
@@ -274,12 +325,14 @@ impl Requests<'_> {
         self.end(id);
         if refusal == PutRefusal::Stale && self.base.now.monotonic < intent.deadline {
             // Nothing was stored or sent, so begin again under the current partition configuration.
-            // An update begins with its get, which may be what was stale.
-            if intent.commands.is_some() {
-                return self.read_for_update(intent);
-            }
-            self.base.counters.requests_stale += 1;
-            return self.mint(intent);
+            return match intent.write {
+                // An update begins with its get, which may be what was stale.
+                Write::Update(_) => self.read_or_mint(intent),
+                Write::Put { .. } | Write::Delete { .. } | Write::Renew { .. } => {
+                    self.base.counters.requests_stale += 1;
+                    self.mint(intent);
+                }
+            };
         }
         // A client must learn that its key is full, because only a merge makes room. So this
         // refusal alone is worth a question to every node (history 41).
@@ -314,7 +367,7 @@ impl Requests<'_> {
 
     /// The deadline passed while the put waited for its slot. The slot skips it from now on, so it
     /// is never applied.
-    pub(super) fn minting_timed_out(&mut self, intent: &PutIntent) {
+    pub(super) fn minting_timed_out(&mut self, intent: &WriteIntent) {
         self.refuse(intent, Failure::Overloaded { retry_after_ms: RETRY_AFTER_MS });
     }
 }

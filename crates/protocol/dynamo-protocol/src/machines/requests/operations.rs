@@ -2,7 +2,6 @@
 
 use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
-use alloc::string::String;
 use alloc::vec::Vec;
 
 use dynamo_coordination::explain::{Explain, ExplainEvent};
@@ -11,20 +10,19 @@ use dynamo_coordination::get::{Get, GetEvent};
 use dynamo_coordination::known_request::KnownRequestCheck;
 use dynamo_coordination::put::{PutAcknowledgements, PutEvent};
 use dynamo_membership::PeerHealth;
-use dynamo_messages::{KnownRequest, OperationId, Options, RequestExtras, Updated};
-use dynamo_types::{
-    Durability, Instant, NodeId, ObjectName, Position, QuorumScope, RegisterTag, WallTime,
-};
-use dynamo_versioning::{Dot, Record};
+use dynamo_messages::{KnownRequest, OperationId, Options};
+use dynamo_types::{Durability, Instant, NodeId, ObjectName, Position, QuorumScope, RegisterTag};
+use dynamo_versioning::Record;
 
 use super::censuses::CensusOperation;
 use super::deletions::Deletion;
-use super::forwarding::Forwarded;
 use super::gets::{GetPurpose, Query};
+use super::intent::WriteIntent;
 use super::lists::ListOperation;
+use super::replication::Success;
 use super::settings::SetBucket;
 use super::terms::Terms;
-use super::writes::PutIntent;
+use super::write_request::WriteRequest;
 use super::{Origin, Requests};
 use crate::replica::Place;
 
@@ -70,7 +68,7 @@ pub(super) struct GetOperation {
 /// A put that waits for its key's slot.
 #[derive(Debug)]
 pub(super) struct Minting {
-    pub(super) intent: PutIntent,
+    pub(super) intent: WriteIntent,
     /// Where this node's copy goes.
     pub(super) place: Place,
     /// The partition configuration that the put acts under.
@@ -86,12 +84,10 @@ pub(super) struct PutOperation {
     pub(super) position: Position,
     /// What was sent, for fallbacks that stand in later.
     pub(super) pieces: Vec<Record>,
-    /// For a renewal: the version that it renews, and the new expiry.
-    pub(super) renewed: Option<(Dot, Option<WallTime>)>,
     pub(super) deadline: Instant,
     pub(super) options: Options,
     pub(super) scope: Option<QuorumScope>,
-    /// Whether this is a delete without a context that has read with fewer than r answers.
+    /// Whether the write's get has ended with fewer than r answers.
     pub(super) has_read_degraded: bool,
     /// Copies needed of each set (w).
     pub(super) needed: u8,
@@ -99,10 +95,8 @@ pub(super) struct PutOperation {
     pub(super) register: RegisterTag,
     /// How often the version was sent again because of another partition configuration.
     pub(super) resent: u8,
-    /// The sealed context for the client's next put.
-    pub(super) context: String,
-    /// For an update: the reply, still without its receipt.
-    pub(super) updated: Option<Updated>,
+    /// Taken when the write is acknowledged.
+    pub(super) success: Option<Success>,
     /// When the version was sent to each holder.
     pub(super) sent: BTreeMap<NodeId, Instant>,
     /// That of the bucket when the put began.
@@ -114,16 +108,16 @@ pub(super) struct PutOperation {
 #[derive(Debug)]
 pub(super) struct RetryCheck {
     pub(super) machine: KnownRequestCheck,
-    pub(super) intent: PutIntent,
+    pub(super) intent: WriteIntent,
 }
 
-/// A put that this node has handed to a coordinator.
+/// A write that this node has handed to a coordinator.
 #[derive(Debug)]
 pub(super) struct ForwardOperation {
     pub(super) machine: Forward,
     pub(super) origin: Origin,
-    pub(super) request: Forwarded,
-    pub(super) extras: RequestExtras,
+    pub(super) request: WriteRequest,
+    pub(super) scope: Option<QuorumScope>,
     pub(super) deadline: Instant,
 }
 

@@ -1,23 +1,15 @@
 //! Renewals: the coordinator reads the key, and mints a version that lets the value live longer.
-//!
-//! Until the read has ended, a renewal travels as a delete with an expiry, which no client may send.
-//! So it is forwarded and replicated like any put.
 
-use dynamo_messages::{Failure, Mutation, Options, RENEWALS_FROM, Reply, RequestExtras};
+use dynamo_messages::{Failure, Options, RENEWALS_FROM, Reply};
 use dynamo_types::planted::{PlantedBug, planted};
-use dynamo_types::{Expiry, ObjectName};
-use dynamo_versioning::{Content, Record, View, later_expiry};
+use dynamo_types::{Expiry, ObjectName, QuorumScope};
+use dynamo_versioning::{Record, View, later_expiry};
 
 use super::extras::check_expiry;
-use super::writes::PutIntent;
+use super::intent::{Write, WriteIntent};
+use super::write_request::{Renewal, WriteRequest};
 use super::{Origin, Requests};
 use crate::event::ClientId;
-
-impl PutIntent {
-    pub(super) fn is_renewal(&self) -> bool {
-        self.content == Content::Tombstone && self.expiry.is_some()
-    }
-}
 
 impl Requests<'_> {
     pub(crate) fn renewal_requested(
@@ -26,18 +18,18 @@ impl Requests<'_> {
         name: ObjectName,
         expiry: Expiry,
         options: Options,
-        mut extras: RequestExtras,
+        scope: Option<QuorumScope>,
     ) -> Result<(), Failure> {
         self.membership.require(RENEWALS_FROM, "a renewal")?;
         check_expiry(expiry)?;
-        extras.expiry = Some(expiry);
-        let mutation = Mutation::new(name, Content::Tombstone, self.new_request_id());
-        self.begin_put(Origin::Client(client), Mutation { options, ..mutation }, extras);
+        let request = self.new_request_id();
+        let renewal = Renewal { name, expiry, request, retry: false, options };
+        self.begin_write(Origin::Client(client), WriteRequest::Renewal(renewal), scope);
         Ok(())
     }
 
     /// Renews the value that a get has found, if it is the only one.
-    pub(super) fn renew(&mut self, mut intent: PutIntent, read: &Record) {
+    pub(super) fn renew(&mut self, mut intent: WriteIntent, asked: Expiry, read: &Record) {
         // Only some answers had values, and a view compares those of two attempts at one put.
         let record = read.without_values();
         let reconciliation = self.buckets.get(&intent.name.bucket).settings.reconciliation;
@@ -47,17 +39,17 @@ impl Requests<'_> {
             return self.answer(intent.origin, Reply::NotRenewed { values });
         };
         // Mint even if the value lives long enough: the renewal that says so may be on one disk only.
-        let asked = intent.expiry.and_then(|expiry| expiry.moment(self.base.now.wall));
-        let until = later_expiry(asked, record.expiry_of(version));
-        intent.expiry = Some(until.map_or(Expiry::Never, Expiry::At));
-        intent.renews = Some(version.dot);
+        let until = later_expiry(asked.moment(self.base.now.wall), record.expiry_of(version));
+        let expiry = until.map_or(Expiry::Never, Expiry::At);
+        intent.write = Write::Renew { expiry, version: Some(version.dot) };
         intent.context.dots = record.context_of_renewal(version.dot);
         intent.context.hlc_max = record.hlc_max();
         // Two attempts do no harm, so each makes a version of its own.
         intent.request = self.new_request_id();
         if planted(PlantedBug::RenewalCopiesValue) {
-            intent.content = read.sibling(version.dot).unwrap_or(version).content.clone();
-            (intent.renews, intent.context.dots) = (None, record.context().clone());
+            let content = read.sibling(version.dot).unwrap_or(version).content.clone();
+            intent.write = Write::Put { content, expiry: Some(expiry) };
+            intent.context.dots = record.context().clone();
         }
         self.mint(intent);
     }

@@ -11,19 +11,19 @@ use dynamo_coordination::put::{
 };
 use dynamo_messages::{
     Failure, HintFor, OperationId, PeerMessage, Receipt, ReplicaWrite, ReplicaWriteReply, Reply,
-    WriteOutcome,
+    Updated, WriteOutcome,
 };
 use dynamo_types::planted::{PlantedBug, planted};
-use dynamo_types::{Durability, Instant, NodeId, QuorumMet};
-use dynamo_versioning::{Applied, ClientContext, Record};
+use dynamo_types::{Durability, Instant, NodeId, ObjectName, QuorumMet, WallTime};
+use dynamo_versioning::{Applied, ClientContext, Dot, Record};
 
 use super::Requests;
+use super::intent::{Write, WriteIntent};
 use super::leeway::Leeway;
 use super::operations::{Minting, Operation, PutOperation};
 use super::settings::GatedReply;
 use super::terms::Review;
-use super::updates::with_outcomes;
-use super::writes::{PutIntent, RETRY_AFTER_MS};
+use super::writes::RETRY_AFTER_MS;
 use crate::machines::base::lane_of;
 use crate::replica::{IncomingWrite, Job, Place, ReplyTo};
 
@@ -31,6 +31,33 @@ use crate::replica::{IncomingWrite, Job, Place, ReplyTo};
 /// time, some node has learned a newer one. No partition is reconfigured this often within one
 /// deadline, so more attempts mean that some node fails to learn.
 pub(super) const STALE_MAX: u8 = 16;
+
+/// The reply to a write that reaches its quorum, still without its receipt.
+#[derive(Debug)]
+pub(super) enum Success {
+    /// Holds the sealed context for the client's next put.
+    Stored(String),
+    Renewed {
+        version: Dot,
+        expires_at: Option<WallTime>,
+    },
+    Updated(Updated),
+}
+
+impl Success {
+    pub(super) fn into_reply(self, receipt: Receipt) -> Reply {
+        match self {
+            Self::Stored(context) => Reply::Stored { context, receipt },
+            Self::Renewed { version, expires_at } => {
+                Reply::Renewed { version, expires_at, receipt }
+            }
+            Self::Updated(mut updated) => {
+                updated.receipt = Some(receipt);
+                Reply::Updated(updated)
+            }
+        }
+    }
+}
 
 impl Requests<'_> {
     /// The slot has minted the version. Its store has begun here, and the other holders get it now.
@@ -55,7 +82,7 @@ impl Requests<'_> {
     pub(super) fn replicate(
         &mut self,
         id: OperationId,
-        mut intent: PutIntent,
+        intent: WriteIntent,
         place: Place,
         context: &ClientContext,
         pieces: Vec<Record>,
@@ -77,18 +104,10 @@ impl Requests<'_> {
             made_before: made_before || intent.earlier.may_exist(),
         };
         let leeway = self.leeway(&intent.name, &intent.options, intent.scope);
-        let renewal = intent.renews.and_then(|_| pieces.first()?.renewals().next());
-        let updated = intent.commands.take().map(|commands| commands.reply);
         let mut put = Box::new(PutOperation {
             machine: self.count_copies(plan, leeway),
-            renewed: renewal.map(|(renewal, version)| (version, renewal.expires_at)),
+            success: Some(self.success(intent.write, &intent.name, context, &pieces)),
             origin: intent.origin,
-            context: if updated.is_some() {
-                String::new()
-            } else {
-                self.seal(context, &intent.name)
-            },
-            updated,
             name: intent.name,
             position: intent.position,
             pieces,
@@ -119,6 +138,29 @@ impl Requests<'_> {
             self.send_copy(id, &mut put, *copy, true, durability);
         }
         self.drive_put(id, put);
+    }
+
+    /// What to answer once these pieces have enough copies.
+    pub(super) fn success(
+        &self,
+        write: Write,
+        name: &ObjectName,
+        context: &ClientContext,
+        pieces: &[Record],
+    ) -> Success {
+        match write {
+            Write::Put { .. } | Write::Delete { .. } => Success::Stored(self.seal(context, name)),
+            Write::Renew { expiry, version } => {
+                // The slot keeps a later expiry that another renewal has given the value.
+                let minted = pieces.first().and_then(|piece| piece.renewals().next());
+                let asked = expiry.moment(self.base.now.wall);
+                Success::Renewed {
+                    version: version.expect("the get of a renewal has chosen its version"),
+                    expires_at: minted.map_or(asked, |(renewal, _)| renewal.expires_at),
+                }
+            }
+            Write::Update(commands) => Success::Updated(commands.reply),
+        }
     }
 
     /// When fallbacks stand in for the holders that have not confirmed these pieces.
@@ -246,16 +288,11 @@ impl Requests<'_> {
     fn acknowledge(&mut self, id: OperationId, put: &mut PutOperation, copies: &[Copy]) {
         self.base.counters.puts_stored += 1;
         self.sampling().put_acknowledged(id, &put.name.bucket);
-        let context = core::mem::take(&mut put.context);
-        let receipt = self.receipt(copies);
-        let reply = match put.renewed {
-            None => Reply::Stored { context, receipt },
-            Some((version, expires_at)) => {
-                self.base.counters.renewals_stored += 1;
-                Reply::Renewed { version, expires_at, receipt }
-            }
-        };
-        let reply = with_outcomes(reply, put.updated.take());
+        let success = put.success.take().expect("a write is acknowledged once");
+        if matches!(success, Success::Renewed { .. }) {
+            self.base.counters.renewals_stored += 1;
+        }
+        let reply = success.into_reply(self.receipt(copies));
         let met =
             if put.has_read_degraded { QuorumMet::Degraded } else { put.machine.quorum_met() };
         self.succeed(put.origin, reply, met);

@@ -11,11 +11,11 @@ use dynamo_coordination::put::Copy;
 use dynamo_messages::Failure;
 use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_types::{BucketSettings, Durability, Reconciliation, WallTime};
-use dynamo_versioning::{Content, Sibling};
+use dynamo_versioning::Sibling;
 
 use super::Requests;
+use super::intent::{Write, WriteIntent};
 use super::operations::PutOperation;
-use super::writes::PutIntent;
 
 /// What a version has taken from its bucket's settings.
 #[derive(Debug, Clone, Copy, Default)]
@@ -36,14 +36,14 @@ pub(super) enum Review {
 }
 
 impl Terms {
-    pub(super) fn of(intent: &PutIntent, settings: &BucketSettings) -> Self {
-        Self {
-            has_expiry_of_bucket: intent.expiry.is_none()
-                && matches!(intent.content, Content::Value { .. }),
-            expiry: settings.expiry,
-            replaces_unseen: settings.reconciliation == Reconciliation::LastWriteWins
-                && !intent.is_renewal(),
-        }
+    pub(super) fn of(write: &Write, settings: &BucketSettings) -> Self {
+        let last_wins = settings.reconciliation == Reconciliation::LastWriteWins;
+        let (has_expiry_of_bucket, replaces_unseen) = match write {
+            Write::Put { expiry, .. } => (expiry.is_none(), last_wins),
+            Write::Delete { .. } | Write::Update(_) => (false, last_wins),
+            Write::Renew { .. } => (false, false),
+        };
+        Self { has_expiry_of_bucket, expiry: settings.expiry, replaces_unseen }
     }
 }
 
@@ -75,11 +75,11 @@ impl Requests<'_> {
     /// that the bucket gives now: a retry must not acknowledge what the first attempt could not.
     pub(super) fn terms_of_known(
         &self,
-        intent: &PutIntent,
+        intent: &WriteIntent,
         version: Option<&Sibling>,
     ) -> Option<Terms> {
         let entry = self.buckets.get(&intent.name.bucket);
-        let terms = Terms::of(intent, &entry.settings);
+        let terms = Terms::of(&intent.write, &entry.settings);
         // A version that was replaced has no lifetime any more.
         let Some(version) = version.filter(|_| terms.has_expiry_of_bucket) else {
             return Some(terms);

@@ -13,22 +13,20 @@ use core::time::Duration;
 use bytes::Bytes;
 use dynamo_datatypes::{Command, CommandError, DecodeError, Outcome, State};
 use dynamo_messages::{
-    Failure, Invalid, OperationId, Options, Reply, Request, RequestExtras, TYPES_FROM, Update,
-    Updated,
+    Failure, Invalid, OperationId, Options, Reply, Request, TYPES_FROM, Update, Updated,
 };
 use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_types::{
     BucketSettings, Expiry, Instant, NodeId, ObjectName, Position, QuorumMet, QuorumScope,
     Reconciliation,
 };
-use dynamo_versioning::{BodyDigest, ClientContext, Content, DotSet, Record};
+use dynamo_versioning::{BodyDigest, Content, DotSet, Record};
 
-use super::forwarding::Forwarded;
 use super::gets::{GetPurpose, Query};
+use super::intent::WriteIntent;
 use super::operations::{GetOperation, Operation};
-use super::terms::Terms;
-use super::writes::{EarlierAttempts, PutIntent};
-use super::{Origin, Requests, enough};
+use super::write_request::WriteRequest;
+use super::{Origin, Requests};
 use crate::event::ClientId;
 use crate::machines::base::{invalid, lane_of};
 use crate::replica::LocalUpdate;
@@ -62,6 +60,43 @@ pub(super) struct Commands {
 }
 
 impl Commands {
+    pub(super) fn new(
+        list: Vec<Command>,
+        size: usize,
+        atomic: bool,
+        is_retry: bool,
+        is_in_doubt: bool,
+    ) -> Box<Self> {
+        Box::new(Self {
+            list: list.into(),
+            size,
+            atomic,
+            is_retry,
+            is_in_doubt,
+            first_read_began: None,
+            stale_at: None,
+            read: Record::new(),
+            has_read_replica: false,
+            read_met: QuorumMet::Degraded,
+            reply: Updated::new(Vec::new(), None),
+        })
+    }
+
+    /// The replicas may not know an attempt in doubt yet, so an increment must not run again.
+    pub(super) fn may_count_twice(&self) -> bool {
+        self.is_in_doubt && !self.is_idempotent()
+    }
+
+    pub(super) fn read_begins(&mut self, now: Instant) {
+        self.first_read_began = self.stale_at.is_none().then_some(now);
+    }
+
+    pub(super) fn read_ended(&mut self, record: Record, get: &GetOperation) {
+        self.read = record;
+        self.has_read_replica = get.machine.has_replica_answer();
+        self.read_met = get.quorum_met();
+    }
+
     fn is_idempotent(&self) -> bool {
         self.list.iter().all(Command::is_idempotent)
     }
@@ -90,149 +125,43 @@ impl Requests<'_> {
         &mut self,
         client: ClientId,
         update: Update,
-        extras: RequestExtras,
+        scope: Option<QuorumScope>,
     ) -> Result<(), Failure> {
         update.check()?;
-        let (origin, deadline) = (Origin::Client(client), self.base.deadline(&update.options)?);
+        let origin = Origin::Client(client);
         if update.is_read() {
             let Update { name, commands, options, .. } = update;
-            let position = Position::of_object(&name);
-            let query = Query { name, position, options, scope: extras.quorum, deadline };
+            let (position, deadline) = (Position::of_object(&name), self.base.deadline(&options)?);
+            let query = Query { name, position, options, scope, deadline };
             self.begin_get(GetPurpose::Commands(origin, commands), query, 0);
         } else {
-            self.send_home(origin, update, extras, deadline);
+            self.begin_write(origin, WriteRequest::Update { update, is_in_doubt: false }, scope);
         }
         Ok(())
     }
 
     /// Deletes one key for a request that empties a typed bucket.
     pub(super) fn delete_typed(&mut self, origin: Origin, name: ObjectName, options: Options) {
-        let mut delete = Update::new(name, Vec::from([Command::Delete]), self.new_request_id());
-        delete.options = options;
-        match self.base.deadline(&options) {
-            Ok(deadline) => self.send_home(origin, delete, RequestExtras::default(), deadline),
-            Err(failure) => self.fail(origin, failure),
-        }
-    }
-
-    /// Coordinates an update if this node is the key's home, and forwards it if not.
-    fn send_home(
-        &mut self,
-        origin: Origin,
-        update: Update,
-        extras: RequestExtras,
-        deadline: Instant,
-    ) {
-        let needed = match self.buckets.quorum(&update.name.bucket, &update.options) {
-            Ok(quorum) => quorum.w(),
-            Err(failure) => return self.fail(origin, failure),
-        };
-        let position = Position::of_object(&update.name);
-        let holders = self.preference().available_holders(position, update.options.strict);
-        let leeway = self.leeway(&update.name, &update.options, extras.quorum);
-        if let Err(failure) = enough(holders.len(), leeway.fewest_nodes().unwrap_or(needed)) {
-            return self.refuse_put(origin, update.retry, needed, failure);
-        }
-        let mut homes = self.preference().homes(position);
-        if let Some(local) = &leeway.local {
-            homes.sort_by_key(|node| !local.replicas().contains(node));
-        }
-        if homes.first() == Some(&self.base.here) {
-            return self.coordinate_update(origin, update, extras.quorum, false, deadline);
-        }
-        let update = Forwarded::Update { update, is_in_doubt: false };
-        self.forward(origin, update, extras, homes, needed, deadline);
-    }
-
-    pub(super) fn coordinate_update(
-        &mut self,
-        origin: Origin,
-        update: Update,
-        scope: Option<QuorumScope>,
-        is_in_doubt: bool,
-        deadline: Instant,
-    ) {
-        let counters = &mut self.base.counters;
-        counters.puts_coordinated += 1;
-        counters.updates_coordinated += 1;
-        counters.update_commands += update.commands.len() as u64;
-        let quorum =
-            update.check().and_then(|()| self.buckets.quorum(&update.name.bucket, &update.options));
-        let needed = match quorum {
-            Ok(quorum) => quorum.w(),
-            Err(failure) => return self.fail(origin, failure),
-        };
-        let (digest, size) = (digest_of(&update), update.size());
-        let Update { name, commands, request, retry, atomic, options, .. } = update;
-        let commands = Commands {
-            list: commands.into(),
-            size,
-            atomic,
-            is_retry: retry,
-            is_in_doubt,
-            first_read_began: None,
-            stale_at: None,
-            read: Record::new(),
-            has_read_replica: false,
-            read_met: QuorumMet::Degraded,
-            reply: Updated::new(Vec::new(), None),
-        };
-        let intent = PutIntent {
-            origin,
-            position: Position::of_object(&name),
-            name,
-            content: Content::Tombstone,
-            expiry: None,
-            renews: None,
-            request,
-            digest,
-            earlier: EarlierAttempts { lacks_answers: retry, ..EarlierAttempts::default() },
-            context: ClientContext::default(),
-            covers_what_is_read: false,
-            has_read_degraded: false,
-            options,
-            scope: self.scope_at_coordinator(origin, scope),
-            deadline,
-            needed,
-            commands: Some(Box::new(commands)),
-            terms: Terms::default(),
-        };
-        if retry {
-            self.check_known(intent, None);
-        } else {
-            self.read_for_update(intent);
-        }
-    }
-
-    /// No earlier attempt is known, so the update begins with its get.
-    pub(super) fn read_for_update(&mut self, mut intent: PutIntent) {
-        if let Some(commands) = &mut intent.commands {
-            // The replicas may not know the attempt in doubt yet, and an increment would count twice.
-            if commands.is_in_doubt && !commands.is_idempotent() {
-                return self.leave_to_attempt_in_doubt(intent.origin, intent.needed);
-            }
-            commands.first_read_began =
-                commands.stale_at.is_none().then_some(self.base.now.monotonic);
-        }
-        let query = intent.query();
-        self.begin_get(GetPurpose::Update(Box::new(intent)), query, 0);
+        let mut update = Update::new(name, Vec::from([Command::Delete]), self.new_request_id());
+        update.options = options;
+        self.begin_write(origin, WriteRequest::Update { update, is_in_doubt: false }, None);
     }
 
     /// With this answer, the forwarding node goes on waiting for the attempt in doubt.
-    fn leave_to_attempt_in_doubt(&mut self, origin: Origin, needed: u8) {
+    pub(super) fn leave_to_attempt_in_doubt(&mut self, origin: Origin, needed: u8) {
         self.fail(origin, Failure::NotEnoughReplicas { reached: 0, needed });
     }
 
     /// Hands an update to its slot. If it takes longer than a hop, the next coordinator may have
     /// answered it, and its client may have written again. The slot then asks for another get, which
     /// finds the request id.
-    fn mint_update(&mut self, mut intent: PutIntent) {
+    pub(super) fn mint_update(&mut self, mut intent: WriteIntent) {
         if let Some(successor) = self.successor_for(&intent)
-            && let Some(commands) = intent.commands.take()
+            && let Some(commands) = intent.write.commands()
         {
-            return self.pass_on(intent, &commands, successor);
+            return self.pass_on(&intent, commands, successor);
         }
-        if let Some(commands) = &mut intent.commands
+        if let Some(commands) = intent.write.commands_mut()
             && matches!(intent.origin, Origin::Peer { .. } | Origin::Forward(_))
             && commands.is_idempotent()
         {
@@ -246,7 +175,7 @@ impl Requests<'_> {
 
     /// The key's new home, if this node has just lost that role and shall pass the update on
     /// (history 76).
-    fn successor_for(&mut self, intent: &PutIntent) -> Option<NodeId> {
+    fn successor_for(&mut self, intent: &WriteIntent) -> Option<NodeId> {
         if planted(PlantedBug::FormerHomeGoesOn) {
             return None;
         }
@@ -254,7 +183,7 @@ impl Requests<'_> {
         let successor = self.preference().successor(partition)?;
         // After another attempt, this node is a substitute for the home. Under a local quorum, it
         // may still be the home of its site.
-        let stays = intent.commands.as_ref()?.is_retry
+        let stays = intent.write.commands()?.is_retry
             || matches!(intent.origin, Origin::Forward(_))
             || self.base.replica.known_request(intent.position, intent.request).is_some()
             || self.leeway(&intent.name, &intent.options, intent.scope).local.is_some();
@@ -262,9 +191,9 @@ impl Requests<'_> {
     }
 
     /// Forwards an update that has not run here to the key's new home.
-    fn pass_on(&mut self, intent: PutIntent, commands: &Commands, successor: NodeId) {
-        let PutIntent { origin, name, position, request, options, scope, deadline, needed, .. } =
-            intent;
+    fn pass_on(&mut self, intent: &WriteIntent, commands: &Commands, successor: NodeId) {
+        let WriteIntent { origin, position, request, options, scope, deadline, needed, .. } =
+            *intent;
         // On the update's lane, the configuration reaches the successor first.
         let announcement = self.registers.announcement(self.registers.partition_of(position));
         self.base.send(successor, lane_of(position), announcement.clone());
@@ -275,43 +204,10 @@ impl Requests<'_> {
         } else {
             self.preference().homes(position)
         };
-        let mut update = Update::new(name, commands.list.to_vec(), request);
+        let mut update = Update::new(intent.name.clone(), commands.list.to_vec(), request);
         (update.atomic, update.options) = (commands.atomic, options);
-        let mut extras = RequestExtras::default();
-        extras.quorum = scope;
-        let update = Forwarded::Update { update, is_in_doubt: false };
-        self.forward(origin, update, extras, homes, needed, deadline);
-    }
-
-    pub(super) fn update_after_read(
-        &mut self,
-        mut intent: PutIntent,
-        record: Record,
-        get: &GetOperation,
-    ) {
-        if get.known.is_some() {
-            return self.check_known(intent, get.known);
-        }
-        if let Some(commands) = &mut intent.commands {
-            commands.read = record;
-            commands.has_read_replica = get.machine.has_replica_answer();
-            commands.read_met = get.quorum_met();
-        }
-        intent.has_read_degraded = get.machine.has_degraded();
-        if !get.is_local {
-            // The get may have missed a local write, which `local` would promise to have seen.
-            intent.scope = Some(QuorumScope::Any);
-        }
-        self.mint_update(intent);
-    }
-
-    /// The get has failed. In a bucket that serves below its quorum, additions go on without it.
-    pub(super) fn update_without_read(&mut self, mut intent: PutIntent, failure: Failure) {
-        if !self.leeway(&intent.name, &intent.options, intent.scope).may_degrade {
-            return self.refuse(&intent, failure);
-        }
-        (intent.has_read_degraded, intent.scope) = (true, Some(QuorumScope::Any));
-        self.mint_update(intent);
+        let update = WriteRequest::Update { update, is_in_doubt: false };
+        self.forward(origin, update, scope, homes, needed, deadline);
     }
 
     pub(super) fn local_update(&self, name: &ObjectName, commands: &Commands) -> Box<LocalUpdate> {
@@ -340,7 +236,7 @@ impl Requests<'_> {
         makes_version: bool,
     ) {
         let Some(mut minting) = self.take_minting(id) else { return };
-        let Some(commands) = &mut minting.intent.commands else { return self.end(id) };
+        let Some(commands) = minting.intent.write.commands_mut() else { return self.end(id) };
         if makes_version {
             commands.reply.outcomes = outcomes;
             return self.keep(id, Operation::Minting(minting));
@@ -361,10 +257,10 @@ impl Requests<'_> {
     /// An earlier attempt has run an update's commands, so its outcomes come from the present value.
     pub(super) fn recall_outcomes(
         &self,
-        intent: &mut PutIntent,
+        intent: &mut WriteIntent,
         record: &Record,
     ) -> Result<(), Failure> {
-        if let Some(commands) = &mut intent.commands {
+        if let Some(commands) = intent.write.commands_mut() {
             let state = State::of_record(record).map_err(unreadable)?;
             // The version of an atomic update proves that none of its commands has failed.
             let recall = if commands.atomic { State::read } else { State::confirm };
@@ -406,17 +302,6 @@ impl Requests<'_> {
     }
 }
 
-/// Turns the reply to a stored put into that of an update, if there are outcomes.
-pub(super) fn with_outcomes(reply: Reply, updated: Option<Updated>) -> Reply {
-    match (reply, updated) {
-        (Reply::Stored { receipt, .. }, Some(mut updated)) => {
-            updated.receipt = Some(receipt);
-            Reply::Updated(updated)
-        }
-        (reply, _) => reply,
-    }
-}
-
 pub(super) fn unreadable(error: DecodeError) -> Failure {
     let detail = format!(
         "cannot read this key's value: {error}; upgrade this node if a newer release wrote it"
@@ -442,7 +327,7 @@ fn lengthened(commands: &Arc<[Command]>, doubt: Duration) -> Arc<[Command]> {
 }
 
 /// Tells a retry from another update with the same request id.
-fn digest_of(update: &Update) -> BodyDigest {
+pub(super) fn digest_of(update: &Update) -> BodyDigest {
     let content_type = Bytes::from_static(if update.atomic { b"atomic" } else { b"" });
     let body = Content::Value { bytes: Command::encode_all(&update.commands), content_type };
     BodyDigest::of(&body, None, &DotSet::new())

@@ -1,21 +1,22 @@
-//! Puts and deletes as they arrive: checks them, and chooses the node that coordinates them.
+//! Writes as they arrive: checks them, and chooses the node that coordinates them.
 //!
 //! The next step is in `forwarding` if another node coordinates, else in `minting`. After that,
 //! `replication` distributes the copies.
 
-use alloc::boxed::Box;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 
 use dynamo_messages::{Failure, Invalid, Mutation, Options, RequestExtras};
 use dynamo_types::limits::{CONTENT_TYPE_BYTES_MAX, CONTEXTS_PER_PUT_MAX};
 use dynamo_types::planted::{PlantedBug, planted};
-use dynamo_types::{Expiry, Instant, ObjectName, Position, QuorumScope, RequestId};
-use dynamo_versioning::{BodyDigest, ClientContext, Content, Dot};
+use dynamo_types::{Instant, NodeId, Position, QuorumScope};
+use dynamo_versioning::{BodyDigest, ClientContext, Content};
 
-use super::forwarding::Forwarded;
+use super::intent::{EarlierAttempts, Write, WriteIntent};
+use super::leeway::Leeway;
 use super::terms::Terms;
-use super::updates::Commands;
+use super::updates::{Commands, digest_of};
+use super::write_request::WriteRequest;
 use super::{Origin, Requests, enough};
 use crate::event::ClientId;
 use crate::machines::base::invalid;
@@ -23,63 +24,7 @@ use crate::machines::base::invalid;
 /// How long clients of an overloaded node should wait before they try again.
 pub(super) const RETRY_AFTER_MS: u32 = 200;
 
-/// A put at its coordinator, before its version is minted.
-#[derive(Debug)]
-pub(super) struct PutIntent {
-    pub(super) origin: Origin,
-    pub(super) name: ObjectName,
-    pub(super) position: Position,
-    pub(super) content: Content,
-    /// The put's own expiry, which takes the place of the bucket's.
-    pub(super) expiry: Option<Expiry>,
-    /// The version that a renewal has chosen by its get.
-    pub(super) renews: Option<Dot>,
-    pub(super) request: RequestId,
-    /// Digest of what the client sent. It is equal in all attempts.
-    pub(super) digest: BodyDigest,
-    pub(super) earlier: EarlierAttempts,
-    /// What the put replaces.
-    pub(super) context: ClientContext,
-    /// Whether a delete came without any context. It then covers what it reads. A delete with the
-    /// context of an empty reply covers nothing, because its client saw nothing (Promise 2).
-    pub(super) covers_what_is_read: bool,
-    /// Whether such a delete has read with fewer than r answers.
-    pub(super) has_read_degraded: bool,
-    pub(super) options: Options,
-    /// Takes the place of the bucket's `quorum`.
-    pub(super) scope: Option<QuorumScope>,
-    pub(super) deadline: Instant,
-    /// Copies needed (w).
-    pub(super) needed: u8,
-    /// For an update: its commands. The slot then computes the content and the context.
-    pub(super) commands: Option<Box<Commands>>,
-    /// Set when the version is made, or found.
-    pub(super) terms: Terms,
-}
-
-/// How far a coordinator has searched for earlier attempts of a put, without finding one.
-#[derive(Debug, Default)]
-pub(super) struct EarlierAttempts {
-    /// Whether a node is not healthy, or was asked and has not ruled an attempt out.
-    pub(super) lacks_answers: bool,
-    /// Whether the last questions left a node of the cluster out.
-    pub(super) has_unasked: bool,
-    /// Whether questions go to all nodes, not only to the replicas and their first fallbacks.
-    pub(super) asks_all: bool,
-}
-
-impl EarlierAttempts {
-    pub(super) fn may_exist(&self) -> bool {
-        self.lacks_answers || self.has_unasked
-    }
-
-    /// Whether a question to all nodes would settle if there was an attempt.
-    pub(super) fn needs_wider_search(&self) -> bool {
-        self.has_unasked && !self.lacks_answers && !self.asks_all
-    }
-}
-
-/// What the checks of a put have found out.
+/// What the checks of a write have found out.
 struct Checked {
     position: Position,
     context: ClientContext,
@@ -95,22 +40,63 @@ impl Requests<'_> {
         mutation: Mutation,
         extras: RequestExtras,
     ) {
-        self.begin_put(Origin::Client(client), mutation, extras);
+        let request = WriteRequest::Mutation { mutation, expiry: extras.expiry };
+        self.begin_write(Origin::Client(client), request, extras.quorum);
     }
 
-    pub(super) fn begin_put(&mut self, origin: Origin, mutation: Mutation, extras: RequestExtras) {
-        let deadline = self.base.deadline(&mutation.options);
-        let checked = deadline.and_then(|deadline| Ok((deadline, self.check_put(&mutation)?)));
+    /// Checks a write, then coordinates or forwards it.
+    pub(super) fn begin_write(
+        &mut self,
+        origin: Origin,
+        request: WriteRequest,
+        scope: Option<QuorumScope>,
+    ) {
+        let deadline = self.base.deadline(request.options());
+        let checked = deadline.and_then(|deadline| Ok((deadline, self.check_write(&request)?)));
         let (deadline, checked) = match checked {
             Ok(checked) => checked,
             Err(failure) => return self.fail(origin, failure),
         };
         let Checked { position, ref context, needed } = checked;
-        let holders = self.preference().available_holders(position, mutation.options.strict);
-        let leeway = self.leeway(&mutation.name, &mutation.options, extras.quorum);
-        if let Err(failure) = enough(holders.len(), leeway.fewest_nodes().unwrap_or(needed)) {
-            return self.refuse_put(origin, mutation.retry, needed, failure);
+        let leeway = self.leeway(request.name(), request.options(), scope);
+        if let Err(failure) = self.count_holders(position, request.options(), &leeway, needed) {
+            return self.refuse_put(origin, request.is_retry(), needed, failure);
         }
+        let mut candidates = match request {
+            WriteRequest::Mutation { .. } | WriteRequest::Renewal(_) => {
+                self.quickest_coordinators(position, context)
+            }
+            // Commands see each other's results only if one node runs them all.
+            WriteRequest::Update { .. } => self.preference().homes(position),
+        };
+        if let Some(local) = &leeway.local {
+            candidates.sort_by_key(|node| !local.replicas().contains(node));
+        }
+        if candidates.first() == Some(&self.base.here) {
+            self.count_coordinated(&request);
+            return self.coordinate_checked(origin, request, scope, checked, deadline);
+        }
+        self.forward(origin, request, scope, candidates, needed, deadline);
+    }
+
+    /// The number of nodes that can take a copy now. Fails if they are too few for the write.
+    pub(super) fn count_holders(
+        &mut self,
+        position: Position,
+        options: &Options,
+        leeway: &Leeway,
+        needed: u8,
+    ) -> Result<usize, Failure> {
+        let holders = self.preference().available_holders(position, options.strict).len();
+        enough(holders, leeway.fewest_nodes().unwrap_or(needed)).map(|()| holders)
+    }
+
+    /// The candidates for a write that any replica may coordinate, the best one first.
+    fn quickest_coordinators(
+        &mut self,
+        position: Position,
+        context: &ClientContext,
+    ) -> Vec<NodeId> {
         let mut candidates = self.preference().coordinators(position);
         // If this node's disk has failed, let another node coordinate: the others still accept
         // writes. Without any other, this node reports the failure.
@@ -126,19 +112,21 @@ impl Requests<'_> {
             candidates[..=place].rotate_right(1);
         }
         self.avoid_slow_coordinator(position, &mut candidates);
-        if let Some(local) = &leeway.local {
-            candidates.sort_by_key(|node| !local.replicas().contains(node));
-        }
-        if candidates.first() == Some(&self.base.here) {
-            return self.coordinate_checked(origin, mutation, extras, checked, deadline);
-        }
-        self.forward(origin, Forwarded::Put(mutation), extras, candidates, needed, deadline);
+        candidates
     }
 
-    fn check_put(&self, mutation: &Mutation) -> Result<Checked, Failure> {
-        let context = self.check_mutation(mutation)?;
-        let needed = self.buckets.quorum(&mutation.name.bucket, &mutation.options)?.w();
-        Ok(Checked { position: Position::of_object(&mutation.name), context, needed })
+    fn check_write(&self, request: &WriteRequest) -> Result<Checked, Failure> {
+        let context = match request {
+            WriteRequest::Mutation { mutation, .. } => self.check_mutation(mutation)?,
+            WriteRequest::Renewal(_) => ClientContext::default(),
+            WriteRequest::Update { update, .. } => {
+                update.check()?;
+                ClientContext::default()
+            }
+        };
+        let name = request.name();
+        let needed = self.buckets.quorum(&name.bucket, request.options())?.w();
+        Ok(Checked { position: Position::of_object(name), context, needed })
     }
 
     /// Checks what a client sent, and opens its contexts.
@@ -178,71 +166,95 @@ impl Requests<'_> {
             .map_err(|error| invalid(Invalid::Context, error.to_string()))
     }
 
-    /// Coordinates a put that another node, or a forwarding operation of this node, handed over.
+    /// Coordinates a write that another node, or a forwarding operation of this node, handed over.
     /// This node is a replica of the key, or stands in for one.
     pub(super) fn coordinate(
         &mut self,
         origin: Origin,
-        mutation: Mutation,
-        extras: RequestExtras,
+        request: WriteRequest,
+        scope: Option<QuorumScope>,
         deadline: Instant,
     ) {
-        match self.check_put(&mutation) {
-            Ok(checked) => self.coordinate_checked(origin, mutation, extras, checked, deadline),
-            Err(failure) => {
-                self.base.counters.puts_coordinated += 1;
-                self.fail(origin, failure);
-            }
+        self.count_coordinated(&request);
+        match self.check_write(&request) {
+            Ok(checked) => self.coordinate_checked(origin, request, scope, checked, deadline),
+            Err(failure) => self.fail(origin, failure),
+        }
+    }
+
+    fn count_coordinated(&mut self, request: &WriteRequest) {
+        let counters = &mut self.base.counters;
+        counters.puts_coordinated += 1;
+        if let WriteRequest::Update { update, .. } = request {
+            counters.updates_coordinated += 1;
+            counters.update_commands += update.commands.len() as u64;
         }
     }
 
     fn coordinate_checked(
         &mut self,
         origin: Origin,
-        mutation: Mutation,
-        extras: RequestExtras,
+        request: WriteRequest,
+        scope: Option<QuorumScope>,
         Checked { position, context, needed }: Checked,
         deadline: Instant,
     ) {
-        self.base.counters.puts_coordinated += 1;
-        let digest = BodyDigest::of_put(&mutation.content, extras.expiry, &context.dots);
-        let covers_what_is_read =
-            mutation.content == Content::Tombstone && mutation.contexts.is_empty();
-        let intent = PutIntent {
-            origin,
-            name: mutation.name,
-            position,
-            content: mutation.content,
-            expiry: extras.expiry,
-            renews: None,
-            request: mutation.request,
-            digest,
-            earlier: EarlierAttempts {
-                lacks_answers: mutation.retry,
-                ..EarlierAttempts::default()
-            },
-            context,
-            covers_what_is_read,
-            has_read_degraded: false,
-            options: mutation.options,
-            scope: self.scope_at_coordinator(origin, extras.quorum),
-            deadline,
-            needed,
-            commands: None,
-            terms: Terms::default(),
+        let (is_retry, options) = (request.is_retry(), *request.options());
+        let (write, digest, name, request) = match request {
+            WriteRequest::Mutation { mutation, expiry } => {
+                let digest = BodyDigest::of_put(&mutation.content, expiry, &context.dots);
+                let write = match mutation.content {
+                    content @ Content::Value { .. } => Write::Put { content, expiry },
+                    Content::Tombstone => {
+                        Write::Delete { reads_first: mutation.contexts.is_empty() }
+                    }
+                };
+                (write, digest, mutation.name, mutation.request)
+            }
+            WriteRequest::Renewal(renewal) => {
+                let write = Write::Renew { expiry: renewal.expiry, version: None };
+                (write, renewal.digest(), renewal.name, renewal.request)
+            }
+            WriteRequest::Update { update, is_in_doubt } => {
+                let (digest, size) = (digest_of(&update), update.size());
+                let commands =
+                    Commands::new(update.commands, size, update.atomic, is_retry, is_in_doubt);
+                (Write::Update(commands), digest, update.name, update.request)
+            }
+        };
+        let mut looks_back = match write {
+            Write::Put { .. } | Write::Delete { .. } | Write::Update(_) => is_retry,
+            // Two attempts at a renewal do no harm.
+            Write::Renew { .. } => false,
         };
         if planted(PlantedBug::RetryMintsAgain) {
-            return self.cover_and_mint(intent);
+            looks_back &= write.commands().is_some();
         }
-        if mutation.retry && !intent.is_renewal() {
+        let intent = WriteIntent {
+            origin,
+            name,
+            position,
+            write,
+            request,
+            digest,
+            earlier: EarlierAttempts { lacks_answers: is_retry, ..EarlierAttempts::default() },
+            context,
+            has_read_degraded: false,
+            options,
+            scope: self.scope_at_coordinator(origin, scope),
+            deadline,
+            needed,
+            terms: Terms::default(),
+        };
+        if looks_back {
             self.check_known(intent, None);
         } else {
-            self.cover_and_mint(intent);
+            self.read_or_mint(intent);
         }
     }
 
     /// Refuses a put that its coordinator has not applied.
-    pub(super) fn refuse(&mut self, intent: &PutIntent, failure: Failure) {
+    pub(super) fn refuse(&mut self, intent: &WriteIntent, failure: Failure) {
         // `Overloaded` speaks for this attempt alone, so it needs no word from distant nodes.
         let may_exist = if matches!(failure, Failure::Overloaded { .. }) {
             intent.earlier.lacks_answers

@@ -1,0 +1,99 @@
+//! A write at its coordinator, until its version is minted.
+//!
+//! The steps that differ between the kinds of write match on [`Write`] without a wildcard, so the
+//! compiler lists the decisions that a new kind needs.
+
+use alloc::boxed::Box;
+
+use dynamo_messages::Options;
+use dynamo_types::{Expiry, Instant, ObjectName, Position, QuorumScope, RequestId};
+use dynamo_versioning::{BodyDigest, ClientContext, Content, Dot};
+
+use super::Origin;
+use super::terms::Terms;
+use super::updates::Commands;
+
+#[derive(Debug)]
+pub(super) enum Write {
+    /// Stores a value. Its own expiry takes the place of the bucket's.
+    Put { content: Content, expiry: Option<Expiry> },
+    /// A delete without any context reads first, and covers what it reads. A delete with the context of
+    /// an empty reply covers nothing, because its client saw nothing (Promise 2).
+    Delete { reads_first: bool },
+    /// Lets a value live longer. The renewal's get chooses the `version`.
+    Renew { expiry: Expiry, version: Option<Dot> },
+    /// Runs commands on a typed value. The slot computes the content and the context.
+    Update(Box<Commands>),
+}
+
+impl Write {
+    /// Whether the write begins with a get of its key.
+    pub(super) fn reads_first(&self) -> bool {
+        match self {
+            Self::Put { .. } => false,
+            Self::Delete { reads_first } => *reads_first,
+            Self::Renew { .. } | Self::Update(_) => true,
+        }
+    }
+
+    /// The commands of an update. Their get needs the key's value, and not only its versions.
+    pub(super) fn commands(&self) -> Option<&Commands> {
+        match self {
+            Self::Update(commands) => Some(commands),
+            Self::Put { .. } | Self::Delete { .. } | Self::Renew { .. } => None,
+        }
+    }
+
+    pub(super) fn commands_mut(&mut self) -> Option<&mut Commands> {
+        match self {
+            Self::Update(commands) => Some(commands),
+            Self::Put { .. } | Self::Delete { .. } | Self::Renew { .. } => None,
+        }
+    }
+}
+
+#[derive(Debug)]
+pub(super) struct WriteIntent {
+    pub(super) origin: Origin,
+    pub(super) name: ObjectName,
+    pub(super) position: Position,
+    pub(super) write: Write,
+    pub(super) request: RequestId,
+    /// Digest of what the client sent. It is equal in all attempts.
+    pub(super) digest: BodyDigest,
+    pub(super) earlier: EarlierAttempts,
+    /// What the write replaces.
+    pub(super) context: ClientContext,
+    /// Whether the write's get has ended with fewer than r answers.
+    pub(super) has_read_degraded: bool,
+    pub(super) options: Options,
+    /// Takes the place of the bucket's `quorum`.
+    pub(super) scope: Option<QuorumScope>,
+    pub(super) deadline: Instant,
+    /// Copies needed (w).
+    pub(super) needed: u8,
+    /// Set when the version is made, or found.
+    pub(super) terms: Terms,
+}
+
+/// How far a coordinator has searched for earlier attempts of a write, without finding one.
+#[derive(Debug, Default)]
+pub(super) struct EarlierAttempts {
+    /// Whether a node is not healthy, or was asked and has not ruled an attempt out.
+    pub(super) lacks_answers: bool,
+    /// Whether the last questions left a node of the cluster out.
+    pub(super) has_unasked: bool,
+    /// Whether questions go to all nodes, not only to the replicas and their first fallbacks.
+    pub(super) asks_all: bool,
+}
+
+impl EarlierAttempts {
+    pub(super) fn may_exist(&self) -> bool {
+        self.lacks_answers || self.has_unasked
+    }
+
+    /// Whether a question to all nodes would settle if there was an attempt.
+    pub(super) fn needs_wider_search(&self) -> bool {
+        self.has_unasked && !self.lacks_answers && !self.asks_all
+    }
+}
