@@ -6,31 +6,50 @@
 //! together.
 
 mod cache;
+#[path = "replica/copies/checkpoints.rs"]
 mod checkpoints;
+#[path = "replica/copies/dead.rs"]
 mod collection;
+#[path = "replica/copies/completeness.rs"]
 mod completeness;
+#[path = "replica/copies/digests.rs"]
 mod digests;
+#[path = "replica/copies/dot_blocks.rs"]
 mod dot_blocks;
 mod hint_space;
 mod index;
 mod jobs;
+#[path = "replica/stores/journal.rs"]
 mod journal;
 mod keyed_queue;
+#[path = "replica/stores/late_syncs.rs"]
 mod late_syncs;
+#[path = "replica/copies/partition.rs"]
 mod partition;
+#[path = "replica/copies/recovery.rs"]
 mod recovery;
+#[path = "replica/copies/reports.rs"]
 mod reports;
 mod retries;
+#[path = "replica/copies/reverted.rs"]
 mod reverted;
+#[path = "replica/copies/roles.rs"]
 mod roles;
+#[path = "replica/copies/scrub.rs"]
 mod scrub;
+#[path = "replica/copies/settled_point.rs"]
 mod settled_point;
+#[path = "replica/slots.rs"]
 mod slot;
+#[path = "replica/stores/batch.rs"]
 mod store_batch;
 mod store_results;
+#[path = "replica/copies/sweep.rs"]
 mod sweep;
 mod turns;
+#[path = "replica/turns/updates.rs"]
 mod updates;
+#[path = "replica/turns/writes.rs"]
 mod writes;
 
 use alloc::boxed::Box;

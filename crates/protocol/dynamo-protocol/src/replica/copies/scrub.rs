@@ -15,6 +15,7 @@
 //! Incomplete copies come first. They are compared with other members only after the scrub has
 //! rebuilt their whole hash tree, because that tree must not cover a row that cannot be read.
 
+#[path = "scrub/cursor.rs"]
 mod cursor;
 
 use alloc::collections::BTreeSet;
