@@ -1,100 +1,72 @@
-//! What a node holds as a replica: records behind one slot per key, dot clocks, the journal.
+//! What a node holds as a replica: all records on its disk, hints included.
 //!
-//! [`slot`] explains why every change passes a slot. This module joins slots into write batches:
-//! all writes between two calls of [`Replica::flush`] leave as one
-//! [`Effect::Store`](crate::Effect::Store) with one journal row, so that the shell can sync them
-//! together.
+//! Each part keeps its fields private, so only its own module changes them:
+//!
+//! | part | owns |
+//! |---|---|
+//! | [`slots`] | the jobs that wait at each key, from the load of its record to the end of its store |
+//! | [`stores`] | the write batch, the stores in flight, the journal, the late syncs |
+//! | [`copies`] | each partition's role, dot clock, hash tree, reports and dead records |
+//! | [`loads`] | the owner of each load |
+//! | [`cache`], [`index`] | the rows that clients use, and the index of names |
+//! | [`retries`], [`hint_space`] | the recent puts, and the room for hints |
+//! | [`collection`] | the pace of garbage collection |
+//!
+//! A change of a record takes this way:
+//!
+//! 1. A machine passes a [`Job`] to [`Replica::submit`], and the key's slot loads the record.
+//! 2. A [turn](turns) applies all waiting jobs, and the slot adds the new record to the batch.
+//! 3. [`Replica::flush`] hands the batch to the shell.
+//! 4. [`Replica::stored`] advances the copies, and the slot answers its jobs.
 
 mod cache;
-#[path = "replica/copies/checkpoints.rs"]
-mod checkpoints;
-#[path = "replica/copies/dead.rs"]
 mod collection;
-#[path = "replica/copies/completeness.rs"]
-mod completeness;
-#[path = "replica/copies/digests.rs"]
-mod digests;
-#[path = "replica/copies/dot_blocks.rs"]
-mod dot_blocks;
+mod copies;
 mod hint_space;
 mod index;
 mod jobs;
-#[path = "replica/stores/journal.rs"]
-mod journal;
 mod keyed_queue;
-#[path = "replica/stores/late_syncs.rs"]
-mod late_syncs;
-#[path = "replica/copies/partition.rs"]
-mod partition;
-#[path = "replica/copies/recovery.rs"]
-mod recovery;
-#[path = "replica/copies/reports.rs"]
-mod reports;
+mod loads;
 mod retries;
-#[path = "replica/copies/reverted.rs"]
-mod reverted;
-#[path = "replica/copies/roles.rs"]
-mod roles;
-#[path = "replica/copies/scrub.rs"]
-mod scrub;
-#[path = "replica/copies/settled_point.rs"]
-mod settled_point;
-#[path = "replica/slots.rs"]
-mod slot;
-#[path = "replica/stores/batch.rs"]
-mod store_batch;
+mod slots;
 mod store_results;
-#[path = "replica/copies/sweep.rs"]
-mod sweep;
+mod stores;
 mod turns;
-#[path = "replica/turns/updates.rs"]
-mod updates;
-#[path = "replica/turns/writes.rs"]
-mod writes;
 
-use alloc::boxed::Box;
-use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
+use alloc::collections::VecDeque;
 use alloc::vec::Vec;
-use core::time::Duration;
 
 use bytes::Bytes;
-use dynamo_merkle::TreeKey;
 use dynamo_messages::{KnownRequest, OperationId, WriteOutcome};
 use dynamo_types::{
-    ActorId, Bucket, Durability, NodeId, Now, PartitionId, Position, RegisterTag, RequestId,
-    WallTime,
+    ActorId, Durability, Instant, NodeId, Now, PartitionId, Position, RegisterTag, RequestId,
 };
 use dynamo_versioning::{Applied, Dot, HybridClock, Record};
 
 use crate::config::{NodeConfig, Recovered};
 use crate::counters::Counters;
 use crate::effect::{Column, LoadId, StoreId, StoreWrite};
-use crate::rows::{self, CheckpointNames, JournalEntry};
 use cache::RowCache;
+use copies::Copies;
 use hint_space::HintSpace;
 use index::Index;
-use jobs::JOBS_PER_SLOT_MAX;
-use journal::{Journal, RowSummary};
 use keyed_queue::HashKey;
-use late_syncs::LateSyncs;
-use partition::Partitions;
+use loads::Loads;
 use retries::Retries;
-use scrub::Scrub;
-use slot::{Slot, SlotKey, State};
-use store_batch::{StoreBatch, StoreInFlight};
+use slots::Slots;
+use stores::Stores;
 
+pub(crate) use copies::{
+    Garbage, NotesWait, PAGE_BYTES, PAGE_ROWS, ReportVerdict, Role, Standing, shows_all,
+};
 pub use hint_space::HintCount;
 pub(crate) use index::IndexPage;
 pub(crate) use jobs::{
     CheckOrigin, CheckVerdict, IncomingWrite, Job, LocalPut, PutRefusal, ReplyTo,
 };
-pub(crate) use reports::{ReportVerdict, shows_all};
-pub(crate) use roles::{Role, Standing};
-pub(crate) use scrub::{PAGE_BYTES, PAGE_ROWS};
-pub(crate) use settled_point::NotesWait;
-pub(crate) use slot::Place;
-pub(crate) use sweep::Garbage;
-pub(crate) use updates::LocalUpdate;
+pub(crate) use loads::LoadOwner;
+pub(crate) use slots::Place;
+pub(crate) use turns::LocalUpdate;
 
 /// What waits until rows of the `meta` column are synced.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -215,56 +187,25 @@ pub(crate) enum ReplicaEffect {
     },
 }
 
+/// The effects that the node has yet to poll.
+type Effects = VecDeque<ReplicaEffect>;
+
 /// The state machine of a node's replica.
 #[derive(Debug)]
 pub(crate) struct Replica {
-    /// The checkpoint names of this disk.
-    names: CheckpointNames,
-    partitions: Partitions,
-    /// Partitions that this node holds, joins or still has to hand over.
-    own_partitions: BTreeSet<PartitionId>,
-    /// Other partitions, of which this node may hold orphaned data.
-    orphaned: BTreeSet<PartitionId>,
-    /// Partitions that must be checkpointed at once.
-    checkpoint_now: BTreeSet<PartitionId>,
-    /// The number of names in all partitions' `dead`.
-    dead_count: usize,
-    collection: collection::Round,
-    /// Partitions in which another replica still holds expired versions that this one has collected.
-    lagging: BTreeSet<PartitionId>,
-    /// Kept only for a checker, which takes them after every turn.
-    pub(crate) traces: Option<Vec<crate::trace::TypeTrace>>,
-    /// Buckets where the last write wins, as far as this node knows.
-    last_write_wins: BTreeSet<Bucket>,
-    /// Partitions that were incomplete at the start, until that is durably recorded.
-    unrecorded: BTreeSet<PartitionId>,
+    slots: Slots,
+    stores: Stores,
+    pub(crate) copies: Copies,
+    pub(crate) loads: Loads,
     cache: RowCache,
-    slots: BTreeMap<SlotKey, Box<Slot>>,
-    loads: BTreeMap<LoadId, SlotKey>,
-    next_slot_variant: u64,
-    next_load: u64,
-    batch: StoreBatch,
-    in_flight: VecDeque<StoreInFlight>,
-    late_syncs: LateSyncs,
-    next_store: u64,
-    /// The number of the next journal row: above those of all rows and checkpoints on disk.
-    next_journal: u64,
-    journal: Journal,
-    retries: Retries,
-    scrub: Scrub,
     index: Index,
+    retries: Retries,
     hints: HintSpace,
-    retry_window: Duration,
-    /// Whether a store was applied without a sync, and no sync has followed.
-    unsynced: bool,
-    stopped: bool,
-    /// Bytes of jobs that wait or are being stored; bounded by `bytes_max`.
-    bytes: usize,
-    bytes_max: usize,
+    collection: collection::Round,
     pub(crate) clock: HybridClock,
-    /// A version may be removed only if it expired by this time.
-    pub(crate) expired_by: WallTime,
-    effects: VecDeque<ReplicaEffect>,
+    /// Kept only for a checker, which takes them after every event.
+    pub(crate) traces: Option<Vec<crate::trace::TypeTrace>>,
+    effects: Effects,
 }
 
 impl Replica {
@@ -279,91 +220,63 @@ impl Replica {
         counters: &mut Counters,
     ) -> Self {
         let hash_key = HashKey::derive(&config.cluster_secret);
+        let puts_max = config.retries_remembered_max;
         let mut replica = Self {
-            names: CheckpointNames::of_process(actor),
-            partitions: Partitions::new(
-                actor,
-                config.layout.partition_count(),
-                TreeKey::derive(&config.cluster_secret),
-                config.tree_depth,
-            ),
-            own_partitions: BTreeSet::new(),
-            orphaned: BTreeSet::new(),
-            checkpoint_now: BTreeSet::new(),
-            dead_count: 0,
-            collection: collection::Round::default(),
-            lagging: BTreeSet::new(),
-            traces: None,
-            last_write_wins: BTreeSet::new(),
-            unrecorded: BTreeSet::new(),
+            slots: Slots::new(config.bytes_in_flight_max),
+            stores: Stores::new(puts_max),
+            copies: Copies::new(config, standings, actor),
+            loads: Loads::default(),
             cache: RowCache::new(hash_key),
-            slots: BTreeMap::new(),
-            loads: BTreeMap::new(),
-            next_slot_variant: 0,
-            next_load: 0,
-            batch: StoreBatch::default(),
-            in_flight: VecDeque::new(),
-            late_syncs: LateSyncs::default(),
-            next_store: 0,
-            next_journal: 0,
-            journal: Journal::new(config.retries_remembered_max),
-            retries: Retries::new(config.retries_remembered_max, hash_key),
-            scrub: Scrub::default(),
             index: Index::recover(config.formats.in_use, recovered),
+            retries: Retries::new(puts_max, config.timing.retry_window, hash_key),
             hints: HintSpace::new(recovered.hints.clone(), config.hint_bytes_max),
-            retry_window: config.timing.retry_window,
-            // The previous process may have been killed between a buffered store and its sync.
-            unsynced: true,
-            stopped: false,
-            bytes: 0,
-            bytes_max: config.bytes_in_flight_max,
+            collection: collection::Round::default(),
             clock: HybridClock::new(),
-            expired_by: WallTime(0),
-            effects: VecDeque::new(),
+            traces: None,
+            effects: Effects::new(),
         };
-        for (id, standing) in standings {
-            replica.own_partitions.insert(id);
-            let partition = replica.partitions.get_mut(id);
-            partition.standing = standing;
-            partition.tag_is_synced = true;
-        }
         replica.recover(now, recovered, counters);
         replica
     }
 
-    /// The next effect. If there is none, the turn is over, and [`flush`](Self::flush) stores its
-    /// writes as one batch.
+    /// The next effect. If there is none, call [`flush`](Self::flush).
     pub(crate) fn poll_effect(&mut self) -> Option<ReplicaEffect> {
         self.effects.pop_front()
     }
 
-    /// Stores the turn's writes as one batch. Call it when no effect is left.
+    /// When a late sync is due that waits for its period to end.
+    pub(crate) fn poll_timeout(&self) -> Option<Instant> {
+        self.stores.late_syncs().poll_timeout()
+    }
+
+    /// Stores all writes since the last call as one batch. Call it when no effect is left.
     pub(crate) fn flush(&mut self, now: Now) {
-        self.begin_late_sync(now.monotonic);
-        self.checkpoint_urgent();
-        if self.batch.is_empty() {
-            return;
+        self.copies.checkpoint_urgent(&mut self.stores);
+        self.index.record_distrust(&mut self.stores);
+        self.stores.flush(now, self.retries.window(), &mut self.effects);
+    }
+
+    /// Stores rows of the `meta` column with a sync, and reports the result with this tag.
+    pub(crate) fn store_meta(&mut self, writes: Vec<StoreWrite>, tag: MetaTag) {
+        self.stores.add_meta(writes, tag, &mut self.effects);
+    }
+
+    /// Whether there is room for another answer that waits for a late sync.
+    pub(crate) fn may_sync_late(&self) -> bool {
+        self.stores.late_syncs().has_room()
+    }
+
+    pub(crate) fn is_late_sync(&self, store: StoreId) -> bool {
+        self.stores.late_syncs().is_running(store)
+    }
+
+    /// Whether a load serves an exchange, collection or the scrub.
+    pub(crate) fn loads_for_background(&self, load: LoadId) -> bool {
+        match self.loads.owner(load) {
+            Some(LoadOwner::Exchanges | LoadOwner::IndexCheck) => true,
+            Some(LoadOwner::Slot(key)) => self.slots.waits_for_background(key),
+            Some(LoadOwner::Read | LoadOwner::Walk) | None => false,
         }
-        self.record_distrust_of_index();
-        let mut batch = core::mem::take(&mut self.batch);
-        let mut writes = core::mem::take(&mut batch.writes);
-        if !batch.journal.is_empty() {
-            let number = self.next_journal;
-            self.next_journal += 1;
-            let row = batch.journal.encode(now.wall);
-            batch.journal_row = Some(RowSummary {
-                number,
-                until: now.monotonic + self.retry_window,
-                versions: batch.journal.entries.len(),
-                bytes: row.len(),
-            });
-            writes.push(StoreWrite::meta(rows::journal_key(number), row));
-        }
-        let store = StoreId(self.next_store);
-        self.next_store += 1;
-        let StoreBatch { durability, awaited, .. } = batch;
-        self.in_flight.push_back(StoreInFlight { store, batch });
-        self.effects.push_back(ReplicaEffect::Store { store, writes, durability, awaited });
     }
 
     /// The put with this request id on the object at this position, if the replica remembers it.
@@ -377,13 +290,13 @@ impl Replica {
 
     /// Whether the store of a put has failed. The next start may find it on the disk all the same.
     pub(crate) fn is_in_doubt(&self, position: Position, request: RequestId) -> bool {
-        self.retries.in_doubt.contains(&(request, position))
+        self.retries.is_in_doubt(position, request)
     }
 
     /// Whether every member has durably incorporated this version, or what replaced it: it is in
     /// the horizon of this node's copy (protocol rule 5).
     pub(crate) fn was_stable(&self, id: PartitionId, dot: Dot) -> bool {
-        self.partitions.get(id).is_some_and(|partition| partition.clock.horizon.contains(dot))
+        self.copies.is_in_horizon(id, dot)
     }
 
     /// The number of puts that are remembered for retries.
@@ -403,62 +316,20 @@ impl Replica {
 
     /// Whether the node accepts no more writes.
     pub(crate) fn is_stopped(&self) -> bool {
-        self.stopped
-    }
-
-    /// The bytes of so many copies, estimated from this node's complete ones. `None` if it has none.
-    pub(crate) fn bytes_of_copies(&self, copies: u32) -> Option<u64> {
-        let complete = self.own_partitions.iter().filter(|id| self.is_complete(**id));
-        let (count, bytes) = complete.fold((0, 0), |(count, bytes): (u128, u128), id| {
-            (count + 1, bytes + u128::from(self.counted(*id).1))
-        });
-        let bytes = (bytes * u128::from(copies)).checked_div(count)?;
-        Some(u64::try_from(bytes).unwrap_or(u64::MAX))
+        self.stores.is_stopped()
     }
 
     /// Whether no hint is being stored or removed.
     pub(crate) fn hints_are_at_rest(&self) -> bool {
-        !self.slots.keys().any(|key| key.place != Place::Own)
+        !self.slots.has_hints()
     }
 
     /// Whether no change is waiting or being stored.
     pub(crate) fn is_idle(&self) -> bool {
-        self.slots.is_empty()
-            && self.in_flight.is_empty()
-            && self.batch.is_empty()
-            && self.late_syncs.is_idle()
+        self.slots.is_empty() && self.stores.is_idle()
     }
 
-    /// Asserts the replica's invariants.
     pub(crate) fn check_invariants(&self) {
-        for (load, key) in &self.loads {
-            let slot = self.slots.get(key);
-            assert!(
-                slot.is_some_and(|slot| matches!(slot.state, State::Loading(l) if l == *load)),
-                "load {load:?} belongs to no slot"
-            );
-        }
-        let storing = self.slots.values().filter(|s| matches!(s.state, State::Storing { .. }));
-        let in_stores = self.in_flight.iter().map(|store| store.batch.slots.len()).sum::<usize>();
-        assert_eq!(
-            storing.count(),
-            in_stores + self.batch.slots.len(),
-            "a slot that stores is in exactly one batch"
-        );
-        for slot in self.slots.values() {
-            assert!(slot.queue.len() <= JOBS_PER_SLOT_MAX, "a slot's queue is bounded");
-            assert!(!matches!(slot.state, State::Ready(_)), "a slot at rest is closed");
-        }
-        let held = |slot: &Slot| {
-            let waiting = slot.queue.iter().map(Job::held_bytes).sum::<usize>();
-            let storing = if let State::Storing { bytes, .. } = slot.state { bytes } else { 0 };
-            waiting + storing
-        };
-        let bytes: usize = self.slots.values().map(|slot| held(slot)).sum();
-        assert_eq!(self.bytes, bytes, "bytes are counted");
+        self.slots.check_invariants(&self.loads, self.stores.slot_count());
     }
-}
-
-fn known_request(entry: &JournalEntry) -> KnownRequest {
-    KnownRequest { request: entry.request, digest: entry.digest, dot: entry.dot }
 }

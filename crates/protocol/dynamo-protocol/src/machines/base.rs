@@ -194,7 +194,7 @@ impl Base {
         rows_max: u32,
         bytes_max: u32,
     ) -> ScanId {
-        let scan = ScanId(self.replica.next_load().0);
+        let scan = self.replica.loads.next_scan();
         self.scans.insert(scan, owner);
         self.effects.push_back(Effect::Scan { scan, column, from, to, rows_max, bytes_max });
         scan
@@ -212,7 +212,7 @@ impl Base {
 
     /// Whether this node is starting, and no other replica has checked its disk for a rollback yet.
     pub(crate) fn awaits_rollback_check(&self, partition: PartitionId) -> bool {
-        self.is_starting && self.replica.lacks_rollback_check(partition)
+        self.is_starting && self.replica.copies.lacks_rollback_check(partition)
     }
 
     pub(crate) fn requests_under_way(&self) -> usize {

@@ -119,7 +119,7 @@ impl Buckets<'_> {
     /// Tells the replica how the bucket reconciles versions, on which garbage collection depends.
     fn reconciliation_known(&mut self, bucket: &Bucket) {
         let settings = self.state.table.get(bucket).settings;
-        self.base.replica.reconciles_by(bucket, settings.reconciliation);
+        self.base.replica.copies.reconciles_by(bucket, settings.reconciliation);
     }
 
     /// Changes a bucket's settings in the table. Without a new policy, the bucket keeps its own.

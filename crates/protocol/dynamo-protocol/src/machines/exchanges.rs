@@ -23,7 +23,7 @@ use crate::machines::base::{Base, Page, ROWS_PER_UNIT, SESSION_UNITS, ScanOwner,
 use crate::machines::membership::MembershipState;
 use crate::machines::reports::{Reports, ReportsState};
 use crate::registers::Registers;
-use crate::replica::{IncomingWrite, Job, Place, ReplyTo};
+use crate::replica::{IncomingWrite, Job, LoadOwner, Place, ReplyTo};
 use crate::rows;
 
 /// Rows that one scan of a leaf may read. A large leaf takes several scans.
@@ -136,10 +136,6 @@ impl ExchangesState {
         self.machine.uncompared_partitions()
     }
 
-    pub(crate) fn is_reading(&self, load: LoadId) -> bool {
-        self.loads.contains_key(&load)
-    }
-
     pub(crate) fn poll_timeout(&self) -> Option<Instant> {
         [self.machine.poll_timeout(), self.wake_at].into_iter().flatten().min()
     }
@@ -187,13 +183,13 @@ impl Exchanges<'_> {
     }
 
     fn tell_repairs(&mut self, event: AntiEntropyEvent) {
-        self.state.machine.handle(self.base.now.monotonic, event, &self.base.replica);
+        self.state.machine.handle(self.base.now.monotonic, event, &self.base.replica.copies);
     }
 
     pub(crate) fn repair_timeout(&mut self) {
         let now = self.base.now.monotonic;
         if self.state.machine.poll_timeout().is_some_and(|at| at <= now) {
-            self.state.machine.handle_timeout(now, &self.base.replica);
+            self.state.machine.handle_timeout(now, &self.base.replica.copies);
             self.continue_repairs();
         }
         if self.state.wake_at.is_some_and(|at| at <= now) {
@@ -213,13 +209,13 @@ impl Exchanges<'_> {
 
     /// Tells anti-entropy which partitions this node shares with another one now.
     pub(crate) fn share_with(&mut self, node: NodeId) {
-        let shared = self.base.replica.shared_with(node);
+        let shared = self.base.replica.copies.shared_with(node);
         self.repair_event(AntiEntropyEvent::SharedWith { node, shared });
     }
 
     /// Tells anti-entropy which nodes share a partition with this one now.
     pub(crate) fn share_partition(&mut self, partition: PartitionId) {
-        let nodes = self.base.replica.others_of(partition);
+        let nodes = self.base.replica.copies.others_of(partition);
         self.repair_event(AntiEntropyEvent::PartitionShared { partition, nodes });
     }
 
@@ -271,7 +267,7 @@ impl Exchanges<'_> {
                 // The hashes differ although the records agree. The scrub checks this node's hash
                 // against the records while none of them changes.
                 AntiEntropyEffect::LeafAgrees { partition, .. } => {
-                    self.base.replica.scrub_soon(partition);
+                    self.base.replica.copies.scrub_soon(partition);
                 }
             }
         }
@@ -291,7 +287,7 @@ impl Exchanges<'_> {
             return;
         }
         let now = self.base.now.monotonic;
-        let own = (!self.base.replica.is_complete(partition)).then_some(self.base.here);
+        let own = (!self.base.replica.copies.is_complete(partition)).then_some(self.base.here);
         for node in own.into_iter().chain(is_incomplete.then_some(with)) {
             let last = self.state.last_refilled.replace((node, now));
             if last.is_some_and(|(other, at)| other != node && now < at + REFILLS_OVERLAP) {
@@ -315,7 +311,7 @@ impl Exchanges<'_> {
             }
             AntiEntropyEffect::ReadRecord { read, name, .. } => {
                 self.base.spend(work, 1);
-                let load = self.base.replica.next_load();
+                let load = self.base.replica.loads.begin(LoadOwner::Exchanges);
                 let key = rows::object_key(&name);
                 self.state.loads.insert(load, (read, name, work));
                 self.base.emit(Effect::Load { load, column: Column::Objects, key });
@@ -355,7 +351,7 @@ impl Exchanges<'_> {
 
     /// What reading a leaf costs, in units, estimated from the number of records in its partition.
     fn units_of_leaf(&self, partition: PartitionId, leaf: NodePath) -> u32 {
-        let records = self.base.replica.records_of(partition).unwrap_or(0);
+        let records = self.base.replica.copies.records_of(partition).unwrap_or(0);
         let share = records >> (4 * u32::from(leaf.depth())).min(63);
         u32::try_from(1 + share / ROWS_PER_UNIT).unwrap_or(u32::MAX)
     }
@@ -390,7 +386,9 @@ impl Exchanges<'_> {
             };
             match row.stored() {
                 Some(stored) => {
-                    if let Some(digest) = self.base.replica.digest_of(&row.key, &stored.record) {
+                    if let Some(digest) =
+                        self.base.replica.copies.digest_of(&row.key, &stored.record)
+                    {
                         leaf.items.push(LeafItem { position, name, digest });
                     }
                 }
@@ -407,11 +405,10 @@ impl Exchanges<'_> {
         }
     }
 
-    /// Takes in a record that was read for an exchange. Returns whether the load was one of these.
-    pub(crate) fn repair_loaded(&mut self, load: LoadId, row: &LoadedRow) -> bool {
-        let Some((read, name, work)) = self.state.loads.remove(&load) else {
-            return false;
-        };
+    /// Takes in a record that was read for an exchange.
+    pub(crate) fn repair_loaded(&mut self, load: LoadId, row: &LoadedRow) {
+        let (read, name, work) =
+            self.state.loads.remove(&load).expect("an exchange owns this load");
         if let LoadedRow::Found(bytes) = row {
             // The first unit was spent when the read began.
             self.base.spend(work, units_of_record(bytes.len()) - 1);
@@ -421,7 +418,7 @@ impl Exchanges<'_> {
             LoadedRow::Found(bytes) if let Ok(stored) = StoredRecord::decode(bytes) => {
                 // A record that differs may be dead here and already collected there. After a start,
                 // only the scrub would find it otherwise, and much later.
-                self.base.replica.note_if_collectable(&name, &stored.record);
+                self.base.replica.copies.note_if_collectable(&name, &stored.record);
                 AntiEntropyEvent::RecordRead { read, record: Some(stored.record) }
             }
             LoadedRow::Found(_) | LoadedRow::Damaged => {
@@ -434,7 +431,6 @@ impl Exchanges<'_> {
             }
         };
         self.repair_event(event);
-        true
     }
 
     /// State from another member was stored or refused.

@@ -53,20 +53,6 @@ enum Asker {
 }
 
 impl HolderState {
-    pub(crate) fn is_reading(&self, load: LoadId) -> bool {
-        self.reads.contains_key(&load) || self.is_walking(load)
-    }
-
-    /// Whether a scan or a census has asked for a load.
-    pub(crate) fn is_walking(&self, load: LoadId) -> bool {
-        self.walks.is_loading(load)
-    }
-
-    /// The read that waited for a load; `None` if the load is another machine's.
-    pub(crate) fn take_read(&mut self, load: LoadId) -> Option<Box<PendingRead>> {
-        self.reads.remove(&load)
-    }
-
     /// Asserts the bound on reads, given the number of operations that this node coordinates.
     pub(crate) fn check_invariants(&self, operations: usize) {
         let bound = (PEER_READS_MAX + operations * 8) * READS_PER_QUESTION;

@@ -63,7 +63,7 @@ impl Reports<'_> {
     /// This node's clock of a partition has advanced on disk, so the other members need a new
     /// report.
     pub(crate) fn clock_durable(&mut self, partition: PartitionId) {
-        for other in self.base.replica.others_of(partition) {
+        for other in self.base.replica.copies.others_of(partition) {
             self.state.unconfirmed.entry(other).or_default().insert(partition);
         }
         self.state.due = true;
@@ -71,7 +71,7 @@ impl Reports<'_> {
 
     /// A member has connected. It may be a new process that knows none of this node's reports.
     pub(crate) fn report_all(&mut self, node: NodeId) {
-        let shared = self.base.replica.shared_with(node);
+        let shared = self.base.replica.copies.shared_with(node);
         self.tell_known_checkpoints(node, &shared);
         self.state.unconfirmed.insert(node, shared.into_iter().collect());
         self.state.due = true;
@@ -84,7 +84,8 @@ impl Reports<'_> {
     /// it learns that before this node's copy of a new version counts (history 31).
     pub(crate) fn tell_known_checkpoints(&mut self, node: NodeId, partitions: &[PartitionId]) {
         for some in partitions.chunks(REPORTS_PER_MESSAGE) {
-            let known = some.iter().map(|id| (*id, self.base.replica.checkpoints_of(*id, node)));
+            let known =
+                some.iter().map(|id| (*id, self.base.replica.copies.checkpoints_of(*id, node)));
             let (known, wanted) = (known.collect(), Vec::new());
             self.base.send(
                 node,
@@ -98,7 +99,8 @@ impl Reports<'_> {
     /// may have been lost.
     fn ask_known_checkpoints(&mut self) {
         for node in self.membership.connected(self.base) {
-            for wanted in self.base.replica.unchecked_with(node).chunks(REPORTS_PER_MESSAGE) {
+            for wanted in self.base.replica.copies.unchecked_with(node).chunks(REPORTS_PER_MESSAGE)
+            {
                 let (known, wanted) = (Vec::new(), wanted.to_vec());
                 self.base.send(node, Lane::Bulk, PeerMessage::KnownCheckpoints { known, wanted });
             }
@@ -131,7 +133,8 @@ impl Reports<'_> {
                 continue;
             }
             let partitions = self.state.unconfirmed.get(&node).into_iter().flatten();
-            let reports = partitions.filter_map(|id| self.base.replica.own_report(*id, node));
+            let reports =
+                partitions.filter_map(|id| self.base.replica.copies.own_report(*id, node));
             let mut bytes = 0;
             let fit = |report: &ClockReport| {
                 let first = bytes == 0;
@@ -160,7 +163,7 @@ impl Reports<'_> {
         if let Some(unconfirmed) = self.state.unconfirmed.get_mut(&from) {
             for report in reports {
                 // If the clock has advanced since, the member still needs the new report.
-                if self.base.replica.is_reported(&report) {
+                if self.base.replica.copies.is_reported(&report) {
                     unconfirmed.remove(&report.partition);
                 }
             }
@@ -248,7 +251,7 @@ impl Reports<'_> {
                 self.base.counters.messages_refused += 1;
                 continue;
             }
-            if !self.base.replica.acts_on(id, report.register) {
+            if !self.base.replica.copies.acts_on(id, report.register) {
                 // The two nodes know different configurations of the partition. The sender repeats
                 // the report until they agree.
                 stale += 1;
@@ -289,7 +292,12 @@ impl Reports<'_> {
             return;
         }
         for report in reports {
-            self.base.replica.take_report(report.partition, report.register, from, report.dots);
+            self.base.replica.copies.take_report(
+                report.partition,
+                report.register,
+                from,
+                report.dots,
+            );
         }
         if all_accepted {
             self.base.send(from, Lane::Bulk, PeerMessage::ClockReportsStored { number });

@@ -85,7 +85,7 @@ impl Settling<'_> {
         } else {
             self.state.linked_since.remove(&node);
         }
-        self.base.replica.forget_offers_of(node);
+        self.base.replica.copies.forget_offers_of(node);
     }
 
     /// Call it at every background tick.
@@ -101,7 +101,7 @@ impl Settling<'_> {
             self.state.note_at = now + shortest.max(self.state.period / NOTES_PER_PERIOD);
             self.advance_points();
             if self.state.to_offer.is_empty() {
-                self.state.to_offer = self.base.replica.take_lagging();
+                self.state.to_offer = self.base.replica.copies.take_lagging();
             }
         }
         self.offer_points();
@@ -113,20 +113,20 @@ impl Settling<'_> {
         if planted(PlantedBug::DistantRenewalIgnored) {
             have_all_stayed = true;
         }
-        let before = self.base.replica.settled_as_of();
+        let before = self.base.replica.copies.settled_as_of();
         let partitions: Vec<PartitionId> =
-            self.base.replica.own_partitions().iter().copied().collect();
+            self.base.replica.copies.own_partitions().iter().copied().collect();
         for id in partitions {
             let (wait, now) = (self.wait_of(id, have_all_stayed), self.base.now.monotonic);
             let exchanged = |node| self.exchanges.settled_with(node, id);
-            self.base.replica.advance_settled_point(id, now, wait, exchanged);
+            self.base.replica.copies.advance_settled_point(id, now, wait, exchanged);
         }
-        let has_advanced = before.is_some() && self.base.replica.settled_as_of() > before;
+        let has_advanced = before.is_some() && self.base.replica.copies.settled_as_of() > before;
         self.base.counters.settled_advances += u64::from(has_advanced);
     }
 
     fn wait_of(&self, id: PartitionId, have_all_stayed: bool) -> NotesWait {
-        let others = self.base.replica.others_of(id);
+        let others = self.base.replica.copies.others_of(id);
         let is_older = |node: &NodeId| {
             self.base.is_reachable(*node) && !self.membership.may_ask(*node, RENEWALS_FROM)
         };
@@ -162,11 +162,13 @@ impl Settling<'_> {
         while bytes < OFFERED_BYTES_MAX
             && let Some(partition) = self.state.to_offer.pop_first()
         {
-            let Some((dots, time)) = self.base.replica.settled_point(partition) else { continue };
+            let Some((dots, time)) = self.base.replica.copies.settled_point(partition) else {
+                continue;
+            };
             let (register, dots) = (self.registers.tag(partition), dots.clone());
             bytes += size_of::<PeerMessage>() + dots.encoded_len();
             let message = PeerMessage::SettledPoint { partition, register, time, dots };
-            for node in self.base.replica.others_of(partition) {
+            for node in self.base.replica.copies.others_of(partition) {
                 if self.membership.may_ask(node, RENEWALS_FROM) {
                     self.base.send(node, Lane::Background, message.clone());
                 }
@@ -181,8 +183,13 @@ impl Settling<'_> {
         register: RegisterTag,
         point: (&DotSet, WallTime),
     ) {
-        if self.base.replica.acts_on(partition, register) {
-            self.base.replica.take_settled_point(partition, from, self.base.now.monotonic, point);
+        if self.base.replica.copies.acts_on(partition, register) {
+            self.base.replica.copies.take_settled_point(
+                partition,
+                from,
+                self.base.now.monotonic,
+                point,
+            );
         }
     }
 }

@@ -168,7 +168,7 @@ impl Transfers<'_> {
         if self.base.replica.is_stopped() {
             return false;
         }
-        self.base.replica.checkpoint_incomplete();
+        self.base.replica.copies.checkpoint_incomplete();
         for id in core::mem::take(&mut self.state.unsaved) {
             self.registers.acceptor(id).store_again();
             self.base.replica.mark_orphaned(id);

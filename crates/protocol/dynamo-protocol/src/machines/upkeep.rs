@@ -85,7 +85,7 @@ impl Upkeep<'_> {
         self.base.replica.collect_some();
         self.sweep_if_due();
         let now = self.base.now.monotonic;
-        let is_due = now >= self.state.scrub_at || self.base.replica.scrub_is_urgent();
+        let is_due = now >= self.state.scrub_at || self.base.replica.copies.scrub_is_urgent();
         if is_due && self.base.has_background_room(Work::Upkeep) {
             self.state.scrub_at = now + self.base.config.timing.scrub_interval;
             self.scrub();
@@ -110,7 +110,7 @@ impl Upkeep<'_> {
             // The copy has its hash tree again, so the other members can compare with it now.
             self.exchanges().repair_event(AntiEntropyEvent::Reset { partition });
         }
-        if !failed && self.base.replica.scrub_is_urgent() {
+        if !failed && self.base.replica.copies.scrub_is_urgent() {
             // Regular pages are too rare to delay a client, so only urgent ones are charged to the
             // budget.
             let units = u32::try_from(rows.len() as u64 / ROWS_PER_UNIT).unwrap_or(u32::MAX);

@@ -28,7 +28,7 @@ impl Node {
         self.time().ask_clock(node);
         self.revocations().send_fingerprint(node);
         self.handoff().handoff_event(HandoffEvent::Up(node));
-        let shared = self.base.replica.shared_with(node);
+        let shared = self.base.replica.copies.shared_with(node);
         self.exchanges().repair_event(AntiEntropyEvent::PeerConnected { node, shared });
         self.settling().link_changed(node);
         self.reports().report_all(node);

@@ -12,11 +12,11 @@ use dynamo_types::{NodeId, Position};
 use super::Node;
 use crate::effect::{Effect, Lane, LoadId};
 use crate::event::{ClientId, LoadedRow};
-use crate::machines::base::{Page, ScanOwner, invalid};
+use crate::machines::base::{Base, Page, ScanOwner, invalid};
 use crate::machines::holder::OwnReply;
 use crate::machines::requests::{ListPurpose, WriteRequest};
 use crate::machines::transfers::{Commit, TransferFacts};
-use crate::replica::{CheckOrigin, MetaTag, ReplicaEffect, ReplyTo};
+use crate::replica::{CheckOrigin, LoadOwner, MetaTag, ReplicaEffect, ReplyTo};
 
 /// The answer to a request beyond the limit, and to a commit while too many others wait for the disk.
 const BUSY: Failure = Failure::Overloaded { retry_after_ms: 1_000 };
@@ -388,19 +388,22 @@ impl Node {
         }
     }
 
-    /// The disk has read a row for a read, a listing, an exchange or a slot of the replica.
     pub(super) fn loaded(&mut self, load: LoadId, row: LoadedRow) {
-        if let Some(read) = self.holder.take_read(load) {
-            if let Some(answer) = self.holder().read_loaded(load, read, row) {
-                self.requests().own_read_answered(answer);
+        let Base { replica, counters, now, .. } = &mut self.base;
+        match replica.loads.ended(load) {
+            Some(LoadOwner::Read) => {
+                if let Some(answer) = self.holder().read_loaded(load, row) {
+                    self.requests().own_read_answered(answer);
+                }
             }
-        } else if self.holder.is_walking(load) {
-            let reply = self.holder().walk_loaded(load, row);
-            self.own_walk_ended(reply);
-        } else if !self.exchanges().repair_loaded(load, &row)
-            && !self.base.replica.loaded(self.base.now, load, &row, &mut self.base.counters)
-        {
-            self.base.counters.messages_refused += 1;
+            Some(LoadOwner::Walk) => {
+                let reply = self.holder().walk_loaded(load, row);
+                self.own_walk_ended(reply);
+            }
+            Some(LoadOwner::Exchanges) => self.exchanges().repair_loaded(load, &row),
+            Some(LoadOwner::Slot(key)) => replica.slot_loaded(*now, key, &row, counters),
+            Some(LoadOwner::IndexCheck) => replica.index_checked(load, &row, counters),
+            None => counters.messages_refused += 1,
         }
     }
 

@@ -17,7 +17,7 @@ use super::{Node, TradeOffs};
 use crate::counters::Counters;
 use crate::effect::{LoadId, StoreId};
 use crate::machines::membership::FormatWait;
-use crate::replica::HintCount;
+use crate::replica::{HintCount, LoadOwner};
 
 impl Node {
     /// Everything counted since this process started.
@@ -230,7 +230,7 @@ impl Node {
     /// fail such a load: the coordinator then asks another replica.
     #[must_use]
     pub fn loads_for_read(&self, load: LoadId) -> bool {
-        self.holder.is_reading(load)
+        matches!(self.base.replica.loads.owner(load), Some(LoadOwner::Read | LoadOwner::Walk))
     }
 
     /// Whether the index of names covers all records. Until then, a listing reads the records of all
@@ -243,7 +243,7 @@ impl Node {
     /// Whether a load serves anti-entropy, collection or the scrub, which bound the number of their loads.
     #[must_use]
     pub fn loads_for_background(&self, load: LoadId) -> bool {
-        self.exchanges.is_reading(load) || self.base.replica.loads_for_background(load)
+        self.base.replica.loads_for_background(load)
     }
 
     /// Whether a store has no writes, and only asks to sync the stores that have ended. Other stores
@@ -271,15 +271,17 @@ impl Node {
         let here = self.base.here;
         let forgotten = self.registers.forgotten().into_iter();
         let forgotten = forgotten.filter(|id| {
-            self.registers.is_involved(*id, here) && self.base.replica.is_complete(*id)
+            self.registers.is_involved(*id, here) && self.base.replica.copies.is_complete(*id)
         });
-        self.base.replica.incomplete_count() + forgotten.count()
+        self.base.replica.copies.incomplete_count() + forgotten.count()
     }
 
     /// The partitions in which this node has a part and an incomplete copy. It answers no reads of
     /// them.
     pub fn incomplete_copies(&self) -> impl Iterator<Item = PartitionId> + '_ {
-        self.registers.involving(self.base.here).filter(|id| !self.base.replica.is_complete(*id))
+        self.registers
+            .involving(self.base.here)
+            .filter(|id| !self.base.replica.copies.is_complete(*id))
     }
 
     /// The partitions in which this node has a part and has forgotten its promises. It counts
@@ -322,7 +324,7 @@ impl Node {
     /// them.
     #[must_use]
     pub fn leftover_partitions(&self) -> usize {
-        self.base.replica.orphaned().len()
+        self.base.replica.copies.orphaned().len()
     }
 
     /// The nodes that hold a partition, by the latest decision that this node knows of.
@@ -341,14 +343,14 @@ impl Node {
     /// Records that are known to be deleted, and that are not garbage-collected yet.
     #[must_use]
     pub fn dead_records(&self) -> usize {
-        self.base.replica.dead_records()
+        self.base.replica.copies.dead_records()
     }
 
     /// A partition's settled point (protocol rule 5): this node holds every version that is concurrent
     /// with one of these dots, and every renewal from before this time. `None` if nothing is settled.
     #[must_use]
     pub fn settled_point(&self, partition: PartitionId) -> Option<(&DotSet, WallTime)> {
-        self.base.replica.settled_point(partition)
+        self.base.replica.copies.settled_point(partition)
     }
 
     /// The age of the oldest settled point of this node's partitions, or for how long one has lacked a
@@ -357,7 +359,7 @@ impl Node {
     #[must_use]
     pub fn settled_age(&self) -> Duration {
         let now = self.base.now.monotonic;
-        now.saturating_since(self.base.replica.settled_as_of().unwrap_or(now))
+        now.saturating_since(self.base.replica.copies.settled_as_of().unwrap_or(now))
     }
 
     /// See [`set_settling_period`](Self::set_settling_period).
@@ -369,7 +371,7 @@ impl Node {
     /// Whether this node's clock of a partition has all of these versions.
     #[must_use]
     pub fn has_incorporated(&self, partition: PartitionId, dots: &DotSet) -> bool {
-        self.base.replica.has_incorporated(partition, dots)
+        self.base.replica.copies.has_incorporated(partition, dots)
     }
 
     /// The number of records in this node's copy of a partition, and their bytes including names.
@@ -377,7 +379,7 @@ impl Node {
     /// scrub has passed over the copy.
     #[must_use]
     pub fn counted(&self, partition: PartitionId) -> (u64, u64) {
-        self.base.replica.counted(partition)
+        self.base.replica.copies.counted(partition)
     }
 
     /// What anti-entropy has done since this process started.

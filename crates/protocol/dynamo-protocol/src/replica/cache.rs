@@ -15,9 +15,11 @@ use alloc::vec::Vec;
 use core::ops::RangeInclusive;
 
 use bytes::Bytes;
+use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_types::{ObjectName, PartitionId, Position};
 
 use super::keyed_queue::{HashKey, KeyedQueue};
+use super::slots::SlotKey;
 use super::{Replica, ReplicaEffect};
 use crate::effect::LoadId;
 
@@ -95,21 +97,31 @@ impl Replica {
         self.cache.loaded(load, position, name, row);
     }
 
+    /// Replaces the cached row with the one that a store has written for a client. After any other
+    /// store, the next load asks the disk: a store that has failed may be there all the same.
+    pub(super) fn update_cache(&mut self, key: &SlotKey, written: Option<Bytes>) {
+        if let Some(row) = written {
+            return self.cache.stored(self.loads.last(), key.position, &key.name, row);
+        }
+        if planted(PlantedBug::CacheServesStaleRecord) {
+            return;
+        }
+        self.uncache_row(key.position);
+    }
+
     /// Drops a cached row, and keeps out what the loads under way find of it.
     pub(super) fn uncache_row(&mut self, position: Position) {
-        self.cache.drop_row(LoadId(self.next_load), position);
+        self.cache.drop_row(self.loads.last(), position);
     }
 
     /// Like [`uncache_row`](Self::uncache_row), for all rows of a partition.
     pub(super) fn uncache_partition(&mut self, id: PartitionId) {
-        let count = self.partitions.count;
-        let positions = count.first_position(id)..=count.last_position(id);
-        self.cache.drop_rows(LoadId(self.next_load), positions);
+        self.cache.drop_rows(self.loads.last(), self.copies.positions_of(id));
     }
 
     /// Like [`uncache_row`](Self::uncache_row), for all rows.
     pub(super) fn uncache_all(&mut self) {
-        self.cache.drop_rows(LoadId(self.next_load), Position(0)..=Position(u128::MAX));
+        self.cache.drop_rows(self.loads.last(), Position(0)..=Position(u128::MAX));
     }
 }
 
@@ -150,13 +162,7 @@ impl RowCache {
     }
 
     /// Takes a row that a store has written. The row must have an allocation of its own.
-    pub(super) fn stored(
-        &mut self,
-        last_load: LoadId,
-        position: Position,
-        name: &ObjectName,
-        row: Bytes,
-    ) {
+    fn stored(&mut self, last_load: LoadId, position: Position, name: &ObjectName, row: Bytes) {
         if row.len() > ROW_BYTES_MAX {
             return self.drop_row(last_load, position);
         }

@@ -20,7 +20,8 @@ use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_types::{Format, ObjectName, PartitionId, Position};
 use dynamo_versioning::{Record, Sibling};
 
-use super::{Job, MetaTag, Place, Replica, ReplicaEffect};
+use super::stores::Stores;
+use super::{Job, LoadOwner, MetaTag, Place, Replica, ReplicaEffect};
 use crate::config::Recovered;
 use crate::counters::Counters;
 use crate::effect::{Column, LoadId, StoreWrite};
@@ -80,45 +81,67 @@ impl Index {
         }
     }
 
-    pub(super) fn is_checking(&self, load: LoadId) -> bool {
-        self.checks.contains_key(&load)
+    fn is_complete(&self) -> bool {
+        self.build == Some(IndexBuild::Complete)
+    }
+
+    /// While this holds, slots read the disk. The build skips a row that has vanished from there, and
+    /// a put that found it in the cache would take it for indexed.
+    pub(super) fn is_building(&self) -> bool {
+        self.is_kept && !self.is_complete()
+    }
+
+    /// The write that adds or deletes an object's row of the index, if its record appears or
+    /// disappears.
+    pub(super) fn row_for(
+        &self,
+        position: Position,
+        name: &ObjectName,
+        before: &Record,
+        after: &Record,
+    ) -> Option<StoreWrite> {
+        let mut is_gone = after.is_empty();
+        if planted(PlantedBug::TombstonesLeaveIndex) {
+            is_gone |= after.siblings().iter().all(Sibling::is_tombstone);
+        }
+        if !self.is_kept || !(is_gone || before.is_empty()) {
+            return None;
+        }
+        let key = rows::index_key(&name.bucket, position, &name.key);
+        Some(if is_gone { delete(key) } else { mark(key) })
+    }
+
+    /// Until the start of a build is stored, every checkpoint says that the index is unfinished. A
+    /// checkpoint may be what records a loss of rows, and the next start hears of that loss no more.
+    pub(super) fn record_distrust(&self, stores: &mut Stores) {
+        if self.is_kept && self.build.is_none() && stores.batch_is_checkpoint() {
+            stores.add_write(build_row(&IndexBuild::Before(Bytes::new())));
+        }
+    }
+
+    /// The write that schedules a purge, for the batch that deletes a copy.
+    pub(super) fn purge_mark(&self) -> Option<StoreWrite> {
+        self.is_kept.then(|| mark(rows::index_purge_key()))
+    }
+
+    /// Schedules a purge, because a copy is deleted.
+    pub(super) fn schedule_purge(&mut self) {
+        if self.is_kept {
+            self.purge_again = self.purge.is_some();
+            self.purge.get_or_insert_with(|| rows::index_key_behind(None));
+        }
     }
 }
 
 impl Replica {
     /// Whether the index names every record.
     pub(crate) fn is_indexed(&self) -> bool {
-        self.index.build == Some(IndexBuild::Complete)
-    }
-
-    /// While this holds, slots read the disk. The build skips a row that has vanished from there, and
-    /// a put that found it in the cache would take it for indexed.
-    pub(super) fn is_building_index(&self) -> bool {
-        self.index.is_kept && !self.is_indexed()
+        self.index.is_complete()
     }
 
     /// The node uses this format from now on.
     pub(crate) fn format_raised(&mut self, format: Format) {
         self.index.is_kept = format >= rows::INDEX_FROM;
-    }
-
-    /// Adds or deletes an object's row of the index, if its record appears or disappears.
-    pub(super) fn update_index(
-        &mut self,
-        position: Position,
-        name: &ObjectName,
-        before: &Record,
-        after: &Record,
-    ) {
-        let mut is_gone = after.is_empty();
-        if planted(PlantedBug::TombstonesLeaveIndex) {
-            is_gone |= after.siblings().iter().all(Sibling::is_tombstone);
-        }
-        if !self.index.is_kept || !(is_gone || before.is_empty()) {
-            return;
-        }
-        let key = rows::index_key(&name.bucket, position, &name.key);
-        self.batch.writes.push(if is_gone { delete(key) } else { mark(key) });
     }
 
     /// Removes a row of the index whose record was not found. The key's slot looks again, because a
@@ -148,31 +171,13 @@ impl Replica {
         self.store_step(Step::Build(start), writes);
     }
 
-    /// Until the start of a build is stored, every checkpoint says that the index is unfinished. A
-    /// checkpoint may be what records a loss of rows, and the next start hears of that loss no more.
-    pub(super) fn record_distrust_of_index(&mut self) {
-        if self.index.is_kept && self.index.build.is_none() && self.batch.is_checkpoint() {
-            self.batch.writes.push(build_row(&IndexBuild::Before(Bytes::new())));
-        }
-    }
-
-    /// The write that schedules a purge, for the batch that deletes a copy.
-    pub(super) fn purge_mark(&self) -> Option<StoreWrite> {
-        self.index.is_kept.then(|| mark(rows::index_purge_key()))
-    }
-
-    /// Schedules a purge, because a copy is deleted.
-    pub(super) fn purge_index(&mut self) {
-        if self.index.is_kept {
-            self.index.purge_again = self.index.purge.is_some();
-            self.index.purge.get_or_insert_with(|| rows::index_key_behind(None));
-        }
-    }
-
     /// Whether the build or the purge has a step to begin.
     pub(crate) fn has_index_work(&self) -> bool {
         let Index { is_kept, step, purge, .. } = &self.index;
-        *is_kept && !self.stopped && step.is_none() && (!self.is_indexed() || purge.is_some())
+        *is_kept
+            && !self.stores.is_stopped()
+            && step.is_none()
+            && (!self.is_indexed() || purge.is_some())
     }
 
     /// Begins the next step, if [`has_index_work`](Self::has_index_work). Returns the rows to read
@@ -226,8 +231,8 @@ impl Replica {
         // Such a partition has no records. If the node takes it again, later batches add its rows.
         let has_left = |row: &&ScannedRow| {
             rows::parse_index_key(&row.key).is_some_and(|(position, _)| {
-                let id = self.partitions.count.partition_of(position);
-                !self.own_partitions.contains(&id) && !self.orphaned.contains(&id)
+                let id = self.copies.partition_of(position);
+                !self.copies.own_partitions().contains(&id) && !self.copies.orphaned().contains(&id)
             })
         };
         let mut writes: Vec<_> =
@@ -236,7 +241,7 @@ impl Replica {
             next = Some(rows::index_key_behind(None));
         }
         // A copy that is still orphaned may be in the middle of its deletion, which needs the mark.
-        if next.is_none() && self.orphaned.is_empty() {
+        if next.is_none() && self.copies.orphaned().is_empty() {
             writes.push(delete(rows::index_purge_key()));
         }
         if writes.is_empty() {
@@ -264,7 +269,7 @@ impl Replica {
             Some(Step::Purge(next)) if is_stored => {
                 self.index.purge = next;
                 if self.index.purge.is_none() && self.index.purge_again {
-                    self.purge_index();
+                    self.index.schedule_purge();
                 }
             }
             // The step may have been the one that starts the purge over.
@@ -278,35 +283,29 @@ impl Replica {
         if !self.is_indexed() || !self.index.checks.is_empty() {
             return;
         }
-        let revision = self.partitions.get_mut(id).revision;
+        let revision = self.copies.partition(id).revision();
         let stride = page.len().div_ceil(CHECKS_MAX).max(1);
         self.index.pages_checked = self.index.pages_checked.wrapping_add(1);
         let first = self.index.pages_checked % stride;
         let sample = page.iter().skip(first).step_by(stride).filter(|row| row.value.is_some());
         for (position, name) in sample.filter_map(|row| rows::parse_object_key(&row.key)) {
-            let (load, key) =
-                (self.next_load(), rows::index_key(&name.bucket, position, &name.key));
+            let load = self.loads.begin(LoadOwner::IndexCheck);
+            let key = rows::index_key(&name.bucket, position, &name.key);
             self.index.checks.insert(load, (id, revision));
             self.effects.push_back(ReplicaEffect::Load { load, column: Column::Meta, key });
         }
     }
 
-    /// Takes the result of a lookup. Returns false if the load is not one.
-    pub(super) fn index_checked(
-        &mut self,
-        load: LoadId,
-        row: &LoadedRow,
-        counters: &mut Counters,
-    ) -> bool {
-        let Some((id, revision)) = self.index.checks.remove(&load) else { return false };
+    /// Takes the result of a lookup.
+    pub(crate) fn index_checked(&mut self, load: LoadId, row: &LoadedRow, counters: &mut Counters) {
+        let (id, revision) = self.index.checks.remove(&load).expect("a lookup owns this load");
         match row {
             LoadedRow::Found(_) => {}
             LoadedRow::Failed => counters.loads_failed += 1,
             // After a store, the record may be gone too.
-            LoadedRow::Absent if self.partitions.get_mut(id).revision != revision => {}
+            LoadedRow::Absent if self.copies.partition(id).revision() != revision => {}
             LoadedRow::Absent | LoadedRow::Damaged => self.rebuild_index(None, counters),
         }
-        true
     }
 }
 

@@ -1,27 +1,16 @@
-//! The jobs that wait at a key's slot, and the bounds on them. `turns` applies them.
+//! The jobs that wait at a key's slot. `slots` queues them, and `turns` applies them.
 
 use alloc::boxed::Box;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use dynamo_messages::{OperationId, WriteOutcome};
-use dynamo_types::planted::{PlantedBug, planted};
-use dynamo_types::{
-    Bucket, Durability, Format, Instant, NodeId, ObjectName, PartitionId, Position, RegisterTag,
-    RequestId,
-};
+use dynamo_types::{Bucket, Durability, Format, Instant, NodeId, PartitionId, RegisterTag};
 use dynamo_versioning::{
     Content, Dot, DotClock, DotSet, ObjectTooLarge, Put, Record, TooManySiblings,
 };
 
-use super::slot::{Place, Slot, SlotKey};
-use super::turns::row_of;
-use super::{LocalUpdate, Replica, ReplicaEffect};
-use crate::effect::LoadId;
-
-/// Jobs that may wait at one key. All waiting jobs share one sync, so this many take only a few
-/// syncs. If more are waiting, the key is hopelessly overloaded.
-pub(super) const JOBS_PER_SLOT_MAX: usize = 1024;
+use super::{LocalUpdate, ReplicaEffect};
 
 /// Bytes that a job takes besides its values: slot, name and context. They count so that deletes
 /// and empty values are bounded too.
@@ -225,133 +214,45 @@ impl Job {
             | Self::DropCorruptHint(_) => false,
         }
     }
-}
 
-impl Replica {
-    /// Passes a job to the slot of its key, for this node's own copy or for a hint.
-    pub(crate) fn submit(&mut self, name: &ObjectName, place: Place, job: Job) {
-        self.submit_at(Position::of_object(name), name, place, job);
-    }
-
-    /// Like [`submit`](Self::submit), for a caller that knows the name's position.
-    pub(crate) fn submit_at(
-        &mut self,
-        position: Position,
-        name: &ObjectName,
-        place: Place,
-        job: Job,
-    ) {
-        let bytes = job.held_bytes();
-        // A job is accepted at any size if no other one waits. The size of values is checked
-        // elsewhere.
-        let is_check = matches!(job, Job::CheckCollected { .. });
-        let full = self.bytes > 0 && self.bytes + bytes > self.bytes_max;
-        if full || (self.stopped && !is_check) {
-            return self.refuse(&job, self.stopped);
-        }
-        let mut key = SlotKey::new(position, name.clone(), place);
-        if planted(PlantedBug::MergeWithoutSlot) {
-            // Each write gets a slot of its own.
-            if matches!(job, Job::Write(_)) {
-                self.next_slot_variant += 1;
-                key.variant = self.next_slot_variant;
-            }
-        }
-        if let Some(slot) = self.slots.get_mut(&key) {
-            if slot.queue.len() >= JOBS_PER_SLOT_MAX {
-                return self.refuse(&job, false);
-            }
-            self.bytes += bytes;
-            return slot.queue.push_back(job);
-        }
-        self.bytes += bytes;
-        let load = self.next_load();
-        self.loads.insert(load, key.clone());
-        let may_be_cached = place == Place::Own && job.serves_client() && !self.is_building_index();
-        self.slots.insert(key, Box::new(Slot::loading(load, job)));
-        if !(may_be_cached && self.load_from_cache(load, position, name)) {
-            let (column, key) = row_of(name, position, place);
-            self.effects.push_back(ReplicaEffect::Load { load, column, key });
+    /// Whether the job is a part of collection or of an exchange, which bound their loads themselves.
+    pub(super) fn is_background(&self) -> bool {
+        match self {
+            Self::Write(write) => write.state_of.is_some(),
+            Self::Collect | Self::DropVersions { .. } => true,
+            Self::Put(_)
+            | Self::CheckCollected { .. }
+            | Self::HintTaken { .. }
+            | Self::Replaced { .. }
+            | Self::DropCorrupt
+            | Self::DropCorruptHint(_) => false,
         }
     }
 
-    /// Refuses the waiting puts of a request. Another node has asked whether this replica knows the
-    /// request, and may now mint the version itself. So this replica must not mint a second one
-    /// later (history 9).
-    pub(crate) fn withdraw(&mut self, name: &ObjectName, request: RequestId) {
-        let of_request = |job: &Job| matches!(job, Job::Put(put) if put.put.request == request);
-        let first = SlotKey::new(Position::of_object(name), name.clone(), Place::Own);
-        let mut withdrawn = Vec::new();
-        for (_, slot) in self.slots.range_mut(first..).take_while(|(key, _)| key.name == *name) {
-            let queue = core::mem::take(&mut slot.queue);
-            let (taken, kept): (Vec<Job>, Vec<Job>) = queue.into_iter().partition(of_request);
-            slot.queue = kept.into();
-            withdrawn.extend(taken);
-        }
-        self.refuse_waiting(withdrawn);
-    }
-
-    /// Refuses jobs that were taken out of a slot's queue, and frees their bytes.
-    pub(super) fn refuse_waiting(&mut self, jobs: impl IntoIterator<Item = Job>) {
-        for job in jobs {
-            self.bytes -= job.held_bytes();
-            self.refuse(&job, false);
-        }
-    }
-
-    pub(super) fn refuse(&mut self, job: &Job, stopped: bool) {
-        self.effects.push_back(match job {
-            Job::Put(put) => ReplicaEffect::Refused {
+    /// The effect that tells the job's sender that the job will not run, if a sender waits.
+    pub(super) fn refusal(&self, stopped: bool) -> Option<ReplicaEffect> {
+        Some(match self {
+            Self::Put(put) => ReplicaEffect::Refused {
                 operation: put.operation,
                 refusal: if stopped { PutRefusal::Stopped } else { PutRefusal::Overloaded },
             },
             // The hint stays, and the next pass of the handoff finds it.
-            Job::HintTaken { intended, .. } | Job::DropCorruptHint(intended) => {
+            Self::HintTaken { intended, .. } | Self::DropCorruptHint(intended) => {
                 ReplicaEffect::HintNotRemoved { intended: *intended }
             }
-            Job::CheckCollected { asker, .. } => {
+            Self::CheckCollected { asker, .. } => {
                 ReplicaEffect::CollectionChecked { asker: *asker, verdict: CheckVerdict::Unsure }
             }
             // A stopped node answers this too: the write never reached its disk.
-            Job::Write(IncomingWrite { reply_to, .. })
-            | Job::DropVersions { reply_to, .. }
-            | Job::Replaced { reply_to, .. } => ReplicaEffect::Answer {
+            Self::Write(IncomingWrite { reply_to, .. })
+            | Self::DropVersions { reply_to, .. }
+            | Self::Replaced { reply_to, .. } => ReplicaEffect::Answer {
                 reply_to: reply_to.clone(),
                 outcome: WriteOutcome::Overloaded,
             },
             // A record to collect is tried again with the next causally stable set, and by the
             // scrub. A corrupt row is tried again when the scrub meets it.
-            Job::Collect | Job::DropCorrupt => return,
-        });
-    }
-
-    pub(super) fn answer(&mut self, to: impl IntoIterator<Item = ReplyTo>, outcome: WriteOutcome) {
-        for reply_to in to {
-            if outcome == (WriteOutcome::Stored { synced: false })
-                && matches!(reply_to, ReplyTo::Peer { syncs_late: true, .. })
-            {
-                self.late_syncs.waiting.push(reply_to);
-            } else {
-                self.effects.push_back(ReplicaEffect::Answer { reply_to, outcome });
-            }
-        }
-    }
-
-    /// Whether this load checks the index, or collection or an exchange has opened its slot.
-    pub(crate) fn loads_for_background(&self, load: LoadId) -> bool {
-        if self.index.is_checking(load) {
-            return true;
-        }
-        let job = self.loads.get(&load).and_then(|key| self.slots.get(key)?.queue.front());
-        match job {
-            Some(Job::Write(write)) => write.state_of.is_some(),
-            job => matches!(job, Some(Job::Collect | Job::DropVersions { .. })),
-        }
-    }
-
-    /// A new id for a load. The node's own reads take theirs here too.
-    pub(crate) fn next_load(&mut self) -> LoadId {
-        self.next_load += 1;
-        LoadId(self.next_load)
+            Self::Collect | Self::DropCorrupt => return None,
+        })
     }
 }

@@ -9,22 +9,25 @@
 //! put would be forgotten at once (history 33).
 
 use alloc::collections::BTreeSet;
+use core::time::Duration;
 
 use dynamo_messages::KnownRequest;
 use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_types::{Instant, Position, RequestId};
 
 use super::keyed_queue::{HashKey, KeyedQueue};
+use crate::rows::JournalEntry;
 
 /// The puts of the retry window, at most `count_max`.
 #[derive(Debug)]
-pub(crate) struct Retries {
+pub(super) struct Retries {
     /// The key includes the object, because clients choose request ids and may use one for several
     /// objects.
     known: KeyedQueue<(RequestId, Position), Remembered>,
     count_max: usize,
+    window: Duration,
     /// Puts whose store failed. The replica then stops, so the stores in flight bound their number.
-    pub(super) in_doubt: BTreeSet<(RequestId, Position)>,
+    in_doubt: BTreeSet<(RequestId, Position)>,
 }
 
 #[derive(Debug)]
@@ -36,27 +39,26 @@ struct Remembered {
 }
 
 impl Retries {
-    pub(super) fn new(count_max: usize, hash_key: HashKey) -> Self {
-        Self { known: KeyedQueue::new(hash_key), count_max, in_doubt: BTreeSet::new() }
+    pub(super) fn new(count_max: usize, window: Duration, hash_key: HashKey) -> Self {
+        Self { known: KeyedQueue::new(hash_key), count_max, window, in_doubt: BTreeSet::new() }
     }
 
-    /// Remembers a put until the given time. If the object already has a version with this request
+    /// How long a put is remembered.
+    pub(super) fn window(&self) -> Duration {
+        self.window
+    }
+
+    /// Remembers a put for a whole window. If the object already has a version with this request
     /// id, that version stays.
-    pub(crate) fn remember(
-        &mut self,
-        now: Instant,
-        until: Instant,
-        position: Position,
-        put: KnownRequest,
-    ) {
+    pub(super) fn remember(&mut self, now: Instant, position: Position, put: KnownRequest) {
         let key = (put.request, position);
         if self.known.get(&key).is_none() {
-            self.insert(now, key, Remembered { put, until, is_stored: false });
+            self.insert(now, key, Remembered { put, until: now + self.window, is_stored: false });
         }
     }
 
     /// Remembers a put that has reached the disk, whatever becomes of its other copies (history 41).
-    pub(crate) fn remember_stored(
+    pub(super) fn remember_stored(
         &mut self,
         now: Instant,
         until: Instant,
@@ -73,7 +75,7 @@ impl Retries {
 
     /// Forgets a version whose store failed, because it cannot be sent again. A put stays known if
     /// another copy of it was stored.
-    pub(crate) fn forget(&mut self, position: Position, put: &KnownRequest) {
+    pub(super) fn forget(&mut self, position: Position, put: &KnownRequest) {
         let key = (put.request, position);
         let Some(known) = self.known.get(&key) else { return };
         let mut has_stored_copy = known.is_stored;
@@ -85,13 +87,22 @@ impl Retries {
         }
     }
 
+    /// Notes the puts of a store that has failed.
+    pub(super) fn doubt(&mut self, puts: &[JournalEntry]) {
+        self.in_doubt.extend(puts.iter().map(|put| (put.request, put.position)));
+    }
+
+    pub(super) fn is_in_doubt(&self, position: Position, request: RequestId) -> bool {
+        self.in_doubt.contains(&(request, position))
+    }
+
     /// The put with this request id on the object at this position.
-    pub(crate) fn find(&self, position: Position, request: RequestId) -> Option<KnownRequest> {
+    pub(super) fn find(&self, position: Position, request: RequestId) -> Option<KnownRequest> {
         self.known.get(&(request, position)).map(|known| known.put)
     }
 
     /// The number of puts that are remembered.
-    pub(crate) fn len(&self) -> usize {
+    pub(super) fn len(&self) -> usize {
         self.known.key_count()
     }
 
@@ -103,6 +114,10 @@ impl Retries {
             self.known.pop_front();
         }
     }
+}
+
+pub(super) fn known_request(entry: &JournalEntry) -> KnownRequest {
+    KnownRequest { request: entry.request, digest: entry.digest, dot: entry.dot }
 }
 
 #[cfg(test)]
@@ -122,12 +137,12 @@ mod tests {
     const WINDOW: u64 = 600;
 
     fn at_most_three() -> Retries {
-        Retries::new(3, HashKey::derive(&[1]))
+        Retries::new(3, Duration::from_nanos(WINDOW), HashKey::derive(&[1]))
     }
 
     /// Remembers a put at this time for a whole window.
     fn remember(retries: &mut Retries, at: u64, position: u128, number: u64) {
-        retries.remember(Instant(at), Instant(at + WINDOW), Position(position), put(number));
+        retries.remember(Instant(at), Position(position), put(number));
     }
 
     #[test]

@@ -13,16 +13,36 @@
 //! copy is being stored waits too, and is answered when the first copy is on disk.
 //!
 //! Reads take no slot. They see the last stored record, which contains all acknowledged versions.
+//!
+//! # Who may change a slot
+//!
+//! Only [`lifecycle`] does, at four events. The rest of the replica can only ask [`Slots`] questions.
+//!
+//! | event | the slot |
+//! |---|---|
+//! | `submit` | queues the job; a new slot loads its record |
+//! | `withdraw` | drops the waiting puts of one request |
+//! | `slot_loaded` | runs a [turn](super::turns), and then stores its record or closes |
+//! | `slot_stored` | answers the jobs of that turn, and then runs another or closes |
 
-use alloc::collections::VecDeque;
+mod lifecycle;
+
+use alloc::boxed::Box;
+use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec::Vec;
 
 use bytes::Bytes;
 use dynamo_types::{NodeId, ObjectName, Position};
-use dynamo_versioning::{DotSet, StoredRecord};
+use dynamo_versioning::{DotSet, Record, StoredRecord};
 
+use super::loads::{LoadOwner, Loads};
 use super::{Job, ReplyTo};
-use crate::effect::LoadId;
+use crate::effect::{Column, LoadId};
+use crate::rows::{self, Hint};
+
+/// Jobs that may wait at one key. All waiting jobs share one sync, so this many take only a few
+/// syncs. If more are waiting, the key is hopelessly overloaded.
+const JOBS_PER_SLOT_MAX: usize = 1024;
 
 /// The purpose of a row's record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -48,8 +68,22 @@ pub(super) struct RowContent {
 }
 
 impl RowContent {
+    /// `None` if the row is corrupt.
+    fn decode(place: Place, row: &Bytes) -> Option<Self> {
+        match place {
+            Place::Own => {
+                let stored = StoredRecord::decode(row).ok()?;
+                Some(Self { stored, ..Self::default() })
+            }
+            Place::Hint(_) => {
+                let Hint { acknowledging, minted, stored } = Hint::decode(row)?;
+                Some(Self { stored, acknowledging, minted, corrupt: false, encoded_len: row.len() })
+            }
+        }
+    }
+
     /// How much of the hint space the row with this key takes. `None` if there is no row.
-    pub(super) fn hint_bytes(&self, key: &[u8]) -> Option<u64> {
+    fn hint_bytes(&self, key: &[u8]) -> Option<u64> {
         let exists = self.corrupt || !self.stored.record.is_empty();
         exists.then_some((key.len() + self.encoded_len) as u64)
     }
@@ -58,54 +92,135 @@ impl RowContent {
 /// Identifies a slot. `variant` is always 0, except under the planted bug that merges outside the
 /// slot.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct SlotKey {
+pub(crate) struct SlotKey {
     /// The position of `name`. It comes first, so that few comparisons get to the name.
     pub(super) position: Position,
     pub(super) name: ObjectName,
     pub(super) place: Place,
-    pub(super) variant: u64,
+    variant: u64,
 }
 
 impl SlotKey {
     pub(super) fn new(position: Position, name: ObjectName, place: Place) -> Self {
         Self { position, name, place, variant: 0 }
     }
+
+    /// The column and the key of the slot's row.
+    pub(super) fn row(&self) -> (Column, Bytes) {
+        let Self { position, name, .. } = self;
+        match self.place {
+            Place::Own => {
+                (Column::Objects, rows::object_key_at(*position, &name.bucket, &name.key))
+            }
+            Place::Hint(intended) => (Column::Hints, rows::hint_key(intended, *position, name)),
+        }
+    }
 }
 
-/// What a slot is doing.
+/// The slots of all keys with changes in progress.
+///
+/// - An open slot waits for exactly one load or one store. During its turn it is not in `open`.
+/// - `bytes` is what all jobs hold that wait or are being stored. Only a lone job may exceed
+///   `bytes_max`.
 #[derive(Debug)]
-#[expect(clippy::large_enum_variant, reason = "slots are boxed, and nearly all of them store")]
-pub(super) enum State {
-    /// The record is being loaded.
-    Loading(LoadId),
-    /// The record is loaded and equals the disk. A slot is in this state only while it applies
-    /// jobs.
-    Ready(RowContent),
-    /// A changed record is being stored.
-    Storing {
-        /// What the disk holds if the store is refused.
-        before: RowContent,
-        /// What it holds if the store is applied.
-        after: RowContent,
-        /// The bytes of `after`, if the cache shall have them.
-        row_to_cache: Option<Bytes>,
-        /// Where to report the end of the store.
-        awaiting: Vec<ReplyTo>,
-        /// Bytes of the jobs that are being stored.
-        bytes: usize,
-    },
+pub(super) struct Slots {
+    open: BTreeMap<SlotKey, Slot>,
+    bytes: usize,
+    bytes_max: usize,
+    /// For the planted bug that merges outside the slot.
+    last_variant: u64,
 }
 
-/// The slot of a key with changes in progress.
 #[derive(Debug)]
-pub(super) struct Slot {
-    pub(super) state: State,
+struct Slot {
+    state: State,
     /// Jobs that wait for their turn, at most `JOBS_PER_SLOT_MAX`.
-    pub(super) queue: VecDeque<Job>,
+    queue: VecDeque<Job>,
 }
 
-impl Slot {
-    pub(super) fn loading(load: LoadId, first: Job) -> Self {
-        Self { state: State::Loading(load), queue: VecDeque::from([first]) }
+/// What a slot waits for.
+#[derive(Debug)]
+enum State {
+    Loading(LoadId),
+    Storing(Box<Storing>),
+}
+
+/// A changed record that is being stored.
+#[derive(Debug)]
+struct Storing {
+    /// What the disk holds if the store is refused.
+    before: RowContent,
+    /// What it holds if the store is applied.
+    after: RowContent,
+    /// The bytes of `after`, if the cache shall have them.
+    row_to_cache: Option<Bytes>,
+    /// Where to report the end of the store.
+    awaiting: Vec<ReplyTo>,
+    /// Bytes of the jobs that are being stored.
+    bytes: usize,
+}
+
+impl Slots {
+    pub(super) fn new(bytes_max: usize) -> Self {
+        Self { open: BTreeMap::new(), bytes: 0, bytes_max, last_variant: 0 }
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.open.is_empty()
+    }
+
+    pub(super) fn has_hints(&self) -> bool {
+        self.open.keys().any(|key| key.place != Place::Own)
+    }
+
+    /// The slots whose stores have not ended, each with the record that its store replaces.
+    pub(super) fn being_stored(&self) -> impl Iterator<Item = (&SlotKey, &Record)> {
+        self.open.iter().filter_map(|(key, slot)| match &slot.state {
+            State::Loading(_) => None,
+            State::Storing(storing) => Some((key, &storing.before.stored.record)),
+        })
+    }
+
+    /// Whether a slot may still be collecting. False if it serves writes, since it may never close.
+    pub(super) fn may_be_collecting(&self, key: &SlotKey) -> bool {
+        self.open.get(key).is_some_and(|slot| match &slot.state {
+            State::Loading(_) => true,
+            State::Storing(storing) => storing.awaiting.is_empty(),
+        })
+    }
+
+    /// What is left of half the space. The other half is for requests.
+    pub(super) fn bytes_free_for_collection(&self) -> Option<usize> {
+        (self.bytes_max / 2).checked_sub(self.bytes)
+    }
+
+    /// Whether the first job that waits at a slot is background work.
+    pub(super) fn waits_for_background(&self, key: &SlotKey) -> bool {
+        self.open.get(key).and_then(|slot| slot.queue.front()).is_some_and(Job::is_background)
+    }
+
+    /// Asserts the invariants, given how many slots the stores know of.
+    pub(super) fn check_invariants(&self, loads: &Loads, in_stores: usize) {
+        let (mut loading, mut bytes) = (0, 0);
+        for (key, slot) in &self.open {
+            assert!(slot.queue.len() <= JOBS_PER_SLOT_MAX, "a slot's queue is bounded");
+            bytes += slot.queue.iter().map(Job::held_bytes).sum::<usize>();
+            match &slot.state {
+                State::Loading(load) => {
+                    let is_owner =
+                        matches!(loads.owner(*load), Some(LoadOwner::Slot(k)) if k == key);
+                    assert!(is_owner, "load {load:?} belongs to its slot");
+                    loading += 1;
+                }
+                State::Storing(storing) => bytes += storing.bytes,
+            }
+        }
+        assert_eq!(loading, loads.slot_count(), "no load has lost its slot");
+        assert_eq!(
+            self.open.len() - loading,
+            in_stores,
+            "a slot that stores is in exactly one batch"
+        );
+        assert_eq!(self.bytes, bytes, "bytes are counted");
     }
 }

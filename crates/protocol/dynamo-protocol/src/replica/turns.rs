@@ -1,263 +1,196 @@
-//! A turn of a slot: load the record, apply all waiting jobs, and add one changed record to the
-//! batch.
+//! A turn of a slot: applies the waiting jobs in order to one copy of the record.
+//!
+//! A record changes nowhere else. A turn reaches neither the slots nor the write batch: it returns
+//! the new record with a [`TurnResult`], and the slot stores both.
+//!
+//! # A new kind of write
+//!
+//! A write that makes a version is a [`Job::Put`], and [`Turn::mint`] has its steps. To decide by
+//! the record, as an update does in [`updates`], add a field to [`LocalPut`] and a step before the
+//! version is made. Count the field's memory in [`Job::held_bytes`]. An answer that makes no version
+//! must rest on a stored record, so postpone the job if the turn has already changed it.
+//!
+//! Any other change is a new [`Job`], and the compiler names the matches that need an arm.
 
+mod collection;
+mod updates;
+mod writes;
+
+use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 
-use bytes::Bytes;
 use dynamo_messages::WriteOutcome;
 use dynamo_types::planted::{PlantedBug, planted};
-use dynamo_types::{Durability, NodeId, Now, ObjectName, PartitionId, Position};
-use dynamo_versioning::{DotSet, Record, StoredRecord};
+use dynamo_types::{Durability, NodeId, Now, PartitionId};
+use dynamo_versioning::{DotSet, HybridClock, Record};
 
-use super::hint_space::HintChange;
-use super::slot::{Place, RowContent, Slot, SlotKey, State};
-use super::{Job, LocalPut, PutRefusal, Replica, ReplicaEffect, ReplyTo};
+use super::copies::Copies;
+use super::hint_space::HintSpace;
+use super::retries::Retries;
+use super::slots::{Place, RowContent, SlotKey};
+use super::{Effects, Job, LocalPut, PutRefusal, Replica, ReplicaEffect, ReplyTo};
 use crate::counters::Counters;
-use crate::effect::{Column, LoadId, StoreWrite};
-use crate::event::LoadedRow;
-use crate::rows::{self, Hint, JournalEntry};
+use crate::rows::JournalEntry;
+use crate::trace::TypeTrace;
 
-impl Replica {
-    /// Runs the jobs that waited for a row. Returns false if the load is not the replica's.
-    pub(crate) fn loaded(
-        &mut self,
+pub(crate) use updates::LocalUpdate;
+
+/// One turn, and all that its jobs may use.
+pub(super) struct Turn<'a> {
+    now: Now,
+    key: &'a SlotKey,
+    partition: PartitionId,
+    result: TurnResult,
+    /// Jobs that begin the next turn, after this one's store has ended.
+    postponed: Vec<Job>,
+    copies: &'a mut Copies,
+    retries: &'a mut Retries,
+    hints: &'a HintSpace,
+    clock: &'a mut HybridClock,
+    traces: Option<&'a mut Vec<TypeTrace>>,
+    effects: &'a mut Effects,
+    counters: &'a mut Counters,
+}
+
+/// What the slot must do after a turn.
+#[derive(Debug)]
+pub(super) struct TurnResult {
+    /// Whether the record must be stored.
+    pub(super) changed: bool,
+    /// Whether a version arrived that this copy had lost.
+    pub(super) lost: bool,
+    /// The versions for the journal.
+    pub(super) entries: Vec<JournalEntry>,
+    /// The contexts to add to the horizon.
+    pub(super) collected: Option<DotSet>,
+    pub(super) durability: Durability,
+    /// Answers that wait until the record is stored with that durability.
+    pub(super) awaiting: Vec<ReplyTo>,
+    /// Answers that wait for the checkpoint that the turn has asked for.
+    pub(super) barriers: Vec<ReplyTo>,
+    /// Bytes of the jobs that have run.
+    pub(super) bytes: usize,
+    /// Whether a job was a part of a client's request.
+    pub(super) serves_client: bool,
+}
+
+impl TurnResult {
+    fn answer_when_stored(&mut self, reply_to: ReplyTo, durability: Durability) {
+        self.durability = self.durability.max(durability);
+        self.awaiting.push(reply_to);
+    }
+}
+
+impl<'a> Turn<'a> {
+    pub(super) fn new(
+        replica: &'a mut Replica,
         now: Now,
-        load: LoadId,
-        row: &LoadedRow,
-        counters: &mut Counters,
-    ) -> bool {
-        let Some(key) = self.loads.remove(&load) else {
-            return self.index_checked(load, row, counters);
-        };
-        let held = match row {
-            LoadedRow::Absent => {
-                if key.place == Place::Own {
-                    // The row may have vanished from the disk.
-                    self.uncache_row(key.position);
-                }
-                Some(RowContent::default())
-            }
-            LoadedRow::Found(bytes) => decode_row(key.place, bytes),
-            LoadedRow::Damaged => None,
-            LoadedRow::Failed => {
-                counters.loads_failed += 1;
-                let slot = self.slots.remove(&key);
-                self.refuse_waiting(slot.into_iter().flat_map(|slot| slot.queue));
-                return true;
-            }
-        };
-        let held = held.unwrap_or_else(|| self.quarantine(&key, counters));
-        if let Some(slot) = self.slots.get_mut(&key) {
-            slot.state = State::Ready(held);
-        }
-        self.run(now, &key, counters);
-        true
-    }
-
-    /// Treats a damaged row as lost: the next write starts from an empty record. This process
-    /// extends no interval over versions that the row may have held (protocol rule 1).
-    fn quarantine(&mut self, key: &SlotKey, counters: &mut Counters) -> RowContent {
-        let corrupt = key.place != Place::Own;
-        match key.place {
-            Place::Own => self.found_corrupt_row(&key.name, counters),
-            Place::Hint(_) => {
-                counters.rows_damaged += 1;
-                let id = self.partitions.count.partition_of(key.position);
-                self.partitions.get_mut(id).mint.raise_floor();
-            }
-        }
-        RowContent { corrupt, ..RowContent::default() }
-    }
-
-    /// Closes a slot after a store has failed. Refuses all waiting changes, and answers all waiting
-    /// collection checks.
-    pub(super) fn close_stopped_slot(&mut self, key: &SlotKey) {
-        let slot = self.slots.remove(key).map(|slot| *slot);
-        let Some(Slot { state: State::Ready(held), queue: jobs }) = slot else {
-            return;
-        };
-        let partition = self.partitions.count.partition_of(key.position);
-        for job in jobs {
-            self.bytes -= job.held_bytes();
-            match job {
-                Job::CheckCollected { asker, dots } => {
-                    self.check_collected(partition, &held.stored.record, asker, dots);
-                }
-                job @ (Job::Put(_)
-                | Job::Write(_)
-                | Job::HintTaken { .. }
-                | Job::Collect
-                | Job::DropVersions { .. }
-                | Job::Replaced { .. }
-                | Job::DropCorrupt
-                | Job::DropCorruptHint(_)) => self.refuse(&job, true),
-            }
-        }
-    }
-
-    /// Applies all waiting jobs in order to one copy of the record, and stores that copy once.
-    pub(super) fn run(&mut self, now: Now, key: &SlotKey, counters: &mut Counters) {
-        if self.stopped {
-            return self.close_stopped_slot(key);
-        }
-        let Some((owned_key, mut slot)) = self.slots.remove_entry(key) else {
-            return;
-        };
-        let State::Ready(before) = slot.state else {
-            self.slots.insert(owned_key, slot);
-            return;
-        };
-        let position = key.position;
-        let at = At {
+        key: &'a SlotKey,
+        counters: &'a mut Counters,
+    ) -> Self {
+        let Replica { copies, retries, hints, clock, traces, effects, .. } = replica;
+        Self {
             now,
-            partition: self.partitions.count.partition_of(position),
-            position,
-            place: key.place,
-        };
-        let mut after = RowContent { corrupt: false, ..before.clone() };
-        let mut turn = SlotTurn::default();
-        while let Some(job) = slot.queue.pop_front() {
-            // A collection check may not report a change that is not stored yet. And after a
-            // collection, the horizon covers the collected versions only once that is stored. In
-            // both cases, the job waits for the next turn.
-            let is_check = matches!(job, Job::CheckCollected { .. });
-            if (is_check && turn.changed) || turn.collected.is_some() {
-                slot.queue.push_front(job);
-                break;
-            }
-            let bytes = job.held_bytes();
-            turn.bytes += bytes;
-            turn.serves_client |= job.serves_client();
-            let has_no_room = |acknowledging| {
-                at.place != Place::Own && !self.hints.admits(bytes as u64, acknowledging)
-            };
-            match job {
-                Job::Put(LocalPut { operation, .. }) if has_no_room(true) => {
-                    counters.hints_refused += 1;
-                    let refusal = PutRefusal::HintsFull;
-                    self.effects.push_back(ReplicaEffect::Refused { operation, refusal });
-                }
-                Job::Write(write) if has_no_room(write.acknowledging) => {
-                    counters.hints_refused += 1;
-                    self.answer([write.reply_to], WriteOutcome::HintsFull);
-                }
-                Job::Put(put) => self.mint(at, &mut after, put, &mut turn),
-                Job::Write(write) => self.merge(at, &mut after, write, &mut turn, counters),
-                Job::HintTaken { intended, record } => {
-                    self.hint_taken(intended, &mut after, &record, &mut turn);
-                    turn.changed |= before.corrupt;
-                }
-                Job::CheckCollected { asker, dots } => {
-                    self.check_collected(at.partition, &after.stored.record, asker, dots);
-                }
-                Job::Collect => self.collect(at, &key.name, &mut after, &mut turn, counters),
-                Job::Replaced { dots, reply_to } => {
-                    self.take_replaced(at, &before.stored.record, &dots, reply_to);
-                }
-                // Delete the row, unless a write has filled it again.
-                Job::DropCorrupt => turn.changed |= after.stored.record.is_empty(),
-                Job::DropCorruptHint(_) => turn.changed |= before.corrupt,
-                Job::DropVersions { dots, reply_to } => {
-                    self.drop_versions(at, &mut after, dots, &mut turn);
-                    turn.durability = Durability::Synced;
-                    turn.awaiting.push(reply_to);
-                }
-            }
+            key,
+            partition: copies.partition_of(key.position),
+            result: TurnResult {
+                changed: false,
+                lost: false,
+                entries: Vec::new(),
+                collected: None,
+                durability: Durability::Buffered,
+                awaiting: Vec::new(),
+                barriers: Vec::new(),
+                bytes: 0,
+                serves_client: false,
+            },
+            postponed: Vec::new(),
+            copies,
+            retries,
+            hints,
+            clock,
+            traces: traces.as_mut(),
+            effects,
+            counters,
         }
-        for job in turn.postponed.drain(..).rev() {
-            turn.bytes -= job.held_bytes();
-            slot.queue.push_front(job);
-        }
-        if turn.lost {
-            // Until all other members have been asked, this copy may not report anything as
-            // missing.
-            self.become_incomplete(at.partition, counters);
-        }
-        if !turn.changed {
-            self.bytes -= turn.bytes;
-            self.answer_unchanged(turn);
-            return;
-        }
-        let row = self.store_row(at, &key.name, &before, &mut after);
-        let row_to_cache = match &row {
-            StoreWrite::Put { value, .. } if turn.serves_client => Some(value.clone()),
-            StoreWrite::Put { .. } | StoreWrite::Delete { .. } | StoreWrite::DeleteRange { .. } => {
-                None
-            }
-        };
-        self.batch.writes.push(row);
-        self.batch.durability = self.batch.durability.max(turn.durability);
-        self.batch.journal.entries.extend(turn.entries);
-        if let Some(collected) = turn.collected {
-            self.batch.journal.collected.push((at.partition, collected));
-        }
-        if at.place == Place::Own {
-            self.note_dead(at.partition, &key.name, &after.stored.record);
-            let partition = self.partitions.get_mut(at.partition);
-            partition.revision += 1;
-            partition.in_flight += 1;
-            if !partition.tag_is_synced {
-                // A crash may take this node back to an earlier configuration, in which it had no
-                // role. The mark tells it then that it has data to offer.
-                let mark = StoreWrite::meta(rows::leftover_key(at.partition), Bytes::new());
-                self.batch.writes.push(mark);
-            }
-        }
-        self.batch.slots.push(key.clone());
-        if planted(PlantedBug::AckBeforeSync) {
-            self.answer(turn.awaiting.drain(..), WriteOutcome::Stored { synced: true });
-        }
-        let is_awaited =
-            |reply_to: &ReplyTo| matches!(reply_to, ReplyTo::Local(_) | ReplyTo::Peer { .. });
-        self.batch.awaited |= turn.awaiting.iter().any(is_awaited);
-        let (awaiting, bytes) = (turn.awaiting, turn.bytes);
-        slot.state = State::Storing { before, after, row_to_cache, awaiting, bytes };
-        self.slots.insert(owned_key, slot);
     }
 
-    /// The write that stores `after`. Also updates the hash tree and the index, or the hint space.
-    fn store_row(
-        &mut self,
-        at: At,
-        name: &ObjectName,
+    /// Applies the jobs to a copy of the stored row, and returns that copy. Jobs that must wait for
+    /// its store stay in the queue.
+    pub(super) fn run(
+        mut self,
         before: &RowContent,
-        after: &mut RowContent,
-    ) -> StoreWrite {
-        let (column, key) = row_of(name, at.position, at.place);
-        let value = match at.place {
-            Place::Own => {
-                let change = self.record_change(at.position, &key, before, after);
-                self.batch.journal.changes.extend(change);
-                self.update_index(at.position, name, &before.stored.record, &after.stored.record);
-                after.stored.encode()
-            }
-            Place::Hint(intended) => {
-                let value =
-                    rows::encode_hint_parts(after.acknowledging, &after.minted, &after.stored);
-                after.encoded_len = value.len();
-                let (before, after) = (before.hint_bytes(&key), after.hint_bytes(&key));
-                let change = HintChange { intended, before, after };
-                self.hints.apply(change);
-                self.batch.hints.push(change);
-                value
-            }
-        };
-        if after.stored.record.is_empty() {
-            StoreWrite::Delete { column, key }
-        } else {
-            StoreWrite::Put { column, key, value }
+        queue: &mut VecDeque<Job>,
+    ) -> (RowContent, TurnResult) {
+        let mut held = RowContent { corrupt: false, ..before.clone() };
+        while let Some(job) = queue.pop_front_if(|job| !self.must_wait(job)) {
+            self.result.bytes += job.held_bytes();
+            self.result.serves_client |= job.serves_client();
+            self.apply(before, &mut held, job);
         }
+        for job in self.postponed.into_iter().rev() {
+            self.result.bytes -= job.held_bytes();
+            queue.push_front(job);
+        }
+        (held, self.result)
+    }
+
+    /// A collection check may not report a change that is not stored yet. And after a collection,
+    /// the horizon covers the collected versions only once that is stored.
+    fn must_wait(&self, job: &Job) -> bool {
+        let is_check = matches!(job, Job::CheckCollected { .. });
+        (is_check && self.result.changed) || self.result.collected.is_some()
+    }
+
+    /// Applies one job to `held`, which has the changes of the turn's earlier jobs.
+    fn apply(&mut self, before: &RowContent, held: &mut RowContent, job: Job) {
+        let bytes = job.held_bytes() as u64;
+        let has_no_room = |acknowledging| {
+            self.key.place != Place::Own && !self.hints.admits(bytes, acknowledging)
+        };
+        match job {
+            Job::Put(LocalPut { operation, .. }) if has_no_room(true) => {
+                self.counters.hints_refused += 1;
+                let refusal = PutRefusal::HintsFull;
+                self.effects.push_back(ReplicaEffect::Refused { operation, refusal });
+            }
+            Job::Write(write) if has_no_room(write.acknowledging) => {
+                self.counters.hints_refused += 1;
+                self.refuse_write(write.reply_to, WriteOutcome::HintsFull);
+            }
+            Job::Put(put) => self.mint(held, put),
+            Job::Write(write) => self.merge(held, write),
+            Job::HintTaken { intended, record } => {
+                self.hint_taken(held, intended, &record);
+                self.result.changed |= before.corrupt;
+            }
+            Job::CheckCollected { asker, dots } => self.check_collected(held, asker, dots),
+            Job::Collect => self.collect(held),
+            Job::DropVersions { dots, reply_to } => self.drop_versions(held, dots, reply_to),
+            Job::Replaced { dots, reply_to } => {
+                self.take_replaced(&before.stored.record, &dots, reply_to)
+            }
+            // Delete the row, unless a write has filled it again.
+            Job::DropCorrupt => self.result.changed |= held.stored.record.is_empty(),
+            Job::DropCorruptHint(_) => self.result.changed |= before.corrupt,
+        }
+    }
+
+    fn check_own_dots(&mut self, dots: &DotSet) {
+        self.copies.check_own_dots(self.partition, dots, self.effects);
+    }
+
+    fn check_reserved_dots(&mut self, dots: &DotSet) {
+        self.copies.check_reserved_dots(self.partition, self.key.position, dots, self.effects);
+    }
+
+    fn refuse_write(&mut self, reply_to: ReplyTo, outcome: WriteOutcome) {
+        self.effects.push_back(ReplicaEffect::Answer { reply_to, outcome });
     }
 
     /// Removes a hint that its intended node has stored, unless it has changed since it was sent
     /// (history 7).
-    fn hint_taken(
-        &mut self,
-        intended: NodeId,
-        held: &mut RowContent,
-        taken: &Record,
-        turn: &mut SlotTurn,
-    ) {
+    fn hint_taken(&mut self, held: &mut RowContent, intended: NodeId, taken: &Record) {
         if held.stored.record.is_empty() {
             return;
         }
@@ -267,110 +200,9 @@ impl Replica {
         }
         if is_unchanged {
             *held = RowContent::default();
-            turn.changed = true;
+            self.result.changed = true;
         } else {
             self.effects.push_back(ReplicaEffect::HintKept { intended });
-        }
-    }
-
-    /// Answers jobs that changed nothing. The answer may still have to wait for a sync, because the
-    /// record, or what made the version obsolete, may have been stored without one.
-    fn answer_unchanged(&mut self, turn: SlotTurn) {
-        if turn.awaiting.is_empty() {
-            return;
-        }
-        let waits = self.unsynced && turn.durability == Durability::Synced;
-        if waits {
-            self.batch.durability = Durability::Synced;
-            self.batch.barriers.extend(turn.awaiting);
-            return;
-        }
-        self.answer(turn.awaiting, WriteOutcome::Stored { synced: !self.unsynced });
-    }
-}
-
-/// The results of one turn of a slot.
-#[derive(Debug)]
-pub(super) struct SlotTurn {
-    pub(super) changed: bool,
-    /// Whether a version arrived that this copy had lost.
-    pub(super) lost: bool,
-    /// The contexts to add to the horizon.
-    collected: Option<DotSet>,
-    pub(super) durability: Durability,
-    pub(super) entries: Vec<JournalEntry>,
-    pub(super) awaiting: Vec<ReplyTo>,
-    /// Jobs that begin the next turn, after this one's store has ended.
-    pub(super) postponed: Vec<Job>,
-    bytes: usize,
-    /// Whether a job was a part of a client's request.
-    serves_client: bool,
-}
-
-impl SlotTurn {
-    /// Notes a version that this replica has minted without a client's put.
-    pub(super) fn minted(&mut self, entry: JournalEntry) {
-        self.changed = true;
-        self.entries.push(entry);
-    }
-
-    /// Notes that a record with this context was collected or shortened.
-    pub(super) fn collected(&mut self, context: &DotSet) {
-        self.changed = true;
-        // Other members see the shorter record from now on. A crash must not undo the horizon,
-        // which now holds what the record no longer says.
-        self.durability = Durability::Synced;
-        self.collected.get_or_insert_default().union_with(context);
-    }
-}
-
-impl Default for SlotTurn {
-    fn default() -> Self {
-        Self {
-            changed: false,
-            lost: false,
-            collected: None,
-            durability: Durability::Buffered,
-            entries: Vec::new(),
-            awaiting: Vec::new(),
-            postponed: Vec::new(),
-            bytes: 0,
-            serves_client: false,
-        }
-    }
-}
-
-/// The time of a turn, and the row that it changes.
-#[derive(Debug, Clone, Copy)]
-pub(super) struct At {
-    pub(super) now: Now,
-    pub(super) partition: PartitionId,
-    pub(super) position: Position,
-    pub(super) place: Place,
-}
-
-pub(super) fn row_of(name: &ObjectName, position: Position, place: Place) -> (Column, Bytes) {
-    match place {
-        Place::Own => (Column::Objects, rows::object_key_at(position, &name.bucket, &name.key)),
-        Place::Hint(intended) => (Column::Hints, rows::hint_key(intended, position, name)),
-    }
-}
-
-fn decode_row(place: Place, row: &Bytes) -> Option<RowContent> {
-    match place {
-        Place::Own => {
-            let stored = StoredRecord::decode(row).ok()?;
-            Some(RowContent { stored, ..RowContent::default() })
-        }
-        Place::Hint(_) => {
-            let Hint { acknowledging, minted, stored } = Hint::decode(row)?;
-            Some(RowContent {
-                stored,
-                acknowledging,
-                minted,
-                corrupt: false,
-                encoded_len: row.len(),
-            })
         }
     }
 }

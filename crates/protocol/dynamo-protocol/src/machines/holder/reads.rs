@@ -16,7 +16,7 @@ use super::{Asker, Holder, PEER_READS_MAX};
 use crate::effect::{Column, Effect, Lane, LoadId};
 use crate::event::LoadedRow;
 use crate::machines::base::{ReplyHeader, lane_of};
-use crate::replica::{CheckOrigin, CheckVerdict, Job, Place};
+use crate::replica::{CheckOrigin, CheckVerdict, Job, LoadOwner, Place};
 use crate::rows;
 
 /// Records up to this size travel in one message. A larger one travels one sibling at a time, so
@@ -117,7 +117,7 @@ impl Holder<'_> {
     }
 
     fn load(&mut self, read: Box<PendingRead>) {
-        let load = self.base.replica.next_load();
+        let load = self.base.replica.loads.begin(LoadOwner::Read);
         let (position, name) = (read.position, &read.question.name);
         if read.uses_cache() && self.base.replica.load_from_cache(load, position, name) {
             self.state.reads.insert(load, read);
@@ -166,12 +166,8 @@ impl Holder<'_> {
     }
 
     /// Answers a read whose row has arrived. Returns the answer if this node has asked itself.
-    pub(crate) fn read_loaded(
-        &mut self,
-        load: LoadId,
-        read: Box<PendingRead>,
-        row: LoadedRow,
-    ) -> Option<OwnAnswer> {
+    pub(crate) fn read_loaded(&mut self, load: LoadId, row: LoadedRow) -> Option<OwnAnswer> {
+        let read = self.state.reads.remove(&load).expect("a read owns this load");
         if self.base.now.monotonic >= read.deadline {
             // The asker has given up, so nobody needs the answer.
             return None;
@@ -231,7 +227,7 @@ impl Holder<'_> {
     /// Whether this node can say that a version is missing: its copy is complete, and it remembers
     /// its promises for the partition.
     fn is_complete_for(&self, partition: PartitionId) -> bool {
-        let mut is_complete = self.base.replica.is_complete(partition)
+        let mut is_complete = self.base.replica.copies.is_complete(partition)
             && self.registers.remembers_promises(partition)
             && !self.may_be_set_back(partition);
         if planted(PlantedBug::FormerMemberAnswers) {

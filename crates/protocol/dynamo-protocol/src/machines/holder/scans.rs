@@ -137,7 +137,7 @@ impl Holder<'_> {
     pub(super) fn can_answer_for(&self, id: PartitionId) -> bool {
         self.registers.is_involved(id, self.base.here)
             && self.registers.remembers_promises(id)
-            && self.base.replica.is_complete(id)
+            && self.base.replica.copies.is_complete(id)
             && !self.may_be_set_back(id)
     }
 

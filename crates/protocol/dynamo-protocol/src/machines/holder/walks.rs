@@ -54,10 +54,6 @@ impl Walks {
     pub(super) fn is_full(&self) -> bool {
         self.walks.len() >= WALKS_MAX
     }
-
-    pub(super) fn is_loading(&self, load: LoadId) -> bool {
-        self.loads.contains_key(&load)
-    }
 }
 
 impl Holder<'_> {

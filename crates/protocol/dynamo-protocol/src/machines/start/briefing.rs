@@ -113,7 +113,7 @@ impl Briefing {
     }
 
     pub(super) fn is_complete(&self, member: NodeId, base: &Base) -> bool {
-        self.has_equal_state() && base.replica.unchecked_with(member).is_empty()
+        self.has_equal_state() && base.replica.copies.unchecked_with(member).is_empty()
     }
 
     pub(super) fn ask_again(&self, member: NodeId, base: &mut Base) {
@@ -152,7 +152,7 @@ impl Briefing {
 }
 
 fn ask_for_checkpoints(member: NodeId, base: &mut Base) {
-    for wanted in base.replica.unchecked_with(member).chunks(PARTITIONS_PER_QUESTION) {
+    for wanted in base.replica.copies.unchecked_with(member).chunks(PARTITIONS_PER_QUESTION) {
         let (known, wanted) = (Vec::new(), wanted.to_vec());
         base.send(member, Lane::Background, PeerMessage::KnownCheckpoints { known, wanted });
     }

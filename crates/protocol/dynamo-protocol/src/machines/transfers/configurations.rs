@@ -128,7 +128,7 @@ impl Transfers<'_> {
         if stored {
             self.registers.acceptor(id).stored(number);
             if self.registers.is_synced(id) {
-                self.base.replica.standing_synced(id);
+                self.base.replica.copies.standing_synced(id);
                 self.standing_is_synced(id);
                 self.confirm_recorded_loss();
             }
@@ -142,7 +142,7 @@ impl Transfers<'_> {
     /// the node's copies, if it has any, are incomplete, and it has forgotten its promises.
     pub(crate) fn confirm_recorded_loss(&mut self) {
         if self.state.loss_is_unconfirmed
-            && self.base.replica.has_recorded_incompleteness()
+            && self.base.replica.copies.has_recorded_incompleteness()
             && self.registers.are_all_synced()
         {
             self.state.loss_is_unconfirmed = false;
@@ -197,7 +197,7 @@ impl Transfers<'_> {
         let standing = self.registers.standing(id, &removed(self.membership.members()));
         self.base.replica.set_standing(id, standing, begins_anew, &mut self.base.counters);
         if self.registers.is_synced(id) {
-            self.base.replica.standing_synced(id);
+            self.base.replica.copies.standing_synced(id);
         }
         self.reports().clock_durable(id);
     }
@@ -341,7 +341,7 @@ impl Transfers<'_> {
             register.current.iter().filter(|node| *node != self.base.here).collect();
         let needed = register.majority().saturating_sub(1).min(others.len());
         !register.current.contains(self.base.here)
-            || self.base.replica.rollback_checks(id, &others) >= needed
+            || self.base.replica.copies.rollback_checks(id, &others) >= needed
     }
 }
 

@@ -71,7 +71,7 @@ impl TransferFacts<'_> {
     /// take.
     pub(super) fn orphans_view(&self) -> LeftOverView {
         let mut untaken: BTreeMap<NodeId, u32> = BTreeMap::new();
-        let orphaned = self.base.replica.orphaned();
+        let orphaned = self.base.replica.copies.orphaned();
         for id in orphaned.difference(&self.state.handed_over) {
             for member in self.untaken(*id) {
                 *untaken.entry(member).or_default() += 1;
@@ -97,7 +97,7 @@ impl Transfers<'_> {
         let now = self.base.now.monotonic;
         if let Some(offer) = &self.state.offer {
             let is_late = now.saturating_since(offer.since) >= PATIENCE;
-            let is_orphaned = self.base.replica.orphaned().contains(&offer.partition);
+            let is_orphaned = self.base.replica.copies.orphaned().contains(&offer.partition);
             if !is_late && is_orphaned {
                 return;
             }
@@ -105,7 +105,7 @@ impl Transfers<'_> {
         }
         let handed_over: Vec<PartitionId> = self.state.handed_over.iter().copied().collect();
         for id in handed_over {
-            if self.base.replica.orphaned().contains(&id) && self.is_all_stored(id) {
+            if self.base.replica.copies.orphaned().contains(&id) && self.is_all_stored(id) {
                 self.base.replica.delete_copy(id);
             }
         }
@@ -117,7 +117,7 @@ impl Transfers<'_> {
                 && self.is_all_stored(**id)
                 && self.still_to_take(**id).is_none_or(|takers| !takers.is_empty())
         };
-        let orphaned = self.base.replica.orphaned();
+        let orphaned = self.base.replica.copies.orphaned();
         let after = (Bound::Excluded(self.state.offered_last), Bound::Unbounded);
         let next =
             orphaned.range(after).find(waits).or_else(|| orphaned.iter().find(waits)).copied();
@@ -163,7 +163,7 @@ impl Transfers<'_> {
     /// earlier ones. Before that, a scan may miss rows, and a crash may bring the old configuration
     /// back.
     fn is_all_stored(&self, id: PartitionId) -> bool {
-        self.registers.is_synced(id) && self.base.replica.is_at_rest(id)
+        self.registers.is_synced(id) && self.base.replica.copies.is_at_rest(id)
     }
 
     fn offer_page(&mut self, id: PartitionId, target: NodeId, after: Option<Bytes>) {
@@ -253,7 +253,7 @@ impl Transfers<'_> {
     fn continue_offer(&mut self) {
         let Some(offer) = self.state.offer.take_if(|offer| offer.open.is_empty()) else { return };
         let id = offer.partition;
-        if !self.base.replica.orphaned().contains(&id) {
+        if !self.base.replica.copies.orphaned().contains(&id) {
             return;
         }
         let taken = self.state.orphans_taken.entry(id).or_default();

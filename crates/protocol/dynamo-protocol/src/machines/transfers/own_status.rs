@@ -26,7 +26,7 @@ impl Transfers<'_> {
             }
             MemberStatus::Leaving => {
                 let free = !count.partitions().any(|id| self.registers.is_involved(id, here));
-                let empty = self.base.replica.orphaned().is_empty()
+                let empty = self.base.replica.copies.orphaned().is_empty()
                     && self.base.replica.hints_are_at_rest()
                     && self.base.replica.hint_counts().next().is_none();
                 // Wait for a target layout without this node: only that says where its partitions

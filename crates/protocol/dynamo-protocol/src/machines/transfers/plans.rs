@@ -182,7 +182,7 @@ impl TransferFacts<'_> {
             |node: NodeId| self.base.is_healthy(node) && !self.membership.is_removed(node);
         let preview =
             Preview::new(settled, &planned.plan, &planned.before, &planned.after, can_send);
-        let bytes_of = |copies| self.base.replica.bytes_of_copies(copies).unwrap_or(0);
+        let bytes_of = |copies| self.base.replica.copies.bytes_of_copies(copies).unwrap_or(0);
         let name_of = |node: NodeId| {
             let member = planned.members.get(node);
             member.map(|member| member.details.name.clone()).unwrap_or_default()

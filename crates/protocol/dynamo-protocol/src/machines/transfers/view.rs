@@ -39,7 +39,7 @@ impl TransferFacts<'_> {
                 current: register.current.iter().collect(),
                 next: next.iter().collect(),
                 waiting,
-                records: self.base.replica.records_of(id),
+                records: self.base.replica.copies.records_of(id),
             });
         }
         let leaving =
@@ -57,7 +57,7 @@ impl TransferFacts<'_> {
             self.placement.goal(self.registers, id),
             self.drives(id),
             self.waiting_for(id),
-            self.base.replica.awaited(id)
+            self.base.replica.copies.awaited(id)
         )
     }
 

@@ -45,11 +45,11 @@ impl Upkeep<'_> {
         let now = self.base.now.monotonic;
         if self.state.sweep.is_reading
             || now < self.state.sweep.due_at
-            || !self.base.replica.has_room_for_dead(PAGE_ROWS as usize)
+            || !self.base.replica.copies.has_room_for_dead(PAGE_ROWS as usize)
         {
             return;
         }
-        if !self.base.replica.needs_sweep() {
+        if self.base.replica.is_stopped() || !self.base.replica.copies.needs_sweep() {
             self.state.sweep.due_at = now + self.base.config.timing.scrub_interval;
             return;
         }
@@ -62,7 +62,7 @@ impl Upkeep<'_> {
     pub(crate) fn page_swept(&mut self, Page { rows, end, failed, .. }: Page<'_>) {
         self.state.sweep.is_reading = false;
         self.base.counters.loads_failed += u64::from(failed);
-        let garbage = self.base.replica.swept(rows);
+        let garbage = self.base.replica.copies.swept(rows);
         match rows.last() {
             _ if end && !failed => self.state.sweep.from = Bytes::new(),
             Some(last) => self.state.sweep.from = rows::behind(&last.key),

@@ -16,11 +16,12 @@ use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_types::{CheckpointName, NodeId, ObjectName, PartitionId, Position};
 use dynamo_versioning::DotSet;
 
+use super::Copies;
 use super::partition::{Doubt, Partition};
-use super::{Job, Place, Replica, ReplicaEffect};
 use crate::counters::Counters;
+use crate::replica::{Job, Place, Replica, ReplicaEffect};
 
-impl Replica {
+impl Copies {
     /// Whether this node has a role in the partition and its copy is complete.
     pub(crate) fn is_complete(&self, partition: PartitionId) -> bool {
         self.is_own(partition) && self.partitions.get(partition).is_some_and(Partition::is_complete)
@@ -37,59 +38,9 @@ impl Replica {
         partition.is_some_and(|partition| dots.is_subset_of(&partition.clock.dots))
     }
 
-    /// Makes this node's copy incomplete, because it may lack acknowledged writes.
-    pub(crate) fn become_incomplete(&mut self, id: PartitionId, counters: &mut Counters) {
-        self.become_incomplete_for(id, Doubt::Rows, counters);
-    }
-
-    /// Makes this node's copy incomplete. `doubt` decides how much of its clock stays trusted.
-    pub(super) fn become_incomplete_for(
-        &mut self,
-        id: PartitionId,
-        doubt: Doubt,
-        counters: &mut Counters,
-    ) {
-        if planted(PlantedBug::DamageLeavesComplete) {
-            return;
-        }
-        if !self.is_own(id) {
-            return;
-        }
-        self.uncache_partition(id);
-        let begins = self.partitions.get_mut(id).begin_incomplete(doubt);
-        counters.partitions_incomplete += u64::from(begins);
-        self.checkpoint_now.insert(id);
-        self.effects.push_back(ReplicaEffect::BecameIncomplete { partition: id });
-    }
-
-    /// Handles a corrupt row of this node's own copy. The copy is incomplete until the other
-    /// members have sent what they hold of it.
-    pub(crate) fn found_corrupt_row(&mut self, name: &ObjectName, counters: &mut Counters) {
-        counters.rows_damaged += 1;
-        let position = Position::of_object(name);
-        self.uncache_row(position);
-        let id = self.partitions.count.partition_of(position);
-        let partition = self.partitions.get_mut(id);
-        partition.mint.raise_floor();
-        // If this row is known to be corrupt, its repair has begun. The repair would never end if
-        // every read of the row restarted it.
-        if partition.corrupt.insert(name.clone()) {
-            self.become_incomplete(id, counters);
-        }
-    }
-
-    pub(super) fn became_complete(&mut self, id: PartitionId) {
-        self.checkpoint_now.insert(id);
-        // No other member has what these rows held. Otherwise the exchanges would have replaced
-        // them.
-        for name in self.partitions.get_mut(id).corrupt.clone() {
-            self.submit(&name, Place::Own, Job::DropCorrupt);
-        }
-    }
-
     /// Partitions in which both this node and another one have a role.
     pub(crate) fn shared_with(&self, node: NodeId) -> Vec<PartitionId> {
-        let shared = self.own_partitions.iter().copied();
+        let shared = self.own.iter().copied();
         let with = |id: &PartitionId| {
             self.partitions
                 .get(*id)
@@ -105,7 +56,63 @@ impl Replica {
     }
 }
 
-impl Partitions for Replica {
+impl Replica {
+    /// Makes this node's copy incomplete, because it may lack acknowledged writes.
+    pub(in crate::replica) fn become_incomplete(
+        &mut self,
+        id: PartitionId,
+        counters: &mut Counters,
+    ) {
+        self.become_incomplete_for(id, Doubt::Rows, counters);
+    }
+
+    /// Makes this node's copy incomplete. `doubt` decides how much of its clock stays trusted.
+    pub(super) fn become_incomplete_for(
+        &mut self,
+        id: PartitionId,
+        doubt: Doubt,
+        counters: &mut Counters,
+    ) {
+        if planted(PlantedBug::DamageLeavesComplete) {
+            return;
+        }
+        if !self.copies.is_own(id) {
+            return;
+        }
+        self.uncache_partition(id);
+        let begins = self.copies.partitions.get_mut(id).begin_incomplete(doubt);
+        counters.partitions_incomplete += u64::from(begins);
+        self.copies.checkpoint_now.insert(id);
+        self.effects.push_back(ReplicaEffect::BecameIncomplete { partition: id });
+    }
+
+    /// Handles a corrupt row of this node's own copy. The copy is incomplete until the other
+    /// members have sent what they hold of it.
+    pub(crate) fn found_corrupt_row(&mut self, name: &ObjectName, counters: &mut Counters) {
+        counters.rows_damaged += 1;
+        let position = Position::of_object(name);
+        self.uncache_row(position);
+        let id = self.copies.partitions.count.partition_of(position);
+        let partition = self.copies.partitions.get_mut(id);
+        partition.mint.raise_floor();
+        // If this row is known to be corrupt, its repair has begun. The repair would never end if
+        // every read of the row restarted it.
+        if partition.corrupt.insert(name.clone()) {
+            self.become_incomplete(id, counters);
+        }
+    }
+
+    pub(super) fn became_complete(&mut self, id: PartitionId) {
+        self.copies.checkpoint_now.insert(id);
+        // No other member has what these rows held. Otherwise the exchanges would have replaced
+        // them.
+        for name in self.copies.partitions.get_mut(id).corrupt.clone() {
+            self.submit(&name, Place::Own, Job::DropCorrupt);
+        }
+    }
+}
+
+impl Partitions for Copies {
     fn state(&self, partition: PartitionId) -> Option<PartitionState<'_>> {
         if !self.is_own(partition) {
             return None;

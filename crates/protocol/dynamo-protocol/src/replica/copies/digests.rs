@@ -1,18 +1,18 @@
-//! What a record adds to the hash tree and to the size of its partition (protocol rule 6).
+//! What a record adds to the hash tree and to the size of its partition (protocol rule 6), and
+//! the sizes that result.
 
 use alloc::vec::Vec;
 
 use bytes::Bytes;
 use dynamo_merkle::{ItemDigest, SumTree, TreeKey};
-use dynamo_types::Position;
 use dynamo_types::planted::{PlantedBug, planted};
+use dynamo_types::{PartitionId, Position};
 use dynamo_versioning::Record;
 
-use super::Replica;
-use super::slot::RowContent;
+use super::Copies;
 use crate::rows::RecordChange;
 
-impl Replica {
+impl Copies {
     /// What a record adds to its hash tree.
     pub(crate) fn digest_of(&self, row: &[u8], record: &Record) -> Option<ItemDigest> {
         item_digest(&self.partitions.tree_key, row, record)
@@ -20,19 +20,18 @@ impl Replica {
 
     /// How the change of a record affects its partition's hash tree and size, or `None` if it does
     /// not.
-    pub(super) fn record_change(
+    pub(in crate::replica) fn record_change(
         &self,
         position: Position,
         row: &Bytes,
-        before: &RowContent,
-        after: &RowContent,
+        before: &Record,
+        after: &Record,
     ) -> Option<RecordChange> {
-        let [old, new] = [before, after]
-            .map(|held| item_digest(&self.partitions.tree_key, row, &held.stored.record));
+        let [old, new] =
+            [before, after].map(|record| item_digest(&self.partitions.tree_key, row, record));
         let sum = SumTree::change(old, new);
         let records = i8::from(new.is_some()) - i8::from(old.is_some());
-        let [bytes_before, bytes] =
-            [before, after].map(|held| record_bytes(row, &held.stored.record));
+        let [bytes_before, bytes] = [before, after].map(|record| record_bytes(row, record));
         let bytes = bytes.cast_signed() - bytes_before.cast_signed();
         // A context that was shortened changes only the size.
         let mut changes = old != new || bytes != 0;
@@ -40,6 +39,28 @@ impl Replica {
             changes = old != new;
         }
         changes.then_some(RecordChange { position, sum, records, bytes })
+    }
+
+    /// The number of records in this node's copy, and their bytes, names included.
+    pub(crate) fn counted(&self, id: PartitionId) -> (u64, u64) {
+        let counted = self.partitions.get(id).map(|partition| partition.counted);
+        counted.map_or((0, 0), |counted| (counted.records, counted.bytes))
+    }
+
+    /// The approximate number of records in this node's copy, or `None` if it has no role in the
+    /// partition.
+    pub(crate) fn records_of(&self, id: PartitionId) -> Option<u64> {
+        self.is_own(id).then(|| self.counted(id).0)
+    }
+
+    /// The bytes of so many copies, estimated from this node's complete ones. `None` if it has none.
+    pub(crate) fn bytes_of_copies(&self, copies: u32) -> Option<u64> {
+        let complete = self.own.iter().filter(|id| self.is_complete(**id));
+        let (count, bytes) = complete.fold((0, 0), |(count, bytes): (u128, u128), id| {
+            (count + 1, bytes + u128::from(self.counted(*id).1))
+        });
+        let bytes = (bytes * u128::from(copies)).checked_div(count)?;
+        Some(u64::try_from(bytes).unwrap_or(u64::MAX))
     }
 }
 

@@ -7,7 +7,9 @@ use core::ops::Bound;
 
 use dynamo_merkle::{SumTree, TreeKey};
 use dynamo_types::planted::{PlantedBug, planted};
-use dynamo_types::{ActorId, CheckpointName, NodeId, ObjectName, PartitionCount, PartitionId};
+use dynamo_types::{
+    ActorId, CheckpointName, NodeId, ObjectName, PartitionCount, PartitionId, Position,
+};
 use dynamo_versioning::{Dot, DotClock, DotMint, DotSet};
 
 use super::dot_blocks::DotBlocks;
@@ -16,8 +18,9 @@ use super::settled_point::SettledPoint;
 use crate::rows::{Checkpoint, RecordChange, Report};
 
 /// The state of a partition. A node that holds hints of a partition has one too, for the mint.
+/// Only `copies` changes it: the rest of the replica gets shared references.
 #[derive(Debug)]
-pub(super) struct Partition {
+pub(in crate::replica) struct Partition {
     pub(super) mint: DotMint,
     /// Counters of the mint that this node has reserved for single keys, as a fallback.
     pub(super) blocks: DotBlocks,
@@ -151,6 +154,31 @@ pub(super) enum Doubt {
 }
 
 impl Partition {
+    pub(in crate::replica) fn clock(&self) -> &DotClock {
+        &self.clock
+    }
+
+    pub(in crate::replica) fn mint(&self) -> &DotMint {
+        &self.mint
+    }
+
+    /// The dot that a key's next version gets.
+    pub(in crate::replica) fn next_dot(&self, key: Position) -> Dot {
+        self.blocks.next_dot(&self.mint, key)
+    }
+
+    pub(in crate::replica) fn stable_dots(&self) -> &DotSet {
+        &self.stable
+    }
+
+    pub(in crate::replica) fn settled_dots(&self) -> &DotSet {
+        self.settled.dots()
+    }
+
+    pub(in crate::replica) fn revision(&self) -> u64 {
+        self.revision
+    }
+
     /// Applies the change of a stored record to the hash tree and to the size.
     pub(super) fn record_changed(&mut self, change: &RecordChange) {
         let leaf = self.tree.leaf_of(change.position);
@@ -187,12 +215,12 @@ impl Partition {
     }
 
     /// Whether this copy is complete. Only then does a key that is missing here count as missing.
-    pub(super) fn is_complete(&self) -> bool {
+    pub(in crate::replica) fn is_complete(&self) -> bool {
         self.incomplete.is_none()
     }
 
     /// The clock that decides whether an incoming version was collected or lost here.
-    pub(super) fn judges_by(&self) -> &DotClock {
+    pub(in crate::replica) fn judges_by(&self) -> &DotClock {
         self.incomplete.as_ref().map_or(&self.clock, |incomplete| &incomplete.learned)
     }
 
@@ -503,7 +531,7 @@ impl Partitions {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use dynamo_types::{Bucket, Key, Position};
+    use dynamo_types::{Bucket, Key};
 
     fn name(key: &'static str) -> ObjectName {
         let bucket = Bucket::new("b").unwrap();

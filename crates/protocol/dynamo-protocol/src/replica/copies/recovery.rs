@@ -8,87 +8,19 @@ use bytes::Bytes;
 use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_types::{Now, PartitionId, WallTime};
 
-use super::journal::RowSummary;
 use super::partition::CopySize;
-use super::{Replica, known_request};
+use super::{Copies, Role};
 use crate::config::Recovered;
 use crate::counters::Counters;
+use crate::replica::Replica;
+use crate::replica::retries::known_request;
+use crate::replica::stores::RowSummary;
 use crate::rows::{self, Checkpoint, CheckpointNames, JournalRow, Report};
 
 /// The first journal row that each partition's checkpoint does not cover.
 type Covered = BTreeMap<PartitionId, u64>;
 
-impl Replica {
-    /// Restores checkpoints and journal rows. If a row cannot be read, a part of a horizon is lost,
-    /// and collected versions could come back. So every copy that the row may have been about
-    /// becomes incomplete. The hash trees may then be wrong too, which the scrub corrects.
-    pub(super) fn recover(&mut self, now: Now, recovered: &Recovered, counters: &mut Counters) {
-        let mut covered = Covered::new();
-        let mut incomplete = BTreeSet::new();
-        let ages = journal_ages(now.wall, recovered, self.retry_window);
-        for ((key, value), age) in recovered.meta.iter().zip(ages) {
-            let value = value.as_ref();
-            let read = match key.first() {
-                Some(&rows::CHECKPOINT) => {
-                    let read = self.recover_checkpoint(key, value, &mut covered, &mut incomplete);
-                    if read.is_none() {
-                        incomplete.extend(rows::parse_checkpoint_key(key));
-                    }
-                    read
-                }
-                Some(&rows::JOURNAL) => {
-                    let read = self.recover_journal(now, key, value, age, &covered);
-                    if read.is_none() {
-                        let number = rows::parse_journal_key(key).unwrap_or(u64::MAX);
-                        let own = self.own_partitions.iter().copied();
-                        incomplete.extend(own.filter(|id| is_uncovered(&covered, *id, number)));
-                    }
-                    read
-                }
-                Some(&rows::REPORT) => {
-                    let read = self.recover_report(key, value);
-                    if read.is_none() {
-                        // This node may have collected records because of the report. It also
-                        // cannot tell the member by which checkpoints it was known.
-                        incomplete.extend(rows::parse_report_key(key).map(|(id, _)| id));
-                    }
-                    read
-                }
-                Some(&rows::NAMES) => self.recover_names(value),
-                Some(_) | None => Some(()),
-            };
-            counters.meta_rows_damaged += u64::from(read.is_none());
-        }
-        if recovered.incomplete {
-            let own: Vec<PartitionId> = self.own_partitions.iter().copied().collect();
-            self.unrecorded.extend(own.iter().copied());
-            incomplete.extend(own);
-        }
-        // A joining node's progress is not stored, so it repeats its exchanges after a restart.
-        let joins = |id: &PartitionId| {
-            let partition = self.partitions.get(*id);
-            partition.is_some_and(|p| matches!(p.standing.role, super::Role::Joiner { .. }))
-        };
-        incomplete.extend(self.own_partitions.iter().copied().filter(joins));
-        for id in incomplete {
-            self.become_incomplete(id, counters);
-        }
-        // Other partitions with rows are ones that this node used to hold.
-        let marked = recovered.meta.iter().filter_map(|(key, _)| rows::parse_leftover_key(key));
-        let known = covered.keys().copied().chain(marked);
-        let count = self.partitions.count;
-        let outside = known.filter(|id| count.contains(*id) && !self.own_partitions.contains(id));
-        self.orphaned = outside.collect();
-        // Journal rows may still be about a copy that was deleted.
-        let deleted = self.partitions.iter().map(|(id, _)| id);
-        let deleted: Vec<PartitionId> = deleted
-            .filter(|id| !self.own_partitions.contains(id) && !self.orphaned.contains(id))
-            .collect();
-        for id in deleted {
-            self.partitions.forget_copy(id);
-        }
-    }
-
+impl Copies {
     fn recover_report(&mut self, key: &Bytes, value: Option<&Bytes>) -> Option<()> {
         let (id, member) = rows::parse_report_key(key)?;
         let mut report = Report::decode(value?)?;
@@ -110,6 +42,86 @@ impl Replica {
         Some(())
     }
 
+    /// Other partitions with rows are ones that this node used to hold.
+    fn recover_orphans(&mut self, recovered: &Recovered, covered: &Covered) {
+        let marked = recovered.meta.iter().filter_map(|(key, _)| rows::parse_leftover_key(key));
+        let known = covered.keys().copied().chain(marked);
+        let count = self.partitions.count;
+        let outside = known.filter(|id| count.contains(*id) && !self.own.contains(id));
+        self.orphaned = outside.collect();
+        // Journal rows may still be about a copy that was deleted.
+        let deleted = self.partitions.iter().map(|(id, _)| id);
+        let deleted: Vec<PartitionId> =
+            deleted.filter(|id| !self.own.contains(id) && !self.orphaned.contains(id)).collect();
+        for id in deleted {
+            self.partitions.forget_copy(id);
+        }
+    }
+}
+
+impl Replica {
+    /// Restores checkpoints and journal rows. If a row cannot be read, a part of a horizon is lost,
+    /// and collected versions could come back. So every copy that the row may have been about
+    /// becomes incomplete. The hash trees may then be wrong too, which the scrub corrects.
+    pub(in crate::replica) fn recover(
+        &mut self,
+        now: Now,
+        recovered: &Recovered,
+        counters: &mut Counters,
+    ) {
+        let mut covered = Covered::new();
+        let mut incomplete = BTreeSet::new();
+        let ages = journal_ages(now.wall, recovered, self.retries.window());
+        for ((key, value), age) in recovered.meta.iter().zip(ages) {
+            let value = value.as_ref();
+            let read = match key.first() {
+                Some(&rows::CHECKPOINT) => {
+                    let read = self.recover_checkpoint(key, value, &mut covered, &mut incomplete);
+                    if read.is_none() {
+                        incomplete.extend(rows::parse_checkpoint_key(key));
+                    }
+                    read
+                }
+                Some(&rows::JOURNAL) => {
+                    let read = self.recover_journal(now, key, value, age, &covered);
+                    if read.is_none() {
+                        let number = rows::parse_journal_key(key).unwrap_or(u64::MAX);
+                        let own = self.copies.own.iter().copied();
+                        incomplete.extend(own.filter(|id| is_uncovered(&covered, *id, number)));
+                    }
+                    read
+                }
+                Some(&rows::REPORT) => {
+                    let read = self.copies.recover_report(key, value);
+                    if read.is_none() {
+                        // This node may have collected records because of the report. It also
+                        // cannot tell the member by which checkpoints it was known.
+                        incomplete.extend(rows::parse_report_key(key).map(|(id, _)| id));
+                    }
+                    read
+                }
+                Some(&rows::NAMES) => self.copies.recover_names(value),
+                Some(_) | None => Some(()),
+            };
+            counters.meta_rows_damaged += u64::from(read.is_none());
+        }
+        if recovered.incomplete {
+            let own: Vec<PartitionId> = self.copies.own.iter().copied().collect();
+            self.copies.unrecorded.extend(own.iter().copied());
+            incomplete.extend(own);
+        }
+        // A joining node's progress is not stored, so it repeats its exchanges after a restart.
+        let joins = |id: &PartitionId| {
+            let partition = self.copies.partitions.get(*id);
+            partition.is_some_and(|p| matches!(p.standing.role, Role::Joiner { .. }))
+        };
+        incomplete.extend(self.copies.own.iter().copied().filter(joins));
+        for id in incomplete {
+            self.become_incomplete(id, counters);
+        }
+        self.copies.recover_orphans(recovered, &covered);
+    }
+
     fn recover_checkpoint(
         &mut self,
         key: &Bytes,
@@ -118,15 +130,15 @@ impl Replica {
         incomplete: &mut BTreeSet<PartitionId>,
     ) -> Option<()> {
         let id = rows::parse_checkpoint_key(key)?;
-        let checkpoint = Checkpoint::decode(value?, self.partitions.count)?;
+        let checkpoint = Checkpoint::decode(value?, self.copies.partitions.count)?;
         covered.insert(id, checkpoint.journal);
         // The rows that the checkpoint covers may all be deleted. A new row under one of their
         // numbers would count as covered too (history 34).
-        self.next_journal = self.next_journal.max(checkpoint.journal);
+        self.stores.number_journal_from(checkpoint.journal);
         if checkpoint.incomplete {
             incomplete.insert(id);
         }
-        let partition = self.partitions.get_mut(id);
+        let partition = self.copies.partitions.get_mut(id);
         partition.clock = checkpoint.clock;
         partition.tree = checkpoint.tree;
         let (records, bytes) = (checkpoint.records, checkpoint.bytes);
@@ -147,11 +159,10 @@ impl Replica {
         covered: &Covered,
     ) -> Option<()> {
         let number = rows::parse_journal_key(key)?;
-        self.next_journal = self.next_journal.max(number + 1);
         let row = value.and_then(|value| JournalRow::decode(value));
-        let until = self.journal.push(RowSummary {
+        let until = self.stores.recover_journal_row(RowSummary {
             number,
-            until: now.monotonic + self.retry_window.saturating_sub(age),
+            until: now.monotonic + self.retries.window().saturating_sub(age),
             versions: row.as_ref().map_or(0, |(_, journal)| journal.entries.len()),
             bytes: value.map_or(0, Bytes::len),
         });
@@ -159,7 +170,7 @@ impl Replica {
         for entry in &journal.entries {
             // The row may be older than the checkpoint, which may have dropped dots on purpose.
             if !entry.hint && is_uncovered(covered, entry.partition, number) {
-                let partition = self.partitions.get_mut(entry.partition);
+                let partition = self.copies.partitions.get_mut(entry.partition);
                 partition.clock.incorporate_version(entry.dot);
                 partition.changed = true;
             }
@@ -167,13 +178,13 @@ impl Replica {
             self.retries.remember_stored(now.monotonic, until, entry.position, put);
         }
         for change in &journal.changes {
-            let id = self.partitions.count.partition_of(change.position);
+            let id = self.copies.partitions.count.partition_of(change.position);
             if is_uncovered(covered, id, number) {
-                self.partitions.get_mut(id).record_changed(change);
+                self.copies.partitions.get_mut(id).record_changed(change);
             }
         }
         for (id, dots) in &journal.collected {
-            self.partitions.get_mut(*id).collected(dots);
+            self.copies.partitions.get_mut(*id).collected(dots);
         }
         Some(())
     }

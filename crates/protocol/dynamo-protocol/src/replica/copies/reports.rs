@@ -20,10 +20,11 @@ use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_types::{CheckpointName, NodeId, PartitionId, RegisterTag};
 use dynamo_versioning::DotSet;
 
+use super::Copies;
 use super::partition::Durable;
-use super::{MetaTag, Replica, ReplicaEffect};
 use crate::counters::Counters;
 use crate::effect::StoreWrite;
+use crate::replica::{Effects, MetaTag, Replica, ReplicaEffect};
 
 /// What the receiver does with a report.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -37,7 +38,7 @@ pub(crate) enum ReportVerdict {
     Unchecked,
 }
 
-impl Replica {
+impl Copies {
     /// This node's report of its durable clock for another member. `None` until all other members
     /// have said by which checkpoints they know this node. Until then, its disk may have been
     /// rolled back, and perhaps only a member that is still missing would notice.
@@ -79,6 +80,7 @@ impl Replica {
         id: PartitionId,
         durable: Durable,
         incomplete: bool,
+        effects: &mut Effects,
     ) {
         let partition = self.partitions.get_mut(id);
         if incomplete || !partition.is_complete() {
@@ -87,28 +89,7 @@ impl Replica {
         if partition.durable.as_ref().map(|durable| &durable.dots) != Some(&durable.dots) {
             partition.durable = Some(durable);
             partition.update_stable_set();
-            self.effects.push_back(ReplicaEffect::ClockDurable { partition: id });
-        }
-    }
-
-    /// Judges a member's report. If it is news, this node knows the member by the report's
-    /// checkpoint at once.
-    pub(crate) fn judge_report(&mut self, from: NodeId, report: &ClockReport) -> ReportVerdict {
-        self.check_own_dots(report.partition, &report.dots);
-        let kept = self.partitions.get_mut(report.partition).reports.entry(from).or_default();
-        let mut is_news = shows_all(report, &kept.checkpoints);
-        if planted(PlantedBug::OvertakenReportCounts) {
-            is_news = true;
-        }
-        if is_news {
-            kept.checkpoints = Vec::from([report.checkpoint]);
-            ReportVerdict::News
-        } else if let [later] = kept.checkpoints[..]
-            && later.includes(report.checkpoint)
-        {
-            ReportVerdict::Overtaken
-        } else {
-            ReportVerdict::Unchecked
+            effects.push_back(ReplicaEffect::ClockDurable { partition: id });
         }
     }
 
@@ -170,6 +151,30 @@ impl Replica {
         let taken = |name: &CheckpointName| self.names.contains(*name) || adopted(*name);
         !partition.is_complete() || names.iter().all(taken)
     }
+}
+
+impl Replica {
+    /// Judges a member's report. If it is news, this node knows the member by the report's
+    /// checkpoint at once.
+    pub(crate) fn judge_report(&mut self, from: NodeId, report: &ClockReport) -> ReportVerdict {
+        self.copies.check_own_dots(report.partition, &report.dots, &mut self.effects);
+        let kept =
+            self.copies.partitions.get_mut(report.partition).reports.entry(from).or_default();
+        let mut is_news = shows_all(report, &kept.checkpoints);
+        if planted(PlantedBug::OvertakenReportCounts) {
+            is_news = true;
+        }
+        if is_news {
+            kept.checkpoints = Vec::from([report.checkpoint]);
+            ReportVerdict::News
+        } else if let [later] = kept.checkpoints[..]
+            && later.includes(report.checkpoint)
+        {
+            ReportVerdict::Overtaken
+        } else {
+            ReportVerdict::Unchecked
+        }
+    }
 
     /// Notes by which checkpoints another member knows this node. If the disk has not taken them,
     /// it was rolled back. Returns whether the names are new, so that this node must repeat its
@@ -181,13 +186,13 @@ impl Replica {
         names: &[CheckpointName],
         counters: &mut Counters,
     ) -> bool {
-        self.check_own_checkpoints(names);
-        if !self.has_taken_all(id, names) {
+        self.copies.check_own_checkpoints(names, &mut self.effects);
+        if !self.copies.has_taken_all(id, names) {
             counters.rollbacks_noticed += 1;
             self.become_incomplete(id, counters);
             self.effects.push_back(ReplicaEffect::RolledBack { partition: id });
         }
-        let partition = self.partitions.get_mut(id);
+        let partition = self.copies.partitions.get_mut(id);
         if !partition.is_complete() {
             partition.changed |= add_names(&mut partition.adopted, names);
         }
@@ -205,7 +210,7 @@ impl Replica {
         incomplete: bool,
         known: &[KnownBy],
     ) {
-        let partition = self.partitions.get_mut(id);
+        let partition = self.copies.partitions.get_mut(id);
         if incomplete {
             // An exchange with that copy would not show what it has lost.
             partition.settled.reset();
@@ -230,7 +235,7 @@ impl Replica {
             changed.push(with);
             partition.update_stable_set();
         }
-        let partition = self.partitions.get(id);
+        let partition = self.copies.partitions.get(id);
         let reports = partition.into_iter().flat_map(|p| &p.reports);
         let changed = reports.filter(|(member, _)| changed.contains(member));
         let writes: Vec<StoreWrite> =

@@ -11,46 +11,58 @@ use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_types::{CheckpointName, PartitionId, Position};
 use dynamo_versioning::DotSet;
 
-use super::{Replica, ReplicaEffect};
+use super::Copies;
+use crate::replica::{Effects, ReplicaEffect};
 
-impl Replica {
+impl Copies {
     /// Ends the process if another member knows it by a checkpoint that it never took.
-    pub(super) fn check_own_checkpoints(&mut self, names: &[CheckpointName]) {
+    pub(super) fn check_own_checkpoints(&self, names: &[CheckpointName], effects: &mut Effects) {
         let actor = self.partitions.actor;
         let never_taken =
             |name: &CheckpointName| name.process == actor && !self.names.contains(*name);
         if names.iter().any(never_taken) {
-            self.end_process();
+            end_process(effects);
         }
     }
 
     /// Ends the process if a client or peer names a dot of this actor that it never minted.
-    pub(super) fn check_own_dots(&mut self, id: PartitionId, dots: &DotSet) {
+    pub(in crate::replica) fn check_own_dots(
+        &self,
+        id: PartitionId,
+        dots: &DotSet,
+        effects: &mut Effects,
+    ) {
         let Some((_, last)) = dots.last_interval(self.partitions.actor) else { return };
         if last > self.partitions.get(id).map_or(0, |partition| partition.mint.last()) {
-            self.end_process();
+            end_process(effects);
         }
     }
 
     /// Ends the process if a key's history has a dot that is still reserved for that key.
-    pub(super) fn check_reserved_dots(&mut self, id: PartitionId, key: Position, dots: &DotSet) {
+    pub(in crate::replica) fn check_reserved_dots(
+        &mut self,
+        id: PartitionId,
+        key: Position,
+        dots: &DotSet,
+        effects: &mut Effects,
+    ) {
         let partition = self.partitions.get_mut(id);
         if partition
             .blocks
             .next_reserved(&partition.mint, key)
             .is_some_and(|dot| dots.contains(dot))
         {
-            self.end_process();
+            end_process(effects);
         }
     }
+}
 
-    fn end_process(&mut self) {
-        if planted(PlantedBug::ActorReusedAfterRestart) {
-            return; // With this bug, every restart looks like a reverted machine.
-        }
-        if planted(PlantedBug::RevertedProcessGoesOn) {
-            return;
-        }
-        self.effects.push_back(ReplicaEffect::MemoryReverted);
+fn end_process(effects: &mut Effects) {
+    if planted(PlantedBug::ActorReusedAfterRestart) {
+        return; // With this bug, every restart looks like a reverted machine.
     }
+    if planted(PlantedBug::RevertedProcessGoesOn) {
+        return;
+    }
+    effects.push_back(ReplicaEffect::MemoryReverted);
 }

@@ -22,10 +22,11 @@ use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_types::{NodeId, PartitionId, RegisterTag};
 use dynamo_versioning::{DotClock, DotSet};
 
+use super::Copies;
 use super::partition::{Doubt, Partition};
-use super::{MetaTag, Place, Replica, ReplicaEffect};
 use crate::counters::Counters;
 use crate::effect::{Column, StoreWrite};
+use crate::replica::{MetaTag, Place, Replica, ReplicaEffect};
 use crate::rows;
 
 /// This node's role in a partition.
@@ -69,59 +70,15 @@ pub(crate) struct Standing {
     pub(crate) remembers_promises: bool,
 }
 
-impl Replica {
-    /// Whether this node has a role in the partition, and so lists it in `own_partitions`.
-    pub(super) fn is_own(&self, id: PartitionId) -> bool {
-        self.partitions.get(id).is_some_and(|partition| partition.standing.role != Role::Outside)
+impl Copies {
+    /// The partitions in which this node has a role.
+    pub(crate) fn own_partitions(&self) -> &BTreeSet<PartitionId> {
+        &self.own
     }
 
-    /// Applies a new configuration of a partition. `begins_anew` says that this node may have been
-    /// outside the partition since the previous configuration, so that its copy does not count.
-    pub(crate) fn set_standing(
-        &mut self,
-        id: PartitionId,
-        standing: Standing,
-        begins_anew: bool,
-        counters: &mut Counters,
-    ) {
-        let was_own = self.is_own(id);
-        let is_own = standing.role != Role::Outside;
-        if !was_own && !is_own {
-            return;
-        }
-        let partition = self.partitions.get_mut(id);
-        let is_new = partition.standing.tag != standing.tag;
-        // A joining node with another ballot may have been outside in between, while other members
-        // collected versions without it (history 20).
-        let begins_anew = begins_anew || is_new && matches!(standing.role, Role::Joiner { .. });
-        if is_new {
-            partition.tag_is_synced = false;
-            partition.settled.reset();
-            for report in partition.reports.values_mut() {
-                report.dots = DotSet::new();
-            }
-        }
-        partition.reports.retain(|member, _| standing.others.contains(member));
-        partition.known_by.retain(|member, _| standing.others.contains(member));
-        if is_new || !standing.knows_all_holders {
-            partition.may_miss_holders();
-        }
-        if partition.standing.role != standing.role {
-            // No interval of the new role may cover what was written in the old one.
-            partition.mint.raise_floor();
-        }
-        let before = core::mem::replace(&mut partition.standing, standing);
-        match (was_own, is_own) {
-            (false, true) => self.begin_joining(id, counters),
-            (true, false) => self.become_outside(id),
-            (true, true) if begins_anew => self.become_incomplete_for(id, Doubt::Deletes, counters),
-            _ => {
-                if self.partitions.get_mut(id).await_members_after(&before) {
-                    self.became_complete(id);
-                }
-                self.partitions.get_mut(id).update_stable_set();
-            }
-        }
+    /// Whether this node has a role in the partition, and so lists it in `own`.
+    pub(in crate::replica) fn is_own(&self, id: PartitionId) -> bool {
+        self.partitions.get(id).is_some_and(|partition| partition.standing.role != Role::Outside)
     }
 
     /// Notes that the node's present configuration is synced, and with it all writes under earlier
@@ -144,7 +101,7 @@ impl Replica {
 
     /// Whether a change of this node's own copy must be refused now, because the sender acts on
     /// another configuration or this node does not hold the partition.
-    pub(super) fn is_stale(
+    pub(in crate::replica) fn is_stale(
         &self,
         id: PartitionId,
         place: Place,
@@ -170,72 +127,19 @@ impl Replica {
     /// Whether a delayed message must wait because this copy is incomplete. The message may bring a
     /// version that the other members have collected, and an exchange in progress would not look at
     /// it (protocol rule 4).
-    pub(super) fn defers_delayed(&self, id: PartitionId, place: Place) -> bool {
+    pub(in crate::replica) fn defers_delayed(&self, id: PartitionId, place: Place) -> bool {
         place == Place::Own && !self.partitions.get(id).is_none_or(Partition::is_complete)
     }
 
     /// Whether this node remembers its promises about a partition. Hints need no promises.
-    pub(super) fn remembers_promises(&self, id: PartitionId, place: Place) -> bool {
+    pub(in crate::replica) fn remembers_promises(&self, id: PartitionId, place: Place) -> bool {
         place != Place::Own || self.partitions.get(id).is_none_or(|p| p.standing.remembers_promises)
-    }
-
-    /// The approximate number of records in this node's copy, or `None` if it has no role in the
-    /// partition.
-    pub(crate) fn records_of(&self, id: PartitionId) -> Option<u64> {
-        self.is_own(id).then(|| self.counted(id).0)
-    }
-
-    /// The number of records in this node's copy, and their bytes, names included.
-    pub(crate) fn counted(&self, id: PartitionId) -> (u64, u64) {
-        let counted = self.partitions.get(id).map(|partition| partition.counted);
-        counted.map_or((0, 0), |counted| (counted.records, counted.bytes))
     }
 
     /// Members with which an incomplete copy still has to exchange, or `None` for a complete copy.
     pub(crate) fn awaited(&self, id: PartitionId) -> Option<Vec<NodeId>> {
         let incomplete = self.partitions.get(id)?.incomplete.as_ref()?;
         Some(incomplete.waiting.iter().copied().collect())
-    }
-
-    fn begin_joining(&mut self, id: PartitionId, counters: &mut Counters) {
-        self.own_partitions.insert(id);
-        let had_rows = self.orphaned.remove(&id);
-        // While this node was outside, it may have deleted its rows, so no earlier clock vouches
-        // for them.
-        self.become_incomplete(id, counters);
-        let partition = self.partitions.get_mut(id);
-        if !had_rows && partition.counted.records == 0 {
-            // There are no rows for the hash tree to cover.
-            partition.rebuilt();
-        }
-    }
-
-    /// Ends this node's role. Its data is now orphaned: the node offers it to the members, and then
-    /// deletes it.
-    fn become_outside(&mut self, id: PartitionId) {
-        self.own_partitions.remove(&id);
-        self.checkpoint_now.remove(&id);
-        self.unrecorded.remove(&id);
-        self.orphaned.insert(id);
-        let partition = self.partitions.get_mut(id);
-        partition.incomplete = None;
-        partition.durable = None;
-        partition.stable = DotSet::new();
-        partition.collecting = None;
-        partition.corrupt = BTreeSet::new();
-        let dead = core::mem::take(&mut partition.dead);
-        self.dead_count -= dead.len();
-        self.forget_settled_point(id);
-        self.mark_orphaned(id);
-    }
-
-    /// Marks the partition as orphaned on disk, in the batch that stores its new configuration.
-    /// There may be no checkpoint yet, and a crash must not make the node forget its rows.
-    pub(crate) fn mark_orphaned(&mut self, id: PartitionId) {
-        if self.orphaned.contains(&id) {
-            let row = StoreWrite::meta(rows::leftover_key(id), bytes::Bytes::new());
-            self.store_meta(Vec::from([row]), MetaTag::Nobody);
-        }
     }
 
     /// Partitions in which this node has no role, but of which it may hold orphaned data.
@@ -248,20 +152,114 @@ impl Replica {
         self.partitions.get(id).is_none_or(|partition| partition.in_flight == 0)
     }
 
+    /// Ends this node's role. Its data is now orphaned: the node offers it to the members, and then
+    /// deletes it.
+    fn become_outside(&mut self, id: PartitionId) {
+        self.own.remove(&id);
+        self.checkpoint_now.remove(&id);
+        self.unrecorded.remove(&id);
+        self.orphaned.insert(id);
+        let partition = self.partitions.get_mut(id);
+        partition.incomplete = None;
+        partition.durable = None;
+        partition.stable = DotSet::new();
+        partition.collecting = None;
+        partition.corrupt = BTreeSet::new();
+        let dead = core::mem::take(&mut partition.dead);
+        self.dead_count -= dead.len();
+        self.forget_settled_point(id);
+    }
+}
+
+impl Replica {
+    /// Applies a new configuration of a partition. `begins_anew` says that this node may have been
+    /// outside the partition since the previous configuration, so that its copy does not count.
+    pub(crate) fn set_standing(
+        &mut self,
+        id: PartitionId,
+        standing: Standing,
+        begins_anew: bool,
+        counters: &mut Counters,
+    ) {
+        let was_own = self.copies.is_own(id);
+        let is_own = standing.role != Role::Outside;
+        if !was_own && !is_own {
+            return;
+        }
+        let partition = self.copies.partitions.get_mut(id);
+        let is_new = partition.standing.tag != standing.tag;
+        // A joining node with another ballot may have been outside in between, while other members
+        // collected versions without it (history 20).
+        let begins_anew = begins_anew || is_new && matches!(standing.role, Role::Joiner { .. });
+        if is_new {
+            partition.tag_is_synced = false;
+            partition.settled.reset();
+            for report in partition.reports.values_mut() {
+                report.dots = DotSet::new();
+            }
+        }
+        partition.reports.retain(|member, _| standing.others.contains(member));
+        partition.known_by.retain(|member, _| standing.others.contains(member));
+        if is_new || !standing.knows_all_holders {
+            partition.may_miss_holders();
+        }
+        if partition.standing.role != standing.role {
+            // No interval of the new role may cover what was written in the old one.
+            partition.mint.raise_floor();
+        }
+        let before = core::mem::replace(&mut partition.standing, standing);
+        match (was_own, is_own) {
+            (false, true) => self.begin_joining(id, counters),
+            (true, false) => {
+                self.copies.become_outside(id);
+                self.mark_orphaned(id);
+            }
+            (true, true) if begins_anew => self.become_incomplete_for(id, Doubt::Deletes, counters),
+            _ => {
+                if self.copies.partitions.get_mut(id).await_members_after(&before) {
+                    self.became_complete(id);
+                }
+                self.copies.partitions.get_mut(id).update_stable_set();
+            }
+        }
+    }
+
+    fn begin_joining(&mut self, id: PartitionId, counters: &mut Counters) {
+        self.copies.own.insert(id);
+        let had_rows = self.copies.orphaned.remove(&id);
+        // While this node was outside, it may have deleted its rows, so no earlier clock vouches
+        // for them.
+        self.become_incomplete(id, counters);
+        let partition = self.copies.partitions.get_mut(id);
+        if !had_rows && partition.counted.records == 0 {
+            // There are no rows for the hash tree to cover.
+            partition.rebuilt();
+        }
+    }
+
+    /// Marks the partition as orphaned on disk, in the batch that stores its new configuration.
+    /// There may be no checkpoint yet, and a crash must not make the node forget its rows.
+    pub(crate) fn mark_orphaned(&mut self, id: PartitionId) {
+        if self.copies.orphaned.contains(&id) {
+            let row = StoreWrite::meta(rows::leftover_key(id), bytes::Bytes::new());
+            self.store_meta(Vec::from([row]), MetaTag::Nobody);
+        }
+    }
+
     /// Deletes all rows of a partition in which this node has no role. Does nothing while a store
     /// of such rows is in progress, so the caller has to try again.
     pub(crate) fn delete_copy(&mut self, id: PartitionId) {
-        if self.is_own(id) || !self.is_at_rest(id) || self.stopped {
+        if self.copies.is_own(id) || !self.copies.is_at_rest(id) || self.stores.is_stopped() {
             return;
         }
         // Scans of this partition are meaningless until the deletion has ended.
-        self.abandon_scrub(id);
-        let partition = self.partitions.get_mut(id);
+        self.copies.abandon_scrub(id);
+        let partition = self.copies.partitions.get_mut(id);
         partition.is_being_deleted = true;
         partition.in_flight += 1;
         partition.revision += 1;
         let revision = partition.revision;
-        let (from, to) = rows::partition_range(self.partitions.count, id);
+        let (from, to) = rows::partition_range(self.copies.partitions.count, id);
         let to = to.unwrap_or_else(rows::behind_all_objects);
         let (column, meta) = (Column::Objects, Column::Meta);
         let (first_report, reports_end) = rows::report_range(id);
@@ -271,25 +269,25 @@ impl Replica {
             StoreWrite::Delete { column: meta, key: rows::checkpoint_key(id) },
             StoreWrite::Delete { column: meta, key: rows::leftover_key(id) },
         ]);
-        writes.extend(self.purge_mark());
+        writes.extend(self.index.purge_mark());
         self.store_meta(writes, MetaTag::CopyDeleted(id, revision));
     }
 
     /// Notes that the rows of a partition are deleted, or could not be.
     pub(crate) fn copy_deleted(&mut self, id: PartitionId, revision: u64, stored: bool) {
         self.uncache_partition(id);
-        let partition = self.partitions.get_mut(id);
+        let partition = self.copies.partitions.get_mut(id);
         partition.is_being_deleted = false;
         partition.in_flight -= 1;
         // The node may have become a member again in the meantime, and stored new rows.
         let is_same = partition.revision == revision;
         partition.revision += 1;
-        if !stored || !is_same || self.is_own(id) {
+        if !stored || !is_same || self.copies.is_own(id) {
             return;
         }
-        self.orphaned.remove(&id);
-        self.partitions.forget_copy(id);
-        self.purge_index();
+        self.copies.orphaned.remove(&id);
+        self.copies.partitions.forget_copy(id);
+        self.index.schedule_purge();
     }
 
     /// Notes a complete exchange with another member, and joins the clock that this member had
@@ -302,7 +300,7 @@ impl Replica {
         from_incomplete: bool,
         losses: u64,
     ) {
-        let partition = self.partitions.get_mut(id);
+        let partition = self.copies.partitions.get_mut(id);
         if losses == partition.losses && partition.counts_as_source(with, from_incomplete) {
             let tag = partition.standing.tag;
             self.effects.push_back(ReplicaEffect::CaughtUpWith {

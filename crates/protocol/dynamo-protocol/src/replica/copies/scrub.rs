@@ -15,11 +15,9 @@
 //! Incomplete copies come first. They are compared with other members only after the scrub has
 //! rebuilt their whole hash tree, because that tree must not cover a row that cannot be read.
 
-#[path = "scrub/cursor.rs"]
 mod cursor;
 
 use alloc::collections::BTreeSet;
-use alloc::vec::Vec;
 
 use bytes::Bytes;
 use dynamo_merkle::{NodePath, Sum};
@@ -27,11 +25,12 @@ use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_types::{PartitionId, Position};
 use dynamo_versioning::Record;
 
+use super::Copies;
 use super::partition::{Partition, Recount};
-use super::slot::{SlotKey, State};
-use super::{Job, Place, Replica};
 use crate::counters::Counters;
 use crate::event::ScannedRow;
+use crate::replica::slots::{SlotKey, Slots};
+use crate::replica::{Job, Place, Replica};
 use crate::rows;
 use cursor::{Cursor, Tally};
 
@@ -58,32 +57,7 @@ pub(super) struct Scrub {
     reading: bool,
 }
 
-impl Replica {
-    /// The range of keys to read the next page from, if there is one and no page is being read.
-    pub(crate) fn scrub_page(&mut self) -> Option<(Bytes, Option<Bytes>)> {
-        if self.scrub.reading || self.stopped {
-            return None;
-        }
-        let urgent = self.next_to_rebuild();
-        let interrupt =
-            urgent.is_some() && self.scrub.cursor.as_ref().is_none_or(|cursor| !cursor.rebuilds);
-        if interrupt || self.scrub.cursor.is_none() {
-            let soon = if urgent.is_none() { self.scrub.soon.pop_first() } else { None };
-            let id = urgent.or(soon).or_else(|| self.next_in_round())?;
-            self.scrub.cursor = Some(self.begin_pass(id, urgent.is_some()));
-            if urgent.is_none() && soon.is_none() {
-                self.scrub.last = Some(id);
-            }
-        }
-        let cursor = self.scrub.cursor.as_ref()?;
-        if self.partitions.get_mut(cursor.partition).is_being_deleted {
-            return None;
-        }
-        self.scrub.reading = true;
-        let (first, to) = rows::partition_range(self.partitions.count, cursor.partition);
-        Some((cursor.last_read.as_ref().map_or(first, |row| rows::behind(row)), to))
-    }
-
+impl Copies {
     fn begin_pass(&mut self, id: PartitionId, rebuilds: bool) -> Cursor {
         let partition = self.partitions.get_mut(id);
         partition.recount = Some(Recount::default());
@@ -107,21 +81,26 @@ impl Replica {
     }
 
     fn next_in_round(&self) -> Option<PartitionId> {
-        let first = self.own_partitions.first().copied();
+        let first = self.own.first().copied();
         let next = self.scrub.last.and_then(|last| {
             use core::ops::Bound::{Excluded, Unbounded};
-            self.own_partitions.range((Excluded(last), Unbounded)).next().copied()
+            self.own.range((Excluded(last), Unbounded)).next().copied()
         });
         next.or(first)
     }
 
     /// Follows a store that has replaced a row of this node's own copy.
-    pub(super) fn scrub_sees_store(&mut self, key: &SlotKey, before: &Record, after: &Record) {
+    pub(in crate::replica) fn scrub_sees_store(
+        &mut self,
+        key: &SlotKey,
+        before: &Record,
+        after: &Record,
+    ) {
         let id = self.partitions.count.partition_of(key.position);
         let Some(mut cursor) = self.scrub.cursor.take_if(|cursor| cursor.partition == id) else {
             return;
         };
-        let row = rows::object_key_at(key.position, &key.name.bucket, &key.name.key);
+        let (_, row) = key.row();
         if !cursor.has_passed(&row) {
             // A page that is asked for later shows the new row.
             if self.scrub.reading {
@@ -136,60 +115,6 @@ impl Replica {
         self.scrub.cursor = Some(cursor);
     }
 
-    /// Takes a page that was read. Returns the partition if its hash tree is now rebuilt.
-    pub(crate) fn scrubbed(
-        &mut self,
-        page: &[ScannedRow],
-        end: bool,
-        failed: bool,
-        counters: &mut Counters,
-    ) -> Option<PartitionId> {
-        self.scrub.reading = false;
-        counters.loads_failed += u64::from(failed);
-        // After a failed store, no slot knows what its row holds.
-        let mut cursor = self.scrub.cursor.take().filter(|_| !self.stopped)?;
-        let id = cursor.partition;
-        let partition = self.partitions.get_mut(id);
-        if cursor.rebuilds != awaits_rebuild(partition) {
-            return None;
-        }
-        if partition.row_losses != cursor.row_losses {
-            // A row that was already read may have become corrupt, and its leaf still covers it.
-            self.scrub.cursor = Some(self.begin_pass(id, cursor.rebuilds));
-            return None;
-        }
-        if failed {
-            self.read_again(cursor);
-            return None;
-        }
-        self.note_rows_being_stored(&mut cursor);
-        if planted(PlantedBug::WritesVoidScrubPage) {
-            // The first write voids the page.
-            if cursor.has_written_rows() {
-                self.read_again(cursor);
-                return None;
-            }
-        }
-        if !self.scrub_rows(&mut cursor, page, end, counters) {
-            self.scrub.cursor = Some(cursor);
-            return None;
-        }
-        let leaves = 1u32 << (4 * u32::from(self.partitions.get_mut(id).tree.depth()));
-        self.leaves_done(&mut cursor, leaves, counters);
-        let partition = self.partitions.get_mut(id);
-        if let Some(recount) = partition.recount.take() {
-            partition.changed |= partition.counted != recount.counted;
-            partition.counted = recount.counted;
-        }
-        if !cursor.rebuilds {
-            return None;
-        }
-        if partition.rebuilt() {
-            self.became_complete(id);
-        }
-        Some(id)
-    }
-
     /// Keeps the cursor for another try at its page, unless there were too many.
     fn read_again(&mut self, mut cursor: Cursor) {
         if cursor.discard_page() < TRIES_MAX {
@@ -200,69 +125,17 @@ impl Replica {
     }
 
     /// Notes the unread rows whose stores have not ended. The hash tree still has their old records.
-    fn note_rows_being_stored(&mut self, cursor: &mut Cursor) {
-        let count = self.partitions.count;
-        let own = self.slots.iter().filter(|(key, _)| {
-            key.place == Place::Own && count.partition_of(key.position) == cursor.partition
-        });
-        let storing = own.filter_map(|(key, slot)| {
-            let State::Storing { before, .. } = &slot.state else { return None };
-            let row = rows::object_key_at(key.position, &key.name.bucket, &key.name.key);
-            (!cursor.has_passed(&row)).then(|| (row, before.stored.record.clone()))
-        });
-        for (row, record) in storing.collect::<Vec<_>>() {
-            let tally = self.take_in(cursor.partition, &row, &record);
-            cursor.note_written(row, tally);
-        }
-    }
-
-    /// Counts the rows of a page, and the written rows in its range. Returns whether the partition
-    /// has no further row.
-    fn scrub_rows(
-        &mut self,
-        cursor: &mut Cursor,
-        page: &[ScannedRow],
-        end: bool,
-        counters: &mut Counters,
-    ) -> bool {
-        let id = cursor.partition;
-        let (read, mut tallies, is_last) = cursor.take_page(page, end);
-        for row in &read {
-            let tally = self.scrub_row(id, row, counters);
-            tallies.insert(row.key.clone(), tally);
-        }
-        // Rows found corrupt on this page are in no sum, so the pass need not begin again for them.
-        cursor.row_losses = self.partitions.get_mut(id).row_losses;
-        counters.rows_scrubbed += tallies.len() as u64;
-        self.check_index(id, &read);
-        for (row, tally) in tallies {
-            let position = row.first_chunk().map(|bytes| Position(u128::from_be_bytes(*bytes)));
-            let leaf = position.map_or(cursor.leaf, |position| self.leaf_of(id, position));
-            if leaf > cursor.leaf {
-                self.leaves_done(cursor, leaf, counters);
+    fn note_rows_being_stored(&mut self, cursor: &mut Cursor, slots: &Slots) {
+        for (key, before) in slots.being_stored() {
+            if key.place != Place::Own || self.partition_of(key.position) != cursor.partition {
+                continue;
             }
-            cursor.pass(row, tally);
-        }
-        is_last
-    }
-
-    fn scrub_row(&mut self, id: PartitionId, row: &ScannedRow, counters: &mut Counters) -> Tally {
-        let Some((_, name)) = rows::parse_object_key(&row.key) else {
-            counters.rows_damaged += 1;
-            return Tally::NOTHING;
-        };
-        let Some(stored) = row.stored() else {
-            self.found_corrupt_row(&name, counters);
-            if self.is_complete(id) {
-                // No other member could replace the row. An earlier attempt to delete it was
-                // refused, so try again.
-                self.submit(&name, Place::Own, Job::DropCorrupt);
+            let (_, row) = key.row();
+            if !cursor.has_passed(&row) {
+                let tally = self.take_in(cursor.partition, &row, before);
+                cursor.note_written(row, tally);
             }
-            return Tally::NOTHING;
-        };
-        let tally = self.take_in(id, &row.key, &stored.record);
-        self.note_if_collectable(&name, &stored.record);
-        tally
+        }
     }
 
     /// Adds the versions of a stored record to the clock, which may have lost them. Returns what the
@@ -282,10 +155,140 @@ impl Replica {
     pub(crate) fn scrub_soon(&mut self, partition: PartitionId) {
         self.scrub.soon.insert(partition);
     }
+}
+
+impl Replica {
+    /// The range of keys to read the next page from, if there is one and no page is being read.
+    pub(crate) fn scrub_page(&mut self) -> Option<(Bytes, Option<Bytes>)> {
+        if self.copies.scrub.reading || self.stores.is_stopped() {
+            return None;
+        }
+        let urgent = self.copies.next_to_rebuild();
+        let interrupt = urgent.is_some()
+            && self.copies.scrub.cursor.as_ref().is_none_or(|cursor| !cursor.rebuilds);
+        if interrupt || self.copies.scrub.cursor.is_none() {
+            let soon = if urgent.is_none() { self.copies.scrub.soon.pop_first() } else { None };
+            let id = urgent.or(soon).or_else(|| self.copies.next_in_round())?;
+            self.copies.scrub.cursor = Some(self.copies.begin_pass(id, urgent.is_some()));
+            if urgent.is_none() && soon.is_none() {
+                self.copies.scrub.last = Some(id);
+            }
+        }
+        let cursor = self.copies.scrub.cursor.as_ref()?;
+        if self.copies.partitions.get_mut(cursor.partition).is_being_deleted {
+            return None;
+        }
+        self.copies.scrub.reading = true;
+        let (first, to) = rows::partition_range(self.copies.partitions.count, cursor.partition);
+        Some((cursor.last_read.as_ref().map_or(first, |row| rows::behind(row)), to))
+    }
+
+    /// Takes a page that was read. Returns the partition if its hash tree is now rebuilt.
+    pub(crate) fn scrubbed(
+        &mut self,
+        page: &[ScannedRow],
+        end: bool,
+        failed: bool,
+        counters: &mut Counters,
+    ) -> Option<PartitionId> {
+        self.copies.scrub.reading = false;
+        counters.loads_failed += u64::from(failed);
+        // After a failed store, no slot knows what its row holds.
+        let mut cursor = self.copies.scrub.cursor.take().filter(|_| !self.stores.is_stopped())?;
+        let id = cursor.partition;
+        let partition = self.copies.partitions.get_mut(id);
+        if cursor.rebuilds != awaits_rebuild(partition) {
+            return None;
+        }
+        if partition.row_losses != cursor.row_losses {
+            // A row that was already read may have become corrupt, and its leaf still covers it.
+            self.copies.scrub.cursor = Some(self.copies.begin_pass(id, cursor.rebuilds));
+            return None;
+        }
+        if failed {
+            self.copies.read_again(cursor);
+            return None;
+        }
+        self.copies.note_rows_being_stored(&mut cursor, &self.slots);
+        if planted(PlantedBug::WritesVoidScrubPage) {
+            // The first write voids the page.
+            if cursor.has_written_rows() {
+                self.copies.read_again(cursor);
+                return None;
+            }
+        }
+        if !self.scrub_rows(&mut cursor, page, end, counters) {
+            self.copies.scrub.cursor = Some(cursor);
+            return None;
+        }
+        let leaves = 1u32 << (4 * u32::from(self.copies.partitions.get_mut(id).tree.depth()));
+        self.leaves_done(&mut cursor, leaves, counters);
+        let partition = self.copies.partitions.get_mut(id);
+        if let Some(recount) = partition.recount.take() {
+            partition.changed |= partition.counted != recount.counted;
+            partition.counted = recount.counted;
+        }
+        if !cursor.rebuilds {
+            return None;
+        }
+        if partition.rebuilt() {
+            self.became_complete(id);
+        }
+        Some(id)
+    }
+
+    /// Counts the rows of a page, and the written rows in its range. Returns whether the partition
+    /// has no further row.
+    fn scrub_rows(
+        &mut self,
+        cursor: &mut Cursor,
+        page: &[ScannedRow],
+        end: bool,
+        counters: &mut Counters,
+    ) -> bool {
+        let id = cursor.partition;
+        let (read, mut tallies, is_last) = cursor.take_page(page, end);
+        for row in &read {
+            let tally = self.scrub_row(id, row, counters);
+            tallies.insert(row.key.clone(), tally);
+        }
+        // Rows found corrupt on this page are in no sum, so the pass need not begin again for them.
+        cursor.row_losses = self.copies.partitions.get_mut(id).row_losses;
+        counters.rows_scrubbed += tallies.len() as u64;
+        self.check_index(id, &read);
+        for (row, tally) in tallies {
+            let position = row.first_chunk().map(|bytes| Position(u128::from_be_bytes(*bytes)));
+            let leaf = position.map_or(cursor.leaf, |position| self.copies.leaf_of(id, position));
+            if leaf > cursor.leaf {
+                self.leaves_done(cursor, leaf, counters);
+            }
+            cursor.pass(row, tally);
+        }
+        is_last
+    }
+
+    fn scrub_row(&mut self, id: PartitionId, row: &ScannedRow, counters: &mut Counters) -> Tally {
+        let Some((_, name)) = rows::parse_object_key(&row.key) else {
+            counters.rows_damaged += 1;
+            return Tally::NOTHING;
+        };
+        let Some(stored) = row.stored() else {
+            self.found_corrupt_row(&name, counters);
+            if self.copies.is_complete(id) {
+                // No other member could replace the row. An earlier attempt to delete it was
+                // refused, so try again.
+                self.submit(&name, Place::Own, Job::DropCorrupt);
+            }
+            return Tally::NOTHING;
+        };
+        let tally = self.copies.take_in(id, &row.key, &stored.record);
+        self.copies.note_if_collectable(&name, &stored.record);
+        tally
+    }
 
     /// Corrects the hash tree's leaves before `until`, once all their rows are read.
     fn leaves_done(&mut self, cursor: &mut Cursor, until: u32, counters: &mut Counters) {
-        let partition = self.partitions.get_mut(cursor.partition);
+        let partition = self.copies.partitions.get_mut(cursor.partition);
         let depth = partition.tree.depth();
         let mut has_drifted = false;
         for index in cursor.leaf..until {
@@ -316,6 +319,8 @@ fn awaits_rebuild(partition: &Partition) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use alloc::vec::Vec;
+
     use dynamo_membership::Formats;
     use dynamo_ring::{RingMember, Zone, first_layout};
     use dynamo_types::{
@@ -399,6 +404,6 @@ mod tests {
         assert!(from <= first.key);
         let corrupt = ScannedRow { value: None, ..first };
         let end = replica.scrubbed(&[corrupt, last], true, false, counters);
-        assert_eq!((end, replica.counted(P).0), (Some(P), 1));
+        assert_eq!((end, replica.copies.counted(P).0), (Some(P), 1));
     }
 }

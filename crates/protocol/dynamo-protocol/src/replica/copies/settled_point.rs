@@ -12,7 +12,7 @@ use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_types::{Instant, NodeId, PartitionId, WallTime};
 use dynamo_versioning::DotSet;
 
-use super::Replica;
+use super::Copies;
 
 /// Notes of one partition. A settling period takes about 30. While the point stalls, further notes
 /// thin out the earlier ones.
@@ -159,12 +159,7 @@ impl SettledPoint {
     }
 }
 
-impl Replica {
-    /// The partitions in which this node has a role.
-    pub(crate) fn own_partitions(&self) -> &BTreeSet<PartitionId> {
-        &self.own_partitions
-    }
-
+impl Copies {
     /// The settled versions of a partition, and the time of its settled point. `None` if no version
     /// is settled.
     pub(crate) fn settled_point(&self, id: PartitionId) -> Option<(&DotSet, WallTime)> {
@@ -174,7 +169,7 @@ impl Replica {
 
     /// When the oldest settled point of this node's partitions was noted.
     pub(crate) fn settled_as_of(&self) -> Option<Instant> {
-        self.own_partitions.iter().filter_map(|id| self.partitions.get(*id)?.settled.as_of).min()
+        self.own.iter().filter_map(|id| self.partitions.get(*id)?.settled.as_of).min()
     }
 
     /// Takes a note, and advances the settled point as far as the notes allow. `exchanged` tells when
@@ -247,6 +242,11 @@ impl Replica {
     /// since the last call.
     pub(crate) fn take_lagging(&mut self) -> BTreeSet<PartitionId> {
         core::mem::take(&mut self.lagging)
+    }
+
+    /// Notes that another replica has sent expired versions that this one had collected.
+    pub(in crate::replica) fn note_lagging(&mut self, id: PartitionId) {
+        self.lagging.insert(id);
     }
 }
 

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use super::{PAGE_BYTES, PAGE_ROWS, Replica};
+use super::{Copies, PAGE_BYTES, PAGE_ROWS};
 use crate::event::ScannedRow;
 use crate::rows;
 
@@ -19,16 +19,16 @@ pub(crate) enum Garbage {
     Most,
 }
 
-impl Replica {
+impl Copies {
     /// Whether the sweep should read a page. The scrub alone serves a node whose records fit into
     /// one page.
     pub(crate) fn needs_sweep(&self) -> bool {
-        let own = self.own_partitions.iter().filter_map(|id| self.partitions.get(*id));
+        let own = self.own.iter().filter_map(|id| self.partitions.get(*id));
         let (records, bytes) = own.fold((0, 0), |(records, bytes): (u64, u64), partition| {
             let size = partition.counted;
             (records.saturating_add(size.records), bytes.saturating_add(size.bytes))
         });
-        !self.stopped && (records > PAGE_ROWS.into() || bytes > PAGE_BYTES.into())
+        records > PAGE_ROWS.into() || bytes > PAGE_BYTES.into()
     }
 
     /// Notes the records of a page that may be collected. The page may be out of date, because each

@@ -19,12 +19,12 @@ const SLACK_BYTES: usize = 12 << 20;
 
 /// What the replica keeps in memory of a journal row.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct RowSummary {
-    pub(super) number: u64,
+pub(in crate::replica) struct RowSummary {
+    pub(in crate::replica) number: u64,
     /// The end of the row's retry window.
-    pub(super) until: Instant,
-    pub(super) versions: usize,
-    pub(super) bytes: usize,
+    pub(in crate::replica) until: Instant,
+    pub(in crate::replica) versions: usize,
+    pub(in crate::replica) bytes: usize,
 }
 
 /// The journal rows on disk.

@@ -8,13 +8,12 @@ use alloc::vec::Vec;
 use core::time::Duration;
 
 use dynamo_messages::WriteOutcome;
+use dynamo_types::Instant;
 use dynamo_types::planted::{PlantedBug, planted};
-use dynamo_types::{Durability, Instant};
 
-use super::{Replica, ReplicaEffect, ReplyTo};
-use crate::counters::Counters;
 use crate::effect::StoreId;
 use crate::event::StoreResult;
+use crate::replica::ReplyTo;
 
 /// With this many answers waiting, further copies are synced with their stores again, which holds
 /// back all writes. That is about a second of puts at full load, far longer than a healthy disk
@@ -27,12 +26,12 @@ const PERIOD: Duration = Duration::from_millis(10);
 
 /// The answers that wait for a late sync. One such sync runs at a time.
 #[derive(Debug, Default)]
-pub(super) struct LateSyncs {
+pub(in crate::replica) struct LateSyncs {
     running: Option<LateSync>,
     /// When the next sync may begin, if puts overlapped during the last one.
     not_before: Option<Instant>,
     /// The answers that need the next sync.
-    pub(super) waiting: Vec<ReplyTo>,
+    waiting: Vec<ReplyTo>,
 }
 
 #[derive(Debug)]
@@ -44,64 +43,56 @@ struct LateSync {
 }
 
 impl LateSyncs {
+    /// Whether there is room for another answer.
+    pub(in crate::replica) fn has_room(&self) -> bool {
+        self.waiting.len() < WAITING_MAX
+    }
+
+    pub(in crate::replica) fn is_running(&self, store: StoreId) -> bool {
+        self.running.as_ref().is_some_and(|running| running.store == store)
+    }
+
+    /// When a sync is due that waits for its period to end.
+    pub(in crate::replica) fn poll_timeout(&self) -> Option<Instant> {
+        self.not_before.filter(|_| !self.waiting.is_empty())
+    }
+
     pub(super) fn is_idle(&self) -> bool {
         self.running.is_none() && self.waiting.is_empty()
     }
-}
 
-impl Replica {
-    /// Whether there is room for another answer that waits for a late sync.
-    pub(crate) fn may_sync_late(&self) -> bool {
-        self.late_syncs.waiting.len() < WAITING_MAX
+    /// Lets an answer wait for the next sync. Its store must have ended.
+    pub(super) fn add(&mut self, reply_to: ReplyTo) {
+        self.waiting.push(reply_to);
     }
 
-    pub(crate) fn is_late_sync(&self, store: StoreId) -> bool {
-        self.late_syncs.running.as_ref().is_some_and(|running| running.store == store)
+    /// Whether an answer needs a sync, none runs, and the period has ended.
+    pub(super) fn is_due(&self, now: Instant) -> bool {
+        self.running.is_none()
+            && !self.waiting.is_empty()
+            && self.not_before.is_none_or(|at| now >= at)
     }
 
-    /// When a late sync is due that waits for its period to end.
-    pub(crate) fn poll_timeout(&self) -> Option<Instant> {
-        self.late_syncs.not_before.filter(|_| !self.late_syncs.waiting.is_empty())
+    pub(super) fn begin(&mut self, store: StoreId, now: Instant) {
+        let covered = core::mem::take(&mut self.waiting);
+        self.running = Some(LateSync { store, began: now, covered });
+        self.not_before = None;
     }
 
-    /// Begins a late sync if an answer needs one, none runs, and it is due.
-    pub(super) fn begin_late_sync(&mut self, now: Instant) {
-        let LateSyncs { running, not_before, waiting } = &mut self.late_syncs;
-        if running.is_some() || waiting.is_empty() || not_before.is_some_and(|at| now < at) {
-            return;
-        }
-        let store = StoreId(self.next_store);
-        self.next_store += 1;
-        *running = Some(LateSync { store, began: now, covered: core::mem::take(waiting) });
-        *not_before = None;
-        let (writes, durability) = (Vec::new(), Durability::Synced);
-        self.effects.push_back(ReplicaEffect::Store { store, writes, durability, awaited: false });
-    }
-
-    /// Gives the answers that waited for the running sync. `unsynced` stays set, because stores may
-    /// have overtaken the sync.
-    pub(super) fn late_sync_ended(&mut self, result: StoreResult, counters: &mut Counters) {
-        let LateSync { began, mut covered, .. } =
-            self.late_syncs.running.take().expect("a late sync runs");
-        if covered.len() + self.late_syncs.waiting.len() > 1 {
-            self.late_syncs.not_before = Some(began + PERIOD);
+    /// Ends the running sync. Returns the writes that waited for it, and their outcome.
+    pub(super) fn ended(&mut self, result: StoreResult) -> (Vec<ReplyTo>, WriteOutcome) {
+        let LateSync { began, mut covered, .. } = self.running.take().expect("a late sync runs");
+        if covered.len() + self.waiting.len() > 1 {
+            self.not_before = Some(began + PERIOD);
         }
         if planted(PlantedBug::SyncCoversLaterWrites) {
-            covered.append(&mut self.late_syncs.waiting);
+            covered.append(&mut self.waiting);
         }
-        // Without the sync the copies are applied, but nobody knows whether they will last.
         let outcome = match result {
             StoreResult::Applied { synced } => WriteOutcome::Stored { synced },
-            StoreResult::Refused => {
-                counters.stores_refused += 1;
-                WriteOutcome::Failed
-            }
-            StoreResult::Failed => {
-                counters.stores_failed += 1;
-                self.stopped = true;
-                WriteOutcome::Failed
-            }
+            // Without the sync the copies are applied, but nobody knows whether they will last.
+            StoreResult::Refused | StoreResult::Failed => WriteOutcome::Failed,
         };
-        self.answer(covered, outcome);
+        (covered, outcome)
     }
 }

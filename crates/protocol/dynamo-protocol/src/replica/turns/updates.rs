@@ -9,10 +9,10 @@ use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_types::{Instant, ObjectName, WallTime};
 use dynamo_versioning::{Content, Dot, DotMint, Record};
 
-use super::collection::collected_of;
-use super::slot::{Place, RowContent};
-use super::turns::At;
-use super::{LocalPut, PutRefusal, Replica, ReplicaEffect};
+use super::Turn;
+use crate::replica::copies::collected_of;
+use crate::replica::slots::{Place, RowContent, SlotKey};
+use crate::replica::{LocalPut, PutRefusal, ReplicaEffect};
 use crate::trace::{CommandRun, TypeTrace};
 
 /// An update that this node coordinates.
@@ -38,31 +38,31 @@ pub(crate) struct LocalUpdate {
     pub(crate) value_bytes_max: usize,
 }
 
-impl Replica {
+impl Turn<'_> {
     /// Runs the commands, and fills in the job's put. Returns whether there is a version to mint.
     pub(super) fn run_commands(
         &mut self,
-        at: At,
         held: &RowContent,
         update: LocalUpdate,
         job: &mut LocalPut,
     ) -> Result<bool, PutRefusal> {
-        if update.stale_at.is_some_and(|stale_at| at.now.monotonic >= stale_at) {
+        let (now, id, &SlotKey { position, place, .. }) = (self.now, self.partition, self.key);
+        if update.stale_at.is_some_and(|stale_at| now.monotonic >= stale_at) {
             return Err(PutRefusal::Stale);
         }
         // If this machine was reverted, the get may show versions that this process has forgotten.
-        self.check_own_dots(at.partition, update.read.context());
-        let is_complete = at.place == Place::Own && self.is_complete(at.partition);
-        let base = self.base_of(at, &held.stored.record, update.read, is_complete);
+        self.check_own_dots(update.read.context());
+        let is_complete = place == Place::Own && self.copies.is_complete(id);
+        let base = self.base_of(&held.stored.record, update.read, is_complete);
         let mut state = State::of_record(&base).map_err(PutRefusal::UnreadableState)?;
         // `apply_put` will give the version this dot and this timestamp.
         let timestamp =
-            self.clock.clone().tick(at.now.wall, base.hlc_max().max(held.stored.record.hlc_max()));
-        let partition = self.partitions.get_mut(at.partition);
-        let dot = partition.blocks.next_dot(&partition.mint, at.position);
+            self.clock.clone().tick(now.wall, base.hlc_max().max(held.stored.record.hlc_max()));
+        let partition = self.copies.partition(id);
+        let dot = partition.next_dot(position);
         let mut writer = Writer::new(dot, timestamp, update.now);
-        writer.previous = last_own_write(held, at.place, &partition.mint);
-        writer.settled = is_complete.then(|| partition.settled.dots());
+        writer.previous = last_own_write(held, place, partition.mint());
+        writer.settled = is_complete.then(|| partition.settled_dots());
         writer.is_partial = !is_complete && !update.has_read_replica;
         writer.bytes_max = update.value_bytes_max;
         writer.stores_unchanged = update.is_in_doubt;
@@ -85,7 +85,7 @@ impl Replica {
             }
             // Without this, each update would bring back what a replica has cut from its context.
             let history =
-                self.settled_history(at.partition, at.place, &held.stored.record, base.context());
+                self.copies.settled_history(id, place, &held.stored.record, base.context());
             job.put.context = base.context().clone();
             job.put.context.subtract(&history);
             job.put.context_hlc = base.hlc_max();
@@ -98,7 +98,7 @@ impl Replica {
                 outcomes: applied.outcomes.clone(),
                 version: makes_version.then_some((dot, timestamp, state)),
             };
-            let settled = self.partitions.get_mut(at.partition).settled.dots().clone();
+            let settled = self.copies.partition(id).settled_dots().clone();
             let (name, base) = (update.name, base.dots().collect());
             traces.push(TypeTrace { name, base, settled, is_complete, run: Some(run) });
         }
@@ -108,20 +108,20 @@ impl Replica {
     }
 
     /// The versions that an update builds on.
-    fn base_of(&mut self, at: At, row: &Record, mut read: Record, mut is_complete: bool) -> Record {
+    fn base_of(&mut self, row: &Record, mut read: Record, mut is_complete: bool) -> Record {
         if planted(PlantedBug::UpdateTrustsAnyRow) {
             is_complete = true;
         }
-        let partition = self.partitions.get_mut(at.partition);
+        let partition = self.copies.partition(self.partition);
         if is_complete {
             // The get may be older than a collection here.
-            for dot in collected_of(row, &partition.clock, read.dots()) {
+            for dot in collected_of(row, partition.clock(), read.dots()) {
                 read.forget(dot);
             }
             read.merge(row);
         } else {
             // The rest of such a row may be data that was deleted, and whose delete was collected.
-            let own = row.dots().filter(|dot| dot.actor == partition.mint.actor());
+            let own = row.dots().filter(|dot| dot.actor == partition.mint().actor());
             for version in own.filter_map(|dot| row.version(dot)) {
                 read.merge(&version);
             }

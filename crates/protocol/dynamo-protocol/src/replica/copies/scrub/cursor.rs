@@ -10,8 +10,8 @@ use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_versioning::Record;
 
 use crate::event::ScannedRow;
-use crate::replica::digests::{item_digest, record_bytes};
-use crate::replica::partition::CopySize;
+use crate::replica::copies::digests::{item_digest, record_bytes};
+use crate::replica::copies::partition::CopySize;
 
 /// How many written rows the cursor remembers while a page is read: as many as a page has. It keeps
 /// the first ones, and the page then ends with the last of these.

@@ -1,0 +1,236 @@
+//! What this node knows about its copy of each partition: its role, its clocks, its hash tree, and
+//! which records may be collected.
+//!
+//! | part | job |
+//! |---|---|
+//! | [`partition`], [`digests`], [`dot_blocks`] | the state of one copy |
+//! | [`roles`], [`completeness`] | whether the copy counts |
+//! | [`reports`], [`reverted`] | what the members know of each other's disks |
+//! | [`dead`], [`settled_point`], [`sweep`] | what may be collected |
+//! | [`checkpoints`], [`recovery`] | how this state survives a restart |
+//! | [`scrub`] | whether this state matches the rows |
+//!
+//! Machines call the `pub(crate)` methods of [`Copies`] directly. A change that the cache, the slots
+//! or the stores must follow is a method of `Replica` in one of these files.
+
+mod checkpoints;
+mod completeness;
+mod dead;
+mod digests;
+mod dot_blocks;
+mod partition;
+mod recovery;
+mod reports;
+mod reverted;
+mod roles;
+mod scrub;
+mod settled_point;
+mod sweep;
+
+use alloc::collections::BTreeSet;
+use alloc::vec::Vec;
+use core::ops::RangeInclusive;
+
+use bytes::Bytes;
+use dynamo_merkle::TreeKey;
+use dynamo_types::{ActorId, Bucket, Instant, PartitionId, Position, WallTime};
+use dynamo_versioning::{Dot, DotClock, DotMint, DotSet, Record};
+
+use super::slots::{Place, SlotKey};
+use crate::config::NodeConfig;
+use crate::effect::StoreWrite;
+use crate::rows::{self, CheckpointNames, JournalRow};
+use partition::{Partition, Partitions};
+use scrub::Scrub;
+
+pub(super) use checkpoints::CheckpointTaken;
+pub(super) use dead::{collected_of, is_wasteful};
+pub(crate) use reports::{ReportVerdict, shows_all};
+pub(crate) use roles::{Role, Standing};
+pub(crate) use scrub::{PAGE_BYTES, PAGE_ROWS};
+pub(crate) use settled_point::NotesWait;
+pub(crate) use sweep::Garbage;
+
+/// This node's copies of partitions.
+///
+/// - A dot clock and a hash tree take in a change when its store has ended, never before.
+/// - A mint never goes back, even if its copy is deleted.
+/// - No partition is in both `own` and `orphaned`.
+#[derive(Debug)]
+pub(crate) struct Copies {
+    /// The checkpoint names of this disk.
+    names: CheckpointNames,
+    partitions: Partitions,
+    /// Partitions that this node holds, joins or still has to hand over.
+    own: BTreeSet<PartitionId>,
+    /// Other partitions, of which this node may hold orphaned data.
+    orphaned: BTreeSet<PartitionId>,
+    /// Partitions that must be checkpointed at once.
+    checkpoint_now: BTreeSet<PartitionId>,
+    /// Partitions that were incomplete at the start, until that is durably recorded.
+    unrecorded: BTreeSet<PartitionId>,
+    /// Partitions in which another replica still holds expired versions that this one has collected.
+    lagging: BTreeSet<PartitionId>,
+    /// The number of names in all partitions' `dead`.
+    dead_count: usize,
+    /// Buckets where the last write wins, as far as this node knows.
+    last_write_wins: BTreeSet<Bucket>,
+    /// A version may be removed only if it expired by this time.
+    expired_by: WallTime,
+    scrub: Scrub,
+}
+
+impl Copies {
+    /// Empty copies with these standings, which the disk already holds.
+    pub(super) fn new(
+        config: &NodeConfig,
+        standings: Vec<(PartitionId, Standing)>,
+        actor: ActorId,
+    ) -> Self {
+        let tree_key = TreeKey::derive(&config.cluster_secret);
+        let mut partitions =
+            Partitions::new(actor, config.layout.partition_count(), tree_key, config.tree_depth);
+        let mut own = BTreeSet::new();
+        for (id, standing) in standings {
+            own.insert(id);
+            let partition = partitions.get_mut(id);
+            partition.standing = standing;
+            partition.tag_is_synced = true;
+        }
+        Self {
+            names: CheckpointNames::of_process(actor),
+            partitions,
+            own,
+            orphaned: BTreeSet::new(),
+            checkpoint_now: BTreeSet::new(),
+            unrecorded: BTreeSet::new(),
+            lagging: BTreeSet::new(),
+            dead_count: 0,
+            last_write_wins: BTreeSet::new(),
+            expired_by: WallTime(0),
+            scrub: Scrub::default(),
+        }
+    }
+
+    /// Takes the earliest that the cluster's time can be. Only what has expired by then may go.
+    pub(crate) fn set_expired_by(&mut self, earliest: WallTime) {
+        self.expired_by = earliest;
+    }
+
+    /// The state of a partition, which is created empty at its first use.
+    pub(super) fn partition(&mut self, id: PartitionId) -> &Partition {
+        self.partitions.get_mut(id)
+    }
+
+    pub(super) fn partition_of(&self, position: Position) -> PartitionId {
+        self.partitions.count.partition_of(position)
+    }
+
+    pub(super) fn positions_of(&self, id: PartitionId) -> RangeInclusive<Position> {
+        let count = self.partitions.count;
+        count.first_position(id)..=count.last_position(id)
+    }
+
+    /// Whether the copy's horizon has this dot.
+    pub(super) fn is_in_horizon(&self, id: PartitionId, dot: Dot) -> bool {
+        self.partitions.get(id).is_some_and(|partition| partition.clock.horizon.contains(dot))
+    }
+
+    /// The mint from which to take one dot for a key, and the copy's clock. Call
+    /// [`minted`](Self::minted) once the version exists.
+    pub(super) fn mint_for(&mut self, id: PartitionId, key: Position) -> (&mut DotMint, &DotClock) {
+        let Partition { mint, blocks, clock, .. } = self.partitions.get_mut(id);
+        (blocks.mint_for(mint, key), clock)
+    }
+
+    /// Notes a key's new version, after which its record has this context.
+    pub(super) fn minted(
+        &mut self,
+        id: PartitionId,
+        key: Position,
+        context: &DotSet,
+        now: Instant,
+    ) {
+        let Partition { mint, blocks, standing, .. } = self.partitions.get_mut(id);
+        // A replica's intervals must not span reserved counters: some are never used.
+        if standing.role == Role::Outside {
+            blocks.minted(mint, key, context, now);
+        }
+    }
+
+    /// Keeps later intervals of this process from covering any dot that it has minted so far
+    /// (protocol rule 1).
+    pub(super) fn raise_floor(&mut self, id: PartitionId) {
+        self.partitions.get_mut(id).mint.raise_floor();
+    }
+
+    /// Adds the dots of replaced versions to the clock, and checkpoints it with the current batch.
+    pub(super) fn incorporate_replaced(&mut self, id: PartitionId, dots: &DotSet) {
+        self.partitions.get_mut(id).clock.dots.union_with(dots);
+        self.checkpoint_now.insert(id);
+    }
+
+    /// Notes that a record of this node's own copy joins the write batch. Returns a row that must
+    /// be stored with it.
+    pub(super) fn record_store_began(
+        &mut self,
+        key: &SlotKey,
+        record: &Record,
+    ) -> Option<StoreWrite> {
+        let id = self.partition_of(key.position);
+        self.note_dead(id, &key.name, record);
+        let partition = self.partitions.get_mut(id);
+        partition.revision += 1;
+        partition.in_flight += 1;
+        // A crash may take this node back to an earlier configuration, in which it had no role. The
+        // mark tells it then that it has data to offer.
+        (!partition.tag_is_synced).then(|| StoreWrite::meta(rows::leftover_key(id), Bytes::new()))
+    }
+
+    /// Notes that these stores of records have ended. A store that was applied has replaced its
+    /// row, so that row is no longer corrupt.
+    pub(super) fn records_at_rest(&mut self, slots: &[SlotKey], applied: bool) {
+        for key in slots.iter().filter(|key| key.place == Place::Own) {
+            let partition = self.partitions.get_mut(self.partition_of(key.position));
+            partition.revision += 1;
+            partition.in_flight -= 1;
+            if applied {
+                partition.corrupt.remove(&key.name);
+            }
+        }
+    }
+
+    /// Notes that a store of this node's own copy was not applied. Its turn has noted whether the
+    /// new record is dead, but the old one stays.
+    pub(super) fn record_kept(&mut self, key: &SlotKey, before: &Record) {
+        let id = self.partition_of(key.position);
+        if self.is_own(id) {
+            self.note_dead(id, &key.name, before);
+        }
+    }
+
+    /// Advances clocks, hash trees and horizons by the journal row of a store that was applied.
+    pub(super) fn journal_applied(&mut self, journal: &JournalRow) {
+        for entry in journal.entries.iter().filter(|entry| !entry.hint) {
+            let partition = self.partitions.get_mut(entry.partition);
+            partition.clock.incorporate_version(entry.dot);
+            partition.changed = true;
+        }
+        for change in &journal.changes {
+            let id = self.partition_of(change.position);
+            self.partitions.get_mut(id).record_changed(change);
+        }
+        for (id, dots) in &journal.collected {
+            self.partitions.get_mut(*id).collected(dots);
+        }
+    }
+
+    /// Notes the journal row of a store that was not applied. Other nodes may already have this
+    /// process's dots of it, so no interval may cover them.
+    pub(super) fn journal_not_applied(&mut self, journal: &JournalRow) {
+        let actor = self.partitions.actor;
+        for entry in journal.entries.iter().filter(|entry| entry.dot.actor == actor) {
+            self.raise_floor(entry.partition);
+        }
+    }
+}

@@ -1,0 +1,292 @@
+//! The lifecycle of a slot: it opens with its first job, loads, runs turns, stores, and closes.
+
+use alloc::boxed::Box;
+use alloc::collections::VecDeque;
+use alloc::vec::Vec;
+
+use dynamo_messages::WriteOutcome;
+use dynamo_types::planted::{PlantedBug, planted};
+use dynamo_types::{Now, ObjectName, Position, RequestId};
+
+use super::{JOBS_PER_SLOT_MAX, Place, RowContent, Slot, SlotKey, State, Storing};
+use crate::counters::Counters;
+use crate::effect::StoreWrite;
+use crate::event::LoadedRow;
+use crate::replica::hint_space::HintChange;
+use crate::replica::stores::{RecordStore, RowChange};
+use crate::replica::turns::{Turn, TurnResult};
+use crate::replica::{Job, LoadOwner, Replica, ReplicaEffect, ReplyTo};
+use crate::rows;
+
+impl Replica {
+    /// Passes a job to the slot of its key, for this node's own copy or for a hint.
+    pub(crate) fn submit(&mut self, name: &ObjectName, place: Place, job: Job) {
+        self.submit_at(Position::of_object(name), name, place, job);
+    }
+
+    /// Like [`submit`](Self::submit), for a caller that knows the name's position.
+    pub(crate) fn submit_at(
+        &mut self,
+        position: Position,
+        name: &ObjectName,
+        place: Place,
+        job: Job,
+    ) {
+        let (slots, stopped) = (&mut self.slots, self.stores.is_stopped());
+        let bytes = job.held_bytes();
+        // A job is accepted at any size if no other one waits. The size of values is checked
+        // elsewhere.
+        let is_full = slots.bytes > 0 && slots.bytes + bytes > slots.bytes_max;
+        let is_check = matches!(job, Job::CheckCollected { .. });
+        if is_full || (stopped && !is_check) {
+            return self.effects.extend(job.refusal(stopped));
+        }
+        let mut key = SlotKey::new(position, name.clone(), place);
+        if planted(PlantedBug::MergeWithoutSlot) {
+            // Each write gets a slot of its own.
+            if matches!(job, Job::Write(_)) {
+                slots.last_variant += 1;
+                key.variant = slots.last_variant;
+            }
+        }
+        if let Some(slot) = slots.open.get_mut(&key) {
+            if slot.queue.len() >= JOBS_PER_SLOT_MAX {
+                return self.effects.extend(job.refusal(false));
+            }
+            slots.bytes += bytes;
+            return slot.queue.push_back(job);
+        }
+        slots.bytes += bytes;
+        let load = self.loads.begin(LoadOwner::Slot(key.clone()));
+        let may_be_cached = place == Place::Own && job.serves_client() && !self.index.is_building();
+        if !(may_be_cached && self.load_from_cache(load, position, name)) {
+            let (column, key) = key.row();
+            self.effects.push_back(ReplicaEffect::Load { load, column, key });
+        }
+        let slot = Slot { state: State::Loading(load), queue: VecDeque::from([job]) };
+        self.slots.open.insert(key, slot);
+    }
+
+    /// Refuses the waiting puts of a request. Another node has asked whether this replica knows the
+    /// request, and may now mint the version itself. So this replica must not mint a second one
+    /// later (history 9).
+    pub(crate) fn withdraw(&mut self, name: &ObjectName, request: RequestId) {
+        let of_request = |job: &Job| matches!(job, Job::Put(put) if put.put.request == request);
+        let first = SlotKey::new(Position::of_object(name), name.clone(), Place::Own);
+        let mut withdrawn = Vec::new();
+        for (_, slot) in self.slots.open.range_mut(first..).take_while(|(key, _)| key.name == *name)
+        {
+            let queue = core::mem::take(&mut slot.queue);
+            let (taken, kept): (Vec<Job>, Vec<Job>) = queue.into_iter().partition(of_request);
+            slot.queue = kept.into();
+            withdrawn.extend(taken);
+        }
+        self.refuse_waiting(withdrawn);
+    }
+
+    /// Runs the jobs that waited for a slot's row.
+    pub(crate) fn slot_loaded(
+        &mut self,
+        now: Now,
+        key: SlotKey,
+        row: &LoadedRow,
+        counters: &mut Counters,
+    ) {
+        let Some(Slot { state: State::Loading(_), queue }) = self.slots.open.remove(&key) else {
+            unreachable!("a slot waits for its load");
+        };
+        let held = match row {
+            LoadedRow::Absent => {
+                if key.place == Place::Own {
+                    // The row may have vanished from the disk.
+                    self.uncache_row(key.position);
+                }
+                Some(RowContent::default())
+            }
+            LoadedRow::Found(bytes) => RowContent::decode(key.place, bytes),
+            LoadedRow::Damaged => None,
+            LoadedRow::Failed => {
+                counters.loads_failed += 1;
+                return self.refuse_waiting(queue);
+            }
+        };
+        let held = held.unwrap_or_else(|| self.quarantine(&key, counters));
+        self.run_turn(now, key, held, queue, counters);
+    }
+
+    /// Answers the jobs that waited for a slot's store, and runs those that came in the meantime.
+    pub(in crate::replica) fn slot_stored(
+        &mut self,
+        now: Now,
+        key: SlotKey,
+        outcome: WriteOutcome,
+        counters: &mut Counters,
+    ) {
+        let Some(Slot { state: State::Storing(storing), mut queue }) = self.slots.open.remove(&key)
+        else {
+            unreachable!("a slot waits for its store");
+        };
+        let Storing { before, after, row_to_cache, awaiting, bytes } = *storing;
+        let applied = matches!(outcome, WriteOutcome::Stored { .. });
+        if key.place == Place::Own {
+            if applied {
+                self.copies.scrub_sees_store(&key, &before.stored.record, &after.stored.record);
+            } else {
+                self.copies.record_kept(&key, &before.stored.record);
+            }
+            self.update_cache(&key, row_to_cache.filter(|_| applied));
+        }
+        if !applied {
+            queue.iter_mut().for_each(|job| job.awaited_store_failed(now.monotonic));
+        }
+        self.slots.bytes -= bytes;
+        self.stores.answer(awaiting, outcome, &mut self.effects);
+        if !queue.is_empty() {
+            self.run_turn(now, key, if applied { after } else { before }, queue, counters);
+        }
+    }
+
+    /// Treats a damaged row as lost: the next write starts from an empty record. This process
+    /// extends no interval over versions that the row may have held (protocol rule 1).
+    fn quarantine(&mut self, key: &SlotKey, counters: &mut Counters) -> RowContent {
+        let corrupt = key.place != Place::Own;
+        match key.place {
+            Place::Own => self.found_corrupt_row(&key.name, counters),
+            Place::Hint(_) => {
+                counters.rows_damaged += 1;
+                self.copies.raise_floor(self.copies.partition_of(key.position));
+            }
+        }
+        RowContent { corrupt, ..RowContent::default() }
+    }
+
+    /// Applies the waiting jobs to the record that the disk holds. If they change it, the slot is
+    /// open again until that is stored.
+    fn run_turn(
+        &mut self,
+        now: Now,
+        key: SlotKey,
+        before: RowContent,
+        mut queue: VecDeque<Job>,
+        counters: &mut Counters,
+    ) {
+        if self.stores.is_stopped() {
+            return self.close_stopped_slot(&key, &before, queue);
+        }
+        let (after, mut result) = Turn::new(self, now, &key, counters).run(&before, &mut queue);
+        self.stores.add_barriers(core::mem::take(&mut result.barriers));
+        if result.lost {
+            // Until all other members have been asked, this copy may not report anything as
+            // missing.
+            self.become_incomplete(self.copies.partition_of(key.position), counters);
+        }
+        if result.changed {
+            let state = State::Storing(self.begin_store(&key, before, after, result));
+            self.slots.open.insert(key, Slot { state, queue });
+        } else {
+            assert!(queue.is_empty(), "a job waits for the next turn only behind a change");
+            self.slots.bytes -= result.bytes;
+            self.stores.answer_unchanged(result.awaiting, result.durability, &mut self.effects);
+        }
+    }
+
+    /// Adds a changed record to the write batch.
+    fn begin_store(
+        &mut self,
+        key: &SlotKey,
+        before: RowContent,
+        mut after: RowContent,
+        result: TurnResult,
+    ) -> Box<Storing> {
+        let TurnResult {
+            entries, collected, durability, mut awaiting, bytes, serves_client, ..
+        } = result;
+        if planted(PlantedBug::AckBeforeSync) {
+            let outcome = WriteOutcome::Stored { synced: true };
+            self.stores.answer(awaiting.drain(..), outcome, &mut self.effects);
+        }
+        let (row, change) = self.encode_row(key, &before, &mut after);
+        let row_to_cache = match &row {
+            StoreWrite::Put { value, .. } if serves_client => Some(value.clone()),
+            StoreWrite::Put { .. } | StoreWrite::Delete { .. } | StoreWrite::DeleteRange { .. } => {
+                None
+            }
+        };
+        let collected = collected.map(|dots| (self.copies.partition_of(key.position), dots));
+        let awaited =
+            awaiting.iter().any(|to| matches!(to, ReplyTo::Local(_) | ReplyTo::Peer { .. }));
+        let slot = key.clone();
+        self.stores.add_record(RecordStore {
+            slot,
+            row,
+            change,
+            entries,
+            collected,
+            durability,
+            awaited,
+        });
+        if key.place == Place::Own
+            && let Some(mark) = self.copies.record_store_began(key, &after.stored.record)
+        {
+            self.stores.add_write(mark);
+        }
+        Box::new(Storing { before, after, row_to_cache, awaiting, bytes })
+    }
+
+    /// The write that stores `after`. Also updates the index, or the hint space.
+    fn encode_row(
+        &mut self,
+        slot: &SlotKey,
+        before: &RowContent,
+        after: &mut RowContent,
+    ) -> (StoreWrite, RowChange) {
+        let (column, key) = slot.row();
+        let (value, change) = match slot.place {
+            Place::Own => {
+                let (old, new) = (&before.stored.record, &after.stored.record);
+                if let Some(write) = self.index.row_for(slot.position, &slot.name, old, new) {
+                    self.stores.add_write(write);
+                }
+                let change = self.copies.record_change(slot.position, &key, old, new);
+                (after.stored.encode(), RowChange::Own(change))
+            }
+            Place::Hint(intended) => {
+                let value =
+                    rows::encode_hint_parts(after.acknowledging, &after.minted, &after.stored);
+                after.encoded_len = value.len();
+                let (before, after) = (before.hint_bytes(&key), after.hint_bytes(&key));
+                let change = HintChange { intended, before, after };
+                self.hints.apply(change);
+                (value, RowChange::Hint(change))
+            }
+        };
+        if after.stored.record.is_empty() {
+            (StoreWrite::Delete { column, key }, change)
+        } else {
+            (StoreWrite::Put { column, key, value }, change)
+        }
+    }
+
+    /// Closes a slot after a store has failed. Refuses all waiting changes, and answers all waiting
+    /// collection checks.
+    fn close_stopped_slot(&mut self, key: &SlotKey, held: &RowContent, queue: VecDeque<Job>) {
+        let partition = self.copies.partition_of(key.position);
+        for job in queue {
+            self.slots.bytes -= job.held_bytes();
+            if let Job::CheckCollected { asker, dots } = job {
+                let verdict = self.copies.check_collected(partition, &held.stored.record, dots);
+                self.effects.push_back(ReplicaEffect::CollectionChecked { asker, verdict });
+            } else {
+                self.effects.extend(job.refusal(true));
+            }
+        }
+    }
+
+    /// Refuses jobs that were taken out of a slot's queue, and frees their bytes.
+    fn refuse_waiting(&mut self, jobs: impl IntoIterator<Item = Job>) {
+        for job in jobs {
+            self.slots.bytes -= job.held_bytes();
+            self.effects.extend(job.refusal(false));
+        }
+    }
+}
