@@ -62,7 +62,7 @@ pub(crate) use copies::{
 pub use hint_space::HintCount;
 pub(crate) use index::IndexPage;
 pub(crate) use jobs::{
-    CheckOrigin, CheckVerdict, IncomingWrite, Job, LocalPut, PutRefusal, ReplyTo,
+    CheckOrigin, CheckVerdict, IncomingWrite, Job, LocalPut, PutKind, PutRefusal, ReplyTo,
 };
 pub(crate) use loads::LoadOwner;
 pub(crate) use slots::Place;

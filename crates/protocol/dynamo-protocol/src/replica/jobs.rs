@@ -57,16 +57,24 @@ pub(crate) struct LocalPut {
     /// The tag of the partition configuration that the coordinator acts on.
     pub(crate) register: RegisterTag,
     pub(crate) put: Put,
-    /// The version that the put renews, if it is a renewal.
-    pub(crate) renews: Option<Dot>,
+    pub(crate) kind: PutKind,
     pub(crate) durability: Durability,
     /// The job does not start after this time.
     pub(crate) deadline: Instant,
     pub(crate) siblings_max: usize,
     /// The format that the stored row may have.
     pub(crate) format: Format,
-    /// For an update: what the slot needs to compute the put's content and context.
-    pub(crate) update: Option<Box<LocalUpdate>>,
+}
+
+/// How the slot makes the version of a [`LocalPut`].
+#[derive(Debug, Clone)]
+pub(crate) enum PutKind {
+    /// From the put's own content: a value, or the tombstone of a delete.
+    Given,
+    /// As the renewal of this version.
+    Renewal(Dot),
+    /// By running commands, which compute the put's content and context.
+    Update(Box<LocalUpdate>),
 }
 
 /// Versions to merge into a row of this node.
@@ -174,10 +182,10 @@ impl Job {
     /// Bytes that the job holds while it waits: its values, and an estimate for the rest.
     pub(super) fn held_bytes(&self) -> usize {
         let values = match self {
-            Self::Put(LocalPut { update: Some(update), .. }) => update.bytes,
-            Self::Put(put) => match &put.put.content {
-                Content::Value { bytes, .. } => bytes.len(),
-                Content::Tombstone => 0,
+            Self::Put(put) => match (&put.kind, &put.put.content) {
+                (PutKind::Update(update), _) => update.bytes,
+                (PutKind::Given, Content::Value { bytes, .. }) => bytes.len(),
+                (PutKind::Given, Content::Tombstone) | (PutKind::Renewal(_), _) => 0,
             },
             Self::Write(write) => write.pieces.iter().map(Record::value_bytes).sum(),
             Self::HintTaken { record, .. } => record.value_bytes(),
@@ -194,7 +202,7 @@ impl Job {
     /// Makes an update that has waited for a failed store repeat its get: the other replicas may
     /// have stored what this one could not.
     pub(super) fn awaited_store_failed(&mut self, now: Instant) {
-        if let Self::Put(LocalPut { update: Some(update), .. }) = self
+        if let Self::Put(LocalPut { kind: PutKind::Update(update), .. }) = self
             && update.awaits_store
         {
             update.stale_at = Some(now);

@@ -6,9 +6,9 @@
 //! # A new kind of write
 //!
 //! A write that makes a version is a [`Job::Put`], and [`Turn::mint`] has its steps. To decide by
-//! the record, as an update does in [`updates`], add a field to [`LocalPut`] and a step before the
-//! version is made. Count the field's memory in [`Job::held_bytes`]. An answer that makes no version
-//! must rest on a stored record, so postpone the job if the turn has already changed it.
+//! the record, as an update does in [`updates`], add a [`PutKind`](super::PutKind). An answer that
+//! makes no version must rest on a stored record, so postpone the job if the turn has already changed
+//! it.
 //!
 //! Any other change is a new [`Job`], and the compiler names the matches that need an arm.
 

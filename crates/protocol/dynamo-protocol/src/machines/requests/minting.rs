@@ -24,7 +24,7 @@ use super::updates::unreadable;
 use super::writes::RETRY_AFTER_MS;
 use super::{Origin, Requests};
 use crate::machines::base::invalid;
-use crate::replica::{IncomingWrite, Job, LocalPut, Place, PutRefusal, ReplyTo};
+use crate::replica::{IncomingWrite, Job, LocalPut, Place, PutKind, PutRefusal, ReplyTo};
 
 /// How long a retry waits for the remaining replicas after w have answered. A healthy replica
 /// answers in this time, and a client hardly notices it.
@@ -196,15 +196,16 @@ impl Requests<'_> {
         let settings = self.buckets.get(&intent.name.bucket).settings;
         intent.terms = Terms::of(&intent.write, &settings);
         // Only a put brings its content along. The slot makes that of a renewal or an update.
-        let (content, expiry, renews, update) = match &intent.write {
-            Write::Put { content, expiry } => (content.clone(), *expiry, None, None),
-            Write::Delete { .. } => (Content::Tombstone, None, None, None),
+        let (kind, content, expiry) = match &intent.write {
+            Write::Put { content, expiry } => (PutKind::Given, content.clone(), *expiry),
+            Write::Delete { .. } => (PutKind::Given, Content::Tombstone, None),
             Write::Renew { expiry, version } => {
                 let version = version.expect("the get of a renewal has chosen its version");
-                (Content::Tombstone, Some(*expiry), Some(version), None)
+                (PutKind::Renewal(version), Content::Tombstone, Some(*expiry))
             }
             Write::Update(commands) => {
-                (Content::Tombstone, None, None, Some(self.local_update(&intent.name, commands)))
+                let update = self.local_update(&intent.name, commands);
+                (PutKind::Update(update), Content::Tombstone, None)
             }
         };
         let expiry = expiry.or(settings.expiry.map(Expiry::After));
@@ -220,7 +221,7 @@ impl Requests<'_> {
         let put = LocalPut {
             operation: id,
             register,
-            renews,
+            kind,
             put: Put {
                 context: intent.context.dots.clone(),
                 context_hlc: intent.context.hlc_max,
@@ -237,7 +238,6 @@ impl Requests<'_> {
             deadline: intent.deadline,
             siblings_max: self.base.config.limits.siblings_max,
             format: self.membership.format(),
-            update,
         };
         let name = intent.name.clone();
         self.keep(id, Operation::Minting(Box::new(Minting { intent, place, register })));

@@ -13,7 +13,7 @@ use dynamo_versioning::{
 use super::Turn;
 use crate::replica::copies::collected_of;
 use crate::replica::slots::{Place, RowContent, SlotKey};
-use crate::replica::{IncomingWrite, Job, LocalPut, PutRefusal, ReplicaEffect, ReplyTo};
+use crate::replica::{IncomingWrite, Job, LocalPut, PutKind, PutRefusal, ReplicaEffect, ReplyTo};
 use crate::rows::{Hint, JournalEntry};
 
 impl Turn<'_> {
@@ -47,24 +47,28 @@ impl Turn<'_> {
                 refused(PutRefusal::RequestIdReused)
             });
         }
-        if let Some(mut update) = job.update.take() {
-            self.check_reserved_dots(update.read.context());
-            // Outcomes without a version rest on the record alone, and every disk may yet refuse it
-            // (history 75).
-            update.awaits_store = self.result.changed;
-            if planted(PlantedBug::AnswersFromUnstoredRecord) {
-                update.awaits_store = false;
-            }
-            let again = update.awaits_store.then(|| update.clone());
-            match self.run_commands(held, *update, &mut job) {
-                Ok(true) => {}
-                Ok(false) if again.is_some() => {
-                    return self.postponed.push(Job::Put(LocalPut { update: again, ..job }));
+        let renews = match core::mem::replace(&mut job.kind, PutKind::Given) {
+            PutKind::Given => None,
+            PutKind::Renewal(version) => Some(version),
+            PutKind::Update(mut update) => {
+                self.check_reserved_dots(update.read.context());
+                // Outcomes without a version rest on the record alone, and every disk may yet refuse
+                // it (history 75).
+                update.awaits_store = self.result.changed;
+                if planted(PlantedBug::AnswersFromUnstoredRecord) {
+                    update.awaits_store = false;
                 }
-                Ok(false) => return,
-                Err(refusal) => return self.effects.push_back(refused(refusal)),
+                let again = update.awaits_store.then(|| PutKind::Update(update.clone()));
+                match (self.run_commands(held, *update, &mut job), again) {
+                    (Ok(true), _) => None,
+                    (Ok(false), Some(kind)) => {
+                        return self.postponed.push(Job::Put(LocalPut { kind, ..job }));
+                    }
+                    (Ok(false), None) => return,
+                    (Err(refusal), _) => return self.effects.push_back(refused(refusal)),
+                }
             }
-        }
+        };
         if let Err(too_large) = check_object_size(&held.stored.record, &job.put) {
             return self.effects.push_back(refused(PutRefusal::ObjectTooLarge(too_large)));
         }
@@ -72,7 +76,7 @@ impl Turn<'_> {
             self.copies.settled_history(partition, place, &held.stored.record, &job.put.context);
         let (mint, known) = self.copies.mint_for(partition, position);
         let (stored, clock) = (&mut held.stored, &mut *self.clock);
-        let applied = match job.renews {
+        let applied = match renews {
             None => apply_put(stored, mint, clock, now.wall, job.put, job.siblings_max),
             Some(version) => {
                 // The clock of this node's own copy says nothing about a hint.
