@@ -140,18 +140,7 @@ impl NodeLink {
         let (request, extras) = request.into_parts();
         if extras.suit_older_formats()
             && request.typed_bucket().is_none()
-            && !matches!(
-                request,
-                Request::RemoveBucket { .. }
-                    | Request::Revoke { .. }
-                    | Request::Revocations
-                    | Request::BucketSizes { .. }
-                    | Request::DeleteKeys { .. }
-                    | Request::Renew { .. }
-                    | Request::Measurements { .. }
-                    | Request::Update(_)
-                    | Request::ListFrom { .. }
-            )
+            && is_of_format_2(&request)
         {
             return Ok(request);
         }
@@ -328,4 +317,35 @@ fn node_of(link: &Link) -> Option<NodeId> {
 /// The name of a node in its certificate.
 pub(crate) fn peer_name(node: NodeId) -> PeerName {
     PeerName::new(&node.to_string()).expect("hexadecimal digits are a DNS label")
+}
+
+/// Whether nodes below [`EXTRAS_FROM`] know this kind of request.
+fn is_of_format_2(request: &Request) -> bool {
+    match request {
+        Request::Get { .. }
+        | Request::Mutate(_)
+        | Request::List { .. }
+        | Request::Explain { .. }
+        | Request::GetBucket { .. }
+        | Request::PutBucket { .. }
+        | Request::ListBuckets
+        | Request::Cluster
+        | Request::Ring
+        | Request::Overview
+        | Request::PlanChange { .. }
+        | Request::CommitChange { .. }
+        | Request::CancelMoves
+        | Request::ForceMoves { .. }
+        | Request::Transfers => true,
+        Request::RemoveBucket { .. }
+        | Request::Revoke { .. }
+        | Request::Revocations
+        | Request::BucketSizes { .. }
+        | Request::DeleteKeys { .. }
+        | Request::Renew { .. }
+        | Request::Measurements { .. }
+        | Request::Update(_)
+        | Request::ListFrom { .. }
+        | Request::Extended { .. } => false,
+    }
 }

@@ -3,6 +3,7 @@
 mod change;
 mod explanation;
 mod extras;
+mod subject;
 mod update;
 
 use alloc::boxed::Box;

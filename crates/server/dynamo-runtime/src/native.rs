@@ -11,9 +11,7 @@ use dynamo_config::access::Permission;
 use dynamo_config::settings::Settings;
 use dynamo_messages::encoding::{ClientFrame, decode_client, encode_client};
 use dynamo_messages::listing::LISTING_FROM;
-use dynamo_messages::{
-    EXTRAS_FROM, Failure, Invalid, Mutation, Reply, Request, TYPES_FROM, Update, Updated,
-};
+use dynamo_messages::{EXTRAS_FROM, Failure, Invalid, Reply, Request, TYPES_FROM, Updated};
 use dynamo_service::audit::{self, Entry, Occasion};
 use dynamo_service::clock::Clock;
 use dynamo_service::input::NodeHandle;
@@ -193,13 +191,7 @@ impl NativeServer {
 
 /// The name of the bucket of a get or a write; empty for other requests.
 fn bucket_of_object(request: &Request) -> &[u8] {
-    match request.plain() {
-        Request::Get { name, .. }
-        | Request::Renew { name, .. }
-        | Request::Mutate(Mutation { name, .. })
-        | Request::Update(Update { name, .. }) => name.bucket.as_bytes(),
-        _ => &[],
-    }
+    request.object().map_or(&[], |name| name.bucket.as_bytes())
 }
 
 /// The reply to a get whose object could not be sent.

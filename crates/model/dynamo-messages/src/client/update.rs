@@ -4,9 +4,9 @@ use alloc::format;
 use alloc::vec::Vec;
 
 use dynamo_datatypes::{BATCH_BYTES_MAX, Command, CommandError, Kind, Outcome};
-use dynamo_types::{Bucket, Format, Key, ObjectName, RequestId};
+use dynamo_types::{Format, Key, ObjectName, RequestId};
 
-use super::{Failure, Invalid, Options, Receipt, Request};
+use super::{Failure, Invalid, Options, Receipt};
 
 /// The format that introduced typed buckets.
 pub const TYPES_FROM: Format = Format(3);
@@ -74,29 +74,6 @@ impl Update {
             return Ok(());
         };
         Err(Failure::Invalid { reason, detail })
-    }
-}
-
-impl Request {
-    /// The typed bucket that the request names, if any. Such a request needs [`TYPES_FROM`].
-    #[must_use]
-    pub fn typed_bucket(&self) -> Option<&Bucket> {
-        let bucket = match self.plain() {
-            Self::Get { name, .. } | Self::Renew { name, .. } | Self::Explain { name, .. } => {
-                &name.bucket
-            }
-            Self::Mutate(mutation) => &mutation.name.bucket,
-            Self::Update(update) => &update.name.bucket,
-            Self::List { bucket, .. }
-            | Self::ListFrom { bucket, .. }
-            | Self::DeleteKeys { bucket, .. }
-            | Self::GetBucket { bucket }
-            | Self::PutBucket { bucket, .. }
-            | Self::RemoveBucket { bucket }
-            | Self::BucketSizes { after: Some(bucket), .. } => bucket,
-            _ => return None,
-        };
-        bucket.is_typed().then_some(bucket)
     }
 }
 

@@ -4,7 +4,7 @@
 //! |---|---|
 //! | get | `gets` |
 //! | put, delete | `writes`, `slow_disks`, `forwarding`, `minting`, `replication` |
-//! | renewal | `renewals`, then as a delete without a context, which passes `gets` too |
+//! | renewal | `renewals`, `writes`, `slow_disks`, `forwarding`, `gets`, `minting`, `replication` |
 //! | update of a typed value | `updates`, `writes`, `forwarding`, `gets`, `minting`, `replication` |
 //! | listing | `lists` |
 //! | sizes of all buckets | `censuses` |

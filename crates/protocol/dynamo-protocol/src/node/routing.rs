@@ -47,19 +47,9 @@ impl Node {
 
     fn serve(&mut self, client: ClientId, request: Request) {
         let (request, extras) = request.into_parts();
-        let is_data = matches!(
-            request,
-            Request::Get { .. }
-                | Request::Mutate(_)
-                | Request::Renew { .. }
-                | Request::List { .. }
-                | Request::ListFrom { .. }
-                | Request::Update(_)
-                | Request::BucketSizes { .. }
-                | Request::DeleteKeys { .. }
-                | Request::Explain { .. }
-        );
-        if is_data && self.transfer_facts().refuses_clients() || self.is_barred(&request) {
+        if request.reaches_data() && self.transfer_facts().refuses_clients()
+            || self.is_barred(&request)
+        {
             return self.refuse_as_busy(client);
         }
         match self.begin(client, request, extras) {

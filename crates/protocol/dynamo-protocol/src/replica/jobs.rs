@@ -56,6 +56,7 @@ pub(crate) struct LocalPut {
     pub(crate) operation: OperationId,
     /// The tag of the partition configuration that the coordinator acts on.
     pub(crate) register: RegisterTag,
+    /// Its content is a tombstone until the slot has made the version, unless the `kind` is `Given`.
     pub(crate) put: Put,
     pub(crate) kind: PutKind,
     pub(crate) durability: Durability,
@@ -202,10 +203,10 @@ impl Job {
     /// Makes an update that has waited for a failed store repeat its get: the other replicas may
     /// have stored what this one could not.
     pub(super) fn awaited_store_failed(&mut self, now: Instant) {
-        if let Self::Put(LocalPut { kind: PutKind::Update(update), .. }) = self
-            && update.awaits_store
-        {
-            update.stale_at = Some(now);
+        let Self::Put(put) = self else { return };
+        match &mut put.kind {
+            PutKind::Update(update) if update.awaits_store => update.stale_at = Some(now),
+            PutKind::Given | PutKind::Renewal(_) | PutKind::Update(_) => {}
         }
     }
 

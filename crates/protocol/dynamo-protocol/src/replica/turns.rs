@@ -1,14 +1,17 @@
 //! A turn of a slot: applies the waiting jobs in order to one copy of the record.
 //!
-//! A record changes nowhere else. A turn reaches neither the slots nor the write batch: it returns
-//! the new record with a [`TurnResult`], and the slot stores both.
+//! A record changes nowhere else, though `copies` deletes whole partitions. A turn reaches neither the
+//! slots nor the write batch: it returns the new record with a [`TurnResult`], and the slot stores both.
 //!
 //! # A new kind of write
 //!
 //! A write that makes a version is a [`Job::Put`], and [`Turn::mint`] has its steps. To decide by
-//! the record, as an update does in [`updates`], add a [`PutKind`](super::PutKind). An answer that
-//! makes no version must rest on a stored record, so postpone the job if the turn has already changed
-//! it.
+//! the record, as an update does in [`updates`], add a [`PutKind`](super::PutKind).
+//! `docs/internals/changing-formats.md` has the steps before and after the slot.
+//!
+//! Earlier jobs of the turn may have changed the record, and its store may still fail. A job that
+//! would answer from that record without making a version goes to `postponed` instead, and runs again
+//! after the store. [`LocalUpdate::awaits_store`] marks such an update.
 //!
 //! Any other change is a new [`Job`], and the compiler names the matches that need an arm.
 

@@ -20,10 +20,7 @@ impl Requests<'_> {
             return Ok(extras);
         }
         let is_put = matches!(request, Request::Mutate(put) if put.content != Content::Tombstone);
-        let is_of_object = matches!(
-            request,
-            Request::Get { .. } | Request::Mutate(_) | Request::Update(_) | Request::Renew { .. }
-        );
+        let is_of_object = request.object().is_some();
         let is_of_settings = matches!(request, Request::PutBucket { .. });
         let options = [
             ("an expiry for one object", extras.expiry.is_some(), is_put, "a put"),

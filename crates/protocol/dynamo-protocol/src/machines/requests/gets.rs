@@ -47,17 +47,19 @@ pub(super) enum GetPurpose {
 }
 
 impl GetPurpose {
-    /// The update for which the get reads, if any.
-    fn update(&self) -> Option<&WriteIntent> {
+    /// The write that builds on the value that the get finds, if any.
+    fn dependent_write(&self) -> Option<&WriteIntent> {
         match self {
-            Self::Write(intent) => intent.write.commands().map(|_| &**intent),
+            Self::Write(intent) => intent.write.builds_on_value().then_some(intent),
             Self::Answer(_) | Self::Commands(..) => None,
         }
     }
 
-    /// Deletes and renewals need only the versions.
     fn needs_values(&self) -> bool {
-        !matches!(self, Self::Write(_)) || self.update().is_some()
+        match self {
+            Self::Answer(_) | Self::Commands(..) => true,
+            Self::Write(intent) => intent.write.builds_on_value(),
+        }
     }
 
     /// The request whose earlier attempts the replicas shall report. A coordinator that was paused
@@ -66,7 +68,7 @@ impl GetPurpose {
         if planted(PlantedBug::GetIgnoresRequestId) {
             return None;
         }
-        self.update().map(|intent| intent.request)
+        self.dependent_write().map(|intent| intent.request)
     }
 }
 
@@ -142,7 +144,7 @@ impl Requests<'_> {
             // A hint may lack most of what a delete must cover (history 25).
             degraded =
                 leeway.may_degrade.then(|| DegradedGet::new(self.degrade_at(deadline), !values));
-            if leeway.may_degrade && purpose.update().is_some() {
+            if leeway.may_degrade && purpose.dependent_write().is_some() {
                 // Additions go on without any answer, and their put needs time too.
                 let degrade_at = self.degrade_at(deadline);
                 deadline = degrade_at + deadline.saturating_since(degrade_at) / 4;
@@ -437,7 +439,9 @@ impl Requests<'_> {
                 self.get_was_stale(id, get, from);
             }
             Some(Operation::Get(mut get)) => {
-                get.known = get.known.or(known);
+                if get.purpose.as_ref().is_some_and(|purpose| purpose.dependent_write().is_some()) {
+                    get.known = get.known.or(known);
+                }
                 // Measure the first piece only: the others arrive with it.
                 if let Some(asked) = get.asked.remove(&from) {
                     let latency = now.saturating_since(asked);

@@ -36,7 +36,23 @@ impl Write {
         }
     }
 
-    /// The commands of an update. Their get needs the key's value, and not only its versions.
+    /// Whether the new version is computed from the key's value. The get of such a write fetches the
+    /// value, and asks for earlier attempts, because running twice would change the result.
+    pub(super) fn builds_on_value(&self) -> bool {
+        match self {
+            Self::Update(_) => true,
+            Self::Put { .. } | Self::Delete { .. } | Self::Renew { .. } => false,
+        }
+    }
+
+    /// Whether an attempt in doubt may still run, and this one would then count a second time.
+    pub(super) fn may_count_twice(&self) -> bool {
+        match self {
+            Self::Update(commands) => commands.may_count_twice(),
+            Self::Put { .. } | Self::Delete { .. } | Self::Renew { .. } => false,
+        }
+    }
+
     pub(super) fn commands(&self) -> Option<&Commands> {
         match self {
             Self::Update(commands) => Some(commands),

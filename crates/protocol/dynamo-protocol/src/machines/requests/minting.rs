@@ -127,10 +127,10 @@ impl Requests<'_> {
         if !intent.write.reads_first() {
             return self.mint(intent);
         }
+        if intent.write.may_count_twice() {
+            return self.leave_to_attempt_in_doubt(intent.origin, intent.needed);
+        }
         if let Some(commands) = intent.write.commands_mut() {
-            if commands.may_count_twice() {
-                return self.leave_to_attempt_in_doubt(intent.origin, intent.needed);
-            }
             commands.read_begins(self.base.now.monotonic);
         }
         let query = intent.query();
@@ -184,7 +184,7 @@ impl Requests<'_> {
 
     /// Hands a write to its key's slot.
     pub(super) fn mint(&mut self, mut intent: WriteIntent) {
-        self.renew_quorum(&mut intent);
+        self.refresh_quorum(&mut intent);
         let position = intent.position;
         let partition = self.registers.partition_of(position);
         let register = self.registers.tag(partition);
@@ -246,7 +246,7 @@ impl Requests<'_> {
 
     /// Looks up w again: the bucket's settings may have changed while replicas were asked
     /// (history 28).
-    pub(super) fn renew_quorum(&self, intent: &mut WriteIntent) {
+    pub(super) fn refresh_quorum(&self, intent: &mut WriteIntent) {
         if let Ok(quorum) = self.buckets.quorum(&intent.name.bucket, &intent.options) {
             intent.needed = quorum.w();
         }
@@ -262,7 +262,7 @@ impl Requests<'_> {
     /// Finishes a put that an earlier attempt has already made. It mints nothing: it sends again
     /// what the replicas hold of the version, and counts copies anew (protocol rule 7).
     fn send_known_again(&mut self, mut intent: WriteIntent, known: KnownRequest, record: &Record) {
-        self.renew_quorum(&mut intent);
+        self.refresh_quorum(&mut intent);
         if known.digest != intent.digest {
             self.base.counters.puts_failed += 1;
             return self.fail(intent.origin, request_id_reused());

@@ -344,7 +344,7 @@ impl Requests<'_> {
                 self.drive_put(id, put);
             }
             Some(Operation::Minting(mut minting)) => {
-                self.renew_quorum(&mut minting.intent);
+                self.refresh_quorum(&mut minting.intent);
                 self.keep(id, Operation::Minting(minting));
             }
             Some(other) => self.keep(id, other),

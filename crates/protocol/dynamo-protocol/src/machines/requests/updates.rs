@@ -109,7 +109,7 @@ impl Requests<'_> {
             return Ok(());
         };
         self.membership.require(TYPES_FROM, "a typed bucket")?;
-        if matches!(request, Request::Get { .. } | Request::Mutate(_) | Request::Renew { .. }) {
+        if request.object().is_some() && !matches!(request, Request::Update(_)) {
             let detail = format!(
                 "{bucket} is a typed bucket, which takes only commands; send those, or use a bucket without `@`"
             );

@@ -2,7 +2,7 @@
 
 use alloc::boxed::Box;
 
-use dynamo_messages::{Mutation, Options, Request, RequestExtras, Update};
+use dynamo_messages::{Request, RequestExtras};
 use dynamo_types::Instant;
 use dynamo_types::planted::{PlantedBug, planted};
 
@@ -28,7 +28,7 @@ impl Held {
         base: &Base,
     ) -> Result<Self, Box<Request>> {
         let (mut request, extras) = request.into_parts();
-        let deadline = base.deadline(&options_of(&mut request).map(|own| *own).unwrap_or_default());
+        let deadline = base.deadline(&request.options_mut().map(|own| *own).unwrap_or_default());
         let Some(deadline) = deadline.ok().filter(|_| must_wait(&request)) else {
             return Err(Box::new(request.with(extras)));
         };
@@ -47,7 +47,7 @@ impl Held {
 
     /// The request, with the time that is left as its timeout.
     pub(super) fn into_request(mut self, now: Instant) -> Request {
-        if let Some(options) = options_of(&mut self.request) {
+        if let Some(options) = self.request.options_mut() {
             let left = self.deadline.saturating_since(now).as_millis();
             let left = u32::try_from(left).unwrap_or(u32::MAX);
             options.timeout_ms = Some(left.clamp(1, dynamo_types::limits::TIMEOUT_MS_MAX));
@@ -72,18 +72,4 @@ fn must_wait(request: &Request) -> bool {
             | Request::Measurements { .. }
             | Request::Explain { .. }
     )
-}
-
-fn options_of(request: &mut Request) -> Option<&mut Options> {
-    match request {
-        Request::Get { options, .. }
-        | Request::Mutate(Mutation { options, .. })
-        | Request::Renew { options, .. }
-        | Request::Update(Update { options, .. })
-        | Request::List { options, .. }
-        | Request::ListFrom { options, .. }
-        | Request::BucketSizes { options, .. }
-        | Request::DeleteKeys { options, .. } => Some(options),
-        _ => None,
-    }
 }

@@ -1,0 +1,109 @@
+//! What a request is about. Checks that apply to many requests ask here, so that none of them can
+//! overlook a new request.
+
+use dynamo_types::{Bucket, ObjectName};
+
+use super::{Mutation, Options, Request, Update};
+
+enum Subject<'a> {
+    /// The request reads or writes this object.
+    Object(&'a ObjectName),
+    /// It looks at the stored keys in another way, in this bucket or from it on.
+    Keys(Option<&'a Bucket>),
+    Settings(&'a Bucket),
+    Cluster,
+}
+
+impl Request {
+    /// The object or typed value that the request reads or writes, if it has exactly one.
+    #[must_use]
+    pub fn object(&self) -> Option<&ObjectName> {
+        match self.subject() {
+            Subject::Object(name) => Some(name),
+            Subject::Keys(_) | Subject::Settings(_) | Subject::Cluster => None,
+        }
+    }
+
+    /// Whether the request reads or writes stored keys, and not only settings or the cluster's state.
+    #[must_use]
+    pub fn reaches_data(&self) -> bool {
+        match self.subject() {
+            Subject::Object(_) | Subject::Keys(_) => true,
+            Subject::Settings(_) | Subject::Cluster => false,
+        }
+    }
+
+    /// The typed bucket that the request names, if any. Such a request needs
+    /// [`TYPES_FROM`](super::TYPES_FROM).
+    #[must_use]
+    pub fn typed_bucket(&self) -> Option<&Bucket> {
+        let bucket = match self.subject() {
+            Subject::Object(name) => &name.bucket,
+            Subject::Keys(bucket) => bucket?,
+            Subject::Settings(bucket) => bucket,
+            Subject::Cluster => return None,
+        };
+        bucket.is_typed().then_some(bucket)
+    }
+
+    /// The request's quorums and timeout, if it takes them.
+    pub fn options_mut(&mut self) -> Option<&mut Options> {
+        match self {
+            Self::Get { options, .. }
+            | Self::Mutate(Mutation { options, .. })
+            | Self::Renew { options, .. }
+            | Self::Update(Update { options, .. })
+            | Self::List { options, .. }
+            | Self::ListFrom { options, .. }
+            | Self::BucketSizes { options, .. }
+            | Self::DeleteKeys { options, .. } => Some(options),
+            Self::Extended { request, .. } => request.options_mut(),
+            Self::Explain { .. }
+            | Self::GetBucket { .. }
+            | Self::PutBucket { .. }
+            | Self::RemoveBucket { .. }
+            | Self::ListBuckets
+            | Self::Cluster
+            | Self::Ring
+            | Self::Overview
+            | Self::Measurements { .. }
+            | Self::PlanChange { .. }
+            | Self::CommitChange { .. }
+            | Self::CancelMoves
+            | Self::ForceMoves { .. }
+            | Self::Revoke { .. }
+            | Self::Revocations
+            | Self::Transfers => None,
+        }
+    }
+
+    fn subject(&self) -> Subject<'_> {
+        match self {
+            Self::Get { name, .. }
+            | Self::Mutate(Mutation { name, .. })
+            | Self::Renew { name, .. }
+            | Self::Update(Update { name, .. }) => Subject::Object(name),
+            Self::Explain { name, .. } => Subject::Keys(Some(&name.bucket)),
+            Self::List { bucket, .. }
+            | Self::ListFrom { bucket, .. }
+            | Self::DeleteKeys { bucket, .. } => Subject::Keys(Some(bucket)),
+            Self::BucketSizes { after, .. } => Subject::Keys(after.as_ref()),
+            Self::GetBucket { bucket }
+            | Self::PutBucket { bucket, .. }
+            | Self::RemoveBucket { bucket } => Subject::Settings(bucket),
+            Self::ListBuckets
+            | Self::Cluster
+            | Self::Ring
+            | Self::Overview
+            | Self::Measurements { .. }
+            | Self::PlanChange { .. }
+            | Self::CommitChange { .. }
+            | Self::CancelMoves
+            | Self::ForceMoves { .. }
+            | Self::Revoke { .. }
+            | Self::Revocations
+            | Self::Transfers => Subject::Cluster,
+            Self::Extended { request, .. } => request.subject(),
+        }
+    }
+}
