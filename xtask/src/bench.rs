@@ -9,7 +9,7 @@ use anyhow::{Context, Result};
 
 use crate::clients::REDIS;
 use crate::passed::Passed;
-use crate::programs::{self, COMMAND, DEV, NODE, Program, RELEASE};
+use crate::programs::{self, COMMAND, DEV, DIST, NODE, Program};
 use crate::release;
 use crate::setup::toolchain::{Need, find_program, provide};
 use crate::workspace::{Workspace, must_succeed};
@@ -25,7 +25,7 @@ const ETCD: Need = Need {
 
 /// Builds the programs and becomes the runner, so that a signal reaches the process that cleans up.
 pub(crate) fn run(workspace: &Workspace, mut passed: Passed) -> Result<()> {
-    let profile = passed.value("--profile").unwrap_or_else(|| RELEASE.to_owned());
+    let profile = passed.value("--profile").unwrap_or_else(|| DIST.to_owned());
     let runner = build_runner(workspace, &profile)?;
     if !passed.asks_for_help() {
         passed.check_with(&mut Command::new(&runner))?;

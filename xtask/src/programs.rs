@@ -14,8 +14,10 @@ pub(crate) const NODE: Program = ("dynamo-node", "dynamo-node");
 pub(crate) const COMMAND: Program = ("dynamo-cli", "dynamo");
 pub(crate) const CHAOS: Program = ("dynamo-chaos", "chaos");
 
-/// The profile of what users run.
+/// The profile of local clusters and drills.
 pub(crate) const RELEASE: &str = "release";
+/// The profile of packages and benchmarks: [`RELEASE`] with link-time optimisation.
+pub(crate) const DIST: &str = "dist";
 /// The profile of the tests.
 pub(crate) const DEV: &str = "dev";
 /// The examples of the Rust client. In [`DEV`] they are built with every program.

@@ -16,7 +16,7 @@ use anyhow::{Context, Result, bail};
 use fs_err as fs;
 
 use crate::console::progress;
-use crate::programs::{self, COMMAND, DEV, EXAMPLES, NODE, Program};
+use crate::programs::{self, COMMAND, DEV, DIST, EXAMPLES, NODE, Program, RELEASE};
 use crate::setup;
 use crate::shared_cache::{self, make_once};
 use crate::workspace::{Workspace, create_empty, must_succeed};
@@ -29,6 +29,8 @@ const PROGRAMS: [Program; 2] = [NODE, COMMAND];
 /// Builds the release's programs in a Cargo profile, unless they are there, and returns their
 /// directory.
 pub(crate) fn build(workspace: &Workspace, profile: &str) -> Result<PathBuf> {
+    // The release has no such profile, and optimises at link time in its `release`.
+    let profile = if profile == DIST { RELEASE } else { profile };
     let directory = directory(profile)?;
     make_once(&directory, is_whole, |directory| {
         unpack(workspace, &directory.join("sources"))?;
