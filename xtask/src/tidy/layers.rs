@@ -33,6 +33,7 @@ const MODEL: &[&str] = &[
 const MACHINES: &[&str] =
     &["dynamo-membership", "dynamo-coordination", "dynamo-repair", "dynamo-register"];
 const PROTOCOL: &[&str] = &["dynamo-protocol"];
+const ADMISSION: &[&str] = &["dynamo-admission"];
 const STORAGE: &[&str] = &["dynamo-storage"];
 const TEXT: &[&str] = &["dynamo-text"];
 const TRANSPORT: &[&str] = &["dynamo-transport"];
@@ -51,6 +52,7 @@ const ALL: &[&[&str]] = &[
     MODEL,
     MACHINES,
     PROTOCOL,
+    ADMISSION,
     STORAGE,
     TEXT,
     TRANSPORT,
@@ -64,7 +66,7 @@ const ALL: &[&[&str]] = &[
     &["dynamo-checker", "dynamo-simulator", "dynamo-chaos", "dynamo-experiments"],
 ];
 
-const TABLE: [Row; 34] = [
+const TABLE: [Row; 35] = [
     row("model", "dynamo-types", &[]),
     row("model", "dynamo-ring", &[TYPES]),
     row("model", "dynamo-versioning", &[TYPES]),
@@ -81,6 +83,7 @@ const TABLE: [Row; 34] = [
     row("protocol", "dynamo-repair", &[MODEL]),
     row("protocol", "dynamo-register", &[MODEL]),
     row("protocol", "dynamo-protocol", &[MODEL, MACHINES]),
+    row("protocol", "dynamo-admission", &[MODEL, PROTOCOL]),
     row("io", "dynamo-storage", &[]),
     row("io", "dynamo-text", &[]),
     row("io", "dynamo-transport", &[]),
@@ -95,7 +98,7 @@ const TABLE: [Row; 34] = [
         "dynamo-service",
         &[MODEL, MACHINES, PROTOCOL, STORAGE, TRANSPORT, JSON, CONFIG, OVERVIEW],
     ),
-    row("server", "dynamo-runtime", &[MODEL, PROTOCOL, STORAGE, TRANSPORT, JSON, SEAM]),
+    row("server", "dynamo-runtime", &[MODEL, PROTOCOL, ADMISSION, STORAGE, TRANSPORT, JSON, SEAM]),
     // A listener names neither the state machine, nor storage, nor another listener.
     row("server", "dynamo-http", &[MODEL, TEXT, TLS, JSON, SEAM, &["dynamo-page"]]),
     row("server", "dynamo-redis", &[MODEL, TLS, SEAM]),

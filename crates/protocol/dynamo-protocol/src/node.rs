@@ -14,10 +14,10 @@ use alloc::vec::Vec;
 use core::time::Duration;
 
 use dynamo_membership::{DecodeGossipError, SwimEvent};
-use dynamo_messages::Mutation;
+use dynamo_messages::{Mutation, Options};
 use dynamo_repair::hinted_handoff::HandoffEvent;
 use dynamo_types::planted::{PlantedBug, planted};
-use dynamo_types::{ActorId, Instant, NodeId, Now};
+use dynamo_types::{ActorId, Instant, NodeId, Now, ObjectName};
 use rand_core::{Rng, SeedableRng};
 use rand_xoshiro::Xoshiro256PlusPlus;
 use thiserror::Error;
@@ -313,12 +313,22 @@ impl Node {
     ///
     /// False if the put is invalid or lacks replicas anyway, because it then has its own answer.
     pub fn are_disks_too_slow_for(&mut self, now: Now, put: &Mutation) -> bool {
-        self.requests().are_disks_too_slow_for(now, &put.name, &put.options)
+        self.are_disks_too_slow_to_write(now, &put.name, &put.options)
     }
 
     /// Like [`are_disks_too_slow_for`](Self::are_disks_too_slow_for), for an update that writes.
     pub fn are_disks_too_slow_for_update(&mut self, now: Now, update: &crate::Update) -> bool {
-        self.requests().are_disks_too_slow_for(now, &update.name, &update.options)
+        self.are_disks_too_slow_to_write(now, &update.name, &update.options)
+    }
+
+    /// Like [`are_disks_too_slow_for`](Self::are_disks_too_slow_for), for any write of this object.
+    pub fn are_disks_too_slow_to_write(
+        &mut self,
+        now: Now,
+        name: &ObjectName,
+        options: &Options,
+    ) -> bool {
+        self.requests().are_disks_too_slow_for(now, name, options)
     }
 
     /// Ends a store for which the shell's write queue had no room. Nothing was applied, as with

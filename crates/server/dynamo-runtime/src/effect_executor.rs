@@ -5,13 +5,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use dynamo_admission::{Admission, Limits};
 use dynamo_config::settings::Settings;
+use dynamo_messages::Reply;
 use dynamo_messages::encoding::encode_peer;
-use dynamo_messages::{Failure, Reply};
 use dynamo_protocol::{
     ClientId, Column, Effect, Event, LoadId, LoadedRow, ScanId, ScannedRow, StoreId, StoreResult,
     StoreWrite,
 };
+use dynamo_service::quota::SMALL_BYTES_MAX;
 use dynamo_storage::{
     Batch, CachedRead, Done, GroupCommit, GroupCommitLimits, ReadError, ReadPool, ReadPoolLimits,
     ScanItem, StorageEngine, WriteError,
@@ -22,10 +24,8 @@ use tokio::sync::mpsc;
 use crate::database::column_of_row;
 use crate::disk_watch::DiskWatch;
 use crate::formats::DataFormat;
-use crate::large_gets::LargeGets;
-use crate::large_puts::LargePuts;
 use crate::links::Links;
-use crate::native::{self, NativeServer};
+use crate::native::NativeServer;
 use crate::peer_writes::PeerWrites;
 use crate::peers::Peers;
 use crate::read_memory::ReadMemory;
@@ -64,8 +64,7 @@ pub(crate) struct EffectExecutor {
     pub(crate) read_memory: ReadMemory,
     /// For the rows that writes load, so that slow readers cannot block them.
     write_load_memory: ReadMemory,
-    pub(crate) large_gets: LargeGets,
-    pub(crate) large_puts: LargePuts,
+    pub(crate) admission: Admission,
     pub(crate) peer_writes: PeerWrites,
     pub(crate) native: NativeServer,
     pub(crate) links: Links,
@@ -106,8 +105,10 @@ impl EffectExecutor {
             results,
             read_memory: ReadMemory::new(settings.bytes_in_flight_max),
             write_load_memory: ReadMemory::for_writes(settings.bytes_in_flight_max),
-            large_puts: LargePuts::new(settings.timing.request_timeout),
-            large_gets: LargeGets::new(settings.timing.request_timeout),
+            admission: Admission::new(Limits::new(
+                settings.timing.request_timeout,
+                SMALL_BYTES_MAX,
+            )),
             peer_writes: PeerWrites::new(settings.bytes_in_flight_max),
             native,
             links: Links::new(settings.bytes_in_flight_max, settings.native_requests_max),
@@ -145,7 +146,10 @@ impl EffectExecutor {
                 None
             }
             Effect::Reply { client, reply } => {
-                self.reply(client, reply);
+                let refused_reads = self.read_memory.refusals();
+                if let Some(reply) = self.admission.finish(self.now, client, reply, refused_reads) {
+                    self.reply(client, reply);
+                }
                 None
             }
             Effect::Load { load, column, key } => {
@@ -175,34 +179,11 @@ impl EffectExecutor {
         }
     }
 
-    pub(crate) fn reply(&mut self, client: ClientId, mut reply: Reply) {
-        // To the state machine, an overloaded replica is a missing one. If reads were refused while
-        // this get ran, it gets a second attempt. After that its client should back off, and not
-        // suspect an outage.
-        if matches!(reply, Reply::Failed(Failure::NotEnoughReplicas { .. }))
-            && let Some(reading) = self.waiters.reading(client)
-            && reading.refusals != self.read_memory.refusals()
-        {
-            if self.large_gets.retry(self.now, client, &mut reading.get) {
-                return;
-            }
-            reply = native::overloaded();
-        }
-        let Some((waiter, reading)) = self.waiters.take(client) else {
+    /// Gives a client its one answer.
+    pub(crate) fn reply(&mut self, client: ClientId, reply: Reply) {
+        let Some(waiter) = self.waiters.take(client) else {
             return tracing::error!(?client, "no client waits for this reply");
         };
-        let bytes = reading.as_ref().and_then(|_| match reply.plain() {
-            Reply::Object(object) => {
-                Some(object.siblings.iter().map(|sibling| sibling.value.len()).sum())
-            }
-            Reply::Updated(updated) => {
-                updated.outcomes.iter().map(dynamo_datatypes::Outcome::size).max()
-            }
-            _ => None,
-        });
-        if let (Some(reading), Some(bytes)) = (reading, bytes) {
-            self.large_gets.note_size(&reading.get.name, bytes);
-        }
         match waiter {
             Waiter::Task(answer) => {
                 self.links.counters.replies_lost += u64::from(answer.send(reply).is_err());

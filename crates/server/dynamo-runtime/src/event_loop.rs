@@ -12,8 +12,9 @@ use std::pin::pin;
 use std::time::Duration;
 
 use bytes::Bytes;
+use dynamo_admission::{Refusal, Verdict};
 use dynamo_membership::{ClockOffset, Liveness, Member, MemberStatus};
-use dynamo_messages::{Failure, PeerMessage, Reply, Request};
+use dynamo_messages::Request;
 use dynamo_protocol::{ClientId, Effect, Event, Node};
 use dynamo_service::clock::Clock;
 use dynamo_service::input::{Input, NodeStatus, Starting};
@@ -24,14 +25,11 @@ use tokio::sync::mpsc;
 
 use crate::clock_warning::ClockWarning;
 use crate::effect_executor::EffectExecutor;
-use crate::large_gets::Get;
-use crate::large_puts::{Change, LargePuts, Put};
-use crate::large_requests::Verdict;
 use crate::links::Peer;
 use crate::native;
-use crate::peer_writes::Admission;
+use crate::peer_writes::Intake;
 use crate::survey::{self, Shell, Survey, Viewer};
-use crate::waiters::{Reading, Waiter};
+use crate::waiters::Waiter;
 
 /// Most inputs that a turn takes from each source. A large batch makes good use of its sync, but a
 /// turn must end within a few milliseconds, because the socket tasks may share its thread.
@@ -49,10 +47,6 @@ const UNKNOWN_NODES_MAX: usize = 16;
 /// How often a stopping event loop checks whether it is idle: so often that nobody notices the
 /// delay.
 const STOP_CHECK: Duration = Duration::from_millis(5);
-
-/// When to try a put again that slow disks made the node refuse, in milliseconds: by then the delays
-/// have been reviewed twice.
-const SLOW_DISK_RETRY_MS: u32 = 200;
 
 /// Where the loop's inputs come from.
 pub(crate) struct Sources {
@@ -184,10 +178,8 @@ impl EventLoop {
     fn wake_at(&self) -> Option<Instant> {
         let machine = self.node.poll_timeout();
         let stop = self.stop_at.map(|_| self.clock.monotonic() + STOP_CHECK);
-        let EffectExecutor { large_gets, large_puts, disk, .. } = &self.executor;
-        let survey = Some(self.survey.wake_at());
-        let all =
-            [machine, stop, large_gets.wake_at(), large_puts.wake_at(), disk.wake_at(), survey];
+        let EffectExecutor { admission, disk, .. } = &self.executor;
+        let all = [machine, stop, admission.wake_at(), disk.wake_at(), Some(self.survey.wake_at())];
         all.into_iter().flatten().min()
     }
 
@@ -434,30 +426,24 @@ impl<'a> Turn<'a> {
     }
 
     fn peer_frame(&mut self, from: NodeId, frame: Bytes) {
-        let EffectExecutor { read_memory, peer_writes, large_gets, links, .. } =
+        let EffectExecutor { read_memory, peer_writes, admission, links, .. } =
             &mut self.event_loop.executor;
         let large = (frame.len() > SMALL_BYTES_MAX).then(|| frame.clone());
-        let admission = read_memory.decode(frame).and_then(|envelope| match large {
+        let intake = read_memory.decode(frame).and_then(|envelope| match large {
             Some(frame) => {
-                let written = match &envelope.message {
-                    PeerMessage::Write(write) => Some(&write.name),
-                    message => message.forwarded().map(|(_, name)| name),
-                };
-                if let Some(name) = written {
-                    large_gets.note_write(name, frame.len());
-                }
+                admission.note_peer_message(&envelope.message, frame.len());
                 peer_writes.admit(envelope, frame)
             }
-            None => Ok(Admission::Admitted(envelope)),
+            None => Ok(Intake::Admitted(envelope)),
         });
-        match admission {
-            Ok(Admission::Refused(reply)) => {
+        match intake {
+            Ok(Intake::Refused(reply)) => {
                 links.counters.peer_writes_refused += 1;
                 if let Some(reply) = reply {
                     links.tell(from, reply);
                 }
             }
-            Ok(Admission::Admitted(envelope)) => {
+            Ok(Intake::Admitted(envelope)) => {
                 if let Some(delay) = survey::told_disk_delay(from, &envelope.message) {
                     self.event_loop.node.note_disk_delay(self.now, from, delay);
                 } else if !self
@@ -498,99 +484,37 @@ impl<'a> Turn<'a> {
         if let Request::Measurements { bucket } = request {
             return self.survey(|survey, shell| survey.measurements(shell, bucket, waiter));
         }
-        let now = self.now.monotonic;
-        let executor = &mut self.event_loop.executor;
-        let (request, extras) = request.into_parts();
-        if let Some(get) = Get::of(&request, extras, now) {
-            return self.get(waiter, get, request.with(extras));
-        }
-        let client = executor.waiters.add(waiter, None);
-        let put = match request {
-            Request::Mutate(mutation) => Put::of_mutation(mutation, extras),
-            Request::Update(update) => {
-                let known_bytes = executor.large_gets.size_of(&update.name);
-                Put::of_update(update, extras, known_bytes)
-            }
-            request => {
-                return self.handle(Event::Requested { client, request: request.with(extras) });
-            }
-        };
-        if !LargePuts::applies_to(&put) {
-            return self.start_put(client, put);
-        }
-        executor.large_gets.note_write(put.target().0, put.bytes);
-        executor.large_puts.push(now, client, put);
-        self.start_large_puts();
-    }
-
-    fn get(&mut self, waiter: Waiter, get: Get, request: Request) {
-        let executor = &mut self.event_loop.executor;
-        let is_large = executor.large_gets.applies_to(&get);
-        let reading = Reading { get, refusals: executor.read_memory.refusals() };
-        let client = executor.waiters.add(waiter, Some(reading));
-        if !is_large {
-            return self.handle(Event::Requested { client, request });
-        }
-        let reading = executor.waiters.reading(client).expect("the get was just added");
-        if !executor.large_gets.push(client, &reading.get) {
-            executor.reply(client, native::overloaded());
-        }
-    }
-
-    /// Starts a put, or refuses it before any work if the disks could not store it in time.
-    fn start_put(&mut self, client: ClientId, put: Put) {
         let EventLoop { node, executor, .. } = &mut *self.event_loop;
-        let (is_too_slow, request) = match put.change {
-            Change::Mutation(put) => {
-                (node.are_disks_too_slow_for(self.now, &put), Request::Mutate(put))
-            }
-            Change::Update(update) => {
-                (node.are_disks_too_slow_for_update(self.now, &update), Request::Update(update))
-            }
-        };
-        if is_too_slow {
-            executor.disk.refused_put(self.now.monotonic);
-            let retry_after_ms = SLOW_DISK_RETRY_MS;
-            return executor.reply(client, Reply::Failed(Failure::Overloaded { retry_after_ms }));
-        }
-        self.handle(Event::Requested { client, request: request.with(put.extras) });
+        let client = executor.waiters.add(waiter);
+        let refused_reads = executor.read_memory.refusals();
+        let verdict = executor.admission.admit(node, self.now, client, request, refused_reads);
+        self.follow(client, verdict);
     }
 
-    /// Starts or refuses the large puts whose wait has ended. Returns whether any has started.
-    fn start_large_puts(&mut self) -> bool {
-        let mut has_started = false;
-        loop {
-            let executor = &mut self.event_loop.executor;
-            let is_unanswered = |client| executor.waiters.contains(client);
-            match executor.large_puts.poll(self.now.monotonic, is_unanswered) {
-                Some(Verdict::Start(client, put)) => {
-                    self.start_put(client, put);
-                    has_started = true;
+    fn follow(&mut self, client: ClientId, verdict: Verdict) {
+        match verdict {
+            Verdict::Start(request) => self.handle(Event::Requested { client, request }),
+            Verdict::Wait => {}
+            Verdict::Refuse(refusal) => {
+                let executor = &mut self.event_loop.executor;
+                if refusal == Refusal::SlowDisks {
+                    executor.disk.refused_put(self.now.monotonic);
                 }
-                Some(Verdict::Refuse(client)) => {
-                    executor.reply(client, native::overloaded());
-                }
-                None => return has_started,
+                executor.reply(client, refusal.reply());
             }
         }
     }
 
-    /// Starts or refuses the large gets whose wait has ended. Returns whether any has started.
-    fn start_large_gets(&mut self) -> bool {
-        let mut has_started = false;
+    /// Starts or refuses the requests whose wait has ended. Returns whether there were any.
+    fn end_waits(&mut self) -> bool {
+        let mut has_ended = false;
         loop {
-            let executor = &mut self.event_loop.executor;
-            let is_unanswered = |client| executor.waiters.contains(client);
-            match executor.large_gets.poll(self.now.monotonic, is_unanswered) {
-                Some(Verdict::Start(client, get)) => {
-                    self.handle(Event::Requested { client, request: get.into_request() });
-                    has_started = true;
-                }
-                Some(Verdict::Refuse(client)) => {
-                    executor.reply(client, native::overloaded());
-                }
-                None => return has_started,
-            }
+            let EventLoop { node, executor, .. } = &mut *self.event_loop;
+            let Some((client, verdict)) = executor.admission.poll(node, self.now) else {
+                return has_ended;
+            };
+            self.follow(client, verdict);
+            has_ended = true;
         }
     }
 
@@ -608,7 +532,8 @@ impl<'a> Turn<'a> {
             self.event_loop.node.handle_timeout(self.now);
         }
         self.execute_effects();
-        while self.start_large_puts() || self.start_large_gets() {
+        // Replies make room for waiting requests, and those may be answered within this turn too.
+        while self.end_waits() {
             self.execute_effects();
         }
     }

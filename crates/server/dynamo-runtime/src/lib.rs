@@ -13,7 +13,7 @@
 //! - how a node works: `event_loop`, the only caller of the state machine, and `effect_executor`
 //! - its disk: [`database`], [`formats`], [`run_marker`], `reserve`, `disk_watch`
 //! - its connections: `links`, `peers`, `seeds`, `copies`, and `native` for clients
-//! - what bounds its memory: `read_memory`, `large_gets`, `large_puts`, `peer_writes`
+//! - what bounds its memory: `read_memory`, `peer_writes`, and the crate `dynamo-admission`
 //! - what it collects for the overview: `history`, `survey`
 
 mod clock_warning;
@@ -24,9 +24,6 @@ mod effect_executor;
 mod event_loop;
 pub mod formats;
 mod history;
-mod large_gets;
-mod large_puts;
-mod large_requests;
 mod links;
 mod native;
 mod peer_writes;

@@ -21,7 +21,7 @@ pub(crate) struct PeerWrites {
 
 /// What becomes of a peer's message.
 #[derive(Debug)]
-pub(crate) enum Admission {
+pub(crate) enum Intake {
     Admitted(Envelope),
     /// The message is dropped. Its sender gets this reply, if it waits for one.
     Refused(Option<PeerMessage>),
@@ -36,7 +36,7 @@ impl PeerWrites {
     }
 
     /// Counts the large `frame` from which `envelope` was decoded, if it holds a write.
-    pub(crate) fn admit(&self, envelope: Envelope, frame: Bytes) -> Result<Admission, DecodeError> {
+    pub(crate) fn admit(&self, envelope: Envelope, frame: Bytes) -> Result<Intake, DecodeError> {
         let (quota, refusal) = if let Some((operation, _)) = envelope.message.forwarded() {
             let reply = native::overloaded();
             (&self.forwarded, Some(PeerMessage::ForwardReply { operation, reply }))
@@ -48,12 +48,12 @@ impl PeerWrites {
             });
             (&self.copies, refusal)
         } else {
-            return Ok(Admission::Admitted(envelope));
+            return Ok(Intake::Admitted(envelope));
         };
         match quota.hold(frame) {
             // Decoded values are slices of their frame, so these keep its share.
-            Some(counted) => decode_peer(counted).map(Admission::Admitted),
-            None => Ok(Admission::Refused(refusal)),
+            Some(counted) => decode_peer(counted).map(Intake::Admitted),
+            None => Ok(Intake::Refused(refusal)),
         }
     }
 
@@ -81,8 +81,8 @@ mod tests {
         let writes = PeerWrites::new(0);
         let admit = || writes.admit(envelope.clone(), encode_peer(&envelope)).unwrap();
         let first = admit();
-        assert!(matches!(first, Admission::Admitted(_)) && writes.bytes() > 9 << 20);
-        let Admission::Refused(Some(reply)) = admit() else { panic!("there is room for one") };
+        assert!(matches!(first, Intake::Admitted(_)) && writes.bytes() > 9 << 20);
+        let Intake::Refused(Some(reply)) = admit() else { panic!("there is room for one") };
         assert_eq!(reply, PeerMessage::ForwardReply { operation, reply: native::overloaded() });
         drop(first);
         assert_eq!(writes.bytes(), 0);

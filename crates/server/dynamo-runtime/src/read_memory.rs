@@ -27,10 +27,6 @@ struct Shared {
     refusals: AtomicU64,
 }
 
-/// How many reads this node, or a replica that it asked, has refused as overloaded.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Refusals(u64);
-
 impl ReadMemory {
     pub(crate) fn new(bytes_max: usize) -> Self {
         Self::of(bytes_max.max(BYTES_MIN))
@@ -74,8 +70,9 @@ impl ReadMemory {
         Ok(envelope)
     }
 
-    pub(crate) fn refusals(&self) -> Refusals {
-        Refusals(self.0.refusals.load(Ordering::Relaxed))
+    /// How many reads this node, or a replica that it asked, has refused as overloaded.
+    pub(crate) fn refusals(&self) -> u64 {
+        self.0.refusals.load(Ordering::Relaxed)
     }
 
     /// Bytes that reads hold now.
@@ -95,7 +92,7 @@ mod tests {
         let is_found = |row: &LoadedRow| matches!(row, LoadedRow::Found(_));
         let rows: Vec<_> = (0..24).map(|_| memory.admit(row.clone())).filter(is_found).collect();
         assert_eq!((rows.len(), memory.bytes()), (7, BYTES_MIN));
-        assert_eq!(memory.refusals(), Refusals(17));
+        assert_eq!(memory.refusals(), 17);
         drop(rows);
         assert!(is_found(&memory.admit(row)));
     }

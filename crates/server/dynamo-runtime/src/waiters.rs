@@ -6,9 +6,7 @@ use dynamo_messages::Reply;
 use dynamo_protocol::ClientId;
 use tokio::sync::oneshot;
 
-use crate::large_gets::Get;
 use crate::native::Call;
-use crate::read_memory::Refusals;
 
 /// A client that waits for a reply.
 #[derive(Debug)]
@@ -19,44 +17,27 @@ pub(crate) enum Waiter {
     Native(Call),
 }
 
-/// What the node keeps of a get, in case the get finds no memory.
-#[derive(Debug)]
-pub(crate) struct Reading {
-    pub(crate) get: Get,
-    /// The refusals before the get arrived.
-    pub(crate) refusals: Refusals,
-}
-
 /// All waiting clients. The state machine bounds their number: it refuses requests beyond a
-/// maximum, and answers each within its timeout. Large puts that have not started are bounded by
-/// their memory.
+/// maximum, and answers each within its timeout. Admission bounds the gets that have not started,
+/// and the listeners bound the puts.
 #[derive(Debug, Default)]
 pub(crate) struct Waiters {
     next: u64,
-    waiting: BTreeMap<ClientId, (Waiter, Option<Reading>)>,
+    waiting: BTreeMap<ClientId, Waiter>,
 }
 
 impl Waiters {
     /// Adds a client, and returns a new id for its request.
-    pub(crate) fn add(&mut self, waiter: Waiter, reading: Option<Reading>) -> ClientId {
+    pub(crate) fn add(&mut self, waiter: Waiter) -> ClientId {
         let client = ClientId(self.next);
         self.next += 1;
-        self.waiting.insert(client, (waiter, reading));
+        self.waiting.insert(client, waiter);
         client
     }
 
     /// Removes the client that waits under this id.
-    pub(crate) fn take(&mut self, client: ClientId) -> Option<(Waiter, Option<Reading>)> {
+    pub(crate) fn take(&mut self, client: ClientId) -> Option<Waiter> {
         self.waiting.remove(&client)
-    }
-
-    /// The get that this client waits for, if it waits for one.
-    pub(crate) fn reading(&mut self, client: ClientId) -> Option<&mut Reading> {
-        self.waiting.get_mut(&client)?.1.as_mut()
-    }
-
-    pub(crate) fn contains(&self, client: ClientId) -> bool {
-        self.waiting.contains_key(&client)
     }
 
     pub(crate) fn len(&self) -> usize {

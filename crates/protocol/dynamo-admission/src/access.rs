@@ -1,0 +1,77 @@
+//! What each kind of request reads or writes. Admission knows nothing else about requests.
+
+use dynamo_messages::{Mutation, Options, Request, Update};
+use dynamo_types::ObjectName;
+use dynamo_versioning::Content;
+
+use crate::large_keys::LargeKeys;
+
+/// A request's use of one object.
+pub(crate) struct Access<'a> {
+    pub(crate) kind: Kind,
+    pub(crate) name: &'a ObjectName,
+    /// Mutable, because a wait shortens the timeout.
+    pub(crate) options: &'a mut Options,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Kind {
+    /// The request only reads, so it is safe to repeat.
+    Get,
+    /// The request makes a version of this size, as far as the size is known.
+    Put { bytes: usize },
+}
+
+impl<'a> Access<'a> {
+    /// `None` for a request that always starts at once.
+    pub(crate) fn of(request: &'a mut Request, keys: &LargeKeys) -> Option<Self> {
+        match request {
+            Request::Extended { request, .. } => Self::of(request, keys),
+            Request::Get { name, options } => Some(Self { kind: Kind::Get, name, options }),
+            Request::Mutate(Mutation { name, content, options, .. }) => {
+                let bytes = match content {
+                    Content::Value { bytes, .. } => bytes.len(),
+                    Content::Tombstone => 0,
+                };
+                Some(Self { kind: Kind::Put { bytes }, name, options })
+            }
+            Request::Update(update) => {
+                let kind = if update.is_read() {
+                    Kind::Get
+                } else {
+                    // Even a short command rewrites the whole value.
+                    Kind::Put { bytes: update.size().max(keys.size_of(&update.name)) }
+                };
+                let Update { name, options, .. } = update;
+                Some(Self { kind, name, options })
+            }
+            // These neither send a value nor return one.
+            Request::Renew { .. }
+            | Request::List { .. }
+            | Request::ListFrom { .. }
+            | Request::BucketSizes { .. }
+            | Request::DeleteKeys { .. }
+            | Request::Explain { .. }
+            | Request::GetBucket { .. }
+            | Request::PutBucket { .. }
+            | Request::RemoveBucket { .. }
+            | Request::ListBuckets
+            | Request::Cluster
+            | Request::Ring
+            | Request::Overview
+            | Request::Measurements { .. }
+            | Request::PlanChange { .. }
+            | Request::CommitChange { .. }
+            | Request::CancelMoves
+            | Request::ForceMoves { .. }
+            | Request::Transfers
+            | Request::Revoke { .. }
+            | Request::Revocations => None,
+        }
+    }
+
+    /// For a request that admission has kept.
+    pub(crate) fn of_kept(request: &'a mut Request, keys: &LargeKeys) -> Self {
+        Self::of(request, keys).expect("admission keeps only gets and puts")
+    }
+}

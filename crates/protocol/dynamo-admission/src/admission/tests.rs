@@ -1,0 +1,208 @@
+//! Admission with the limits of a real node, in front of a cluster of one.
+
+use alloc::string::String;
+use alloc::vec;
+use alloc::vec::Vec;
+
+use dynamo_datatypes::Command;
+use dynamo_messages::{Mutation, ObjectReply, Options, RequestExtras, Update};
+use dynamo_protocol::{Genesis, GenesisMember, MemoryDisk, NodeConfig, Zone};
+use dynamo_types::{
+    Bucket, ClusterId, Format, Key, NodeId, ObjectName, PartitionCount, QuorumScope, Replication,
+    RequestId, WallTime,
+};
+use dynamo_versioning::Content;
+
+use super::*;
+
+const NODE: NodeId = NodeId(1);
+const SMALL: usize = 64 << 10;
+/// Two objects of this size may be in progress at once.
+const HALF: usize = 8 << 20;
+const BUSY: Verdict = Verdict::Refuse(Refusal::Busy);
+const NO_REPLICAS: Reply = Reply::Failed(Failure::NotEnoughReplicas { reached: 0, needed: 1 });
+
+struct Shell {
+    admission: Admission,
+    node: Node,
+    refused_reads: u64,
+}
+
+impl Shell {
+    fn new() -> Self {
+        let member = GenesisMember {
+            node: NODE,
+            name: "only".into(),
+            address: "localhost:7101".into(),
+            http_address: "localhost:8101".into(),
+            weight: 1,
+            zone: Zone::default(),
+        };
+        let genesis = Genesis {
+            cluster: ClusterId(1),
+            replication: Replication::new(1).unwrap(),
+            partition_count: PartitionCount::new(8).unwrap(),
+            members: vec![member],
+            ca_fingerprint: [0; 32],
+        };
+        let config = NodeConfig::new(NODE, &genesis, [7; 32], Format::NEWEST).unwrap();
+        let node = Node::new(config, &MemoryDisk::default().recovered(), at(0), 42).unwrap();
+        let admission = Admission::new(Limits::new(Duration::from_secs(20), SMALL));
+        Self { admission, node, refused_reads: 0 }
+    }
+
+    /// A request arrives at time 0.
+    fn admit(&mut self, client: u64, request: Request) -> Verdict {
+        self.admission.admit(&mut self.node, at(0), ClientId(client), request, self.refused_reads)
+    }
+
+    fn finish(&mut self, ms: u64, client: u64, reply: Reply) -> Option<Reply> {
+        self.admission.finish(at(ms).monotonic, ClientId(client), reply, self.refused_reads)
+    }
+
+    /// The clients whose wait ends, each with the timeout that its request starts with, or with
+    /// `None` if the request is refused.
+    fn poll(&mut self, ms: u64) -> Vec<(u64, Option<u32>)> {
+        let mut ended = Vec::new();
+        while let Some((client, verdict)) = self.admission.poll(&mut self.node, at(ms)) {
+            self.admission.check_invariants();
+            ended.push((client.0, timeout_of(verdict)));
+        }
+        ended
+    }
+
+    fn wake_ms(&self) -> Option<u128> {
+        self.admission.wake_at().map(|at| at.saturating_since(Instant::ZERO).as_millis())
+    }
+}
+
+fn at(ms: u64) -> Now {
+    Now { monotonic: Instant::ZERO + Duration::from_millis(ms), wall: WallTime(1 << 50) }
+}
+
+fn timeout_of(verdict: Verdict) -> Option<u32> {
+    let Verdict::Start(mut request) = verdict else { return None };
+    Access::of_kept(&mut request, &LargeKeys::new(Limits::new(PAUSE, 0))).options.timeout_ms
+}
+
+fn name() -> ObjectName {
+    ObjectName { bucket: Bucket::new("b").unwrap(), key: Key::new("k").unwrap() }
+}
+
+fn get() -> Request {
+    Request::Get {
+        name: name(),
+        options: Options { timeout_ms: Some(1_000), ..Options::default() },
+    }
+}
+
+fn put(bytes: usize, timeout_ms: Option<u32>) -> Request {
+    let content = Content::Value { bytes: vec![0; bytes].into(), content_type: "".into() };
+    let options = Options { timeout_ms, ..Options::default() };
+    Request::Mutate(Mutation { options, ..Mutation::new(name(), content, RequestId(1)) })
+}
+
+fn absent() -> Reply {
+    Reply::Object(ObjectReply { siblings: Vec::new(), context: String::new() })
+}
+
+fn failed() -> Reply {
+    Reply::Failed(Failure::StorageFull)
+}
+
+#[test]
+fn a_put_waits_until_another_is_answered_or_overdue_but_only_for_half_its_timeout() {
+    let mut shell = Shell::new();
+    for client in [0, 1] {
+        assert_eq!(timeout_of(shell.admit(client, put(HALF, None))), Some(20_000));
+    }
+    for (client, timeout_ms) in [(2, None), (3, None), (4, Some(600))] {
+        assert!(shell.admit(client, put(HALF, timeout_ms)) == Verdict::Wait);
+    }
+    assert_eq!(shell.poll(0), []);
+    assert_eq!(shell.finish(100, 1, failed()), Some(failed()));
+    assert_eq!((shell.poll(100), shell.wake_ms()), (vec![(2, Some(19_900))], Some(300)));
+    assert_eq!((shell.poll(300), shell.wake_ms()), (vec![(4, None)], Some(8_000)));
+    assert_eq!((shell.poll(8_000), shell.wake_ms()), (vec![(3, Some(12_000))], None));
+}
+
+#[test]
+fn small_puts_and_invalid_timeouts_never_wait() {
+    let mut shell = Shell::new();
+    assert!(matches!(shell.admit(0, put(2 * HALF, None)), Verdict::Start(_)));
+    assert!(shell.admit(1, put(SMALL + 1, None)) == Verdict::Wait);
+    for (client, request) in [(2, put(SMALL, None)), (3, put(SMALL + 1, Some(0)))] {
+        assert!(shell.admit(client, request.clone()) == Verdict::Start(request));
+    }
+}
+
+#[test]
+fn a_short_command_for_a_large_value_waits_and_keeps_its_extras() {
+    let mut shell = Shell::new();
+    let mut extras = RequestExtras::default();
+    extras.quorum = Some(QuorumScope::Local);
+    let mut update = Update::new(name(), vec![Command::Delete], RequestId(2));
+    shell.admit(0, put(2 * HALF, None));
+    assert_eq!(shell.admit(1, Request::Update(update.clone()).with(extras)), Verdict::Wait);
+    shell.finish(100, 0, failed());
+    update.options.timeout_ms = Some(19_900);
+    let started = Verdict::Start(Request::Update(update).with(extras));
+    assert_eq!(shell.admission.poll(&mut shell.node, at(100)), Some((ClientId(1), started)));
+}
+
+#[test]
+fn slow_disks_refuse_puts_of_any_size_and_no_get() {
+    let mut shell = Shell::new();
+    shell.node.note_disk_delay(at(0), NODE, Duration::from_secs(60));
+    for (client, bytes) in [(0, 1), (1, HALF)] {
+        assert!(shell.admit(client, put(bytes, None)) == Verdict::Refuse(Refusal::SlowDisks));
+    }
+    assert!(shell.admission.is_idle());
+    assert_eq!(shell.admit(2, get()), Verdict::Start(get()));
+}
+
+#[test]
+fn gets_take_turns_while_their_key_is_known_to_be_large() {
+    let mut shell = Shell::new();
+    shell.admission.keys.note_write(&name(), HALF);
+    let verdicts = [0, 1, 2, 3].map(|client| shell.admit(client, get()));
+    assert_eq!(
+        verdicts,
+        [Verdict::Start(get()), Verdict::Start(get()), Verdict::Wait, Verdict::Wait]
+    );
+    shell.finish(100, 1, failed());
+    assert_eq!((shell.poll(100), shell.wake_ms()), (vec![(2, Some(900))], Some(500)));
+    assert_eq!(shell.poll(500), [(3, None)]);
+
+    // This reply shows that the object is small again.
+    shell.finish(600, 0, absent());
+    assert!((4..8).all(|client| shell.admit(client, get()) == Verdict::Start(get())));
+    for client in [2, 4, 5, 6, 7] {
+        shell.finish(700, client, absent());
+    }
+    assert!(shell.admission.is_idle());
+}
+
+#[test]
+fn a_get_beyond_the_bound_of_the_queue_is_refused_at_once() {
+    let mut shell = Shell::new();
+    shell.admission.keys.note_write(&name(), 2 * HALF);
+    assert_eq!(shell.admit(0, get()), Verdict::Start(get()));
+    assert!((1..=256).all(|client| shell.admit(client, get()) == Verdict::Wait));
+    assert_eq!(shell.admit(257, get()), BUSY);
+}
+
+#[test]
+fn a_get_that_finds_no_memory_has_one_more_attempt_after_a_pause() {
+    let mut shell = Shell::new();
+    shell.admit(0, get());
+    assert_eq!(shell.finish(0, 0, NO_REPLICAS), Some(NO_REPLICAS), "no read was refused");
+
+    assert_eq!(shell.admit(1, get()), Verdict::Start(get()));
+    shell.refused_reads += 1;
+    assert_eq!(shell.finish(10, 1, NO_REPLICAS), None);
+    assert_eq!((shell.poll(10), shell.wake_ms()), (vec![], Some(60)));
+    assert_eq!(shell.poll(60), [(1, Some(940))]);
+    assert_eq!(shell.finish(70, 1, NO_REPLICAS), Some(Refusal::Busy.reply()));
+    assert!(shell.admission.is_idle());
+}

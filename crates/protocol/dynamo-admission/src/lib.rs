@@ -1,0 +1,26 @@
+//! Decides whether a client's request starts, waits or is refused, before the state machine sees it.
+//!
+//! **Internal.** This crate is a part of `dynamo-node`, and may change in any release.
+//!
+//! Most requests start at once. [`Admission`] holds back three kinds:
+//!
+//! - **Large puts** take turns. A put in progress is copied for the disk and for each replica, so a
+//!   burst would overflow their queues, and most puts would end with an unknown outcome. A waiting
+//!   put has one copy, and can still be refused.
+//! - **Gets of large objects** take turns too. In a burst, each would hold a part of the memory and
+//!   of the links, and all would fail or come too late.
+//! - **Puts that slow disks could not store in time** are refused before any work.
+//!
+//! A new kind of request needs one arm in `access.rs`, which says what the request reads or writes.
+#![no_std]
+
+extern crate alloc;
+
+mod access;
+mod admission;
+mod large_keys;
+mod limits;
+mod queue;
+
+pub use admission::{Admission, Refusal, Verdict};
+pub use limits::Limits;
