@@ -4,6 +4,7 @@
 //! next turn, as in the shell's event loop. A turn hands them to the state machine, carries out its
 //! effects and arms its timer again.
 
+mod admission;
 mod audit;
 mod changes;
 mod changing;
@@ -192,6 +193,8 @@ struct Attempt {
 pub(crate) struct Host {
     pub(crate) id: NodeId,
     pub(crate) machine: Option<Node>,
+    /// `None` in seeds without admission.
+    gate: Option<admission::Gate>,
     process: u64,
     inbox: VecDeque<Event>,
     turn_pending: bool,

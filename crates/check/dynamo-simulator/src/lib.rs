@@ -18,7 +18,7 @@
 //!   [`trace`]: the steps of a run.
 //!
 //! # What it does not do
-//! It does not run the shell: no sockets, no RocksDB, no threads of a node. Its disks and network
+//! Of the shell it runs only admission: no sockets, no RocksDB, no threads of a node. Its disks and network
 //! are models. The conformance suite of `dynamo-storage` and tests with real processes cover the
 //! rest.
 

@@ -176,6 +176,14 @@ markers! {
     StatesMerged = "states merged", at_least 20;
     /// A listing was answered.
     Listed = "listing", at_least 200;
+    /// A request waited for its turn.
+    WaitedForAdmission = "wait for admission", at_least 200;
+    /// Admission refused a request that found no room in time.
+    RefusedAsBusy = "refused as busy", at_least 50;
+    /// Admission refused a put because of slow disks.
+    RefusedForSlowDisks = "refused for slow disks", at_least 10;
+    /// A get that met refused reads waited for a second attempt.
+    GetRepeated = "second attempt of a get", at_least 10;
     /// Requests were refused for overload.
     Overloaded = "overload", at_least 0;
     /// A node answered that too few replicas could be reached.

@@ -184,6 +184,8 @@ pub struct SeedOptions {
     pub record_cache_bytes: usize,
     /// Whether the declared buckets have an SLA, so that the nodes sample their requests.
     pub has_slas: bool,
+    /// Set if the clients' requests pass through admission.
+    pub admission: Option<dynamo_admission::Limits>,
     /// The state machines' budget for background work.
     pub background: BudgetConfig,
     /// The depth of the state machines' hash trees.
@@ -262,6 +264,7 @@ impl SeedOptions {
             hint_bytes_max: random.magnitude(2_000, 64 << 20),
             record_cache_bytes: *Stream::new(seed, "record cache").pick(&RECORD_CACHE_BYTES),
             has_slas: false,
+            admission: None,
             background: draw_background(seed),
             tree_depth: u8::try_from(random.below(3)).expect("small"),
             network: NetworkKnobs {
@@ -319,6 +322,9 @@ impl SeedOptions {
         }
         options.has_slas =
             matches!(options.programs, Programs::New) && seed.is_multiple_of(SEEDS_PER_SLA);
+        options.admission = seed
+            .is_multiple_of(SEEDS_PER_ADMISSION)
+            .then(|| draw_admission(seed, options.timing.request_timeout));
         options
     }
 }
@@ -329,6 +335,10 @@ const RECORD_CACHE_BYTES: [usize; 5] = [0, 0, 0, 2_000, 1 << 20];
 
 /// Samples add reads, so few seeds have SLAs. As a prime, it meets every theme.
 const SEEDS_PER_SLA: u64 = 17;
+
+/// Refused requests meet no other fault, so few seeds have admission. As an odd number, it meets every
+/// theme.
+const SEEDS_PER_ADMISSION: u64 = 9;
 
 /// The most members at genesis in clusters with spare nodes. It must not be below 5, the largest N.
 const FOUNDERS_MAX: u8 = 5;
@@ -399,6 +409,18 @@ fn draw_background(seed: u64) -> BudgetConfig {
         rest: window * 10,
         learned: small(random.magnitude(8, 256)),
     }
+}
+
+/// Draws limits under which the usual values, of some tens of bytes, count as large.
+fn draw_admission(seed: u64, default_timeout: Duration) -> dynamo_admission::Limits {
+    let mut random = Stream::new(seed, "admission");
+    let mut up_to = |most| usize::try_from(random.magnitude(1, most)).expect("small");
+    let mut limits = dynamo_admission::Limits::new(default_timeout, up_to(64));
+    limits.small_object_bytes_max = up_to(64);
+    limits.started_bytes_max = 16 * up_to(16);
+    limits.waiting_gets_max = up_to(2);
+    limits.large_keys_max = 2 * up_to(16);
+    limits
 }
 
 /// Draws whether copies count by zone. There are at least N zones then, so that a healed cluster

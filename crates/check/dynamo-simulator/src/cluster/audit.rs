@@ -92,6 +92,7 @@ impl Cluster {
         self.write_everywhere();
         self.audit_typed_keys();
         self.race_at_rest();
+        self.audit_gates();
     }
 
     fn read_repairs(&self) -> u64 {

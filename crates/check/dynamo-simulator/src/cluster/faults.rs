@@ -7,6 +7,7 @@ use dynamo_checker::history::HostIndex;
 use dynamo_protocol::{Column, Node, Recovered};
 use dynamo_types::{Format, Instant};
 
+use super::admission::Gate;
 use super::{Cluster, Happening, Host};
 use crate::disk::Crash;
 use crate::markers::Marker;
@@ -273,6 +274,7 @@ impl Cluster {
         let state = self.host(host);
         let Some(machine) = state.machine.take() else { return false };
         let process = state.process;
+        state.gate = None;
         state.inbox.clear();
         state.turn_pending = false;
         state.paused = false;
@@ -334,6 +336,7 @@ impl Cluster {
         let by_zone = self.options.zones.is_some();
         let settling_period = self.options.settling_period;
         let record_cache_bytes = self.options.record_cache_bytes;
+        let gate = self.options.admission.map(Gate::new);
         let state = self.host(host);
         config.node = state.id;
         (state.process, state.seed) = (process, seed);
@@ -359,7 +362,7 @@ impl Cluster {
                 if by_zone {
                     machine.count_copies_by_zone();
                 }
-                state.machine = Some(machine);
+                (state.machine, state.gate) = (Some(machine), gate);
             }
             Err(error) => {
                 self.report_anomaly(format!("{host} does not start: {error}"));

@@ -264,6 +264,7 @@ fn host(options: &SeedOptions, index: usize, id: NodeId) -> Host {
     Host {
         id,
         machine: None,
+        gate: None,
         process: 0,
         inbox: VecDeque::new(),
         turn_pending: false,

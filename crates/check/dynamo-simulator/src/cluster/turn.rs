@@ -12,6 +12,7 @@ use dynamo_protocol::{
 use dynamo_types::{NodeId, ObjectName, Position};
 use dynamo_versioning::{Record, StoredRecord};
 
+use super::admission::Gate;
 use super::{Answer, Cluster, Happening, PendingScan};
 use crate::disk::{Committed, Crash};
 use crate::markers::Marker;
@@ -52,7 +53,10 @@ impl Cluster {
         }
         let count = state.inbox.len().min(TURN_EVENTS_MAX);
         let (mut events, mut effects) = core::mem::take(&mut self.turn_buffers);
-        events.extend(self.host(host).inbox.drain(..count));
+        for _ in 0..count {
+            let event = self.host(host).inbox.pop_front().expect("the events were counted");
+            events.extend(self.pass_gate(host, event));
+        }
         let mut first = true;
         // Loads from the cache end within the same turn, so their events are handled here too.
         while first || !events.is_empty() {
@@ -87,6 +91,7 @@ impl Cluster {
             if !self.do_effects(host, &mut effects, &mut events) {
                 return;
             }
+            self.end_waits(host, &mut events);
         }
         self.turn_buffers = (events, effects);
         self.arm_timer(host);
@@ -150,7 +155,7 @@ impl Cluster {
             }
             Effect::MemberChanged { node, member } => self.record_address(host, node, &member),
             Effect::LivenessChanged { .. } => {}
-            Effect::Reply { client, reply } => self.reply(host, client, reply),
+            Effect::Reply { client, reply } => self.finish(host, client, reply),
             Effect::Load { load, column, key } => match self.host(host).disk.load_delay() {
                 None => {
                     let row = self.load(host, column, &key);
@@ -231,7 +236,7 @@ impl Cluster {
         }
     }
 
-    fn reply(&mut self, host: HostIndex, client: ClientId, reply: Reply) {
+    pub(super) fn reply(&mut self, host: HostIndex, client: ClientId, reply: Reply) {
         let attempt = client.0;
         let process = self.host(host).process;
         match self.attempts.get_mut(&attempt) {
@@ -255,6 +260,9 @@ impl Cluster {
         let row = self.host(host).disk.load(column, key);
         if row == LoadedRow::Damaged {
             self.markers.hit(Marker::DamageRead);
+        }
+        if let Some(gate) = &mut self.host(host).gate {
+            gate.refused_reads += u64::from(row == LoadedRow::Failed);
         }
         row
     }
@@ -436,7 +444,8 @@ impl Cluster {
         let now = self.now;
         let state = self.host(host);
         let Some(machine) = &state.machine else { return };
-        let Some(at) = machine.poll_timeout() else { return };
+        let admission = state.gate.as_ref().and_then(Gate::wake_at);
+        let Some(at) = machine.poll_timeout().into_iter().chain(admission).min() else { return };
         let due = dynamo_types::Instant(at.0.saturating_sub(state.monotonic_base));
         // The shell's timer fires neither in the past nor twice within a microsecond.
         let due = due.max(now + Duration::from_micros(1));

@@ -193,6 +193,7 @@ fn calm(nodes: u8) -> SeedOptions {
         hint_bytes_max: 64 << 20,
         record_cache_bytes: 0,
         has_slas: false,
+        admission: None,
         background: BudgetConfig::default(),
         tree_depth: 1,
         network: NetworkKnobs {

@@ -40,11 +40,12 @@ fn reading_the_trace_changes_nothing() {
 }
 
 /// Runs a seed for a simulated minute, as a batch does. Its old programs are those of format 1,
-/// and it has no cache of records and no SLAs: these seeds found their bugs that way.
+/// and it has no cache of records, no SLAs and no admission: these seeds found their bugs that way.
 fn holds(seed: u64) {
     let mut options = SeedOptions::of_seed(seed, Duration::from_secs(60));
     options.record_cache_bytes = 0;
     options.has_slas = false;
+    options.admission = None;
     if let Programs::Old(old) | Programs::Mixed(old) = &mut options.programs {
         *old = Format::FIRST;
     }

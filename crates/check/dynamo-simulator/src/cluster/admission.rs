@@ -1,0 +1,168 @@
+//! Admission between the clients and a node, as in the shell, and what must hold for it.
+//!
+//! Operators and the audit pass by, because their checks count on an answer of the state machine.
+
+use core::time::Duration;
+use std::collections::BTreeMap;
+
+use dynamo_admission::{Admission, Limits, Refusal, Verdict};
+use dynamo_checker::history::HostIndex;
+use dynamo_messages::{PeerMessage, ReadOutcome, Reply, Request, encode_peer};
+use dynamo_protocol::{ClientId, Event};
+use dynamo_types::Instant;
+
+use super::Cluster;
+use crate::markers::Marker;
+
+/// The admission of one process, and the simulator's own record of what it has decided.
+#[derive(Debug)]
+pub(super) struct Gate {
+    admission: Admission,
+    /// A failed load stands for one that found no memory: the state machine sees the same event.
+    pub(super) refused_reads: u64,
+    unanswered: BTreeMap<ClientId, Stage>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Stage {
+    Waiting,
+    Started,
+}
+
+impl Gate {
+    pub(super) fn new(limits: Limits) -> Self {
+        Self { admission: Admission::new(limits), refused_reads: 0, unanswered: BTreeMap::new() }
+    }
+
+    pub(super) fn wake_at(&self) -> Option<Instant> {
+        self.admission.wake_at()
+    }
+}
+
+impl Cluster {
+    /// Shows an event of the inbox to admission. Returns it unless it is a request that waits or is
+    /// refused.
+    pub(super) fn pass_gate(&mut self, host: HostIndex, event: Event) -> Option<Event> {
+        let Some(gate) = &mut self.hosts[host.index()].gate else { return Some(event) };
+        match event {
+            Event::Requested { client, request }
+                if self.attempts.get(&client.0).is_some_and(|attempt| attempt.client.is_some()) =>
+            {
+                self.admit(host, client, request)
+            }
+            Event::Received { ref envelope, .. } => {
+                gate.admission.note_peer_message(&envelope.message, encode_peer(envelope).len());
+                let is_refusal = matches!(&envelope.message,
+                    PeerMessage::ReadReply(reply) if reply.outcome == ReadOutcome::Overloaded);
+                gate.refused_reads += u64::from(is_refusal);
+                Some(event)
+            }
+            event => Some(event),
+        }
+    }
+
+    fn admit(&mut self, host: HostIndex, client: ClientId, request: Request) -> Option<Event> {
+        self.tell_disk_delays(host);
+        let state = &mut self.hosts[host.index()];
+        let now = state.now(self.now);
+        let (gate, node) = state.gate.as_mut().zip(state.machine.as_mut())?;
+        gate.unanswered.insert(client, Stage::Waiting);
+        let verdict = gate.admission.admit(node, now, client, request, gate.refused_reads);
+        self.follow(host, client, verdict)
+    }
+
+    /// Tells a node which disks are slow. Real shells measure that, and tell each other.
+    fn tell_disk_delays(&mut self, host: HostIndex) {
+        let now = self.hosts[host.index()].now(self.now);
+        for other in self.host_indices() {
+            let other = &self.hosts[other.index()];
+            let (id, slowness) = (other.id, other.disk.slowness);
+            let delay =
+                if slowness > 1 { self.options.disk.sync_max * slowness } else { Duration::ZERO };
+            if let Some(node) = &mut self.host(host).machine {
+                node.note_disk_delay(now, id, delay);
+            }
+        }
+    }
+
+    /// Refuses the requests that have waited too long, and adds those whose turn it is to `events`.
+    pub(super) fn end_waits(&mut self, host: HostIndex, events: &mut Vec<Event>) {
+        loop {
+            let state = &mut self.hosts[host.index()];
+            let now = state.now(self.now);
+            let Some((gate, node)) = state.gate.as_mut().zip(state.machine.as_mut()) else {
+                return;
+            };
+            let Some((client, verdict)) = gate.admission.poll(node, now) else {
+                // The shell would spin, or a request would wait for longer than it may.
+                assert!(gate.wake_at().is_none_or(|at| at > now.monotonic), "admission is overdue");
+                return;
+            };
+            events.extend(self.follow(host, client, verdict));
+        }
+    }
+
+    fn follow(&mut self, host: HostIndex, client: ClientId, verdict: Verdict) -> Option<Event> {
+        let (attempt, now) = (client.0, self.now);
+        let gate = self.hosts[host.index()].gate.as_mut()?;
+        gate.admission.check_invariants();
+        // Only a waiting request gets a verdict. So a refused write never reaches the state machine,
+        // neither before its refusal nor after it.
+        let stage = match verdict {
+            Verdict::Start(_) => gate.unanswered.insert(client, Stage::Started),
+            Verdict::Wait => gate.unanswered.get(&client).copied(),
+            Verdict::Refuse(_) => gate.unanswered.remove(&client),
+        };
+        if stage != Some(Stage::Waiting) {
+            self.report_anomaly(format!(
+                "{host} decides twice about attempt {attempt}: {verdict:?}"
+            ));
+        }
+        match verdict {
+            Verdict::Start(request) => return Some(Event::Requested { client, request }),
+            Verdict::Wait => {
+                self.markers.hit(Marker::WaitedForAdmission);
+                self.trace.line(now, || format!("{host} lets attempt {attempt} wait"));
+            }
+            Verdict::Refuse(refusal) => {
+                let is_slow = refusal == Refusal::SlowDisks;
+                self.markers.hit(if is_slow {
+                    Marker::RefusedForSlowDisks
+                } else {
+                    Marker::RefusedAsBusy
+                });
+                self.trace.note(now, 8, [u64::from(host.0), attempt]);
+                self.trace.line(now, || format!("{host} refuses attempt {attempt}: {refusal:?}"));
+                self.reply(host, client, refusal.reply());
+            }
+        }
+        None
+    }
+
+    /// Passes a reply of the state machine through admission to its client.
+    pub(super) fn finish(&mut self, host: HostIndex, client: ClientId, reply: Reply) {
+        let state = &mut self.hosts[host.index()];
+        let now = state.now(self.now).monotonic;
+        let Some(gate) = &mut state.gate else { return self.reply(host, client, reply) };
+        let reply = gate.admission.finish(now, client, reply, gate.refused_reads);
+        gate.admission.check_invariants();
+        if let Some(reply) = reply {
+            gate.unanswered.remove(&client);
+            return self.reply(host, client, reply);
+        }
+        gate.unanswered.insert(client, Stage::Waiting);
+        self.markers.hit(Marker::GetRepeated);
+        self.trace.line(self.now, || format!("{host} lets attempt {} wait again", client.0));
+    }
+
+    /// Long after the clients have stopped, every request has its answer and has given up its room.
+    pub(super) fn audit_gates(&mut self) {
+        for host in self.host_indices() {
+            if let Some(gate) = &self.hosts[host.index()].gate
+                && !(gate.unanswered.is_empty() && gate.admission.is_idle())
+            {
+                self.report_anomaly(format!("the admission of {host} is not idle: {gate:?}"));
+            }
+        }
+    }
+}
