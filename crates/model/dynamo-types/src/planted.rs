@@ -346,6 +346,10 @@ planted_bugs! {
     LocalAtCoordinator = "local_at_coordinator" by MachineTests,
     /// A degraded delete without a context is content with a hint.
     DegradedDeleteTrustsHints = "degraded_delete_trusts_hints" by MachineTests,
+    /// A request that admission refuses after its wait stays in the queue, and starts later.
+    RefusedRequestStarts = "refused_request_starts" by Simulator,
+    /// An answered request keeps its room in admission.
+    AnsweredRequestKeepsRoom = "answered_request_keeps_room" by Simulator,
 }
 
 #[cfg(planted_bugs)]

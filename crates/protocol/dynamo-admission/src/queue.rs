@@ -8,6 +8,7 @@ use dynamo_messages::Request;
 use dynamo_protocol::ClientId;
 use dynamo_types::Instant;
 use dynamo_types::limits::TIMEOUT_MS_MAX;
+use dynamo_types::planted::{PlantedBug, planted};
 
 use crate::access::{Access, Kind};
 use crate::large_keys::LargeKeys;
@@ -89,6 +90,9 @@ impl Queue {
 
     /// Stops counting the bytes of a request that has ended.
     pub(crate) fn release(&mut self, client: ClientId) {
+        if planted(PlantedBug::AnsweredRequestKeepsRoom) {
+            return;
+        }
         self.started.retain(|started| started.client != client);
     }
 
@@ -100,6 +104,10 @@ impl Queue {
     pub(crate) fn poll(&mut self, now: Instant, keys: &LargeKeys) -> Option<Exit> {
         // Timeouts differ, so a late request may stand anywhere.
         if let Some(late) = self.waiting.iter().position(|waiting| now >= waiting.refuse_at) {
+            if planted(PlantedBug::RefusedRequestStarts) {
+                self.waiting[late].refuse_at = now + Duration::from_secs(60);
+                return Some(Exit::TooLate(self.waiting[late].client));
+            }
             return self.waiting.remove(late).map(|waiting| Exit::TooLate(waiting.client));
         }
         let first = self.waiting.front_mut()?;
