@@ -167,7 +167,6 @@ impl Cluster {
         directory: &Path,
         (members, total): (u8, u8),
         partitions: u32,
-        _slot: u8,
     ) -> Result<Self> {
         let options = format!("--replication {} --partitions {partitions}", REPLICATION.min(total));
         let nodes = init(program, directory, total, &options)?;

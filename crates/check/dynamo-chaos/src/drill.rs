@@ -110,7 +110,7 @@ impl<'a> Stage<'a> {
         play: impl AsyncFnOnce(&mut Drill<'a>) -> Result<()>,
     ) -> Result<u32> {
         let partitions = self.options.partitions();
-        let cluster = Cluster::create_direct(&self.program, self.directory, nodes, partitions, 0)?;
+        let cluster = Cluster::create_direct(&self.program, self.directory, nodes, partitions)?;
         self.play_on(cluster, play).await
     }
 

@@ -69,7 +69,7 @@ const ASK_EVERY: Duration = Duration::from_millis(100);
 pub(crate) async fn run(options: &RunOptions) -> Result<RunReport> {
     let clock = RunClock::start();
     let program = NodeProgram::new(options.program.clone()).with_settings(SETTINGS);
-    let mut cluster = Cluster::create_direct(&program, &options.directory, (4, 4), PARTITIONS, 0)?;
+    let mut cluster = Cluster::create_direct(&program, &options.directory, (4, 4), PARTITIONS)?;
     for node in cluster.members() {
         // Redis clients use the TCP port with the number of the node's UDP port.
         let address = cluster.advertised(node).to_string();

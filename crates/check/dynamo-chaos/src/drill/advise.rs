@@ -84,7 +84,7 @@ impl Shape {
         let Stage { options, program, .. } = stage;
         let (directory, partitions) = (&stage.directory.join(self.name()), options.partitions());
         match self {
-            Self::OneSite => Cluster::create_direct(program, directory, (4, 4), partitions, 0),
+            Self::OneSite => Cluster::create_direct(program, directory, (4, 4), partitions),
             Self::ThreeSites => {
                 let cluster =
                     Cluster::create_in_sites(program, directory, (3, 3), partitions).await?;

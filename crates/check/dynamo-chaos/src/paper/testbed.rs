@@ -38,7 +38,7 @@ impl<'a> Testbed<'a> {
     pub(super) async fn start(options: &'a PaperOptions, directory: &Path) -> Result<Self> {
         let program = NodeProgram::new(options.binaries.join("dynamo-node"));
         let nodes = (options.nodes, options.nodes);
-        let mut cluster = Cluster::create_direct(&program, directory, nodes, PARTITIONS, 0)?;
+        let mut cluster = Cluster::create_direct(&program, directory, nodes, PARTITIONS)?;
         let members = cluster.members();
         cluster.start(&members).await?;
         cluster.wait_ready(&members, READY_WITHIN).await?;
