@@ -31,6 +31,8 @@ const FIRST_LOOK: &str = "first-look";
 const LATENCY_ERROR_MAX: f64 = 0.3;
 /// The standard deviations of sampling error that a comparison allows for: 99 % confidence.
 const DEVIATIONS: f64 = 2.58;
+/// The widest range that chance may excuse: p98.5 to p99.5.
+const CHANCE_MAX: f64 = 0.005;
 const STALE_FACTOR_MAX: f64 = 2.0;
 /// Smaller shares of stale gets are not judged.
 const STALE_SHARE_MIN: f64 = 0.01;
@@ -226,6 +228,8 @@ impl MeasuredP99 {
         let all = latencies.count() as f64;
         // The standard error of the difference between two shares of about 1 %.
         let chance = DEVIATIONS * (0.01 * 0.99 * (1.0 / all + 1.0 / samples as f64)).sqrt();
+        // The product reports `samples`, and must not loosen its own check by taking fewer.
+        let chance = chance.min(CHANCE_MAX);
         let exceeded_by = |share: f64| {
             let step = step_of(latencies.bound_without((all * share).max(0.0) as u64)?);
             // The middle of the histogram's step, which is at most a tenth wide.

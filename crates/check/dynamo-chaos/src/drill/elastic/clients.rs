@@ -34,6 +34,8 @@ use crate::workload::Workload;
 const GROUP_KEYS_MAX: usize = 500;
 /// How long a client resends a request whose connection broke, if the drill kills nodes.
 const RESEND_FOR: Duration = Duration::from_secs(15);
+/// A visit that is later than this is skipped, so that no backlog spills into the next window.
+const BACKLOG_MAX: Duration = Duration::from_secs(5);
 /// How many failed requests are printed. The first ones explain the others.
 const FAILURES_SHOWN_MAX: usize = 10;
 /// The bytes that name a value's write and one parent, with the checksum.
@@ -166,9 +168,18 @@ async fn play(clients: Vec<Client>, shared: Arc<Mutex<Shared>>, seed: u64) {
     // As many visits as clients may be under way, so one client is always idle.
     let (count, idle) = (clients.len(), &Mutex::new(VecDeque::from(clients)));
     let visit = |turn: Turn| async move {
+        if turn.latency() > BACKLOG_MAX {
+            return Ok(());
+        }
         let mut client = lock(idle).pop_front().expect("a client is idle");
-        client.visit(turn.due.into()).await;
-        lock(idle).push_back(client);
+        // Making and recording values takes processor time, so each visit gets a task of its own.
+        let mut task = JoinSet::new();
+        task.spawn(async move {
+            client.visit(turn.due.into()).await;
+            client
+        });
+        let client = task.join_all().await;
+        lock(idle).extend(client);
         Ok::<_, Infallible>(())
     };
     let Ok(()) = Load::closed(count).play(|_| lock(&shared).rate.is_none(), visit).await;

@@ -125,7 +125,7 @@ impl LatencyOptions {
             windows_during_max: 1,
             most: self.most,
             settled_within: None,
-            patience: Duration::from_secs(600),
+            patience: Duration::from_secs(300),
         }
     }
 }
