@@ -177,6 +177,16 @@ pub struct ObjectName {
     pub key: Key,
 }
 
+impl ObjectName {
+    /// A copy with memory of its own, for a table that keeps the name. The original may be a slice of
+    /// a large message, and a clone would keep all of that in memory.
+    #[must_use]
+    pub fn detached(&self) -> Self {
+        let copy = Bytes::copy_from_slice;
+        Self { bucket: Bucket(copy(self.bucket.as_bytes())), key: Key(copy(self.key.as_bytes())) }
+    }
+}
+
 impl fmt::Display for ObjectName {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}/{}", self.bucket, self.key)

@@ -4,7 +4,7 @@
 
 use alloc::collections::BTreeMap;
 
-use dynamo_types::{Bucket, Key, ObjectName};
+use dynamo_types::ObjectName;
 
 use crate::limits::Limits;
 
@@ -38,13 +38,10 @@ impl LargeKeys {
             self.sizes.remove(name);
             return;
         }
-        // The name may be a slice of a large frame, which must not stay in memory.
-        let bucket = Bucket::plain_or_typed(name.bucket.as_bytes().to_vec()).expect("a valid name");
-        let key = Key::new(name.key.as_bytes().to_vec()).expect("a valid key");
         if self.sizes.len() >= self.limits.large_keys_max {
             self.sizes.pop_first();
         }
-        self.sizes.insert(ObjectName { bucket, key }, bytes);
+        self.sizes.insert(name.detached(), bytes);
     }
 
     pub(crate) fn check_invariants(&self) {

@@ -3,9 +3,8 @@
 
 use alloc::vec::Vec;
 
-use bytes::Bytes;
 use dynamo_types::planted::{PlantedBug, planted};
-use dynamo_types::{Bucket, Key, ObjectName, PartitionId, Position, Reconciliation};
+use dynamo_types::{Bucket, ObjectName, PartitionId, Position, Reconciliation};
 use dynamo_versioning::{
     Dot, DotClock, DotSet, Record, Sibling, StoredRecord, collectable, replace_lost,
     settled_history,
@@ -114,7 +113,7 @@ impl Copies {
         {
             return false;
         }
-        dead.insert(detached(name), entry);
+        dead.insert(name.detached(), entry);
         self.dead_count += 1;
         true
     }
@@ -206,15 +205,6 @@ impl Copies {
             return None;
         }
         replace_lost(stored, &mut partition.mint, &partition.stable)
-    }
-}
-
-/// A copy of a name. The original may be a slice of a message, and keep all of that in memory.
-fn detached(name: &ObjectName) -> ObjectName {
-    ObjectName {
-        bucket: Bucket::plain_or_typed(Bytes::copy_from_slice(name.bucket.as_bytes()))
-            .expect("a valid name"),
-        key: Key::new(Bytes::copy_from_slice(name.key.as_bytes())).expect("a valid key"),
     }
 }
 
