@@ -44,9 +44,9 @@ const WAIT_TICKS_MAX: u32 = 30;
 /// A question or its answer may get lost, so open questions are repeated this often.
 const REPEAT_TICKS: u32 = 5;
 
-/// A timer that is this late shows a pause. The peers may have given up their links after two seconds:
-/// they do so after three seconds of silence, of which one may have passed since the last keep-alive.
-/// And the timer may have been due a tenth of a second after the pause began.
+/// A timer that is this late shows a pause in which the peers may have given up their links. They do
+/// so after three seconds of silence. Up to one second of it may precede the pause, and a tenth of a
+/// second of the pause may precede the timer.
 const LONG_PAUSE: Duration = Duration::from_millis(1_900);
 
 /// The answer to a request that cannot wait any longer.
@@ -66,9 +66,6 @@ pub(crate) struct StartState {
     held: Vec<Held>,
     /// The due time of the timer that showed the last long pause.
     paused_at: Option<Instant>,
-    /// Whether the first tick after a pause is still to come. Until then, the node reads what has
-    /// queued up during the pause, and no such message briefs it.
-    is_reading_backlog: bool,
 }
 
 pub(crate) struct Start<'a> {
@@ -89,7 +86,6 @@ impl StartState {
             briefed_by: BTreeSet::new(),
             held: Vec::new(),
             paused_at: None,
-            is_reading_backlog: false,
         }
     }
 
@@ -100,6 +96,12 @@ impl StartState {
     /// The next tick. A held request is refused at a tick, so that no timer has to search them all.
     pub(crate) fn poll_timeout(&self) -> Option<Instant> {
         self.next_tick
+    }
+
+    /// Until the first tick after a pause, the node reads what has queued up meanwhile. No such message
+    /// briefs it.
+    fn is_reading_backlog(&self) -> bool {
+        self.paused_at.is_some() && self.ticks == 0
     }
 
     pub(crate) fn peer_lost(&mut self, node: NodeId) {
@@ -119,12 +121,7 @@ impl Start<'_> {
             return;
         }
         let held = core::mem::take(&mut self.state.held);
-        *self.state = StartState {
-            held,
-            paused_at: Some(due),
-            is_reading_backlog: true,
-            ..StartState::new(now)
-        };
+        *self.state = StartState { held, paused_at: Some(due), ..StartState::new(now) };
         self.base.is_starting = true;
         if planted(PlantedBug::BacklogBriefs) {
             self.ask_after_pause();
@@ -132,7 +129,6 @@ impl Start<'_> {
     }
 
     fn ask_after_pause(&mut self) {
-        self.state.is_reading_backlog = false;
         // Only an answer shows which of the links still work.
         for member in self.membership.connected(self.base) {
             let briefing = Briefing::new();
@@ -166,8 +162,10 @@ impl Start<'_> {
     }
 
     pub(crate) fn peer_connected(&mut self, node: NodeId) {
-        let StartState { is_reading_backlog, briefed_by, .. } = &*self.state;
-        if self.base.is_starting && !is_reading_backlog && !briefed_by.contains(&node) {
+        if self.base.is_starting
+            && !self.state.is_reading_backlog()
+            && !self.state.briefed_by.contains(&node)
+        {
             self.state.briefings.insert(node, Briefing::new());
         }
     }
@@ -194,10 +192,10 @@ impl Start<'_> {
         }
         let next_tick = now + TICK;
         self.state.next_tick = Some(next_tick);
-        self.state.ticks += 1;
-        if self.state.is_reading_backlog {
+        if self.state.is_reading_backlog() {
             self.ask_after_pause();
         }
+        self.state.ticks += 1;
         if self.state.ticks.is_multiple_of(REPEAT_TICKS) {
             for (node, briefing) in &self.state.briefings {
                 briefing.ask_again(*node, self.base);
