@@ -9,7 +9,7 @@ use std::process::Command;
 use anyhow::Result;
 
 use crate::passed::Passed;
-use crate::programs::{self, CHAOS, DEV, NODE, Program};
+use crate::programs::{self, CHAOS, DEV, NODE, Program, RELEASE};
 use crate::release;
 use crate::workspace::{Workspace, must_succeed};
 
@@ -51,16 +51,15 @@ pub(crate) fn run_subcommand(
     workspace: &Workspace,
     name: &str,
     measured: &[Program],
-    profile: &str,
-    arguments: &[String],
+    mut passed: Passed,
 ) -> Result<()> {
-    let mut chaos = Command::new(programs::build(workspace, &[CHAOS], profile)?.join("chaos"));
+    let profile = passed.take("--profile").unwrap_or_else(|| RELEASE.to_owned());
+    let mut chaos = Command::new(programs::build(workspace, &[CHAOS], &profile)?.join("chaos"));
     chaos.args([name, "--dir"]).arg(workspace.own_target().join("chaos"));
-    let has = |option| arguments.iter().any(|argument| argument.starts_with(option));
-    if !["--binaries", "--help", "-h"].into_iter().any(has) {
-        chaos.arg("--binaries").arg(programs::build(workspace, measured, profile)?);
+    if !passed.asks_for_help() && passed.value("--binaries").is_none() {
+        chaos.arg("--binaries").arg(programs::build(workspace, measured, &profile)?);
     }
-    must_succeed(chaos.args(arguments))
+    must_succeed(chaos.args(passed.words()))
 }
 
 #[cfg(test)]

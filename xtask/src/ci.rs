@@ -192,9 +192,7 @@ fn programs(workspace: &Workspace, end: Option<Instant>) -> Result<Vec<Step>> {
         step("package", inputs(&[NODE, COMMAND], &["LICENSE"]), |workspace| {
             package::run(workspace, &package::Options { check: true, profile: DEV.to_owned() })
         }),
-        step("soak", inputs(&[NODE, CHAOS], &[]), |workspace| {
-            soak::run(workspace, &soak::Options::for_ci())
-        }),
+        step("soak", inputs(&[NODE, CHAOS], &[]), soak::run_briefly),
         partial_step("drill", inputs(&[NODE, COMMAND, CHAOS], &[]), drill::run_one),
         step("chaos", inputs(&[NODE, CHAOS], &[]), chaos::run_without_upgrade),
         partial_step("upgrade", inputs(&[NODE, CHAOS], &[]), move |it| upgrade(it, end)),

@@ -6,7 +6,8 @@ use anyhow::{Context as _, Result};
 
 use crate::chaos;
 use crate::ci::Done;
-use crate::programs::{COMMAND, DEV, NODE, RELEASE};
+use crate::passed::Passed;
+use crate::programs::{COMMAND, DEV, NODE};
 use crate::setup::toolchain::{Need, find_program, provide};
 use crate::workspace::{Workspace, output_of};
 
@@ -21,28 +22,11 @@ const FAKETIME: Need = Need {
     is_there: || find_program("faketime").is_some(),
 };
 
-#[derive(Debug, clap::Args)]
-#[command(disable_help_flag = true)]
-pub(crate) struct Options {
-    /// The Cargo profile of all programs. It must come first.
-    #[arg(long, default_value = RELEASE)]
-    profile: String,
-    /// The drill and its options; `--help` lists them.
-    #[arg(required = true, trailing_var_arg = true, allow_hyphen_values = true)]
-    arguments: Vec<String>,
-}
-
-pub(crate) fn run(workspace: &Workspace, options: &Options) -> Result<()> {
-    if options.arguments.iter().any(|argument| argument == "clocks") {
+pub(crate) fn run(workspace: &Workspace, passed: Passed) -> Result<()> {
+    if passed.words().any(|word| word == "clocks") {
         provide(&[FAKETIME])?;
     }
-    chaos::run_subcommand(
-        workspace,
-        "drill",
-        &[NODE, COMMAND],
-        &options.profile,
-        &options.arguments,
-    )
+    chaos::run_subcommand(workspace, "drill", &[NODE, COMMAND], passed)
 }
 
 /// Plays one small drill with the programs that the tests have built. The commit chooses it, so a
@@ -59,8 +43,8 @@ pub(crate) fn run_one(workspace: &Workspace) -> Result<Done> {
     {
         return Ok(Done::Less(format!("{error:#}")));
     }
-    let arguments = [drill, "--small", &format!("--seed={seed}")].map(str::to_owned).into();
-    run(workspace, &Options { profile: DEV.to_owned(), arguments }).map(|()| Done::All)
+    let line = format!("--profile {DEV} {drill} --small --seed={seed}");
+    run(workspace, Passed::of(&line)).map(|()| Done::All)
 }
 
 /// The drill and the seed of a commit.

@@ -87,9 +87,9 @@ enum Task {
     /// Run real nodes under faults, and check every promise.
     Chaos(Passed),
     /// Measure an operator's event on real nodes, such as a lost disk or a growing cluster.
-    Drill(drill::Options),
+    Drill(Passed),
     /// Run real nodes with shortened periods, and fail if their use of a resource keeps growing.
-    Soak(soak::Options),
+    Soak(Passed),
     /// Start and stop a local cluster of real processes, and inject faults.
     Cluster(cluster::Options),
     /// Measure local nodes, alone or beside etcd, Redis or the last release: see docs/operate/performance.md.
@@ -141,8 +141,8 @@ fn main() -> ExitCode {
         Task::Replay(passed) => simulate::replay(&workspace, &passed),
         Task::Fuzz(options) => fuzz::run(&workspace, &options),
         Task::Chaos(passed) => chaos::run(&workspace, passed),
-        Task::Drill(options) => drill::run(&workspace, &options),
-        Task::Soak(options) => soak::run(&workspace, &options),
+        Task::Drill(passed) => drill::run(&workspace, passed),
+        Task::Soak(passed) => soak::run(&workspace, passed),
         Task::Cluster(options) => cluster::run(&workspace, options),
         Task::Bench(passed) => bench::run(&workspace, passed),
         Task::Browser(options) => browser::run(&workspace, &options),

@@ -17,18 +17,17 @@ pub(crate) const ON_MODELS: [&str; 2] = ["load-balance", "ring-scale"];
 
 /// Builds and runs the chosen experiments.
 pub(crate) fn run(workspace: &Workspace, mut passed: Passed) -> Result<()> {
-    let profile = passed.take("--profile").unwrap_or_else(|| RELEASE.to_owned());
     // Cargo runs the models at the top of the tree, and the user may stand elsewhere.
     let out = passed.take("--out").map_or_else(|| workspace.root().join("docs/paper"), Into::into);
     passed.default_to("--out", || Ok(std::path::absolute(out)?))?;
     if passed.words().any(|word| ON_MODELS.contains(&word)) {
+        let profile = passed.take("--profile").unwrap_or_else(|| RELEASE.to_owned());
         let mut cargo = workspace.cargo();
         cargo.args(["run", "--quiet", "--profile", &profile]);
         cargo.args(["--package", "dynamo-experiments", "--bin", "paper", "--"]);
         return must_succeed(cargo.args(passed.words()));
     }
-    let arguments: Vec<String> = passed.words().map(str::to_owned).collect();
-    chaos::run_subcommand(workspace, "paper", &[NODE], &profile, &arguments)
+    chaos::run_subcommand(workspace, "paper", &[NODE], passed)
 }
 
 /// A second of each experiment on real nodes, with the programs that the tests have built. It writes
