@@ -231,7 +231,7 @@ impl MeasuredP99 {
         // The product reports `samples`, and must not loosen its own check by taking fewer.
         let chance = chance.min(CHANCE_MAX);
         let exceeded_by = |share: f64| {
-            let step = step_of(latencies.bound_without((all * share).max(0.0) as u64)?);
+            let step = step_of(latencies.bound_without((all * share) as u64)?);
             // The middle of the histogram's step, which is at most a tenth wide.
             Some((BOUNDS[step.saturating_sub(1)] + BOUNDS[step]) as f64 / 2000.0)
         };

@@ -24,8 +24,12 @@ const SYNC_PAUSE: Duration = Duration::from_millis(10);
 /// The time from one moment to another.
 pub(super) type Span = Range<Instant>;
 
-pub(super) fn length(span: &Span) -> Duration {
+fn length(span: &Span) -> Duration {
     span.end - span.start
+}
+
+pub(super) fn milliseconds(span: &Span) -> f64 {
+    1000.0 * length(span).as_secs_f64()
 }
 
 /// The stalls during one load. Each lasts at least [`STALL_MIN`], so the load's time bounds them.

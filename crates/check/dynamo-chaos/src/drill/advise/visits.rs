@@ -15,7 +15,7 @@ use dynamo_types::{Bucket, Key, ObjectName};
 use tokio::time::Instant;
 
 use crate::clock;
-use crate::drill::machine::{Span, Stalls, length};
+use crate::drill::machine::{Span, Stalls, milliseconds};
 use crate::drill::{Drill, percentile};
 use crate::http::{Change, HttpClient, Query};
 
@@ -56,10 +56,6 @@ impl Seen {
             stalls.explain(self.spans.iter().flatten().filter(is_slow), usual)
         )
     }
-}
-
-fn milliseconds(span: &Span) -> f64 {
-    1000.0 * length(span).as_secs_f64()
 }
 
 struct Visit {

@@ -165,7 +165,7 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 
 /// Runs the clients at full speed until the drill sets a rate, and then at that rate.
 async fn play(clients: Vec<Client>, shared: Arc<Mutex<Shared>>, seed: u64) {
-    // As many visits as clients may be under way, so one client is always idle.
+    // No more visits than clients are under way, so each new visit finds an idle client.
     let (count, idle) = (clients.len(), &Mutex::new(VecDeque::from(clients)));
     let visit = |turn: Turn| async move {
         if turn.latency() > BACKLOG_MAX {

@@ -18,7 +18,7 @@ use dynamo_versioning::ClientContext;
 use tokio::time::Instant;
 
 use crate::clock;
-use crate::drill::machine::{Span, length};
+use crate::drill::machine::{Span, milliseconds};
 use crate::drill::{Drill, object, percentile};
 use crate::http::{Change, Query};
 
@@ -209,7 +209,7 @@ impl Tally {
     /// The latency within which this share of the requests ended.
     pub(super) fn milliseconds(&self, request: Request, share: f64) -> f64 {
         let spans = self.spans(request);
-        percentile(spans.iter().map(|span| 1000.0 * length(span).as_secs_f64()), share)
+        percentile(spans.iter().map(milliseconds), share)
     }
 
     pub(super) fn spans(&self, request: Request) -> Vec<Span> {

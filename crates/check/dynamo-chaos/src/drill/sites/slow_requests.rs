@@ -9,7 +9,7 @@ use anyhow::Result;
 
 use super::Layout;
 use super::shoppers::{Request, Tally};
-use crate::drill::machine::{Span, Stalls, length};
+use crate::drill::machine::{Span, Stalls, milliseconds};
 use crate::drill::{Drill, say};
 
 /// The nodes' counters of everything that adds a step to a request.
@@ -48,7 +48,7 @@ impl Layout<'_> {
 /// Prints what the requests of one kind that took at least `bound_ms` have in common.
 pub(super) fn explain(tally: &Tally, request: Request, bound_ms: f64, stalls: &Stalls) {
     let all = tally.spans(request);
-    let is_slow = |span: &&Span| 1000.0 * length(span).as_secs_f64() >= bound_ms;
+    let is_slow = |span: &&Span| milliseconds(span) >= bound_ms;
     let mut slow: Vec<&Span> = all.iter().filter(is_slow).collect();
     if slow.is_empty() {
         return;
