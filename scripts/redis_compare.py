@@ -286,7 +286,10 @@ def start_nodes(stack: ExitStack, program: Path, directory: Path) -> list[Callab
     # A process id has at most 22 bits, so each run has a loopback address of its own.
     host = str(IPv4Address("127.64.0.0") + os.getpid())
     ports = [f"--quic-base={QUIC_BASE}", f"--http-base={HTTP_BASE}", f"--redis-base={REDIS_BASE}"]
-    binaries = f"--binaries={program.resolve().parent}"
+    # `cluster up` takes a directory, and the program may have another name or a namesake beside it.
+    programs = Path(stack.enter_context(tempfile.TemporaryDirectory()))
+    (programs / "dynamo-node").symlink_to(program.resolve())
+    binaries = f"--binaries={programs}"
     stack.callback(cluster, "wipe")
     cluster("up", binaries, f"--nodes={NODES}", "--partitions=16", f"--host={host}", *ports)
     return [node_client(host, REDIS_BASE + node) for node in range(1, NODES + 1)]

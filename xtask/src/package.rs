@@ -44,7 +44,7 @@ pub(crate) fn run(workspace: &Workspace, options: &Options) -> Result<()> {
     let programs = programs::build(workspace, &[NODE, COMMAND], &options.profile)?;
     // CI packs programs of the tests: they never take the place of a package for users.
     let directory = match options.profile.as_str() {
-        programs::DIST => workspace.target().join("package"),
+        programs::DIST | programs::RELEASE => workspace.target().join("package"),
         profile => workspace.target().join(format!("package-{profile}")),
     };
     // cargo-deb takes files that Cargo has built from `release` in a target directory.
