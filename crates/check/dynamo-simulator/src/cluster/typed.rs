@@ -174,8 +174,8 @@ impl Cluster {
         self.evidence.typed_keys.iter().map(|key| held(key).dots().collect()).collect()
     }
 
-    /// Notes the keys for which an old disk has brought back other than the `newer` versions, if no other
-    /// replica can tell the node so.
+    /// Notes the keys in which an old disk has brought back a replaced version. `newer` is what the disk
+    /// held before. This matters only with n = 1, where no other replica can correct the node.
     pub(super) fn observe_revived_versions(&mut self, host: HostIndex, newer: &[Vec<Dot>]) {
         if self.options.replication.get() > 1 {
             return;
