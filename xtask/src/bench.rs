@@ -26,7 +26,8 @@ const ETCD: Need = Need {
 /// Builds the programs and becomes the runner, so that a signal reaches the process that cleans up.
 pub(crate) fn run(workspace: &Workspace, mut passed: Passed) -> Result<()> {
     let profile = passed.value("--profile").unwrap_or_else(|| DIST.to_owned());
-    let runner = build_runner(workspace, &profile)?;
+    // The help text is the same in every profile, and `dev` builds soonest.
+    let runner = build_runner(workspace, if passed.asks_for_help() { DEV } else { &profile })?;
     if !passed.asks_for_help() {
         passed.check_with(&mut Command::new(&runner))?;
         passed.default_to("--default-dir", || Ok(workspace.own_target()))?;

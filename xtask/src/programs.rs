@@ -57,3 +57,39 @@ pub(crate) fn given_or_built(
 pub(crate) fn folder(profile: &str) -> &str {
     if profile == DEV { "debug" } else { profile }
 }
+
+/// Arguments for Cargo that compile the libraries of any tree in the profile `dev`, without debug
+/// information. Those that this tree optimises get the given level, and all others none.
+///
+/// Cargo reuses a compiled library only under equal settings, and the last release has its own.
+pub(crate) fn library_settings(workspace: &Workspace, level: u8) -> Result<Vec<String>> {
+    let manifest = fs_err::read_to_string(workspace.root().join("Cargo.toml"))?;
+    let all = ["'*'.debug=false".to_owned(), "'*'.opt-level=0".to_owned()];
+    let named = optimised_libraries(&manifest).map(|name| format!("{name}.opt-level={level}"));
+    Ok(all
+        .into_iter()
+        .chain(named)
+        .map(|it| format!("--config=profile.dev.package.{it}"))
+        .collect())
+}
+
+fn optimised_libraries(manifest: &str) -> impl Iterator<Item = &str> {
+    let table = manifest.lines().skip_while(|line| *line != "[profile.dev.package]").skip(1);
+    table
+        .take_while(|line| !line.starts_with('['))
+        .filter_map(|line| line.strip_suffix(".opt-level = 1"))
+        .filter(|name| !name.starts_with("dynamo-"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::library_settings;
+    use crate::workspace::Workspace;
+
+    #[test]
+    fn the_optimised_libraries_are_read_from_the_manifest() {
+        let settings = library_settings(&Workspace::find().unwrap(), 1).unwrap();
+        assert!(settings.contains(&"--config=profile.dev.package.tokio.opt-level=1".to_owned()));
+        assert!(!settings.iter().any(|it| it.contains("dynamo-") || it.contains("utoipa")));
+    }
+}

@@ -117,6 +117,7 @@ fn compile(workspace: &Workspace, directory: &Path, profile: &str) -> Result<()>
         build.args(PROGRAMS.iter().flat_map(|(_, program)| ["--bin", program]));
         // Debug information would only lengthen the build.
         build.args(["--config", "profile.dev.debug=false"]);
+        build.args(programs::library_settings(workspace, 1)?);
     } else {
         build.args(PROGRAMS.iter().flat_map(|(package, _)| ["--package", package]));
     }

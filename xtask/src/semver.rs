@@ -15,7 +15,7 @@ use serde_json::Value;
 
 use crate::console::{progress, say};
 use crate::workspace::{Workspace, must_succeed, written};
-use crate::{crates, release, setup, tools};
+use crate::{crates, programs, release, setup, tools};
 
 /// The tool must understand the toolchain's JSON. This version reads that of Rust 1.95.
 const TOOL_VERSION: &str = "0.48.0";
@@ -87,8 +87,8 @@ fn document(workspace: &Workspace, tree: &Path, libraries: &[Package]) -> Result
     cargo.args(["doc", "--quiet", "--locked", "--no-deps", "--all-features", "--manifest-path"]);
     cargo.arg(tree.join("Cargo.toml")).args(["--config", &format!("profile.dev.debug={debug}")]);
     cargo.args(libraries.iter().flat_map(|library| ["--package", &library.name]));
-    // With these two settings, Cargo reuses the dependencies that `cargo xtask crates` has compiled.
-    cargo.args(["--config", "profile.dev.package.'*'.opt-level=0"]);
+    // With these settings, Cargo reuses the dependencies that `cargo xtask crates` has compiled.
+    cargo.args(programs::library_settings(workspace, 0)?);
     cargo.env("CARGO_BUILD_BUILD_DIR", crates::build_directory(workspace));
     cargo.env("RUSTDOC", workspace.root().join("xtask/src/semver/rustdoc-json.sh"));
     must_succeed(cargo.env("CARGO_TARGET_DIR", &target))?;
