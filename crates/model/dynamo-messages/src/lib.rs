@@ -37,7 +37,8 @@ pub use client::{EXTRAS_FROM, ReplyExtras, RequestExtras};
 #[expect(deprecated, reason = "programs written against 0.1.0 import it from here")]
 pub use encoding::PROTOCOL_VERSION;
 pub use encoding::{
-    ClientFrame, DecodeError, FieldError, decode_client, decode_peer, encode_client, encode_peer,
+    BULK_ID_BIT, ClientFrame, DecodeError, FieldError, decode_client, decode_peer, encode_client,
+    encode_peer,
 };
 pub use listing::{BucketScan, BucketScanReply, BucketSize, CensusReply};
 pub use needs::Needs;

@@ -37,3 +37,6 @@ impl Default for Limits {
         Self { value_bytes_max: 1 << 20, siblings_max: 100 }
     }
 }
+
+/// The databases that Redis clients can select: as many as Redis has by default.
+pub const REDIS_DATABASES: u32 = 16;

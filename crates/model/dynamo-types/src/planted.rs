@@ -350,6 +350,8 @@ planted_bugs! {
     RefusedRequestStarts = "refused_request_starts" by Simulator,
     /// An answered request keeps its room in admission.
     AnsweredRequestKeepsRoom = "answered_request_keeps_room" by Simulator,
+    /// A request of bulk work that has yielded for too long is refused, instead of started.
+    LateBulkRequestRefused = "late_bulk_request_refused" by Simulator,
 }
 
 #[cfg(planted_bugs)]

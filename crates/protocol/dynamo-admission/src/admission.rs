@@ -12,10 +12,14 @@ use dynamo_types::{Instant, Now};
 use crate::access::{Access, Kind};
 use crate::large_keys::LargeKeys;
 use crate::limits::Limits;
-use crate::queue::{Exit, Queue, Waiting};
+use crate::queue::{Exit, Queue, Room};
 
 /// The pause after a get has found no memory, in which other reads end.
 const PAUSE: Duration = Duration::from_millis(50);
+
+/// How long bulk work yields after the last get or write of another client. A client that asks less
+/// often would slow it down for good, for the sake of few requests.
+const YIELD_PERIOD: Duration = Duration::from_secs(1);
 
 /// What the shell must do with a request.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -66,6 +70,9 @@ pub struct Admission {
     keys: LargeKeys,
     large_puts: Queue,
     large_gets: Queue,
+    /// Small requests of bulk work. The listener bounds them, by the requests of each client.
+    bulk: Queue,
+    bulk_yields_until: Instant,
     /// Every get without an answer. The state machine bounds those that have started.
     gets: BTreeMap<ClientId, Get>,
 }
@@ -87,8 +94,10 @@ impl Admission {
         Self {
             limits,
             keys: LargeKeys::new(limits),
-            large_puts: Queue::new(limits.started_bytes_max),
-            large_gets: Queue::new(limits.started_bytes_max),
+            large_puts: Queue::new(Room::Bytes(limits.started_bytes_max)),
+            large_gets: Queue::new(Room::Bytes(limits.started_bytes_max)),
+            bulk: Queue::new(Room::Requests(limits.bulk_requests_max)),
+            bulk_yields_until: Instant::ZERO,
             gets: BTreeMap::new(),
         }
     }
@@ -99,7 +108,34 @@ impl Admission {
         node: &mut Node,
         now: Now,
         client: ClientId,
-        mut request: Request,
+        request: Request,
+        refused_reads: u64,
+    ) -> Verdict {
+        if request.object().is_some() {
+            self.bulk_yields_until = now.monotonic + YIELD_PERIOD;
+        }
+        self.decide(node, now, (client, request), false, refused_reads)
+    }
+
+    /// Like [`admit`](Self::admit), for a request of bulk work.
+    pub fn admit_bulk(
+        &mut self,
+        node: &mut Node,
+        now: Now,
+        client: ClientId,
+        request: Request,
+        refused_reads: u64,
+    ) -> Verdict {
+        let yields = now.monotonic < self.bulk_yields_until;
+        self.decide(node, now, (client, request), yields, refused_reads)
+    }
+
+    fn decide(
+        &mut self,
+        node: &mut Node,
+        now: Now,
+        (client, mut request): (ClientId, Request),
+        yields: bool,
         refused_reads: u64,
     ) -> Verdict {
         let Some(Access { kind, name, options }) = Access::of(&mut request, &self.keys) else {
@@ -110,7 +146,10 @@ impl Admission {
         let arrived = now.monotonic;
         let queue = match kind {
             Kind::Put { bytes } if bytes <= self.limits.small_put_bytes_max => {
-                return self.start(node, now, client, request);
+                if !yields {
+                    return self.start(node, now, client, request);
+                }
+                &mut self.bulk
             }
             Kind::Put { bytes } => {
                 self.keys.note_write(name, bytes);
@@ -128,13 +167,14 @@ impl Admission {
                     is_second_attempt: false,
                 };
                 self.gets.insert(client, get);
-                if !is_large {
-                    return Verdict::Start(request);
+                match (is_large, yields) {
+                    (true, _) => &mut self.large_gets,
+                    (false, true) => &mut self.bulk,
+                    (false, false) => return Verdict::Start(request),
                 }
-                &mut self.large_gets
             }
         };
-        queue.push(Waiting::new(client, request, kind, arrived, timeout));
+        queue.push(client, request, kind, arrived, timeout);
         // A request that is alone in its queue overtakes nobody, so it may start now.
         let exit = if queue.waiting() == 1 { queue.poll(arrived, &self.keys) } else { None };
         exit.map_or(Verdict::Wait, |exit| self.end_wait(node, now, exit).1)
@@ -142,15 +182,15 @@ impl Admission {
 
     /// The next waiting request that starts or is refused.
     pub fn poll(&mut self, node: &mut Node, now: Now) -> Option<(ClientId, Verdict)> {
-        let put = self.large_puts.poll(now.monotonic, &self.keys);
-        let exit = put.or_else(|| self.large_gets.poll(now.monotonic, &self.keys))?;
+        let queues = [&mut self.large_puts, &mut self.large_gets, &mut self.bulk];
+        let exit = queues.into_iter().find_map(|queue| queue.poll(now.monotonic, &self.keys))?;
         Some(self.end_wait(node, now, exit))
     }
 
     /// When [`poll`](Self::poll) is due even if no request is answered.
     #[must_use]
     pub fn wake_at(&self) -> Option<Instant> {
-        self.large_puts.wake_at().into_iter().chain(self.large_gets.wake_at()).min()
+        self.queues().filter_map(Queue::wake_at).min()
     }
 
     /// Takes the state machine's reply to a request, and returns the reply for the client. Returns
@@ -162,8 +202,7 @@ impl Admission {
         reply: Reply,
         refused_reads: u64,
     ) -> Option<Reply> {
-        self.large_puts.release(client);
-        self.large_gets.release(client);
+        self.release(client);
         let Some(mut get) = self.gets.remove(&client) else { return Some(reply) };
         // To the state machine, an overloaded replica is a missing one. If reads were refused while
         // this get ran, it probably lacked memory and not replicas.
@@ -192,7 +231,7 @@ impl Admission {
     /// Whether no request waits, holds room or is kept for a second attempt.
     #[must_use]
     pub fn is_idle(&self) -> bool {
-        self.large_puts.is_idle() && self.large_gets.is_idle() && self.gets.is_empty()
+        self.queues().all(Queue::is_idle) && self.gets.is_empty()
     }
 
     /// For tests and the simulator.
@@ -201,9 +240,18 @@ impl Admission {
     /// A bound of the [`Limits`] is exceeded.
     pub fn check_invariants(&self) {
         self.keys.check_invariants();
-        self.large_puts.check_invariants();
-        self.large_gets.check_invariants();
+        self.queues().for_each(Queue::check_invariants);
         assert!(self.large_gets.waiting() <= self.limits.waiting_gets_max, "too many gets wait");
+    }
+
+    fn queues(&self) -> impl Iterator<Item = &Queue> {
+        [&self.large_puts, &self.large_gets, &self.bulk].into_iter()
+    }
+
+    fn release(&mut self, client: ClientId) {
+        for queue in [&mut self.large_puts, &mut self.large_gets, &mut self.bulk] {
+            queue.release(client);
+        }
     }
 
     fn has_room_for_get(&self) -> bool {
@@ -230,7 +278,7 @@ impl Admission {
     ) -> Verdict {
         let Access { kind, name, options } = Access::of_kept(&mut request, &self.keys);
         if kind != Kind::Get && node.are_disks_too_slow_to_write(now, name, options) {
-            self.large_puts.release(client);
+            self.release(client);
             return Verdict::Refuse(Refusal::SlowDisks);
         }
         Verdict::Start(request)
@@ -249,7 +297,7 @@ impl Admission {
         if get.is_second_attempt || !self.has_room_for_get() {
             return Some(Refusal::Busy.reply());
         }
-        self.large_gets.push(Waiting::new(client, get.request.clone(), kind, get.arrived, timeout));
+        self.large_gets.push(client, get.request.clone(), kind, get.arrived, timeout);
         self.gets.insert(client, Get { is_second_attempt: true, ..get });
         None
     }

@@ -2,13 +2,15 @@
 //!
 //! **Internal.** This crate is a part of `dynamo-node`, and may change in any release.
 //!
-//! Most requests start at once. [`Admission`] holds back three kinds:
+//! Most requests start at once. [`Admission`] holds back four kinds:
 //!
 //! - **Large puts** take turns. A put in progress is copied for the disk and for each replica, so a
 //!   burst would overflow their queues, and most puts would end with an unknown outcome. A waiting
 //!   put has one copy, and can still be refused.
 //! - **Gets of large objects** take turns too. In a burst, each would hold a part of the memory and
 //!   of the links, and all would fail or come too late.
+//! - **Bulk work**, such as a backup, takes turns while other clients send requests. Hundreds of its
+//!   requests would stand before theirs in every queue.
 //! - **Puts that slow disks could not store in time** are refused before any work.
 //!
 //! A new kind of request needs one arm in `access.rs`, which says what the request reads or writes.

@@ -23,6 +23,8 @@ pub struct Limits {
     pub waiting_gets_max: usize,
     /// How many large keys the node remembers.
     pub large_keys_max: usize,
+    /// Small requests of bulk work in progress, while other clients send requests.
+    pub bulk_requests_max: usize,
 }
 
 impl Limits {
@@ -42,6 +44,8 @@ impl Limits {
             waiting_gets_max: 256,
             // A forgotten key only costs one get out of turn.
             large_keys_max: 1024,
+            // About a millisecond of work, and still enough to share a sync of the disk.
+            bulk_requests_max: 16,
         }
     }
 

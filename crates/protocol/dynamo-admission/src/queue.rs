@@ -1,4 +1,4 @@
-//! A queue in which requests for large objects wait for their turn.
+//! A queue in which requests for large objects, or those of bulk work, wait for their turn.
 
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
@@ -17,28 +17,42 @@ use crate::large_keys::LargeKeys;
 /// waits for a silent replica, and holds up the large requests for other keys only for that long.
 const COUNTED_SECONDS_PER_MIB: u64 = 1;
 
-/// Starts requests in the order of their arrival, while their objects fit into a number of bytes.
+/// How long a request of bulk work waits at most. If turns come more slowly, the requests wait for
+/// a distant site and not for this node, so holding them back would help nobody.
+const BULK_WAIT_MAX: Duration = Duration::from_millis(250);
+
+/// How much may be in progress.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Room {
+    /// Objects of this many bytes. A request whose turn comes too late is refused.
+    Bytes(usize),
+    /// This many requests. One whose turn comes too late starts out of turn.
+    Requests(usize),
+}
+
+/// Starts requests in the order of their arrival, while there is room.
 #[derive(Debug)]
 pub(crate) struct Queue {
-    started_bytes_max: usize,
+    room: Room,
     waiting: VecDeque<Waiting>,
     started: Vec<Started>,
     paused_until: Option<Instant>,
 }
 
 #[derive(Debug)]
-pub(crate) struct Waiting {
+struct Waiting {
     client: ClientId,
     request: Request,
     kind: Kind,
-    refuse_at: Instant,
+    late_at: Instant,
     deadline: Instant,
 }
 
 #[derive(Debug)]
 struct Started {
     client: ClientId,
-    bytes: usize,
+    /// In the unit of the queue's room.
+    share: usize,
     counts_until: Instant,
 }
 
@@ -50,45 +64,34 @@ pub(crate) enum Exit {
     TooLate(ClientId),
 }
 
-impl Waiting {
-    pub(crate) fn new(
-        client: ClientId,
-        request: Request,
-        kind: Kind,
-        arrived: Instant,
-        timeout: Duration,
-    ) -> Self {
-        // A request that starts too late may end with an unknown outcome. A refusal is certain, and
-        // leaves the client time for another node.
-        Self {
-            client,
-            request,
-            kind,
-            refuse_at: arrived + timeout / 2,
-            deadline: arrived + timeout,
-        }
-    }
-}
-
 impl Queue {
-    pub(crate) fn new(started_bytes_max: usize) -> Self {
-        Self {
-            started_bytes_max,
-            waiting: VecDeque::new(),
-            started: Vec::new(),
-            paused_until: None,
-        }
+    pub(crate) fn new(room: Room) -> Self {
+        Self { room, waiting: VecDeque::new(), started: Vec::new(), paused_until: None }
     }
 
     pub(crate) fn waiting(&self) -> usize {
         self.waiting.len()
     }
 
-    pub(crate) fn push(&mut self, waiting: Waiting) {
-        self.waiting.push_back(waiting);
+    pub(crate) fn push(
+        &mut self,
+        client: ClientId,
+        request: Request,
+        kind: Kind,
+        arrived: Instant,
+        timeout: Duration,
+    ) {
+        // A request that starts too late may end with an unknown outcome. A refusal is certain, and
+        // leaves the client time for another node.
+        let wait = match self.room {
+            Room::Bytes(_) => timeout / 2,
+            Room::Requests(_) => BULK_WAIT_MAX.min(timeout / 2),
+        };
+        let (late_at, deadline) = (arrived + wait, arrived + timeout);
+        self.waiting.push_back(Waiting { client, request, kind, late_at, deadline });
     }
 
-    /// Stops counting the bytes of a request that has ended.
+    /// Stops counting a request that has ended.
     pub(crate) fn release(&mut self, client: ClientId) {
         if planted(PlantedBug::AnsweredRequestKeepsRoom) {
             return;
@@ -103,41 +106,48 @@ impl Queue {
     /// The next request whose wait ends.
     pub(crate) fn poll(&mut self, now: Instant, keys: &LargeKeys) -> Option<Exit> {
         // Timeouts differ, so a late request may stand anywhere.
-        if let Some(late) = self.waiting.iter().position(|waiting| now >= waiting.refuse_at) {
+        if let Some(late) = self.waiting.iter().position(|waiting| now >= waiting.late_at) {
             if planted(PlantedBug::RefusedRequestStarts) {
-                self.waiting[late].refuse_at = now + Duration::from_secs(60);
+                self.waiting[late].late_at = now + Duration::from_secs(60);
                 return Some(Exit::TooLate(self.waiting[late].client));
             }
-            return self.waiting.remove(late).map(|waiting| Exit::TooLate(waiting.client));
+            let late = self.waiting.remove(late)?;
+            if planted(PlantedBug::LateBulkRequestRefused) {
+                return Some(Exit::TooLate(late.client));
+            }
+            return Some(match self.room {
+                Room::Bytes(_) => Exit::TooLate(late.client),
+                Room::Requests(_) => late.start(now, keys),
+            });
         }
         let first = self.waiting.front_mut()?;
-        let bytes = match first.kind {
-            Kind::Put { bytes } => bytes,
+        let (share, room) = match (self.room, first.kind) {
+            (Room::Requests(room), _) => (1, room),
+            (Room::Bytes(room), Kind::Put { bytes }) => (bytes, room),
             // The gets before this one may have shown the object's true size.
-            Kind::Get => keys.size_of(Access::of_kept(&mut first.request, keys).name),
+            (Room::Bytes(room), Kind::Get) => {
+                (keys.size_of(Access::of_kept(&mut first.request, keys).name), room)
+            }
         };
         self.started.retain(|started| now < started.counts_until);
         self.paused_until.take_if(|until| now >= *until);
-        let taken = self.started_bytes();
+        let taken = self.taken();
         // An object above the bound starts alone, or it would never start.
-        if self.paused_until.is_some() || (taken > 0 && taken + bytes > self.started_bytes_max) {
+        if self.paused_until.is_some() || (taken > 0 && taken + share > room) {
             return None;
         }
-        let Waiting { client, mut request, deadline, .. } = self.waiting.pop_front()?;
-        let seconds = COUNTED_SECONDS_PER_MIB * bytes.div_ceil(1 << 20) as u64;
+        let first = self.waiting.pop_front()?;
+        let seconds = COUNTED_SECONDS_PER_MIB * share.div_ceil(1 << 20) as u64;
         let counts_until = now + Duration::from_secs(seconds);
-        self.started.push(Started { client, bytes, counts_until });
-        let left_ms = u32::try_from(deadline.saturating_since(now).as_millis()).unwrap_or(u32::MAX);
-        let options = Access::of_kept(&mut request, keys).options;
-        options.timeout_ms = Some(left_ms.clamp(1, TIMEOUT_MS_MAX));
-        Some(Exit::Turn(client, request))
+        self.started.push(Started { client: first.client, share, counts_until });
+        Some(first.start(now, keys))
     }
 
     /// When [`poll`](Self::poll) is due even if no request is answered.
     pub(crate) fn wake_at(&self) -> Option<Instant> {
-        let refusal = self.waiting.iter().map(|waiting| waiting.refuse_at).min()?;
+        let late = self.waiting.iter().map(|waiting| waiting.late_at).min()?;
         let ends = self.started.iter().map(|started| started.counts_until);
-        Some(ends.chain(self.paused_until).fold(refusal, Instant::min))
+        Some(ends.chain(self.paused_until).fold(late, Instant::min))
     }
 
     pub(crate) fn is_idle(&self) -> bool {
@@ -145,11 +155,22 @@ impl Queue {
     }
 
     pub(crate) fn check_invariants(&self) {
-        let is_alone = self.started.iter().filter(|started| started.bytes > 0).count() == 1;
-        assert!(is_alone || self.started_bytes() <= self.started_bytes_max, "too much has started");
+        let (Room::Bytes(room) | Room::Requests(room)) = self.room;
+        let is_alone = self.started.iter().filter(|started| started.share > 0).count() == 1;
+        assert!(is_alone || self.taken() <= room, "too much has started");
     }
 
-    fn started_bytes(&self) -> usize {
-        self.started.iter().map(|started| started.bytes).sum()
+    fn taken(&self) -> usize {
+        self.started.iter().map(|started| started.share).sum()
+    }
+}
+
+impl Waiting {
+    fn start(mut self, now: Instant, keys: &LargeKeys) -> Exit {
+        let left = self.deadline.saturating_since(now);
+        let left_ms = u32::try_from(left.as_millis()).unwrap_or(u32::MAX);
+        let options = Access::of_kept(&mut self.request, keys).options;
+        options.timeout_ms = Some(left_ms.clamp(1, TIMEOUT_MS_MAX));
+        Exit::Turn(self.client, self.request)
     }
 }

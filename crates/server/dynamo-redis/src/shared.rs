@@ -9,6 +9,7 @@ use dynamo_service::clock::Clock;
 use dynamo_service::input::NodeHandle;
 use dynamo_service::metrics::Protocol;
 use dynamo_service::quota::Quota;
+use dynamo_types::limits::REDIS_DATABASES;
 use dynamo_types::{Bucket, Replication};
 
 use crate::known_scripts::Scripts;
@@ -16,8 +17,6 @@ use crate::metrics::Metrics;
 use crate::queues::Queues;
 use crate::store::Store;
 
-/// As many databases as Redis has by default.
-const DATABASES: u32 = 16;
 /// What a request may hold beside one value of the largest size: enough for an `MSET` or a
 /// transaction of 10,000 values of 1 KiB.
 const REQUEST_BYTES_MAX: usize = 16 << 20;
@@ -61,7 +60,7 @@ impl Shared {
             door,
             store,
             places,
-            databases: (0..DATABASES).map(Bucket::redis).collect(),
+            databases: (0..REDIS_DATABASES).map(Bucket::redis).collect(),
             scripts: Scripts::default(),
             metrics,
         }

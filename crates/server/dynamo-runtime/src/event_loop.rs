@@ -12,7 +12,7 @@ use std::pin::pin;
 use std::time::Duration;
 
 use bytes::Bytes;
-use dynamo_admission::{Refusal, Verdict};
+use dynamo_admission::{Admission, Refusal, Verdict};
 use dynamo_membership::{ClockOffset, Liveness, Member, MemberStatus};
 use dynamo_messages::Request;
 use dynamo_protocol::{ClientId, Effect, Event, Node};
@@ -485,9 +485,12 @@ impl<'a> Turn<'a> {
             return self.survey(|survey, shell| survey.measurements(shell, bucket, waiter));
         }
         let EventLoop { node, executor, .. } = &mut *self.event_loop;
+        let is_bulk = matches!(&waiter, Waiter::Native(call) if call.is_bulk());
         let client = executor.waiters.add(waiter);
         let refused_reads = executor.read_memory.refusals();
-        let verdict = executor.admission.admit(node, self.now, client, request, refused_reads);
+        let admit = if is_bulk { Admission::admit_bulk } else { Admission::admit };
+        let verdict =
+            admit(&mut executor.admission, node, self.now, client, request, refused_reads);
         self.follow(client, verdict);
     }
 

@@ -11,7 +11,9 @@ use dynamo_config::access::Permission;
 use dynamo_config::settings::Settings;
 use dynamo_messages::encoding::{ClientFrame, decode_client, encode_client};
 use dynamo_messages::listing::LISTING_FROM;
-use dynamo_messages::{EXTRAS_FROM, Failure, Invalid, Reply, Request, TYPES_FROM, Updated};
+use dynamo_messages::{
+    BULK_ID_BIT, EXTRAS_FROM, Failure, Invalid, Reply, Request, TYPES_FROM, Updated,
+};
 use dynamo_service::audit::{self, Entry, Occasion};
 use dynamo_service::clock::Clock;
 use dynamo_service::input::NodeHandle;
@@ -62,6 +64,12 @@ struct AuditNote {
     details: Option<String>,
 }
 
+impl Call {
+    pub(crate) fn is_bulk(&self) -> bool {
+        self.id & BULK_ID_BIT != 0
+    }
+}
+
 impl NativeServer {
     pub(crate) fn new(node: &NodeHandle, settings: &Settings, clock: Clock) -> Self {
         Self { door: Door::new(node, Protocol::Native, clock, settings.bytes_in_flight_max) }
@@ -104,7 +112,9 @@ impl NativeServer {
             })
         });
         let mut ticket = Ticket::new(Route::of_native(&request), now);
-        self.door.measure(&mut ticket, || bucket_of_object(&request));
+        if id & BULK_ID_BIT == 0 {
+            self.door.measure(&mut ticket, || bucket_of_object(&request));
+        }
         let mut call = Call { link, id, ticket, note };
         let refusal = if !is_allowed {
             forbidden(&request)

@@ -3,13 +3,14 @@
 //! Operators and the audit pass by, because their checks count on an answer of the state machine.
 
 use core::time::Duration;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use dynamo_admission::{Admission, Limits, Refusal, Verdict};
 use dynamo_checker::history::HostIndex;
 use dynamo_messages::{PeerMessage, ReadOutcome, Reply, Request, encode_peer};
 use dynamo_protocol::{ClientId, Event};
 use dynamo_types::Instant;
+use dynamo_versioning::Content;
 
 use super::Cluster;
 use crate::markers::Marker;
@@ -21,6 +22,9 @@ pub(super) struct Gate {
     /// A failed load stands for one that found no memory: the state machine sees the same event.
     pub(super) refused_reads: u64,
     unanswered: BTreeMap<ClientId, Stage>,
+    /// The waiting requests that only yield: small writes of bulk work.
+    yielding: BTreeSet<ClientId>,
+    small_put_bytes_max: usize,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -31,7 +35,13 @@ enum Stage {
 
 impl Gate {
     pub(super) fn new(limits: Limits) -> Self {
-        Self { admission: Admission::new(limits), refused_reads: 0, unanswered: BTreeMap::new() }
+        Self {
+            admission: Admission::new(limits),
+            refused_reads: 0,
+            unanswered: BTreeMap::new(),
+            yielding: BTreeSet::new(),
+            small_put_bytes_max: limits.small_put_bytes_max,
+        }
     }
 
     pub(super) fn wake_at(&self) -> Option<Instant> {
@@ -67,7 +77,15 @@ impl Cluster {
         let now = state.now(self.now);
         let (gate, node) = state.gate.as_mut().zip(state.machine.as_mut())?;
         gate.unanswered.insert(client, Stage::Waiting);
-        let verdict = gate.admission.admit(node, now, client, request, gate.refused_reads);
+        // Three of four attempts pose as bulk work, so that some meet at one node.
+        let verdict = if client.0.is_multiple_of(4) {
+            gate.admission.admit(node, now, client, request, gate.refused_reads)
+        } else {
+            if is_small_write(&request, gate.small_put_bytes_max) {
+                gate.yielding.insert(client);
+            }
+            gate.admission.admit_bulk(node, now, client, request, gate.refused_reads)
+        };
         self.follow(host, client, verdict)
     }
 
@@ -113,6 +131,10 @@ impl Cluster {
             Verdict::Wait => gate.unanswered.get(&client).copied(),
             Verdict::Refuse(_) => gate.unanswered.remove(&client),
         };
+        let has_yielded = verdict != Verdict::Wait && gate.yielding.remove(&client);
+        if has_yielded && verdict == Verdict::Refuse(Refusal::Busy) {
+            self.report_anomaly(format!("{host} refuses attempt {attempt} because it has yielded"));
+        }
         if stage != Some(Stage::Waiting) {
             self.report_anomaly(format!(
                 "{host} decides twice about attempt {attempt}: {verdict:?}"
@@ -164,5 +186,13 @@ impl Cluster {
                 self.report_anomaly(format!("the admission of {host} is not idle: {gate:?}"));
             }
         }
+    }
+}
+
+fn is_small_write(request: &Request, bytes_max: usize) -> bool {
+    let Request::Mutate(mutation) = request.plain() else { return false };
+    match &mutation.content {
+        Content::Value { bytes, .. } => bytes.len() <= bytes_max,
+        Content::Tombstone => true,
     }
 }

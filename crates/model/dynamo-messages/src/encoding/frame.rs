@@ -35,6 +35,10 @@ pub enum ClientFrame {
     },
 }
 
+/// Set in the id of a request that is part of bulk work, such as a backup. Released clients count
+/// their ids from 0, and released nodes only repeat an id, so the bit needs no new format.
+pub const BULK_ID_BIT: u64 = 1 << 63;
+
 /// Encodes a message between nodes.
 #[must_use]
 pub fn encode_peer(envelope: &Envelope) -> Bytes {

@@ -206,3 +206,28 @@ fn a_get_that_finds_no_memory_has_one_more_attempt_after_a_pause() {
     assert_eq!(shell.finish(70, 1, NO_REPLICAS), Some(Refusal::Busy.reply()));
     assert!(shell.admission.is_idle());
 }
+
+#[test]
+fn bulk_work_takes_turns_only_while_other_clients_ask_and_never_fails_for_that() {
+    let mut shell = Shell::new();
+    let starts = |shell: &mut Shell, ms, client| {
+        let request = if client % 2 == 0 { get() } else { put(1, Some(1_000)) };
+        let Shell { admission, node, .. } = shell;
+        matches!(
+            admission.admit_bulk(node, at(ms), ClientId(client), request, 0),
+            Verdict::Start(_)
+        )
+    };
+    assert!((100..200).all(|client| starts(&mut shell, 0, client)));
+    assert_eq!(shell.admit(1, get()), Verdict::Start(get()));
+    assert_eq!((200..219).filter(|client| starts(&mut shell, 0, *client)).count(), 16);
+    assert_eq!(shell.admit(2, get()), Verdict::Start(get()), "other clients never wait");
+
+    shell.finish(10, 200, absent());
+    assert_eq!(shell.poll(10), [(216, Some(990))]);
+    assert_eq!(shell.wake_ms(), Some(250));
+    assert_eq!(shell.poll(250), [(217, Some(750)), (218, Some(750))]);
+    assert!(
+        !starts(&mut shell, 999, 300) && (301..400).all(|client| starts(&mut shell, 1_000, client))
+    );
+}
