@@ -164,6 +164,8 @@ async fn serve_connection(
         // time for the head of a request.
         .header_read_timeout(if is_regular { http.idle_timeout } else { RESERVED_HEAD_TIME })
         .keep_alive(is_regular)
+        // A client may close its side after the request, and still waits for the answer.
+        .half_close(true)
         .max_buf_size(HEAD_BYTES_MAX)
         .serve_connection(TokioIo::new(socket), service);
     let mut stopping = false;

@@ -254,6 +254,7 @@ mod tests {
         assert_eq!(expiry("expiry_ms=31536000000"), Some(Some(year)));
         let moment = Expiry::At(dynamo_types::WallTime(1_000_002));
         assert_eq!(expiry("expires_at=1970-01-01T00:00:01.000002Z"), Some(Some(moment)));
+        assert_eq!(expiry("expires_at=1970-01-01T02:00:01.000002%2B02:00"), Some(Some(moment)));
         assert_eq!(expiry("expires_at=never"), Some(Some(Expiry::Never)));
         for query in [
             "expiry_ms=0",
@@ -263,7 +264,7 @@ mod tests {
             "expires_at=",
             "expires_at=1700000000",
             "expires_at=2030-01-01T00:00:00",
-            "expires_at=2030-01-01T00:00:00%2B02:00",
+            "expires_at=2030-01-01T00:00:00%2B2",
             "expires_at=2030-01-01T00:00:0%C3%A9Z",
             "expiry_ms=1&expires_at=never",
         ] {

@@ -42,16 +42,34 @@ pub fn timestamp(at: WallTime) -> String {
     humantime::format_rfc3339_micros(UNIX_EPOCH + since_1970).to_string()
 }
 
-/// Reads a [`timestamp`] or `never`. An error says what the text must be.
+/// Reads a [`timestamp`], which may have an offset in place of `Z`, or `never`. An error says what the text must be.
 pub fn parse_expires_at(text: &str) -> Result<Expiry, &'static str> {
     if text == "never" {
         return Ok(Expiry::Never);
     }
-    let since_1970 =
-        humantime::parse_rfc3339(text).ok().and_then(|at| at.duration_since(UNIX_EPOCH).ok());
-    let micros = since_1970.and_then(|duration| u64::try_from(duration.as_micros()).ok());
-    let expected = "must be a time in UTC, such as 2030-01-31T12:00:00Z, or `never`";
+    let micros = split_offset(text).and_then(|(local, offset_minutes)| {
+        let local = humantime::parse_rfc3339(&local).ok()?.duration_since(UNIX_EPOCH).ok()?;
+        u64::try_from(local.as_micros()).ok()?.checked_add_signed(-offset_minutes * 60_000_000)
+    });
+    let expected =
+        "must be a time in UTC, such as 2030-01-31T12:00:00Z, a time with an offset, or `never`";
     micros.map(|micros| Expiry::At(WallTime(micros))).ok_or(expected)
+}
+
+/// Rewrites `…+02:00` or `…+0200` as `…Z`, and returns the offset in minutes.
+fn split_offset(text: &str) -> Option<(String, i64)> {
+    if text.ends_with('Z') {
+        return Some((text.to_owned(), 0));
+    }
+    let (local, offset) = text.split_at(text.rfind(['+', '-'])?);
+    local.strip_suffix(|last: char| last.is_ascii_digit())?;
+    let (&[sign, a, b, b':', c, d] | &[sign, a, b, c, d]) = offset.as_bytes() else { return None };
+    let number = |tens: u8, ones: u8| {
+        Some(10 * char::from(tens).to_digit(10)? + char::from(ones).to_digit(10)?)
+    };
+    let minutes =
+        i64::from(60 * number(a, b).filter(|it| *it < 24)? + number(c, d).filter(|it| *it < 60)?);
+    Some((format!("{local}Z"), if sign == b'+' { minutes } else { -minutes }))
 }
 
 /// When all replicas of the key's partition were last found equal, by the clock that shows `now`.
@@ -88,6 +106,21 @@ mod tests {
         assert_eq!(timestamp(WallTime(1_191_369_600_000_001)), "2007-10-03T00:00:00.000001Z");
         assert_eq!(timestamp(WallTime(1_196_208_000_000_001)), "2007-11-28T00:00:00.000001Z");
         assert_eq!(timestamp(WallTime(u64::MAX)), "9999-12-31T23:59:59.000000Z");
+    }
+
+    #[test]
+    fn an_offset_names_the_same_moment() {
+        let noon = parse_expires_at("2030-01-31T12:00:00.5Z").unwrap();
+        for time in ["12:00:00.5+00:00", "14:00:00.5+02:00", "14:00:00.5+0200", "08:30:00.5-03:30"]
+        {
+            assert_eq!(parse_expires_at(&format!("2030-01-31T{time}")), Ok(noon), "{time}");
+        }
+        for time in
+            ["12:00:00", "12:00:00+24:00", "12:00:00+02:60", "12:00:00+2", "12:00:00Z+01:00"]
+        {
+            assert!(parse_expires_at(&format!("2030-01-31T{time}")).is_err(), "{time}");
+        }
+        assert!(parse_expires_at("1970-01-01T00:00:00+01:00").is_err());
     }
 
     #[test]

@@ -290,3 +290,17 @@ fn metrics_count_what_was_served() {
     let expected = "dynamo_http_requests_total{route=\"get\",status=\"404\"} 1\n";
     assert!(page.contains(expected), "{page}");
 }
+
+#[test]
+fn a_client_that_closes_its_side_after_a_put_gets_the_answer() {
+    use std::io::{Read as _, Write as _};
+
+    let cluster = crate::cluster::Cluster::start_with_replication(1);
+    let mut socket = std::net::TcpStream::connect(cluster.http(1)).unwrap();
+    let (target, host) = (format!("/v1/kv/b/k?{}", crate::hints::PATIENT), cluster.http(1));
+    write!(socket, "PUT {target} HTTP/1.1\r\nhost: {host}\r\ncontent-length: 1\r\n\r\nv").unwrap();
+    socket.shutdown(std::net::Shutdown::Write).unwrap();
+    let mut answer = String::new();
+    socket.read_to_string(&mut answer).unwrap();
+    assert!(answer.starts_with("HTTP/1.1 204"), "{answer}");
+}
