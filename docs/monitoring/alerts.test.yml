@@ -220,6 +220,8 @@ tests:
       # The test's clock begins at 0. After 80 minutes, a minute less and a minute more than 30 days are left.
       - {series: 'dynamo_certificate_expiry_timestamp_seconds{job="dynamo", instance="bad", certificate="https"}', values: '2596740x90'}
       - {series: 'dynamo_certificate_expiry_timestamp_seconds{job="dynamo", instance="good", certificate="https"}', values: '2596860x90'}
+      - {series: 'dynamo_certificate_expiry_timestamp_seconds{job="dynamo", instance="short-lived", certificate="https"}', values: '518400x90'}
+      - {series: 'dynamo_certificate_renewal_timestamp_seconds{job="dynamo", instance="short-lived", certificate="https"}', values: '345600x90'}
     promql_expr_test:
       - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
         eval_time: 80m

@@ -174,9 +174,10 @@ groups:
           first_step: Check the machine for CPU overload, swapping and packet loss.
 
       - alert: DynamoCertificateExpires
-        expr: dynamo_certificate_expiry_timestamp_seconds - time() < 30 * 86400
+        # Nodes of release 0.1.2 have only the second metric.
+        expr: (dynamo_certificate_renewal_timestamp_seconds or dynamo_certificate_expiry_timestamp_seconds - 30 * 86400) < time()
         labels: {severity: warning}
         annotations:
-          summary: "The {{ $labels.certificate }} certificate of {{ $labels.instance }} expires within 30 days."
+          summary: "The {{ $labels.certificate }} certificate of {{ $labels.instance }} is due for renewal."
           reason: New connections fail once it has expired.
-          first_step: Renew the certificate or replace the authority with dynamo-node renew, and reload the node.
+          first_step: Renew the certificate or replace the authority with dynamo-node renew.

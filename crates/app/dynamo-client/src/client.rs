@@ -26,7 +26,7 @@ use crate::operation::{
 };
 use crate::outcome::{AttemptError, Failed};
 use crate::retry::RetryBudgets;
-use crate::upkeep::{Cluster, Upkeep};
+use crate::upkeep::{Cluster, SeedFailures, Upkeep};
 
 pub(crate) use attempts::{Attempt, CallOptions};
 pub use revocations::{Revocable, Revoked};
@@ -45,6 +45,7 @@ pub struct Client {
     inner: Arc<Inner>,
     /// The zone in which the application runs, if it has named one.
     zone: Option<Arc<str>>,
+    is_bulk: bool,
 }
 
 #[derive(Debug)]
@@ -121,7 +122,7 @@ impl Client {
         let spare = deadline.saturating_duration_since(clock::now()) / 4;
         upkeep.connect_members(clock::now() + spare.min(MEMBERS_TIMEOUT)).await;
         inner.upkeep = Some(tokio::spawn(upkeep.run()).abort_handle());
-        Ok(Self { inner: Arc::new(inner), zone: None })
+        Ok(Self { inner: Arc::new(inner), zone: None, is_bulk: false })
     }
 
     /// Returns a client on the same connections that runs in this zone, and asks a replica there
@@ -135,7 +136,21 @@ impl Client {
         if !zones.contains(zone) {
             return Err(UnknownZone { zone: zone.to_owned(), zones: zones.into_iter().collect() });
         }
-        Ok(Self { inner: self.inner.clone(), zone: Some(zone.into()) })
+        Ok(Self { zone: Some(zone.into()), ..self.clone() })
+    }
+
+    /// A client with the same connections, for work such as a backup. Its gets and writes yield to
+    /// those of other clients, and count towards no SLA. Nodes of release 0.1.2 treat them as usual.
+    #[must_use]
+    pub fn for_bulk_work(&self) -> Self {
+        Self { is_bulk: true, ..self.clone() }
+    }
+
+    /// Why a node has closed its connection because of this client's certificate, for example
+    /// `certificate was revoked`. Requests then fail as if the nodes were unreachable.
+    #[must_use]
+    pub fn certificate_problem(&self) -> Option<String> {
+        self.inner.connections.certificate_problem.get().cloned()
     }
 
     /// Reads an object.
@@ -403,10 +418,13 @@ fn check_changes(changes: &[ClusterChange]) -> Result<(), Failed> {
 
 /// Connects to a seed and fetches the members and the partition table.
 async fn bootstrap(upkeep: &Upkeep, deadline: Instant) -> Result<(), ConnectError> {
-    let tried = upkeep.seeds.len();
-    let dialled = timeout_at(deadline, upkeep.dial_seeds()).await;
-    let dialled = dialled.unwrap_or(Err((tried, None)));
-    dialled.map_err(|(tried, last)| ConnectError::Unreachable { tried, last })?;
+    let mut failures = SeedFailures::default();
+    let dialled = timeout_at(deadline, upkeep.dial_seeds(&mut failures)).await;
+    if dialled != Ok(true) {
+        // A name lookup may have taken all the time.
+        let tried = if dialled.is_ok() { failures.tried } else { upkeep.seeds.len() };
+        return Err(ConnectError::Unreachable { tried, last: failures.most_telling });
+    }
     while clock::now() < deadline {
         // The endpoint reports the connection a moment after the dial has returned.
         let connected = upkeep.connections.connected.notified();

@@ -1,14 +1,17 @@
 //! Links to nodes, and the requests that wait for replies on them.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
 use dynamo_messages::{
-    ClientFrame, EXTRAS_FROM, Failure, Invalid, Reply, Request, decode_client, encode_client,
+    BULK_ID_BIT, ClientFrame, EXTRAS_FROM, Failure, Invalid, Reply, Request, decode_client,
+    encode_client,
 };
-use dynamo_transport::{Event, Events, Lane, Link, LinkId, LinkSender, PeerName, Role, SendError};
+use dynamo_transport::{
+    DisconnectReason, Event, Events, Lane, Link, LinkId, LinkSender, PeerName, Role, SendError,
+};
 use dynamo_types::{Format, NodeId};
 use dynamo_versioning::Content;
 use tokio::sync::{Notify, oneshot};
@@ -93,6 +96,16 @@ impl NodeLink {
         request: Request,
         wait: Duration,
     ) -> Result<Reply, AttemptError> {
+        self.ask_as(false, request, wait).await
+    }
+
+    /// Like [`ask`](Self::ask), and tells the node whether the request is part of bulk work.
+    pub(crate) async fn ask_as(
+        &self,
+        is_bulk: bool,
+        request: Request,
+        wait: Duration,
+    ) -> Result<Reply, AttemptError> {
         let request = self.readable(request)?;
         let lane = lane_of(&request);
         let asked_at = clock::now();
@@ -105,7 +118,7 @@ impl NodeLink {
             if state.waiting.is_empty() {
                 state.busy_since = asked_at;
             }
-            let id = state.next_id;
+            let id = state.next_id | if is_bulk { BULK_ID_BIT } else { 0 };
             state.next_id += 1;
             state.waiting.insert(id, answer);
             id
@@ -219,6 +232,8 @@ pub(crate) struct Connections {
     pub(crate) connected: Notify,
     /// Notified when a connection breaks, because members or partition table may have changed.
     pub(crate) broken: Notify,
+    /// The first such reason. A client keeps its certificate, so the reason stays true.
+    pub(crate) certificate_problem: OnceLock<String>,
 }
 
 impl Connections {
@@ -274,6 +289,11 @@ impl Connections {
                     }
                 }
                 Event::Disconnected { link, reason, .. } => {
+                    if let DisconnectReason::Other(text) = &reason
+                        && text.starts_with("certificate")
+                    {
+                        self.certificate_problem.get_or_init(|| text.clone());
+                    }
                     if let Some(gone) = links.remove(&link) {
                         debug!(node = %gone.node, %reason, "connection lost");
                         gone.fail_waiting();

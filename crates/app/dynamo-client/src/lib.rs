@@ -52,7 +52,7 @@ pub use client::{Client, Revocable, Revoked};
 pub use config::ClientConfig;
 pub use error::{
     ChangeError, ConnectError, DeleteBucketError, DeleteError, DescribeError, GetError, ListError,
-    PutError, RenewError, SettingsError, UnknownZone, UpdateError,
+    PutError, RenewError, SeedError, SettingsError, UnknownZone, UpdateError,
 };
 pub use operation::{
     AllBuckets, Answer, BucketDetails, BucketInfo, BucketUsage, Context, Delete, DeleteBucket, Get,

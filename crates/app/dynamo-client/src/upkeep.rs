@@ -94,17 +94,33 @@ pub(crate) struct Upkeep {
     pub(crate) refresh_interval: Duration,
 }
 
+/// What has become of the dials to the seeds.
+#[derive(Debug, Default)]
+pub(crate) struct SeedFailures {
+    pub(crate) tried: usize,
+    pub(crate) most_telling: Option<SeedError>,
+}
+
+impl SeedFailures {
+    /// A node that refuses this client says why. A silent one must not hide that.
+    fn add(&mut self, error: SeedError) {
+        let is_refusal = |error: &SeedError| matches!(error, SeedError::Dial { source, .. } if source.is_refusal());
+        if !self.most_telling.as_ref().is_some_and(is_refusal) {
+            self.most_telling = Some(error);
+        }
+    }
+}
+
 impl Upkeep {
-    /// Dials all seeds at once. Returns when one is connected, or when all have failed. The error
-    /// has the number of addresses tried and the last failure.
-    pub(crate) async fn dial_seeds(&self) -> Result<(), (usize, Option<SeedError>)> {
+    /// Dials all seeds at once, and returns whether one has connected before all have failed.
+    /// `failures` keeps its meaning if the caller stops waiting.
+    pub(crate) async fn dial_seeds(&self, failures: &mut SeedFailures) -> bool {
         let mut dials = JoinSet::new();
-        let (mut tried, mut last) = (0, None);
         for seed in &self.seeds {
             match resolve(seed).await {
                 Ok(addresses) => {
                     for address in addresses {
-                        tried += 1;
+                        failures.tried += 1;
                         let (endpoint, seed) = (self.endpoint.clone(), seed.clone());
                         dials.spawn(async move {
                             let dialled = endpoint.dial(address, None).await;
@@ -112,7 +128,7 @@ impl Upkeep {
                         });
                     }
                 }
-                Err(source) => last = Some(SeedError::Resolve { seed: seed.clone(), source }),
+                Err(source) => failures.add(SeedError::Resolve { seed: seed.clone(), source }),
             }
         }
         while let Some(dialled) = dials.join_next().await {
@@ -120,13 +136,13 @@ impl Upkeep {
                 Ok(Ok(_)) => {
                     // The other dials go on. If one connects, the client uses that connection too.
                     dials.detach_all();
-                    return Ok(());
+                    return true;
                 }
-                Ok(Err(error)) => last = Some(error),
+                Ok(Err(error)) => failures.add(error),
                 Err(error) => debug!(%error, "a dial was cut short"),
             }
         }
-        Err((tried, last))
+        false
     }
 
     /// Fetches members and partition table from the cheapest connected node that sends both.
@@ -203,8 +219,10 @@ impl Upkeep {
                     continue;
                 }
             }
+            let mut failures = SeedFailures::default();
             if self.connections.count() == 0
-                && let Err((_, Some(error))) = self.dial_seeds().await
+                && !self.dial_seeds(&mut failures).await
+                && let Some(error) = failures.most_telling
             {
                 debug!(error = &error as &dyn std::error::Error, "no seed answers");
             }

@@ -56,7 +56,7 @@ pub enum Command {
     /// Issue new certificates for all nodes and clients, or replace the cluster's authority.
     ///
     /// The keys stay the same, so nodes keep their ids and revoked clients stay revoked. A node takes
-    /// its new files at SIGHUP.
+    /// its new files within seconds.
     Renew(RenewArguments),
     /// Check or explain settings.
     Config(ConfigArguments),

@@ -13,6 +13,7 @@ mod reload;
 pub mod run;
 mod service_manager;
 pub mod shutdown;
+mod watch;
 
 pub use dynamo_config::{access, config_file, genesis_file, identity_files, settings};
 pub use dynamo_init as init;

@@ -36,7 +36,7 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 pub use crate::processor::MissingInstructions;
-use crate::reload::{LoadSettings, Reloader};
+use crate::reload::{Files, LoadSettings, Reloader};
 use crate::shutdown::StopSignals;
 use crate::{logging, open_files, processor, service_manager};
 use check::read_files;
@@ -45,7 +45,7 @@ pub use error::RunError;
 use error::{directory_error, system};
 pub use machine::check_machine;
 
-/// Runs a node until SIGTERM or SIGINT. SIGHUP reloads its certificate.
+/// Runs a node until SIGTERM or SIGINT. It reloads its certificates at SIGHUP, and when they change.
 ///
 /// # Errors
 /// The node could not start.
@@ -81,6 +81,7 @@ async fn serve_until_stopped(
     let hangups = signal(SignalKind::hangup()).map_err(system("catch signals"))?;
     let mut settings = at_start.clone();
     open_files::fit(&mut settings).map_err(system("read the limit on open files"))?;
+    let files = Files::of(&settings);
     // This may wait for DNS and changes nothing, so SIGTERM still ends the process at once.
     let checked = read_files(&settings)?;
     let mut signals = StopSignals::catch().map_err(system("catch signals"))?;
@@ -159,9 +160,14 @@ async fn serve_until_stopped(
     background.spawn(logging::keep_reporting_repeats());
     let audit = handle.audit();
     background.spawn(audit.clone().keep_periods());
+    let refusals = audit.clone();
+    endpoint.report_barred_peers(move |peer, address, reason| {
+        refusals.refuse_link(&peer.dns_name(), address, reason);
+    });
     let reloader = Reloader {
         load,
         at_start,
+        files,
         ca_fingerprint: genesis.ca_fingerprint,
         secret,
         endpoint: Arc::clone(&endpoint),
@@ -194,7 +200,7 @@ async fn serve_until_stopped(
         }
         handle.stop(by).await;
     });
-    let events = threads.run_event_loop(runtime.run()).await;
+    let events = Box::pin(threads.run_event_loop(runtime.run())).await;
     if let Err(error) = stopping.await {
         tracing::error!(%error, "the shutdown task failed");
     }

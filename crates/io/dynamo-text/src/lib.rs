@@ -12,11 +12,13 @@
 mod decoder;
 mod pasted;
 mod paths;
+mod pem;
 mod shell;
 mod whole;
 
 pub use decoder::Decoder;
 pub use pasted::pasting_mistake;
 pub use paths::{local_path, local_path_or_stream};
+pub use pem::read_pem;
 pub use shell::shell_word;
 pub use whole::{FILE_BYTES_MAX, decode, read};

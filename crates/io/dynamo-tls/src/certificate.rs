@@ -1,6 +1,7 @@
 //! A server's certificate chain with its private key.
 
 use std::fmt;
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -15,8 +16,8 @@ use x509_parser::time::ASN1Time;
 #[derive(Clone)]
 pub struct Certificate {
     pub(crate) config: Arc<ServerConfig>,
-    valid_from: SystemTime,
-    expires_at: SystemTime,
+    /// Of each certificate of the chain.
+    periods: Vec<Range<SystemTime>>,
 }
 
 /// Why certificates or a key cannot be used. The errors of the PEM parser are left out, because
@@ -41,10 +42,12 @@ impl Certificate {
     /// The chain begins with the server's own certificate. One text may hold both chain and key.
     pub fn from_pem(chain: &str, key: &str) -> Result<Self, CertificateError> {
         let chain = read_certificates(chain)?;
-        let (_, own) = x509_parser::parse_x509_certificate(&chain[0])
-            .map_err(|_| CertificateError::Certificate)?;
-        let [valid_from, expires_at] =
-            [own.validity().not_before, own.validity().not_after].map(system_time);
+        let period = |der: &CertificateDer<'_>| {
+            let validity = x509_parser::parse_x509_certificate(der).ok()?.1.validity().clone();
+            Some(system_time(validity.not_before)..system_time(validity.not_after))
+        };
+        let periods = chain.iter().map(period).collect::<Option<_>>();
+        let periods = periods.ok_or(CertificateError::Certificate)?;
         let key =
             PrivateKeyDer::from_pem_slice(key.as_bytes()).map_err(|_| CertificateError::Key)?;
         let config = ServerConfig::builder_with_provider(provider())
@@ -53,7 +56,7 @@ impl Certificate {
             .with_no_client_auth()
             .with_single_cert(chain, key);
         match config {
-            Ok(config) => Ok(Self { config: config.into(), valid_from, expires_at }),
+            Ok(config) => Ok(Self { config: config.into(), periods }),
             Err(rustls::Error::InconsistentKeys(InconsistentKeys::KeyMismatch)) => {
                 Err(CertificateError::OtherKey)
             }
@@ -61,22 +64,30 @@ impl Certificate {
         }
     }
 
-    /// When clients begin to accept the server's own certificate.
+    /// When each certificate of the chain is valid. Clients need all of them.
     #[must_use]
-    pub fn valid_from(&self) -> SystemTime {
-        self.valid_from
+    pub fn periods(&self) -> &[Range<SystemTime>] {
+        &self.periods
     }
 
-    /// When clients begin to refuse the server's own certificate.
+    /// When clients begin to accept the chain.
+    #[must_use]
+    pub fn valid_from(&self) -> SystemTime {
+        self.periods.iter().map(|period| period.start).max().expect("a chain has a certificate")
+    }
+
+    /// When clients begin to refuse the chain.
     #[must_use]
     pub fn expires_at(&self) -> SystemTime {
-        self.expires_at
+        self.periods.iter().map(|period| period.end).min().expect("a chain has a certificate")
     }
 }
 
 impl fmt::Debug for Certificate {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Certificate").field("expires_at", &self.expires_at).finish_non_exhaustive()
+        f.debug_struct("Certificate")
+            .field("expires_at", &self.expires_at())
+            .finish_non_exhaustive()
     }
 }
 

@@ -4,6 +4,7 @@
 //! An older node therefore refuses it, where it would ignore an additional extension and allow writes.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use rustls::client::danger::HandshakeSignatureValid;
 use rustls::crypto::ring;
@@ -35,13 +36,15 @@ pub(crate) struct Certified {
     /// Identifies the authority that vouches for a client. `None` for a node.
     pub(crate) authority: Option<[u8; 32]>,
     pub(crate) is_read_only: bool,
+    pub(crate) expires_at: UnixTime,
 }
 
 impl Certified {
     /// The facts about a node, whose chain TLS has verified.
     pub(crate) fn node(chain: &[CertificateDer<'_>]) -> Option<Self> {
-        let key = key_digest(&EndEntityCert::try_from(chain.first()?).ok()?);
-        Some(Self { key, authority: None, is_read_only: false })
+        let own = EndEntityCert::try_from(chain.first()?).ok()?;
+        let (key, expires_at) = (key_digest(&own), expiry(&own)?);
+        Some(Self { key, authority: None, is_read_only: false, expires_at })
     }
 
     /// The facts about a client. This verifies the chain again, because TLS does not tell which
@@ -52,8 +55,8 @@ impl Certified {
         let verify = |usage| find_authority(&own, issuers, trust, UnixTime::now(), usage).ok();
         let limited = verify(KeyUsage::required(READ_ONLY_USAGE_DER));
         let authority = limited.or_else(|| verify(KeyUsage::client_auth()))?;
-        let key = key_digest(&own);
-        Some(Self { key, authority: Some(authority), is_read_only: limited.is_some() })
+        let (key, expires_at) = (key_digest(&own), expiry(&own)?);
+        Some(Self { key, authority: Some(authority), is_read_only: limited.is_some(), expires_at })
     }
 
     /// Whether this is a client whose authority is not among these.
@@ -68,6 +71,7 @@ impl Certified {
 pub(crate) enum Barred {
     Revoked,
     Retired,
+    Expired,
 }
 
 impl Barred {
@@ -76,11 +80,14 @@ impl Barred {
         match self {
             Self::Revoked => "certificate was revoked",
             Self::Retired => "certificate's authority was retired",
+            Self::Expired => "certificate has expired",
         }
     }
 
     pub(crate) fn from_text(text: &[u8]) -> Option<Self> {
-        [Self::Revoked, Self::Retired].into_iter().find(|known| known.text().as_bytes() == text)
+        [Self::Revoked, Self::Retired, Self::Expired]
+            .into_iter()
+            .find(|known| known.text().as_bytes() == text)
     }
 }
 
@@ -158,6 +165,16 @@ fn find_authority(
     let roots = &trust.roots.roots;
     let path = own.verify_for_usage(algorithms, roots, issuers, now, usage, None, None)?;
     Ok(authority_digest(path.anchor()))
+}
+
+/// The end of a certificate's validity. webpki tells it only in the error for a later time, and checks
+/// the time before anything else.
+fn expiry(own: &EndEntityCert<'_>) -> Option<UnixTime> {
+    let last = UnixTime::since_unix_epoch(Duration::from_secs(u64::MAX));
+    match own.verify_for_usage(&[], &[], &[], last, KeyUsage::client_auth(), None, None) {
+        Err(webpki::Error::CertExpired { not_after, .. }) => Some(not_after),
+        _ => None,
+    }
 }
 
 fn authority_digest(authority: &TrustAnchor<'_>) -> [u8; 32] {

@@ -211,6 +211,7 @@ impl Endpoint {
     fn start(config: EndpointConfig, copies: Copies) -> Result<(Self, Events), BindError> {
         let (shared, events) = Shared::bind(config, copies)?;
         shared.spawn(acceptor::watch_consumer(shared.clone()));
+        shared.spawn(acceptor::watch_expiries(shared.clone()));
         if shared.own.role == Role::Node {
             shared.spawn(acceptor::run(shared.clone()));
         }
@@ -367,6 +368,15 @@ impl Endpoint {
         self.shared.registry().close_retired_clients(&trust);
     }
 
+    /// Calls `report` with the peer, its address and the reason, whenever the endpoint refuses a
+    /// revoked certificate or one of a retired authority. Only the first call has an effect.
+    pub fn report_barred_peers(
+        &self,
+        report: impl Fn(&PeerIdentity, SocketAddr, &str) + Send + Sync + 'static,
+    ) {
+        self.shared.on_barred.get_or_init(|| Box::new(report));
+    }
+
     /// Closes the links of peers with these [key digests](crate::public_key_digest), and refuses
     /// all certificates of these keys for as long as the endpoint exists.
     pub fn revoke(&self, keys: impl IntoIterator<Item = [u8; 32]>) {
@@ -390,7 +400,8 @@ impl Endpoint {
 
 impl DialError {
     /// Whether one of the two sides refuses the other, so that dialling again does not help.
-    fn is_refusal(&self) -> bool {
+    #[must_use]
+    pub fn is_refusal(&self) -> bool {
         match self {
             Self::RoleRefused { .. } | Self::NameMismatch { .. } => true,
             Self::HelloRefused { code, .. } => code.is_none_or(refusals::is_permanent),

@@ -76,7 +76,13 @@ impl Credential {
     /// Hashes the token. The credential does not keep the token itself.
     #[must_use]
     pub fn new(principal: String, token: &[u8], permissions: BTreeSet<Permission>) -> Self {
-        Self { digest: Some(blake3::hash(token)), ..Self::without_token(principal, permissions) }
+        Self::without_token(principal, permissions).with_token(token)
+    }
+
+    /// The same rights for another token.
+    #[must_use]
+    pub fn with_token(self, token: &[u8]) -> Self {
+        Self { digest: Some(blake3::hash(token)), ..self }
     }
 
     /// For a client that has proved its name in another way, such as by a certificate.

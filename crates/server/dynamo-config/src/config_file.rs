@@ -1,6 +1,6 @@
 //! Reads the settings from a file, the environment and arguments. Each overrides the one before.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
@@ -211,7 +211,8 @@ impl FileReader<'_> {
             let key = format!("{prefix}{}", name.get_ref());
             if key == "http.tokens" {
                 settings.http.credentials = self.tokens(value)?;
-                settings.private_files.extend(self.token_files(value));
+                settings.token_files = self.token_files(value);
+                settings.private_files.extend(settings.token_files.values().cloned());
             } else if key == "http.tls" && value.get_ref().as_table().is_none_or(|t| t.is_empty()) {
                 // The operator wants HTTPS, and must not get plain HTTP instead.
                 let reason = "expected a table with `certificate` and `key`";
@@ -273,11 +274,12 @@ impl FileReader<'_> {
         entries.iter().map(|entry| self.token(entry)).collect()
     }
 
-    fn token_files(&self, tokens: &Spanned<DeValue<'_>>) -> Vec<PathBuf> {
-        let entries = tokens.get_ref().as_array().into_iter().flatten();
-        let paths =
-            entries.filter_map(|entry| entry.get_ref().get("token_file")?.get_ref().as_str());
-        paths.map(|path| self.base.join(path)).collect()
+    fn token_files(&self, tokens: &Spanned<DeValue<'_>>) -> BTreeMap<usize, PathBuf> {
+        let entries = tokens.get_ref().as_array().into_iter().flatten().enumerate();
+        let file = |(index, entry): (usize, &Spanned<DeValue<'_>>)| {
+            Some((index, self.base.join(entry.get_ref().get("token_file")?.get_ref().as_str()?)))
+        };
+        entries.filter_map(file).collect()
     }
 
     fn token(&self, entry: &Spanned<DeValue<'_>>) -> Result<Credential, ConfigError> {
@@ -316,11 +318,7 @@ impl FileReader<'_> {
         let missing = |what: &str| self.refuse(&whole, key, format!("`{what}` is missing"));
         let principal = principal.ok_or_else(|| missing("principal"))?;
         let token = token.ok_or_else(|| missing("token"))?;
-        if token.len() < TOKEN_BYTES_MIN {
-            let reason = format!("a token needs at least {TOKEN_BYTES_MIN} characters");
-            return Err(self.refuse(&whole, key, reason));
-        }
-        check_token(&token).map_err(|reason| self.refuse(&whole, key, reason))?;
+        check_configured_token(&token).map_err(|reason| self.refuse(&whole, key, reason))?;
         if permissions.is_empty() {
             return Err(missing("permissions"));
         }
@@ -328,12 +326,8 @@ impl FileReader<'_> {
     }
 
     fn token_file(&self, path: &str, span: &Range<usize>) -> Result<String, ConfigError> {
-        let path = self.base.join(path);
-        let token = dynamo_text::read(&path).map_err(|error| {
-            let reason = format!("cannot read {}: {error}", path.display());
-            self.refuse(span, "http.tokens.token_file", reason)
-        })?;
-        Ok(token.trim().to_owned())
+        read_token(&self.base.join(path))
+            .map_err(|reason| self.refuse(span, "http.tokens.token_file", reason))
     }
 
     fn permissions(
@@ -379,6 +373,24 @@ pub(crate) fn line_and_column(text: &str, offset: usize) -> (usize, usize) {
     let line = before.matches('\n').count() + 1;
     let column = before.rsplit('\n').next().unwrap_or("").chars().count() + 1;
     (line, column)
+}
+
+/// Reads the file that a `token_file` names.
+///
+/// # Errors
+/// The reason why the file holds no usable token.
+pub fn read_token(path: &Path) -> Result<String, String> {
+    let name = path.display();
+    let text = dynamo_text::read(path).map_err(|error| format!("cannot read {name}: {error}"))?;
+    check_configured_token(text.trim()).map_err(|reason| format!("{name}: {reason}"))?;
+    Ok(text.trim().to_owned())
+}
+
+fn check_configured_token(token: &str) -> Result<(), String> {
+    if token.len() < TOKEN_BYTES_MIN {
+        return Err(format!("a token needs at least {TOKEN_BYTES_MIN} characters"));
+    }
+    Ok(check_token(token)?)
 }
 
 #[cfg(test)]

@@ -1,7 +1,6 @@
 //! A node's identity directory: certificate, key and cluster secret.
 
 use std::path::{Path, PathBuf};
-use std::time::SystemTime;
 
 use dynamo_transport::certificates::{Certificate, IssueError, PeerKey};
 use dynamo_transport::identity::CertificateError;
@@ -9,7 +8,7 @@ use dynamo_transport::{Identity, Role, Trust, public_key_digest};
 use dynamo_types::NodeId;
 use thiserror::Error;
 
-use crate::expiry::Expiries;
+use crate::expiry::{Expiries, Expiry};
 use crate::file_modes::warn_if_exposed;
 
 /// Bytes of a cluster secret.
@@ -195,13 +194,14 @@ fn parse(path: &Path, text: &[u8]) -> Result<Vec<Certificate>, IdentityError> {
         .map_err(|source| IdentityError::Certificate { path: path.to_owned(), source })
 }
 
-fn first_expiry(certificates: &[Certificate]) -> SystemTime {
-    certificates.iter().map(Certificate::expires_at).min().expect("a file has a certificate")
+fn first_expiry(certificates: &[Certificate]) -> Expiry {
+    Expiry::of(certificates.iter().map(|own| own.valid_from()..own.expires_at()))
 }
 
 fn read_file(directory: &Path, name: &str) -> Result<(PathBuf, Vec<u8>), IdentityError> {
     let path = directory.join(name);
-    match dynamo_text::read(&path) {
+    let read = if name == names::SECRET { dynamo_text::read } else { dynamo_text::read_pem };
+    match read(&path) {
         Ok(text) => Ok((path, text.into_bytes())),
         Err(source) => Err(IdentityError::Read { path, source }),
     }

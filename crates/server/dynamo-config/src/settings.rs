@@ -10,6 +10,7 @@ mod log_filter;
 mod nearest;
 mod table;
 
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -163,6 +164,8 @@ pub struct Settings {
     pub seeds: Vec<String>,
     /// The configuration file and its token files, which other users should not read.
     pub private_files: Vec<PathBuf>,
+    /// Those of them that hold one token each, by the index of its credential.
+    pub token_files: BTreeMap<usize, PathBuf>,
     /// Where QUIC listens.
     pub listen: ListenAddress,
     /// Threads that serve requests; 0 to follow the cores. See [`Settings::thread_count`].
@@ -244,6 +247,7 @@ impl Settings {
             join: Join { weight: 0, zone: None },
             seeds: Vec::new(),
             private_files: Vec::new(),
+            token_files: BTreeMap::new(),
             listen: ListenAddress::FromGenesis,
             threads: 0,
             http: HttpSettings {

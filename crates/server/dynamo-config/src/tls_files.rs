@@ -36,7 +36,7 @@ pub enum TlsFilesError {
         source: CertificateError,
     },
     /// Clients refuse the certificate, because it is too old.
-    #[error("the HTTPS certificate {} expired at {}; renew it, or check this machine's clock", path.display(), date(*at))]
+    #[error("a certificate of the HTTPS chain {} expired at {}; renew it, or check this machine's clock", path.display(), date(*at))]
     Expired {
         /// The file.
         path: PathBuf,
@@ -44,7 +44,7 @@ pub enum TlsFilesError {
         at: SystemTime,
     },
     /// Clients refuse the certificate, because it is too new.
-    #[error("the HTTPS certificate {} is not valid before {}; check this machine's clock", path.display(), date(*at))]
+    #[error("a certificate of the HTTPS chain {} is not valid before {}; check this machine's clock", path.display(), date(*at))]
     Premature {
         /// The file.
         path: PathBuf,
@@ -85,5 +85,6 @@ fn read_file(path: &Path) -> Result<String, TlsFilesError> {
     if path.as_os_str().is_empty() {
         return Err(TlsFilesError::Incomplete);
     }
-    dynamo_text::read(path).map_err(|source| TlsFilesError::Read { path: path.to_owned(), source })
+    dynamo_text::read_pem(path)
+        .map_err(|source| TlsFilesError::Read { path: path.to_owned(), source })
 }

@@ -137,7 +137,7 @@ pub(crate) fn pem(certificates: &[Certificate]) -> String {
 }
 
 pub(crate) fn read(path: &Path) -> Result<String, OperatorFileError> {
-    dynamo_text::read(path)
+    dynamo_text::read_pem(path)
         .map_err(|source| OperatorFileError::Read { path: path.to_owned(), source })
 }
 

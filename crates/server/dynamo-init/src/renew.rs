@@ -146,7 +146,7 @@ fn prepare(plan: &RenewalPlan) -> Result<(Files, Renewal, Authorities), RenewalE
         holder.add_trust(&mut files, &authorities);
         let Some(issuer) = &issuer else { continue };
         renewal.note(holder, &holder.renew(&mut files, issuer, plan.validity)?);
-        if holder.is_node() {
+        if holder.is_node() && !holder.has_foreign_https {
             let hosts = [holder.hosts(&genesis), https_names.clone()].concat();
             renewal.note(holder, &holder.renew_https(&mut files, issuer, hosts, plan.validity)?);
         }

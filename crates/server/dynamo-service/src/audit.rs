@@ -101,6 +101,19 @@ impl Audit {
         );
     }
 
+    /// Logs that a peer with a genuine certificate may not connect, for example after a revocation.
+    pub fn refuse_link(&self, principal: &str, address: SocketAddr, reason: &str) {
+        let entry = Entry {
+            occasion: Occasion::Refusal,
+            principal: Some(principal),
+            address,
+            operation: "connect",
+            details: Some(reason),
+            problem: Some(ProblemKind::Unauthorized),
+        };
+        self.record(Protocol::Native, &entry);
+    }
+
     /// Begins a new period once a minute, until the future is dropped.
     pub async fn keep_periods(self) {
         loop {
@@ -126,19 +139,19 @@ impl Audit {
     }
 }
 
-/// Logs a reload with its changes of tokens; `None` if the reload failed.
-pub fn record_reload(token_changes: Option<&[String]>) {
-    let details = token_changes
-        .filter(|changes| !changes.is_empty())
-        .map(|changes| printable(&format!("tokens: {}", changes.join(", ")), DETAILS_BYTES_MAX));
+/// Logs a reload with its changes of tokens, which a failed one may have too. `cause` is `signal` or
+/// `file`.
+pub fn record_reload(cause: &str, token_changes: &[String], is_whole: bool) {
+    let details = (!token_changes.is_empty())
+        .then(|| printable(&format!("tokens: {}", token_changes.join(", ")), DETAILS_BYTES_MAX));
     tracing::info!(
         target: AUDIT_TARGET,
         principal = "system",
         address = "local",
-        protocol = "signal",
+        protocol = cause,
         operation = "reload",
         details,
-        outcome = if token_changes.is_some() { "ok" } else { "failed" },
+        outcome = if is_whole { "ok" } else { "failed" },
         "administration"
     );
 }

@@ -164,9 +164,13 @@ pub fn render(sources: &NodeSources, figures: &Figures<'_>) -> TextFormat {
 
 fn render_expiries(page: &mut TextFormat, expiries: Option<Expiries>) {
     let seconds = |at: SystemTime| at.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
-    let each = expiries.into_iter().flat_map(Expiries::each).map(|(name, at)| (name, seconds(at)));
+    let each = || expiries.into_iter().flat_map(Expiries::each);
     let help = "When a certificate in use expires, in seconds since 1970.";
-    page.family("dynamo_certificate_expiry_timestamp_seconds", "gauge", help, "certificate", each);
+    let ends = each().map(|(name, expiry)| (name, seconds(expiry.at)));
+    page.family("dynamo_certificate_expiry_timestamp_seconds", "gauge", help, "certificate", ends);
+    let help = "When a certificate in use is due for renewal, in seconds since 1970.";
+    let due = each().map(|(name, expiry)| (name, seconds(expiry.due_at)));
+    page.family("dynamo_certificate_renewal_timestamp_seconds", "gauge", help, "certificate", due);
 }
 
 fn render_hints(page: &mut TextFormat, figures: &Figures<'_>) {

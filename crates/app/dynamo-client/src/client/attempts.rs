@@ -99,7 +99,10 @@ impl Client {
                 timeout_ms,
                 is_abroad: self.is_abroad(link.node),
             };
-            let error = match link.ask(request(attempt), left.min(wait + REPLY_TRANSIT_MAX)).await {
+            let error = match link
+                .ask_as(self.is_bulk, request(attempt), left.min(wait + REPLY_TRANSIT_MAX))
+                .await
+            {
                 Ok(Reply::Failed(failure)) => AttemptError::Refused(failure),
                 Ok(reply) => return Ok((link.node, reply)),
                 Err(error) => error,

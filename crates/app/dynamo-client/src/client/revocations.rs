@@ -50,11 +50,18 @@ impl Client {
     /// See [`ChangeError`]. Nodes refuse to revoke a member, and this client's own certificate.
     /// Repeating the call does no harm.
     pub async fn revoke(&self, certificate: &Revocable) -> Result<Revoked, ChangeError> {
+        self.revoke_key(certificate.key, &certificate.holder.dns_name()).await
+    }
+
+    /// Like [`revoke`](Self::revoke), with the `key` and `holder` of an earlier [`Revocation`].
+    ///
+    /// # Errors
+    /// As for `revoke`.
+    pub async fn revoke_key(&self, key: [u8; 32], holder: &str) -> Result<Revoked, ChangeError> {
         // The node may wait for a silent member as long as it waits for a replica.
         let attempt_timeout = Some(self.inner.attempt_timeout.max(self.inner.timeout / 2));
         let options = CallOptions { attempt_timeout, changes: true, ..CallOptions::default() };
-        let Revocable { holder, key } = certificate;
-        let request = |_| Request::Revoke { key: *key, holder: holder.dns_name() };
+        let request = |_| Request::Revoke { key, holder: holder.to_owned() };
         match self.call(options, request).await?.1 {
             Reply::Revoked { revocation, unconfirmed } => Ok(Revoked { revocation, unconfirmed }),
             _ => Err(unexpected().into()),

@@ -4,7 +4,7 @@ use std::io;
 use std::net::{SocketAddr, ToSocketAddrs as _};
 
 use dynamo_config::addresses::check_announced;
-use dynamo_config::expiry::Expiries;
+use dynamo_config::expiry::{Expiries, Expiry};
 use dynamo_config::file_modes;
 use dynamo_config::genesis_file::{self, GenesisFile};
 use dynamo_config::identity_files::{self, ClusterSecret, NodeIdentity};
@@ -92,7 +92,7 @@ pub(super) fn read_files(settings: &Settings) -> Result<Checked, RunError> {
         return Err(RunError::OpenRedis { address });
     }
     let https = tls_files::read(&settings.http.tls)?;
-    let expiries = Expiries { https: https.as_ref().map(Certificate::expires_at), ..expiries };
+    let expiries = Expiries { https: https.as_ref().map(Expiry::of_chain), ..expiries };
     expiries.warn(Clock::start().now().wall);
     warn_of_tokens_in_clear(settings, http);
     let cluster = genesis.cluster;

@@ -5,10 +5,11 @@ mod load;
 use std::fs;
 use std::path::Path;
 use std::process::Command;
+use std::time::Duration;
 
 use dynamo_cli::client_file;
 use dynamo_client::{Client, ConnectError};
-use dynamo_transport::certificates::Certificate;
+use dynamo_transport::certificates::{Authority, Certificate};
 use serde_json::json;
 
 use crate::backups::{dynamo, try_dynamo};
@@ -25,6 +26,19 @@ fn connect(directory: &Path) -> impl Future<Output = Result<Client, ConnectError
 /// Why the client of this directory cannot connect.
 fn refusal(directory: &Path) -> String {
     format!("{:#}", anyhow::Error::from(block_on(connect(directory)).unwrap_err()))
+}
+
+/// Gives the certificate in this directory another lifetime.
+fn reissue(cluster: &Cluster, directory: &str, validity: Duration) {
+    let read = |name: &str| fs::read_to_string(cluster.path(name)).unwrap();
+    let authority = Authority::from_pem(&read("ca/certificate.pem"), &read("ca/key.pem")).unwrap();
+    let file = format!("{directory}/certificate.pem");
+    let old = Certificate::from_pem(&read(&file)).unwrap();
+    fs::write(
+        cluster.path(&file),
+        authority.renew(&old, &old.subject().unwrap(), validity).unwrap(),
+    )
+    .unwrap();
 }
 
 /// Stands for `scp -r`.
@@ -175,11 +189,15 @@ fn a_revocation_reaches_a_member_that_was_away_and_outlasts_restarts() {
     until("node 3 has heard", || cluster.metric(3, "dynamo_revocations") == 1);
     let assert_refused = |cluster: &Cluster| {
         let mut config = client_file::load(&cluster.path("shop/client.toml")).unwrap();
-        config.seeds = vec![cluster.quic(3).to_string()];
+        // The first seed is dead, and must not hide what the second one says.
+        config.seeds = [1, 3].map(|number| cluster.quic(number).to_string()).into();
         let refused = anyhow::Error::from(block_on(Client::connect(config)).unwrap_err());
         assert!(format!("{refused:#}").contains("certificate was revoked"), "{refused:#}");
     };
     assert_refused(&cluster);
+    let is_audited =
+        |line: &str| line.contains("audit") && line.contains("certificate was revoked");
+    assert!(cluster.log(3).lines().any(|line| is_audited(line) && line.contains("shop.admin")));
 
     cluster.terminate(3);
     cluster.kill(2);
@@ -195,15 +213,52 @@ fn a_revocation_reaches_a_member_that_was_away_and_outlasts_restarts() {
 #[test]
 fn a_certificate_near_its_end_is_a_warning_and_a_finding_until_it_is_renewed() {
     let mut cluster = Cluster::create(3);
-    make("renew --only node-2 --days 29", &cluster.path(""));
+    make("renew --only node-1 --days 6", &cluster.path(""));
+    // A certificate is valid from a day before its issue, so this one is in its last third.
+    reissue(&cluster, "node-2/identity", Duration::from_secs(3 * 3600));
     let (near, far) = (cluster.check(2), cluster.check(1));
-    assert!(near.status.success() && errors(&near).contains("node certificate has 28 days left"));
+    assert!(near.status.success() && errors(&near).contains("node certificate has 0 days left"));
     assert!(!errors(&far).contains("days left"));
     (1..=3).for_each(|number| cluster.run(number));
     cluster.wait_ready(1);
     let verdict = || get(cluster.http(1), "/v1/overview").json()["verdict"].clone();
-    until("a finding", || verdict()["title"] == "The certificate of node-2 expires in 28 days");
+    until("a finding", || {
+        verdict()["title"].as_str().unwrap().starts_with("The certificate of node-2 expires in")
+    });
     make("renew", &cluster.path(""));
     cluster.reload(2, "reloaded");
     until("no finding", || verdict()["kind"] == "healthy");
+}
+
+#[test]
+fn an_open_link_ends_with_its_certificate() {
+    let cluster = Cluster::start_with_replication(1);
+    block_on(async {
+        // A slow machine may miss a short lifetime.
+        let mut seconds = 2;
+        let client = loop {
+            reissue(&cluster, "client/identity", Duration::from_secs(seconds));
+            match connect(&cluster.path("client")).await {
+                Ok(client) => break client,
+                Err(error) => assert!(seconds < 30, "{error}"),
+            }
+            seconds *= 2;
+        };
+        let is_closed =
+            move || client.certificate_problem().is_some_and(|it| it.contains("expired"));
+        tokio::task::spawn_blocking(|| until("the link is closed", is_closed)).await.unwrap();
+    });
+}
+
+#[test]
+fn a_renewal_leaves_the_https_files_of_another_issuer_alone() {
+    let cluster = Cluster::create(3);
+    let issued = Authority::create("company").unwrap().issue_https(&["db.test"]).unwrap();
+    let file = cluster.path("node-1/identity/https-certificate.pem");
+    fs::write(&file, &issued.certificate_pem).unwrap();
+    let renewed = crate::cluster::run(&["renew", "--dir", cluster.path("").to_str().unwrap()]);
+    let said = String::from_utf8(renewed.stdout).unwrap();
+    assert!(renewed.status.success() && said.contains("left alone"), "{said}");
+    assert!(!said.lines().find(|line| line.contains("scp ")).unwrap().contains("/*.pem"), "{said}");
+    assert_eq!(fs::read_to_string(file).unwrap(), issued.certificate_pem);
 }

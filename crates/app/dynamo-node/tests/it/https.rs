@@ -113,6 +113,35 @@ fn a_reload_takes_a_new_certificate_and_keeps_the_old_one_if_the_files_are_wrong
 }
 
 #[test]
+fn new_files_are_served_without_a_signal_and_half_written_ones_are_not() {
+    let cluster = start("");
+    let (company, hosts) =
+        (Authority::create("company").unwrap(), [cluster.http(1).ip().to_string()]);
+    let (old, new) = (cluster.path(AUTHORITY), cluster.path("company.pem"));
+    fs::write(&new, company.certificate_pem()).unwrap();
+    let own = company.issue_https(&hosts).unwrap();
+    // As `cat` joins them if the first file lacks its last line feed.
+    let chain = |second: &str| format!("{}{second}", own.certificate_pem.trim_end()).into_bytes();
+    let subject = Subject::Https(hosts.into());
+    let expired = company.certify(&PeerKey::generate().unwrap(), &subject, Duration::ZERO).unwrap();
+    let whole = chain(company.certificate_pem());
+    for (file, contents, expected) in [
+        (CERTIFICATE, &whole[..], "the key does not belong"),
+        (KEY, &[0x30, 0x82, 0xff], "not PEM"),
+        (CERTIFICATE, &whole[..whole.len() - 200], "half written"),
+    ] {
+        fs::write(cluster.path(file), contents).unwrap();
+        until(expected, || cluster.log(1).contains(expected));
+        assert!(serves(&cluster, &old), "{expected}");
+    }
+    fs::write(cluster.path(CERTIFICATE), chain(&expired.certificate_pem)).unwrap();
+    fs::write(cluster.path(KEY), &own.private_key_pem).unwrap();
+    until("the second certificate counts", || cluster.log(1).contains("expired at"));
+    fs::write(cluster.path(CERTIFICATE), whole).unwrap();
+    until("the new certificate is served", || serves(&cluster, &new));
+}
+
+#[test]
 fn stalled_handshakes_take_places_of_connections_and_lose_them_in_time() {
     let cluster = start("http.connections_max = 2\nhttp.header_timeout = '1s'");
     let stall = |_| {

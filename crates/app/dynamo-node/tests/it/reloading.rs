@@ -1,4 +1,4 @@
-//! SIGHUP: tokens, certificate and log filter change while the node runs.
+//! Tokens, certificate and log filter change while the node runs, at SIGHUP and with their files.
 
 use std::fs;
 use std::time::Duration;
@@ -34,6 +34,24 @@ fn tokens_and_log_filter_are_reloaded_together_or_not_at_all() {
     fs::write(&config, "").unwrap();
     cluster.reload(1, "cannot reload");
     assert_eq!(statuses(), [401, 200], "an emptied file opens the node to nobody");
+}
+
+#[test]
+fn a_token_file_is_reloaded_without_a_signal_and_despite_other_unusable_files() {
+    let mut cluster = Cluster::create_on_machines(3);
+    let token = cluster.path("node-1/http-token");
+    cluster.run(1);
+    cluster.wait(1, "there", |_| true);
+    let (old, new) = (fs::read_to_string(&token).unwrap(), "a-new-token-of-some-length");
+    let statuses = || [old.trim(), new].map(|token| cluster.status_with_token(1, token));
+
+    fs::write(&token, "").unwrap();
+    until("the node complains", || cluster.log(1).contains("cannot reload a token file"));
+    assert_eq!(statuses(), [200, 401]);
+    fs::write(cluster.path("node-1/identity/certificate.pem"), "nonsense").unwrap();
+    fs::write(cluster.path("node-1/dynamo.toml"), "half edited").unwrap();
+    fs::write(&token, new).unwrap();
+    until("only the new token counts", || statuses() == [401, 200]);
 }
 
 #[test]

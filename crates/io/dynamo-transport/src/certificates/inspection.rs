@@ -62,6 +62,13 @@ impl Certificate {
         *blake3::hash(self.parsed().public_key().raw).as_bytes()
     }
 
+    /// The first second in which the certificate is valid.
+    #[must_use]
+    pub fn valid_from(&self) -> SystemTime {
+        let seconds = self.parsed().validity().not_before.timestamp();
+        SystemTime::UNIX_EPOCH + Duration::from_secs(seconds.try_into().unwrap_or(0))
+    }
+
     /// The last second in which the certificate is valid.
     #[must_use]
     pub fn expires_at(&self) -> SystemTime {

@@ -2,9 +2,11 @@
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use quinn::Incoming;
-use tokio::time::timeout;
+use rustls::pki_types::UnixTime;
+use tokio::time::{sleep, timeout};
 use tracing::{debug, warn};
 
 use super::greeting::{self, GreetingError};
@@ -12,6 +14,9 @@ use super::refusals;
 use super::shared::Shared;
 use crate::close::{CloseCode, DisconnectReason};
 use crate::counters;
+
+/// Certificates name their expiry in whole seconds.
+const EXPIRY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Accepts connections until the endpoint shuts down.
 pub(super) async fn run(shared: Arc<Shared>) {
@@ -31,6 +36,16 @@ pub(super) async fn watch_consumer(shared: Arc<Shared>) {
     tokio::select! {
         () = shared.closing() => {}
         () = shared.events.consumer_gone() => shared.begin_shutdown(),
+    }
+}
+
+/// Closes the links whose certificates have expired, because TLS checks them only in the handshake.
+pub(super) async fn watch_expiries(shared: Arc<Shared>) {
+    loop {
+        tokio::select! {
+            () = shared.closing() => return,
+            () = sleep(EXPIRY_INTERVAL) => shared.registry().close_expired_links(UnixTime::now()),
+        }
     }
 }
 
@@ -110,6 +125,9 @@ async fn take(shared: &Arc<Shared>, incoming: Incoming) {
         Err(_) => GreetingError::Refused(CloseCode::HelloTimeout),
     };
     let (code, reason) = error.refusal().expect("the connection still exists");
+    if let (GreetingError::Barred(peer, _), Some(report)) = (&error, shared.on_barred.get()) {
+        report(peer, address, reason);
+    }
     let peer = greeting::certified_peer(&connection).map(tracing::field::display);
     if refusals::is_permanent(code) && shared.refusals.should_log(address.ip(), reason) {
         warn!(%address, peer, %reason, "a peer was refused");

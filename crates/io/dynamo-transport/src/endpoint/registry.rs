@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use rustls::pki_types::UnixTime;
 use tokio::sync::watch;
 use tokio::task::AbortHandle;
 use tokio::time::Instant;
@@ -150,6 +151,13 @@ impl Registry {
         let senders = self.links.values().map(|entry| &entry.sender);
         for sender in senders.filter(|sender| sender.certified.is_retired(trust)) {
             sender.bar(Barred::Retired);
+        }
+    }
+
+    pub(super) fn close_expired_links(&self, now: UnixTime) {
+        let senders = self.links.values().map(|entry| &entry.sender);
+        for sender in senders.filter(|sender| sender.certified.expires_at < now) {
+            sender.bar(Barred::Expired);
         }
     }
 

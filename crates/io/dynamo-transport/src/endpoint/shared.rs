@@ -1,6 +1,7 @@
 //! The state that an endpoint and its tasks share.
 
 use std::future::Future;
+use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
@@ -27,6 +28,8 @@ use crate::outbox::Outbox;
 use crate::tls::Protocol;
 use crate::tuning;
 
+type OnBarred = Box<dyn Fn(&PeerIdentity, SocketAddr, &str) + Send + Sync>;
+
 /// The endpoint's state, which all its tasks hold.
 pub(super) struct Shared {
     pub(super) quinn: quinn::Endpoint,
@@ -37,6 +40,7 @@ pub(super) struct Shared {
     arrivals: Arrivals,
     pub(super) tally: Arc<Tally>,
     pub(super) refusals: Refusals,
+    pub(super) on_barred: OnceLock<OnBarred>,
     pub(super) copies: Copies,
     /// The size of the smaller of the socket's two buffers.
     pub(super) socket_buffer_bytes: usize,
@@ -98,6 +102,7 @@ impl Shared {
             events: sink,
             tally: Arc::default(),
             refusals: Refusals::default(),
+            on_barred: OnceLock::new(),
             copies,
             socket_buffer_bytes,
             handshakes: AtomicUsize::new(0),

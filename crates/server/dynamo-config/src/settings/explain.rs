@@ -102,12 +102,13 @@ An unknown variable causes only a warning, because Kubernetes sets `DYNAMO_PORT`
 ## Reload
 
 At SIGHUP, or `systemctl reload dynamo`, a node reads `http.tokens` with their files, `log.filter` and its certificates
-again, also that of `http.tls`. Connections stay open. The log reports the result:
+again, also that of `http.tls`. A changed token file or certificate takes effect by itself, after about two seconds.
+Replace it by renaming, because half a token or chain can look whole. Connections stay open.
 
 | the log says | meaning |
 |---|---|
-| `reloaded tokens, certificate and log filter` | All three are in use. |
-| `cannot reload` | Nothing has changed. A file is invalid or expired, the node's key or the cluster secret differs, or the last token was removed. |
+| `reloaded` | The new files are in use. |
+| `cannot reload` | The named part stays as it was: a file is invalid or expired, the node's key or the cluster secret differs, or the last token was removed. The other parts reload. |
 | `other settings have changed too` | Those settings apply after a restart. So does turning HTTPS on or off. |
 
 ## Files

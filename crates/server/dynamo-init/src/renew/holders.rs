@@ -23,6 +23,8 @@ pub(super) struct Holder {
     certificate: Certificate,
     subject: Subject,
     https: Option<Certificate>,
+    /// The certificate for HTTPS comes from another issuer, such as the operator's company.
+    pub(super) has_foreign_https: bool,
 }
 
 /// The holders that a plan concerns, by name.
@@ -77,9 +79,20 @@ impl Holder {
         };
         for identity in [format!("{name}/identity"), name.to_owned()] {
             if let Some((certificate, subject)) = read(&identity, names::CERTIFICATE)? {
-                let https = read(&identity, names::HTTPS_CERTIFICATE)?.map(|(own, _)| own);
+                let (https, has_foreign_https) = match read(&identity, names::HTTPS_CERTIFICATE) {
+                    Err(RenewalError::Foreign { .. }) => (None, true),
+                    https => (https?.map(|(own, _)| own), false),
+                };
                 let (root, name) = (root.to_owned(), name.to_owned());
-                return Ok(Some(Self { root, name, identity, certificate, subject, https }));
+                return Ok(Some(Self {
+                    root,
+                    name,
+                    identity,
+                    certificate,
+                    subject,
+                    https,
+                    has_foreign_https,
+                }));
             }
         }
         Ok(None)

@@ -22,6 +22,8 @@ pub struct Renewal {
     certificates: Vec<(String, String, SystemTime)>,
     /// The nodes of the genesis whose directories are not there.
     missing: Vec<String>,
+    /// The nodes whose certificates for HTTPS come from another issuer.
+    foreign: Vec<String>,
 }
 
 impl Renewal {
@@ -39,6 +41,11 @@ impl Renewal {
             step: plan.authority,
             certificates: authorities.trusted.iter().map(authority).collect(),
             missing: missing.map(|member| member.name.clone()).collect(),
+            foreign: holders
+                .iter()
+                .filter(|it| it.has_foreign_https)
+                .map(|it| it.name.clone())
+                .collect(),
         }
     }
 
@@ -56,11 +63,17 @@ impl Renewal {
 
 impl fmt::Display for Renewal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { directory, step, certificates, missing } = self;
+        let Self { directory, step, certificates, missing, foreign } = self;
         let width = certificates.iter().map(|(name, ..)| name.len()).max().unwrap_or(0);
         for (name, kind, expiry) in certificates {
             let expiry = humantime::format_rfc3339_seconds(*expiry);
             writeln!(f, "{name:width$}  valid until {expiry}  {kind}")?;
+        }
+        for name in foreign {
+            writeln!(
+                f,
+                "{name:width$}  left alone: its HTTPS certificate comes from another issuer"
+            )?;
         }
         if !missing.is_empty() {
             writeln!(
@@ -73,10 +86,12 @@ impl fmt::Display for Renewal {
         writeln!(
             f,
             "
-1. Copy the files of each node to its machine, and reload the node:
-     scp {directory}/NODE/identity/*.pem root@HOST:/etc/dynamo/identity/
+1. Copy the files of each node to its machine. The node logs `reloaded` within seconds.
+     scp {directory}/NODE/identity/certificate.pem {directory}/NODE/identity/*ca.pem root@HOST:/etc/dynamo/identity/
+   Unless the node serves HTTPS with files from another issuer, also:
+     scp {directory}/NODE/identity/https-*.pem root@HOST:/etc/dynamo/identity/
+   New files need their owner, and a node of release 0.1.2 needs the reload, or SIGHUP:
      ssh root@HOST 'chown -R dynamo: /etc/dynamo && systemctl reload dynamo'
-   Without the service, send SIGHUP. The node logs `reloaded`.
 2. Give each native client its directory again, and restart it."
         )?;
         let next = match step {
