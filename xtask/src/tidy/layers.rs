@@ -107,7 +107,11 @@ const TABLE: [Row; 35] = [
     // The testbed starts nodes as processes, so it can also run those of another release.
     row("app", "dynamo-testbed", &[MODEL, TLS, CLIENT, BENCH]),
     row("app", "dynamo-node", &[MODEL, PROTOCOL, STORAGE, TEXT, TRANSPORT, TLS, SEAM, WIRED]),
-    row("app", "dynamo-cli", &[MODEL, TEXT, TRANSPORT, CLIENT, JSON, BENCH, &["dynamo-advice"]]),
+    row(
+        "app",
+        "dynamo-cli",
+        &[MODEL, TEXT, TRANSPORT, TLS, CLIENT, JSON, BENCH, &["dynamo-advice"]],
+    ),
     // The checker is independent of the crates that run a cluster.
     row("check", "dynamo-checker", &[MODEL]),
     row("check", "dynamo-simulator", ALL),

@@ -14,8 +14,12 @@ use clap_complete::Shell;
 use dynamo_bench::BenchArguments;
 use dynamo_client::{Bucket, Degraded, Durability, Key, Profile, QuorumScope, Reconciliation};
 
+pub use crate::backup::folder::Location;
+pub use crate::s3::S3Url;
 pub use backups::{BackupArguments, ReadArguments, RestoreArguments};
-pub use imports::{ExportArguments, ImportArguments, Origin, SourceArguments, VerifyArguments};
+pub use imports::{
+    ExportArguments, ImportArguments, Origin, SourceArguments, TableArguments, VerifyArguments,
+};
 pub(crate) use typed::score;
 pub use typed::{
     HashCommand, MembersArguments, SetCommand, SortedSetCommand, TypedChange, TypedCommand,

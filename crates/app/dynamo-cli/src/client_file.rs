@@ -95,11 +95,12 @@ pub(crate) fn authorities(path: &Path) -> anyhow::Result<String> {
 }
 
 fn read(path: &Path) -> anyhow::Result<String> {
-    dynamo_text::read(path).with_context(|| format!("cannot read {}", path.display()))
+    dynamo_text::read_pem(path).with_context(|| format!("cannot read {}", path.display()))
 }
 
 fn parse(path: &Path) -> anyhow::Result<File> {
-    let text = read(path)?;
+    let text =
+        dynamo_text::read(path).with_context(|| format!("cannot read {}", path.display()))?;
     let file: File = toml::from_str(&text).map_err(|error| {
         let line = error.span().and_then(|span| {
             let number = text.get(..span.start)?.matches('\n').count();

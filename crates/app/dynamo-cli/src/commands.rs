@@ -15,7 +15,6 @@ mod names;
 mod object;
 mod reading;
 mod restore;
-mod retries;
 mod revocations;
 mod transfers;
 mod typed;
@@ -29,7 +28,7 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use dynamo_bench::{BenchArguments, HttpAccess};
-use dynamo_client::{Client, ClientConfig};
+use dynamo_client::{Client, ClientConfig, ConnectError, SeedError};
 use dynamo_types::limits::TIMEOUT_MS_MAX;
 
 use crate::arguments::{Arguments, Command};
@@ -84,8 +83,16 @@ pub async fn run(mut arguments: Arguments) -> anyhow::Result<ExitCode> {
     if let Some(timeout) = timeout {
         *timeout = timeout.saturating_sub(clock::now() - began);
     }
-    let client = client.with_context(|| {
-        format!("cannot connect within {limit} to the cluster of {}", path.display())
+    let client = client.map_err(|error| match error {
+        // The cause says more than the silence of the other seeds.
+        ConnectError::Unreachable { last: Some(SeedError::Dial { source, .. }), .. }
+            if source.is_refusal() =>
+        {
+            anyhow::Error::from(source)
+                .context(format!("cannot connect to the cluster of {}", path.display()))
+        }
+        error => anyhow::Error::from(error)
+            .context(format!("cannot connect within {limit} to the cluster of {}", path.display())),
     })?;
     let client = match zone {
         Some(zone) => {
@@ -93,6 +100,7 @@ pub async fn run(mut arguments: Arguments) -> anyhow::Result<ExitCode> {
         }
         None => client,
     };
+    let client = if arguments.command.is_bulk() { client.for_bulk_work() } else { client };
     let result = match arguments.command {
         Command::Put(put) => object::put(&client, put).await,
         Command::Get(get) => object::get(&client, get, arguments.config.as_deref()).await,
@@ -119,6 +127,10 @@ pub async fn run(mut arguments: Arguments) -> anyhow::Result<ExitCode> {
             unreachable!("answered above")
         }
     };
+    let result = match client.certificate_problem() {
+        Some(problem) => result.with_context(|| format!("this client's {problem}")),
+        None => result,
+    };
     // This is long enough to tell the nodes. The user need not wait for their confirmations.
     drop(tokio::time::timeout(CLOSE_TIMEOUT, client.close()).await);
     result
@@ -133,7 +145,8 @@ async fn bench(
     let mut authorities = client_file::authorities(file)?;
     if let Some(others) = std::env::var_os("SSL_CERT_FILE").filter(|_| arguments.http) {
         authorities.push('\n');
-        authorities += &dynamo_text::read(others.as_ref()).context("cannot read SSL_CERT_FILE")?;
+        authorities +=
+            &dynamo_text::read_pem(others.as_ref()).context("cannot read SSL_CERT_FILE")?;
     }
     let access = HttpAccess::new(&authorities, std::env::var("DYNAMO_TOKEN").ok().as_deref())?;
     let report = dynamo_bench::run_with_access(arguments, config, access).await?;

@@ -165,5 +165,6 @@ fn cause(text: &[u8], error: LineError) -> String {
 fn shortened(error: &impl ToString) -> String {
     let message: String = error.to_string().chars().take(MESSAGE_CHARS_MAX).collect();
     // The parser counts lines from the start of the record.
-    message.replace(" at line 1 column", " at column").replace(" at line ", " at its line ")
+    let message = message.replace(" at line 1 column", " at column");
+    crate::output::harmless(message.replace(" at line ", " at its line "))
 }

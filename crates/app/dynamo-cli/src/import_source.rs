@@ -11,9 +11,10 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, bail, ensure};
 use dynamo_client::Bucket;
+use dynamo_types::limits::REDIS_DATABASES;
 
 use crate::arguments::{Origin, SourceArguments};
-use crate::import_file::formats::Reader;
+use crate::import_file::formats::{Dialect, Format, Reader};
 use crate::import_file::{self, Entry, Object};
 use crate::output;
 use crate::redis_source::{RedisSource, RedisUrl};
@@ -48,13 +49,19 @@ impl Source {
     /// # Errors
     /// The source cannot be read, the options do not fit it, or the check finds a problem.
     pub async fn open(arguments: SourceArguments) -> anyhow::Result<(Bucket, Self)> {
-        let SourceArguments { bucket, file, from, key } = arguments;
+        let SourceArguments { bucket, file, from, key, table } = arguments;
+        let dialect = table.dialect();
+        let is_table = matches!(from, Some(Origin::File(Format::Csv)));
+        ensure!(
+            is_table || dialect == Dialect::default(),
+            "the options for tables need --from csv"
+        );
         let reader = match from {
             Some(Origin::Redis(url)) => {
                 ensure!(file.is_none() && key.is_empty(), "a server needs no file and no --key");
                 return Self::connect(url, bucket).await;
             }
-            Some(Origin::File(format)) => Some(Reader::new(format, key)?),
+            Some(Origin::File(format)) => Some(Reader::new(format, key)?.with_dialect(dialect)),
             None => None,
         };
         let (bucket, path) = bucket.zip(file).context("name the bucket and the file")?;
@@ -70,7 +77,14 @@ impl Source {
     }
 
     async fn connect(url: RedisUrl, bucket: Option<Bucket>) -> anyhow::Result<(Bucket, Self)> {
-        let (name, bucket) = (url.name()?, bucket.map_or_else(|| url.bucket(), Ok)?);
+        let (name, is_named) = (url.name()?, bucket.is_some());
+        let bucket = bucket.map_or_else(|| url.bucket(), Ok)?;
+        if !is_named && !(0..REDIS_DATABASES).any(|number| Bucket::redis(number) == bucket) {
+            output::note(&format!(
+                "warning: Redis clients cannot select {bucket}, because Dynamo has {REDIS_DATABASES} \
+                 databases; name a bucket such as @redis-1"
+            ));
+        }
         ensure!(bucket.is_typed(), "the values of Redis need a typed bucket, such as @{bucket}");
         let source = tokio::task::spawn_blocking(move || RedisSource::open(&url)).await?;
         let source = source.with_context(|| format!("cannot use {name}"))?;
@@ -104,14 +118,22 @@ impl Source {
     ///
     /// # Errors
     /// The rest of the source cannot be read, or `take` fails.
-    pub fn read(self, take: impl FnMut(Entry) -> anyhow::Result<()>) -> anyhow::Result<()> {
-        match self.kind {
+    pub fn read(
+        &mut self,
+        mut take: impl FnMut(Entry) -> anyhow::Result<()>,
+    ) -> anyhow::Result<()> {
+        match &mut self.kind {
             Kind::Export(Some((file, _))) => import_file::read(file, take),
             Kind::Export(None) => import_file::read(io::stdin(), take),
             Kind::Checked { file, reader, .. } => reader.read(file, take).map(drop),
-            Kind::Redis(source) => source.read(take),
+            Kind::Redis(source) => source.read(&mut take),
         }
         .with_context(|| format!("cannot use {}", self.name))
+    }
+
+    /// The Redis server, if the source is one.
+    pub(crate) fn into_server(self) -> Option<Box<RedisSource>> {
+        if let Kind::Redis(server) = self.kind { Some(server) } else { None }
     }
 }
 
@@ -179,7 +201,7 @@ fn check(reader: &Reader, file: &File) -> anyhow::Result<u64> {
         // The format or the key is wrong, so every record has the same problem.
         problems.truncate(1);
     }
-    bail!("{}", problems.join("\n"))
+    bail!("{}", problems.iter().map(output::harmless).collect::<Vec<_>>().join("\n"))
 }
 
 /// The first line and the hash of the value, by the hash of each key.

@@ -8,6 +8,7 @@
 //! - [`import_source`] opens what `import` and `verify` read, and checks the files of other stores.
 //!   [`redis_source`] reads a Redis server instead, as [`typed_value`]s.
 //! - `backup` is the format of `backup` and `restore`. Both formats hold [`saved_settings`].
+//! - `s3` reaches the server that holds a backup, and `trust` checks its certificate, or that of Redis.
 //! - [`help`] writes shell completions and man pages.
 //! - [`output`] prints results and messages. [`progress`] shows the progress of long commands.
 //!
@@ -26,6 +27,8 @@ pub mod ndjson;
 pub mod output;
 pub mod progress;
 pub mod redis_source;
+mod retries;
+mod s3;
 pub mod saved_settings;
 pub mod typed_value;
 

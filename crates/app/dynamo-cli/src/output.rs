@@ -33,12 +33,28 @@ pub fn note(text: &str) {
     drop(writeln!(io::stderr(), "{}", lines.join("\n")));
 }
 
-/// Escapes control characters, which could steer a terminal, and bytes that are not UTF-8.
+/// Whether a character could steer a terminal: a control character, or one that breaks the line or
+/// reverses the text behind it.
+pub(crate) fn steers(c: char) -> bool {
+    c.is_control() || matches!(c, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
+}
+
+/// Escapes the characters that steer a terminal and that JSON allows in a string. The result is
+/// equal as JSON.
+pub(crate) fn harmless_json(text: &str) -> String {
+    let escaped = |c: char| match c {
+        '\u{7f}'.. if steers(c) => format!("\\u{:04x}", u32::from(c)),
+        _ => c.to_string(),
+    };
+    text.chars().map(escaped).collect()
+}
+
+/// Escapes the characters that steer a terminal, and bytes that are not UTF-8.
 pub(crate) fn harmless(text: impl AsRef<[u8]>) -> String {
     let mut shown = String::new();
     for chunk in text.as_ref().utf8_chunks() {
         for c in chunk.valid().chars() {
-            if c.is_control() {
+            if steers(c) {
                 shown.extend(c.escape_debug());
             } else {
                 shown.push(c);
@@ -55,7 +71,11 @@ pub(crate) fn harmless(text: impl AsRef<[u8]>) -> String {
 /// stdout cannot be written to.
 pub fn line(text: &str) -> io::Result<()> {
     let mut out = io::stdout().lock();
-    writeln!(out, "{text}")
+    if out.is_terminal() {
+        writeln!(out, "{}", harmless_json(text))
+    } else {
+        writeln!(out, "{text}")
+    }
 }
 
 /// Prints a document as one line of JSON, to stdout.
@@ -119,6 +139,15 @@ mod tests {
     fn wide_combining_and_control_characters_shift_no_column() {
         let rows = ["東京", "e\u{301}", "\n"].map(|zone| vec![zone.to_owned(), "x".to_owned()]);
         assert_eq!(lay_out(&["z", "n"], &rows), "z     n\n東京  x\ne\u{301}     x\n\\n    x\n");
+    }
+
+    #[test]
+    fn no_text_breaks_or_reverses_a_line() {
+        let text = "a\nb\u{202e}c\u{9b}é";
+        assert_eq!(harmless(text), r"a\nb\u{202e}c\u{9b}é");
+        let json = harmless_json(&serde_json::to_string(text).unwrap());
+        assert_eq!(json, r#""a\nb\u202ec\u009bé""#);
+        assert_eq!(serde_json::from_str::<String>(&json).unwrap(), text);
     }
 
     #[test]

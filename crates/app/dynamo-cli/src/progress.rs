@@ -30,9 +30,9 @@ impl Progress {
         let bar = std::io::stderr().is_terminal().then(|| {
             let bar = total.map_or_else(ProgressBar::no_length, ProgressBar::new);
             let template = if total.is_some() {
-                "{bar:40} {human_pos}/{human_len} {msg} {per_sec} {eta}"
+                "{bar:40} {human_pos}/{human_len} {msg} {per_sec:0} {eta}"
             } else {
-                "{spinner} {human_pos} {msg} {per_sec}"
+                "{spinner} {human_pos} {msg} {per_sec:0}"
             };
             let style = ProgressStyle::with_template(template).expect("a template of this file");
             bar.set_style(style);
@@ -76,7 +76,7 @@ impl Progress {
     pub(crate) fn problem(&mut self, text: &str) {
         self.problems += 1;
         if self.problems <= PROBLEMS_SHOWN_MAX {
-            self.note(text);
+            self.note(&output::harmless(text));
         }
     }
 

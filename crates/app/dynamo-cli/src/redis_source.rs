@@ -1,21 +1,28 @@
 //! Reads a database of a running Redis server, for `import` and `verify`.
 //!
-//! `address` parses the URL and keeps its password out of messages, `server` sends commands, and
-//! `values` reads the keys of one page of `SCAN`. No command changes the server or blocks it for long.
+//! `address` parses the URL and keeps its password out of messages, `server` sends commands over a
+//! `connection`, and `values` reads the keys of one page of `SCAN`. `survey` and `field_expiry` find
+//! what the import leaves out. No command changes the server or blocks it for long.
 
 mod address;
+mod connection;
+mod field_expiry;
 mod server;
+mod survey;
 mod values;
 
 use std::collections::BTreeMap;
+use std::fmt;
 
-use anyhow::Context as _;
+use anyhow::{Context as _, ensure};
 use dynamo_client::{Bytes, Key, Kind};
-use redis::cmd;
+use redis::{Value, cmd};
 
 use crate::import_file::Entry;
 use crate::output;
-use server::{Server, parse};
+use connection::parse;
+use field_expiry::FieldExpiry;
+use server::{Restarted, Server};
 
 pub use address::RedisUrl;
 pub(crate) use address::without_passwords;
@@ -23,6 +30,8 @@ pub(crate) use address::without_passwords;
 /// Keys that one `SCAN` asks for. They share their round trips, and take the server a few
 /// milliseconds.
 const KEYS_PER_SCAN: usize = 1000;
+/// How often reading begins again with the first key. A server that restarts more often is broken.
+const RESTARTS_MAX: u32 = 3;
 /// Types whose skipped keys are counted separately: more than all common modules define.
 const OTHER_TYPES_MAX: usize = 32;
 /// Skipped keys that are named, for each type.
@@ -37,38 +46,29 @@ pub(crate) struct RedisSource {
     keys: u64,
 }
 
-/// The keys of one type that Dynamo does not have.
+/// Counts keys, and names the first ones.
 #[derive(Default)]
-struct Skipped {
+struct Named {
     count: u64,
     first_keys: Vec<String>,
 }
+
+/// What one pass over the keys has left out.
+#[derive(Default)]
+struct LeftOut {
+    /// By the name of a type that Dynamo does not have.
+    skipped: BTreeMap<String, Named>,
+    field_expiry: FieldExpiry,
+}
+
+type Take<'a> = &'a mut dyn FnMut(Entry) -> anyhow::Result<()>;
 
 impl RedisSource {
     /// Connects, and warns of data that the database does not hold. Blocks the thread.
     pub(crate) fn open(url: &RedisUrl) -> anyhow::Result<Self> {
         let mut server = Server::connect(url.parse()?)?;
-        let database = format!("db{}:", server.database());
-        let [keys, cluster, keyspace] = server.ask_each([
-            cmd("DBSIZE"),
-            cmd("INFO").arg("cluster").clone(),
-            cmd("INFO").arg("keyspace").clone(),
-        ])?;
-        // Hosted servers often forbid `INFO`. The import does not depend on it.
-        let lines = |info| parse::<String>(info).unwrap_or_default();
-        if lines(cluster).contains("cluster_enabled:1") {
-            output::note(
-                "warning: the server is one shard of a cluster; repeat this for the others",
-            );
-        }
-        for line in lines(keyspace).lines().filter(|line| !line.starts_with(&database)) {
-            if let Some((number, _)) = line.strip_prefix("db").and_then(|it| it.split_once(':')) {
-                output::note(&format!(
-                    "database {number} has keys too; end the URL with /{number}"
-                ));
-            }
-        }
-        let keys = parse(keys).context("cannot count the keys")?;
+        let keys = count_keys(&mut server)?;
+        survey::warnings(&mut server)?.iter().for_each(|line| output::note(line));
         Ok(Self { server, keys })
     }
 
@@ -77,59 +77,153 @@ impl RedisSource {
         self.keys
     }
 
-    /// Passes each key to `take`, and at the end a warning for each type that was skipped. A key
-    /// may come twice. Blocks the thread.
-    pub(crate) fn read(
-        mut self,
-        mut take: impl FnMut(Entry) -> anyhow::Result<()>,
-    ) -> anyhow::Result<()> {
-        let (mut cursor, mut skipped) = (0_u64, BTreeMap::<String, Skipped>::new());
-        loop {
-            let scan = cmd("SCAN").arg(cursor).arg("COUNT").arg(KEYS_PER_SCAN).clone();
-            let [page] = self.server.ask_each([scan])?;
-            let (next, names): (u64, Vec<Vec<u8>>) = parse(page).context("cannot list the keys")?;
-            let mut keys = Vec::new();
-            for name in names {
-                let name = Bytes::from(name);
-                match Key::new(name.clone()) {
-                    Ok(key) => keys.push(key),
-                    Err(error) => take(Entry::Bad(format!("`{}`: {error}", shown(&name))))?,
+    /// Passes each key to `take`, and at the end a warning for all that was left out. A key may
+    /// come twice. Blocks the thread.
+    pub(crate) fn read(&mut self, take: Take<'_>) -> anyhow::Result<()> {
+        for _ in 0..RESTARTS_MAX {
+            match self.read_once(take) {
+                Err(error) if error.is::<Restarted>() => {
+                    // A server without persistence comes back empty. Few keys expire in minutes.
+                    let (before, left) = (self.keys, count_keys(&mut self.server)?);
+                    ensure!(
+                        left >= before - before / 10,
+                        "{Restarted}, and has only {left} of its {before} keys; repeat the command \
+                         if that is right"
+                    );
+                    output::note(&format!("warning: {Restarted}; reading all keys again"));
                 }
+                read => return read,
             }
-            let types = self.server.ask(keys.iter().map(|key| on_key("TYPE", key)))?;
-            let mut supported = Vec::new();
-            for (key, reply) in keys.into_iter().zip(types) {
-                match &*parse::<String>(reply).context("cannot read the type of a key")? {
-                    "string" => supported.push((key, Kind::String)),
-                    "set" => supported.push((key, Kind::Set)),
-                    "hash" => supported.push((key, Kind::Hash)),
-                    "zset" => supported.push((key, Kind::SortedSet)),
-                    // The key was deleted or has expired since the scan.
-                    "none" => {}
-                    other => skip(&mut skipped, other, &key),
-                }
-            }
-            values::read(&mut self.server, supported, &mut take)?;
-            if next == 0 {
-                break;
-            }
-            cursor = next;
         }
-        skipped.into_iter().try_for_each(|(name, Skipped { count, first_keys })| {
-            let rest = if count > first_keys.len() as u64 { ", …" } else { "" };
-            let keys = format!("`{}`{rest}", first_keys.join("`, `"));
-            let message = format!("skipped {count} keys of the unsupported type {name}: {keys}");
-            take(Entry::Skipped { count, message })
-        })
+        self.read_once(take)
+    }
+
+    /// Returns those of the keys that the database lacks. Blocks the thread.
+    pub(crate) fn absent(&mut self, keys: Vec<Key>) -> anyhow::Result<Vec<Key>> {
+        let types = self.server.ask(keys.iter().map(|key| on_key("TYPE", key)))?;
+        let mut absent = Vec::new();
+        for (key, reply) in keys.into_iter().zip(types) {
+            if !is_elsewhere(&reply) && kind_of(&type_name(reply)?).is_none() {
+                absent.push(key);
+            }
+        }
+        Ok(absent)
+    }
+
+    fn read_once(&mut self, take: Take<'_>) -> anyhow::Result<()> {
+        let (mut cursor, mut left_out) = (0, LeftOut::default());
+        loop {
+            cursor = self.read_page(cursor, &mut left_out, take)?;
+            if cursor == 0 {
+                left_out.field_expiry.flush(&mut self.server)?;
+                return left_out.report(take);
+            }
+        }
+    }
+
+    /// Returns the next cursor.
+    fn read_page(
+        &mut self,
+        cursor: u64,
+        left_out: &mut LeftOut,
+        take: Take<'_>,
+    ) -> anyhow::Result<u64> {
+        let scan = cmd("SCAN").arg(cursor).arg("COUNT").arg(KEYS_PER_SCAN).clone();
+        let [page] = self.server.ask_each([scan])?;
+        let (next, names): (u64, Vec<Vec<u8>>) = parse(page).context("cannot list the keys")?;
+        let mut keys = Vec::new();
+        for name in names {
+            let name = Bytes::from(name);
+            match Key::new(name.clone()) {
+                Ok(key) => keys.push(key),
+                Err(error) => take(Entry::Bad(format!("`{}`: {error}", shown(&name))))?,
+            }
+        }
+        let types = self.server.ask(keys.iter().map(|key| on_key("TYPE", key)))?;
+        let mut supported = Vec::new();
+        for (key, reply) in keys.into_iter().zip(types) {
+            let name = type_name(reply)?;
+            match kind_of(&name) {
+                Some(kind) => supported.push((key, kind)),
+                // The key was deleted or has expired since the scan.
+                None if name == "none" => {}
+                None => left_out.skip(&name, &key),
+            }
+        }
+        values::read(&mut self.server, supported, &mut left_out.field_expiry, take)?;
+        Ok(next)
     }
 }
 
-fn skip(skipped: &mut BTreeMap<String, Skipped>, name: &str, key: &Key) {
-    let has_room = skipped.len() < OTHER_TYPES_MAX || skipped.contains_key(name);
-    let of_type = skipped.entry(if has_room { name } else { "(other)" }.to_owned()).or_default();
-    of_type.count += 1;
-    if of_type.first_keys.len() < NAMED_KEYS_MAX {
-        of_type.first_keys.push(shown(key.as_bytes()));
+impl LeftOut {
+    fn skip(&mut self, name: &str, key: &Key) {
+        let has_room = self.skipped.len() < OTHER_TYPES_MAX || self.skipped.contains_key(name);
+        let name = if has_room { output::harmless(name) } else { "(other)".to_owned() };
+        self.skipped.entry(name).or_default().add(key);
+    }
+
+    fn report(self, take: Take<'_>) -> anyhow::Result<()> {
+        let mut warn = |count, message| take(Entry::Skipped { count, message });
+        for (name, keys) in self.skipped {
+            let count = keys.count;
+            warn(count, format!("skipped {count} keys of the unsupported type {name}: {keys}"))?;
+        }
+        let FieldExpiry { hashes, is_forbidden, .. } = self.field_expiry;
+        if hashes.count > 0 {
+            let count = hashes.count;
+            warn(0, format!("fields of {count} hashes lose their own expiry: {hashes}"))?;
+        }
+        if is_forbidden {
+            warn(
+                0,
+                "the user may not run HPTTL, so fields of hashes may lose their expiry".into(),
+            )?;
+        }
+        Ok(())
+    }
+}
+
+impl Named {
+    fn add(&mut self, key: &Key) {
+        self.count += 1;
+        if self.first_keys.len() < NAMED_KEYS_MAX {
+            self.first_keys.push(shown(key.as_bytes()));
+        }
+    }
+}
+
+impl fmt::Display for Named {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let rest = if self.count > self.first_keys.len() as u64 { ", …" } else { "" };
+        write!(f, "`{}`{rest}", self.first_keys.join("`, `"))
+    }
+}
+
+fn count_keys(server: &mut Server) -> anyhow::Result<u64> {
+    let [keys] = server.ask_each([cmd("DBSIZE")])?;
+    parse(keys).context("cannot count the keys")
+}
+
+/// Whether a node of Redis Cluster says that another node serves the key.
+fn is_elsewhere(reply: &Value) -> bool {
+    matches!(reply, Value::ServerError(error) if error.code() == "MOVED")
+}
+
+fn type_name(reply: Value) -> anyhow::Result<String> {
+    ensure!(
+        !is_elsewhere(&reply),
+        "another node serves these keys; import the primary of each shard"
+    );
+    parse(reply).context("cannot read the type of a key")
+}
+
+fn kind_of(type_name: &str) -> Option<Kind> {
+    match type_name {
+        "string" => Some(Kind::String),
+        "set" => Some(Kind::Set),
+        "hash" => Some(Kind::Hash),
+        "zset" => Some(Kind::SortedSet),
+        _ => None,
     }
 }
 

@@ -1,12 +1,14 @@
 //! The arguments of `backup` and `restore`, and those of all commands that read whole buckets.
 
-use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
+use clap::builder::{NonEmptyStringValueParser, PathBufValueParser, TypedValueParser};
 use dynamo_client::Bucket;
 
-use super::{bucket, path};
+use super::bucket;
+use crate::backup::folder::Location;
+use crate::retries::LONG_PATIENCE;
 
 /// Options of the requests that read a whole bucket.
 #[derive(Debug, Args, Clone, Copy)]
@@ -23,9 +25,12 @@ pub struct ReadArguments {
 /// `dynamo backup`.
 #[derive(Debug, Args)]
 pub struct BackupArguments {
-    /// A new or empty directory, or that of an unfinished backup.
-    #[arg(value_name = "DIR", value_parser = path())]
-    pub directory: PathBuf,
+    /// A new or empty directory, or that of an unfinished backup. Or `s3://BUCKET/PATH`.
+    ///
+    /// S3 needs the variables AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. It also uses
+    /// AWS_SESSION_TOKEN, AWS_REGION and AWS_ENDPOINT_URL.
+    #[arg(value_name = "DIR", value_parser = location())]
+    pub location: Location,
     /// Saves only this bucket. Can be repeated.
     #[arg(long = "bucket", value_name = "BUCKET", value_parser = bucket)]
     pub buckets: Vec<Bucket>,
@@ -40,14 +45,26 @@ pub struct BackupArguments {
 /// `dynamo restore`.
 #[derive(Debug, Args)]
 pub struct RestoreArguments {
-    /// The directory of a backup. It is only read.
-    #[arg(value_name = "DIR", value_parser = path())]
-    pub directory: PathBuf,
+    /// The directory of a backup, or `s3://BUCKET/PATH` as for `backup`. It is only read.
+    #[arg(value_name = "DIR", value_parser = location())]
+    pub location: Location,
     /// Restores only this bucket. Can be repeated.
     #[arg(long = "bucket", value_name = "BUCKET", value_parser = bucket)]
     pub buckets: Vec<Bucket>,
+    /// Restores only keys that begin with this text. A bucket that exists keeps its settings.
+    #[arg(long, value_name = "TEXT", value_parser = NonEmptyStringValueParser::new())]
+    pub prefix: Option<String>,
+    /// Restores only keys that have no value now. A bucket that exists keeps its settings.
+    #[arg(long)]
+    pub missing: bool,
+    /// Writes the bucket of `--bucket` under this name. A bucket that exists keeps its settings.
+    #[arg(long, value_name = "BUCKET", value_parser = bucket, requires = "buckets")]
+    pub into: Option<Bucket>,
+    /// Changes nothing, and counts the objects that would be created and replaced.
+    #[arg(long)]
+    pub dry_run: bool,
     /// Only checks that the backup is whole, which needs no cluster.
-    #[arg(long, conflicts_with_all = ["salvage", "keep_settings"])]
+    #[arg(long, conflicts_with_all = ["salvage", "keep_settings", "prefix", "missing", "into", "dry_run"])]
     pub check: bool,
     /// Restores what is intact of an unfinished or damaged backup. The exit code is 1 then.
     #[arg(long)]
@@ -64,4 +81,25 @@ pub struct RestoreArguments {
     /// How long to try each request, such as 500ms or 3s.
     #[arg(long, value_parser = humantime::parse_duration)]
     pub timeout: Option<Duration>,
+}
+
+impl RestoreArguments {
+    /// How long a failing request is repeated.
+    pub(crate) fn patience(&self) -> Duration {
+        self.timeout.unwrap_or(LONG_PATIENCE)
+    }
+
+    /// Whether the restore leaves some saved keys of a bucket alone.
+    pub(crate) fn selects_keys(&self) -> bool {
+        self.prefix.is_some() || self.missing
+    }
+
+    /// Whether the restore writes all that the backup holds.
+    pub(crate) fn is_whole(&self) -> bool {
+        self.buckets.is_empty() && !self.selects_keys() && !self.dry_run
+    }
+}
+
+fn location() -> impl TypedValueParser<Value = Location> {
+    PathBufValueParser::new().try_map(Location::parse)
 }

@@ -8,7 +8,7 @@ use clap::builder::{EnumValueParser, PathBufValueParser, PossibleValue, TypedVal
 use dynamo_client::Bucket;
 
 use super::{ReadArguments, bucket};
-use crate::import_file::formats::Format;
+use crate::import_file::formats::{Dialect, Format};
 use crate::redis_source::RedisUrl;
 
 /// `dynamo import`.
@@ -45,6 +45,52 @@ pub struct SourceArguments {
     /// key is the values of all these fields, joined by `:`.
     #[arg(long, value_name = "FIELD", requires = "from")]
     pub key: Vec<String>,
+    /// How a table is written.
+    #[command(flatten)]
+    pub table: TableArguments,
+}
+
+/// The options of `--from csv`.
+#[derive(Debug, Args)]
+pub struct TableArguments {
+    /// The table's first row is data. Its columns are named column_1, column_2, …, and --key takes
+    /// their numbers.
+    #[arg(long)]
+    pub no_header: bool,
+    /// The table has a header, although that looks like data.
+    #[arg(long, conflicts_with = "no_header")]
+    pub header: bool,
+    /// A quote in the table is an ordinary character, as in many files with tabs.
+    #[arg(long)]
+    pub no_quotes: bool,
+    /// Quotes enclose the table's cells, although some look like stray ones.
+    #[arg(long, conflicts_with = "no_quotes")]
+    pub quotes: bool,
+    /// The table has escapes such as `\t` and `\\`, and `\N` for null, as MySQL and PostgreSQL write them.
+    #[arg(long)]
+    pub backslash_escapes: bool,
+    /// The character between the table's cells, or `tab`, if the command cannot tell.
+    #[arg(long, value_name = "CHARACTER", value_parser = separator)]
+    pub separator: Option<u8>,
+}
+
+impl TableArguments {
+    pub(crate) fn dialect(&self) -> Dialect {
+        Dialect {
+            has_header: (self.header || self.no_header).then_some(self.header),
+            has_quotes: (self.quotes || self.no_quotes).then_some(self.quotes),
+            has_escapes: self.backslash_escapes,
+            separator: self.separator,
+        }
+    }
+}
+
+fn separator(text: &str) -> Result<u8, &'static str> {
+    match text.as_bytes() {
+        b"tab" | b"\\t" | b"\t" => Ok(b'\t'),
+        [one] if one.is_ascii_punctuation() && !b"\"\\".contains(one) => Ok(*one),
+        _ => Err("expected `tab`, or one mark of punctuation other than a quote or a backslash"),
+    }
 }
 
 /// The value of `--from`.

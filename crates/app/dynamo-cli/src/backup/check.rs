@@ -1,108 +1,146 @@
-//! Finds out whether a backup is whole, without a cluster.
+//! Finds out what a backup holds and whether it is whole, without a cluster.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
-use std::path::Path;
 
 use anyhow::bail;
 use dynamo_client::Bucket;
 use indicatif::HumanBytes;
 
-use super::manifest::{Entry, Reader};
+use super::folder::Folder;
+use super::manifest::{self, Entry, Reader, SavedRevocation};
+use super::part::{self, Damage, Part};
+use super::salvage::{self, Orphan};
+use crate::saved_settings::SavedSettings;
 
-/// The entries of a manifest, without those of buckets that were not asked for.
-pub(crate) struct Selection {
-    reader: Reader,
-    /// Empty for all buckets.
-    only: BTreeSet<String>,
-    is_selected: bool,
-}
-
-impl Selection {
-    pub(crate) fn open(directory: &Path, only: &[Bucket]) -> anyhow::Result<Self> {
-        let only = only.iter().map(Bucket::to_string).collect();
-        Ok(Self { reader: Reader::open(directory)?, only, is_selected: false })
-    }
-
-    pub(crate) fn next(&mut self) -> anyhow::Result<Option<Entry>> {
-        while let Some(entry) = self.reader.next()? {
-            match &entry {
-                Entry::Start(_) | Entry::End { .. } => return Ok(Some(entry)),
-                Entry::Bucket { name, .. } => {
-                    self.is_selected = self.only.is_empty() || self.only.contains(name);
-                }
-                Entry::Part(_) => {}
-            }
-            if self.is_selected {
-                return Ok(Some(entry));
-            }
-        }
-        Ok(None)
-    }
-}
-
-/// What the selected buckets of a backup hold in intact parts, and what they lack.
+/// What the selected buckets of a backup hold in intact parts, and what they lack. It is smaller than
+/// the manifest.
 #[derive(Debug, Default)]
 pub(crate) struct Report {
-    pub(crate) objects: u64,
-    buckets: u64,
-    bytes: u64,
+    pub(crate) cluster: Option<String>,
+    pub(crate) revocations: BTreeSet<SavedRevocation>,
+    pub(crate) buckets: BTreeMap<Bucket, SavedBucket>,
     began: Option<String>,
     ended: Option<String>,
     damaged_parts: u64,
     missing: u64,
-    /// Why the rest of the manifest cannot be read.
-    manifest_error: Option<anyhow::Error>,
+    /// The first reason why the manifest may not list everything.
+    manifest_damage: Option<String>,
 }
 
-/// Reads the manifest and all parts of the selected buckets. Tells `checked` of each part, with
-/// the error if it is damaged.
+#[derive(Debug, Default)]
+pub(crate) struct SavedBucket {
+    /// `None` if the bucket had none of its own.
+    pub(crate) settings: Option<SavedSettings>,
+    /// By their numbers, which is the order of the ring.
+    pub(crate) parts: BTreeMap<u64, Part>,
+}
+
+/// Reads the manifest and all parts of the buckets in `only`, or of all buckets if that is empty.
+/// Tells `checked` of each part, with the error if it cannot be used.
 pub(crate) fn check(
-    directory: &Path,
+    folder: &dyn Folder,
     only: &[Bucket],
-    mut checked: impl FnMut(Option<anyhow::Error>),
+    mut checked: impl FnMut(Option<Damage>),
 ) -> anyhow::Result<Report> {
-    let mut entries = Selection::open(directory, only)?;
-    let mut unseen = entries.only.clone();
     let mut report = Report::default();
-    loop {
-        match entries.next() {
-            Ok(Some(Entry::Start(start))) => report.began = Some(start.at),
-            Ok(Some(Entry::Bucket { name, .. })) => {
-                report.buckets += 1;
-                unseen.remove(&name);
-            }
-            Ok(Some(Entry::Part(part))) => {
-                report.missing += part.missing;
-                let damage = part.read(directory).err();
-                if damage.is_some() {
-                    report.damaged_parts += 1;
-                } else {
-                    report.objects += part.objects;
-                    report.bytes += part.bytes;
-                }
-                checked(damage);
-            }
-            Ok(Some(Entry::End { at })) => report.ended = Some(at),
-            Ok(None) => break,
-            Err(error) if report.began.is_none() => return Err(error),
-            Err(error) => {
-                report.manifest_error = Some(error);
-                break;
-            }
+    let mut orphans = BTreeMap::new();
+    match folder.read(manifest::FILE_NAME, manifest::BYTES_MAX)? {
+        Ok(text) => report.read_manifest(&text, &mut orphans)?,
+        Err(error) if part::stored(folder).is_ok_and(|parts| !parts.is_empty()) => {
+            report.manifest_damage = Some(format!("cannot read {}: {error}", manifest::FILE_NAME));
         }
+        Err(error) => bail!("cannot read {}: {error}", folder.name_of(manifest::FILE_NAME)),
     }
-    if let Some(name) = unseen.first().filter(|_| report.ended.is_some()) {
+    let is_selected = |bucket: &Bucket| only.is_empty() || only.contains(bucket);
+    let mut damaged_parts = 0;
+    let mut note = |damage: Option<Damage>| {
+        damaged_parts += u64::from(damage.is_some());
+        checked(damage);
+    };
+    let listed: Vec<(Bucket, u64)> = (report.buckets.iter())
+        .flat_map(|(bucket, saved)| saved.parts.keys().map(|number| (bucket.clone(), *number)))
+        .collect();
+
+    if report.manifest_damage.is_some() || report.ended.is_none() {
+        let mut unlisted: BTreeSet<u64> = part::stored(folder)?.into_keys().collect();
+        unlisted.extend(orphans.keys());
+        listed.iter().for_each(|(_, number)| _ = unlisted.remove(number));
+        for number in unlisted {
+            note(salvage::adopt(folder, number, orphans.get(&number), &mut report)?.err());
+        }
+    } else if let Some(name) = only.iter().find(|name| !report.buckets.contains_key(name)) {
         bail!("it has no bucket {name}");
     }
-    Ok(report)
+    report.buckets.retain(|bucket, _| is_selected(bucket));
+    report.missing = report.parts().map(|part| part.missing).sum();
+    for (bucket, number) in listed {
+        let Some(saved) = report.buckets.get_mut(&bucket) else { continue };
+        let damage = saved.parts[&number].read(folder)?.err();
+        if damage.is_some() {
+            saved.parts.remove(&number);
+        }
+        note(damage);
+    }
+    Ok(Report { damaged_parts, ..report })
 }
 
 impl Report {
+    fn read_manifest(
+        &mut self,
+        text: &[u8],
+        orphans: &mut BTreeMap<u64, Orphan>,
+    ) -> anyhow::Result<()> {
+        let mut reader = Reader::new(text);
+        // A damaged line may have begun another bucket, so the parts behind it are orphans.
+        let (mut bucket, mut is_certain) = (None, false);
+        while let Some(line) = reader.next()? {
+            match line {
+                Ok(Entry::Start(start)) => {
+                    (self.cluster, self.began) = (Some(start.cluster), Some(start.at));
+                    self.revocations.extend(start.revocations);
+                }
+                Ok(Entry::Bucket { name, settings }) => {
+                    let name = Bucket::plain_or_typed(name)?;
+                    self.buckets.entry(name.clone()).or_default().settings = settings;
+                    (bucket, is_certain) = (Some(name), true);
+                }
+                Ok(Entry::Part(part)) => match bucket.clone() {
+                    Some(name) if is_certain => {
+                        self.buckets.entry(name).or_default().parts.insert(part.number, part);
+                    }
+                    last_bucket => _ = orphans.insert(part.number, Orphan { part, last_bucket }),
+                },
+                Ok(Entry::End { at, revocations }) => {
+                    self.ended = Some(at);
+                    self.revocations.extend(revocations);
+                }
+                Err(damaged) => {
+                    self.manifest_damage.get_or_insert_with(|| damaged.to_string());
+                    is_certain = false;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn parts(&self) -> impl Iterator<Item = &Part> {
+        self.buckets.values().flat_map(|bucket| bucket.parts.values())
+    }
+
+    pub(crate) fn objects(&self) -> u64 {
+        self.parts().map(|part| part.objects).sum()
+    }
+
+    /// Whether no line is left that could hold revocations.
+    pub(crate) fn has_lost_revocations(&self) -> bool {
+        self.began.is_none() && self.ended.is_none()
+    }
+
     /// Why the backup is not whole, if it is not.
     pub(crate) fn defect(&self) -> Option<String> {
-        if let Some(error) = &self.manifest_error {
-            Some(format!("{error:#}"))
+        if let Some(damage) = &self.manifest_damage {
+            Some(damage.clone())
         } else if self.ended.is_none() {
             Some("the backup is unfinished, and `dynamo backup` can go on with it".to_owned())
         } else if self.damaged_parts > 0 {
@@ -117,8 +155,8 @@ impl Report {
 
 impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { objects, buckets, bytes, .. } = self;
-        write!(f, "{objects} objects in {buckets} buckets, {}", HumanBytes(*bytes))?;
+        let bytes = HumanBytes(self.parts().map(|part| part.bytes).sum());
+        write!(f, "{} objects in {} buckets, {bytes}", self.objects(), self.buckets.len())?;
         match (&self.began, &self.ended) {
             (Some(began), Some(ended)) => write!(f, ", saved from {began} to {ended}"),
             (Some(began), None) => write!(f, ", saved from {began} on"),

@@ -1,10 +1,7 @@
 //! The manifest: one entry a line, each with a checksum that also covers all lines before it.
 
-use std::fs::File;
-use std::io::{BufRead as _, BufReader, Read as _};
-use std::path::Path;
-
-use anyhow::{Context as _, bail, ensure};
+use anyhow::{Context as _, ensure};
+use dynamo_client::Revocation;
 use dynamo_types::Format;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
@@ -16,8 +13,10 @@ pub(super) const FILE_NAME: &str = "manifest.ndjson";
 /// The format that backups are written in, and the latest that can be read. It rises only when the
 /// files of a backup change, so that earlier releases can restore them until then.
 pub(super) const FORMAT: Format = Format(3);
-/// The longest line is the first, with the buckets of a command line, which Linux limits to less.
-const LINE_BYTES_MAX: u64 = 8 << 20;
+/// Commands hold the manifest in memory. It takes about 40 kB for each GB of objects, so this is
+/// enough for 25 TB.
+pub(super) const BYTES_MAX: u64 = 1 << 30;
+pub(super) const TOO_NEW: &str = "a later release made the backup; use that release's `dynamo`";
 
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -31,6 +30,8 @@ pub(crate) enum Entry {
     Part(Part),
     End {
         at: String,
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        revocations: Vec<SavedRevocation>,
     },
 }
 
@@ -41,6 +42,22 @@ pub(crate) struct Start {
     pub(crate) at: String,
     /// The buckets that were asked for, in order. Empty for all buckets.
     pub(crate) only: Vec<String>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) revocations: Vec<SavedRevocation>,
+}
+
+/// A certificate that the cluster refused.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) struct SavedRevocation {
+    /// The digest of the public key, in hexadecimal.
+    pub(crate) key: String,
+    pub(crate) holder: String,
+}
+
+impl From<Revocation> for SavedRevocation {
+    fn from(Revocation { key, holder, .. }: Revocation) -> Self {
+        Self { key: blake3::Hash::from(key).to_string(), holder }
+    }
 }
 
 #[derive(Serialize, Deserialize)]
@@ -63,58 +80,73 @@ impl Place {
     /// Returns the line that holds `entry` at this place, and moves behind it.
     pub(super) fn encode(&mut self, entry: &Entry) -> serde_json::Result<Vec<u8>> {
         let entry = serde_json::value::to_raw_value(entry)?;
-        self.check = self.check_of(&entry);
+        self.check = check_of(&self.check, &entry);
         let mut line = serde_json::to_vec(&Line { entry: &entry, check: &self.check })?;
         line.push(b'\n');
         self.offset += line.len() as u64;
         Ok(line)
     }
-
-    fn check_of(&self, entry: &RawValue) -> String {
-        let mut hasher = blake3::Hasher::new();
-        hasher.update(self.check.as_bytes()).update(entry.get().as_bytes()).finalize().to_string()
-    }
 }
 
-/// Reads the entries of a manifest in order.
-pub(crate) struct Reader {
-    file: BufReader<File>,
+fn check_of(previous: &str, entry: &RawValue) -> String {
+    let mut hasher = blake3::Hasher::new();
+    hasher.update(previous.as_bytes()).update(entry.get().as_bytes()).finalize().to_string()
+}
+
+/// Reads the lines of a manifest in order.
+pub(super) struct Reader<'a> {
+    rest: &'a [u8],
     place: Place,
     lines: u64,
+    /// After a damaged line: the checksum that it should have, if the damage is in its checksum.
+    corrected_check: Option<String>,
 }
 
-impl Reader {
-    pub(crate) fn open(directory: &Path) -> anyhow::Result<Self> {
-        let path = directory.join(FILE_NAME);
-        let file = File::open(&path).with_context(|| format!("cannot read {}", path.display()))?;
-        Ok(Self { file: BufReader::new(file), place: Place::default(), lines: 0 })
+/// A line that does not match its checksum, or that follows a lost line.
+#[derive(Debug, thiserror::Error)]
+#[error("line {0} of {FILE_NAME} is damaged")]
+pub(super) struct DamagedLine(u64);
+
+impl<'a> Reader<'a> {
+    pub(super) fn new(text: &'a [u8]) -> Self {
+        Self { rest: text, place: Place::default(), lines: 0, corrected_check: None }
     }
 
-    /// The place behind the last entry that was read.
+    /// The place behind the last line that was read.
     pub(super) fn place(&self) -> &Place {
         &self.place
     }
 
     /// Returns `None` at the end of the file, and at a last line that an interruption has cut off.
-    pub(crate) fn next(&mut self) -> anyhow::Result<Option<Entry>> {
-        let mut text = Vec::new();
-        let read = self.file.by_ref().take(LINE_BYTES_MAX).read_until(b'\n', &mut text);
-        let length = read.with_context(|| format!("cannot read {FILE_NAME}"))? as u64;
-        if !text.ends_with(b"\n") && length < LINE_BYTES_MAX {
-            return Ok(None);
-        }
+    /// Goes on behind a damaged line.
+    pub(super) fn next(&mut self) -> anyhow::Result<Option<Result<Entry, DamagedLine>>> {
+        let Some(end) = self.rest.iter().position(|byte| *byte == b'\n') else { return Ok(None) };
+        let text;
+        (text, self.rest) = self.rest.split_at(end + 1);
         self.lines += 1;
-        let line = serde_json::from_slice::<Line<'_>>(&text).ok();
-        let Some(line) = line.filter(|line| line.check == self.place.check_of(line.entry)) else {
-            bail!("line {} of {FILE_NAME} is damaged", self.lines)
+        self.place.offset += text.len() as u64;
+        // The checksum has a fixed distance from the end, so it is found in a damaged line too.
+        let stated = text.len().saturating_sub(2 * blake3::OUT_LEN + b"\"}\n".len());
+        let stated =
+            String::from_utf8_lossy(&text[stated..]).chars().take(2 * blake3::OUT_LEN).collect();
+        let previous = std::mem::replace(&mut self.place.check, stated);
+
+        let line = serde_json::from_slice::<Line<'_>>(text).ok();
+        let mut candidates = self.corrected_check.take().into_iter().chain([previous.clone()]);
+        let entry = match line {
+            Some(line) if candidates.any(|it| check_of(&it, line.entry) == line.check) => {
+                line.entry
+            }
+            damaged => {
+                self.corrected_check = damaged.map(|line| check_of(&previous, line.entry));
+                return Ok(Some(Err(DamagedLine(self.lines))));
+            }
         };
-        self.place = Place { offset: self.place.offset + length, check: line.check.to_owned() };
         // The checksum is right, so the line is as some release wrote it.
-        let too_new = "a later release made the backup; use that release's `dynamo`";
-        let entry = serde_json::from_str(line.entry.get()).context(too_new)?;
+        let entry = serde_json::from_str(entry.get()).context(TOO_NEW)?;
         if let Entry::Start(start) = &entry {
-            ensure!(start.format <= FORMAT.0, too_new);
+            ensure!(start.format <= FORMAT.0, TOO_NEW);
         }
-        Ok(Some(entry))
+        Ok(Some(Ok(entry)))
     }
 }

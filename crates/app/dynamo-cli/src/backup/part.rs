@@ -1,10 +1,9 @@
 //! A part: some objects of one bucket, in a compressed file that fits in memory.
 
-use std::fs::File;
+use std::collections::BTreeMap;
 use std::io::{self, Read as _, Write as _};
-use std::path::{Path, PathBuf};
 
-use anyhow::{Context as _, ensure};
+use anyhow::{Context as _, anyhow, ensure};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::{Buf as _, BufMut as _, Bytes};
@@ -12,6 +11,7 @@ use dynamo_client::{Key, WallTime};
 use dynamo_types::limits::OBJECT_BYTES_MAX;
 use serde::{Deserialize, Serialize};
 
+use super::folder::Folder;
 use crate::ndjson::Value;
 
 /// A part is closed at this size before compression. An interruption costs two parts at most, and
@@ -62,29 +62,31 @@ impl Draft {
         self.bytes.len() >= FULL_BYTES
     }
 
-    /// Writes and syncs the file. Returns `None` for an empty draft, which needs no file.
-    pub(super) fn write(self, directory: &Path, number: u64) -> io::Result<Option<Part>> {
-        let Some(last_key) = self.last_key else { return Ok(None) };
-        // The manifest has a checksum of the whole file.
+    /// Returns the objects as an LZ4 frame, or `None` for an empty draft, which needs no file.
+    pub(super) fn compress(self, number: u64) -> io::Result<Option<(Vec<u8>, Summary)>> {
+        let Self { bytes, objects, missing, last_key: Some(last_key) } = self else {
+            return Ok(None);
+        };
+        // The label and the manifest have a checksum of the whole file.
         let mut encoder = lz4::EncoderBuilder::new()
             .checksum(lz4::ContentChecksum::NoChecksum)
             .block_checksum(lz4::liblz4::BlockChecksum::NoBlockChecksum)
-            .build(Vec::with_capacity(self.bytes.len() + self.bytes.len() / 64))?;
-        encoder.write_all(&self.bytes)?;
+            .build(Vec::with_capacity(bytes.len() + bytes.len() / 64))?;
+        encoder.write_all(&bytes)?;
         let (compressed, finished) = encoder.finish();
         finished?;
-        let mut file = File::create(path(directory, number))?;
-        file.write_all(&compressed)?;
-        file.sync_all()?;
-        Ok(Some(Part {
-            number,
-            bytes: compressed.len() as u64,
-            blake3: blake3::hash(&compressed).to_string(),
-            objects: self.objects,
-            missing: self.missing,
-            last_key_base64: STANDARD.encode(last_key.as_bytes()),
-        }))
+        let last_key_base64 = STANDARD.encode(last_key.as_bytes());
+        Ok(Some((compressed, Summary { number, objects, missing, last_key_base64 })))
     }
+}
+
+/// What the label and the manifest both say of a part.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(super) struct Summary {
+    pub(super) number: u64,
+    objects: u64,
+    missing: u64,
+    last_key_base64: String,
 }
 
 /// What the manifest says of a part.
@@ -98,28 +100,47 @@ pub(crate) struct Part {
     last_key_base64: String,
 }
 
+/// Why a file cannot be used. The message names it.
+pub(super) type Damage = anyhow::Error;
+
 impl Part {
+    pub(super) fn new(summary: Summary, bytes: usize, hash: blake3::Hash) -> Self {
+        let Summary { number, objects, missing, last_key_base64 } = summary;
+        Self {
+            number,
+            bytes: bytes as u64,
+            blake3: hash.to_string(),
+            objects,
+            missing,
+            last_key_base64,
+        }
+    }
+
     /// The key after which the next part of the bucket begins.
     pub(super) fn last_key(&self) -> anyhow::Result<Key> {
         Ok(Key::new(STANDARD.decode(&self.last_key_base64)?)?)
     }
 
     /// Reads the file, and compares it with its checksum.
-    pub(super) fn read(&self, directory: &Path) -> anyhow::Result<Vec<u8>> {
-        let path = path(directory, self.number);
-        let mut compressed = Vec::with_capacity(usize::try_from(self.bytes.min(BYTES_MAX))?);
-        File::open(&path)
-            .and_then(|file| file.take(BYTES_MAX).read_to_end(&mut compressed))
-            .with_context(|| format!("cannot read {}", path.display()))?;
-        let is_intact = blake3::hash(&compressed).to_string() == self.blake3;
-        ensure!(is_intact, "{} is damaged: it does not match its checksum", path.display());
-        Ok(compressed)
+    pub(super) fn read(&self, folder: &dyn Folder) -> anyhow::Result<Result<Vec<u8>, Damage>> {
+        Ok(read(folder, self.number)?.and_then(|file| {
+            let name = || folder.name_of(&file_name(self.number));
+            ensure!(self.is(&file), "{} is damaged: it does not match its checksum", name());
+            Ok(file)
+        }))
     }
 
-    pub(crate) fn objects(&self, directory: &Path) -> anyhow::Result<Objects> {
-        let compressed = self.read(directory)?;
+    pub(super) fn is(&self, file: &[u8]) -> bool {
+        blake3::hash(file).to_string() == self.blake3
+    }
+
+    pub(crate) fn objects(&self, folder: &dyn Folder) -> anyhow::Result<Objects> {
+        self.unpack(&self.read(folder)??)
+    }
+
+    pub(super) fn unpack(&self, file: &[u8]) -> anyhow::Result<Objects> {
         let mut bytes = Vec::with_capacity(FULL_BYTES + FULL_BYTES / 8);
-        lz4::Decoder::new(&compressed[..])?.take(BYTES_MAX).read_to_end(&mut bytes)?;
+        lz4::Decoder::new(file)?.take(BYTES_MAX).read_to_end(&mut bytes)?;
         Ok(Objects { rest: bytes.into(), left: self.objects })
     }
 }
@@ -153,8 +174,26 @@ impl Objects {
     }
 }
 
-pub(super) fn path(directory: &Path, number: u64) -> PathBuf {
-    directory.join(format!("{number:08}.lz4"))
+pub(super) fn file_name(number: u64) -> String {
+    format!("{number:08}.lz4")
+}
+
+/// Reads a part's file without checking it.
+pub(super) fn read(folder: &dyn Folder, number: u64) -> anyhow::Result<Result<Vec<u8>, Damage>> {
+    let name = file_name(number);
+    let file = folder.read(&name, BYTES_MAX)?;
+    Ok(file.map_err(|error| anyhow!("cannot read {}: {error}", folder.name_of(&name))))
+}
+
+/// The numbers of the parts in a folder, each with its size.
+pub(super) fn stored(folder: &dyn Folder) -> anyhow::Result<BTreeMap<u64, u64>> {
+    let mut parts = BTreeMap::new();
+    folder.list(&mut |name, bytes| {
+        let number = name.strip_suffix(".lz4").and_then(|digits| digits.parse().ok());
+        parts.extend(number.filter(|it| file_name(*it) == name).map(|number| (number, bytes)));
+        Ok(())
+    })?;
+    Ok(parts)
 }
 
 pub(super) fn take_field(rest: &mut Bytes) -> Option<Bytes> {

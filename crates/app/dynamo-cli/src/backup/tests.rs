@@ -1,13 +1,15 @@
 //! The files of a backup: what is written reads back, and no damage goes unnoticed.
 
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use dynamo_client::{Bucket, ClusterId, Key, WallTime};
 use proptest::prelude::*;
 use tempfile::{TempDir, tempdir};
 
-use super::check::{Selection, check};
+use super::check::Report;
+use super::folder::{Folder, Location};
 use super::manifest::{self, Entry, Place, Start};
 use super::part::{self, Draft, SavedObject};
 use super::writer::Writer;
@@ -29,7 +31,19 @@ fn draft(objects: impl IntoIterator<Item = SavedObject>) -> Draft {
 }
 
 fn open(directory: &Path) -> anyhow::Result<Writer> {
-    Writer::open(directory, ClusterId(1), &[])
+    Writer::open(folder(directory), ClusterId(1), &[], Vec::new())
+}
+
+fn folder(directory: &Path) -> Box<dyn Folder> {
+    Location::Directory(directory.to_owned()).folder(Duration::ZERO).unwrap()
+}
+
+fn check(directory: &Path, only: &[Bucket]) -> anyhow::Result<Report> {
+    super::check::check(&*folder(directory), only, drop)
+}
+
+fn part_path(directory: &Path, number: u64) -> PathBuf {
+    directory.join(part::file_name(number))
 }
 
 /// Saves the keys 1 and 2 of the bucket `a` and the key 3 of `b`, each in a part of its own.
@@ -45,20 +59,27 @@ fn unfinished() -> (TempDir, Writer) {
 
 fn finished() -> TempDir {
     let (directory, mut writer) = unfinished();
-    writer.finish().unwrap();
+    writer.finish(Vec::new()).unwrap();
     directory
 }
 
 fn is_whole(directory: &Path, only: &[Bucket]) -> bool {
-    check(directory, only, drop).is_ok_and(|report| report.defect().is_none())
+    check(directory, only).is_ok_and(|report| report.defect().is_none())
 }
 
 fn objects(directory: &Path, only: &[Bucket]) -> Vec<SavedObject> {
-    let (mut entries, mut found) = (Selection::open(directory, only).unwrap(), Vec::new());
-    while let Some(entry) = entries.next().unwrap() {
-        let Entry::Part(part) = entry else { continue };
-        let mut objects = part.objects(directory).unwrap();
-        found.extend(std::iter::from_fn(|| objects.next().unwrap()));
+    salvaged(directory, only).into_iter().map(|(_, object)| object).collect()
+}
+
+/// The objects that a restore with `--salvage` would write, each with the name of its bucket.
+fn salvaged(directory: &Path, only: &[Bucket]) -> Vec<(String, SavedObject)> {
+    let mut found = Vec::new();
+    for (bucket, saved) in check(directory, only).unwrap().buckets {
+        for part in saved.parts.values() {
+            let mut objects = part.objects(&*folder(directory)).unwrap();
+            let objects = std::iter::from_fn(|| objects.next().unwrap());
+            found.extend(objects.map(|object| (bucket.to_string(), object)));
+        }
     }
     found
 }
@@ -103,11 +124,13 @@ fn a_part_is_an_lz4_frame_of_the_documented_bytes() {
 }
 
 #[test]
-fn no_changed_byte_shortened_file_or_lost_line_is_taken_for_whole() {
+fn no_damage_to_one_file_is_taken_for_whole_or_loses_another_part() {
     let directory = finished();
     let directory = directory.path();
-    for path in [directory.join(manifest::FILE_NAME), part::path(directory, 2)] {
+    for path in [directory.join(manifest::FILE_NAME), part_path(directory, 2)] {
         let intact = fs::read(&path).unwrap();
+        let mut others = salvaged(directory, &[]);
+        others.retain(|(_, saved)| path != part_path(directory, 2) || *saved != object("2"));
         let changed = (0..intact.len()).map(|at| {
             let mut changed = intact.clone();
             changed[at] ^= 1;
@@ -120,7 +143,10 @@ fn no_changed_byte_shortened_file_or_lost_line_is_taken_for_whole() {
             fs::remove_file(&path).unwrap();
             fs::write(&path, &damaged).unwrap();
             assert!(!is_whole(directory, &[]), "{}", damaged.escape_ascii());
+            assert_eq!(salvaged(directory, &[]), others, "{}", damaged.escape_ascii());
         }
+        fs::remove_file(&path).unwrap();
+        assert!(!is_whole(directory, &[]) && salvaged(directory, &[]) == others);
         fs::write(&path, intact).unwrap();
         assert!(is_whole(directory, &[]));
     }
@@ -130,11 +156,11 @@ fn no_changed_byte_shortened_file_or_lost_line_is_taken_for_whole() {
 fn a_bucket_is_whole_although_another_one_is_not() {
     let directory = finished();
     let directory = directory.path();
-    fs::remove_file(part::path(directory, 1)).unwrap();
+    fs::remove_file(part_path(directory, 1)).unwrap();
     assert!(!is_whole(directory, &[bucket("a")]));
     assert!(is_whole(directory, &[bucket("b")]));
     assert_eq!(objects(directory, &[bucket("b")]), [object("3")]);
-    assert_refused(check(directory, &[bucket("c")], drop), "no bucket c");
+    assert_refused(check(directory, &[bucket("c")]), "no bucket c");
 }
 
 #[test]
@@ -143,10 +169,8 @@ fn a_backup_that_lacks_an_object_is_not_whole() {
     let mut draft = Draft::default();
     draft.add_missing(object("4").key);
     writer.add_part(draft).unwrap();
-    writer.finish().unwrap();
-    assert!(
-        check(directory.path(), &[], drop).unwrap().defect().unwrap().contains("lacks 1 objects")
-    );
+    writer.finish(Vec::new()).unwrap();
+    assert!(check(directory.path(), &[]).unwrap().defect().unwrap().contains("lacks 1 objects"));
 }
 
 #[test]
@@ -158,14 +182,14 @@ fn a_backup_goes_on_before_a_torn_line_or_a_damaged_part() {
     fs::write(&manifest, &text[..text.len() - 9]).unwrap();
     let saved = open(directory).unwrap().saved().clone();
     assert_eq!((saved.bucket, saved.key, saved.objects), (Some(bucket("b")), None, 2));
-    assert!(!part::path(directory, 3).exists());
+    assert!(!part_path(directory, 3).exists());
 
-    fs::write(part::path(directory, 2), "damaged").unwrap();
+    fs::write(part_path(directory, 2), "damaged").unwrap();
     let mut writer = open(directory).unwrap();
     let saved = writer.saved().clone();
     assert_eq!((saved.bucket, saved.key), (Some(bucket("a")), Some(object("1").key)));
     writer.add_part(draft([object("5")])).unwrap();
-    writer.finish().unwrap();
+    writer.finish(Vec::new()).unwrap();
     assert!(is_whole(directory, &[]));
     assert_eq!(objects(directory, &[]), [object("1"), object("5")]);
 }
@@ -175,8 +199,14 @@ fn a_backup_never_writes_into_a_directory_that_holds_something_else() {
     let (directory, writer) = unfinished();
     assert_refused(open(directory.path()), "another backup is writing");
     drop(writer);
-    assert_refused(Writer::open(directory.path(), ClusterId(2), &[]), "another cluster");
-    assert_refused(Writer::open(directory.path(), ClusterId(1), &[bucket("a")]), "other buckets");
+    assert_refused(
+        Writer::open(folder(directory.path()), ClusterId(2), &[], vec![]),
+        "another cluster",
+    );
+    assert_refused(
+        Writer::open(folder(directory.path()), ClusterId(1), &[bucket("a")], vec![]),
+        "other buckets",
+    );
 
     let directory = finished();
     assert_refused(open(directory.path()), "was finished");
@@ -193,8 +223,58 @@ fn a_backup_never_writes_into_a_directory_that_holds_something_else() {
 fn a_backup_of_a_later_format_is_refused() {
     let directory = tempdir().unwrap();
     let format = manifest::FORMAT.next().0;
-    let start = Start { format, cluster: String::new(), at: String::new(), only: vec![] };
+    let start = Start {
+        format,
+        cluster: String::new(),
+        at: String::new(),
+        only: vec![],
+        revocations: vec![],
+    };
     let line = Place::default().encode(&Entry::Start(start)).unwrap();
     fs::write(directory.path().join(manifest::FILE_NAME), line).unwrap();
-    assert_refused(check(directory.path(), &[], drop), "a later release");
+    assert_refused(check(directory.path(), &[]), "a later release");
+}
+
+#[test]
+fn a_backup_that_has_lost_a_file_is_not_finished_and_one_without_lines_is_not_overwritten() {
+    let (directory, mut writer) = unfinished();
+    fs::remove_file(part_path(directory.path(), 1)).unwrap();
+    assert_refused(writer.finish(Vec::new()), "00000001.lz4 was removed");
+    drop(writer);
+    fs::write(directory.path().join(manifest::FILE_NAME), "").unwrap();
+    assert_refused(open(directory.path()), "has lost its manifest");
+    assert_eq!(objects(directory.path(), &[]), [object("2"), object("3")]);
+}
+
+/// Release 0.1.2 wrote these files, and no labels.
+#[test]
+fn parts_without_labels_are_salvaged_behind_a_damaged_line_but_never_into_another_bucket() {
+    let directory = tempdir().unwrap();
+    let (directory, mut place) = (directory.path(), Place::default());
+    let (mut entries, mut number) = (Vec::new(), 0);
+    for name in ["a", "b", "c"] {
+        entries.push(Entry::Bucket { name: name.into(), settings: None });
+        let mut keys: Vec<Key> = (0..40).map(|it| Key::new(format!("{it}")).unwrap()).collect();
+        keys.sort_by_key(|key| dynamo_types::Position::of(&bucket(name), key));
+        for keys in keys.chunks(20) {
+            number += 1;
+            let objects = keys.iter().map(|key| SavedObject { key: key.clone(), ..object("any") });
+            let (file, summary) = draft(objects).compress(number).unwrap().unwrap();
+            entries.push(Entry::Part(part::Part::new(summary, file.len(), blake3::hash(&file))));
+            fs::write(part_path(directory, number), file).unwrap();
+        }
+    }
+    entries.push(Entry::End { at: String::new(), revocations: Vec::new() });
+    let lines: Vec<Vec<u8>> = entries.iter().map(|entry| place.encode(entry).unwrap()).collect();
+    // The damage is in the entry or in the checksum of a part's line, or in the line of `b`.
+    for (line, from_end, expected) in
+        [(1, 90, [20, 40, 40]), (2, 9, [20, 40, 40]), (3, 90, [40, 0, 40])]
+    {
+        let mut damaged = lines.clone();
+        damaged[line][lines[line].len() - from_end] ^= 1;
+        fs::write(directory.join(manifest::FILE_NAME), damaged.concat()).unwrap();
+        let found = salvaged(directory, &[]);
+        let count = |name| found.iter().filter(|(bucket, _)| bucket == name).count();
+        assert_eq!(["a", "b", "c"].map(count), expected, "line {line}");
+    }
 }

@@ -1,38 +1,39 @@
-//! Begins a backup in a directory, or goes on with an unfinished one.
+//! Begins a backup, or goes on with an unfinished one.
 
-use std::fs::{self, DirBuilder, File, TryLockError};
-use std::io::{ErrorKind, Write as _};
-use std::os::unix::fs::DirBuilderExt as _;
-use std::path::{Path, PathBuf};
+use std::collections::BTreeSet;
+use std::time::Duration;
 
 use anyhow::{Context as _, bail, ensure};
 use dynamo_client::{Bucket, ClusterId, Key};
 
-use super::manifest::{self, Entry, Place, Reader, Start};
-use super::part::{self, Draft};
-use crate::output;
+use super::folder::{Folder, ManifestFile};
+use super::label::Label;
+use super::manifest::{self, Entry, Place, Reader, SavedRevocation, Start};
+use super::part::{self, Draft, Part};
 use crate::saved_settings::SavedSettings;
+use crate::{clock, output};
 
 /// What a manifest lists so far.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Saved {
-    pub(crate) buckets: u64,
+    pub(crate) buckets: BTreeSet<Bucket>,
     pub(crate) objects: u64,
     /// Objects that the cluster refused to return.
     pub(crate) missing: u64,
-    /// The size of all parts on disk.
-    pub(crate) bytes: u64,
     /// The last bucket, which may be unfinished.
     pub(crate) bucket: Option<Bucket>,
     /// The last key of that bucket.
     pub(crate) key: Option<Key>,
-    parts: u64,
+    settings: Option<SavedSettings>,
+    /// The size of each part, in the order of their numbers.
+    parts: Vec<u64>,
 }
 
-/// Appends to a backup. It holds a lock that keeps other processes from doing so.
+/// Appends to a backup.
 pub(crate) struct Writer {
-    directory: PathBuf,
-    manifest: File,
+    folder: Box<dyn Folder>,
+    manifest: Box<dyn ManifestFile>,
+    cluster: String,
     place: Place,
     saved: Saved,
 }
@@ -40,39 +41,38 @@ pub(crate) struct Writer {
 impl Writer {
     /// `only` has the buckets that were asked for, in order, and is empty for all buckets.
     pub(crate) fn open(
-        directory: &Path,
+        folder: Box<dyn Folder>,
         cluster: ClusterId,
         only: &[Bucket],
+        revocations: Vec<SavedRevocation>,
     ) -> anyhow::Result<Self> {
-        let start = Start {
-            format: manifest::FORMAT.0,
-            cluster: cluster.to_string(),
-            at: super::now(),
-            only: only.iter().map(Bucket::to_string).collect(),
-        };
-        let mut writer = Self {
-            directory: std::path::absolute(directory)?,
-            manifest: lock_manifest(directory)?,
-            place: Place::default(),
-            saved: Saved::default(),
-        };
-        let earlier = unfinished_start(directory)?;
-        if let Some(earlier) = &earlier {
+        let (cluster, only) = (cluster.to_string(), only.iter().map(Bucket::to_string).collect());
+        let (text, manifest) = folder.open_manifest()?;
+        let mut writer =
+            Self { folder, manifest, cluster, place: Place::default(), saved: Saved::default() };
+        if let Some(earlier) = unfinished_start(&text)? {
             ensure!(
-                earlier.cluster == start.cluster,
+                earlier.cluster == writer.cluster,
                 "it holds an unfinished backup of another cluster; choose another directory"
             );
             ensure!(
-                earlier.only == start.only,
+                earlier.only == only,
                 "it holds an unfinished backup of other buckets; repeat the --bucket options of \
                  that backup, or choose another directory"
             );
-            output::note(&format!("going on with the backup that began at {}", earlier.at));
-            writer.keep_intact_parts()?;
-        }
-        writer.discard_the_rest()?;
-        if earlier.is_none() {
-            writer.append(&Entry::Start(start))?;
+            let (at, age) = (&earlier.at, age(&earlier.at)?);
+            output::note(&format!("going on with the backup that began at {at}, {age} ago"));
+            writer.keep_intact_parts(&text)?;
+            writer.manifest.begin(writer.place.offset, &[])?;
+            writer.remove_unlisted_parts()?;
+        } else {
+            ensure!(
+                part::stored(&*writer.folder)?.is_empty(),
+                "it holds a backup that has lost its manifest; choose another directory"
+            );
+            let (format, cluster) = (manifest::FORMAT.0, writer.cluster.clone());
+            let start = Start { format, cluster, at: super::now(), only, revocations };
+            writer.manifest.begin(0, &writer.place.encode(&Entry::Start(start))?)?;
         }
         Ok(writer)
     }
@@ -86,35 +86,46 @@ impl Writer {
         bucket: &Bucket,
         settings: Option<SavedSettings>,
     ) -> anyhow::Result<()> {
-        self.append(&Entry::Bucket { name: bucket.to_string(), settings })
+        self.append(&Entry::Bucket { name: bucket.to_string(), settings }, 0)
     }
 
     /// Adds objects to the bucket that was begun last.
     pub(crate) fn add_part(&mut self, draft: Draft) -> anyhow::Result<()> {
-        let Some(part) = draft.write(&self.directory, self.saved.parts + 1)? else { return Ok(()) };
-        File::open(&self.directory)?.sync_all()?;
-        self.append(&Entry::Part(part))
+        let number = self.saved.parts.len() as u64 + 1;
+        let Some((mut file, summary)) = draft.compress(number)? else { return Ok(()) };
+        let label = Label {
+            format: manifest::FORMAT.0,
+            cluster: self.cluster.clone(),
+            bucket: self.saved.bucket.as_ref().context("a part needs a bucket")?.to_string(),
+            settings: self.saved.settings,
+            part: summary,
+        };
+        let hash = label.append_to(&mut file)?;
+        let part = Part::new(label.part, file.len(), hash);
+        self.folder.create(&part::file_name(number), file.into())?;
+        let bytes = part.bytes;
+        self.append(&Entry::Part(part), bytes)
     }
 
-    pub(crate) fn finish(&mut self) -> anyhow::Result<()> {
-        for directory in self.directory.ancestors().take(2) {
-            match File::open(directory) {
-                // A user may have the right to write to a directory, but not to read its parent.
-                Err(error) if error.kind() == ErrorKind::PermissionDenied => {}
-                opened => opened?.sync_all()?,
-            }
+    pub(crate) fn finish(&mut self, revocations: Vec<SavedRevocation>) -> anyhow::Result<()> {
+        // A backup may take hours, in which a job that tidies up can remove its first files.
+        let stored = part::stored(&*self.folder)?;
+        for (number, bytes) in (1..).zip(&self.saved.parts) {
+            let name = part::file_name(number);
+            ensure!(stored.get(&number) == Some(bytes), "{name} was removed or changed meanwhile");
         }
-        self.append(&Entry::End { at: super::now() })
+        let line = self.encode(&Entry::End { at: super::now(), revocations })?;
+        self.manifest.finish(&line)
     }
 
     /// Moves behind the last entry that precedes all damaged parts.
-    fn keep_intact_parts(&mut self) -> anyhow::Result<()> {
-        let mut reader = Reader::open(&self.directory)?;
-        while let Some(entry) = reader.next()? {
+    fn keep_intact_parts(&mut self, text: &[u8]) -> anyhow::Result<()> {
+        let mut reader = Reader::new(text);
+        while let Some(entry) = reader.next()?.transpose()? {
             if let Entry::Part(part) = &entry
-                && let Err(error) = part.read(&self.directory)
+                && let Err(damage) = part.read(&*self.folder)?
             {
-                output::note(&format!("warning: {error:#}; saving again from there on"));
+                output::note(&format!("warning: {damage}; saving again from there on"));
                 break;
             }
             self.saved.count(&entry)?;
@@ -123,38 +134,45 @@ impl Writer {
         Ok(())
     }
 
-    fn discard_the_rest(&mut self) -> anyhow::Result<()> {
-        self.manifest.set_len(self.place.offset)?;
-        self.manifest.sync_data()?;
-        for number in self.saved.parts + 1.. {
-            match fs::remove_file(part::path(&self.directory, number)) {
-                Err(error) if error.kind() == ErrorKind::NotFound => break,
-                removed => removed?,
-            }
-        }
-        Ok(())
+    fn remove_unlisted_parts(&self) -> anyhow::Result<()> {
+        let unlisted = part::stored(&*self.folder)?.split_off(&(self.saved.parts.len() as u64 + 1));
+        unlisted.into_keys().try_for_each(|number| self.folder.remove(&part::file_name(number)))
     }
 
-    fn append(&mut self, entry: &Entry) -> anyhow::Result<()> {
-        self.manifest.write_all(&self.place.encode(entry)?)?;
-        self.manifest.sync_data()?;
+    fn append(&mut self, entry: &Entry, part_bytes: u64) -> anyhow::Result<()> {
+        let line = self.encode(entry)?;
+        self.manifest.append(&line, part_bytes)?;
         self.saved.count(entry)
+    }
+
+    fn encode(&mut self, entry: &Entry) -> anyhow::Result<Vec<u8>> {
+        let line = self.place.encode(entry)?;
+        ensure!(
+            self.place.offset <= manifest::BYTES_MAX,
+            "the manifest is full; divide the buckets among several backups with --bucket"
+        );
+        Ok(line)
     }
 }
 
 impl Saved {
+    /// The size of all parts.
+    pub(crate) fn bytes(&self) -> u64 {
+        self.parts.iter().sum()
+    }
+
     fn count(&mut self, entry: &Entry) -> anyhow::Result<()> {
         match entry {
             Entry::Start(_) | Entry::End { .. } => {}
-            Entry::Bucket { name, .. } => {
-                self.buckets += 1;
-                (self.bucket, self.key) = (Some(Bucket::plain_or_typed(name.clone())?), None);
+            Entry::Bucket { name, settings } => {
+                let bucket = Bucket::plain_or_typed(name.clone())?;
+                self.buckets.insert(bucket.clone());
+                (self.bucket, self.settings, self.key) = (Some(bucket), *settings, None);
             }
             Entry::Part(part) => {
-                self.parts = part.number;
+                self.parts.push(part.bytes);
                 self.objects += part.objects;
                 self.missing += part.missing;
-                self.bytes += part.bytes;
                 self.key = Some(part.last_key()?);
             }
         }
@@ -162,38 +180,35 @@ impl Saved {
     }
 }
 
-/// Opens the manifest, after creating it and its directory if necessary.
-fn lock_manifest(directory: &Path) -> anyhow::Result<File> {
-    // A backup holds all data of the cluster, so other users get no access by default.
-    DirBuilder::new().recursive(true).mode(0o700).create(directory)?;
-    let path = directory.join(manifest::FILE_NAME);
-    if !path.try_exists()? {
-        for entry in fs::read_dir(directory)? {
-            let name = entry?.file_name();
-            let shown = name.display();
-            ensure!(name == "lost+found", "it holds {shown}; choose a new or empty directory");
-        }
-    }
-    let manifest = File::options().append(true).create(true).open(path)?;
-    match manifest.try_lock() {
-        Ok(()) => Ok(manifest),
-        Err(TryLockError::WouldBlock) => bail!("another backup is writing to it"),
-        Err(TryLockError::Error(error)) => Err(error).context("cannot lock the manifest"),
-    }
-}
-
-/// The first entry of the directory's backup, if it has one. Refuses a backup that is finished, or
-/// that may be finished behind a damaged line, so that no such backup is ever changed.
-fn unfinished_start(directory: &Path) -> anyhow::Result<Option<Start>> {
-    let (mut reader, mut first) = (Reader::open(directory)?, None);
-    while let Some(entry) = reader.next()? {
+/// The first entry of a manifest, if it has one. Refuses a backup that is finished, or that may be
+/// finished behind a damaged line, so that no such backup is ever changed.
+fn unfinished_start(text: &[u8]) -> anyhow::Result<Option<Start>> {
+    let (mut reader, mut first) = (Reader::new(text), None);
+    while let Some(entry) = reader.next()?.transpose()? {
         match entry {
             Entry::Start(start) => first = Some(start),
             Entry::Bucket { .. } | Entry::Part(_) => {}
-            Entry::End { at } => {
+            Entry::End { at, .. } => {
                 bail!("it holds a backup that was finished at {at}; choose another directory")
             }
         }
     }
     Ok(first)
+}
+
+/// The time since a moment of the manifest, in whole seconds.
+fn age(moment: &str) -> anyhow::Result<humantime::Duration> {
+    let then = humantime::parse_rfc3339(moment)?.duration_since(std::time::UNIX_EPOCH)?;
+    let age = Duration::from_micros(clock::wall().0).saturating_sub(then);
+    Ok(Duration::from_secs(age.as_secs()).into())
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn the_age_of_a_backup_is_shown_in_the_units_of_people() {
+        let then = crate::clock::wall().0 - (9 * 24 + 2) * 3_600_000_000;
+        let age = super::age(&dynamo_json::timestamp(dynamo_client::WallTime(then))).unwrap();
+        assert!(age.to_string().starts_with("9days 2h"), "{age}");
+    }
 }

@@ -10,13 +10,15 @@ use indicatif::HumanBytes;
 use tokio::sync::mpsc;
 
 use super::reading::{Found, NextPage, ReadOptions, Reading, listing, next_page};
-use super::retries::{LONG_PATIENCE, repeat};
+use super::revocations;
 use crate::arguments::{BackupArguments, ReadArguments};
+use crate::backup::manifest::SavedRevocation;
 use crate::backup::part::{Draft, SavedObject};
 use crate::backup::writer::{Saved, Writer};
 use crate::ndjson::Value;
 use crate::output;
 use crate::progress::Progress;
+use crate::retries::{LONG_PATIENCE, repeat};
 use crate::saved_settings::SavedSettings;
 
 /// Steps that wait for the disk. One is enough to read and to write at the same time.
@@ -26,7 +28,7 @@ const WAITING_STEPS_MAX: usize = 1;
 enum Step {
     Bucket(Bucket, Option<SavedSettings>),
     Part(Draft),
-    Finish,
+    Finish(Vec<SavedRevocation>),
 }
 
 struct Backup<'a> {
@@ -43,8 +45,10 @@ pub(super) async fn backup(
     client: &Client,
     arguments: BackupArguments,
 ) -> anyhow::Result<ExitCode> {
-    let BackupArguments { directory, buckets: mut only, concurrency, read } = arguments;
+    let BackupArguments { location, buckets: mut only, concurrency, read } = arguments;
     let patience = read.timeout.unwrap_or(LONG_PATIENCE);
+    let failure = format!("cannot back up to {location}");
+    let folder = location.folder(patience).context(failure.clone())?;
     only.sort();
     only.dedup();
     let cluster = repeat(patience, || client.cluster()).await?;
@@ -56,10 +60,9 @@ pub(super) async fn backup(
         (only.clone(), None)
     };
 
-    let name = directory.display().to_string();
-    let open = move || Writer::open(&directory, cluster.cluster, &only);
-    let writer = tokio::task::spawn_blocking(open).await?;
-    let writer = writer.with_context(|| format!("cannot back up to {name}"))?;
+    let revocations = revocations::current(client, patience).await?;
+    let open = move || Writer::open(folder, cluster.cluster, &only, revocations);
+    let writer = tokio::task::spawn_blocking(open).await?.context(failure)?;
     let earlier = writer.saved().clone();
     let left = estimate.map(|objects| objects.saturating_sub(earlier.objects));
     if let Some(left) = left {
@@ -82,19 +85,20 @@ pub(super) async fn backup(
     drop(steps);
     progress.finish();
     // If the disk has failed, reading has only stopped for that reason.
-    let written = writing.await?.with_context(|| format!("cannot write to {name}"));
+    let written = writing.await?.with_context(|| format!("cannot write to {location}"));
     let saved = written.and_then(|saved| read.map(|()| saved)).map_err(|error| {
         anyhow!("{error:#}; the backup is unfinished, and the same command goes on with it")
     })?;
 
-    let Saved { objects, buckets, bytes, missing, .. } = saved;
+    let Saved { objects, buckets, missing, .. } = &saved;
     output::note(&format!(
-        "saved {objects} objects in {buckets} buckets, {}, in {:.1} s: {:.0} objects/s",
-        HumanBytes(bytes),
+        "saved {objects} objects in {} buckets, {}, in {:.1} s: {:.0} objects/s",
+        buckets.len(),
+        HumanBytes(saved.bytes()),
         progress.elapsed().as_secs_f64(),
         progress.rate(),
     ));
-    if missing > 0 {
+    if *missing > 0 {
         bail!("the backup lacks {missing} objects that the cluster refused to return");
     }
     Ok(ExitCode::SUCCESS)
@@ -137,19 +141,19 @@ async fn check_names(
 }
 
 impl Backup<'_> {
-    /// Saves the buckets in the order of their names, from where `earlier` ends.
+    /// Ends the last bucket of `earlier`, and then saves those that it lacks, also new ones.
     async fn save_all(&mut self, buckets: &[Bucket], earlier: Saved) -> anyhow::Result<()> {
         if let Some(bucket) = &earlier.bucket {
             self.save_objects(&self.details(bucket).await?, earlier.key).await?;
         }
-        for bucket in buckets.iter().filter(|bucket| Some(*bucket) > earlier.bucket.as_ref()) {
+        for bucket in buckets.iter().filter(|bucket| !earlier.buckets.contains(bucket)) {
             let details = self.details(bucket).await?;
             let own = (details.version > 0)
                 .then(|| SavedSettings::new(details.settings, details.policy, self.replication));
             self.send(Step::Bucket(bucket.clone(), own)).await?;
             self.save_objects(&details, None).await?;
         }
-        self.send(Step::Finish).await
+        self.send(Step::Finish(revocations::current(self.client, self.patience).await?)).await
     }
 
     async fn details(&self, bucket: &Bucket) -> anyhow::Result<BucketDetails> {
@@ -209,7 +213,7 @@ fn write(mut writer: Writer, mut steps: mpsc::Receiver<Step>) -> anyhow::Result<
         match step {
             Step::Bucket(bucket, settings) => writer.begin_bucket(&bucket, settings)?,
             Step::Part(draft) => writer.add_part(draft)?,
-            Step::Finish => writer.finish()?,
+            Step::Finish(revocations) => writer.finish(revocations)?,
         }
     }
     Ok(writer.saved().clone())

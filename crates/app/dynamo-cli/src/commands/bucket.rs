@@ -67,6 +67,12 @@ async fn set(client: &Client, arguments: BucketSetArguments) -> anyhow::Result<B
     policy.degraded = degraded.unwrap_or(policy.degraded);
     policy.sla =
         changed_sla(current.policy.sla.filter(|_| !no_sla), sla_percentile, sla_within_ms)?;
+    if let Some(share) = sla_percentile.filter(|percent| *percent <= 1.0) {
+        output::note(&format!(
+            "warning: --sla-percentile is in percent, so {share} means {share} % of the requests; \
+             write 99.9 for 999 of 1000"
+        ));
+    }
     let settings = BucketSettings {
         profile: before.profile,
         reconciliation: reconciliation.unwrap_or(before.reconciliation),

@@ -1,6 +1,6 @@
 //! `export`.
 
-use std::io::{self, BufWriter, Write};
+use std::io::{self, BufWriter, IsTerminal, Write};
 use std::process::ExitCode;
 
 use anyhow::{Context as _, bail};
@@ -9,10 +9,10 @@ use tokio::signal::unix::{SignalKind, signal};
 
 use super::comparing::follows_expiry;
 use super::reading::{Found, NextPage, ReadOptions, Reading, listing};
-use super::retries::SHORT_PATIENCE;
 use crate::arguments::ExportArguments;
 use crate::ndjson::{Line, Value, typed, write_line};
 use crate::progress::Progress;
+use crate::retries::SHORT_PATIENCE;
 use crate::saved_settings::SavedSettings;
 use crate::{export_file, output};
 
@@ -66,17 +66,20 @@ impl Written {
 async fn write_all(
     client: &Client,
     arguments: &ExportArguments,
-    out: impl Write,
+    out: impl Write + IsTerminal,
 ) -> anyhow::Result<Written> {
     let ExportArguments { bucket, concurrency, read, .. } = arguments;
-    let mut out = BufWriter::new(out);
+    let (is_terminal, mut out) = (out.is_terminal(), BufWriter::new(out));
+    let mut print = |line: String| {
+        writeln!(out, "{}", if is_terminal { output::harmless_json(&line) } else { line })
+    };
     let patience = read.timeout.unwrap_or(SHORT_PATIENCE);
     // A listing follows no policy of the bucket, so it need not wait for the settings.
     let first_page = NextPage::of(listing(client, bucket, None, read.r), patience);
     let BucketDetails { settings, policy, version, .. } = client.bucket_details(bucket).await?;
     if arguments.settings {
         let saved = SavedSettings::new(settings, policy, client.cluster().await?.replication);
-        writeln!(out, "{}", serde_json::to_string(&saved)?)?;
+        print(serde_json::to_string(&saved)?)?;
     } else if version > 0 {
         output::note(&format!("{bucket} has settings of its own; --settings exports them too"));
     }
@@ -89,11 +92,11 @@ async fn write_all(
             Found::Object(siblings) => {
                 let is_usual = |sibling| follows_expiry(sibling, settings.expiry);
                 with_own_expiry += u64::from(!siblings.iter().all(is_usual));
-                write_object(&mut out, &key, siblings)?;
+                lines_of(&key, siblings).try_for_each(&mut print)?;
                 progress.step();
             }
             Found::Typed(snapshot) => {
-                writeln!(out, "{}", typed::write_line(&key, &snapshot))?;
+                print(typed::write_line(&key, &snapshot))?;
                 progress.step();
             }
             Found::Refused(message) => {
@@ -119,18 +122,12 @@ async fn write_all(
     Ok(Written { objects: progress.done(), missing })
 }
 
-fn write_object(
-    out: &mut impl Write,
-    key: &Key,
-    mut siblings: Vec<SiblingReply>,
-) -> io::Result<()> {
+fn lines_of(key: &Key, mut siblings: Vec<SiblingReply>) -> impl Iterator<Item = String> {
     // Nodes order siblings by their dots, which an import does not preserve.
     siblings.sort_by_key(|sibling| (sibling.value.clone(), sibling.content_type.clone()));
     let several = siblings.len() > 1;
-    for (sibling, number) in siblings.into_iter().zip(0..) {
+    siblings.into_iter().zip(0..).map(move |(sibling, number)| {
         let value = Value { bytes: sibling.value, content_type: sibling.content_type };
-        let line = Line { key: key.clone(), value, sibling: several.then_some(number) };
-        writeln!(out, "{}", write_line(&line))?;
-    }
-    Ok(())
+        write_line(&Line { key: key.clone(), value, sibling: several.then_some(number) })
+    })
 }

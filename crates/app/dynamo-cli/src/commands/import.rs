@@ -11,12 +11,12 @@ use dynamo_client::{BucketSettings, Client, Reconciliation, SiblingReply};
 use super::bucket;
 use super::comparing::{is_fresh, same_values};
 use super::job::{self, Item, Jobs};
-use super::retries::{ObjectError, SHORT_PATIENCE};
 use super::writing::{Destination, Outcome};
 use crate::arguments::ImportArguments;
 use crate::import_file::Object;
 use crate::import_source::Source;
 use crate::progress::Progress;
+use crate::retries::{ObjectError, SHORT_PATIENCE};
 use crate::saved_settings::SavedSettings;
 use crate::{clock, output};
 
@@ -137,7 +137,8 @@ impl Jobs for Import {
             };
             let versions = values.iter().map(|value| (value.clone(), None)).collect();
             if blind {
-                return destination.add(&key, versions).await;
+                destination.write(&key, versions, None).await?;
+                return Ok(Outcome::Written);
             }
             let is_equal = |found: &[SiblingReply]| {
                 same_values(&values, found)

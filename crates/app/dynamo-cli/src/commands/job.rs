@@ -59,11 +59,11 @@ pub(super) trait Jobs {
 
 /// Reads a source and runs its jobs. Jobs of one key run in the order of the source.
 pub(super) async fn run(
-    source: Source,
+    mut source: Source,
     bucket: &Bucket,
     concurrency: u16,
     jobs: &mut impl Jobs,
-) -> anyhow::Result<()> {
+) -> anyhow::Result<Source> {
     let (sender, mut entries) = mpsc::channel(READ_AHEAD_MAX);
     let reading = tokio::task::spawn_blocking(move || {
         let memory = Arc::new(Memory::default());
@@ -74,7 +74,8 @@ pub(super) async fn run(
                 Entry::Settings(_) | Entry::Bad(_) | Entry::Skipped { .. } => 0,
             };
             Ok(sender.blocking_send((entry, memory.share(bytes)))?)
-        })
+        })?;
+        Ok(source)
     });
     let (mut running, mut keys) = (JoinSet::new(), BTreeSet::<Key>::new());
     let mut waiting: Option<(Item, Share)> = None;

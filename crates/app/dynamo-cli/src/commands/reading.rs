@@ -7,8 +7,8 @@ use anyhow::Context as _;
 use dynamo_client::{Bucket, Client, Key, List, ListError, SiblingReply, Snapshot};
 use tokio::task::JoinHandle;
 
-use super::retries::{ObjectError, RequestError as _, Retries, repeat};
 use crate::output;
+use crate::retries::{ObjectError, RequestError as _, Retries, repeat};
 use crate::typed_value::memory_of;
 
 /// Bytes of the objects that are read at once: half of what a node lets wait for one client.

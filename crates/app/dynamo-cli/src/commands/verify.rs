@@ -4,21 +4,27 @@ use std::collections::BTreeMap;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use anyhow::bail;
+use anyhow::{Context as _, bail};
 use dynamo_client::{Bucket, BucketSettings, Client, Key, NodeId, Replication};
 
 use super::comparing::{follows_expiry, same_values};
 use super::job::{self, Item, Jobs};
-use super::retries::ObjectError;
+use super::reading::{listing, next_page};
 use crate::arguments::VerifyArguments;
+use crate::clock;
 use crate::import_file::{Object, TypedObject};
 use crate::import_source::Source;
 use crate::output;
 use crate::progress::Progress;
+use crate::redis_source::RedisSource;
+use crate::retries::{ObjectError, SHORT_PATIENCE, repeat};
 use crate::saved_settings::SavedSettings;
 
 /// Bound on the differences held until the file ends: enough for several hundred thousand keys.
 const PENDING_BYTES_MAX: usize = 128 << 20;
+
+/// A copy outlives its original by the time that its write took, which is less than this.
+const LATE_EXPIRY_MAX: Duration = Duration::from_secs(2);
 
 /// The nodes that differ from the file.
 type Differences = Vec<(NodeId, Difference)>;
@@ -47,6 +53,8 @@ struct Verification {
     has_overflowed: bool,
     /// Per node: objects that differ or could not be read.
     differences: BTreeMap<NodeId, u64>,
+    /// Keys that the bucket has and the server lacks.
+    surplus: u64,
     settings_differ: bool,
     bad_lines: u64,
 }
@@ -87,11 +95,17 @@ pub(super) async fn verify(
         pending_bytes: 0,
         has_overflowed: false,
         differences: BTreeMap::new(),
+        surplus: 0,
         settings_differ: false,
         bad_lines: 0,
     };
-    job::run(source, &bucket, concurrency, &mut verification).await?;
+    let source = job::run(source, &bucket, concurrency, &mut verification).await?;
     verification.count_pending();
+    // A file may be one of many for its bucket, but the bucket of a server should mirror it.
+    if let Some(server) = source.into_server() {
+        let found = verification.find_surplus(server).await;
+        found.context("cannot look for keys that only the bucket has")?;
+    }
     verification.report(unit)
 }
 
@@ -194,6 +208,28 @@ impl Probe<'_> {
 }
 
 impl Verification {
+    /// Names the keys that the server has lost since an import, such as sessions that have ended.
+    async fn find_surplus(&mut self, mut server: Box<RedisSource>) -> anyhow::Result<()> {
+        let mut list = listing(&self.client, &self.bucket, None, Some(self.r));
+        while let Some((keys, rest)) = next_page(list, SHORT_PATIENCE).await? {
+            let absent;
+            (absent, server) =
+                tokio::task::spawn_blocking(move || (server.absent(keys), server)).await?;
+            for key in absent? {
+                let read = || self.client.typed(&self.bucket, &key).read().r(self.r);
+                let Some(found) = repeat(SHORT_PATIENCE, read).await? else { continue };
+                let left = found.expires_at.map(|at| at.0.saturating_sub(clock::wall().0));
+                if left.is_none_or(|micros| Duration::from_micros(micros) > LATE_EXPIRY_MAX) {
+                    self.surplus += 1;
+                    let key = output::harmless(key.as_bytes());
+                    self.progress.problem(&format!("{key} is only in {}", self.bucket));
+                }
+            }
+            list = rest;
+        }
+        Ok(())
+    }
+
     fn count_pending(&mut self) {
         self.pending_bytes = 0;
         for (key, (line, differences)) in std::mem::take(&mut self.pending) {
@@ -216,7 +252,8 @@ impl Verification {
     fn report(&self, unit: &str) -> anyhow::Result<ExitCode> {
         self.progress.finish();
         let nodes = self.names.len();
-        let different = self.differences.values().sum::<u64>() + u64::from(self.settings_differ);
+        let different =
+            self.differences.values().sum::<u64>() + self.surplus + u64::from(self.settings_differ);
         output::line(&format!(
             "{} objects compared at {nodes} nodes: {different} differences, {} bad {unit}",
             self.progress.done(),
@@ -225,6 +262,12 @@ impl Verification {
         for (node, count) in &self.differences {
             let name = self.names.get(node).cloned().unwrap_or_default();
             output::line(&format!("{name}: {count} differences"))?;
+        }
+        if self.surplus > 0 {
+            let Self { surplus, bucket, .. } = self;
+            output::line(&format!(
+                "{surplus} keys are only in {bucket}; an import deletes no key"
+            ))?;
         }
         if self.settings_differ {
             output::line("the bucket's settings differ from those of the file")?;

@@ -12,6 +12,7 @@ use dynamo_json::timestamp;
 use indicatif::HumanBytes;
 
 use crate::arguments::ObjectArguments;
+use crate::output::steers;
 
 /// The versions of an object, oldest first, and what the reader can do with them.
 pub(super) fn for_a_person(
@@ -53,7 +54,7 @@ pub(super) fn text(value: &[u8]) -> Option<&str> {
     // written over its beginning.
     let is_harmless = |line: &str| {
         let line = line.strip_suffix('\r').unwrap_or(line);
-        !line.contains(|c: char| c.is_control() && c != '\t')
+        !line.contains(|c: char| steers(c) && c != '\t')
     };
     text.split('\n').all(is_harmless).then_some(text)
 }
@@ -69,7 +70,7 @@ fn typed(name: &ObjectArguments) -> String {
     let ObjectArguments { bucket, key, key_base64 } = name;
     if *key_base64 {
         format!("--key-base64 {bucket} {key}")
-    } else if key.starts_with('-') || key.contains(char::is_control) {
+    } else if key.starts_with('-') || key.contains(steers) {
         format!("--key-base64 {bucket} {}", STANDARD.encode(key))
     } else {
         format!("{bucket} {}", dynamo_text::shell_word(key))

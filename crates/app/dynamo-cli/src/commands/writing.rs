@@ -2,10 +2,14 @@
 
 use std::time::Duration;
 
-use dynamo_client::{Bucket, Client, Context, Expiry, Key, PutError, RequestId, SiblingReply};
+use dynamo_client::datatypes::{self, Presence};
+use dynamo_client::{
+    Bucket, Client, Command, Context, Expiry, GetError, Key, Object, PutError, RequestId,
+    SiblingReply, Snapshot, UpdateError,
+};
 
-use super::retries::{ObjectError, Retries, repeat};
 use crate::ndjson::Value;
+use crate::retries::{ObjectError, Retries, repeat};
 use crate::typed_value::TypedValue;
 
 /// A bucket, and how to write to it.
@@ -37,20 +41,12 @@ impl Destination {
         versions: Vec<Version>,
         is_equal: impl FnOnce(&[SiblingReply]) -> bool,
     ) -> Result<Outcome, ObjectError> {
-        let seen = repeat(self.patience, || self.client.get(&self.bucket, key).r(self.r)).await?;
+        let seen = self.read(key).await?;
         if is_equal(&seen.siblings) {
             return Ok(Outcome::Unchanged);
         }
-        self.write(key, versions, Some(seen.context)).await
-    }
-
-    /// Writes versions beside those that the object may have.
-    pub(super) async fn add(
-        &self,
-        key: &Key,
-        versions: Vec<Version>,
-    ) -> Result<Outcome, ObjectError> {
-        self.write(key, versions, None).await
+        self.write(key, versions, Some(seen.context)).await?;
+        Ok(Outcome::Written)
     }
 
     /// Gives a key of a typed bucket this value. With `compares`, it reads the key first, and leaves
@@ -61,35 +57,55 @@ impl Destination {
         value: &TypedValue,
         compares: bool,
     ) -> Result<Outcome, ObjectError> {
-        let typed = self.client.typed(&self.bucket, key);
-        if compares {
-            let found = repeat(self.patience, || typed.read().r(self.r)).await?;
-            if found.is_some_and(|found| value.is_held_by(&found)) {
-                return Ok(Outcome::Unchanged);
-            }
+        if compares && self.read_typed(key).await?.is_some_and(|found| value.is_held_by(&found)) {
+            return Ok(Outcome::Unchanged);
         }
-        let mut retries = Retries::new(self.patience);
-        // Each attempt has an id of its own: replacing a value twice does no harm.
-        while let Some(expiry) = value.expiry() {
-            match typed.replace(value.contents().clone(), expiry).r(self.r).w(self.w).await {
-                Ok(()) => return Ok(Outcome::Written),
-                Err(error) => retries.after(error).await?,
-            }
-        }
-        Ok(Outcome::Expired)
+        self.write_typed(key, value, None).await
     }
 
-    async fn write(
+    pub(super) async fn read(&self, key: &Key) -> Result<Object, GetError> {
+        repeat(self.patience, || self.client.get(&self.bucket, key).r(self.r)).await
+    }
+
+    pub(super) async fn read_typed(&self, key: &Key) -> Result<Option<Snapshot>, UpdateError> {
+        repeat(self.patience, || self.client.typed(&self.bucket, key).read().r(self.r)).await
+    }
+
+    /// Replaces what `context` has seen. Without one, the versions stand beside those of the object.
+    pub(super) async fn write(
         &self,
         key: &Key,
         versions: Vec<Version>,
         mut context: Option<Context>,
-    ) -> Result<Outcome, ObjectError> {
+    ) -> Result<(), PutError> {
         // The first version replaces what was seen, and the others stand beside it.
         for version in versions {
             self.put(key, version, context.take()).await?;
         }
-        Ok(Outcome::Written)
+        Ok(())
+    }
+
+    /// The key's home checks `only_if` and writes in one step.
+    pub(super) async fn write_typed(
+        &self,
+        key: &Key,
+        value: &TypedValue,
+        only_if: Option<Presence>,
+    ) -> Result<Outcome, ObjectError> {
+        let (typed, mut retries) =
+            (self.client.typed(&self.bucket, key), Retries::new(self.patience));
+        // Each attempt has an id of its own: replacing a value twice does no harm.
+        while let Some(expiry) = value.expiry() {
+            let replace = Command::Replace { contents: value.contents().clone(), expiry, only_if };
+            match typed.run([replace]).r(self.r).w(self.w).await {
+                Ok(done) if done.outcomes == [datatypes::Outcome::Flag(false)] => {
+                    return Ok(Outcome::Unchanged);
+                }
+                Ok(_) => return Ok(Outcome::Written),
+                Err(error) => retries.after(error).await?,
+            }
+        }
+        Ok(Outcome::Expired)
     }
 
     async fn put(

@@ -1,6 +1,7 @@
 //! Reads the files of spreadsheets and of other stores, which `--from` names.
 
 mod csv;
+mod csv_doubts;
 mod csv_rows;
 mod document;
 mod dynamodb;
@@ -30,7 +31,7 @@ const NAME_CHARS_MAX: usize = 40;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 #[non_exhaustive]
 pub enum Format {
-    /// A table with a header, separated by commas, semicolons, tabs or bars.
+    /// A table, separated by commas, semicolons, tabs or bars.
     Csv,
     /// JSON objects, one after another or in an array.
     Json,
@@ -49,6 +50,21 @@ pub enum Format {
 pub struct Reader {
     format: Format,
     key_fields: Vec<String>,
+    dialect: Dialect,
+}
+
+/// What the user says about a table. `None` stands for the usual case, which the reader gives up
+/// with an error if the table looks otherwise.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub struct Dialect {
+    /// Whether a row names the columns.
+    pub has_header: Option<bool>,
+    /// Whether double quotes enclose cells.
+    pub has_quotes: Option<bool>,
+    /// Whether a backslash begins an escape.
+    pub has_escapes: bool,
+    /// The character between cells.
+    pub separator: Option<u8>,
 }
 
 /// What a row or a document becomes.
@@ -74,7 +90,13 @@ impl Reader {
         if format == Format::Mongodb && key_fields.is_empty() {
             key_fields.push("_id".to_owned());
         }
-        Ok(Self { format, key_fields })
+        Ok(Self { format, key_fields, dialect: Dialect::default() })
+    }
+
+    /// Reads tables in this way.
+    #[must_use]
+    pub fn with_dialect(self, dialect: Dialect) -> Self {
+        Self { dialect, ..self }
     }
 
     /// Passes each entry of a file to `take`, and returns warnings about what the objects lack.
@@ -94,7 +116,7 @@ impl Reader {
             })
         };
         match self.format {
-            Format::Csv => csv::read(text, keys, take),
+            Format::Csv => csv::read(text, keys, self.dialect, take),
             Format::Json => each(text, take, |json| document::record(json, keys)).map(|()| vec![]),
             Format::Mongodb => {
                 each(text, take, |json| mongodb::record(json, keys)).map(|()| vec![])
@@ -109,14 +131,16 @@ impl Reader {
 impl Record {
     fn into_object(self, line: u64) -> anyhow::Result<Object> {
         let Self { key, value, content_type } = self;
-        ensure!(
-            value.len() <= VALUE_BYTES_CEILING,
-            "the value exceeds {} MiB",
-            VALUE_BYTES_CEILING >> 20
-        );
+        ensure_fits(value.len())?;
         let value = Value { bytes: value.into(), content_type: content_type.into() };
         Ok(Object { line, key: Key::new(key).context("unusable key")?, values: vec![value] })
     }
+}
+
+/// Refuses a value of at least this size if no node would accept it.
+fn ensure_fits(bytes: usize) -> anyhow::Result<()> {
+    ensure!(bytes <= VALUE_BYTES_CEILING, "the value exceeds {} MiB", VALUE_BYTES_CEILING >> 20);
+    Ok(())
 }
 
 /// Names the option for a file that begins with this record.

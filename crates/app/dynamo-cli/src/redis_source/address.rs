@@ -3,9 +3,9 @@
 use std::ffi::OsString;
 use std::fmt;
 
-use anyhow::{Context as _, ensure};
+use anyhow::{Context as _, bail, ensure};
 use dynamo_client::Bucket;
-use redis::{ConnectionInfo, IntoConnectionInfo as _};
+use redis::{ConnectionAddr, IntoConnectionInfo as _};
 
 /// Holds the password if the URL has none, as for `redis-cli`. Other users cannot see it in the list
 /// of processes.
@@ -17,6 +17,16 @@ const FORM: &str = "redis://[[USER]:PASSWORD@]HOST[:PORT][/DATABASE], or rediss:
 /// in its errors.
 #[derive(Clone)]
 pub struct RedisUrl(String);
+
+/// What a URL says. It has no `Debug`, because of the password.
+pub(super) struct Address {
+    pub(super) host: String,
+    pub(super) port: u16,
+    pub(super) has_tls: bool,
+    pub(super) user: Option<String>,
+    pub(super) password: Option<String>,
+    pub(super) database: u32,
+}
 
 impl fmt::Debug for RedisUrl {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -32,17 +42,16 @@ impl RedisUrl {
 
     /// The bucket that Redis clients get when they select the URL's database.
     pub(crate) fn bucket(&self) -> anyhow::Result<Bucket> {
-        let database = u32::try_from(self.parse()?.redis_settings().db());
-        Ok(Bucket::redis(database.context("the URL names an impossible database")?))
+        Ok(Bucket::redis(self.parse()?.database))
     }
 
     /// The server's address and database, for messages.
     pub(crate) fn name(&self) -> anyhow::Result<String> {
-        let info = self.parse()?;
-        Ok(format!("database {} of {}", info.redis_settings().db(), info.addr()))
+        let Address { host, port, database, .. } = self.parse()?;
+        Ok(format!("database {database} of {host}:{port}"))
     }
 
-    pub(super) fn parse(&self) -> anyhow::Result<ConnectionInfo> {
+    pub(super) fn parse(&self) -> anyhow::Result<Address> {
         let rest = ["redis://", "rediss://"].iter().find_map(|scheme| self.0.strip_prefix(scheme));
         let rest = rest.with_context(|| format!("--from takes a format, or {FORM}"))?;
         // After such a character, the parser would take a part of the password for the host.
@@ -53,20 +62,25 @@ impl RedisUrl {
              into {PASSWORD_VARIABLE}"
         );
         ensure!(!rest.contains(['?', '#']), "the URL takes no options; write it as {FORM}");
-        let info = self.0.as_str().into_connection_info().ok();
+        let info = format!("redis://{rest}").into_connection_info().ok();
         let info = info.with_context(|| format!("the URL is malformed; write it as {FORM}"))?;
-        let settings = info.redis_settings().clone().set_skip_set_lib_name();
-        let settings = match (settings.password(), std::env::var(PASSWORD_VARIABLE)) {
-            (None, Ok(password)) => settings.set_password(password),
-            _ => settings,
+        let (ConnectionAddr::Tcp(host, port), settings) = (info.addr(), info.redis_settings())
+        else {
+            bail!("the URL names no host; write it as {FORM}")
         };
-        // The library would ignore the name, which may also be a misplaced password.
+        let user = settings.username().map(str::to_owned);
+        let password = settings.password().map(str::to_owned);
+        let password = password.or_else(|| std::env::var(PASSWORD_VARIABLE).ok());
+        // The name may also be a misplaced password.
         ensure!(
-            settings.username().is_none() || settings.password().is_some(),
+            user.is_none() || password.is_some(),
             "the URL has a user without a password; write USER:PASSWORD@ or :PASSWORD@, or set \
              {PASSWORD_VARIABLE}"
         );
-        Ok(info.set_redis_settings(settings))
+        let database =
+            u32::try_from(settings.db()).context("the URL names an impossible database")?;
+        let has_tls = self.0.starts_with("rediss:");
+        Ok(Address { host: host.clone(), port: *port, has_tls, user, password, database })
     }
 }
 
@@ -97,7 +111,7 @@ mod tests {
     fn the_database_chooses_the_bucket_and_the_name_has_no_password() {
         let full = url("rediss://ada:s%2Fcret@cache.test:6380/3");
         assert_eq!(full.name().unwrap(), "database 3 of cache.test:6380");
-        assert_eq!(full.parse().unwrap().redis_settings().password(), Some("s/cret"));
+        assert_eq!(full.parse().unwrap().password.as_deref(), Some("s/cret"));
         assert_eq!(full.bucket().unwrap().as_str(), "@redis-3");
         assert_eq!(url("redis://cache.test").bucket().unwrap().as_str(), "@redis-0");
     }

@@ -1,67 +1,80 @@
-//! A connection to a Redis server, on which many commands share a round trip.
+//! A Redis server, to which the command connects again when a connection breaks.
 
 use std::fmt;
-use std::time::Duration;
 
-use anyhow::{Context as _, anyhow};
-use redis::{Cmd, Connection, ConnectionInfo, FromRedisValue, Value};
+use anyhow::{Context as _, bail};
+use redis::{Cmd, Value, cmd};
+use thiserror::Error;
+use tokio::runtime::Handle;
 
-/// How long connecting and signing in may take.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
-/// How long the server may be silent. A busy one pauses for seconds when it forks.
-const SILENCE_MAX: Duration = Duration::from_secs(60);
+use super::address::Address;
+use super::connection::{Connection, parse};
+use crate::output;
+use crate::retries::{LONG_PATIENCE, RequestError, Retries};
 
 pub(super) struct Server {
+    address: Address,
     connection: Connection,
-    database: i64,
+    identity: Value,
+}
+
+/// Another process answers now. It orders its keys in another way, so it would read an earlier
+/// cursor as another place.
+#[derive(Debug, Error)]
+#[error("the server may have restarted")]
+pub(super) struct Restarted;
+
+struct Disconnected(anyhow::Error);
+
+impl RequestError for Disconnected {
+    fn is_refusal(&self) -> bool {
+        false
+    }
 }
 
 impl fmt::Debug for Server {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Server").field("database", &self.database).finish_non_exhaustive()
+        f.debug_struct("Server").field("database", &self.database()).finish_non_exhaustive()
     }
 }
 
 impl Server {
-    /// With TLS, the system's authorities must have certified the server.
-    pub(super) fn connect(info: ConnectionInfo) -> anyhow::Result<Self> {
-        let settings = info.redis_settings().clone();
-        let connect = || {
-            let connection =
-                redis::Client::open(info)?.get_connection_with_timeout(CONNECT_TIMEOUT)?;
-            connection.set_read_timeout(Some(SILENCE_MAX))?;
-            connection.set_write_timeout(Some(SILENCE_MAX))?;
-            redis::RedisResult::Ok(connection)
-        };
-        // A server that does not know `AUTH` quotes its arguments, perhaps only in part.
-        let connection = connect().map_err(|error| match error.code() {
-            Some("WRONGPASS") => anyhow!("the server refuses the user or the password"),
-            _ if error.kind() == redis::ErrorKind::AuthenticationFailed => {
-                anyhow!("the server refuses to sign in; it may need no password")
-            }
-            _ => anyhow!("{error}"),
-        })?;
-        Ok(Self { connection, database: settings.db() })
+    pub(super) fn connect(address: Address) -> anyhow::Result<Self> {
+        let (connection, identity) = connect(&address)?;
+        Ok(Self { address, connection, identity })
     }
 
-    pub(super) fn database(&self) -> i64 {
-        self.database
+    pub(super) fn database(&self) -> u32 {
+        self.address.database
     }
 
-    /// Sends commands at once, and returns a reply for each. The server's errors are replies too.
+    /// Sends commands that only read, and returns a reply for each. The server's errors are replies
+    /// too. The error is [`Restarted`] if cursors have lost their meaning.
     pub(super) fn ask(
         &mut self,
         commands: impl IntoIterator<Item = Cmd>,
     ) -> anyhow::Result<Vec<Value>> {
-        // The library's own pipeline goes on reading after a timeout, once for each command.
-        let packed: Vec<Vec<u8>> = commands.into_iter().map(|it| it.get_packed_command()).collect();
-        if packed.is_empty() {
-            return Ok(Vec::new());
+        let commands: Vec<Cmd> = commands.into_iter().collect();
+        let mut retries = Retries::new(LONG_PATIENCE);
+        loop {
+            let mut error = match self.connection.ask(&commands) {
+                Ok(replies) => return Ok(replies),
+                Err(error) => error,
+            };
+            output::note(&format!("warning: {error:#}; connecting again"));
+            let identity;
+            (self.connection, identity) = loop {
+                let pause = Handle::current().block_on(retries.after(Disconnected(error)));
+                pause.map_err(|Disconnected(error)| error)?;
+                match connect(&self.address) {
+                    Ok(connected) => break connected,
+                    Err(next) => error = next,
+                }
+            };
+            if std::mem::replace(&mut self.identity, identity) != self.identity {
+                bail!(Restarted);
+            }
         }
-        let sent = self.connection.send_packed_command(&packed.concat());
-        let replies =
-            sent.and_then(|()| packed.iter().map(|_| self.connection.recv_response()).collect());
-        replies.map_err(|error| anyhow!("{error}")).context("the connection has failed")
     }
 
     /// Like [`ask`](Self::ask), for a fixed number of commands.
@@ -73,13 +86,15 @@ impl Server {
     }
 }
 
-/// Converts a reply, or returns the error that it is.
-pub(super) fn parse<T: FromRedisValue>(reply: Value) -> anyhow::Result<T> {
-    match reply {
-        Value::ServerError(error) => {
-            Err(anyhow!("the server says {} {}", error.code(), error.details().unwrap_or_default()))
-        }
-        // The library's message would quote the whole reply.
-        reply => T::from_redis_value(reply).ok().context("the server's reply has the wrong form"),
-    }
+/// Also returns something that differs from one process of the server to the next.
+fn connect(address: &Address) -> anyhow::Result<(Connection, Value)> {
+    let mut connection = Connection::open(address)?;
+    // This fails while the server loads its data.
+    let first_keys = connection.ask_one(cmd("SCAN").arg(0).arg("COUNT").arg(10))?;
+    let first_keys = parse::<Value>(first_keys).context("cannot list the keys")?;
+    // Without the right to `INFO`, the first keys stand in: a random seed of the process decides
+    // them. If a client changes them, the import only begins again without need.
+    let info = parse::<String>(connection.ask_one(cmd("INFO").arg("server"))?).unwrap_or_default();
+    let run_id = info.lines().find(|line| line.starts_with("run_id:"));
+    Ok((connection, run_id.map_or(first_keys, |line| Value::SimpleString(line.to_owned()))))
 }

@@ -10,8 +10,10 @@ use dynamo_client::{Bytes, Contents, Key, Kind, Score};
 use dynamo_types::limits::VALUE_BYTES_CEILING;
 use redis::{Cmd, Value, cmd};
 
-use super::server::{Server, parse};
-use super::{on_key, shown};
+use super::connection::parse;
+use super::field_expiry::FieldExpiry;
+use super::server::Server;
+use super::{Take, on_key, shown};
 use crate::clock;
 use crate::import_file::{Entry, TypedObject};
 use crate::typed_value::{Deadline, TypedValue};
@@ -26,8 +28,6 @@ const MEMBER_BYTES_GUESS: usize = 1024;
 /// million.
 const MEMBER_OVERHEAD_BYTES: usize = 8;
 
-type Take<'a> = &'a mut dyn FnMut(Entry) -> anyhow::Result<()>;
-
 /// A key, and how to read it.
 struct Plan {
     key: Key,
@@ -40,6 +40,7 @@ struct Plan {
 pub(super) fn read(
     server: &mut Server,
     keys: Vec<(Key, Kind)>,
+    field_expiry: &mut FieldExpiry,
     take: Take<'_>,
 ) -> anyhow::Result<()> {
     let lengths = server.ask(keys.iter().map(|(key, kind)| on_key(names(*kind).0, key)))?;
@@ -62,24 +63,33 @@ pub(super) fn read(
             continue;
         };
         if group_bytes + plan.page_bytes > ROUND_BYTES_MAX {
-            read_group(server, std::mem::take(&mut group), take)?;
+            read_group(server, std::mem::take(&mut group), field_expiry, take)?;
             group_bytes = 0;
         }
         group_bytes += plan.page_bytes;
         group.push(plan);
     }
-    read_group(server, group, take)
+    read_group(server, group, field_expiry, take)
 }
 
-fn read_group(server: &mut Server, group: Vec<Plan>, take: Take<'_>) -> anyhow::Result<()> {
+fn read_group(
+    server: &mut Server,
+    group: Vec<Plan>,
+    field_expiry: &mut FieldExpiry,
+    take: Take<'_>,
+) -> anyhow::Result<()> {
     let mut replies = server.ask(group.iter().flat_map(|plan| plan.commands(0)))?.into_iter();
     let received_at = clock::now();
     for plan in group {
         let first = [(); 2].map(|()| replies.next().expect("each command has one reply"));
         let entry = plan.finish(server, first, received_at);
-        if let Some(entry) = entry.with_context(|| cannot_read(&plan.key))? {
-            take(entry)?;
+        let Some(entry) = entry.with_context(|| cannot_read(&plan.key))? else { continue };
+        if let Entry::Typed(object) = &entry
+            && let Contents::Hash(fields) = object.value.contents()
+        {
+            field_expiry.check(server, &plan.key, fields.iter().map(|(name, _)| name))?;
         }
+        take(entry)?;
     }
     Ok(())
 }

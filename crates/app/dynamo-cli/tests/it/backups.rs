@@ -148,8 +148,14 @@ fn a_url_or_a_hyphen_is_taken_for_no_path() {
         store.command(&words).current_dir(folder.path()).output().unwrap()
     };
     for command in ["backup", "restore", "restore --check", "man --dir", "cluster revoke"] {
-        assert_says(&run(format!("{command} s3://backups/monday")), 2, "URLs are not supported");
+        assert_says(&run(format!("{command} gs://backups/monday")), 2, "URLs are not supported");
         assert_says(&run(format!("{command} -")), 2, "stdin and stdout cannot be used");
+    }
+    for command in ["backup", "restore", "restore --check"] {
+        let words: Vec<&str> = command.split(' ').chain(["s3://backups/monday"]).collect();
+        let mut command = store.command(&words);
+        let without_keys = command.env_remove("AWS_ACCESS_KEY_ID").current_dir(folder.path());
+        assert_says(&without_keys.output().unwrap(), 1, "S3 needs keys");
     }
     assert_says(&run("export b s3://backups/b".into()), 2, "URLs are not supported");
     for command in ["import", "verify"] {

@@ -32,22 +32,43 @@ impl Stored {
 
 pub(crate) type Keys = BTreeMap<Vec<u8>, Stored>;
 
-/// Serves one connection. The thread returns the commands that it got.
-pub(crate) fn serve_once(keys: Keys) -> (SocketAddr, JoinHandle<Vec<String>>) {
-    let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
-    let address = listener.local_addr().unwrap();
-    (address, std::thread::spawn(move || serve(&listener.accept().unwrap().0, &keys)))
+/// How a server treats one connection.
+#[derive(Clone, Default)]
+pub(crate) struct Manner {
+    /// Replies that take the place of the usual ones, for the commands that begin with these words.
+    /// A space stands for the end of a line.
+    pub(crate) replies: Vec<(&'static str, &'static str)>,
+    /// Closes the connection at the first command that begins with these words.
+    pub(crate) closes_at: Option<&'static str>,
 }
 
-fn serve(mut stream: &TcpStream, keys: &Keys) -> Vec<String> {
+/// Serves one connection in each manner. The thread returns the commands that it got.
+pub(crate) fn serve_each(
+    keys: Keys,
+    manners: Vec<Manner>,
+) -> (SocketAddr, JoinHandle<Vec<String>>) {
+    let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
+    let address = listener.local_addr().unwrap();
+    let serve = move |manner| serve(&listener.accept().unwrap().0, &keys, &manner);
+    (address, std::thread::spawn(move || manners.into_iter().flat_map(serve).collect()))
+}
+
+fn serve(mut stream: &TcpStream, keys: &Keys, manner: &Manner) -> Vec<String> {
     stream.set_nodelay(true).unwrap();
     let (mut input, mut commands) = (BufReader::new(stream), Vec::new());
     while let Some(count) = read_length(&mut input) {
         let words: Vec<Vec<u8>> = (0..count).map(|_| read_word(&mut input)).collect();
         let texts: Vec<_> = words.iter().map(|word| String::from_utf8_lossy(word)).collect();
         let texts: Vec<&str> = texts.iter().map(|text| &**text).collect();
-        let reply = answer(&texts, words.get(1).and_then(|key| keys.get(key)), keys);
-        commands.push(texts.join(" "));
+        let command = texts.join(" ");
+        if manner.closes_at.is_some_and(|start| command.starts_with(start)) {
+            break;
+        }
+        let reply = match manner.replies.iter().find(|(start, _)| command.starts_with(start)) {
+            Some((_, reply)) => reply.replace(' ', "\r\n").into_bytes(),
+            None => answer(&texts, words.get(1).and_then(|key| keys.get(key)), keys),
+        };
+        commands.push(command);
         if stream.write_all(&reply).is_err() {
             break;
         }
@@ -65,6 +86,7 @@ fn answer(words: &[&str], stored: Option<&Stored>, keys: &Keys) -> Vec<u8> {
             page(&Vec::from_iter(keys.keys().cloned()), cursor, KEYS_PER_PAGE)
         }
         (["TYPE", _], Some(stored)) => format!("+{}\r\n", stored.kind).into(),
+        (["TYPE", _], None) => b"+none\r\n".into(),
         (["PTTL", _], Some(stored)) => number(stored.time_to_live),
         (["GET", _], Some(stored)) => bulk(&stored.items[0]),
         (["STRLEN", _], Some(stored)) => number(stored.length.unwrap_or(stored.items[0].len())),

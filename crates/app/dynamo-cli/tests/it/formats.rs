@@ -4,7 +4,7 @@ use std::io::{self, Read, Write as _};
 
 use dynamo_cli::import_file::Entry;
 use dynamo_cli::import_file::formats::Format::{self, Consul, Csv, Dynamodb, Etcd, Json, Mongodb};
-use dynamo_cli::import_file::formats::Reader;
+use dynamo_cli::import_file::formats::{Dialect, Reader};
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use proptest::prelude::*;
@@ -20,8 +20,12 @@ const CONSUL: &str =
 /// Each object as `key=value`, and each message. The key is `id` unless the format names it.
 fn read(format: Format, file: impl Read) -> Vec<String> {
     let key = matches!(format, Csv | Json | Dynamodb).then(|| "id".to_owned());
+    read_with(&Reader::new(format, key.into_iter().collect()).unwrap(), file)
+}
+
+fn read_with(reader: &Reader, file: impl Read) -> Vec<String> {
     let mut entries = Vec::new();
-    let read = Reader::new(format, key.into_iter().collect()).unwrap().read(file, |entry| {
+    let read = reader.read(file, |entry| {
         entries.push(match entry {
             Entry::Object(object) => {
                 format!("{}={}", text(object.key.as_bytes()), text(&object.values[0].bytes))
@@ -77,6 +81,113 @@ fn a_table_gives_the_same_objects_however_it_is_saved() {
 }
 
 #[test]
+fn a_table_of_another_dialect_is_refused_without_its_option_and_read_with_it() {
+    let usual = Dialect::default();
+    let no_header = Dialect { has_header: Some(false), ..usual };
+    let no_quotes = Dialect { has_quotes: Some(false), ..usual };
+    let escapes = Dialect { has_escapes: true, ..usual };
+    let towns = [r#"1={"column_1":"1","column_2":"Å"}"#, r#"2={"column_1":"2","column_2":"B"}"#];
+    let swallowing = "id\ta\tb\n1\t\"x\t7\n2\ty\"\t8\n";
+    let cases: [(&str, &str, &str, Dialect, &[&str]); 10] = [
+        ("1,Å\n2,B\n", "1", "--no-header", no_header, &towns),
+        ("\"1\";\"Å\"\n\n\"2\";\"B\"", "1", "--no-header", no_header, &towns),
+        ("1\tÅ\n2\tB\n", "column_1", "--no-header", no_header, &towns),
+        (
+            "0,1\na,b\n",
+            "0",
+            "--header",
+            Dialect { has_header: Some(true), ..usual },
+            &[r#"a={"0":"a","1":"b"}"#],
+        ),
+        (
+            swallowing,
+            "id",
+            "--no-quotes",
+            no_quotes,
+            &[r#"1={"a":"\"x","b":"7","id":"1"}"#, r#"2={"a":"y\"","b":"8","id":"2"}"#],
+        ),
+        (
+            swallowing,
+            "id",
+            "--quotes",
+            Dialect { has_quotes: Some(true), ..usual },
+            &[r#"1={"a":"x\t7\n2\ty","b":"8","id":"1"}"#],
+        ),
+        (
+            "id\ta\tb\n1\t\\N\t\\\\N\\t\\\\\n",
+            "id",
+            "--backslash-escapes",
+            escapes,
+            &[r#"1={"a":null,"b":"\\N\t\\","id":"1"}"#],
+        ),
+        (
+            "id,a\n1,x\\,y\\\n\n",
+            "id",
+            "--backslash-escapes",
+            escapes,
+            &[r#"1={"a":"x,y\n","id":"1"}"#],
+        ),
+        (
+            "id,a\n1,\"\\\"é\\\"\"\n",
+            "id",
+            "--backslash-escapes",
+            escapes,
+            &[r#"1={"a":"\"é\"","id":"1"}"#],
+        ),
+        (
+            "id,a;id\n1,2;3\n",
+            "id",
+            "--separator",
+            Dialect { separator: Some(b';'), ..usual },
+            &[r#"3={"id":"3","id,a":"1,2"}"#],
+        ),
+    ];
+    for (file, key, option, dialect, expected) in cases {
+        let reader = || Reader::new(Csv, vec![key.to_owned()]).unwrap();
+        for saved in as_saved(file) {
+            let refused = read_with(&reader(), &saved[..]);
+            assert!(refused[0].contains(option), "{file}: {refused:?}");
+            assert_eq!(read_with(&reader().with_dialect(dialect), &saved[..]), expected, "{file}");
+        }
+    }
+    let numbered = Reader::new(Csv, vec!["1".to_owned()]).unwrap().with_dialect(no_header);
+    for (file, message) in
+        [("id\n1\n2\n", "looks like a header"), ("1,5;2\n3,5;4\n", "--separator")]
+    {
+        assert!(read_with(&numbered, file.as_bytes()).pop().unwrap().contains(message), "{file}");
+    }
+}
+
+#[test]
+fn a_title_or_a_short_row_hides_no_separator_and_no_stray_quote() {
+    let no_header = Dialect { has_header: Some(false), ..Dialect::default() };
+    let numbered = Reader::new(Csv, vec!["1".to_owned()]).unwrap().with_dialect(no_header);
+    for file in ["Customers\n1;a\n2;b\n", "1;Ada;1,5\n2;Bob;2,5\n3;2,5\n"] {
+        let last = read_with(&numbered, file.as_bytes()).pop().unwrap();
+        assert!(last.contains("--separator"), "{last}");
+    }
+    assert_eq!(
+        read_with(&numbered, &b"sep=;\n1;a\n"[..]),
+        [r#"1={"column_1":"1","column_2":"a"}"#]
+    );
+    let swallowed = read(Csv, &b"id\ta\tb\n1\t\"x\tp\n2\tshort\n3\ty\"\tq\n"[..]);
+    assert!(swallowed[0].contains("--no-quotes"), "{swallowed:?}");
+    let address = read(Csv, &b"id,a\n1,\"Main St\nBonn, DE\"\n"[..]);
+    assert_eq!(address[0], r#"1={"a":"Main St\nBonn, DE","id":"1"}"#);
+    assert!(address[1].contains("--no-quotes"), "{address:?}");
+}
+
+#[test]
+fn the_dump_of_a_database_keeps_its_quotes_and_spaces() {
+    let dump = Dialect { has_header: Some(false), has_escapes: true, ..Dialect::default() };
+    let reader = Reader::new(Csv, vec!["1".to_owned()]).unwrap().with_dialect(dump);
+    assert_eq!(
+        read_with(&reader, &b" a \t\"Hi\"\t=\"7\"\n"[..]),
+        [r#" a ={"column_1":" a ","column_2":"\"Hi\"","column_3":"=\"7\""}"#]
+    );
+}
+
+#[test]
 fn documents_keep_every_digit() {
     let expected =
         [r#"9223372036854775807={"a":[1.50,1e400,{"x":"é","y":null}],"id":9223372036854775807}"#];
@@ -97,6 +208,7 @@ fn both_modes_of_mongoexport_give_the_same_plain_json() {
             r#"{"$date":{"$numberLong":"1000000000500"}}"#,
             r#""2001-09-09T01:46:40.500Z""#,
         ),
+        ("", r#"{"$date":"2001-09-09T03:46:40.500+0200"}"#, r#""2001-09-09T01:46:40.500Z""#),
         ("", r#"{"$date":{"$numberLong":"-1"}}"#, r#""1969-12-31T23:59:59.999Z""#),
         ("", r#"{"$date":{"$numberLong":"999999999999999"}}"#, r#"{"$date":999999999999999}"#),
         (
@@ -118,6 +230,10 @@ fn both_modes_of_mongoexport_give_the_same_plain_json() {
             assert_reads(Mongodb, &file, &[&format!(r#"{id}={{"_id":"{id}","v":{plain}}}"#)]);
         }
     }
+    for (id, key) in [("7.0", "7"), ("1.5E+06", "1500000"), ("7.5", "7.5"), ("1E+300", "1E+300")] {
+        let file = format!(r#"{{"_id":{{"$numberDouble":"{id}"}}}}"#);
+        assert_reads(Mongodb, &file, &[&format!(r#"{key}={{"_id":{id}}}"#)]);
+    }
     assert_reads(Mongodb, r#"[{"_id":{"a":{"$numberInt":"1"}}}]"#, &[r#"{"a":1}={"_id":{"a":1}}"#]);
 }
 
@@ -130,7 +246,7 @@ fn exports_and_scans_of_dynamodb_lose_their_type_wrappers() {
         format!(
             "{{\n \"Items\": [\n {item},\n {ITEM}\n ],\n \"Count\": 2,\n \"ConsumedCapacity\": null\n}}\n"
         ),
-        format!(r#"{{"Items":[{item}],"LastEvaluatedKey":{ITEM}}}{{"Count":1,"Items":[{ITEM}]}}"#),
+        format!(r#"{{"Items":[{item}],"LastEvaluatedKey":null}}{{"Count":1,"Items":[{ITEM}]}}"#),
     ] {
         assert_reads(Dynamodb, &file, &[plain, r#"tea={"id":"tea","n":2}"#]);
     }
@@ -178,6 +294,16 @@ fn what_is_wrong_or_lost_is_named() {
         (Dynamodb, br#"{"Keys":{},"NewImage":{}}"#, "line 1: an incremental export"),
         (Dynamodb, br#"{"itemCount":3}"#, "line 1: neither `Item` nor `Items`"),
         (Dynamodb, br#"{"Items":[],"NextToken":"x"}"#, "the file lacks items"),
+        (
+            Dynamodb,
+            br#"{"Items":[],"LastEvaluatedKey":{}} {"Items":[]}"#,
+            "in line 1 is unfinished",
+        ),
+        (Json, br#"{"id":1,"a\nb":1,"a\nb":1}"#, r"the field `a\nb` occurs twice"),
+        (Csv, b"id\ta\n1\t\"x\"\n2\t5\"\n", "line 3 keeps a quote"),
+        (Csv, b"id\ta\n1\tx\\ny\n", "line 2 keeps a backslash"),
+        (Etcd, br#"{"kvs":[{"key":"YQ=="}]}"#, "--keys-only"),
+        (Etcd, br#"{"kvs":[{"key":"YQ=="},{"key":"Yg=="}]}"#, "export without that option"),
         (Etcd, b"{\"kvs\":[\n{\"key\":\"%\"}]}", "line 2: `key` is not standard base64"),
         (Etcd, br#"{"kvs":[{"key":"YQ==","lease":7}]}"#, "the leases of 1 keys"),
         (Etcd, br#"{"kvs":[],"more":true}"#, "etcd has more keys"),
@@ -210,6 +336,14 @@ fn an_endless_list_is_streamed_and_an_endless_cell_is_refused() {
     assert_eq!(first.unwrap_err().to_string(), "enough");
     let found = read(Csv, b"id\n\"".chain(io::repeat(b'x')));
     assert!(found[0].starts_with("line 2: the row exceeds 16 MiB"), "{found:?}");
+}
+
+#[test]
+fn a_large_document_is_refused_before_its_end_is_converted() {
+    // Converting the last element would give another error.
+    let long = format!(r#""{}","#, "x".repeat(1 << 20)).repeat(17);
+    let file = format!(r#"{{"id":1,"a":[{long}{{"b":1,"b":1}}]}}"#);
+    assert_eq!(read(Json, file.as_bytes()), ["line 1: the value exceeds 16 MiB"]);
 }
 
 #[test]
@@ -273,6 +407,12 @@ proptest! {
             file += &format!("\n{id}{separator}\"{}\"", cell.replace('"', "\"\""));
             expected.push(format!("{id}={}", serde_json::json!({"id": id.to_string(), "v": cell})));
         }
-        prop_assert_eq!(read(Csv, file.as_bytes()), expected);
+        let quotes = Dialect { has_quotes: Some(true), ..Dialect::default() };
+        let reader = Reader::new(Csv, vec!["id".to_owned()]).unwrap().with_dialect(quotes);
+        prop_assert_eq!(&read_with(&reader, file.as_bytes()), &expected);
+        // Without the option, a line break in a cell may be taken for a stray quote, but never silently.
+        let guessed = read(Csv, file.as_bytes());
+        let is_doubted = "|\t".contains(&separator) && guessed.last().unwrap().contains("--no-quotes");
+        prop_assert!(guessed.starts_with(&expected) || is_doubted, "{:?}", guessed);
     }
 }

@@ -281,3 +281,13 @@ fn bucket_set_reports_a_missing_majority() {
     let set = store.dynamo(&["bucket", "set", "b", "-r", "1"]);
     assert_says(&set, 1, "no majority of the members confirmed the settings (only 1 of the 2");
 }
+
+#[test]
+fn a_percentile_that_looks_like_a_fraction_causes_a_warning() {
+    let store = FakeStore::start(1);
+    let set = |percentile| {
+        store.must(&["bucket", "set", "b", "--sla-percentile", percentile, "--sla-within-ms", "5"])
+    };
+    assert_says(&set("0.999"), 0, "0.999 means 0.999 %");
+    assert!(!text(&set("99.9").stderr).contains("warning"));
+}

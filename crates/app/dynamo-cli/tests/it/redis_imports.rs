@@ -4,7 +4,7 @@ use std::process::Output;
 
 use serde_json::json;
 
-use crate::fake_redis::{DATABASE, Keys, PASSWORD, Stored, serve_once};
+use crate::fake_redis::{DATABASE, Keys, Manner, PASSWORD, Stored, serve_each};
 use crate::fake_store::{FakeStore, assert_says, text};
 
 fn keys() -> Keys {
@@ -25,7 +25,17 @@ fn keys() -> Keys {
 
 /// Runs a command against a new server. Also returns the commands that the server got.
 fn run(store: &FakeStore, command: &str, password: &str, keys: Keys) -> (Output, Vec<String>) {
-    let (address, server) = serve_once(keys);
+    run_in(vec![Manner::default()], store, command, password, keys)
+}
+
+fn run_in(
+    manners: Vec<Manner>,
+    store: &FakeStore,
+    command: &str,
+    password: &str,
+    keys: Keys,
+) -> (Output, Vec<String>) {
+    let (address, server) = serve_each(keys, manners);
     let url = format!("redis://ada:{password}@{address}/{DATABASE}");
     let output = store.dynamo(&[command, "--from", &url]);
     let printed = [text(&output.stdout), text(&output.stderr)].concat();
@@ -100,4 +110,68 @@ fn no_message_shows_the_password() {
         let output = store.dynamo(words);
         assert!(!output.status.success() && !text(&output.stderr).contains(PASSWORD), "{output:?}");
     }
+}
+
+#[test]
+fn what_a_server_holds_beyond_the_import_is_said_also_without_the_right_to_info() {
+    let store = FakeStore::start(1);
+    for (replies, words) in [
+        (vec![("HELLO", "*2 $4 mode $7 cluster ")], "one shard of a cluster; repeat this"),
+        (vec![("HELLO", "*2 $4 role $7 replica ")], "a replica, and does not say whether"),
+        (vec![("INFO replication", "$10 role:slave ")], "a replica that has lost its primary"),
+        (vec![], "does not say whether it is one shard"),
+        (vec![("INFO", "-NOPERM "), ("SELECT", "+OK ")], "database 20 has keys too"),
+        (vec![("INFO", "-NOPERM ")], "does not say whether other databases have keys"),
+        (vec![("HPTTL user", "*2 :-1 :5000 ")], "fields of 1 hashes lose their own expiry: `user`"),
+    ] {
+        let manner = Manner { replies, closes_at: None };
+        assert_says(&run_in(vec![manner], &store, "import", PASSWORD, keys()).0, 0, words);
+    }
+    let beyond = store.dynamo(&["import", "--from", "redis://127.0.0.1:0/16"]);
+    assert_says(&beyond, 1, "Redis clients cannot select @redis-16");
+}
+
+#[test]
+fn an_import_goes_on_at_its_cursor_unless_another_process_answers() {
+    let process = |id, closes_at| Manner { replies: vec![("INFO server", id)], closes_at };
+    for (next, first_pages) in [("$8 run_id:1 ", 1), ("$8 run_id:2 ", 2)] {
+        let store = FakeStore::start(1);
+        let manners = vec![process("$8 run_id:1 ", Some("SCAN 4")), process(next, None)];
+        let (import, commands) = run_in(manners, &store, "import", PASSWORD, keys());
+        assert_says(&import, 0, "2 skipped, 0 keys failed");
+        assert_eq!(commands.iter().filter(|it| *it == "SCAN 0 COUNT 1000").count(), first_pages);
+        assert_eq!(text(&store.must(&["list", "@redis-3"]).stdout).lines().count(), 5);
+    }
+}
+
+#[test]
+fn an_import_fails_if_the_server_restarts_without_its_keys() {
+    let manners = vec![
+        Manner { replies: vec![("INFO server", "$8 run_id:1 ")], closes_at: Some("SCAN 4") },
+        Manner {
+            replies: vec![("INFO server", "$8 run_id:2 "), ("DBSIZE", ":0 ")],
+            closes_at: None,
+        },
+    ];
+    let (import, _) = run_in(manners, &FakeStore::start(1), "import", PASSWORD, keys());
+    assert_says(&import, 1, "has only 0 of its");
+}
+
+#[test]
+fn verify_names_the_keys_that_the_server_has_lost_since_the_import() {
+    let store = FakeStore::start(1);
+    let mut keys = keys();
+    keys.remove(&b"session"[..]);
+    assert_says(&run(&store, "import", PASSWORD, keys.clone()).0, 0, "4 objects written");
+    assert_says(&run(&store, "verify", PASSWORD, keys.clone()).0, 0, "");
+    keys.remove(&b"user"[..]);
+    assert_says(&run(&store, "verify", PASSWORD, keys).0, 1, "user is only in @redis-3");
+}
+
+#[test]
+fn a_port_that_is_silent_after_the_start_of_tls_is_named() {
+    let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let url = format!("rediss://{}", silent.local_addr().unwrap());
+    let output = FakeStore::start(1).dynamo(&["import", "--from", &url]);
+    assert_says(&output, 1, "if the port has none, write redis://");
 }

@@ -12,7 +12,7 @@ use dynamo_client::{Bucket, Bytes, Client, Expiry, Key, WallTime};
 use serde_json::json;
 
 use crate::backups::{dynamo, try_dynamo};
-use crate::cluster::{Cluster, until};
+use crate::cluster::{Cluster, make, until};
 use crate::http_client::get;
 
 /// The sorted versions of each key: value, content type and expiry time.
@@ -176,6 +176,8 @@ fn an_interrupted_backup_and_restore_go_on_and_make_no_siblings() {
     assert_fails(try_dynamo(&target, ["restore", text(&directory)]), "unfinished");
     let gets = || source.metric(1, "dynamo_gets_coordinated_total");
     let before = gets();
+    // The name of this new bucket comes before that of the unfinished one.
+    fill(&source, "0", 1);
     dynamo(&source, backup);
     assert!(gets() - before < 40, "the first part was not read again");
 
@@ -224,4 +226,111 @@ fn a_backup_and_a_restore_outlast_a_node_and_the_last_node_can_be_saved() {
     dynamo(&cluster, ["backup", text(&last), "-r", "1"]);
     let part = |directory: &Path| fs::read(directory.join("00000001.lz4")).unwrap();
     assert_eq!(part(&last), part(&directory));
+}
+
+#[test]
+fn a_partial_restore_leaves_newer_writes_and_settings_alone() {
+    let cluster = Cluster::start_with_replication(1);
+    let run = |line: &str| {
+        let directory = cluster.path("backup");
+        try_dynamo(
+            &cluster,
+            line.split(' ').map(|word| if word == "DIR" { text(&directory) } else { word }),
+        )
+    };
+    let must = |lines: &[&str]| {
+        lines.iter().for_each(|line| assert_eq!(run(line).unwrap(), ExitCode::SUCCESS))
+    };
+    let values = |name: &str| {
+        let of_bucket =
+            contents(&cluster).into_iter().filter(|((bucket, _), _)| bucket.as_str() == name);
+        let mut values: Vec<Bytes> =
+            of_bucket.flat_map(|(_, versions)| versions).map(|it| it.0).collect();
+        values.sort();
+        values
+    };
+    let expiry =
+        |name| get(cluster.http(1), &format!("/v1/buckets/{name}")).json()["expiry_ms"].clone();
+    must(&[
+        "bucket set a --expiry-seconds 86400",
+        "put a x1 old1",
+        "put a x2 old2",
+        "put a y3 old3",
+        "backup DIR",
+    ]);
+    must(&[
+        "bucket set a --expiry-seconds 0",
+        "delete a x1",
+        "put --replace a x2 new2",
+        "delete a y3",
+    ]);
+
+    must(&["restore DIR --dry-run", "restore DIR --bucket a --into copy --dry-run"]);
+    assert_fails(run("restore DIR --prefix z"), "no saved key begins with `z`");
+    assert_fails(run("restore DIR --bucket a --into @a"), "both names must begin with @");
+    assert_fails(run("restore DIR --bucket a --bucket b --into c"), "exactly one --bucket");
+    assert_eq!(
+        (contents(&cluster).len(), expiry("a"), expiry("copy")),
+        (1, json!(null), json!(null))
+    );
+
+    must(&["restore DIR --prefix x --missing"]);
+    assert_eq!(values("a"), ["new2", "old1"]);
+    must(&["restore DIR --missing"]);
+    assert_eq!(values("a"), ["new2", "old1", "old3"]);
+    must(&["restore DIR --bucket a --into copy --prefix x", "restore DIR --bucket a --into copy"]);
+    assert_eq!(values("copy"), ["old1", "old2", "old3"]);
+    must(&["restore DIR --prefix x2"]);
+    assert_eq!(values("a"), values("copy"));
+    assert_eq!((expiry("a"), expiry("copy")), (json!(null), json!(86_400_000)));
+}
+
+#[test]
+fn a_restore_goes_on_behind_refused_settings_and_over_the_delete_of_a_full_key() {
+    let cluster = Cluster::create_alone("limits.siblings_max = 3", &[]).run_all();
+    make("add-client --name shop --role write", &cluster.path(""));
+    dynamo(&cluster, "bucket set a --expiry-seconds 86400".split(' '));
+    fill(&cluster, "a", 1);
+    fill(&cluster, "b", 3);
+    let (directory, saved) = (cluster.path("backup"), contents(&cluster));
+    dynamo(&cluster, ["backup", text(&directory)]);
+    dynamo(&cluster, "bucket set a --expiry-seconds 0".split(' '));
+    with_client(&cluster, async |client| {
+        for (bucket, key) in saved.keys() {
+            client.delete(bucket, key).await.unwrap();
+        }
+    });
+    let as_shop = |more: &[&str]| {
+        let mut arguments =
+            Arguments::parse_from(["dynamo", "restore", text(&directory)].iter().chain(more));
+        arguments.config = Some(cluster.path("shop/client.toml"));
+        runtime().block_on(dynamo_cli::commands::run(arguments))
+    };
+    assert_fails(as_shop(&[]), "--keep-settings");
+    assert_eq!(contents(&cluster).len(), 3);
+    assert_eq!(as_shop(&["--keep-settings"]).unwrap(), ExitCode::SUCCESS);
+    assert_eq!(contents(&cluster), saved);
+}
+
+#[test]
+fn only_a_whole_restore_revokes_again_what_the_cluster_has_forgotten() {
+    let mut cluster = Cluster::start_with_replication(1);
+    make("add-client --name former --role admin", &cluster.path(""));
+    let (directory, certificate) = (cluster.path("backup"), cluster.path("former/certificate.pem"));
+    fill(&cluster, "a", 1);
+    dynamo(&cluster, ["cluster", "revoke", text(&certificate), "--yes"]);
+    dynamo(&cluster, ["backup", text(&directory)]);
+    cluster.kill(1);
+    fs::remove_dir_all(cluster.path("node-1/data")).unwrap();
+    fs::remove_file(cluster.path("node-1/identity/has-run")).unwrap();
+    cluster.run(1);
+    cluster.wait_ready(1);
+
+    let revocations = || with_client(&cluster, async |client| client.revocations().await.unwrap());
+    for option in ["--dry-run", "--missing", "--bucket=a"] {
+        dynamo(&cluster, ["restore", text(&directory), option]);
+        assert_eq!(revocations(), []);
+    }
+    dynamo(&cluster, ["restore", text(&directory)]);
+    assert_eq!(revocations()[0].holder, "former.admin.dynamo");
 }

@@ -192,3 +192,22 @@ fn the_requests_of_all_listeners_and_nodes_add_up_and_failures_are_misses() {
     let missed = findings.iter().find(|finding| finding["kind"] == "sla_missed").unwrap();
     assert_eq!(missed["commands"][0]["command"], "dynamo bucket advise b");
 }
+
+#[test]
+fn bulk_commands_count_towards_no_sla() {
+    let cluster = Cluster::start_with_replication(1);
+    assert_eq!(set(&cluster, "b", LAX).status, 200);
+    overview_with(&cluster, &[("b", [0, 0, 0])]);
+    // It reads the key first, and so makes two requests.
+    dynamo(&cluster, "put b k v".split(' '));
+    let (backup, export) = (cluster.path("backup"), cluster.path("export"));
+    for words in ["backup", "restore"] {
+        dynamo(&cluster, [words, backup.to_str().unwrap()]);
+    }
+    for words in ["export", "import", "verify"] {
+        dynamo(&cluster, [words, "b", export.to_str().unwrap()]);
+    }
+    // The overview lags, so only a later request shows that it has seen all of these.
+    assert_eq!(get(cluster.http(1), &format!("/v1/kv/b/k?{PATIENT}")).status, 200);
+    overview_with(&cluster, &[("b", [3, 0, 0])]);
+}

@@ -17,20 +17,26 @@ const KEYS_BETWEEN_PAGES: u32 = 250;
 #[derive(Default)]
 pub(super) struct PresentKeys {
     page: Vec<Position>,
-    has_ended: bool,
+    /// The answer for all further keys, once no listing can change it.
+    settled: Option<bool>,
     previous: Option<Key>,
     keys_until_next_page: u32,
 }
 
 impl PresentKeys {
+    /// For a bucket of another name, whose keys have other places on the ring.
+    pub(super) fn in_another_order(is_empty: bool) -> Self {
+        Self { settled: Some(!is_empty), ..Self::default() }
+    }
+
     /// Whether the bucket may hold this key. Keys must come in the order of the ring.
     pub(super) async fn may_hold(
         &mut self,
         destination: &Destination,
         key: &Key,
     ) -> Result<bool, ListError> {
-        if self.has_ended {
-            return Ok(false);
+        if let Some(answer) = self.settled {
+            return Ok(answer);
         }
         let Destination { client, bucket, r, patience, .. } = destination;
         let position = Position::of(bucket, key);
@@ -38,7 +44,7 @@ impl PresentKeys {
         if self.is_beyond_page(position) && self.keys_until_next_page == 0 {
             let page = next_page(listing(client, bucket, previous, Some(*r)), *patience).await?;
             let Some((keys, _)) = page else {
-                self.has_ended = true;
+                self.settled = Some(false);
                 return Ok(false);
             };
             self.page = keys.iter().map(|key| Position::of(bucket, key)).collect();

@@ -1,18 +1,20 @@
 //! Reads a table: each row becomes a JSON object of strings, named by the header in lower case.
 //!
 //! The key's column identifies both the header and the separator: only the right separator makes
-//! its name a whole cell. Rows above the header are titles.
+//! its name a whole cell. Rows above the header are titles. Without a header, only the right
+//! separator gives all rows the same number of cells.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{BufRead, Cursor, Read as _};
 
 use anyhow::{bail, ensure};
 
+use super::csv_doubts::Doubts;
 use super::csv_rows::{Cell, Row, Rows, width};
-use super::{KEY_SEPARATOR, Record, Take, listed};
+use super::{Dialect, KEY_SEPARATOR, Record, Take, listed};
 use crate::ndjson::JSON;
 
-const SEPARATORS: [u8; 4] = *b",;\t|";
+pub(super) const SEPARATORS: [u8; 4] = *b",;\t|";
 /// The header is among this many rows and bytes at the start. No title is as long.
 const START_ROWS_MAX: usize = 100;
 const START_BYTES_MAX: u64 = 1 << 20;
@@ -22,6 +24,7 @@ const TOTAL_LABELS: [&str; 5] = ["total", "totals", "grand total", "subtotal", "
 pub(super) fn read(
     mut text: impl BufRead,
     key_fields: &[String],
+    mut dialect: Dialect,
     take: Take<'_>,
 ) -> anyhow::Result<Vec<String>> {
     let mut start = Vec::new();
@@ -29,25 +32,53 @@ pub(super) fn read(
     if start.trim_ascii().is_empty() && text.fill_buf()?.is_empty() {
         return Ok(Vec::new());
     }
-    let header = Header::find(&start, key_fields)?;
-    let mut rows = Rows::new(Cursor::new(start).chain(text), header.separator);
+    // Excel's line that names the separator. Above a header, it is a title like any other.
+    if let (Some(false), &[b's', b'e', b'p', b'=', separator, b'\n', ..]) =
+        (dialect.has_header, &start[..])
+    {
+        dialect.separator.get_or_insert(separator);
+        start.drain(.."sep=;".len());
+    }
+    let separators = dialect.separator.map_or(SEPARATORS.to_vec(), |separator| vec![separator]);
+    let is_whole = (start.len() as u64) < START_BYTES_MAX;
+    let tables =
+        separators.into_iter().map(|it| (it, first_rows(&start, is_whole, it, dialect))).collect();
+    let header = match dialect.has_header {
+        Some(false) => Header::numbered(tables, key_fields)?,
+        Some(true) | None => Header::find(tables, key_fields)?,
+    };
+    let mut doubts = Doubts::new(header.separator, dialect);
+    doubts.check_names(header.line, header.key_columns.iter().map(|it| &*header.names[*it]))?;
+    let mut rows = Rows::new(Cursor::new(start).chain(text), header.separator, dialect);
     let (mut titles, mut total_line) = (0, None);
     while let Some(Row { line, cells }) = rows.next()? {
         if line < header.line {
             titles += 1;
         } else if !cells.as_ref().is_ok_and(|cells| header.is_repeated_by(cells)) {
             total_line = cells.as_ref().is_ok_and(|cells| header.is_total(cells)).then_some(line);
-            take(line, cells.and_then(|cells| header.record(&cells)))?;
+            let record = cells.and_then(|cells| {
+                let record = header.record(&cells)?;
+                header
+                    .key_columns
+                    .iter()
+                    .try_for_each(|column| doubts.check_key(&cells[*column]))?;
+                doubts.check_row(line, &cells, &record.key).map(|()| record)
+            });
+            take(line, record)?;
         }
     }
     if let Some(line) = total_line {
         bail!("line {line}: the last row looks like a total; remove it, or put its key in quotes");
     }
     let skipped = format!("skipped {titles} rows above the header in line {}", header.line);
-    Ok((titles > 0).then_some(skipped).into_iter().collect())
+    Ok((titles > 0).then_some(skipped).into_iter().chain(doubts.warnings()).collect())
 }
 
+/// The first rows of the text, for each separator that it may have.
+type Tables = Vec<(u8, Vec<Row>)>;
+
 struct Header {
+    /// 0 if the table has none.
     line: u64,
     separator: u8,
     names: Vec<String>,
@@ -55,8 +86,43 @@ struct Header {
 }
 
 impl Header {
-    fn find(start: &[u8], key_fields: &[String]) -> anyhow::Result<Self> {
-        let tables = SEPARATORS.map(|separator| (separator, first_rows(start, separator)));
+    /// Names the columns of a table without a header by their numbers.
+    fn numbered(tables: Tables, key_fields: &[String]) -> anyhow::Result<Self> {
+        let columns = |row: &Row| row.cells.as_ref().map_or(0, Vec::len);
+        // A separator that divides the first row is a candidate. An even table proves it.
+        let candidates: Vec<(u8, usize, bool)> = (tables.iter())
+            .filter_map(|(separator, rows)| {
+                let first = rows.first().map(columns).filter(|first| *first > 1)?;
+                Some((*separator, first, rows.iter().all(|row| columns(row) == first)))
+            })
+            .collect();
+        let even: Vec<_> = candidates.iter().copied().filter(|(.., is_even)| *is_even).collect();
+        let (separator, columns) = match (&even[..], &candidates[..]) {
+            ([(separator, columns, _)], _) | ([], [(separator, columns, _)]) => {
+                (*separator, *columns)
+            }
+            ([], []) => match tables[0].1.first() {
+                Some(Row { line, cells: Err(error) }) => bail!("line {line}: {error}"),
+                _ => (tables[0].0, 1),
+            },
+            ([one, other, ..], _) | ([], [one, other, ..]) => {
+                let [one, other] = [one.0, other.0].map(char::from);
+                bail!("the separator may be {one:?} or {other:?}; name it with --separator")
+            }
+        };
+        let column = |field: &String| {
+            let number = name(field).trim_start_matches("column_").parse::<usize>().ok();
+            number.filter(|number| (1..=columns).contains(number)).map(|number| number - 1)
+        };
+        let key_columns = key_fields.iter().map(column).collect::<Option<Vec<_>>>();
+        let Some(key_columns) = key_columns.filter(|key_columns| !key_columns.is_empty()) else {
+            bail!("without a header, --key takes the number of a column, from 1 to {columns}")
+        };
+        let names = (1..=columns).map(|number| format!("column_{number}")).collect();
+        Ok(Self { line: 0, separator, names, key_columns })
+    }
+
+    fn find(tables: Tables, key_fields: &[String]) -> anyhow::Result<Self> {
         let mut found: Vec<Self> = (tables.iter())
             .filter_map(|(separator, rows)| Self::among(rows, *separator, key_fields))
             .collect();
@@ -69,7 +135,7 @@ impl Header {
         if let Some(other) = found.find(|other| columns > 1 && other.names.len() == columns) {
             let [one, other] = [header.separator, other.separator].map(char::from);
             bail!(
-                "line {line}: the separator may be {one:?} or {other:?}; put the names in quotes"
+                "line {line}: the separator may be {one:?} or {other:?}; name it with --separator"
             );
         }
         let mut seen = BTreeSet::new();
@@ -105,7 +171,7 @@ impl Header {
         let is_name = |&column: &usize| {
             cells.get(column).is_some_and(|cell| name(&cell.text) == self.names[column])
         };
-        self.key_columns.iter().all(is_name) && names(cells) == self.names
+        self.line > 0 && self.key_columns.iter().all(is_name) && names(cells) == self.names
     }
 
     fn is_total(&self, cells: &[Cell]) -> bool {
@@ -116,38 +182,49 @@ impl Header {
     }
 
     fn record(&self, cells: &[Cell]) -> anyhow::Result<Record> {
-        ensure!(
-            self.fits(cells),
-            "{} cells, but the header in line {} has {}; give each column one cell, in quotes if \
-             it contains {:?}",
-            cells.len(),
-            self.line,
-            self.names.len(),
-            char::from(self.separator),
-        );
+        if !self.fits(cells) {
+            let model = match self.line {
+                0 => "the first row".to_owned(),
+                line => format!("the header in line {line}"),
+            };
+            bail!(
+                "{} cells, but {model} has {}; give each column one cell, in quotes if it contains \
+                 {:?}, or add --no-quotes or --backslash-escapes",
+                cells.len(),
+                self.names.len(),
+                char::from(self.separator),
+            );
+        }
         let mut key = Vec::new();
         for &column in &self.key_columns {
             let (name, cell) = (&self.names[column], &cells[column]);
-            ensure!(!content(cell).is_empty(), "the key `{name}` is empty; fill or remove the row");
+            ensure!(
+                !cell.content().is_empty(),
+                "the key `{name}` is empty; fill or remove the row"
+            );
             ensure!(
                 cell.is_quoted || !is_rounded(&cell.text),
                 "a spreadsheet seems to have rounded the key to {}; export the column as text, or \
                  put the key in quotes if it is right",
                 cell.text
             );
-            key.push(content(cell));
+            key.push(cell.content());
         }
-        let row: BTreeMap<&String, &str> =
-            self.names.iter().zip(cells.iter().map(content)).collect();
+        let values = cells.iter().map(|cell| (!cell.is_null).then(|| cell.content()));
+        let row: BTreeMap<&String, Option<&str>> = self.names.iter().zip(values).collect();
         let (key, value) = (key.join(KEY_SEPARATOR).into(), serde_json::to_vec(&row)?);
         Ok(Record { key, value, content_type: JSON })
     }
 }
 
-fn first_rows(start: &[u8], separator: u8) -> Vec<Row> {
-    let mut rows = Rows::new(start, separator);
+fn first_rows(start: &[u8], is_whole: bool, separator: u8, dialect: Dialect) -> Vec<Row> {
+    let mut rows = Rows::new(start, separator, dialect);
     // A row past the limits ends the search. The separator may just be the wrong one.
-    std::iter::from_fn(|| rows.next().ok().flatten()).take(START_ROWS_MAX).collect()
+    let rows = std::iter::from_fn(|| rows.next().ok().flatten());
+    let mut rows: Vec<Row> = rows.take(START_ROWS_MAX).collect();
+    // The last row may be cut off.
+    rows.truncate(if is_whole { rows.len() } else { rows.len().saturating_sub(1).max(1) });
+    rows
 }
 
 /// The error for a table without the key's columns. It shows the row that looks most like a header.
@@ -165,7 +242,10 @@ fn missing_header(rows: impl Iterator<Item = Row>, key_fields: &[String]) -> any
     match (rows.iter().filter(above).find(|row| is_unreadable(row.line)), widest) {
         (Some(Row { line, cells: Err(error) }), _) => anyhow::anyhow!("line {line}: {error}"),
         (_, Some((line, cells))) => {
-            anyhow::anyhow!("{problem}; line {line} has the columns {}", listed(&names(cells)))
+            let columns = listed(&names(cells));
+            anyhow::anyhow!(
+                "{problem}; line {line} has the columns {columns}; if that is data, add --no-header"
+            )
         }
         (_, None) => anyhow::anyhow!(problem),
     }
@@ -184,12 +264,6 @@ fn name(text: &str) -> String {
     // A file that was appended may bring a byte order mark, which also hides a quote from the parser.
     let text = text.strip_prefix('\u{feff}').map_or(text, |rest| rest.trim_matches('"'));
     text.trim().to_lowercase()
-}
-
-/// A cell's text. Programs write `="007"` to keep a spreadsheet from dropping the zeros.
-fn content(cell: &Cell) -> &str {
-    let inner = cell.text.strip_prefix("=\"").and_then(|rest| rest.strip_suffix('"'));
-    inner.filter(|inner| !inner.contains('"')).unwrap_or(&cell.text)
 }
 
 /// Whether a text is like `1.23457E+18`, which is how spreadsheets save a long id.

@@ -7,10 +7,10 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use anyhow::{Context as _, anyhow, bail, ensure};
-use serde::de::{self, Deserializer as _, MapAccess, Visitor};
+use serde::de::{self, Deserializer as _, MapAccess, SeqAccess, Visitor};
 use serde_json::value::RawValue;
 
-use super::{KEY_SEPARATOR, Record, listed};
+use super::{KEY_SEPARATOR, Record, ensure_fits, listed};
 use crate::import_file::records::RECORD_BYTES_MAX;
 use crate::import_file::shortened;
 use crate::ndjson::JSON;
@@ -24,10 +24,19 @@ pub(super) type Fields<'a> = BTreeMap<String, &'a RawValue>;
 /// Returns the JSON that an object stands for, if the object only wraps a typed value.
 pub(super) type Unwrap = fn(&Fields<'_>) -> anyhow::Result<Option<String>>;
 
+/// Which values make a key.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Keys {
+    /// Strings, and numbers as they are written.
+    Plain,
+    /// Also the JSON of an object. And as in MongoDB, 7.0 is the same key as 7.
+    OfMongodb,
+}
+
 /// The record of a plain JSON document.
 pub(super) fn record(json: &[u8], key_fields: &[String]) -> anyhow::Result<Record> {
     let document = object(parse(json)?, |value| rewrite(value, |_| Ok(None), 1))?;
-    keyed(document, key_fields, false)
+    keyed(document, key_fields, Keys::Plain)
 }
 
 /// Parses a record of the file, which must be an object.
@@ -67,7 +76,7 @@ pub(super) fn rewrite(value: &RawValue, unwrap: Unwrap, depth: usize) -> anyhow:
         }
         Some(b'[') => array(value, |value| rewrite(value, unwrap, deeper)),
         Some(b'"') => Ok(quoted(&string(value)?)),
-        _ => Ok(value.get().to_owned()),
+        _ => ensure_fits(value.get().len()).map(|()| value.get().to_owned()),
     }
 }
 
@@ -82,9 +91,11 @@ pub(super) fn object(
     fields: Fields<'_>,
     convert: impl Fn(&RawValue) -> anyhow::Result<String>,
 ) -> anyhow::Result<String> {
-    let field = |(name, value): (String, _)| Ok(format!("{}:{}", quoted(&name), convert(value)?));
-    let fields: Vec<String> = fields.into_iter().map(field).collect::<anyhow::Result<_>>()?;
-    Ok(format!("{{{}}}", fields.join(",")))
+    let mut json = String::from("{");
+    for (name, value) in fields {
+        push_item(&mut json, &[&quoted(&name), ":", &convert(value)?])?;
+    }
+    Ok(json + "}")
 }
 
 /// Writes an array with each element converted.
@@ -92,18 +103,32 @@ pub(super) fn array(
     value: &RawValue,
     convert: impl Fn(&RawValue) -> anyhow::Result<String>,
 ) -> anyhow::Result<String> {
-    let elements: Vec<&RawValue> =
-        serde_json::from_str(value.get()).ok().context("expected an array")?;
-    let mut json = String::from("[");
-    for (index, element) in elements.into_iter().enumerate() {
-        json.push_str(if index == 0 { "" } else { "," });
-        json.push_str(&convert(element)?);
-    }
+    let (mut json, mut converted) = (String::from("["), Ok(()));
+    // A list of all elements would take eight times the memory of an array of digits.
+    let read = serde_json::Deserializer::from_str(value.get()).deserialize_seq(Elements(
+        |element: &RawValue| {
+            converted = convert(element).and_then(|element| push_item(&mut json, &[&element]));
+            converted.is_ok()
+        },
+    ));
+    converted?;
+    read.ok().context("expected an array")?;
     Ok(json + "]")
+}
+
+/// Adds a field or an element to an open object or array.
+fn push_item(json: &mut String, pieces: &[&str]) -> anyhow::Result<()> {
+    ensure_fits(json.len() + pieces.iter().map(|piece| piece.len()).sum::<usize>())?;
+    json.push_str(if json.len() > 1 { "," } else { "" });
+    json.extend(pieces.iter().copied());
+    Ok(())
 }
 
 /// The text of a JSON string.
 pub(super) fn string(value: &RawValue) -> anyhow::Result<String> {
+    // An escape stands for at least a sixth of its length, and base64 for three quarters.
+    let escapes = value.get().bytes().filter(|byte| *byte == b'\\').count();
+    ensure_fits(value.get().len().saturating_sub(5 * escapes + 4) / 4 * 3)?;
     serde_json::from_str(value.get()).map_err(|error| anyhow!(shortened(&error)))
 }
 
@@ -120,12 +145,8 @@ pub(super) fn number(value: &RawValue) -> anyhow::Result<String> {
     Ok(if serde_json::from_str::<&RawValue>(&text).is_ok() { text } else { quoted(&text) })
 }
 
-/// The record of a rewritten document. With `allows_objects`, an object's JSON can be a key.
-pub(super) fn keyed(
-    document: String,
-    key_fields: &[String],
-    allows_objects: bool,
-) -> anyhow::Result<Record> {
+/// The record of a rewritten document.
+pub(super) fn keyed(document: String, key_fields: &[String], keys: Keys) -> anyhow::Result<Record> {
     let fields = fields(&document)?;
     let names = || listed(fields.keys());
     ensure!(!key_fields.is_empty(), "name the key with --key FIELD; the fields are {}", names());
@@ -135,8 +156,9 @@ pub(super) fn keyed(
         };
         let text = match value.get().as_bytes().first() {
             Some(b'"') => string(value)?,
+            Some(b'-' | b'0'..=b'9') if keys == Keys::OfMongodb => without_fraction(value.get()),
             Some(b'-' | b'0'..=b'9') => value.get().to_owned(),
-            Some(b'{') if allows_objects => value.get().to_owned(),
+            Some(b'{') if keys == Keys::OfMongodb => value.get().to_owned(),
             _ => bail!("the key `{name}` is neither a string nor a number"),
         };
         ensure!(!text.is_empty(), "the key `{name}` is empty");
@@ -146,6 +168,12 @@ pub(super) fn keyed(
     Ok(Record { key: parts.join(KEY_SEPARATOR).into(), value: document.into(), content_type: JSON })
 }
 
+/// Writes a whole number such as `7.0` or `1.5E+06` as an integer, as long as a double holds it exactly.
+fn without_fraction(number: &str) -> String {
+    let is_whole = |value: &f64| value.fract() == 0.0 && value.abs() < 2_f64.powi(53);
+    number.parse().ok().filter(is_whole).map_or_else(|| number.to_owned(), |it| format!("{it:.0}"))
+}
+
 /// The field with this name, or else the only one that differs from it in letter case.
 pub(super) fn field<'a>(fields: &Fields<'a>, name: &str) -> Option<&'a RawValue> {
     fields.get(name).copied().or_else(|| {
@@ -153,6 +181,22 @@ pub(super) fn field<'a>(fields: &Fields<'a>, name: &str) -> Option<&'a RawValue>
         let mut similar = fields.iter().filter(|(other, _)| other.to_lowercase() == name);
         similar.next().filter(|_| similar.next().is_none()).map(|(_, value)| *value)
     })
+}
+
+/// Passes each element of an array to a function, while that returns true.
+struct Elements<F>(F);
+
+impl<'de, F: FnMut(&RawValue) -> bool> Visitor<'de> for Elements<F> {
+    type Value = ();
+
+    fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str("an array")
+    }
+
+    fn visit_seq<A: SeqAccess<'de>>(mut self, mut array: A) -> Result<(), A::Error> {
+        while array.next_element::<&RawValue>()?.is_some_and(&mut self.0) {}
+        Ok(())
+    }
 }
 
 /// Refuses a repeated field, of which a map would silently keep only the last.
@@ -166,8 +210,10 @@ impl<'de> Visitor<'de> for DistinctFields {
     }
 
     fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Self::Value, A::Error> {
-        let mut fields = Fields::new();
+        let (mut fields, mut least_bytes) = (Fields::new(), 0);
         while let Some((name, value)) = map.next_entry::<String, _>()? {
+            least_bytes += name.len() + r#""":0,"#.len();
+            ensure_fits(least_bytes).map_err(de::Error::custom)?;
             if fields.contains_key(&name) {
                 return Err(de::Error::custom(format!("the field `{name}` occurs twice")));
             }

@@ -7,7 +7,7 @@ use std::io::BufRead;
 use anyhow::{Context as _, bail, ensure};
 use serde_json::value::RawValue;
 
-use super::document::{self, quoted, string};
+use super::document::{self, Keys, quoted, string};
 use super::{Record, Take, listed};
 use crate::import_file::records::{Part, Records};
 
@@ -17,6 +17,7 @@ pub(super) fn read(
     take: Take<'_>,
 ) -> anyhow::Result<Vec<String>> {
     let (mut has_items, mut has_next_page, mut is_partial) = (false, false, false);
+    let mut first_unfinished = None;
     Records::new(text).read_envelopes("Items", |line, part| {
         match part {
             Part::Element(item) | Part::Field("Item", item) => {
@@ -38,17 +39,27 @@ pub(super) fn read(
                      export, or the output of `aws dynamodb scan`"
                 );
                 is_partial = std::mem::take(&mut has_next_page);
+                first_unfinished = first_unfinished.or(is_partial.then_some(line));
             }
         }
         Ok(())
     })?;
-    let warning = "the scan ends before the table does, so the file lacks items";
-    Ok(is_partial.then(|| warning.to_owned()).into_iter().collect())
+    if is_partial {
+        return Ok(vec!["the scan ends before the table does, so the file lacks items".to_owned()]);
+    }
+    // A page does not say which scan or segment it belongs to.
+    let doubt = |line| {
+        format!(
+            "the scan in line {line} is unfinished; the file lacks items unless it also holds the \
+             next page of each such scan"
+        )
+    };
+    Ok(first_unfinished.map(doubt).into_iter().collect())
 }
 
 fn record(item: &[u8], key_fields: &[String]) -> anyhow::Result<Record> {
     let plain = document::object(document::parse(item)?, |value| attribute(value, 1))?;
-    document::keyed(plain, key_fields, false)
+    document::keyed(plain, key_fields, Keys::Plain)
 }
 
 /// Converts a value such as `{"N":"2"}`. Bytes stay in base64, because JSON cannot hold them.

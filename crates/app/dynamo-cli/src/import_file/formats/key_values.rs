@@ -14,14 +14,21 @@ use crate::ndjson::{BINARY, TEXT};
 /// Reads `{"header":{…},"kvs":[{"key":…,"value":…},…]}`. etcd omits empty lists and values.
 pub(super) fn read_etcd(text: impl BufRead, take: Take<'_>) -> anyhow::Result<Vec<String>> {
     let (mut is_reply, mut has_more, mut is_partial, mut leased) = (false, false, false, 0_u64);
-    let mut convert = |json: &[u8]| {
-        let fields = document::parse(json)?;
-        leased += u64::from(is_set(&fields, "lease"));
-        Ok(record(decode(&fields, "key")?, decode(&fields, "value")?))
-    };
+    // Of the current reply.
+    let (mut keys, mut values) = (0_u64, 0_u64);
+    let mut warnings = Vec::new();
     Records::new(text).read_envelopes("kvs", |line, part| {
         match part {
-            Part::Element(json) => take(line, convert(json))?,
+            Part::Element(json) => {
+                let converted = document::parse(json).and_then(|fields| {
+                    let record = record(decode(&fields, "key")?, decode(&fields, "value")?);
+                    leased += u64::from(is_set(&fields, "lease"));
+                    keys += 1;
+                    values += u64::from(field(&fields, "value").is_some());
+                    Ok(record)
+                });
+                take(line, converted)?;
+            }
             Part::Field("header", _) | Part::Field("kvs", b"[]") => is_reply = true,
             Part::Field("more", value) => has_more = value.trim_ascii() == b"true",
             Part::Field(..) => {}
@@ -31,13 +38,22 @@ pub(super) fn read_etcd(text: impl BufRead, take: Take<'_>) -> anyhow::Result<Ve
                     "line {line}: no list `kvs`; use the output of `etcdctl get -w json`"
                 );
                 is_partial = std::mem::take(&mut has_more);
+                let problem = "no key has a value, as after `etcdctl get --keys-only`";
+                match (std::mem::take(&mut keys), std::mem::take(&mut values)) {
+                    (1, 0) => warnings = vec![format!("line {line}: {problem}")],
+                    (2.., 0) => bail!(
+                        "line {line}: {problem}; export without that option, or add \"value\":\"\" \
+                         to one key if all are empty"
+                    ),
+                    _ => {}
+                }
             }
         }
         Ok(())
     })?;
     let partial = is_partial.then(|| "etcd has more keys than the file holds".to_owned());
     let leases = (leased > 0).then(|| format!("the leases of {leased} keys are not imported"));
-    Ok(partial.into_iter().chain(leases).collect())
+    Ok(warnings.into_iter().chain(partial).chain(leases).collect())
 }
 
 /// Reads `[{"key":…,"flags":0,"value":…},…]`, whose keys are text.

@@ -8,11 +8,11 @@ use time::format_description::well_known::Rfc3339;
 use time::{OffsetDateTime, UtcOffset};
 
 use super::Record;
-use super::document::{self, Fields, quoted, string};
+use super::document::{self, Fields, Keys, quoted, string};
 
 pub(super) fn record(json: &[u8], key_fields: &[String]) -> anyhow::Result<Record> {
     let plain = |value: &RawValue| document::rewrite(value, unwrap, 1);
-    document::keyed(document::object(document::parse(json)?, plain)?, key_fields, true)
+    document::keyed(document::object(document::parse(json)?, plain)?, key_fields, Keys::OfMongodb)
 }
 
 /// Types that JSON has no counterpart for, such as `$regularExpression`, keep their wrappers.
@@ -34,7 +34,11 @@ fn unwrap(fields: &Fields<'_>) -> anyhow::Result<Option<String>> {
 
 /// A date in UTC with milliseconds, or `None` if its year does not have four digits.
 fn date(value: &RawValue) -> anyhow::Result<Option<String>> {
-    let time = if let Ok(text) = string(value) {
+    let time = if let Ok(mut text) = string(value) {
+        // Older versions of `mongoexport` write an offset as `+0200`.
+        if let [.., b'+' | b'-', _, _, b'0'..=b'9', b'0'..=b'9'] = text.as_bytes() {
+            text.insert(text.len() - 2, ':');
+        }
         let time = OffsetDateTime::parse(&text, &Rfc3339).ok();
         time.context("expected a time such as 2026-03-01T09:30:00Z")?
             .checked_to_offset(UtcOffset::UTC)

@@ -9,16 +9,16 @@ use thiserror::Error;
 use crate::clock;
 
 /// How long `import` and `export` repeat a request: enough to notice that a node is down.
-pub(super) const SHORT_PATIENCE: Duration = Duration::from_secs(5);
+pub(crate) const SHORT_PATIENCE: Duration = Duration::from_secs(5);
 /// How long `backup` and `restore` repeat a request: enough for the restart of a node.
-pub(super) const LONG_PATIENCE: Duration = Duration::from_secs(60);
+pub(crate) const LONG_PATIENCE: Duration = Duration::from_secs(60);
 
 const FIRST_PAUSE: Duration = Duration::from_millis(300);
 /// A longer pause would only delay the command after the cluster has recovered.
 const PAUSE_MAX: Duration = Duration::from_secs(2);
 
 /// The error of a request.
-pub(super) trait RequestError {
+pub(crate) trait RequestError {
     /// Whether the request is invalid, so that no further attempt would end differently.
     fn is_refusal(&self) -> bool;
 }
@@ -47,7 +47,7 @@ impl RequestError for UpdateError {
 
 /// Why a key of a plain or a typed bucket could not be read or written.
 #[derive(Debug, Error)]
-pub(super) enum ObjectError {
+pub(crate) enum ObjectError {
     #[error(transparent)]
     Get(#[from] GetError),
     #[error(transparent)]
@@ -67,7 +67,7 @@ impl RequestError for ObjectError {
 }
 
 /// The repetitions of one request.
-pub(super) struct Retries {
+pub(crate) struct Retries {
     patience: Duration,
     first_failure: Option<Instant>,
     pause: Duration,
@@ -75,12 +75,12 @@ pub(super) struct Retries {
 
 impl Retries {
     /// No attempt begins later than `patience` after the first failure.
-    pub(super) fn new(patience: Duration) -> Self {
+    pub(crate) fn new(patience: Duration) -> Self {
         Self { patience, first_failure: None, pause: FIRST_PAUSE }
     }
 
     /// Waits until the next attempt is due. Returns `error` if there shall be none.
-    pub(super) async fn after<E: RequestError>(&mut self, error: E) -> Result<(), E> {
+    pub(crate) async fn after<E: RequestError>(&mut self, error: E) -> Result<(), E> {
         let now = clock::now();
         let failing_for = now - *self.first_failure.get_or_insert(now);
         if error.is_refusal() || failing_for + self.pause > self.patience {
@@ -93,7 +93,7 @@ impl Retries {
 }
 
 /// Repeats a request that changes nothing.
-pub(super) async fn repeat<T, E: RequestError, F: IntoFuture<Output = Result<T, E>>>(
+pub(crate) async fn repeat<T, E: RequestError, F: IntoFuture<Output = Result<T, E>>>(
     patience: Duration,
     mut request: impl FnMut() -> F,
 ) -> Result<T, E> {

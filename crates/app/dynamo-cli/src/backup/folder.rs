@@ -1,0 +1,89 @@
+//! The place of a backup's files: a directory, or a folder in S3.
+
+mod directory;
+mod s3;
+
+use std::fmt;
+use std::io;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use bytes::Bytes;
+
+use crate::s3::S3Url;
+
+/// Where a backup is, as the command line names it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Location {
+    /// A directory of this machine.
+    Directory(PathBuf),
+    /// `s3://BUCKET/PATH`.
+    S3(S3Url),
+}
+
+/// The files of a backup. All calls block.
+pub(crate) trait Folder: Send {
+    /// The path or URL of a file, for messages.
+    fn name_of(&self, file: &str) -> String;
+    /// Returns the first `bytes_max` bytes of a file. The inner error says that this file is absent
+    /// or unreadable. The outer error says nothing about the file.
+    fn read(&self, file: &str, bytes_max: u64) -> anyhow::Result<io::Result<Vec<u8>>>;
+    /// Tells `each` the name and size of every entry, in any order.
+    fn list(&self, each: &mut dyn FnMut(&str, u64) -> anyhow::Result<()>) -> anyhow::Result<()>;
+    /// Stores a new file durably.
+    fn create(&self, file: &str, bytes: Bytes) -> anyhow::Result<()>;
+    fn remove(&self, file: &str) -> anyhow::Result<()>;
+    /// Returns the manifest's text, and the means to change it. Without a manifest, the folder must
+    /// be empty or absent.
+    fn open_manifest(&self) -> anyhow::Result<(Vec<u8>, Box<dyn ManifestFile>)>;
+}
+
+/// A manifest that is being written. Of two processes that write one, at least one gets an error.
+pub(crate) trait ManifestFile: Send {
+    /// Keeps the first `length` bytes, and adds `lines`, durably.
+    fn begin(&mut self, length: u64, lines: &[u8]) -> anyhow::Result<()>;
+    /// Adds a line that stands for `part_bytes` of work. An interruption may lose the last lines.
+    fn append(&mut self, line: &[u8], part_bytes: u64) -> anyhow::Result<()>;
+    /// Adds the last line. All lines are durable then.
+    fn finish(&mut self, line: &[u8]) -> anyhow::Result<()>;
+}
+
+impl Location {
+    /// Refuses `-` and other URLs.
+    pub(crate) fn parse(path: PathBuf) -> Result<Self, &'static str> {
+        match path.to_str().and_then(S3Url::parse) {
+            Some(url) => url.map(Self::S3),
+            None if dynamo_text::local_path_or_stream(path.clone()).is_err() => {
+                Err("URLs are not supported here, except s3://BUCKET/PATH")
+            }
+            None => dynamo_text::local_path(path).map(Self::Directory),
+        }
+    }
+
+    /// Reads and writes nothing yet. A failing request to S3 is repeated for as long as `patience`.
+    pub(crate) fn folder(&self, patience: Duration) -> anyhow::Result<Box<dyn Folder>> {
+        Ok(match self {
+            Self::Directory(path) => Box::new(directory::Directory(path.clone())),
+            Self::S3(url) => Box::new(s3::S3Folder::new(url, patience)?),
+        })
+    }
+}
+
+impl fmt::Display for Location {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Directory(path) => path.display().fmt(f),
+            Self::S3(url) => url.fmt(f),
+        }
+    }
+}
+
+fn ensure_empty(folder: &dyn Folder) -> anyhow::Result<()> {
+    folder.list(&mut |name, _| {
+        anyhow::ensure!(name == "lost+found", "it holds {name}; choose a new or empty directory");
+        Ok(())
+    })
+}
+
+/// The error of the second writer.
+const ANOTHER_WRITER: &str = "another backup is writing to it";

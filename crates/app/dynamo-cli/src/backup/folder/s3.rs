@@ -1,0 +1,116 @@
+//! A backup in S3, which can neither append nor lock.
+//!
+//! The writer keeps the manifest in memory, and now and then replaces the stored one. Every write is
+//! conditional: a part must not exist, and the manifest must be the one that this writer saw last.
+
+use std::io::{self, ErrorKind};
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::Context as _;
+use bytes::Bytes;
+
+use super::{ANOTHER_WRITER, Folder, ManifestFile, ensure_empty};
+use crate::backup::manifest;
+use crate::s3::{Replaces, S3, S3Url};
+
+/// The manifest is stored again once the parts since its last upload are this many times its size.
+/// So its uploads add at most a sixteenth to a backup of any size.
+const PARTS_PER_MANIFEST: u64 = 16;
+
+pub(super) struct S3Folder {
+    s3: Arc<S3>,
+    url: S3Url,
+}
+
+struct S3Manifest {
+    s3: Arc<S3>,
+    key: String,
+    text: Vec<u8>,
+    stored: Replaces,
+    unlisted_bytes: u64,
+    /// Ends an unfinished manifest, as a line without a line feed, which readers ignore. It differs
+    /// for each writer, so the first upload of a writer makes the next one of any other writer fail.
+    signature: String,
+}
+
+impl S3Folder {
+    pub(super) fn new(url: &S3Url, patience: Duration) -> anyhow::Result<Self> {
+        Ok(Self { s3: Arc::new(S3::new(&url.bucket, patience)?), url: url.clone() })
+    }
+
+    fn key(&self, file: &str) -> String {
+        format!("{}{file}", self.url.prefix)
+    }
+}
+
+impl Folder for S3Folder {
+    fn name_of(&self, file: &str) -> String {
+        format!("{}/{file}", self.url)
+    }
+
+    fn read(&self, file: &str, bytes_max: u64) -> anyhow::Result<io::Result<Vec<u8>>> {
+        let object = self.s3.get(&self.key(file), bytes_max)?;
+        let absent = || io::Error::new(ErrorKind::NotFound, "no such object");
+        Ok(object.map(|object| object.bytes).ok_or_else(absent))
+    }
+
+    fn list(&self, each: &mut dyn FnMut(&str, u64) -> anyhow::Result<()>) -> anyhow::Result<()> {
+        self.s3.list(&self.url.prefix, each)
+    }
+
+    fn create(&self, file: &str, bytes: Bytes) -> anyhow::Result<()> {
+        self.s3.put(&self.key(file), bytes, &Replaces::Nothing)?.context(ANOTHER_WRITER).map(drop)
+    }
+
+    fn remove(&self, file: &str) -> anyhow::Result<()> {
+        self.s3.delete(&self.key(file)).with_context(|| format!("cannot remove {file}"))
+    }
+
+    fn open_manifest(&self) -> anyhow::Result<(Vec<u8>, Box<dyn ManifestFile>)> {
+        let key = self.key(manifest::FILE_NAME);
+        let (text, stored) = match self.s3.get(&key, manifest::BYTES_MAX)? {
+            Some(object) => (object.bytes, Replaces::Version(object.etag)),
+            None => ensure_empty(self).map(|()| (Vec::new(), Replaces::Nothing))?,
+        };
+        let signature =
+            format!("written by process {} at {}", std::process::id(), crate::backup::now());
+        let s3 = Arc::clone(&self.s3);
+        Ok((
+            text.clone(),
+            Box::new(S3Manifest { s3, key, text, stored, unlisted_bytes: 0, signature }),
+        ))
+    }
+}
+
+impl S3Manifest {
+    fn upload(&mut self, is_finished: bool) -> anyhow::Result<()> {
+        let signature = if is_finished { "" } else { &self.signature };
+        let bytes = [&self.text, signature.as_bytes()].concat();
+        let etag = self.s3.put(&self.key, bytes.into(), &self.stored)?.context(ANOTHER_WRITER)?;
+        (self.stored, self.unlisted_bytes) = (Replaces::Version(etag), 0);
+        Ok(())
+    }
+}
+
+impl ManifestFile for S3Manifest {
+    fn begin(&mut self, length: u64, lines: &[u8]) -> anyhow::Result<()> {
+        self.text.truncate(usize::try_from(length)?);
+        self.text.extend_from_slice(lines);
+        self.upload(false)
+    }
+
+    fn append(&mut self, line: &[u8], part_bytes: u64) -> anyhow::Result<()> {
+        self.text.extend_from_slice(line);
+        self.unlisted_bytes += part_bytes;
+        if self.unlisted_bytes >= PARTS_PER_MANIFEST * self.text.len() as u64 {
+            self.upload(false)?;
+        }
+        Ok(())
+    }
+
+    fn finish(&mut self, line: &[u8]) -> anyhow::Result<()> {
+        self.text.extend_from_slice(line);
+        self.upload(true)
+    }
+}

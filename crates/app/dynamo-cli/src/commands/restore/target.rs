@@ -1,0 +1,100 @@
+//! Prepares the bucket that a saved bucket goes into. Its settings come first, because they decide
+//! whether a put keeps siblings.
+
+use std::sync::Arc;
+
+use dynamo_client::{Bucket, BucketSettings, Client, Expiry, Profile, Reconciliation, Replication};
+
+use super::present_keys::PresentKeys;
+use crate::arguments::RestoreArguments;
+use crate::commands::bucket;
+use crate::commands::reading::{listing, next_page};
+use crate::commands::writing::Destination;
+use crate::progress::Progress;
+use crate::retries::repeat;
+use crate::saved_settings::SavedSettings;
+
+pub(super) struct Target {
+    pub(super) destination: Arc<Destination>,
+    pub(super) present: PresentKeys,
+    /// The expiry to request for a version that never expires. Nodes of earlier releases refuse
+    /// `Expiry::Never`, so it is requested only where the bucket's expiry could apply.
+    pub(super) never: Option<Expiry>,
+    /// Whether the last write wins in a bucket of objects.
+    pub(super) keeps_one_version: bool,
+}
+
+impl Target {
+    pub(super) async fn prepare(
+        client: &Client,
+        arguments: &RestoreArguments,
+        replication: Replication,
+        (source, saved): (&Bucket, Option<SavedSettings>),
+        progress: &Progress,
+    ) -> anyhow::Result<Self> {
+        let (bucket, patience) = (arguments.into.as_ref().unwrap_or(source), arguments.patience());
+        let before = repeat(patience, || client.bucket_details(bucket)).await?;
+        // An operator who lowers w because nodes are down cannot wait for more replicas in a read.
+        let r_of = |settings: BucketSettings| settings.r.min(arguments.w.unwrap_or(u8::MAX));
+        let is_empty = async || {
+            let list = listing(client, bucket, None, Some(r_of(before.settings)));
+            anyhow::Ok(next_page(list, patience).await?.is_none())
+        };
+        let fitted = saved.map(|saved| saved.fit(replication));
+        let differs = fitted.as_ref().map_or(before.version > 0, |it| !it.is_in_force(&before));
+        // The settings also govern the keys that such a restore must leave alone.
+        let keeps_settings = arguments.keep_settings
+            || (arguments.selects_keys() || bucket != source)
+                && (before.version > 0 || !is_empty().await?);
+
+        let defaults = BucketSettings::of_profile(Profile::default(), replication);
+        let mut settings = before.settings;
+        if keeps_settings || arguments.dry_run {
+            if differs && keeps_settings {
+                progress.note(&format!(
+                    "warning: {bucket} keeps settings that differ from the saved ones"
+                ));
+            } else if differs {
+                progress.note(&format!("{bucket} would get the saved settings"));
+                settings = fitted.map_or(defaults, |fitted| fitted.settings);
+            }
+        } else if let Some(fitted) = fitted {
+            bucket::restore(client, &before, &fitted, progress).await?;
+            settings = fitted.settings;
+        } else if differs {
+            bucket::confirmed(client.remove_bucket_settings(bucket).await)?;
+            progress.note(&format!("{bucket} now has the default settings, as was saved"));
+            settings = defaults;
+        }
+
+        let present = if bucket == source {
+            PresentKeys::default()
+        } else {
+            PresentKeys::in_another_order(is_empty().await?)
+        };
+        // A node may apply the earlier expiry for a moment after the settings have changed.
+        let may_expire = settings.expiry.or(before.settings.expiry).is_some();
+        let keeps_one_version =
+            !bucket.is_typed() && settings.reconciliation == Reconciliation::LastWriteWins;
+        let (mut r, w) = (r_of(settings), arguments.w.unwrap_or(settings.w));
+        // Elsewhere a value that the read misses stays as a sibling. Here the restore would replace it,
+        // so the read must meet every acknowledged write.
+        if arguments.missing && (keeps_one_version || bucket.is_typed()) {
+            r = settings.r.max(replication.get() - settings.w + 1);
+        }
+        if arguments.missing && keeps_one_version {
+            progress.note(&format!(
+                "warning: the last write wins in {bucket}, so a client's write can be lost if it \
+                 arrives while its key is restored"
+            ));
+        }
+        let destination =
+            Destination { client: client.clone(), bucket: bucket.clone(), r, w, patience };
+        Ok(Self {
+            destination: Arc::new(destination),
+            present,
+            keeps_one_version,
+            never: may_expire.then_some(Expiry::Never),
+        })
+    }
+}
