@@ -20,7 +20,7 @@ use crate::simulate::{self, Simulator};
 use crate::workspace::{Workspace, must_succeed};
 use crate::{
     alerts, browser, chaos, clients, clock, crates, drill, examples, model, openapi, package,
-    paper, release, scripts, semver, setup, shop, soak, test, tidy,
+    paper, release, s3, scripts, semver, setup, shop, soak, test, tidy,
 };
 pub(crate) use checks::{Checks, Done};
 pub(crate) use inputs::{Input, named_paths};
@@ -181,6 +181,7 @@ fn programs(workspace: &Workspace, end: Option<Instant>) -> Result<Vec<Step>> {
         step("shop", inputs(&[NODE, CHAOS], &["scripts/shop", "scripts/clients"]), |workspace| {
             shop::run(workspace, &shop::Options::default())
         }),
+        partial_step("s3", inputs(&[NODE, COMMAND], &[s3::TRIAL]), s3),
         step("paper", inputs(&[NODE, CHAOS], &[]), paper::run_briefly),
         step("crates", packed, crates::run),
         // After `crates`, whose compiled dependencies it uses.
@@ -229,6 +230,13 @@ fn examples(workspace: &Workspace) -> Result<Done> {
     examples::run(workspace, &examples::Options::default())?;
     let missing = examples::missing_languages();
     Ok(if missing.is_empty() { Done::All } else { Done::Less(format!("not installed: {missing}")) })
+}
+
+fn s3(workspace: &Workspace) -> Result<Done> {
+    match s3::server()? {
+        None => Ok(Done::Less(s3::NO_SERVER.to_owned())),
+        Some(_) => s3::run(workspace, &s3::Options::FOR_CI).map(|()| Done::All),
+    }
 }
 
 fn semver(workspace: &Workspace) -> Result<Done> {

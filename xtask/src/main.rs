@@ -4,7 +4,7 @@
 //! not compile. This file is the table of contents; each subcommand is the file of its name:
 //! [`setup`], [`test`], [`ci`], [`fix`], [`tidy`], [`scripts`], [`model`], [`simulate`] (with
 //! `replay`), [`chaos`], [`cluster`], [`bench`], [`examples`], [`package`], [`paper`], [`alerts`],
-//! [`fuzz`], [`soak`], [`crates`], [`semver`], [`browser`], [`clients`], [`shop`].
+//! [`fuzz`], [`soak`], [`crates`], [`semver`], [`browser`], [`clients`], [`shop`], [`s3`].
 //! Beneath them: [`workspace`] finds the tree and runs Cargo, [`programs`] builds others,
 //! [`release`] builds those of the last release, [`shared_cache`] keeps what all clones share,
 //! [`tools`], [`python`] and [`npm`] install third-party programs, [`clock`] waits on conditions,
@@ -33,6 +33,7 @@ mod passed;
 mod programs;
 mod python;
 mod release;
+mod s3;
 mod scratch_cluster;
 mod scripts;
 mod semver;
@@ -105,6 +106,8 @@ enum Task {
     Clients(clients::Options),
     /// Run the example shop in two sites, cut them apart, and show the merged cart.
     Shop(shop::Options),
+    /// Back up to a real S3 server and restore from it, also through failures.
+    S3(s3::Options),
     /// Repeat the paper's experiments, and write the results to docs/paper.
     ///
     /// Without an experiment's name, this runs the five experiments on real nodes, in under four minutes.
@@ -149,6 +152,7 @@ fn main() -> ExitCode {
         Task::Examples(options) => examples::run(&workspace, &options),
         Task::Openapi(options) => openapi::run(&workspace, &options),
         Task::Clients(options) => clients::run(&workspace, &options),
+        Task::S3(options) => s3::run(&workspace, &options),
         Task::Shop(options) => shop::run(&workspace, &options),
         Task::Paper(passed) => paper::run(&workspace, passed),
         Task::Package(options) => package::run(&workspace, &options),

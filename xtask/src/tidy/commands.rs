@@ -31,7 +31,7 @@ fn unknown_word<'text>(program: &Command, call: &'text str) -> Option<&'text str
     let (mut command, mut at) = (program, 0);
     while command.has_subcommands() {
         let rest = &call[at..];
-        let is_part = |c: char| c.is_ascii_lowercase() || c == '-';
+        let is_part = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-';
         let length = rest.find(|c| !is_part(c)).unwrap_or(rest.len());
         if length == 0 || rest.starts_with('-') {
             return None;

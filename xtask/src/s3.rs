@@ -1,0 +1,93 @@
+//! `cargo xtask s3`: backs a cluster up to a real S3 server on loopback, and restores it.
+//!
+//! This task installs the server and starts the cluster. [`TRIAL`] does the rest.
+
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::{env, iter};
+
+use anyhow::{Context as _, Result};
+
+use crate::console::progress;
+use crate::programs::{self, COMMAND, NODE};
+use crate::scratch_cluster::Cluster;
+use crate::shared_cache::{self, make_once};
+use crate::workspace::{Workspace, must_succeed};
+
+pub(crate) const TRIAL: &str = "scripts/s3.py";
+/// The package of conda-forge. This version checks signatures and conditional writes.
+const MINIO: &str = "minio-server=2025.01.20.14.49.07";
+pub(crate) const NO_SERVER: &str = "the S3 server needs `minio` or `micromamba` on the path";
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct Options {
+    /// Run `dynamo-node` and `dynamo` from this directory and build nothing.
+    #[arg(long, value_name = "DIRECTORY")]
+    binaries: Option<PathBuf>,
+    /// Nodes of the cluster. A single node is faster, and so hides less of the cost of S3.
+    #[arg(long, value_name = "COUNT", default_value_t = Options::FOR_CI.nodes)]
+    nodes: u16,
+    /// Objects to save. Together they need at least 60 MB, so that a backup can be interrupted.
+    #[arg(long, value_name = "COUNT", default_value_t = Options::FOR_CI.objects)]
+    objects: u32,
+    /// Bytes of each object.
+    #[arg(long, value_name = "BYTES", default_value_t = Options::FOR_CI.size)]
+    size: u32,
+    /// How long the server is down, once during a backup and once during a restore.
+    #[arg(long, value_name = "SECONDS", default_value_t = Options::FOR_CI.outage)]
+    outage: u32,
+}
+
+impl Options {
+    pub(crate) const FOR_CI: Self =
+        Self { binaries: None, nodes: 3, objects: 600, size: 100_000, outage: 1 };
+}
+
+pub(crate) fn run(workspace: &Workspace, options: &Options) -> Result<()> {
+    let minio = server()?.context(NO_SERVER)?;
+    let programs =
+        programs::given_or_built(workspace, options.binaries.as_deref(), &[NODE, COMMAND])?;
+    let nodes = format!("--nodes={}", options.nodes);
+    let replication = format!("--replication={}", options.nodes.min(3));
+    Cluster::with(workspace, &programs, &[&nodes, &replication, "--partitions=16"], |cluster| {
+        let mut trial = Command::new("python3");
+        trial.arg("-u").arg(workspace.root().join(TRIAL)).arg(&minio);
+        trial.arg(programs.join(COMMAND.1)).arg(cluster.directory.join("client/client.toml"));
+        must_succeed(
+            trial.args([options.objects, options.size, options.outage].map(|it| it.to_string())),
+        )
+    })
+}
+
+/// The machine's own MinIO, or one that micromamba installs once per machine.
+pub(crate) fn server() -> Result<Option<PathBuf>> {
+    let directory = shared_cache::path(&format!("tools/{}", MINIO.replace('=', "-")))?;
+    let path = env::var_os("PATH").unwrap_or_default();
+    let find = |name: &str| {
+        let folders = iter::once(directory.join("bin")).chain(env::split_paths(&path));
+        folders.map(|folder| folder.join(name)).find(|program| program.is_file())
+    };
+    if let (None, Some(micromamba)) = (find("minio"), find("micromamba")) {
+        make_once(
+            &directory,
+            |it: &Path| it.join("bin/minio").is_file(),
+            |fresh| {
+                progress("installing MinIO once for this machine");
+                // micromamba refuses a directory that it has not made.
+                fs_err::remove_dir(fresh)?;
+                let mut create = Command::new(micromamba);
+                create.args([
+                    "create",
+                    "--yes",
+                    "--quiet",
+                    "--channel",
+                    "conda-forge",
+                    MINIO,
+                    "--prefix",
+                ]);
+                must_succeed(create.arg(fresh))
+            },
+        )?;
+    }
+    Ok(find("minio"))
+}
