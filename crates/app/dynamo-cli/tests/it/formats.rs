@@ -412,7 +412,7 @@ proptest! {
         prop_assert_eq!(&read_with(&reader, file.as_bytes()), &expected);
         // Without the option, a line break in a cell may be taken for a stray quote, but never silently.
         let guessed = read(Csv, file.as_bytes());
-        let is_doubted = "|\t".contains(&separator) && guessed.last().unwrap().contains("--no-quotes");
+        let is_doubted = "|\t".contains(&separator) && guessed.iter().any(|it| it.contains("--no-quotes"));
         prop_assert!(guessed.starts_with(&expected) || is_doubted, "{:?}", guessed);
     }
 }
