@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use clap::Parser as _;
 use dynamo_cli::arguments::Arguments;
-use dynamo_client::{Bucket, Bytes, Client, Expiry, Key, WallTime};
+use dynamo_client::{Bucket, Bytes, Client, Expiry, Key, TypedKey, Update, WallTime};
 use serde_json::json;
 
 use crate::backups::{dynamo, try_dynamo};
@@ -333,4 +333,41 @@ fn only_a_whole_restore_revokes_again_what_the_cluster_has_forgotten() {
     }
     dynamo(&cluster, ["restore", text(&directory)]);
     assert_eq!(revocations()[0].holder, "former.admin.dynamo");
+}
+
+#[test]
+fn restoring_missing_typed_values_replaces_no_simultaneous_write() {
+    let cluster = Cluster::start_with_replication(1);
+    let (typed, directory) = (Bucket::plain_or_typed("@t").unwrap(), cluster.path("backup"));
+    let each = |work: &dyn Fn(TypedKey) -> Update<()>| {
+        with_client(&cluster, async |client| {
+            for number in 0..200 {
+                work(client.typed(&typed, &key(number))).await.unwrap();
+            }
+        });
+    };
+    each(&|key| key.set("old"));
+    dynamo(&cluster, ["backup", text(&directory)]);
+    each(&|key| key.delete());
+    std::thread::scope(|scope| {
+        scope.spawn(|| dynamo(&cluster, ["restore", text(&directory), "--missing"]));
+        each(&|key| key.set("new"));
+    });
+    with_client(&cluster, async |client| {
+        for number in 0..200 {
+            assert_eq!(client.typed(&typed, &key(number)).get().await.unwrap().unwrap(), "new");
+        }
+    });
+}
+
+#[test]
+fn a_restore_into_another_bucket_keeps_its_settings_and_there_the_newest_sibling() {
+    let cluster = Cluster::start_with_replication(1);
+    let directory = cluster.path("backup");
+    fill(&cluster, "a", 3);
+    dynamo(&cluster, ["backup", text(&directory)]);
+    dynamo(&cluster, "bucket set b --profile timestamp".split(' '));
+    dynamo(&cluster, ["restore", text(&directory), "--bucket", "a", "--into", "b"]);
+    let versions = &contents(&cluster)[&(bucket("b"), key(2))];
+    assert!(matches!(versions[..], [(_, _, Some(IN_2100))]), "{versions:?}");
 }
