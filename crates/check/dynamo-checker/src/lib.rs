@@ -12,6 +12,7 @@
 //! - [`value`]: what clients write. [`history`]: what clients asked and were told.
 //! - [`causality`]: the true order of the writes. [`evidence`]: all that the checks may look at.
 //! - [`typed`]: the history of a typed value.
+//! - [`linearizability`]: the history of a key in a linearizable bucket, and its check.
 //! - [`invariants`]: what must hold, one file per promise.
 //!
 //! # What it does not do
@@ -22,5 +23,6 @@ pub mod causality;
 pub mod evidence;
 pub mod history;
 pub mod invariants;
+pub mod linearizability;
 pub mod typed;
 pub mod value;
