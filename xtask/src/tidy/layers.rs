@@ -30,8 +30,13 @@ const MODEL: &[&str] = &[
     "dynamo-datatypes",
     "dynamo-messages",
 ];
-const MACHINES: &[&str] =
-    &["dynamo-membership", "dynamo-coordination", "dynamo-repair", "dynamo-register"];
+const MACHINES: &[&str] = &[
+    "dynamo-membership",
+    "dynamo-coordination",
+    "dynamo-repair",
+    "dynamo-register",
+    "dynamo-ledger",
+];
 const PROTOCOL: &[&str] = &["dynamo-protocol"];
 const ADMISSION: &[&str] = &["dynamo-admission"];
 const STORAGE: &[&str] = &["dynamo-storage"];
@@ -82,6 +87,7 @@ const TABLE: [Row; 35] = [
     row("protocol", "dynamo-coordination", &[MODEL]),
     row("protocol", "dynamo-repair", &[MODEL]),
     row("protocol", "dynamo-register", &[MODEL]),
+    row("protocol", "dynamo-ledger", &[MODEL]),
     row("protocol", "dynamo-protocol", &[MODEL, MACHINES]),
     row("protocol", "dynamo-admission", &[MODEL, PROTOCOL]),
     row("io", "dynamo-storage", &[]),

@@ -257,6 +257,12 @@ pub enum Reply {
         /// How many values a get would have shown.
         values: u32,
     },
+    /// Answers a write of a linearizable bucket whose condition or context does not match the key. It
+    /// has changed nothing.
+    ConditionFailed {
+        /// The version of the key's value; `None` if the key has no value.
+        current: Option<Dot>,
+    },
     /// Answers a listing.
     Page(ListPage),
     /// Answers a listing that ran out of time before it found a key. Only links of format 3 or later

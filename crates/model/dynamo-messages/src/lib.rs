@@ -18,6 +18,7 @@ extern crate alloc;
 
 pub mod client;
 pub mod encoding;
+pub mod linearizable;
 pub mod listing;
 pub mod needs;
 pub mod peer;
@@ -40,6 +41,7 @@ pub use encoding::{
     BULK_ID_BIT, ClientFrame, DecodeError, FieldError, decode_client, decode_peer, encode_client,
     encode_peer,
 };
+pub use linearizable::{LINEARIZABLE_FROM, Precondition, Vote, Voted};
 pub use listing::{BucketScan, BucketScanReply, BucketSize, CensusReply};
 pub use needs::Needs;
 pub use peer::{

@@ -1,9 +1,10 @@
 //! The format that introduced each message, and which nodes must know it.
 
-use dynamo_types::Format;
+use dynamo_types::{Bucket, Format};
 use dynamo_versioning::Record;
 
-use crate::client::{EXTRAS_FROM, RENEWALS_FROM, Reply, TYPES_FROM};
+use crate::client::{EXTRAS_FROM, RENEWALS_FROM, Reply, ReplyExtras, TYPES_FROM};
+use crate::linearizable::LINEARIZABLE_FROM;
 use crate::listing::{BucketScanReply, LISTING_FROM};
 use crate::peer::{
     FORWARDED_SETTINGS_FROM, PeerMessage, ReadOutcome, ReplicaReadReply, ReplicaScanReply,
@@ -33,16 +34,16 @@ impl Needs {
 }
 
 impl PeerMessage {
-    /// Whether the message can make its receiver store or read something of a typed bucket.
-    fn brings_typed_bucket(&self) -> bool {
+    /// Whether the message can make its receiver store or read something of a bucket of this sort.
+    fn brings_bucket(&self, is_of_sort: impl Fn(&Bucket) -> bool) -> bool {
         match self {
-            Self::Write(write) => write.name.bucket.is_typed(),
-            Self::Read(read) => read.name.bucket.is_typed(),
-            Self::Buckets { entries, .. } => entries.iter().any(|(bucket, _)| bucket.is_typed()),
+            Self::Write(write) => is_of_sort(&write.name.bucket),
+            Self::Read(read) => is_of_sort(&read.name.bucket),
+            Self::Buckets { entries, .. } => entries.iter().any(|(bucket, _)| is_of_sort(bucket)),
             Self::Repair(RepairMessage::State {
                 state: StateMessage::State { records, .. },
                 ..
-            }) => records.iter().any(|record| record.name.bucket.is_typed()),
+            }) => records.iter().any(|record| is_of_sort(&record.name.bucket)),
             _ => false,
         }
     }
@@ -50,10 +51,22 @@ impl PeerMessage {
     /// The nodes that must know the format of this message before a node may send it.
     #[must_use]
     pub fn needs(&self) -> Needs {
+        if self.brings_bucket(Bucket::is_linearizable) {
+            return Needs::Cluster(LINEARIZABLE_FROM);
+        }
         if self.has_renewals() {
             return Needs::Cluster(RENEWALS_FROM);
         }
         match self {
+            Self::ForwardToHome { .. }
+            | Self::Vote(_)
+            | Self::Voted(_)
+            | Self::ForwardReply {
+                reply:
+                    Reply::ConditionFailed { .. }
+                    | Reply::Extended { extras: ReplyExtras { version: Some(_), .. }, .. },
+                ..
+            } => Needs::Cluster(LINEARIZABLE_FROM),
             Self::SettledPoint { .. } => Needs::Link(RENEWALS_FROM),
             Self::ForwardExtended { .. }
             | Self::ForwardReply { reply: Reply::Extended { .. }, .. }
@@ -64,7 +77,7 @@ impl PeerMessage {
             Self::ForwardWithSettings { .. } | Self::ForwardUpdateWithSettings { .. } => {
                 Needs::Cluster(FORWARDED_SETTINGS_FROM)
             }
-            _ if self.brings_typed_bucket() => Needs::Cluster(TYPES_FROM),
+            _ if self.brings_bucket(Bucket::is_typed) => Needs::Cluster(TYPES_FROM),
             // The first byte of a bucket's entry is the format that introduced its layout.
             Self::Buckets { entries, .. }
                 if entries.iter().any(|(_, entry)| entry.starts_with(&[3])) =>

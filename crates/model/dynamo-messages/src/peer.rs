@@ -1,5 +1,6 @@
 //! Messages between nodes.
 
+use alloc::boxed::Box;
 use alloc::string::String;
 use alloc::vec::Vec;
 
@@ -10,7 +11,8 @@ use dynamo_types::{
 };
 use dynamo_versioning::{BodyDigest, Dot, DotSet, Hlc, Record};
 
-use crate::client::{Mutation, Reply, RequestExtras, Update};
+use crate::client::{Mutation, Reply, Request, RequestExtras, Update};
+use crate::linearizable::{Vote, Voted};
 use crate::listing::{BucketScan, BucketScanReply, CensusReply};
 use crate::repair::RepairMessage;
 use crate::revocation::Revocation;
@@ -110,7 +112,22 @@ pub enum PeerMessage {
         /// The bucket's row at the forwarding node, as in `Buckets`.
         settings: Bytes,
     },
-    /// Answers a forwarded put or update.
+    /// Asks the home of a partition to order a request for a key of a linearizable bucket.
+    ForwardToHome {
+        /// The forwarding node's name for the request.
+        operation: OperationId,
+        /// How long the home may take, in milliseconds.
+        remaining_ms: u32,
+        /// A get, put, delete, renewal or update, with its extras.
+        request: Box<Request>,
+        /// The bucket's row at the forwarding node, as in `Buckets`, if it has one.
+        settings: Option<Bytes>,
+    },
+    /// Asks a replica for its vote in a round of a home (protocol rule 12).
+    Vote(Vote),
+    /// Answers `Vote`.
+    Voted(Voted),
+    /// Answers a forwarded request.
     ForwardReply {
         /// The forwarding node's name for the request.
         operation: OperationId,
@@ -635,7 +652,7 @@ pub struct ReplicaScanReply {
 }
 
 impl PeerMessage {
-    /// The operation and the object of a forwarded put or update; `None` for all other messages.
+    /// The operation and the object of a forwarded request; `None` for all other messages.
     #[must_use]
     pub fn forwarded(&self) -> Option<(OperationId, &ObjectName)> {
         match self {
@@ -648,6 +665,7 @@ impl PeerMessage {
             | Self::ForwardUpdateWithSettings { operation, update, .. } => {
                 Some((*operation, &update.name))
             }
+            Self::ForwardToHome { operation, request, .. } => Some((*operation, request.object()?)),
             _ => None,
         }
     }

@@ -40,3 +40,11 @@ impl Default for Limits {
 
 /// The databases that Redis clients can select: as many as Redis has by default.
 pub const REDIS_DATABASES: u32 = 16;
+
+/// The first of [`REDIS_DATABASES`] further databases, which are linearizable. No program that was set
+/// up for a default Redis selects one by accident.
+pub const LINEARIZABLE_REDIS_DATABASES_FROM: u32 = 100;
+
+/// Bytes of a value in a linearizable bucket. Replicas write it twice, and the other requests of its
+/// partition wait for the vote on it.
+pub const LINEARIZABLE_VALUE_BYTES_MAX: usize = 1 << 20;

@@ -7,13 +7,20 @@ use core::fmt;
 use bytes::Bytes;
 use thiserror::Error;
 
-use crate::limits::{BUCKET_BYTES_MAX, KEY_BYTES_MAX};
+use crate::limits::{
+    BUCKET_BYTES_MAX, KEY_BYTES_MAX, LINEARIZABLE_REDIS_DATABASES_FROM, REDIS_DATABASES,
+};
 
 const TYPED_PREFIX: &[u8] = b"@";
+const LINEARIZABLE_PREFIX: &[u8] = b":";
 const REDIS_PREFIX: &str = "@redis-";
+const LINEARIZABLE_REDIS_PREFIX: &str = "@:redis-";
+/// The second colon keeps this name apart from all that users can choose.
+const LEDGERS: &[u8] = b"::ledgers";
 
 /// A bucket's name: 1 to 64 bytes of `[A-Za-z0-9._-]`. The name of a typed bucket, which holds
-/// values that merge, has an `@` in front.
+/// values that merge, has an `@` in front. That of a linearizable bucket has a `:` there, or `@:` if
+/// it is typed too.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Bucket(Bytes);
 
@@ -57,7 +64,60 @@ impl Bucket {
         Self::checked(name, prefix)
     }
 
-    /// The typed bucket that Redis clients choose with `SELECT`.
+    /// Checks the name of a bucket of any sort: `carts`, `@carts`, `:locks` or `@:locks`.
+    ///
+    /// # Errors
+    /// Names the first rule that the name breaks.
+    pub fn parse(name: impl Into<Bytes>) -> Result<Self, BucketError> {
+        let name = name.into();
+        let typed = usize::from(name.starts_with(TYPED_PREFIX));
+        let prefix = typed + usize::from(name[typed..].starts_with(LINEARIZABLE_PREFIX));
+        Self::checked(name, prefix)
+    }
+
+    /// Like [`parse`](Self::parse), for a name in a row or a message, which may be that of
+    /// [`ledgers`](Self::ledgers).
+    ///
+    /// # Errors
+    /// Names the first rule that the name breaks.
+    pub fn decode(name: Bytes) -> Result<Self, BucketError> {
+        if name == LEDGERS { Ok(Self::ledgers()) } else { Self::parse(name) }
+    }
+
+    /// The hidden bucket in which replicas keep their votes on linearizable writes. Nodes refuse
+    /// requests for it.
+    #[must_use]
+    pub fn ledgers() -> Self {
+        Self(Bytes::from_static(LEDGERS))
+    }
+
+    /// Whether this is the bucket of [`ledgers`](Self::ledgers).
+    #[must_use]
+    #[inline]
+    pub fn holds_ledgers(&self) -> bool {
+        self.0 == LEDGERS
+    }
+
+    /// Whether a majority of the replicas decides on each request of the bucket. The bucket of
+    /// [`ledgers`](Self::ledgers) counts as linearizable too.
+    #[must_use]
+    #[inline]
+    pub fn is_linearizable(&self) -> bool {
+        self.0[usize::from(self.is_typed())..].starts_with(LINEARIZABLE_PREFIX)
+    }
+
+    /// The bucket that Redis clients choose with `SELECT`: `@redis-0` to `@redis-15` for the databases
+    /// 0 to 15, and `@:redis-0` to `@:redis-15` for 100 to 115. `None` for any other number.
+    #[must_use]
+    pub fn of_redis_database(database: u32) -> Option<Self> {
+        let (prefix, number) = match database.checked_sub(LINEARIZABLE_REDIS_DATABASES_FROM) {
+            None => (REDIS_PREFIX, database),
+            Some(number) => (LINEARIZABLE_REDIS_PREFIX, number),
+        };
+        (number < REDIS_DATABASES).then(|| Self(format!("{prefix}{number}").into()))
+    }
+
+    /// The always-writable bucket that Redis clients choose with `SELECT`.
     #[must_use]
     pub fn redis(database: u32) -> Self {
         Self(format!("{REDIS_PREFIX}{database}").into())
@@ -70,7 +130,7 @@ impl Bucket {
         self.0.starts_with(TYPED_PREFIX)
     }
 
-    /// Whether Redis clients could choose this bucket.
+    /// Whether this is an always-writable bucket that Redis clients could choose.
     #[must_use]
     pub fn is_redis(&self) -> bool {
         let database = self.0.strip_prefix(REDIS_PREFIX.as_bytes());
@@ -203,6 +263,28 @@ impl fmt::Debug for ObjectName {
 mod tests {
     use super::*;
     use alloc::vec;
+
+    #[test]
+    fn a_colon_in_front_makes_a_bucket_linearizable() {
+        let sort = |name| Bucket::parse(name).map(|b| (b.is_typed(), b.is_linearizable()));
+        assert_eq!(sort("a"), Ok((false, false)));
+        assert_eq!(sort("@a"), Ok((true, false)));
+        assert_eq!(sort(":a"), Ok((false, true)));
+        assert_eq!(sort("@:a"), Ok((true, true)));
+        for name in ["", ":", "@:", ":@a", "a:b", "::ledgers"] {
+            assert!(sort(name).is_err(), "{name}");
+        }
+        assert!(Bucket::new(":a").is_err() && Bucket::plain_or_typed("@:a").is_err());
+        assert_eq!(Bucket::decode("::ledgers".into()), Ok(Bucket::ledgers()));
+    }
+
+    #[test]
+    fn redis_has_sixteen_databases_of_each_sort() {
+        assert_eq!(Bucket::of_redis_database(15), Some(Bucket::redis(15)));
+        assert_eq!(Bucket::of_redis_database(100), Bucket::parse("@:redis-0").ok());
+        assert_eq!(Bucket::of_redis_database(115), Bucket::parse("@:redis-15").ok());
+        assert_eq!([16, 99, 116].map(Bucket::of_redis_database), [None, None, None]);
+    }
 
     #[test]
     fn a_bucket_name_keeps_to_its_alphabet_and_length() {

@@ -352,6 +352,52 @@ planted_bugs! {
     AnsweredRequestKeepsRoom = "answered_request_keeps_room" by Simulator,
     /// A request of bulk work that has yielded for too long is refused, instead of started.
     LateBulkRequestRefused = "late_bulk_request_refused" by Simulator,
+    /// Exchanges and transfers do not deliver a partition's ledger.
+    LedgerStaysBehind = "ledger_stays_behind" by MachineTests,
+    /// A linearizable write goes to a second home although the first may have applied it.
+    ForwardsAgain = "forwards_again" by MachineTests,
+    /// A replica answers a vote before its ledger is synced.
+    AnswersBeforeSync = "answers_before_sync" by MachineTests,
+    /// During a reconfiguration, a round needs only a majority of the read set.
+    OneSetSuffices = "one_set_suffices" by MachineTests,
+    /// A replica takes votes and publications under another partition configuration.
+    TakesStaleTag = "takes_stale_tag" by MachineTests,
+    /// The vote of an incomplete copy counts like that of a complete one.
+    IncompleteCopyCounts = "incomplete_copy_counts" by MachineTests,
+    /// A vote counts although its replica has promised a higher ballot.
+    IgnoresHigherBallot = "ignores_higher_ballot" by MachineTests,
+    /// A ballot is a plain counter with the node's id, so the node's next process uses it again.
+    BallotNamesNode = "ballot_names_node" by MachineTests,
+    /// A new home adopts the entry of its own replica, and not the highest one.
+    AdoptsOwnEntry = "adopts_own_entry" by MachineTests,
+    /// A new home treats the entry that it adopts as decided.
+    PublishesUndecided = "publishes_undecided" by MachineTests,
+    /// A home reads its own row although its clock lacks published versions.
+    TrustsOwnRow = "trusts_own_row" by MachineTests,
+    /// A home's get keeps a version that a replica has collected.
+    SkipsCollectionCheck = "skips_collection_check" by MachineTests,
+    /// A home answers a batch without writes at once.
+    ReadsWithoutRound = "reads_without_round" by MachineTests,
+    /// A new entry leaves out the decided versions that are not published yet.
+    OverwritesUnpublished = "overwrites_unpublished" by MachineTests,
+    /// A replica takes a late copy of a linearizable version that it has collected.
+    IgnoresHorizon = "ignores_horizon" by MachineTests,
+    /// A home that is outbid takes its batch for lost.
+    OutbidMeansFailed = "outbid_means_failed" by MachineTests,
+    /// A home that is outbid takes over again at once.
+    NoPause = "no_pause" by MachineTests,
+    /// A request that finds an expired linearizable value writes no tombstone.
+    ExpiresWithoutTombstone = "expires_without_tombstone" by MachineTests,
+    /// Replicas collect expired linearizable values without a vote.
+    CollectsWithoutTombstone = "collects_without_tombstone" by MachineTests,
+    /// No home finishes an entry unless a request comes.
+    NeverFinishes = "never_finishes" by MachineTests,
+    /// A replica goes on voting after it has found a damaged ledger or linearizable row.
+    DamageKeepsVotes = "damage_keeps_votes" by MachineTests,
+    /// A replica lists a linearizable bucket without waiting for the versions in its ledgers.
+    ListsBeforePublication = "lists_before_publication" by MachineTests,
+    /// After a forced plan, a home continues the numbers of the entry that it finds.
+    ForceKeepsSeries = "force_keeps_series" by MachineTests,
 }
 
 #[cfg(planted_bugs)]

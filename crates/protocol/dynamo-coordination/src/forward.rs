@@ -200,6 +200,7 @@ impl Forward {
             | Reply::Stored { .. }
             | Reply::Renewed { .. }
             | Reply::NotRenewed { .. }
+            | Reply::ConditionFailed { .. }
             | Reply::Extended { .. }
             | Reply::Object(_)
             | Reply::Page(_)

@@ -144,4 +144,18 @@ dynamo_types::counters! {
     leftovers_offered,
     /// Copies that this node deleted because it no longer holds their partition.
     copies_wiped,
+    /// Requests of this node's clients for keys of linearizable buckets.
+    linearizable_requests,
+    /// Writes that this node refused as their home, because their condition did not hold.
+    conditions_failed,
+    /// Rounds of votes that this node began as a home.
+    ledger_rounds,
+    /// How often a vote or a publication lacked its majority, and was repeated or given up.
+    ledger_rounds_failed,
+    /// How often this node began to take over the linearizable requests of a partition.
+    ledger_takeovers,
+    /// Rounds that this node lost to another home.
+    ledger_ballots_outbid,
+    /// Keys that this node, as their home, had to read from a majority instead of its own copy.
+    ledger_quorum_reads,
 }

@@ -55,6 +55,7 @@ impl Lane {
 
 /// Something that the shell must do.
 #[derive(Debug, Clone, PartialEq, Eq)]
+#[expect(clippy::large_enum_variant, reason = "most effects are messages, and `Send` is released")]
 pub enum Effect {
     /// Send a message to a member. It may be lost, and the shell never sends it again.
     Send {

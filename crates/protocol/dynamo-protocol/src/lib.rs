@@ -54,7 +54,7 @@ pub use dynamo_messages::{
     Envelope, Failure, Mutation, Options, Reply, ReplyExtras, Request, RequestExtras, decode_peer,
     encode_peer,
 };
-pub use dynamo_messages::{ListedKey, Update, Updated};
+pub use dynamo_messages::{ListedKey, Precondition, Update, Updated};
 pub use dynamo_types::{
     Bucket, BucketPolicy, Bytes, CheckpointName, ClusterId, Degraded, Durability, Expiry, Format,
     Instant, Key, Limits, NodeId, Now, ObjectName, PartitionCount, QuorumMet, QuorumScope,
@@ -64,7 +64,7 @@ pub use dynamo_versioning::Content;
 
 // The other types in this crate's signatures.
 pub use {
-    dynamo_datatypes as datatypes, dynamo_membership as membership, dynamo_merkle as merkle,
-    dynamo_messages as messages, dynamo_register as register, dynamo_ring as ring,
-    dynamo_versioning as versioning,
+    dynamo_datatypes as datatypes, dynamo_ledger as ledger, dynamo_membership as membership,
+    dynamo_merkle as merkle, dynamo_messages as messages, dynamo_register as register,
+    dynamo_ring as ring, dynamo_versioning as versioning,
 };

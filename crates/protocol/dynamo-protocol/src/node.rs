@@ -143,7 +143,7 @@ impl Node {
             exchanges: ExchangesState::new(&config, rng.next_u64()),
             settling: SettlingState::new(now.monotonic),
             sampling: SamplingState::default(),
-            requests: RequestsState::new(&config),
+            requests: RequestsState::new(&config, actor),
             transfers: TransfersState::new(&config, recovered, now.monotonic),
             upkeep: UpkeepState::new(&config.timing, now.monotonic),
             base: Base::new(config, now, counters, replica, next_operation),
@@ -195,6 +195,7 @@ impl Node {
                 self.base.store_ended(store);
                 self.sampling.store_ended(now.monotonic, store);
                 self.base.replica.stored(now, store, result, &mut self.base.counters);
+                self.holder().begin_held_walks();
             }
             Event::Scanned { scan, rows, end, failed } => {
                 self.scanned(Page { scan, rows: &rows, end, failed: failed.is_some() });
@@ -260,6 +261,10 @@ impl Node {
             self.transfers().reshare();
             self.reports().send_reports();
             self.settle();
+            // Homes run last, so that all requests of the turn share their rounds.
+            while self.requests().run_homes() {
+                self.settle();
+            }
             self.base.replica.flush(self.base.now);
             self.settle();
         }
@@ -360,6 +365,8 @@ impl Node {
         self.base.prune_send_windows(|id| self.handoff.awaits(id) || self.transfers.awaits(id));
         self.settling().tick();
         self.sampling().tick();
+        self.holder().begin_held_walks();
+        self.requests().do_chores();
         self.upkeep().collect_and_scrub();
     }
 

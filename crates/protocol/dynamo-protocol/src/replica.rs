@@ -62,7 +62,8 @@ pub(crate) use copies::{
 pub use hint_space::HintCount;
 pub(crate) use index::IndexPage;
 pub(crate) use jobs::{
-    CheckOrigin, CheckVerdict, IncomingWrite, Job, LocalPut, PutKind, PutRefusal, ReplyTo,
+    CheckOrigin, CheckVerdict, IncomingWrite, Job, LocalPut, PendingVote, PutKind, PutRefusal,
+    ReplyTo,
 };
 pub(crate) use loads::LoadOwner;
 pub(crate) use slots::Place;
@@ -163,8 +164,8 @@ pub(crate) enum ReplicaEffect {
     BecameIncomplete {
         partition: PartitionId,
     },
-    /// Another member knows a newer state of this disk, so this node has forgotten some of its
-    /// promises.
+    /// This node has forgotten some of its promises or votes: another member knows a newer state of
+    /// this disk, or a row of a linearizable bucket is corrupt.
     RolledBack {
         partition: PartitionId,
     },

@@ -15,6 +15,7 @@
 //! | meta | `l`, partition (2) | empty: the node may hold orphaned data of this partition |
 //! | meta | `s` | empty: the disk has had the cluster's bucket settings |
 //! | meta | `t` | [`TimeRow`] |
+//! | meta | `u`, partition (2) | empty: the partition's ledger holds versions that may be unpublished |
 //! | meta | `V` | the revoked keys, as `dynamo-membership` writes them |
 //! | meta | `w` | the target layout, as `dynamo-membership` writes it |
 //! | meta | `xb` | [`IndexBuild`] |
@@ -45,6 +46,8 @@ pub const MEMBERS: u8 = b'm';
 pub const REGISTER: u8 = b'g';
 /// First byte of a row that says that the node may hold orphaned data of a partition.
 pub const LEFTOVER: u8 = b'l';
+/// First byte of a row that says that a partition's ledger is not at rest.
+pub const UNFINISHED: u8 = b'u';
 /// The only byte in the key of the row with the target layout.
 pub const WANTED_LAYOUT: u8 = b'w';
 /// The only byte in the key of the row with the revoked keys.
@@ -69,7 +72,7 @@ mod time;
 
 pub use checkpoint::Checkpoint;
 pub use checkpoint_names::CheckpointNames;
-pub use formats::{format_of, is_of_typed_bucket};
+pub use formats::{bucket_of, format_of, is_of_typed_bucket};
 pub(crate) use hint::encode_hint_parts;
 pub use hint::{Hint, decode_hint, encode_hint};
 pub use index::{
@@ -113,7 +116,7 @@ pub fn parse_object_key(row: &Bytes) -> Option<(Position, ObjectName)> {
     if row.len() < 17 + bucket_len {
         return None;
     }
-    let bucket = Bucket::plain_or_typed(row.slice(17..17 + bucket_len)).ok()?;
+    let bucket = Bucket::decode(row.slice(17..17 + bucket_len)).ok()?;
     let key = Key::new(row.slice(17 + bucket_len..)).ok()?;
     Some((position, ObjectName { bucket, key }))
 }
@@ -193,6 +196,18 @@ pub fn leftover_key(partition: PartitionId) -> Bytes {
 #[must_use]
 pub fn parse_leftover_key(row: &[u8]) -> Option<PartitionId> {
     parse_partition_key(LEFTOVER, row)
+}
+
+/// The key of the mark that says that a partition's ledger is not at rest.
+#[must_use]
+pub fn unfinished_key(partition: PartitionId) -> Bytes {
+    partition_key(UNFINISHED, partition)
+}
+
+/// The partition of such a mark; `None` for other keys.
+#[must_use]
+pub fn parse_unfinished_key(row: &[u8]) -> Option<PartitionId> {
+    parse_partition_key(UNFINISHED, row)
 }
 
 /// A key after those of all objects.

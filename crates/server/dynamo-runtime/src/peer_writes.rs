@@ -5,7 +5,7 @@
 
 use bytes::Bytes;
 use dynamo_messages::encoding::{DecodeError, decode_peer};
-use dynamo_messages::{Envelope, PeerMessage, ReplicaWriteReply, WriteOutcome};
+use dynamo_messages::{Envelope, PeerMessage, ReplicaWriteReply, Voted, WriteOutcome};
 use dynamo_service::quota::Quota;
 use dynamo_types::limits::OBJECT_BYTES_MAX;
 
@@ -47,6 +47,9 @@ impl PeerWrites {
                 PeerMessage::WriteReply(ReplicaWriteReply { operation, outcome, settings_version })
             });
             (&self.copies, refusal)
+        } else if let PeerMessage::Vote(vote) = &envelope.message {
+            let refusal = Voted::new(vote.operation, WriteOutcome::Overloaded);
+            (&self.copies, Some(PeerMessage::Voted(refusal)))
         } else {
             return Ok(Intake::Admitted(envelope));
         };

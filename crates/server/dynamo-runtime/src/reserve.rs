@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use dynamo_datatypes::State;
 use dynamo_protocol::rows::IndexBuild;
-use dynamo_protocol::{Column, rows};
+use dynamo_protocol::{Bucket, Column, rows};
 use dynamo_storage::StorageEngine;
 use dynamo_versioning::{Record, StoredRecord};
 
@@ -30,7 +30,13 @@ pub(crate) fn adds_no_value(
     let Some(new) = decode(row) else { return false };
     let old = || engine.get(column, key).ok().flatten().as_ref().and_then(decode);
     let is_object = column == storage_column(Column::Objects);
-    if rows::is_of_typed_bucket(if is_object { Column::Objects } else { Column::Hints }, key) {
+    let bucket = rows::bucket_of(if is_object { Column::Objects } else { Column::Hints }, key);
+    if bucket.as_ref().is_some_and(Bucket::holds_ledgers) {
+        // Deletes need votes too. A ledger is bounded, and its home takes no further values while full
+        // disks refuse those that it holds.
+        return true;
+    }
+    if bucket.is_some_and(|bucket| bucket.is_typed()) {
         // A removal rewrites the whole state, so compare what the states hold.
         let Ok(new) = State::of_record(&new) else { return false };
         return new.adds_nothing_to(&State::default())

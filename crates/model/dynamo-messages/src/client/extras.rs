@@ -7,8 +7,10 @@ use alloc::boxed::Box;
 use alloc::vec::Vec;
 
 use dynamo_types::{BucketPolicy, Expiry, Format, QuorumMet, QuorumScope};
+use dynamo_versioning::Dot;
 
 use super::{Reply, Request, TypedVersion};
+use crate::linearizable::Precondition;
 
 /// The format that introduced extras, and the removal of a bucket's settings.
 pub const EXTRAS_FROM: Format = Format(3);
@@ -23,14 +25,18 @@ pub struct RequestExtras {
     pub quorum: Option<QuorumScope>,
     /// For [`Request::PutBucket`]: the new policy. Without one, the bucket keeps its policy.
     pub policy: Option<BucketPolicy>,
+    /// For a put, delete, renewal or update in a linearizable bucket: what the key must hold. Only
+    /// links of format 4 or later carry it.
+    pub condition: Option<Precondition>,
 }
 
 impl RequestExtras {
     /// Whether the extras ask only for what a cluster below [`EXTRAS_FROM`] does anyway.
     #[must_use]
     pub fn suit_older_formats(&self) -> bool {
-        let Self { expiry, quorum, policy } = *self;
+        let Self { expiry, quorum, policy, condition } = *self;
         expiry.is_none()
+            && condition.is_none()
             && quorum.unwrap_or_default() == QuorumScope::default()
             && policy.unwrap_or_default() == BucketPolicy::default()
     }
@@ -46,6 +52,9 @@ pub struct ReplyExtras {
     pub(crate) policies: Vec<BucketPolicy>,
     /// For the explanation of a typed value: what its versions hold, except those of deletes.
     pub typed: Vec<TypedVersion>,
+    /// In a linearizable bucket: the version of the key's value after the request, if it has a value.
+    /// The counter grows with every write of the key, so it serves as a fencing token.
+    pub version: Option<Dot>,
 }
 
 impl ReplyExtras {
@@ -53,6 +62,12 @@ impl ReplyExtras {
     #[must_use]
     pub fn of_quorum(quorum: QuorumMet) -> Self {
         Self { quorum, ..Self::default() }
+    }
+
+    /// The extras of a reply from a linearizable bucket.
+    #[must_use]
+    pub fn of_version(version: Option<Dot>) -> Self {
+        Self { version, ..Self::default() }
     }
 
     /// The extras of a reply that describes buckets with these policies.

@@ -37,13 +37,27 @@ impl Request {
     /// [`TYPES_FROM`](super::TYPES_FROM).
     #[must_use]
     pub fn typed_bucket(&self) -> Option<&Bucket> {
-        let bucket = match self.subject() {
-            Subject::Object(name) => &name.bucket,
-            Subject::Keys(bucket) => bucket?,
-            Subject::Settings(bucket) => bucket,
-            Subject::Cluster => return None,
+        self.bucket().filter(|bucket| bucket.is_typed())
+    }
+
+    /// The linearizable bucket that the request names, if any. Such a request needs
+    /// [`LINEARIZABLE_FROM`](crate::LINEARIZABLE_FROM).
+    #[must_use]
+    pub fn linearizable_bucket(&self) -> Option<&Bucket> {
+        let bucket = match self.plain() {
+            Self::Measurements { bucket } => bucket,
+            _ => self.bucket()?,
         };
-        bucket.is_typed().then_some(bucket)
+        bucket.is_linearizable().then_some(bucket)
+    }
+
+    fn bucket(&self) -> Option<&Bucket> {
+        match self.subject() {
+            Subject::Object(name) => Some(&name.bucket),
+            Subject::Keys(bucket) => bucket,
+            Subject::Settings(bucket) => Some(bucket),
+            Subject::Cluster => None,
+        }
     }
 
     /// The request's quorums and timeout, if it takes them.

@@ -270,7 +270,7 @@ impl<'a> Reader<'a> {
         let both = Bytes::from([bucket, key].concat());
         let border = bucket.len();
         Ok(ObjectName {
-            bucket: Bucket::plain_or_typed(both.slice(..border)).map_err(|why| self.refuse(why))?,
+            bucket: Bucket::decode(both.slice(..border)).map_err(|why| self.refuse(why))?,
             key: Key::new(both.slice(border..)).map_err(|why| self.refuse(why))?,
         })
     }

@@ -6,7 +6,9 @@ use core::time::Duration;
 
 use bytes::Bytes;
 use dynamo_datatypes::Kind;
-use dynamo_types::{BucketPolicy, Degraded, Expiry, QuorumMet, QuorumScope, Sla, WallTime};
+use dynamo_types::{
+    ActorId, BucketPolicy, Degraded, Expiry, QuorumMet, QuorumScope, Sla, WallTime,
+};
 use dynamo_versioning::Dot;
 use rkyv::Archived;
 
@@ -14,21 +16,22 @@ use super::archive::{self, Unpack};
 use super::bounds::{BUCKETS_MAX, SIBLINGS_MAX};
 use super::codec::{Codec, Field, List, Read};
 use super::error::DecodeError;
-use super::frame::{HEAD_BYTES, Head, Message};
+use super::frame::{HEAD_BYTES, Head, Message, split_head};
 use super::tables::{codec, read_fields, structures};
 use crate::client::{Reply, ReplyExtras, Request, RequestExtras, TypedVersion};
+use crate::linearizable::Precondition;
 
 structures! {
     RequestExtras {
         expiry: Option<Expiry>,
         quorum: Option<QuorumScope>,
         policy: Option<BucketPolicy>,
-    }
+    } [condition]
     ReplyExtras {
         quorum: QuorumMet,
         policies: List<BucketPolicy, BUCKETS_MAX>,
         typed: List<TypedVersion, SIBLINGS_MAX>,
-    }
+    } [version]
     TypedVersion { dot: Dot, kind: Kind, length: u64 }
 }
 
@@ -75,31 +78,97 @@ impl Codec for Expiry {
     }
 }
 
-/// Defines the encoder of a wrapped message, and the decoder of wrapped and plain ones.
+impl Codec for Precondition {
+    type Value = Self;
+    type Flat = (u8, u64, u64);
+
+    fn write(condition: &Self) -> Self::Flat {
+        match condition {
+            Self::Absent => (1, 0, 0),
+            Self::Present => (2, 0, 0),
+            Self::Version(dot) => (3, dot.actor.0, dot.counter),
+        }
+    }
+
+    fn read(condition: &Archived<Self::Flat>, field: Field<'_>) -> Read<Self> {
+        match condition.unpack() {
+            (1, ..) => Ok(Self::Absent),
+            (2, ..) => Ok(Self::Present),
+            (3, actor, counter) => {
+                Ok(Self::Version(Dot::new(ActorId(actor.to_native()), counter.to_native())))
+            }
+            (other, ..) => Err(field.refuse_number(*other)),
+        }
+    }
+}
+
+/// A request inside a message between nodes has the frame that a client would send, with the id 0.
+impl Codec for Box<Request> {
+    type Value = Self;
+    type Flat = Bytes;
+
+    fn write(request: &Self) -> Self::Flat {
+        request.encode(Head::new(0))
+    }
+
+    fn read(bytes: &Archived<Self::Flat>, field: Field<'_>) -> Read<Self> {
+        let frame = field.slice(bytes);
+        let (kind, _, body) = split_head(&frame)?;
+        decode_request(kind, body, &frame).map(Self::new)
+    }
+}
+
+/// Defines the encoder of a wrapped message, and the decoder of wrapped and plain ones. Extras that
+/// use the `$newer` field travel under a second kind, with that field after the released ones.
 macro_rules! wrapper {
-    ($kind:literal $name:literal, $type:ident.$field:ident, $extras:ident, $encode:ident, $decode:ident) => {
+    (
+        $kind:literal $name:literal, $type:ident.$field:ident, $extras:ident,
+        $newer_kind:literal with $newer:ident: $codec:ident,
+        $encode:ident, $decode:ident
+    ) => {
         pub(super) fn $encode(head: Head, message: &$type, extras: &$extras) -> Bytes {
-            let archive = archive::write(Head::new(0), $kind, &$extras::write(extras));
-            message.plain().encode(head.extended($kind, archive.slice(HEAD_BYTES..)))
+            let released = $extras::write(extras);
+            let archive = match &extras.$newer {
+                None => archive::write(Head::new(0), $kind, &released),
+                Some(newer) => {
+                    archive::write(Head::new(0), $newer_kind, &(released, $codec::write(newer)))
+                }
+            };
+            message.plain().encode(head.extended(archive[0], archive.slice(HEAD_BYTES..)))
         }
 
         #[inline]
-        pub(super) fn $decode(kind: u8, body: &[u8], frame: &Bytes) -> Read<$type> {
-            if kind != $kind {
-                return $type::decode(kind, body, frame);
+        pub(super) fn $decode(wrapper: u8, body: &[u8], frame: &Bytes) -> Read<$type> {
+            if wrapper != $kind && wrapper != $newer_kind {
+                return $type::decode(wrapper, body, frame);
             }
             let truncated = DecodeError::Truncated { length: frame.len() };
             let (extras, kind, body) = split(body).ok_or(truncated)?;
-            let extras = archive::read::<<$extras as Codec>::Flat>($name, extras)?;
-            let extras = $extras::read(extras, Field::body($name, frame))?;
+            let field = Field::body($name, frame);
+            let extras = if wrapper == $kind {
+                $extras::read(archive::read::<<$extras as Codec>::Flat>($name, extras)?, field)?
+            } else {
+                type Both = ($extras, $codec);
+                let both = archive::read::<<Both as Codec>::Flat>($name, extras)?;
+                let (released, newer) = Both::read(both, field)?;
+                $extras { $newer: Some(newer), ..released }
+            };
             // The table has no row for the wrapper, so wrappers cannot nest.
             Ok($type::Extended { $field: Box::new($type::decode(kind, body, frame)?), extras })
         }
     };
 }
 
-wrapper!(90 "extended request", Request.request, RequestExtras, encode_request, decode_request);
-wrapper!(150 "extended reply", Reply.reply, ReplyExtras, encode_reply, decode_reply);
+wrapper! {
+    90 "extended request", Request.request, RequestExtras,
+    97 with condition: Precondition,
+    encode_request, decode_request
+}
+wrapper! {
+    150 "extended reply", Reply.reply, ReplyExtras,
+    155 with version: Dot,
+    encode_reply, decode_reply
+}
 
 /// Splits a wrapper's body into the extras' archive, and the kind and archive of the plain message.
 fn split(body: &[u8]) -> Option<(&[u8], u8, &[u8])> {

@@ -151,7 +151,7 @@ impl Head {
 }
 
 /// Splits a frame into kind, number and body.
-fn split_head(frame: &[u8]) -> Result<(u8, u64, &[u8]), DecodeError> {
+pub(super) fn split_head(frame: &[u8]) -> Result<(u8, u64, &[u8]), DecodeError> {
     match frame.split_first_chunk::<HEAD_BYTES>() {
         Some((&[kind, number @ ..], body)) => Ok((kind, u64::from_le_bytes(number), body)),
         None => Err(DecodeError::Truncated { length: frame.len() }),

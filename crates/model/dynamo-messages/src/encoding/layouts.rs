@@ -4,6 +4,7 @@
 //! Released rows never change, and a kind is never reused. Each direction has its own range of
 //! kinds, so a receiver refuses a message that was meant for the other side.
 
+use alloc::boxed::Box;
 use alloc::vec::Vec;
 use core::time::Duration;
 
@@ -31,6 +32,7 @@ use super::tables::{codec, messages, read_fields, structures, tuples};
 use super::values::{KeyDigest, OptionalTag};
 use super::variants::OptionalHint;
 use crate::client::*;
+use crate::linearizable::{Vote, Voted};
 use crate::listing::*;
 use crate::peer::*;
 use crate::revocation::*;
@@ -135,6 +137,14 @@ messages! {
             is_in_doubt: bool,
             settings: Bounded<BUCKET_ENTRY_BYTES_MAX>,
         },
+        44 "forward to home" => ForwardToHome {
+            operation: OperationId,
+            remaining_ms: u32,
+            request: Box<Request>,
+            settings: Option<Bounded<BUCKET_ENTRY_BYTES_MAX>>,
+        },
+        45 "vote" => Vote(vote: Vote),
+        46 "voted" => Voted(answer: Voted),
         56 "removals forgotten" => RemovalsForgotten { up_to: u64 },
         57 "settled point" => SettledPoint {
             partition: PartitionId,
@@ -186,6 +196,8 @@ structures! {
         settings_version: u64,
         queue: u32,
     }
+    Vote { operation: OperationId, name: ObjectName, register: RegisterTag, ledger: Record }
+    Voted { operation: OperationId, outcome: WriteOutcome, is_complete: bool, report: Bytes }
     KnownRequest { request: RequestId, digest: BodyDigest, dot: Dot }
     Dot { actor: ActorId, counter: u64 }
     ReplicaScan {
@@ -251,7 +263,7 @@ tuples! {
     Checkpoints(checkpoints: List<CheckpointName, { KnownBy::CHECKPOINTS_MAX }>)
 }
 
-// From a client. The wrapper for extras has the kind 90.
+// From a client. The wrappers for extras have the kinds 90 and 97.
 messages! {
     Request {
         64 "get" => Get { name: ObjectName, options: Options },
@@ -321,7 +333,7 @@ structures! {
     }
 }
 
-// To a client. The wrapper for extras has the kind 150.
+// To a client. The wrappers for extras have the kinds 150 and 155.
 messages! {
     Reply {
         128 "object" => Object(object: ObjectReply),
@@ -350,6 +362,7 @@ messages! {
         148 "keys deleted" => KeysDeleted { deleted: u32, next: Option<Key> },
         149 "renewed" => Renewed { version: Dot, expires_at: Option<WallTime>, receipt: Receipt },
         151 "not renewed" => NotRenewed { values: u32 },
+        156 "condition failed" => ConditionFailed { current: Option<Dot> },
         154 "measurements" => Measurements(json: Text<OVERVIEW_BYTES_MAX>),
         170 "revoked" => Revoked {
             revocation: Revocation,

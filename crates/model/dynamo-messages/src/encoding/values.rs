@@ -152,7 +152,7 @@ impl Codec for Bucket {
 
     #[inline]
     fn read(bytes: &Archived<Self::Flat>, field: Field<'_>) -> Read<Self> {
-        Self::plain_or_typed(Bytes::copy_from_slice(bytes)).map_err(|why| field.refuse(why))
+        Self::decode(Bytes::copy_from_slice(bytes)).map_err(|why| field.refuse(why))
     }
 }
 
@@ -191,8 +191,7 @@ impl Codec for ObjectName {
         let both = Bytes::from([&bucket[..], &key[..]].concat());
         let border = bucket.len();
         Ok(Self {
-            bucket: Bucket::plain_or_typed(both.slice(..border))
-                .map_err(|why| bucket_field.refuse(why))?,
+            bucket: Bucket::decode(both.slice(..border)).map_err(|why| bucket_field.refuse(why))?,
             key: Key::new(both.slice(border..)).map_err(|why| key_field.refuse(why))?,
         })
     }

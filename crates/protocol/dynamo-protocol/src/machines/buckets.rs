@@ -101,7 +101,7 @@ impl Buckets<'_> {
             if key.first() != Some(&rows::BUCKET) {
                 continue;
             }
-            let entry = Bucket::plain_or_typed(key.slice(1..))
+            let entry = Bucket::parse(key.slice(1..))
                 .ok()
                 .zip(value.as_ref().and_then(|value| BucketRow::decode(value).ok()));
             match entry {

@@ -1,4 +1,4 @@
-//! This node as a holder of copies: it serves the reads, scans and writes that coordinators ask for,
+//! This node as a holder of copies: it serves the reads, scans, writes and votes that coordinators ask for,
 //! as a replica or as a fallback.
 //!
 //! Answers to other nodes leave from here. If this node is itself the coordinator, the answer is
@@ -8,6 +8,7 @@ mod census;
 mod reads;
 mod records;
 mod scans;
+mod votes;
 mod walks;
 mod writes;
 

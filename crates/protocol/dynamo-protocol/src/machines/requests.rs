@@ -6,6 +6,7 @@
 //! | put, delete | `writes`, `slow_disks`, `forwarding`, `minting`, `replication` |
 //! | renewal | `renewals`, `writes`, `slow_disks`, `forwarding`, `gets`, `minting`, `replication` |
 //! | update of a typed value | `updates`, `writes`, `forwarding`, `gets`, `minting`, `replication` |
+//! | any of these in a linearizable bucket | `linearizable` |
 //! | listing | `lists` |
 //! | sizes of all buckets | `censuses` |
 //! | deletion of a bucket's keys | `deletions`, `lists`, then as a delete |
@@ -30,6 +31,7 @@ mod forwarding;
 mod gets;
 mod intent;
 mod leeway;
+mod linearizable;
 mod lists;
 mod minting;
 mod operations;
@@ -50,7 +52,7 @@ use dynamo_coordination::hedge_budget::HedgeBudget;
 use dynamo_membership::LatencyTracker;
 use dynamo_messages::{Failure, OperationId, Reply};
 use dynamo_repair::ReadRepair;
-use dynamo_types::{Instant, NodeId, ObjectName, PartitionId, RegisterTag, RequestId};
+use dynamo_types::{ActorId, Instant, NodeId, ObjectName, PartitionId, RegisterTag, RequestId};
 use dynamo_versioning::{ClientContext, ContextKey};
 
 use crate::config::NodeConfig;
@@ -65,6 +67,7 @@ use crate::machines::placement::{PlacementState, Preference};
 use crate::machines::sampling::{Sampling, SamplingState};
 use crate::machines::time::TimeState;
 use crate::registers::Registers;
+use linearizable::Homes;
 use settings::{GATED_MAX, Gated};
 use slow_disks::SlowDisks;
 use table::OperationTable;
@@ -83,6 +86,7 @@ pub(crate) struct RequestsState {
     hedges: HedgeBudget,
     read_repair: ReadRepair,
     slow_disks: SlowDisks,
+    homes: Homes,
 }
 
 pub(crate) struct Requests<'a> {
@@ -112,7 +116,7 @@ enum Origin {
 }
 
 impl RequestsState {
-    pub(crate) fn new(config: &NodeConfig) -> Self {
+    pub(crate) fn new(config: &NodeConfig, actor: ActorId) -> Self {
         Self {
             operations: OperationTable::default(),
             gated: VecDeque::new(),
@@ -121,6 +125,7 @@ impl RequestsState {
             hedges: HedgeBudget::new(),
             read_repair: ReadRepair::new(),
             slow_disks: SlowDisks::default(),
+            homes: Homes::new(config.layout.partition_count(), actor),
         }
     }
 

@@ -88,8 +88,13 @@ impl Node {
         request: Request,
         extras: RequestExtras,
     ) -> Result<Option<Reply>, Failure> {
+        self.requests().check_linearizable(&request, extras)?;
         self.requests().check_bucket_sort(&request)?;
         let extras = self.requests().checked_extras(&request, extras)?;
+        if request.object().is_some_and(|name| name.bucket.is_linearizable()) {
+            self.requests().linearizable_requested(client, request.with(extras));
+            return Ok(None);
+        }
         match request {
             Request::Get { name, options } => {
                 self.requests().get_requested(client, name, options, extras.quorum)
@@ -254,6 +259,11 @@ impl Node {
                     extras.quorum,
                 );
             }
+            PeerMessage::ForwardToHome { operation, remaining_ms, request, settings } => {
+                self.requests().relayed_received(from, operation, remaining_ms, *request, settings);
+            }
+            PeerMessage::Vote(vote) => self.holder().vote_received(from, vote),
+            PeerMessage::Voted(answer) => self.requests().voted(from, &answer),
             PeerMessage::ForwardReply { operation, reply } => {
                 self.requests().forward_replied(operation, from, reply);
             }
@@ -464,6 +474,12 @@ impl Node {
                     }
                     ReplyTo::State { token, collected, needed_by } => {
                         self.exchanges().state_answered(token, collected, needed_by, outcome);
+                    }
+                    ReplyTo::Vote(vote) => {
+                        let here = self.base.here;
+                        if let Some(answer) = self.holder().answer_vote(*vote, outcome) {
+                            self.requests().voted(here, &answer);
+                        }
                     }
                     ReplyTo::Nobody => {}
                 },

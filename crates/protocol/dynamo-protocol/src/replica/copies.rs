@@ -7,6 +7,7 @@
 //! | [`roles`], [`completeness`] | whether the copy counts |
 //! | [`reports`], [`reverted`] | what the members know of each other's disks |
 //! | [`dead`], [`settled_point`], [`sweep`] | what may be collected |
+//! | [`chores`] | what the homes of linearizable buckets have left to do |
 //! | [`checkpoints`], [`recovery`] | how this state survives a restart |
 //! | [`scrub`] | whether this state matches the rows |
 //!
@@ -14,6 +15,7 @@
 //! or the stores must follow is a method of `Replica` in one of these files.
 
 mod checkpoints;
+mod chores;
 mod completeness;
 mod dead;
 mod digests;
@@ -40,6 +42,7 @@ use super::slots::{Place, SlotKey};
 use crate::config::NodeConfig;
 use crate::effect::StoreWrite;
 use crate::rows::{self, CheckpointNames, JournalRow};
+use chores::Chores;
 use partition::{Partition, Partitions};
 use scrub::Scrub;
 
@@ -78,6 +81,7 @@ pub(crate) struct Copies {
     /// A version may be removed only if it expired by this time.
     expired_by: WallTime,
     scrub: Scrub,
+    pub(crate) chores: Chores,
 }
 
 impl Copies {
@@ -109,6 +113,7 @@ impl Copies {
             last_write_wins: BTreeSet::new(),
             expired_by: WallTime(0),
             scrub: Scrub::default(),
+            chores: Chores::default(),
         }
     }
 

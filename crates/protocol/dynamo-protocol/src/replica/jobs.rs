@@ -4,7 +4,7 @@ use alloc::boxed::Box;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-use dynamo_messages::{OperationId, WriteOutcome};
+use dynamo_messages::{OperationId, Voted, WriteOutcome};
 use dynamo_types::{Bucket, Durability, Format, Instant, NodeId, PartitionId, RegisterTag};
 use dynamo_versioning::{
     Content, Dot, DotClock, DotSet, ObjectTooLarge, Put, Record, TooManySiblings,
@@ -130,8 +130,20 @@ pub(crate) enum ReplyTo {
         /// The partition whose settled point must wait if the state is not stored.
         needed_by: Option<PartitionId>,
     },
+    /// A home that waits for this replica's vote.
+    Vote(Box<PendingVote>),
     /// Nowhere: the write is a repair.
     Nobody,
+}
+
+/// A vote whose answer waits for the ledger's slot.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct PendingVote {
+    /// The node that runs the round, which may be this one.
+    pub(crate) home: NodeId,
+    pub(crate) partition: PartitionId,
+    /// The turn adds the report, and the end of its store the outcome.
+    pub(crate) answer: Voted,
 }
 
 /// The operation that sent a collection check.

@@ -2,14 +2,16 @@
 
 use bytes::Bytes;
 use dynamo_membership::BucketRow;
-use dynamo_messages::{EXTRAS_FROM, RENEWALS_FROM, REVOCATIONS_FROM, TYPES_FROM};
-use dynamo_types::{Format, NodeId};
+use dynamo_messages::{
+    EXTRAS_FROM, LINEARIZABLE_FROM, RENEWALS_FROM, REVOCATIONS_FROM, TYPES_FROM,
+};
+use dynamo_types::{Bucket, Format, NodeId};
 use dynamo_versioning::StoredRecord;
 
 use super::{
     BUCKET, CHECKPOINT, FORGOTTEN_REMOVALS, Hint, INDEX, INDEX_FROM, INDEX_STATE, JOURNAL,
     LEFTOVER, MEMBERS, NAMES, REGISTER, REPORT, REVOCATIONS, SETTINGS_KNOWN, SETTINGS_KNOWN_FROM,
-    TIME, TimeRow, WANTED_LAYOUT,
+    TIME, TimeRow, UNFINISHED, WANTED_LAYOUT,
 };
 use crate::effect::Column;
 
@@ -18,19 +20,28 @@ use crate::effect::Column;
 #[must_use]
 pub fn format_of(column: Column, key: &[u8], value: &Bytes) -> Option<Format> {
     let format = format_of_value(column, key, value)?;
-    Some(if is_of_typed_bucket(column, key) { format.max(TYPES_FROM) } else { format })
+    Some(match bucket_of(column, key) {
+        Some(bucket) if bucket.is_linearizable() => format.max(LINEARIZABLE_FROM),
+        Some(bucket) if bucket.is_typed() => format.max(TYPES_FROM),
+        Some(_) | None => format,
+    })
 }
 
 /// Whether a row holds an object, a hint or the settings of a typed bucket.
 #[must_use]
 pub fn is_of_typed_bucket(column: Column, key: &[u8]) -> bool {
-    let object = |key: &[u8]| super::parse_object_key(&Bytes::copy_from_slice(key));
-    let name = match column {
-        Column::Objects => object(key),
-        Column::Hints => key.get(size_of::<NodeId>()..).and_then(object),
-        Column::Meta => return key.starts_with(&[BUCKET, b'@']),
+    bucket_of(column, key).is_some_and(|bucket| bucket.is_typed())
+}
+
+/// The bucket of a row that holds an object, a hint or settings.
+#[must_use]
+pub fn bucket_of(column: Column, key: &[u8]) -> Option<Bucket> {
+    let object = match column {
+        Column::Objects => key,
+        Column::Hints => key.get(size_of::<NodeId>()..)?,
+        Column::Meta => return Bucket::parse(key.strip_prefix(&[BUCKET])?.to_vec()).ok(),
     };
-    name.is_some_and(|(_, name)| name.bucket.is_typed())
+    super::parse_object_key(&Bytes::copy_from_slice(object)).map(|(_, name)| name.bucket)
 }
 
 fn format_of_value(column: Column, key: &[u8], value: &Bytes) -> Option<Format> {
@@ -44,6 +55,7 @@ fn format_of_value(column: Column, key: &[u8], value: &Bytes) -> Option<Format> 
         Column::Hints => return Some(Hint::MINTED_FROM),
         Column::Meta if key == [REVOCATIONS] => return Some(REVOCATIONS_FROM),
         Column::Meta if key == [SETTINGS_KNOWN] => return Some(SETTINGS_KNOWN_FROM),
+        Column::Meta if key.first() == Some(&UNFINISHED) => return Some(LINEARIZABLE_FROM),
         Column::Meta if key == [TIME] => return Some(TimeRow::KNOWN_FROM),
         Column::Meta if key == [FORGOTTEN_REMOVALS] => return Some(EXTRAS_FROM),
         Column::Meta if key.first() == Some(&BUCKET) => {

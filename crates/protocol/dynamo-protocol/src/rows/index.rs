@@ -45,7 +45,7 @@ fn index_key_of(bucket: &Bucket, position: Position, key: &[u8]) -> Bytes {
 pub fn parse_index_key(row: &Bytes) -> Option<(Position, ObjectName)> {
     let end = row.iter().position(|byte| *byte == NAME_END).filter(|_| row[0] == INDEX)?;
     let position = Position(u128::from_be_bytes(*row[end + 1..].first_chunk()?));
-    let bucket = Bucket::plain_or_typed(row.slice(1..end)).ok()?;
+    let bucket = Bucket::decode(row.slice(1..end)).ok()?;
     let key = Key::new(row.slice(end + 17..)).ok()?;
     Some((position, ObjectName { bucket, key }))
 }

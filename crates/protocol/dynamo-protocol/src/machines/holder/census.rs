@@ -132,7 +132,7 @@ impl Holder<'_> {
             census.stage = Stage::Unindexed(Bytes::new());
             first = Wait::Page(Column::Objects, (Bytes::new(), None), PAGE_ROWS);
         }
-        self.begin_walk(Walk::Census(Box::new(census)), first);
+        self.begin_walk_once_published(Walk::Census(Box::new(census)), first, remaining_ms);
     }
 
     pub(super) fn census_page_read(&mut self, census: &mut CensusWalk, page: Page<'_>) {
@@ -167,7 +167,10 @@ impl Holder<'_> {
     fn count_records(&mut self, census: &mut CensusWalk, page: Page<'_>) {
         for row in page.rows {
             let Some((position, name)) = rows::parse_object_key(&row.key) else { continue };
-            if !census.ring.contains(position) || Some(&name.bucket) <= census.after.as_ref() {
+            if !census.ring.contains(position)
+                || Some(&name.bucket) <= census.after.as_ref()
+                || name.bucket.holds_ledgers()
+            {
                 continue;
             }
             let row = row.value.clone().map_or(LoadedRow::Damaged, LoadedRow::Found);
@@ -252,6 +255,10 @@ impl Holder<'_> {
             let rows = census.names.iter().take_while(|(_, name)| name.bucket == bucket).count();
             let may_go_on = rows == census.names.len() && !census.is_at_end;
             let mut names: Vec<Named> = census.names.drain(..rows).collect();
+            if bucket.holds_ledgers() {
+                census.after = Some(bucket);
+                continue;
+            }
             if rows > COUNTED_MAX as usize {
                 return Some(census.sample_stratum(bucket, 0));
             }

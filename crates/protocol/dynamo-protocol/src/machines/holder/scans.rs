@@ -101,6 +101,10 @@ impl Holder<'_> {
         self.refuse_unfit(&mut scan);
         match (self.next_page(&scan), asker) {
             (_, Asker::Peer(_)) if self.state.walks.is_full() => _ = self.answer_scan(scan),
+            (Some(first), _) if scan.question.bucket.is_linearizable() => {
+                let remaining_ms = scan.question.remaining_ms;
+                self.begin_walk_once_published(Walk::Scan(Box::new(scan)), first, remaining_ms);
+            }
             (Some(first), _) => self.begin_walk(Walk::Scan(Box::new(scan)), first),
             (None, _) => {
                 // Nothing is left to scan. But a coordinator cannot take its own answer while it

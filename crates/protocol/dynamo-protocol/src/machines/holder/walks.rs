@@ -6,6 +6,9 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 use dynamo_messages::{BucketScanReply, CensusReply};
+use dynamo_types::planted::{PlantedBug, planted};
+use dynamo_types::{Instant, PartitionId};
+use dynamo_versioning::DotSet;
 
 use super::Holder;
 use super::census::CensusWalk;
@@ -27,6 +30,7 @@ pub(super) enum Walk {
 }
 
 /// What a walk waits for.
+#[derive(Debug)]
 pub(super) enum Wait {
     /// At most this many rows of a range.
     Page(Column, (Bytes, Option<Bytes>), u32),
@@ -48,11 +52,21 @@ pub(super) struct Walks {
     scans: BTreeMap<ScanId, u64>,
     /// A load may outlive its walk.
     loads: BTreeMap<LoadId, u64>,
+    held: Vec<HeldWalk>,
+}
+
+/// A walk that begins once this replica has the linearizable versions that it has voted for.
+#[derive(Debug)]
+struct HeldWalk {
+    walk: Walk,
+    first: Wait,
+    awaited: Vec<(PartitionId, DotSet)>,
+    until: Instant,
 }
 
 impl Walks {
     pub(super) fn is_full(&self) -> bool {
-        self.walks.len() >= WALKS_MAX
+        self.walks.len() + self.held.len() >= WALKS_MAX
     }
 }
 
@@ -61,6 +75,34 @@ impl Holder<'_> {
     pub(super) fn begin_walk(&mut self, walk: Walk, first: Wait) {
         self.state.walks.next += 1;
         self.wait(self.state.walks.next, walk, first);
+    }
+
+    /// Begins a walk over linearizable buckets. A home answers a write before it publishes it, so the
+    /// writer's own listing would often miss the key. A home that has failed is not waited for long.
+    pub(super) fn begin_walk_once_published(&mut self, walk: Walk, first: Wait, remaining_ms: u32) {
+        let mut awaited = self.base.replica.copies.awaited_publications();
+        if planted(PlantedBug::ListsBeforePublication) {
+            awaited.clear();
+        }
+        if awaited.is_empty() {
+            return self.begin_walk(walk, first);
+        }
+        let patience = self.base.now.monotonic + self.base.config.timing.hop_timeout;
+        let until = self.base.deadline_in(remaining_ms / 4).min(patience);
+        self.state.walks.held.push(HeldWalk { walk, first, awaited, until });
+    }
+
+    /// Begins the held walks that have nothing left to wait for. Call it after each store and tick.
+    pub(crate) fn begin_held_walks(&mut self) {
+        for mut held in core::mem::take(&mut self.state.walks.held) {
+            let copies = &self.base.replica.copies;
+            while held.awaited.pop_if(|(id, dots)| copies.has_incorporated(*id, dots)).is_some() {}
+            if held.awaited.is_empty() || self.base.now.monotonic >= held.until {
+                self.begin_walk(held.walk, held.first);
+            } else {
+                self.state.walks.held.push(held);
+            }
+        }
     }
 
     /// Takes in the rows of a range.

@@ -13,7 +13,7 @@ use crate::replica::{IncomingWrite, Job, Place, ReplyTo};
 
 impl Holder<'_> {
     /// Passes a coordinator's write to the key's slot, as this node's own copy or as a hint.
-    pub(crate) fn replica_write_received(&mut self, from: NodeId, write: ReplicaWrite) {
+    pub(crate) fn replica_write_received(&mut self, from: NodeId, mut write: ReplicaWrite) {
         let position = Position::of_object(&write.name);
         let partition = self.registers.partition_of(position);
         let syncs_late = self.syncs_late(partition, &write);
@@ -27,6 +27,11 @@ impl Holder<'_> {
             None => ReplyTo::Nobody,
         };
         let tag = self.registers.tag(partition);
+        if planted(PlantedBug::TakesStaleTag) {
+            write.register = write
+                .register
+                .map(|sent| if write.name.bucket.is_linearizable() { tag } else { sent });
+        }
         let mut is_stale = write.register.is_some_and(|sent| requests::is_stale(tag, sent));
         if planted(PlantedBug::StaleWritesTaken) {
             is_stale = false;

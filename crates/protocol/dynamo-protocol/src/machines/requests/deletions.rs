@@ -1,7 +1,7 @@
 //! Empties a bucket, a page at a time: lists keys, and deletes the versions that the listing found.
 //!
-//! Each delete is an ordinary one: a concurrent put survives it, unless the last write wins. A mark
-//! on the bucket would be faster, but a coordinator that had not heard of it would acknowledge puts
+//! Each delete is an ordinary one: a concurrent put survives it, unless the last write wins or the
+//! bucket is linearizable. A mark on the bucket would be faster, but a coordinator that had not heard of it would acknowledge puts
 //! that nobody can see.
 
 use alloc::boxed::Box;
@@ -157,6 +157,10 @@ impl Requests<'_> {
         self.keep(id, Operation::Deletion(deletion));
         for ScannedKey { key, record } in keys {
             let name = ObjectName { bucket: bucket.clone(), key };
+            if bucket.is_linearizable() {
+                self.delete_linearizable(Origin::Deletion(id), name, timeout_ms);
+                continue;
+            }
             if bucket.is_typed() {
                 self.delete_typed(Origin::Deletion(id), name, options);
                 continue;

@@ -73,15 +73,8 @@ impl Requests<'_> {
         scope: Option<QuorumScope>,
     ) {
         let origin = Origin::Peer { node: from, operation };
-        self.base.request_began();
-        if self.base.requests_under_way() > self.base.config.requests_max {
-            self.base.counters.requests_refused_overload += 1;
-            return self.fail(origin, Failure::Overloaded { retry_after_ms: RETRY_AFTER_MS });
-        }
-        if self.base.is_starting {
-            // To hold the request would leave the sender in doubt. After this answer it tries the
-            // next coordinator at once, as it did while this node was away.
-            return self.fail(origin, Failure::NotEnoughReplicas { reached: 0, needed: 1 });
+        if let Err(failure) = self.admit_forwarded() {
+            return self.fail(origin, failure);
         }
         // Only a former home forwards a request again. Any other node that is no replica of the key
         // stands in for one.
@@ -89,9 +82,26 @@ impl Requests<'_> {
         self.coordinate(origin, request, scope, deadline);
     }
 
+    /// Counts a forwarded request as under way. It needs an answer even if this refuses it.
+    pub(super) fn admit_forwarded(&mut self) -> Result<(), Failure> {
+        self.base.request_began();
+        if self.base.requests_under_way() > self.base.config.requests_max {
+            self.base.counters.requests_refused_overload += 1;
+            return Err(Failure::Overloaded { retry_after_ms: RETRY_AFTER_MS });
+        }
+        if self.base.is_starting {
+            // To hold the request would leave the sender in doubt. After this answer it tries the
+            // next coordinator at once, as it did while this node was away.
+            return Err(Failure::NotEnoughReplicas { reached: 0, needed: 1 });
+        }
+        Ok(())
+    }
+
     /// A candidate, which may be this node, answered a forwarded write.
     pub(crate) fn forward_replied(&mut self, id: OperationId, from: NodeId, reply: Reply) {
-        let Some(mut forward) = self.take_forward(id) else { return };
+        let Some(mut forward) = self.take_forward(id) else {
+            return self.relay_replied(id, from, reply);
+        };
         forward.machine.handle(self.base.now.monotonic, ForwardEvent::Replied { from, reply });
         self.drive_forward(id, forward);
     }

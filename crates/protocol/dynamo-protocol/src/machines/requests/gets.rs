@@ -17,9 +17,10 @@ use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_types::{
     Durability, Instant, NodeId, ObjectName, Position, QuorumMet, QuorumScope, RequestId,
 };
-use dynamo_versioning::{ClientContext, Content, Dot, Record, View};
+use dynamo_versioning::{ClientContext, Content, Dot, Record, Sibling, View};
 
 use super::intent::WriteIntent;
+use super::linearizable::{KeyRead, Task};
 use super::operations::{GetOperation, Operation};
 use super::replication::STALE_MAX;
 use super::settings::GatedReply;
@@ -44,6 +45,8 @@ pub(super) enum GetPurpose {
     /// A delete without a context covers what a get sees (protocol rule 7, history 25), a renewal
     /// names the value that it sees, and an update runs its commands on that value.
     Write(Box<WriteIntent>),
+    /// A home reads a key for its next batch.
+    Batch(Box<KeyRead>),
 }
 
 impl GetPurpose {
@@ -51,13 +54,13 @@ impl GetPurpose {
     fn dependent_write(&self) -> Option<&WriteIntent> {
         match self {
             Self::Write(intent) => intent.write.builds_on_value().then_some(intent),
-            Self::Answer(_) | Self::Commands(..) => None,
+            Self::Answer(_) | Self::Commands(..) | Self::Batch(_) => None,
         }
     }
 
     fn needs_values(&self) -> bool {
         match self {
-            Self::Answer(_) | Self::Commands(..) => true,
+            Self::Answer(_) | Self::Commands(..) | Self::Batch(_) => true,
             Self::Write(intent) => intent.write.builds_on_value(),
         }
     }
@@ -68,7 +71,12 @@ impl GetPurpose {
         if planted(PlantedBug::GetIgnoresRequestId) {
             return None;
         }
-        self.dependent_write().map(|intent| intent.request)
+        match self {
+            Self::Batch(read) => read.retried(),
+            Self::Answer(_) | Self::Commands(..) | Self::Write(_) => {
+                self.dependent_write().map(|intent| intent.request)
+            }
+        }
     }
 }
 
@@ -180,7 +188,9 @@ impl Requests<'_> {
             is_node_idle: idle,
             hedge_delay: plan.hedge_delay,
         };
-        self.sampling().get_began(id, &start);
+        if !name.bucket.is_linearizable() {
+            self.sampling().get_began(id, &start);
+        }
         let get = Box::new(GetOperation {
             machine: Get::degrading(plan, far, degraded, self.base.now.monotonic),
             purpose: Some(purpose),
@@ -207,6 +217,7 @@ impl Requests<'_> {
                 self.fail(origin, failure)
             }
             GetPurpose::Write(intent) => self.mint_without_get(*intent, failure),
+            GetPurpose::Batch(read) => self.key_read(*read, Err(failure), None),
         }
     }
 
@@ -238,6 +249,7 @@ impl Requests<'_> {
                         self.answer_commands(origin, commands, &record, &get);
                     }
                     Some(GetPurpose::Write(intent)) => self.mint_after_get(*intent, record, &get),
+                    Some(GetPurpose::Batch(read)) => self.key_read(*read, Ok(record), get.known),
                     None => {}
                 },
                 GetEffect::Failed { reached, needed } => match get.purpose.take() {
@@ -317,9 +329,12 @@ impl Requests<'_> {
         &mut self,
         id: OperationId,
         from: NodeId,
-        collected: Vec<Dot>,
+        mut collected: Vec<Dot>,
     ) {
         let Some(mut get) = self.take_get(id) else { return };
+        if planted(PlantedBug::SkipsCollectionCheck) {
+            collected.retain(|_| !get.query.name.bucket.is_linearizable());
+        }
         self.base.counters.versions_left_out += collected.len() as u64;
         get.machine.handle(self.base.now.monotonic, GetEvent::Vetted { from, collected });
         self.drive_get(id, get);
@@ -328,20 +343,8 @@ impl Requests<'_> {
     fn object_reply(&mut self, name: &ObjectName, record: &Record, fastest: NodeId) -> Reply {
         let reconciliation = self.buckets.get(&name.bucket).settings.reconciliation;
         let view = View::of(record, reconciliation, self.time.cluster_time().likely);
-        let siblings: Vec<SiblingReply> = view
-            .visible
-            .iter()
-            .filter_map(|sibling| match &sibling.content {
-                Content::Value { bytes, content_type } => Some(SiblingReply {
-                    value: bytes.clone(),
-                    content_type: content_type.clone(),
-                    dot: sibling.dot,
-                    written_at: sibling.hlc.wall(),
-                    expires_at: record.expiry_of(sibling),
-                }),
-                Content::Tombstone => None,
-            })
-            .collect();
+        let siblings: Vec<SiblingReply> =
+            view.visible.iter().filter_map(|sibling| sibling_reply(record, sibling)).collect();
         if siblings.len() > 1 {
             self.base.counters.gets_with_siblings += 1;
             self.sampling().siblings_returned(&name.bucket);
@@ -439,7 +442,7 @@ impl Requests<'_> {
                 self.get_was_stale(id, get, from);
             }
             Some(Operation::Get(mut get)) => {
-                if get.purpose.as_ref().is_some_and(|purpose| purpose.dependent_write().is_some()) {
+                if get.purpose.as_ref().is_some_and(|purpose| purpose.request().is_some()) {
                     get.known = get.known.or(known);
                 }
                 // Measure the first piece only: the others arrive with it.
@@ -465,8 +468,24 @@ impl Requests<'_> {
             Some(Operation::Explain(explain)) => {
                 self.explain_event(id, explain, ExplainEvent::Answered { from, outcome });
             }
+            Some(Operation::Linearizable(Task::OwnRead(read))) => {
+                self.end(id);
+                self.own_row_read(read, outcome);
+            }
             Some(other) => self.keep(id, other),
             None => {}
         }
     }
+}
+
+/// A version of the record as a client sees it; `None` for a tombstone.
+pub(super) fn sibling_reply(record: &Record, sibling: &Sibling) -> Option<SiblingReply> {
+    let Content::Value { bytes, content_type } = &sibling.content else { return None };
+    Some(SiblingReply {
+        value: bytes.clone(),
+        content_type: content_type.clone(),
+        dot: sibling.dot,
+        written_at: sibling.hlc.wall(),
+        expires_at: record.expiry_of(sibling),
+    })
 }

@@ -372,7 +372,7 @@ impl Requests<'_> {
     }
 }
 
-fn request_id_reused() -> Failure {
+pub(super) fn request_id_reused() -> Failure {
     let detail = "this request id was used for another put of this key".to_string();
     invalid(Invalid::RequestIdReused, detail)
 }

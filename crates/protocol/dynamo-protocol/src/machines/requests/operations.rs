@@ -18,6 +18,7 @@ use super::censuses::CensusOperation;
 use super::deletions::Deletion;
 use super::gets::{GetPurpose, Query};
 use super::intent::WriteIntent;
+use super::linearizable::Task;
 use super::lists::ListOperation;
 use super::replication::Success;
 use super::settings::SetBucket;
@@ -44,6 +45,7 @@ pub(super) enum Operation {
     Deletion(Box<Deletion>),
     SetBucket(Box<SetBucket>),
     Explain(Box<ExplainOperation>),
+    Linearizable(Task),
 }
 
 /// A get under way.
@@ -158,6 +160,7 @@ impl Requests<'_> {
             Operation::Deletion(deletion) => Some(deletion.deadline),
             Operation::SetBucket(set) => Some(set.deadline),
             Operation::Explain(explain) => explain.machine.poll_timeout(),
+            Operation::Linearizable(task) => Some(task.wakes_at()),
         };
         match at {
             Some(at) => self.state.operations.insert(id, operation, at),
@@ -211,6 +214,7 @@ impl Requests<'_> {
                 list.machine.handle_timeout(now);
                 self.drive_list(id, list);
             }
+            Some(Operation::Linearizable(task)) => self.task_timeout(id, task),
             Some(Operation::ListQuestion { .. }) | None => {}
             Some(Operation::Census(census)) => self.finish_census(*census),
             Some(Operation::Deletion(deletion)) => self.finish_deletion(*deletion),
@@ -251,6 +255,7 @@ impl Requests<'_> {
                 forward.machine.handle(now, ForwardEvent::Lost { node });
                 self.drive_forward(id, forward);
             }
+            Some(Operation::Linearizable(task)) => self.task_lost_peer(id, task, node),
             Some(Operation::List(list)) => self.list_lost_peer(id, list, node),
             Some(Operation::Census(census)) => self.census_lost_peer(id, census, node),
             Some(Operation::Explain(explain)) => {

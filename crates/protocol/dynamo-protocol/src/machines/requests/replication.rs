@@ -317,7 +317,9 @@ impl Requests<'_> {
     }
 
     pub(crate) fn write_reply_received(&mut self, from: NodeId, reply: ReplicaWriteReply) {
-        let Some(bucket) = self.bucket_of(reply.operation) else { return };
+        let Some(bucket) = self.bucket_of(reply.operation) else {
+            return self.publication_answered(reply.operation, from, reply.outcome);
+        };
         if reply.settings_version > self.buckets.get(bucket).version {
             let (bucket, version) = (bucket.clone(), reply.settings_version);
             let operation = reply.operation;
@@ -329,7 +331,9 @@ impl Requests<'_> {
     /// A holder, which may be this node, answered a write.
     pub(crate) fn write_answered(&mut self, id: OperationId, from: NodeId, outcome: WriteOutcome) {
         self.sampling().copy_answered(id, from, outcome);
-        let Some(mut put) = self.take_put(id) else { return };
+        let Some(mut put) = self.take_put(id) else {
+            return self.publication_answered(id, from, outcome);
+        };
         if outcome == WriteOutcome::Stale {
             return self.put_was_stale(id, put, from);
         }

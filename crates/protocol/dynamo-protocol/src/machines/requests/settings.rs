@@ -250,7 +250,8 @@ impl Requests<'_> {
             | Operation::Census(_)
             | Operation::Deletion(_)
             | Operation::SetBucket(_)
-            | Operation::Explain(_) => None,
+            | Operation::Explain(_)
+            | Operation::Linearizable(_) => None,
         }
     }
 

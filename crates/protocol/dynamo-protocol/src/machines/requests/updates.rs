@@ -12,13 +12,14 @@ use core::time::Duration;
 
 use bytes::Bytes;
 use dynamo_datatypes::{Command, CommandError, DecodeError, Outcome, State};
+use dynamo_membership::ClusterTime;
 use dynamo_messages::{
     Failure, Invalid, OperationId, Options, Reply, Request, TYPES_FROM, Update, Updated,
 };
 use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_types::{
     BucketSettings, Expiry, Instant, NodeId, ObjectName, Position, QuorumMet, QuorumScope,
-    Reconciliation,
+    Reconciliation, WallTime,
 };
 use dynamo_versioning::{BodyDigest, Content, DotSet, Record};
 
@@ -212,10 +213,9 @@ impl Requests<'_> {
 
     pub(super) fn local_update(&self, name: &ObjectName, commands: &Commands) -> Box<LocalUpdate> {
         let time = self.time.cluster_time();
-        let doubt = Duration::from_micros(time.latest.0.saturating_sub(time.likely.0));
         Box::new(LocalUpdate {
             name: name.clone(),
-            commands: lengthened(&commands.list, doubt),
+            commands: lengthened(&commands.list, time),
             bytes: commands.size + commands.read.value_bytes(),
             atomic: commands.atomic,
             is_in_doubt: commands.is_in_doubt,
@@ -261,12 +261,8 @@ impl Requests<'_> {
         record: &Record,
     ) -> Result<(), Failure> {
         if let Some(commands) = intent.write.commands_mut() {
-            let state = State::of_record(record).map_err(unreadable)?;
-            // The version of an atomic update proves that none of its commands has failed.
-            let recall = if commands.atomic { State::read } else { State::confirm };
-            commands.reply.outcomes =
-                recall(&state, self.time.cluster_time().likely, &commands.list);
-            commands.reply.is_repeat = true;
+            let now = self.time.cluster_time().likely;
+            commands.reply = recalled(record, &commands.list, commands.atomic, now)?;
         }
         Ok(())
     }
@@ -302,6 +298,21 @@ impl Requests<'_> {
     }
 }
 
+/// The reply to commands that an earlier attempt has run.
+pub(super) fn recalled(
+    record: &Record,
+    commands: &[Command],
+    atomic: bool,
+    now: WallTime,
+) -> Result<Updated, Failure> {
+    let state = State::of_record(record).map_err(unreadable)?;
+    // The version of an atomic update proves that none of its commands has failed.
+    let recall = if atomic { State::read } else { State::confirm };
+    let mut reply = Updated::new(recall(&state, now, commands), None);
+    reply.is_repeat = true;
+    Ok(reply)
+}
+
 pub(super) fn unreadable(error: DecodeError) -> Failure {
     let detail = format!(
         "cannot read this key's value: {error}; upgrade this node if a newer release wrote it"
@@ -311,7 +322,8 @@ pub(super) fn unreadable(error: DecodeError) -> Failure {
 
 /// Lets lifetimes count from the latest time that the cluster may have. After a start, this node may
 /// know only a time that is far behind, and new deadlines would pass early (history 46).
-fn lengthened(commands: &Arc<[Command]>, doubt: Duration) -> Arc<[Command]> {
+pub(super) fn lengthened(commands: &Arc<[Command]>, time: ClusterTime) -> Arc<[Command]> {
+    let doubt = Duration::from_micros(time.latest.0.saturating_sub(time.likely.0));
     if doubt <= DOUBT_IGNORED_MAX {
         return Arc::clone(commands);
     }

@@ -130,7 +130,7 @@ impl Requests<'_> {
     }
 
     /// Checks what a client sent, and opens its contexts.
-    fn check_mutation(&self, mutation: &Mutation) -> Result<ClientContext, Failure> {
+    pub(super) fn check_mutation(&self, mutation: &Mutation) -> Result<ClientContext, Failure> {
         if let Content::Value { bytes, content_type } = &mutation.content {
             let max = self.base.config.limits.value_bytes_max;
             if bytes.len() > max {

@@ -99,7 +99,19 @@ impl Replica {
         // every read of the row restarted it.
         if partition.corrupt.insert(name.clone()) {
             self.become_incomplete(id, counters);
+            if name.bucket.is_linearizable() && self.copies.is_own(id) {
+                self.forget_votes(id);
+            }
         }
+    }
+
+    /// A round may count a vote or a publication that this copy has lost, and end after the refill. So
+    /// the node abstains until the next epoch, which ends all such rounds (protocol rule 12).
+    fn forget_votes(&mut self, partition: PartitionId) {
+        if planted(PlantedBug::DamageKeepsVotes) {
+            return;
+        }
+        self.effects.push_back(ReplicaEffect::RolledBack { partition });
     }
 
     pub(super) fn became_complete(&mut self, id: PartitionId) {

@@ -53,12 +53,19 @@ impl Copies {
         name: &ObjectName,
         record: &Record,
     ) -> bool {
-        self.is_deleted(name, record) || is_wasteful(record) || self.may_collect(id, record)
+        self.is_deleted(name, record)
+            || is_wasteful(record)
+            || self.may_collect(id, &name.bucket, record)
     }
 
     /// Whether a record may be removed. Deletes need only be causally stable. Everything that expires
     /// must be settled, because another node may hold a renewal of it (history 63).
-    pub(in crate::replica) fn may_collect(&self, id: PartitionId, record: &Record) -> bool {
+    pub(in crate::replica) fn may_collect(
+        &self,
+        id: PartitionId,
+        bucket: &Bucket,
+        record: &Record,
+    ) -> bool {
         let Some(partition) = self.partitions.get(id) else { return false };
         let mut is_stable_enough =
             !record.has_renewals() && record.siblings().iter().all(Sibling::is_tombstone);
@@ -68,7 +75,8 @@ impl Copies {
         if is_stable_enough {
             return collectable(record, self.expired_by, &partition.stable);
         }
-        self.settled_point(id).is_some_and(|(dots, time)| collectable(record, time, dots))
+        !expires_by_vote(bucket)
+            && self.settled_point(id).is_some_and(|(dots, time)| collectable(record, time, dots))
     }
 
     /// Remembers a changed record if it is deleted or has a very long context, and forgets it if not.
@@ -89,6 +97,9 @@ impl Copies {
     /// to collect or shorten it. Returns whether the record is new among the dead ones.
     pub(crate) fn note_if_collectable(&mut self, name: &ObjectName, record: &Record) -> bool {
         let id = self.partitions.count.partition_of(Position::of_object(name));
+        if expires_by_vote(&name.bucket) && self.needs_tombstone(record) {
+            return self.chores.note_expired(id, name);
+        }
         if !self.is_dead_or_wasteful(id, name, record) {
             return false;
         }
@@ -97,6 +108,12 @@ impl Copies {
         // unreadable.
         self.partitions.get_mut(id).try_dead(name);
         is_new
+    }
+
+    /// Whether a linearizable record holds a value, although its latest version shows none.
+    fn needs_tombstone(&self, record: &Record) -> bool {
+        !record.siblings().iter().all(Sibling::is_tombstone)
+            && record.newest().is_some_and(|latest| !record.is_alive(latest, self.expired_by))
     }
 
     /// Returns whether the record is new among the dead ones, and there was room for it.
@@ -206,6 +223,15 @@ impl Copies {
         }
         replace_lost(stored, &mut partition.mint, &partition.stable)
     }
+}
+
+/// Whether an expired value stays until a home has replaced it. If one replica removed it by its own
+/// clock, a later home with a slower clock could show it again (protocol rule 12).
+fn expires_by_vote(bucket: &Bucket) -> bool {
+    if planted(PlantedBug::CollectsWithoutTombstone) {
+        return false;
+    }
+    bucket.is_linearizable()
 }
 
 /// Whether a context has so many intervals that it is worth a write to shorten it.

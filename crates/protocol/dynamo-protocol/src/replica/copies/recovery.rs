@@ -100,6 +100,9 @@ impl Replica {
                     }
                     read
                 }
+                Some(&rows::UNFINISHED) => rows::parse_unfinished_key(key)
+                    .filter(|id| self.copies.partitions.count.contains(*id))
+                    .map(|id| self.copies.chores.touch(id, now.monotonic)),
                 Some(&rows::NAMES) => self.copies.recover_names(value),
                 Some(_) | None => Some(()),
             };

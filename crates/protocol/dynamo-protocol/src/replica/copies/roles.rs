@@ -20,7 +20,7 @@ use alloc::vec::Vec;
 use dynamo_register::{Epoch, requests};
 use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_types::{NodeId, PartitionId, RegisterTag};
-use dynamo_versioning::{DotClock, DotSet};
+use dynamo_versioning::{DotClock, DotSet, Record};
 
 use super::Copies;
 use super::partition::{Doubt, Partition};
@@ -270,12 +270,16 @@ impl Replica {
             StoreWrite::Delete { column: meta, key: rows::leftover_key(id) },
         ]);
         writes.extend(self.index.purge_mark());
+        writes.extend(self.copies.chores.mark_for(id, &Record::new()));
         self.store_meta(writes, MetaTag::CopyDeleted(id, revision));
     }
 
     /// Notes that the rows of a partition are deleted, or could not be.
     pub(crate) fn copy_deleted(&mut self, id: PartitionId, revision: u64, stored: bool) {
         self.uncache_partition(id);
+        if stored {
+            self.copies.chores.forget_ledger(id);
+        }
         let partition = self.copies.partitions.get_mut(id);
         partition.is_being_deleted = false;
         partition.in_flight -= 1;

@@ -131,6 +131,10 @@ impl Replica {
         if key.place == Place::Own {
             if applied {
                 self.copies.scrub_sees_store(&key, &before.stored.record, &after.stored.record);
+                if key.name.bucket.holds_ledgers() {
+                    let partition = self.copies.partition_of(key.position);
+                    self.copies.ledger_stored(partition, &after.stored.record, now.monotonic);
+                }
             } else {
                 self.copies.record_kept(&key, &before.stored.record);
             }
@@ -213,8 +217,9 @@ impl Replica {
             }
         };
         let collected = collected.map(|dots| (self.copies.partition_of(key.position), dots));
-        let awaited =
-            awaiting.iter().any(|to| matches!(to, ReplyTo::Local(_) | ReplyTo::Peer { .. }));
+        let awaited = awaiting
+            .iter()
+            .any(|to| matches!(to, ReplyTo::Local(_) | ReplyTo::Peer { .. } | ReplyTo::Vote(_)));
         let slot = key.clone();
         self.stores.add_record(RecordStore {
             slot,
@@ -246,6 +251,12 @@ impl Replica {
                 let (old, new) = (&before.stored.record, &after.stored.record);
                 if let Some(write) = self.index.row_for(slot.position, &slot.name, old, new) {
                     self.stores.add_write(write);
+                }
+                if slot.name.bucket.holds_ledgers()
+                    && let Some(mark) =
+                        self.copies.chores.mark_for(self.copies.partition_of(slot.position), new)
+                {
+                    self.stores.add_write(mark);
                 }
                 let change = self.copies.record_change(slot.position, &key, old, new);
                 (after.stored.encode(), RowChange::Own(change))

@@ -22,14 +22,15 @@ impl Turn<'_> {
         if record.is_empty() || !self.copies.is_dead_or_wasteful(id, name, record) {
             return self.copies.forget_dead(id, name);
         }
-        let may_collect = self.copies.may_collect(id, record);
+        let may_collect = self.copies.may_collect(id, &name.bucket, record);
         if !self.copies.partition(id).is_complete() {
             return;
         }
         let before = record.context().clone();
         if may_collect {
             self.counters.records_collected += 1;
-            if let Some(traces) = self.traces.as_mut().filter(|_| name.bucket.is_typed()) {
+            let merges = name.bucket.is_typed() && !name.bucket.is_linearizable();
+            if let Some(traces) = self.traces.as_mut().filter(|_| merges) {
                 let (name, base) = (name.clone(), record.dots().collect());
                 let settled = self.copies.partition(id).settled_dots().clone();
                 traces.push(TypeTrace { name, base, settled, is_complete: true, run: None });
@@ -106,6 +107,6 @@ impl Turn<'_> {
             && !piece.is_empty()
             // A version outside the horizon was lost here, not collected.
             && piece.dots().all(|dot| partition.clock().horizon.contains(dot))
-            && self.copies.may_collect(self.partition, piece)
+            && self.copies.may_collect(self.partition, &self.key.name.bucket, piece)
     }
 }

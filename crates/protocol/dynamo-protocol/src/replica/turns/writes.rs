@@ -3,6 +3,7 @@
 
 use alloc::vec::Vec;
 
+use dynamo_ledger::Report;
 use dynamo_messages::{KnownRequest, WriteOutcome};
 use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_versioning::{
@@ -144,6 +145,9 @@ impl Turn<'_> {
             needed_by
                 .take_if(|_| job.pieces.iter().all(|piece| replaces(piece, &held.stored.record)));
         }
+        if planted(PlantedBug::LedgerStaysBehind) {
+            job.pieces.retain(|_| job.register.is_some() || !self.key.name.bucket.holds_ledgers());
+        }
         for piece in &job.pieces {
             self.clock.observe(piece.hlc_max());
             self.check_own_dots(piece.context());
@@ -157,7 +161,10 @@ impl Turn<'_> {
             }
             let own = self.copies.partition(partition);
             let live = own.clock();
-            let clock = if hint { &nothing } else { own.judges_by() };
+            let mut clock = if hint { &nothing } else { own.judges_by() };
+            if planted(PlantedBug::IgnoresHorizon) {
+                clock = if self.key.name.bucket.is_linearizable() { &nothing } else { clock };
+            }
             let collected = collected_of(&held.stored.record, clock, piece.dots());
             let received = match &job.state_of {
                 Some(sender) => receive_state(&mut held.stored, piece, clock, sender),
@@ -187,8 +194,21 @@ impl Turn<'_> {
                 self.retries.remember(now.monotonic, position, known);
             }
         }
-        if let ReplyTo::State { collected, .. } = &mut job.reply_to {
-            *collected = refused;
+        match &mut job.reply_to {
+            ReplyTo::State { collected, .. } => *collected = refused,
+            ReplyTo::Vote(vote) => {
+                let proposal = job.pieces.pop().unwrap_or_default();
+                let Ok(report) = Report::of(&held.stored.record, &proposal) else {
+                    self.counters.rows_damaged += 1;
+                    return self.refuse_write(job.reply_to, WriteOutcome::Failed);
+                };
+                vote.answer.report = report.encode();
+                // A disk that no other replica has checked may be an old one, and lack earlier votes.
+                vote.answer.is_complete = self.copies.is_complete(partition)
+                    && !self.result.lost
+                    && !self.copies.lacks_rollback_check(partition);
+            }
+            ReplyTo::Local(_) | ReplyTo::Peer { .. } | ReplyTo::Nobody => {}
         }
         self.result.answer_when_stored(job.reply_to, job.durability);
     }

@@ -1,0 +1,84 @@
+//! What a home does without a request, so that nothing of a deleted or expired key stays.
+
+use alloc::vec::Vec;
+use core::time::Duration;
+
+use dynamo_types::PartitionId;
+use dynamo_types::planted::{PlantedBug, planted};
+
+use super::run::{Action, Order};
+use crate::machines::requests::Requests;
+
+/// A home puts a ledger to rest after this time without a write. That costs a round, which a busy
+/// partition saves.
+const REST_AFTER: Duration = Duration::from_secs(2);
+
+/// Each further replica waits this much longer. It steps in only if the home's copy lacks the entry.
+const NEXT_REPLICA_AFTER: Duration = Duration::from_secs(8);
+
+/// Chores of each kind that one tick begins. They share the disk's syncs, and take a few milliseconds.
+const CHORES_PER_TICK: usize = 128;
+
+/// For how long a node leaves the expired keys of a partition to another home before it looks again.
+const IGNORES_FOR: Duration = Duration::from_secs(10);
+
+impl Requests<'_> {
+    /// Begins the chores that are due. Call it with each tick of background work.
+    pub(crate) fn do_chores(&mut self) {
+        let base = &self.base;
+        // The marks of a stopped disk never change, and the members ignore a removed node.
+        if !(base.is_starting || base.replica.is_stopped() || self.membership.is_removed(base.here))
+        {
+            self.finish_ledgers();
+            self.delete_expired();
+        }
+    }
+
+    /// Has each quiet ledger's entry decided and published, and then replaced by an empty one.
+    fn finish_ledgers(&mut self) {
+        if planted(PlantedBug::NeverFinishes) {
+            return;
+        }
+        let now = self.base.now.monotonic;
+        let ledgers = self.base.replica.copies.chores.unfinished();
+        let due = ledgers.filter_map(|(partition, touched_at)| {
+            let overdue = now.saturating_since(touched_at).checked_sub(REST_AFTER)?;
+            (overdue >= NEXT_REPLICA_AFTER * self.place_among_homes(partition)?)
+                .then_some(partition)
+        });
+        for partition in due.take(CHORES_PER_TICK).collect::<Vec<_>>() {
+            self.base.replica.copies.chores.touch(partition, now);
+            self.home(partition).shall_finish = true;
+            self.state.homes.ready.insert(partition);
+        }
+    }
+
+    /// Reads the keys that the replica has found expired. Like any request, that writes their tombstones.
+    fn delete_expired(&mut self) {
+        let now = self.base.now.monotonic;
+        if now >= self.state.homes.heeds_all_at {
+            self.state.homes.heeds_all_at = now + IGNORES_FOR;
+            self.base.replica.copies.chores.heed_all();
+        }
+        let mut begun = 0;
+        while begun < CHORES_PER_TICK
+            && let Some(name) = self.base.replica.copies.chores.next_expired()
+        {
+            let order = Order::new(name, Action::Get);
+            let partition = self.registers.partition_of(order.position);
+            if self.place_among_homes(partition) == Some(0) {
+                self.enqueue(None, order, now + self.base.config.timing.request_timeout);
+                begun += 1;
+            } else {
+                self.base.replica.copies.chores.ignore_expired(partition);
+            }
+        }
+    }
+
+    /// How many candidates for the partition's home come before this node; `None` if it cannot lead.
+    fn place_among_homes(&self, partition: PartitionId) -> Option<u32> {
+        self.check_may_lead(partition).ok()?;
+        let mut candidates = (0..).zip(self.home_candidates(partition));
+        candidates.find(|(_, node)| *node == self.base.here).map(|(place, _)| place)
+    }
+}

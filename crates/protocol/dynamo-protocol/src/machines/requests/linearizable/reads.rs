@@ -1,0 +1,229 @@
+//! Finds the latest version of each key of a batch.
+//!
+//! | the key's latest version | comes from |
+//! |---|---|
+//! | is not published yet | the entry |
+//! | is published, and the home's clock has all published numbers | the home's own row |
+//! | otherwise | a strict get from a majority, with the collection check |
+//!
+//! A home that is outbid may read anything, but the round on its batch then fails.
+
+use alloc::boxed::Box;
+use alloc::collections::BTreeMap;
+use alloc::vec::Vec;
+
+use dynamo_messages::{
+    Failure, KnownRequest, OperationId, Options, PiecePlace, ReadOutcome, ReplicaRead,
+};
+use dynamo_types::planted::{PlantedBug, planted};
+use dynamo_types::{Instant, ObjectName, PartitionId, Position, RequestId};
+use dynamo_versioning::Record;
+
+use super::Task;
+use super::home::Stage;
+use crate::machines::requests::Requests;
+use crate::machines::requests::gets::{GetPurpose, Query};
+use crate::machines::requests::operations::Operation;
+
+/// The requests of one batch. So many make the cost of its round negligible.
+const REQUESTS_MAX: usize = 256;
+
+/// The reads of one batch. Each may bring a value of 1 MiB.
+const READS_MAX: usize = 32;
+
+/// A batch ends once its requests have met values of so many bytes. Each update decodes its key's
+/// whole value, on the node's only thread.
+const VALUE_BYTES_MAX: usize = 4 << 20;
+
+/// Requests that wait until their keys are read.
+#[derive(Debug, Default)]
+pub(super) struct Batch {
+    pub(super) requests: Vec<OperationId>,
+    keys: BTreeMap<ObjectName, KeyState>,
+    reads_under_way: usize,
+    value_bytes: usize,
+}
+
+/// What a batch knows of one key.
+#[derive(Debug, Default)]
+pub(super) struct KeyState {
+    /// Includes the writes of the batch so far.
+    pub(super) record: Record,
+    /// Recent writes of the key that the home's own replica may not remember.
+    pub(super) known: Vec<KnownRequest>,
+    failure: Option<Failure>,
+}
+
+impl Batch {
+    pub(super) fn is_read(&self) -> bool {
+        self.reads_under_way == 0
+    }
+
+    /// Whether the batch may run another request.
+    pub(super) fn has_time(&self) -> bool {
+        self.value_bytes < VALUE_BYTES_MAX
+    }
+
+    /// The state of a key for its next request, or why it could not be read.
+    pub(super) fn key(&mut self, name: &ObjectName) -> Result<&mut KeyState, Failure> {
+        let key = self.keys.get_mut(name).expect("a batch reads the keys of all its requests");
+        self.value_bytes += key.record.value_bytes();
+        key.failure.clone().map_or(Ok(key), Err)
+    }
+}
+
+/// One read for a batch. Each ends in [`Requests::key_read`], exactly once.
+#[derive(Debug)]
+pub(in crate::machines::requests) struct KeyRead {
+    name: ObjectName,
+    position: Position,
+    retried: Option<RequestId>,
+    /// When the home stops waiting for its own disk, and asks a majority.
+    pub(super) own_until: Instant,
+}
+
+impl KeyRead {
+    /// The request whose earlier attempt the replicas shall report.
+    pub(in crate::machines::requests) fn retried(&self) -> Option<RequestId> {
+        self.retried
+    }
+}
+
+impl Requests<'_> {
+    /// Takes the next requests from a home's queue, if it has any, and reads their keys.
+    pub(super) fn begin_batch(&mut self, partition: PartitionId) {
+        let (mut batch, mut reads) = (Batch::default(), Vec::new());
+        let own_until = self.base.now.monotonic + self.base.config.timing.stand_in_delay;
+        while batch.requests.len() < REQUESTS_MAX
+            && reads.len() < READS_MAX
+            && let Some(id) = self.home(partition).queue.pop_front()
+        {
+            let Some(Operation::Linearizable(Task::Queued(queued))) = self.state.operations.get(id)
+            else {
+                continue;
+            };
+            let (name, position, retried) =
+                (queued.order.name.clone(), queued.order.position, queued.order.retried());
+            batch.requests.push(id);
+            let mut needs_read = retried.is_some();
+            batch.keys.entry(name.clone()).or_insert_with(|| {
+                let key = self.unpublished_state(partition, &name);
+                needs_read |= key.record.is_empty();
+                key
+            });
+            if needs_read {
+                reads.push(Box::new(KeyRead { name, position, retried, own_until }));
+            }
+        }
+        if batch.requests.is_empty() {
+            return;
+        }
+        batch.reads_under_way = reads.len();
+        let trusts_own_rows = self.has_all_published(partition);
+        self.home(partition).stage = Stage::Reading(batch);
+        self.state.homes.ready.insert(partition);
+        for read in reads {
+            // An exchange may have filled this copy without telling it of a replaced attempt.
+            if trusts_own_rows && read.retried.is_none() {
+                self.read_own_row(partition, read);
+            } else {
+                self.read_from_majority(read);
+            }
+        }
+    }
+
+    /// What the entry holds of a key. It must be taken before the reads begin: a version that is published
+    /// meanwhile leaves the entry, and a read may miss it.
+    fn unpublished_state(&mut self, partition: PartitionId, name: &ObjectName) -> KeyState {
+        let mut key = KeyState::default();
+        for version in
+            self.home(partition).proposer.unpublished().iter().filter(|v| v.name() == name)
+        {
+            let sibling = version.sibling();
+            key.known.push(KnownRequest {
+                request: sibling.request,
+                digest: sibling.digest,
+                dot: sibling.dot,
+            });
+            key.record.merge(version.record());
+        }
+        key
+    }
+
+    fn has_all_published(&mut self, partition: PartitionId) -> bool {
+        if !self.base.replica.copies.is_complete(partition) {
+            return false;
+        }
+        if planted(PlantedBug::TrustsOwnRow) {
+            return true;
+        }
+        let published = self.home(partition).proposer.published_dots();
+        self.base.replica.copies.has_incorporated(partition, &published)
+    }
+
+    fn read_own_row(&mut self, partition: PartitionId, read: Box<KeyRead>) {
+        let (here, position, operation) =
+            (self.base.here, read.position, self.base.new_operation());
+        let question = ReplicaRead {
+            operation,
+            name: read.name.clone(),
+            register: Some(self.registers.tag(partition)),
+            value_bytes_max: u32::MAX,
+            known: None,
+            remaining_ms: self.base.remaining_ms(read.own_until),
+        };
+        self.keep_task(operation, Task::OwnRead(read));
+        self.holder().ask_replica(here, position, question);
+    }
+
+    pub(in crate::machines::requests) fn own_row_read(
+        &mut self,
+        read: Box<KeyRead>,
+        outcome: ReadOutcome,
+    ) {
+        match outcome {
+            ReadOutcome::Missing => self.key_read(*read, Ok(Record::new()), None),
+            ReadOutcome::Piece { record, without_values: false, at: PiecePlace::ONLY } => {
+                self.key_read(*read, Ok(record), None);
+            }
+            ReadOutcome::Piece { .. }
+            | ReadOutcome::Unsure
+            | ReadOutcome::Overloaded
+            | ReadOutcome::NoHint
+            | ReadOutcome::Stale => self.read_from_majority(read),
+        }
+    }
+
+    pub(super) fn read_from_majority(&mut self, read: Box<KeyRead>) {
+        self.base.counters.ledger_quorum_reads += 1;
+        let query = Query {
+            name: read.name.clone(),
+            position: read.position,
+            options: Options { r: Some(self.majority()), strict: true, ..Options::default() },
+            scope: None,
+            deadline: self.base.now.monotonic + self.base.config.timing.request_timeout,
+        };
+        self.begin_get(GetPurpose::Batch(read), query, 0);
+    }
+
+    pub(in crate::machines::requests) fn key_read(
+        &mut self,
+        read: KeyRead,
+        found: Result<Record, Failure>,
+        known: Option<KnownRequest>,
+    ) {
+        let partition = self.registers.partition_of(read.position);
+        let Stage::Reading(batch) = &mut self.home(partition).stage else {
+            unreachable!("a batch waits for all its reads");
+        };
+        let key = batch.keys.entry(read.name).or_default();
+        key.known.extend(known);
+        match found {
+            Ok(record) if key.record.is_empty() => key.record = record,
+            Ok(record) => _ = key.record.merge(&record),
+            Err(failure) => key.failure = Some(failure),
+        }
+        batch.reads_under_way -= 1;
+        self.state.homes.ready.insert(partition);
+    }
+}

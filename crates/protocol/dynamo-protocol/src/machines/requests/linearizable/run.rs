@@ -1,0 +1,346 @@
+//! Runs one request on the latest version of its key. Its result holds only once its batch is decided.
+
+use alloc::string::String;
+use alloc::sync::Arc;
+
+use dynamo_datatypes::{Command, Outcome, State, Writer};
+use dynamo_messages::{
+    Failure, Invalid, KnownRequest, ObjectReply, Precondition, Receipt, Reply, ReplyExtras, Updated,
+};
+use dynamo_types::limits::LINEARIZABLE_VALUE_BYTES_MAX;
+use dynamo_types::planted::{PlantedBug, planted};
+use dynamo_types::{Expiry, ObjectName, PartitionId, Position, RequestId, WallTime};
+use dynamo_versioning::{
+    BodyDigest, ClientContext, Content, Dot, DotSet, Hlc, Record, Sibling, later_expiry,
+};
+
+use super::reads::KeyState;
+use crate::machines::base::invalid;
+use crate::machines::requests::Requests;
+use crate::machines::requests::gets::sibling_reply;
+use crate::machines::requests::minting::request_id_reused;
+use crate::machines::requests::replication::Success;
+use crate::machines::requests::updates::{lengthened, recalled, unreadable};
+
+/// Bytes of a typed value's state, which are more than its members count. With the rest of an entry
+/// they stay far below a frame.
+const STATE_BYTES_MAX: usize = 8 * LINEARIZABLE_VALUE_BYTES_MAX;
+
+/// A checked request for one key.
+#[derive(Debug)]
+pub(super) struct Order {
+    pub(super) name: ObjectName,
+    pub(super) position: Position,
+    pub(super) action: Action,
+    pub(super) condition: Option<Precondition>,
+    /// What the contexts of a put cover, if it has any. It replaces nothing else, so they are a
+    /// condition too.
+    pub(super) seen: Option<DotSet>,
+    pub(super) identity: Option<Identity>,
+}
+
+#[derive(Debug)]
+pub(super) enum Action {
+    Get,
+    /// A put, or a delete.
+    Put {
+        content: Content,
+        expiry: Option<Expiry>,
+    },
+    Renew(Expiry),
+    Update {
+        commands: Arc<[Command]>,
+        atomic: bool,
+    },
+}
+
+/// What all attempts at one write have in common.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Identity {
+    pub(super) request: RequestId,
+    pub(super) digest: BodyDigest,
+    /// Whether any node may have got an earlier attempt.
+    pub(super) is_retry: bool,
+}
+
+/// What a request's failure may hide.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Access {
+    Read,
+    Write { is_retry: bool },
+}
+
+impl Order {
+    pub(super) fn new(name: ObjectName, action: Action) -> Self {
+        let position = Position::of_object(&name);
+        Self { name, position, action, condition: None, seen: None, identity: None }
+    }
+
+    pub(super) fn access(&self) -> Access {
+        if self.identity.is_some() || matches!(self.action, Action::Renew(_)) {
+            Access::Write { is_retry: self.retried().is_some() }
+        } else {
+            Access::Read
+        }
+    }
+
+    pub(super) fn retried(&self) -> Option<RequestId> {
+        self.identity.filter(|identity| identity.is_retry).map(|identity| identity.request)
+    }
+
+    fn holds(&self, current: Option<Dot>) -> bool {
+        let is_as_seen = |seen: &DotSet| current.map_or(seen.is_empty(), |dot| seen.contains(dot));
+        self.condition.is_none_or(|condition| condition.holds(current))
+            && self.seen.as_ref().is_none_or(is_as_seen)
+    }
+
+    /// Whether the request may take space on a disk.
+    fn adds_data(&self) -> bool {
+        match &self.action {
+            Action::Get | Action::Put { content: Content::Tombstone, .. } => false,
+            Action::Put { .. } | Action::Renew(_) => true,
+            Action::Update { commands, .. } => {
+                !commands.iter().all(|one| one.is_read() || one.is_removal())
+            }
+        }
+    }
+}
+
+/// The result of a request.
+#[derive(Debug)]
+pub(super) struct Ran {
+    answer: Answer,
+    /// The version of the key's value afterwards.
+    version: Option<Dot>,
+}
+
+#[derive(Debug)]
+enum Answer {
+    /// The request has changed nothing.
+    Unchanged(Reply),
+    Written(Success),
+}
+
+impl Ran {
+    fn unchanged(reply: Reply, version: Option<Dot>) -> Self {
+        Self { answer: Answer::Unchanged(reply), version }
+    }
+
+    fn written(success: Success, version: Option<Dot>) -> Self {
+        Self { answer: Answer::Written(success), version }
+    }
+
+    pub(super) fn has_written(&self) -> bool {
+        matches!(self.answer, Answer::Written(_))
+    }
+
+    pub(super) fn into_reply(self, receipt: Receipt) -> Reply {
+        let reply = match self.answer {
+            Answer::Unchanged(reply) => reply,
+            Answer::Written(success) => success.into_reply(receipt),
+        };
+        reply.with(ReplyExtras::of_version(self.version))
+    }
+}
+
+/// The content of a new version, and when it expires.
+type Change = (Content, Option<WallTime>);
+
+const DELETION: Change = (Content::Tombstone, None);
+
+/// The name and the timestamp that a request's version would get.
+#[derive(Clone, Copy)]
+struct Next {
+    dot: Dot,
+    hlc: Hlc,
+}
+
+impl Requests<'_> {
+    /// Runs a request, and adds its version to the home's entry. `None` says that the entry has no
+    /// room; like a failure, that leaves everything as it was.
+    pub(super) fn run(
+        &mut self,
+        partition: PartitionId,
+        order: &Order,
+        key: &mut KeyState,
+    ) -> Result<Option<Ran>, Failure> {
+        let hlc = self.tick(key.record.hlc_max());
+        let proposer = &mut self.home(partition).proposer;
+        proposer.skip_used(key.record.context());
+        let next = Next { dot: proposer.next_dot(), hlc };
+
+        // A record has several versions only after a forced plan.
+        let now = self.time.cluster_time().likely;
+        let latest = key.record.newest().filter(|latest| key.record.is_alive(latest, now));
+        let visible = latest.and_then(|latest| key.record.version(latest.dot)).unwrap_or_default();
+        let (ran, change) = match self.earlier_attempt(order, key) {
+            Some(known) => (self.repeat(order, known, &visible)?, None),
+            None => self.evaluate(order, &visible, next)?,
+        };
+
+        // Once a client has seen a value expired, no home with a slower clock may show it again.
+        let mut has_expired =
+            latest.is_none() && !key.record.siblings().iter().all(Sibling::is_tombstone);
+        if planted(PlantedBug::ExpiresWithoutTombstone) {
+            has_expired = false;
+        }
+        let identity = order.identity.filter(|_| change.is_some());
+        let Some((content, expires_at)) = change.or(has_expired.then_some(DELETION)) else {
+            return Ok(Some(ran));
+        };
+
+        let (request, digest) = match identity {
+            Some(Identity { request, digest, .. }) => (request, digest),
+            None => (self.new_request_id(), BodyDigest(0)),
+        };
+        let home = self.home(partition);
+        if !home.lack_space.is_empty() && content != Content::Tombstone && order.adds_data() {
+            return Err(Failure::StorageFull);
+        }
+        if !home.proposer.has_room_for(&content) {
+            return Ok(None);
+        }
+        let sibling = Sibling { dot: next.dot, hlc, content, expires_at, request, digest };
+        key.record = home.proposer.write(&order.name, sibling, &key.record);
+        key.known.push(KnownRequest { request, digest, dot: next.dot });
+        Ok(Some(ran))
+    }
+
+    /// The result of a request, and the version that it needs. `visible` holds the key's value, if any.
+    fn evaluate(
+        &self,
+        order: &Order,
+        visible: &Record,
+        next: Next,
+    ) -> Result<(Ran, Option<Change>), Failure> {
+        let value = visible.newest();
+        let current = value.map(|value| value.dot);
+        if !order.holds(current) {
+            return Ok((Ran::unchanged(Reply::ConditionFailed { current }, None), None));
+        }
+        Ok(match &order.action {
+            Action::Get => {
+                let siblings =
+                    value.and_then(|value| sibling_reply(visible, value)).into_iter().collect();
+                let context = self.context_of(&order.name, current);
+                (Ran::unchanged(Reply::Object(ObjectReply { siblings, context }), current), None)
+            }
+            // Even the delete of an absent key makes a version, so that its retry is recognised.
+            Action::Put { content: Content::Tombstone, .. } => {
+                (self.stored(order, None), Some(DELETION))
+            }
+            Action::Put { content, expiry } => {
+                let usual = self.buckets.get(&order.name.bucket).settings.expiry.map(Expiry::After);
+                let expires_at =
+                    expiry.or(usual).and_then(|expiry| expiry.moment(self.base.now.wall));
+                (self.stored(order, Some(next.dot)), Some((content.clone(), expires_at)))
+            }
+            Action::Renew(expiry) => {
+                let Some(value) = value else {
+                    return Ok((Ran::unchanged(Reply::NotRenewed { values: 0 }, None), None));
+                };
+                let expires_at = later_expiry(expiry.moment(self.base.now.wall), value.expires_at);
+                let change =
+                    (expires_at != value.expires_at).then(|| (value.content.clone(), expires_at));
+                let version = if change.is_some() { next.dot } else { value.dot };
+                (Ran::written(Success::Renewed { version, expires_at }, Some(version)), change)
+            }
+            Action::Update { commands, atomic } => {
+                self.run_commands(commands, *atomic, visible, next)?
+            }
+        })
+    }
+
+    fn run_commands(
+        &self,
+        commands: &Arc<[Command]>,
+        atomic: bool,
+        visible: &Record,
+        next: Next,
+    ) -> Result<(Ran, Option<Change>), Failure> {
+        let time = self.time.cluster_time();
+        let current = visible.dots().next();
+        let unchanged = |outcomes| {
+            Ok((Ran::unchanged(Reply::Updated(Updated::new(outcomes, None)), current), None))
+        };
+        let mut state = State::of_record(visible).map_err(unreadable)?;
+        if commands.iter().all(Command::is_read) {
+            return unchanged(state.read(time.likely, commands));
+        }
+        // No update is concurrent with this one, so it continues the last run, and the state need not
+        // remember what it has removed.
+        let mut settled = visible.context().clone();
+        settled.insert(next.dot);
+        let mut writer = Writer::new(next.dot, next.hlc, time.likely);
+        writer.previous = current.filter(|dot| dot.actor == next.dot.actor);
+        writer.settled = Some(&settled);
+        writer.bytes_max =
+            self.base.config.limits.value_bytes_max.min(LINEARIZABLE_VALUE_BYTES_MAX);
+        let applied = state.update(writer, &lengthened(commands, time));
+        let has_failed =
+            applied.outcomes.iter().any(|outcome| matches!(outcome, Outcome::Failed(_)));
+        if !applied.has_changed || atomic && has_failed {
+            return unchanged(applied.outcomes);
+        }
+        let (change, version) = match state.to_version(time.likely) {
+            (_, Some(State::DELETED_AT)) => (DELETION, None),
+            (Content::Value { bytes, .. }, _) if bytes.len() > STATE_BYTES_MAX => {
+                let detail =
+                    "this value has too many members for a linearizable bucket; remove some";
+                return Err(invalid(Invalid::ValueTooLarge, detail.into()));
+            }
+            change => (change, Some(next.dot)),
+        };
+        let updated = Updated::new(applied.outcomes, None);
+        Ok((Ran::written(Success::Updated(updated), version), Some(change)))
+    }
+
+    fn earlier_attempt(&self, order: &Order, key: &KeyState) -> Option<KnownRequest> {
+        let request = order.identity?.request;
+        let latest = key.record.newest().map(|s| KnownRequest {
+            request: s.request,
+            digest: s.digest,
+            dot: s.dot,
+        });
+        let known = key.known.iter().copied().chain(latest).find(|known| known.request == request);
+        known.or_else(|| self.base.replica.known_request(order.position, request))
+    }
+
+    /// The result of a write that an earlier attempt has made.
+    fn repeat(
+        &mut self,
+        order: &Order,
+        known: KnownRequest,
+        visible: &Record,
+    ) -> Result<Ran, Failure> {
+        if order.identity.is_some_and(|identity| identity.digest != known.digest) {
+            return Err(request_id_reused());
+        }
+        self.base.counters.retries_recognised += 1;
+        Ok(match &order.action {
+            Action::Update { commands, atomic } => {
+                let updated =
+                    recalled(visible, commands, *atomic, self.time.cluster_time().likely)?;
+                // The client must not get a later writer's version as its fencing token.
+                Ran::written(Success::Updated(updated), (!visible.is_empty()).then_some(known.dot))
+            }
+            Action::Put { content: Content::Tombstone, .. } => self.stored(order, None),
+            Action::Put { .. } => self.stored(order, Some(known.dot)),
+            Action::Get | Action::Renew(_) => {
+                unreachable!("only puts and updates have request ids")
+            }
+        })
+    }
+
+    fn stored(&self, order: &Order, version: Option<Dot>) -> Ran {
+        Ran::written(Success::Stored(self.context_of(&order.name, version)), version)
+    }
+
+    /// The context that has seen exactly this version, or no value.
+    fn context_of(&self, name: &ObjectName, version: Option<Dot>) -> String {
+        self.seal(
+            &ClientContext { dots: version.into_iter().collect(), ..ClientContext::default() },
+            name,
+        )
+    }
+}
