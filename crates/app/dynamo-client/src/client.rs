@@ -22,7 +22,7 @@ use crate::config::ClientConfig;
 use crate::connections::Connections;
 use crate::error::{ChangeError, ConnectError, DescribeError, UnknownZone};
 use crate::operation::{
-    AllBuckets, Delete, DeleteBucket, Get, List, PlannedChange, Put, Renew, TypedKey,
+    AllBuckets, Delete, DeleteBucket, Get, List, Modify, PlannedChange, Put, Renew, TypedKey,
 };
 use crate::outcome::{AttemptError, Failed};
 use crate::retry::RetryBudgets;
@@ -158,9 +158,31 @@ impl Client {
         Get::new(self, name(bucket, key))
     }
 
-    /// Writes a value. It replaces only the versions that the given contexts cover.
+    /// Writes a value. It replaces only the versions that the given contexts cover. In a linearizable
+    /// bucket, it replaces any value unless a context or a [condition](Put::only_if) forbids that.
     pub fn put(&self, bucket: &Bucket, key: &Key, value: impl Into<bytes::Bytes>) -> Put {
         Put::new(self, name(bucket, key), value.into())
+    }
+
+    /// Changes an object of a linearizable bucket without losing a concurrent change. It reads the
+    /// key, calls `change` with the value, and writes the result if the key is still as it was read.
+    /// Otherwise it begins again after a short pause. If `change` returns `None`, nothing is written.
+    ///
+    /// ```no_run
+    /// # use dynamo_client::{Bucket, Bytes, Client, Key};
+    /// # async fn enrol(client: Client) -> Result<(), Box<dyn std::error::Error>> {
+    /// let append = |old: Option<&Bytes>| {
+    ///     Some([&old.cloned().unwrap_or_default()[..], b"alice\n"].concat().into())
+    /// };
+    /// client.modify(&Bucket::parse(":courses")?, &Key::new("rust")?, append).await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub fn modify<F>(&self, bucket: &Bucket, key: &Key, change: F) -> Modify<F>
+    where
+        F: FnMut(Option<&bytes::Bytes>) -> Option<bytes::Bytes>,
+    {
+        Modify::new(self, name(bucket, key), change)
     }
 
     /// Lets the only value of an object live at least until `expiry`, without writing it again. A
@@ -170,7 +192,7 @@ impl Client {
     }
 
     /// Deletes the versions that the given contexts cover. Without a context, the client first
-    /// reads the object and deletes the versions that it finds.
+    /// reads the object and deletes the versions that it finds. A linearizable bucket needs no read.
     pub fn delete(&self, bucket: &Bucket, key: &Key) -> Delete {
         Delete::new(self, name(bucket, key))
     }
@@ -188,7 +210,8 @@ impl Client {
         List::new(self, bucket.clone())
     }
 
-    /// Finds all buckets that hold values or have settings, with their sizes.
+    /// Finds all buckets that hold values or have settings, with their sizes. Linearizable buckets are
+    /// left out unless the caller [asks for them](AllBuckets::with_linearizable).
     pub fn all_buckets(&self) -> AllBuckets {
         AllBuckets::new(self)
     }

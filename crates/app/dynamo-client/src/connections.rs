@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use dynamo_messages::{
-    BULK_ID_BIT, ClientFrame, EXTRAS_FROM, Failure, Invalid, Reply, Request, decode_client,
-    encode_client,
+    BULK_ID_BIT, ClientFrame, EXTRAS_FROM, Failure, Invalid, LINEARIZABLE_FROM, Reply, Request,
+    decode_client, encode_client,
 };
 use dynamo_transport::{
     DisconnectReason, Event, Events, Lane, Link, LinkId, LinkSender, PeerName, Role, SendError,
@@ -48,6 +48,8 @@ struct LinkState {
     busy_since: Instant,
     /// When the node last replied.
     replied_at: Option<Instant>,
+    /// Since when the node has owed a reply and has sent none. A caller that gives up does not reset it.
+    unanswered_since: Option<Instant>,
 }
 
 impl NodeLink {
@@ -59,6 +61,7 @@ impl NodeLink {
             latency: Latency::default(),
             busy_since: clock::now(),
             replied_at: None,
+            unanswered_since: None,
         };
         Self {
             node,
@@ -90,6 +93,12 @@ impl NodeLink {
         self.state().replied_at.is_none_or(|at| at < since)
     }
 
+    /// How long the node has owed a reply without sending any.
+    pub(crate) fn silence(&self) -> Duration {
+        let since = self.state().unanswered_since;
+        since.map_or(Duration::ZERO, |since| clock::now().saturating_duration_since(since))
+    }
+
     /// Sends a request and waits for its reply.
     pub(crate) async fn ask(
         &self,
@@ -118,6 +127,7 @@ impl NodeLink {
             if state.waiting.is_empty() {
                 state.busy_since = asked_at;
             }
+            state.unanswered_since.get_or_insert(asked_at);
             let id = state.next_id | if is_bulk { BULK_ID_BIT } else { 0 };
             state.next_id += 1;
             state.waiting.insert(id, answer);
@@ -147,25 +157,38 @@ impl NodeLink {
     /// The request in a form that the node can read. An older node would close the link on a form
     /// that it does not know.
     fn readable(&self, request: Request) -> Result<Request, AttemptError> {
-        if self.format >= EXTRAS_FROM {
+        if self.format >= LINEARIZABLE_FROM {
             return Ok(request);
         }
         let (request, extras) = request.into_parts();
-        if extras.suit_older_formats()
+        let (subject, needed) = if request.linearizable_bucket().is_some() {
+            ("a linearizable bucket", LINEARIZABLE_FROM)
+        } else if extras.condition.is_some() {
+            ("a condition", LINEARIZABLE_FROM)
+        } else if self.format >= EXTRAS_FROM {
+            return Ok(request.with(extras));
+        } else if extras.suit_older_formats()
             && request.typed_bucket().is_none()
             && is_of_format_2(&request)
         {
             return Ok(request);
-        }
+        } else {
+            ("the request", EXTRAS_FROM)
+        };
         let detail = format!(
-            "the request needs {EXTRAS_FROM}, and node {} knows only {}; upgrade all nodes",
+            "{subject} needs {needed}, and node {} knows only {}; upgrade all nodes",
             self.node, self.format
         );
         Err(AttemptError::Refused(Failure::Invalid { reason: Invalid::Unsupported, detail }))
     }
 
     fn answer(&self, id: u64, reply: Reply) {
-        let waiting = self.state().waiting.remove(&id);
+        let waiting = {
+            let mut state = self.state();
+            let waiting = state.waiting.remove(&id);
+            state.unanswered_since = (!state.waiting.is_empty()).then(clock::now);
+            waiting
+        };
         if waiting.is_none_or(|waiting| waiting.send(reply).is_err()) {
             debug!(node = %self.node, id, "a reply that nobody waits for any more");
         }

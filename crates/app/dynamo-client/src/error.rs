@@ -5,10 +5,12 @@ use std::time::Duration;
 use dynamo_datatypes::CommandError;
 use dynamo_messages::{Failure, Invalid};
 use dynamo_transport::{BindError, DialError};
-use dynamo_types::RequestId;
+use dynamo_types::{Bucket, RequestId};
+use dynamo_versioning::Dot;
 use thiserror::Error;
 
 use crate::outcome::{AttemptError, Failed};
+use crate::version::Version;
 
 /// Why a client could not connect.
 #[derive(Debug, Error)]
@@ -72,7 +74,8 @@ macro_rules! reading_error {
                 /// An explanation for people.
                 detail: String,
             },
-            /// Too few replicas answered. Try again later, or with a smaller r.
+            /// Too few replicas answered. Try again later, or with a smaller r. A linearizable bucket
+            /// always needs a majority.
             #[error("{reached} of {needed} replicas answered")]
             NotEnoughReplicas {
                 /// How many replicas answered.
@@ -141,7 +144,7 @@ reading_error! {
 
 /// The errors of an operation that changes something.
 macro_rules! writing_error {
-    ($(#[$doc:meta])* $name:ident) => {
+    ($(#[$doc:meta])* $name:ident $(, and $($variants:tt)+)?) => {
         $(#[$doc])*
         ///
         /// Every variant except [`OutcomeUnknown`](Self::OutcomeUnknown) means that nothing was
@@ -158,7 +161,8 @@ macro_rules! writing_error {
                 detail: String,
             },
             /// Not applied. Too few nodes could be reached, or nodes in too few zones if the nodes
-            /// count copies by zone. Try again later, or with a smaller w.
+            /// count copies by zone. Try again later, or with a smaller w. A linearizable bucket always
+            /// needs a majority.
             #[error("not applied: {reached} of {needed} copies can be stored now")]
             NotEnoughReplicas {
                 /// How many copies could be stored.
@@ -194,6 +198,7 @@ macro_rules! writing_error {
                 /// The request id of all attempts.
                 request: RequestId,
             },
+            $($($variants)+)?
         }
 
         impl $name {
@@ -244,8 +249,34 @@ fn confirmed(reached: u8, needed: u8) -> String {
 
 writing_error! {
     /// Why a put failed, or was not confirmed.
-    PutError
+    PutError, and
+    /// Not applied. The key of a linearizable bucket does not meet the condition, or has changed since
+    /// the context was read. Deletes, renewals and updates wrap this error in their variant `Write`.
+    #[error("not applied: the condition failed, because {}", holding(*.current))]
+    ConditionFailed {
+        /// The version of the key's value, as a linearizable read would return it.
+        current: Option<Version>,
+    },
 }
+
+impl PutError {
+    /// The error for a failed condition. If the call has `repeated` an earlier one, that one may be
+    /// the write that has changed the key.
+    pub(crate) fn of_condition(current: Option<Dot>, repeated: Option<RequestId>) -> Self {
+        match repeated {
+            Some(request) => Self::OutcomeUnknown { reached: 0, needed: 0, request },
+            None => Self::ConditionFailed { current: current.map(Version::from) },
+        }
+    }
+}
+
+fn holding(current: Option<Version>) -> String {
+    match current {
+        Some(version) => format!("the key has the version {version}"),
+        None => "the key has no value".to_owned(),
+    }
+}
+
 writing_error! {
     /// Why a change of a bucket's settings failed, or was not confirmed.
     SettingsError
@@ -314,6 +345,28 @@ impl UpdateError {
     }
 }
 
+/// Why [`Client::modify`](crate::Client::modify) failed, or was not confirmed.
+#[derive(Debug, Clone, PartialEq, Eq, Error)]
+#[non_exhaustive]
+pub enum ModifyError {
+    /// Not applied. Only a linearizable bucket can compare and set.
+    #[error("refused: {0} is not linearizable; use a bucket whose name begins with `:`")]
+    NotLinearizable(Bucket),
+    /// Not applied. Another client changed the key between each read and its write.
+    #[error("not applied: other clients changed the key during each of {attempts} attempts")]
+    Contended {
+        /// How often the key was read and the condition failed.
+        attempts: u32,
+    },
+    /// Not applied. A read failed.
+    #[error("not applied: cannot read the key")]
+    Read(#[source] GetError),
+    /// The new value was not written, or not confirmed. After an
+    /// [unknown outcome](PutError::OutcomeUnknown), another call may apply the change a second time.
+    #[error(transparent)]
+    Write(#[from] PutError),
+}
+
 /// Why the deletion of a bucket stopped. What it has deleted stays deleted.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 #[non_exhaustive]
@@ -373,17 +426,17 @@ pub enum ChangeError {
 
 impl From<Failed> for ChangeError {
     fn from(failed: Failed) -> Self {
-        // A change of the members fails as a put does, but has no request id and counts no copies.
-        match PutError::of(failed, RequestId(0)) {
-            PutError::Invalid { reason, detail } => Self::Invalid { reason, detail },
-            PutError::NotEnoughReplicas { reached, needed } => {
+        // A change of the members fails as one of settings does, but counts no copies.
+        match SettingsError::of(failed, RequestId(0)) {
+            SettingsError::Invalid { reason, detail } => Self::Invalid { reason, detail },
+            SettingsError::NotEnoughReplicas { reached, needed } => {
                 Self::NotEnoughReplicas { reached, needed }
             }
-            PutError::Overloaded { retry_after } => Self::Overloaded { retry_after },
-            PutError::StorageFull => Self::StorageFull,
-            PutError::StorageFailed => Self::StorageFailed,
-            PutError::Unreachable => Self::Unreachable,
-            PutError::OutcomeUnknown { .. } => Self::OutcomeUnknown,
+            SettingsError::Overloaded { retry_after } => Self::Overloaded { retry_after },
+            SettingsError::StorageFull => Self::StorageFull,
+            SettingsError::StorageFailed => Self::StorageFailed,
+            SettingsError::Unreachable => Self::Unreachable,
+            SettingsError::OutcomeUnknown { .. } => Self::OutcomeUnknown,
         }
     }
 }

@@ -22,9 +22,17 @@
 //! A change of the members carries no request id. The client therefore never repeats it after an
 //! attempt whose outcome is unknown ([`ChangeError::OutcomeUnknown`]).
 //!
+//! # Linearizable buckets
+//! In a bucket whose name begins with `:` or `@:` ([`Bucket::parse`]), a majority of the key's
+//! replicas decides on each request. A write there can carry a [`Condition`], and each
+//! [`Answer`] names the value's [`Version`]. [`Client::modify`] is a compare-and-set loop.
+//!
+//! These requests go to the key's home, the first replica that answers. The client never repeats
+//! such a write after an attempt whose outcome is unknown, because it could take effect twice.
+//!
 //! # Map, in reading order
 //! - [`client`]: connections and all operations; [`operation`]: gets, puts, deletes, listings, and
-//!   commands for typed values.
+//!   commands for typed values; `version`: versions and conditions.
 //! - [`error`]: one enumeration of errors for each operation; `outcome`: what is known after
 //!   several attempts.
 //! - `routing`: the choice of the node to ask; `retry`: the retry budget and the pauses. Both do no
@@ -47,17 +55,19 @@ mod outcome;
 mod retry;
 mod routing;
 mod upkeep;
+mod version;
 
 pub use client::{Client, Revocable, Revoked};
 pub use config::ClientConfig;
 pub use error::{
     ChangeError, ConnectError, DeleteBucketError, DeleteError, DescribeError, GetError, ListError,
-    PutError, RenewError, SeedError, SettingsError, UnknownZone, UpdateError,
+    ModifyError, PutError, RenewError, SeedError, SettingsError, UnknownZone, UpdateError,
 };
 pub use operation::{
     AllBuckets, Answer, BucketDetails, BucketInfo, BucketUsage, Context, Delete, DeleteBucket, Get,
-    List, Object, PlannedChange, Put, Renew, Renewed, Stored, TypedKey, Update,
+    List, Modified, Modify, Object, PlannedChange, Put, Renew, Renewed, Stored, TypedKey, Update,
 };
+pub use version::{Condition, ParseVersionError, Version};
 
 pub use dynamo_datatypes::{
     self as datatypes, Command, CommandError, Contents, Kind, Outcome, Score, Snapshot,

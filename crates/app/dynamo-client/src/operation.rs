@@ -1,22 +1,26 @@
-//! Requests under construction: [`Get`], [`Put`], [`Renew`], [`Delete`], [`List`], and the [`Update`]
-//! of a [`TypedKey`]. Awaiting any of them but a listing sends it.
+//! Requests under construction: [`Get`], [`Put`], [`Renew`], [`Delete`], [`Modify`], [`List`], and
+//! the [`Update`] of a [`TypedKey`]. Awaiting any of them but a listing sends it.
 
 mod contents;
 mod get;
 mod list;
+mod modify;
 mod options;
 mod put;
 mod renew;
 mod typed;
 mod update;
 
-use dynamo_messages::{ClusterChange, PlanView, Receipt, SiblingReply};
+use dynamo_messages::{ClusterChange, PlanView, Receipt, ReplyExtras, SiblingReply};
 use dynamo_types::{Bucket, BucketPolicy, BucketSettings, NodeId, QuorumMet};
 use std::fmt;
+
+use crate::version::Version;
 
 pub use contents::{AllBuckets, BucketUsage, DeleteBucket};
 pub use get::Get;
 pub use list::List;
+pub use modify::{Modified, Modify};
 pub use put::{Delete, Put};
 pub use renew::{Renew, Renewed};
 pub use typed::TypedKey;
@@ -80,6 +84,15 @@ pub struct Answer<T> {
     pub result: T,
     /// The quorum with which the request has completed.
     pub quorum: QuorumMet,
+    /// In a linearizable bucket: the version of the key's value after the request. `None` if the key
+    /// has no value, and in all other buckets.
+    pub version: Option<Version>,
+}
+
+impl<T> Answer<T> {
+    fn new(result: T, extras: &ReplyExtras) -> Self {
+        Self { result, quorum: extras.quorum, version: extras.version.map(Version::from) }
+    }
 }
 
 /// A bucket and its settings.

@@ -4,6 +4,7 @@ use std::sync::{Arc, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use dynamo_messages::{Reply, Request, RequestExtras};
+use dynamo_types::limits::TIMEOUT_MS_MAX;
 use dynamo_types::{NodeId, ObjectName, QuorumScope};
 use tokio::time::{Instant, sleep_until, timeout_at};
 use tracing::debug;
@@ -17,6 +18,10 @@ use crate::routing::{Candidate, choose};
 
 /// How long a reply may travel, on top of the time that the node had for the request.
 const REPLY_TRANSIT_MAX: Duration = Duration::from_millis(200);
+
+/// A home that has owed a reply for this long, and has sent none, is probably dead. Passing it over
+/// by mistake costs one hop, while asking a dead node leaves a write's outcome unknown.
+const HOME_SILENCE_MAX: Duration = Duration::from_millis(500);
 
 /// Where a request goes, and how long it may take.
 #[derive(Debug, Clone, Default)]
@@ -36,6 +41,12 @@ pub(crate) struct CallOptions {
     /// Whether the request must not be repeated after an attempt that may have taken effect. Its
     /// one attempt may take the whole timeout.
     pub(crate) once: bool,
+}
+
+impl CallOptions {
+    fn is_linearizable(&self) -> bool {
+        self.name.as_ref().is_some_and(|name| name.bucket.is_linearizable())
+    }
 }
 
 /// What a request needs to know about an attempt.
@@ -61,6 +72,11 @@ impl Attempt {
 }
 
 impl Client {
+    /// The end of a call that begins now. `None` stands for the client's timeout.
+    pub(crate) fn deadline(&self, timeout: Option<Duration>) -> Instant {
+        clock::now() + timeout.unwrap_or(self.inner.timeout).min(TIMEOUT_MAX)
+    }
+
     /// Makes attempts at a request until one succeeds. Returns the node that answered, and its
     /// reply.
     pub(crate) async fn call(
@@ -69,7 +85,9 @@ impl Client {
         request: impl Fn(Attempt) -> Request,
     ) -> Result<(NodeId, Reply), Failed> {
         let inner = &*self.inner;
-        let deadline = clock::now() + options.timeout.unwrap_or(inner.timeout).min(TIMEOUT_MAX);
+        let deadline = self.deadline(options.timeout);
+        // A linearizable bucket may take a retry for a second write.
+        let once = options.once || options.changes && options.is_linearizable();
         let attempt_timeout = options.attempt_timeout.unwrap_or(inner.attempt_timeout);
         let mut failed = Failed::none_yet();
         let Ok(Ok(_turn)) = timeout_at(deadline, inner.in_flight.acquire()).await else {
@@ -92,12 +110,13 @@ impl Client {
             // The node gives up a little before the deadline, so that its reason arrives in time.
             let transit = REPLY_TRANSIT_MAX.min(left / 10);
             let longest = left - transit;
-            let wait = if options.once { longest } else { longest.min(attempt_timeout) };
-            let timeout_ms = u32::try_from(wait.as_millis()).unwrap_or(u32::MAX).max(1);
+            let wait = if once { longest } else { longest.min(attempt_timeout) };
+            let timeout_ms =
+                u32::try_from(wait.as_millis()).unwrap_or(u32::MAX).clamp(1, TIMEOUT_MS_MAX);
             let attempt = Attempt {
                 is_retry: !failed.certain,
                 timeout_ms,
-                is_abroad: self.is_abroad(link.node),
+                is_abroad: !options.is_linearizable() && self.is_abroad(link.node),
             };
             let error = match link
                 .ask_as(self.is_bulk, request(attempt), left.min(wait + REPLY_TRANSIT_MAX))
@@ -109,7 +128,7 @@ impl Client {
             };
             debug!(node = %link.node, attempts, ?error, "an attempt failed");
             let next = error.next(attempt.is_retry);
-            let repeatable = error.is_certain() || !options.once;
+            let repeatable = error.is_certain() || !once;
             failed.add(error);
             let at_least = match next {
                 Next::SameFirst if repeatable => Duration::ZERO,
@@ -180,6 +199,14 @@ impl Client {
             (Some(table), Some(name)) => table.replicas(&name.bucket, &name.key),
             _ => &[],
         };
+        // Every other node would forward the request to the home, whatever its zone or its speed.
+        if options.is_linearizable() {
+            let fresh = replicas.iter().filter(|node| !asked.contains(node));
+            let mut links = fresh.filter_map(|node| self.inner.connections.link(*node));
+            if let Some(home) = links.find(|link| link.silence() < HOME_SILENCE_MAX) {
+                return Some(home);
+            }
+        }
         // The node that answered the earlier read is preferred only if it is a replica. It may not
         // be one if the table has changed, or if no replica was connected at the time. It must also
         // be in the client's zone. A node that already had an attempt at this request is preferred in

@@ -34,11 +34,25 @@ impl Client {
         Ok(all.filter(|details| !details.bucket.is_typed()).map(BucketInfo::from).collect())
     }
 
-    /// Like [`buckets`](Self::buckets), with the buckets' policies, and with typed buckets.
+    /// Like [`buckets`](Self::buckets), with the buckets' policies, and with typed buckets. It leaves
+    /// linearizable buckets out.
     ///
     /// # Errors
     /// See [`DescribeError`].
     pub async fn all_bucket_details(&self) -> Result<Vec<BucketDetails>, DescribeError> {
+        let mut all = self.all_bucket_details_with_linearizable().await?;
+        all.retain(|details| !details.bucket.is_linearizable());
+        Ok(all)
+    }
+
+    /// Like [`all_bucket_details`](Self::all_bucket_details), and with linearizable buckets, whose
+    /// names only [`Bucket::parse`] accepts.
+    ///
+    /// # Errors
+    /// See [`DescribeError`].
+    pub async fn all_bucket_details_with_linearizable(
+        &self,
+    ) -> Result<Vec<BucketDetails>, DescribeError> {
         let reply = self.describe(Request::ListBuckets, None).await?;
         let (Reply::Buckets(buckets), extras) = reply.into_parts() else {
             return Err(DescribeError::Unexpected);

@@ -54,11 +54,23 @@ pub struct AllBuckets {
     client: Client,
     options: Options,
     call: CallOptions,
+    has_linearizable: bool,
 }
 
 impl AllBuckets {
     pub(crate) fn new(client: &Client) -> Self {
-        Self { client: client.clone(), options: Options::default(), call: page_call() }
+        Self {
+            client: client.clone(),
+            options: Options::default(),
+            call: page_call(),
+            has_linearizable: false,
+        }
+    }
+
+    /// Also returns linearizable buckets, whose names only [`Bucket::parse`] accepts.
+    pub fn with_linearizable(mut self) -> Self {
+        self.has_linearizable = true;
+        self
     }
 
     request_options! {
@@ -73,7 +85,7 @@ impl AllBuckets {
         let n: Replication = self.client.cluster().await?.replication;
         let settings = BucketSettings::of_profile(Profile::default(), n);
         let mut all = BTreeMap::new();
-        for details in self.client.all_bucket_details().await? {
+        for details in self.client.all_bucket_details_with_linearizable().await? {
             let (bucket, policy) = (details.bucket.clone(), details.policy);
             all.insert(bucket, BucketUsage::empty(details.into(), policy));
         }
@@ -94,6 +106,7 @@ impl AllBuckets {
                 (usage.keys, usage.bytes, usage.is_exact) = (keys, bytes, is_exact);
             }
             if next.is_none() {
+                all.retain(|bucket, _| self.has_linearizable || !bucket.is_linearizable());
                 return Ok(all.into_values().collect());
             }
             after = next;
@@ -170,7 +183,8 @@ impl DeleteBucket {
             options: Options { timeout_ms: Some(attempt.timeout_ms), ..self.options },
         };
         let error = |failed| DeleteBucketError::Keys(PutError::of(failed, RequestId(0)));
-        let call = CallOptions { changes: true, ..page_call() };
+        let once = self.bucket.is_linearizable();
+        let call = CallOptions { changes: true, once, ..page_call() };
         let (_, reply) = self.client.call(call, request).await.map_err(error)?;
         let Reply::KeysDeleted { deleted, next } = reply else { return Err(error(unexpected())) };
         self.stage = next.map_or(Stage::Settings, |next| Stage::KeysAfter(Some(next)));

@@ -47,7 +47,7 @@ impl Get {
         self.answer().await.map(|answer| answer.result)
     }
 
-    /// Like [`send`](Self::send), and also says whether the quorum was local or degraded.
+    /// Like [`send`](Self::send), with the kind of quorum, and the version in a linearizable bucket.
     ///
     /// # Errors
     /// See [`GetError`].
@@ -65,7 +65,7 @@ impl Get {
             return Err(unexpected().into());
         };
         let context = Context { text: context, answered_by: Some(node) };
-        Ok(Answer { result: Object { siblings, context }, quorum: extras.quorum })
+        Ok(Answer::new(Object { siblings, context }, &extras))
     }
 }
 

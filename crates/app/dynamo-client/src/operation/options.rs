@@ -48,6 +48,15 @@ macro_rules! request_options {
             self
         }
     };
+    (@only_if $(.$part:ident)?) => {
+        /// Takes effect only if the condition holds, and otherwise fails with
+        /// [`PutError::ConditionFailed`](crate::PutError::ConditionFailed). Only a linearizable bucket
+        /// accepts a condition. A second call replaces the first.
+        pub fn only_if(mut self, condition: crate::Condition) -> Self {
+            self$(.$part)?.extras.condition = Some(condition.for_request());
+            self
+        }
+    };
     (in $part:ident: $($(#[$attribute:meta])* $option:ident,)+) => {
         $(request_options!(@$option $(#[$attribute])* .$part);)+
     };

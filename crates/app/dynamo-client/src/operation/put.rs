@@ -8,7 +8,7 @@ use dynamo_messages::{Invalid, Mutation, Options, Reply, Request, RequestExtras}
 use dynamo_types::limits::{
     CONTENT_TYPE_BYTES_MAX, CONTEXT_TEXT_BYTES_MAX, CONTEXTS_PER_PUT_MAX, VALUE_BYTES_CEILING,
 };
-use dynamo_types::{Expiry, ObjectName, QuorumMet, QuorumScope, RequestId};
+use dynamo_types::{Expiry, NodeId, ObjectName, QuorumMet, QuorumScope, RequestId};
 use dynamo_versioning::Content;
 
 use super::options::request_options;
@@ -90,12 +90,22 @@ impl Change {
 
     async fn send(self, content: Content) -> Result<Answer<Stored>, PutError> {
         let (id, repeats) = (self.request, self.repeats);
-        self.try_send(content)
-            .await
-            .map_err(|failed| PutError::of(if repeats { failed.repeated() } else { failed }, id))
+        let error =
+            |failed: Failed| PutError::of(if repeats { failed.repeated() } else { failed }, id);
+        let (node, reply) = self.try_send(content).await.map_err(error)?;
+        match reply.into_parts() {
+            (Reply::Stored { context, receipt }, extras) => {
+                let context = Context { text: context, answered_by: Some(node) };
+                Ok(Answer::new(Stored { context, receipt }, &extras))
+            }
+            (Reply::ConditionFailed { current }, _) => {
+                Err(PutError::of_condition(current, repeats.then_some(id)))
+            }
+            _ => Err(error(unexpected())),
+        }
     }
 
-    async fn try_send(self, content: Content) -> Result<Answer<Stored>, Failed> {
+    async fn try_send(self, content: Content) -> Result<(NodeId, Reply), Failed> {
         self.check(&content)?;
         let Self { client, name, contexts, request: id, repeats, options, extras, call } = self;
         let request = |attempt: Attempt| {
@@ -107,19 +117,14 @@ impl Change {
             })
             .with(attempt.extras(extras))
         };
-        let (node, reply) = client.call(call, request).await?;
-        let (Reply::Stored { context, receipt }, extras) = reply.into_parts() else {
-            return Err(unexpected());
-        };
-        let context = Context { text: context, answered_by: Some(node) };
-        Ok(Answer { result: Stored { context, receipt }, quorum: extras.quorum })
+        client.call(call, request).await
     }
 }
 
 macro_rules! change_options {
     () => {
         /// Replaces the versions that a read returned. Call it once for each read whose result was
-        /// merged.
+        /// merged. In a linearizable bucket, a context is a condition: the key must be as the read saw it.
         pub fn context(mut self, context: Context) -> Self {
             self.change.add_context(context);
             self
@@ -133,6 +138,7 @@ macro_rules! change_options {
             /// Sets how long all attempts together may take, instead of the client's timeout.
             timeout,
             only_at,
+            only_if,
         }
 
         /// Sends the request under this id, which no other call has used. An application that
@@ -147,6 +153,9 @@ macro_rules! change_options {
         ///
         /// An error also covers the earlier call: it says that the outcome is unknown, unless both
         /// calls must have been refused for their content.
+        ///
+        /// A linearizable bucket may have forgotten the earlier call, and then writes a second time.
+        /// Only a condition on the version rules that out.
         pub fn again_as(mut self, request: RequestId) -> Self {
             self.change.request = request;
             self.change.repeats = true;
@@ -185,7 +194,7 @@ impl Put {
         self.answer().await.map(|answer| answer.result)
     }
 
-    /// Like [`send`](Self::send), and also says whether the quorum was local or degraded.
+    /// Like [`send`](Self::send), with the kind of quorum, and the version in a linearizable bucket.
     ///
     /// # Errors
     /// See [`PutError`].
@@ -203,7 +212,7 @@ impl Delete {
     change_options!();
 
     /// Sends the delete and waits until it has reached its quorum. Without a context, it first
-    /// reads the object.
+    /// reads the object, unless the bucket is linearizable.
     ///
     /// # Errors
     /// See [`DeleteError`].
@@ -211,11 +220,15 @@ impl Delete {
         self.answer().await.map(|answer| answer.result)
     }
 
-    /// Like [`send`](Self::send), and also says whether the quorum was local or degraded.
+    /// Like [`send`](Self::send), with the kind of quorum, and the version in a linearizable bucket.
     ///
     /// # Errors
     /// See [`DeleteError`].
     pub async fn answer(mut self) -> Result<Answer<Stored>, DeleteError> {
+        // The home orders this delete among all writes. The context of a read would add a condition.
+        if self.change.name.bucket.is_linearizable() {
+            return Ok(self.change.send(Content::Tombstone).await?);
+        }
         let (reads, repeats) = (self.change.contexts.is_empty(), self.change.repeats);
         let unknown =
             PutError::OutcomeUnknown { reached: 0, needed: 0, request: self.change.request };
@@ -242,7 +255,7 @@ impl Delete {
             match read {
                 // The read may rest on a hint alone. The node reads again, and needs a replica.
                 Ok(Answer { quorum: QuorumMet::Degraded, .. }) => {}
-                Ok(Answer { result: seen, quorum }) => {
+                Ok(Answer { result: seen, quorum, .. }) => {
                     self.change.add_context(seen.context);
                     has_read_widely = quorum != QuorumMet::Local;
                 }

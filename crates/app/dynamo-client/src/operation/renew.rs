@@ -28,7 +28,8 @@ pub struct Renew {
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Renewed {
-    /// The value that was renewed, as [`SiblingReply::dot`](crate::SiblingReply::dot) names it.
+    /// The value that was renewed, as [`SiblingReply::dot`](crate::SiblingReply::dot) names it. In a
+    /// linearizable bucket, a renewal makes a new version: see [`Answer::version`].
     pub version: Dot,
     /// When that value expires now, if ever. A renewal never makes this earlier.
     pub expires_at: Option<WallTime>,
@@ -57,6 +58,7 @@ impl Renew {
         /// Sets how long all attempts together may take, instead of the client's timeout.
         timeout,
         only_at,
+        only_if,
     }
 
     /// Sends the renewal and waits until it has reached its quorum.
@@ -67,7 +69,7 @@ impl Renew {
         self.answer().await.map(|answer| answer.result)
     }
 
-    /// Like [`send`](Self::send), and also says whether the quorum was local or degraded.
+    /// Like [`send`](Self::send), with the kind of quorum, and the version in a linearizable bucket.
     ///
     /// # Errors
     /// See [`RenewError`].
@@ -81,12 +83,14 @@ impl Renew {
         let error = |failed| PutError::of(failed, RequestId(0));
         let (_, reply) = client.call(call, request).await.map_err(error)?;
         match reply.into_parts() {
-            (Reply::Renewed { version, expires_at, receipt }, extras) => Ok(Answer {
-                result: Renewed { version, expires_at, receipt },
-                quorum: extras.quorum,
-            }),
+            (Reply::Renewed { version, expires_at, receipt }, extras) => {
+                Ok(Answer::new(Renewed { version, expires_at, receipt }, &extras))
+            }
             (Reply::NotRenewed { values: 0 }, _) => Err(RenewError::NoValue),
             (Reply::NotRenewed { values }, _) => Err(RenewError::SeveralValues(values)),
+            (Reply::ConditionFailed { current }, _) => {
+                Err(PutError::of_condition(current, None).into())
+            }
             _ => Err(error(unexpected()).into()),
         }
     }

@@ -17,7 +17,8 @@ use crate::outcome::{AttemptError, Failed};
 /// Commands for one key, under construction. Await them to send them.
 ///
 /// They run in order, and all of them take effect or none. All attempts carry one request id, so an
-/// increment counts once as long as a reachable replica remembers the earlier attempt.
+/// increment counts once as long as a reachable replica remembers the earlier attempt. In a
+/// linearizable bucket, no attempt follows one whose outcome is unknown.
 #[derive(Debug, Clone)]
 #[must_use = "nothing is sent until it is awaited"]
 pub struct Update<T> {
@@ -61,6 +62,7 @@ impl<T> Update<T> {
         /// Sets how long all attempts together may take, instead of the client's timeout.
         timeout,
         only_at,
+        only_if,
     }
 
     /// Sends the commands under this id, which no other call has used. An application that stores
@@ -85,7 +87,7 @@ impl<T> Update<T> {
         self.answer().await.map(|answer| answer.result)
     }
 
-    /// Like [`send`](Self::send), and also says whether the quorum was local or degraded.
+    /// Like [`send`](Self::send), with the kind of quorum, and the version in a linearizable bucket.
     ///
     /// # Errors
     /// See [`UpdateError`].
@@ -112,14 +114,19 @@ impl<T> Update<T> {
         };
         let (_, reply) =
             client.call(CallOptions { changes, ..call }, request).await.map_err(error)?;
-        let (Reply::Updated(updated), extras) = reply.into_parts() else {
-            return Err(error(unexpected()));
+        let (updated, extras) = match reply.into_parts() {
+            (Reply::Updated(updated), extras) => (updated, extras),
+            (Reply::ConditionFailed { current }, _) => {
+                let repeated = was_retry.load(Ordering::Relaxed).then_some(update.request);
+                return Err(PutError::of_condition(current, repeated).into());
+            }
+            _ => return Err(error(unexpected())),
         };
         if updated.outcomes.len() != update.commands.len() {
             return Err(error(unexpected()));
         }
         match updated.first_failure() {
-            None => Ok(Answer { result: result(updated)?, quorum: extras.quorum }),
+            None => Ok(Answer::new(result(updated)?, &extras)),
             // The earlier attempt may have met another value, on nodes that cannot be reached now.
             Some(_) if was_retry.load(Ordering::Relaxed) => {
                 Err(PutError::OutcomeUnknown { reached: 0, needed: 0, request: update.request }

@@ -10,7 +10,7 @@ use dynamo_client::{Bucket, Client, ClientConfig, Key};
 use dynamo_messages::{ClusterView, Failure, ObjectReply, Receipt, Reply, Request, RingView};
 use dynamo_transport::certificates::Authority;
 use dynamo_transport::{PeerName, Role};
-use dynamo_types::{ClusterId, NodeId, PartitionCount, Position, Replication};
+use dynamo_types::{ClusterId, Format, NodeId, PartitionCount, Position, Replication};
 
 use crate::fake_node;
 pub(crate) use crate::fake_node::Behaviour;
@@ -20,6 +20,7 @@ type Script = dyn FnMut(NodeId, &Request) -> Behaviour + Send;
 /// A cluster of fake nodes with N = 2.
 pub(crate) struct FakeCluster {
     authority: Authority,
+    format: Format,
     nodes: BTreeMap<NodeId, SocketAddr>,
     tasks: BTreeMap<NodeId, tokio::task::JoinHandle<()>>,
     state: Arc<Mutex<State>>,
@@ -40,9 +41,19 @@ impl FakeCluster {
         count: u64,
         script: impl FnMut(NodeId, &Request) -> Behaviour + Send + 'static,
     ) -> Self {
+        Self::start_with_format(Format::NEWEST, count, script)
+    }
+
+    /// Like [`start`](Self::start), with nodes that know no later format.
+    pub(crate) fn start_with_format(
+        format: Format,
+        count: u64,
+        script: impl FnMut(NodeId, &Request) -> Behaviour + Send + 'static,
+    ) -> Self {
         let state = State { script: Box::new(script), asked: Vec::new(), view: None };
         let mut cluster = Self {
             authority: Authority::create("fake").unwrap(),
+            format,
             nodes: BTreeMap::new(),
             tasks: BTreeMap::new(),
             state: Arc::new(Mutex::new(state)),
@@ -63,7 +74,7 @@ impl FakeCluster {
     fn start_node(&mut self, node: NodeId, listen: SocketAddr) {
         let state = self.state.clone();
         let script = move |request| state.lock().unwrap().behave(node, &request);
-        let (address, task) = fake_node::start(&self.authority, node, listen, script);
+        let (address, task) = fake_node::start(&self.authority, node, listen, self.format, script);
         self.nodes.insert(node, address);
         self.tasks.insert(node, task);
     }
@@ -111,11 +122,19 @@ impl FakeCluster {
 
     /// The replicas of a key.
     pub(crate) fn replicas(&self, bucket: &Bucket, key: &Key) -> BTreeSet<NodeId> {
+        self.in_ring_order(bucket, key).into_iter().collect()
+    }
+
+    pub(crate) fn home(&self, bucket: &Bucket, key: &Key) -> NodeId {
+        self.in_ring_order(bucket, key)[0]
+    }
+
+    fn in_ring_order(&self, bucket: &Bucket, key: &Key) -> Vec<NodeId> {
         let count = PartitionCount::new(PARTITIONS).unwrap();
         let partition = usize::from(count.partition_of(Position::of(bucket, key)).0);
         let state = self.state.lock().unwrap();
         let (_, ring) = state.view.as_ref().unwrap();
-        ring.replicas[partition * 2..partition * 2 + 2].iter().copied().collect()
+        ring.replicas[partition * 2..partition * 2 + 2].to_vec()
     }
 
     /// Connects a client with short timeouts, and waits until it is connected to all running nodes.

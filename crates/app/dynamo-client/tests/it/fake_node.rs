@@ -24,6 +24,7 @@ pub(crate) fn start(
     authority: &Authority,
     node: NodeId,
     listen: SocketAddr,
+    format: Format,
     mut script: impl FnMut(Request) -> Behaviour + Send + 'static,
 ) -> (SocketAddr, JoinHandle<()>) {
     let issued = authority.issue(Role::Node, &PeerName::new(&node.to_string()).unwrap()).unwrap();
@@ -33,7 +34,7 @@ pub(crate) fn start(
         trust: authority.trust().unwrap(),
         hello: HelloConfig {
             version_min: Format::FIRST.0,
-            version_max: Format::NEWEST.0,
+            version_max: format.0,
             fingerprint: b"fake".to_vec(),
         },
         limits: Limits::default(),

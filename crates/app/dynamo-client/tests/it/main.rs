@@ -6,6 +6,7 @@ mod changes;
 mod fake_cluster;
 mod fake_node;
 mod large;
+mod linearizable;
 mod outcomes;
 mod repeated_calls;
 mod routing;
