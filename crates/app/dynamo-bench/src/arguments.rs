@@ -42,7 +42,8 @@ pub struct BenchArguments {
     /// Repeats the same sequence of choices.
     #[arg(long, default_value_t = 1)]
     pub seed: u64,
-    /// The bucket, whose settings are changed to `--profile`.
+    /// The bucket, whose settings are changed to `--profile`. A linearizable bucket, such as :bench,
+    /// gets the default settings, and each read-modify-write there is a compare-and-set loop.
     #[arg(long, default_value = "bench", value_parser = bucket)]
     pub bucket: Bucket,
     /// The bucket's profile. In `timestamp` puts carry no context; else each carries the last one
@@ -98,7 +99,12 @@ pub enum Distribution {
 }
 
 fn bucket(text: &str) -> Result<Bucket, dynamo_types::BucketError> {
-    Bucket::new(text.to_owned())
+    // The operations are those of objects, so a typed bucket is refused.
+    if text.starts_with(':') {
+        Bucket::parse(text.to_owned())
+    } else {
+        Bucket::new(text.to_owned())
+    }
 }
 
 fn profile(text: &str) -> Result<Profile, String> {

@@ -71,7 +71,13 @@ pub async fn run_with_access(
         .filter(|member| member.reachable || member.node == view.answered_by)
         .map(|member| member.http_address.clone())
         .collect();
-    let settings = BucketSettings::of_profile(arguments.profile, view.replication);
+    // The last write wins in a linearizable bucket anyway. The node refuses other settings by name.
+    let is_linearizable = arguments.bucket.is_linearizable();
+    let profile = match arguments.profile {
+        Profile::Timestamp if is_linearizable => Profile::default(),
+        profile => profile,
+    };
+    let settings = BucketSettings::of_profile(profile, view.replication);
     let settings = BucketSettings {
         r: arguments.r.unwrap_or(settings.r),
         w: arguments.w.unwrap_or(settings.w),
@@ -86,7 +92,7 @@ pub async fn run_with_access(
     } else {
         Protocol::Native(client, Mutex::default())
     };
-    let with_contexts = arguments.profile != Profile::Timestamp;
+    let with_contexts = profile != Profile::Timestamp && !is_linearizable;
     let target = Target { bucket: arguments.bucket.clone(), protocol, with_contexts };
     let workload = |seed| {
         let BenchArguments { mix, distribution, records, value_bytes, .. } = arguments;

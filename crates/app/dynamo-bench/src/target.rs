@@ -10,6 +10,10 @@ use hyper::header::HeaderValue;
 use crate::http::HttpTarget;
 use crate::workload::{Class, key_of};
 
+/// Bounds a compare-and-set loop, far above the races that a popular key loses among 64 callers.
+const SWAP_ATTEMPTS_MAX: u32 = 1000;
+const CONDITION_FAILED: &str = "condition failed";
+
 /// The last context that was seen for each record, for puts that must replace something. Bounded by
 /// the number of records.
 type Contexts<T> = Mutex<BTreeMap<u64, T>>;
@@ -44,9 +48,33 @@ impl Target {
         match class {
             Class::Read => self.get(turn, record, &key).await,
             Class::Update | Class::Insert => self.put(turn, record, &key, value).await,
+            Class::ReadModifyWrite if self.bucket.is_linearizable() => {
+                for _ in 0..SWAP_ATTEMPTS_MAX {
+                    match self.swap(turn, &key, value.clone()).await {
+                        Err(kind) if kind == CONDITION_FAILED || kind == "HTTP 412" => {}
+                        outcome => return outcome,
+                    }
+                }
+                Err(CONDITION_FAILED.to_owned())
+            }
             Class::ReadModifyWrite => {
                 self.get(turn, record, &key).await?;
                 self.put(turn, record, &key, value).await
+            }
+        }
+    }
+
+    /// Reads a key of a linearizable bucket, and writes it with that context as the condition.
+    async fn swap(&self, turn: u64, key: &Key, value: Bytes) -> Result<(), String> {
+        match &self.protocol {
+            Protocol::Native(client, _) => {
+                let seen = client.get(&self.bucket, key).await.map_err(|error| get_kind(&error))?;
+                let put = client.put(&self.bucket, key, value).context(seen.context);
+                put.await.map(drop).map_err(|error| put_kind(&error).to_owned())
+            }
+            Protocol::Http(http, _) => {
+                let context = http.get(turn, &self.bucket, key).await?.ok_or("no context")?;
+                http.put(turn, &self.bucket, key, value, Some(context)).await.map(drop)
             }
         }
     }
@@ -120,6 +148,7 @@ pub fn put_kind(error: &PutError) -> &'static str {
         PutError::StorageFailed => "storage failed",
         PutError::Unreachable => "unreachable",
         PutError::OutcomeUnknown { .. } => "outcome unknown",
+        PutError::ConditionFailed { .. } => CONDITION_FAILED,
         _ => "other",
     }
 }

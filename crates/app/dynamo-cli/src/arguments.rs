@@ -1,6 +1,7 @@
 //! The command line: every subcommand, argument and option. The doc comments are its help texts.
 
 mod backups;
+mod conditions;
 mod imports;
 mod typed;
 
@@ -17,6 +18,7 @@ use dynamo_client::{Bucket, Degraded, Durability, Key, Profile, QuorumScope, Rec
 pub use crate::backup::folder::Location;
 pub use crate::s3::S3Url;
 pub use backups::{BackupArguments, ReadArguments, RestoreArguments};
+pub use conditions::ConditionArguments;
 pub use imports::{
     ExportArguments, ImportArguments, Origin, SourceArguments, TableArguments, VerifyArguments,
 };
@@ -51,6 +53,8 @@ pub enum Command {
     /// Versions that are there already stay beside it, unless --replace or --context says
     /// otherwise. Prints how many copies were stored, and a context with which the next put replaces
     /// this version. In a typed bucket, whose name begins with @, it replaces the key with a string.
+    /// In a linearizable bucket, whose name begins with : or @:, it replaces the value and prints the
+    /// new version.
     Put(PutArguments),
     /// Prints an object's value.
     ///
@@ -177,6 +181,9 @@ pub struct PutArguments {
     /// Copies to store before the answer, instead of the bucket's w.
     #[arg(long, short = 'w')]
     pub w: Option<u8>,
+    /// The condition, if any.
+    #[command(flatten)]
+    pub condition: ConditionArguments,
     /// Options of the request.
     #[command(flatten)]
     pub request: RequestArguments,
@@ -215,6 +222,9 @@ pub struct RenewArguments {
     /// Copies to store before the answer, instead of the bucket's w.
     #[arg(long, short = 'w')]
     pub w: Option<u8>,
+    /// The condition, if any.
+    #[command(flatten)]
+    pub condition: ConditionArguments,
     /// Options of the request.
     #[command(flatten)]
     pub request: RequestArguments,
@@ -233,6 +243,9 @@ pub struct DeleteArguments {
     /// Copies to store before the answer, instead of the bucket's w.
     #[arg(long, short = 'w')]
     pub w: Option<u8>,
+    /// The condition, if any.
+    #[command(flatten)]
+    pub condition: ConditionArguments,
     /// Options of the request.
     #[command(flatten)]
     pub request: RequestArguments,
@@ -574,23 +587,30 @@ fn path() -> impl TypedValueParser<Value = PathBuf> {
 }
 
 fn bucket(text: &str) -> Result<Bucket, dynamo_types::BucketError> {
-    Bucket::plain_or_typed(text.to_owned())
+    Bucket::parse(text.to_owned())
 }
 
 impl Command {
     /// The value of `--timeout`, if the command is a single request and has one.
     pub(crate) fn timeout_mut(&mut self) -> Option<&mut Duration> {
-        if let Self::Typed(command) = self {
-            return command.request_mut().timeout.as_mut();
+        self.single_request()?.1.timeout.as_mut()
+    }
+
+    /// The bucket and the options, if the command is a single request for one key.
+    pub(crate) fn single_request(&mut self) -> Option<(&Bucket, &mut RequestArguments)> {
+        match self {
+            Self::Typed(command) => {
+                let TypedTarget { object, request, .. } = command.target_mut();
+                Some((&object.bucket, request))
+            }
+            Self::Put(PutArguments { object, request, .. })
+            | Self::Get(GetArguments { object, request, .. })
+            | Self::Renew(RenewArguments { object, request, .. })
+            | Self::Delete(DeleteArguments { object, request, .. }) => {
+                Some((&object.bucket, request))
+            }
+            _ => None,
         }
-        let (Self::Put(PutArguments { request, .. })
-        | Self::Get(GetArguments { request, .. })
-        | Self::Renew(RenewArguments { request, .. })
-        | Self::Delete(DeleteArguments { request, .. })) = self
-        else {
-            return None;
-        };
-        request.timeout.as_mut()
     }
 
     /// The value of `--timeout`, if the command makes many requests and has one.

@@ -10,6 +10,7 @@ mod export;
 mod health;
 mod import;
 mod job;
+mod linearizable;
 mod list;
 mod names;
 mod object;
@@ -101,6 +102,7 @@ pub async fn run(mut arguments: Arguments) -> anyhow::Result<ExitCode> {
         None => client,
     };
     let client = if arguments.command.is_bulk() { client.for_bulk_work() } else { client };
+    let single = arguments.command.single_request().map(|(bucket, it)| (bucket.clone(), it.json));
     let result = match arguments.command {
         Command::Put(put) => object::put(&client, put).await,
         Command::Get(get) => object::get(&client, get, arguments.config.as_deref()).await,
@@ -127,6 +129,12 @@ pub async fn run(mut arguments: Arguments) -> anyhow::Result<ExitCode> {
             unreachable!("answered above")
         }
     };
+    let result = result.or_else(|error| match single {
+        Some((bucket, as_json)) if bucket.is_linearizable() => {
+            linearizable::conclude(error, &bucket, as_json)
+        }
+        _ => Err(error),
+    });
     let result = match client.certificate_problem() {
         Some(problem) => result.with_context(|| format!("this client's {problem}")),
         None => result,

@@ -11,6 +11,8 @@ pub const FAILED: u8 = 1;
 pub const SIBLINGS: u8 = 3;
 /// The exit code of `get` and `renew` for an object without a value.
 pub const ABSENT: u8 = 4;
+/// The exit code of a write whose condition failed. `cluster health` has 5 and 6.
+pub const CONDITION_FAILED: u8 = 7;
 
 /// Prints an error with its causes; the process ends with [`FAILED`].
 #[must_use]

@@ -3,7 +3,9 @@
 
 use std::time::{Duration, Instant};
 
-use dynamo_client::{CommandError, DescribeError, GetError, ListError, PutError, UpdateError};
+use dynamo_client::{
+    Bucket, CommandError, DescribeError, GetError, ListError, PutError, UpdateError,
+};
 use thiserror::Error;
 
 use crate::clock;
@@ -54,6 +56,38 @@ pub(crate) enum ObjectError {
     Put(#[from] PutError),
     #[error(transparent)]
     Update(#[from] UpdateError),
+    #[error(
+        "a linearizable bucket needs a majority of the key's replicas, and {reached} of the {needed} \
+         needed answered; `dynamo cluster health` shows which nodes are missing"
+    )]
+    NoMajority { reached: u8, needed: u8 },
+    #[error("it has {0} siblings, but a linearizable bucket holds one value; merge them first")]
+    Siblings(usize),
+    #[error("other clients keep changing the key; stop them, and repeat the command")]
+    Contended,
+}
+
+impl ObjectError {
+    /// The error of a put, or of commands that change a typed value.
+    pub(crate) fn of_write(&self) -> Option<&PutError> {
+        match self {
+            Self::Put(error) | Self::Update(UpdateError::Write(error)) => Some(error),
+            _ => None,
+        }
+    }
+
+    /// Names the reason if a linearizable bucket lacks replicas, since no lower r or w would help.
+    pub(crate) fn in_bucket(self, bucket: &Bucket) -> Self {
+        match self {
+            Self::Get(GetError::NotEnoughReplicas { reached, needed })
+            | Self::Put(PutError::NotEnoughReplicas { reached, needed })
+            | Self::Update(
+                UpdateError::Read(GetError::NotEnoughReplicas { reached, needed })
+                | UpdateError::Write(PutError::NotEnoughReplicas { reached, needed }),
+            ) if bucket.is_linearizable() => Self::NoMajority { reached, needed },
+            other => other,
+        }
+    }
 }
 
 impl RequestError for ObjectError {
@@ -62,6 +96,8 @@ impl RequestError for ObjectError {
             Self::Get(error) => error.is_refusal(),
             Self::Put(error) => error.is_refusal(),
             Self::Update(error) => error.is_refusal(),
+            Self::Siblings(_) => true,
+            Self::NoMajority { .. } | Self::Contended => false,
         }
     }
 }

@@ -1,6 +1,6 @@
 //! A bucket's settings as exports and backups hold them, and what they mean in another cluster.
 
-use dynamo_client::{BucketDetails, BucketPolicy, BucketSettings, Replication};
+use dynamo_client::{Bucket, BucketDetails, BucketPolicy, BucketSettings, Profile, Replication};
 use dynamo_json::SettingsBody;
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
@@ -20,7 +20,7 @@ pub struct SavedSettings {
 pub(crate) struct Fitted {
     pub(crate) settings: BucketSettings,
     pub(crate) policy: BucketPolicy,
-    /// Tells the operator that r or w have changed, or may have another meaning.
+    /// Tells the operator that settings have changed, or that r and w may have another meaning.
     pub(crate) warning: Option<String>,
 }
 
@@ -43,8 +43,23 @@ impl SavedSettings {
         is_settings.then(|| serde_json::from_slice(line))
     }
 
+    /// Like [`fit`](Self::fit), but a linearizable bucket takes only the expiry and the SLA.
+    pub(crate) fn fit_for(self, bucket: &Bucket, n: Replication) -> Fitted {
+        let fitted = self.fit(n);
+        if !bucket.is_linearizable() {
+            return fitted;
+        }
+        let defaults = BucketSettings::of_profile(Profile::default(), n);
+        let settings = BucketSettings { expiry: self.settings.expiry, ..defaults };
+        let mut policy = BucketPolicy::default_for(bucket);
+        policy.sla = self.policy.sla;
+        let warning = ((settings, policy) != (fitted.settings, fitted.policy))
+            .then(|| "a linearizable bucket takes only the saved expiry and SLA".to_owned());
+        Fitted { settings, policy, warning }
+    }
+
     /// The settings that have the same meaning with `n` replicas.
-    pub(crate) fn fit(self, n: Replication) -> Fitted {
+    fn fit(self, n: Replication) -> Fitted {
         let Self { settings: saved, policy, replication } = self;
         let (r, w) = match replication {
             Some(from) => translate(saved, from, n),
@@ -120,8 +135,6 @@ impl TryFrom<Line<SettingsBody>> for SavedSettings {
 
 #[cfg(test)]
 mod tests {
-    use dynamo_client::Profile;
-
     use super::*;
 
     fn n(count: u8) -> Replication {

@@ -5,7 +5,7 @@ use std::time::Duration;
 use clap::{Args, Subcommand};
 use dynamo_client::{Expiry, Score};
 
-use super::{ObjectArguments, RequestArguments};
+use super::{ConditionArguments, ObjectArguments, RequestArguments};
 
 /// The subcommands that only typed buckets take.
 #[derive(Debug, Subcommand)]
@@ -134,6 +134,9 @@ pub struct TypedTarget {
     /// Copies to store of a change before the answer, instead of the bucket's w.
     #[arg(long, short = 'w')]
     pub w: Option<u8>,
+    /// The condition, if any.
+    #[command(flatten)]
+    pub condition: ConditionArguments,
     /// Options of the request.
     #[command(flatten)]
     pub request: RequestArguments,
@@ -162,7 +165,7 @@ pub struct MembersArguments {
 }
 
 impl TypedCommand {
-    pub(super) fn request_mut(&mut self) -> &mut RequestArguments {
+    pub(super) fn target_mut(&mut self) -> &mut TypedTarget {
         let (Self::Expire { target, .. }
         | Self::Update { target, .. }
         | Self::Hash(HashCommand::Get { target, .. })
@@ -182,7 +185,7 @@ impl TypedCommand {
             change: TypedChange { target, .. },
             ..
         }))) = self;
-        &mut target.request
+        target
     }
 }
 

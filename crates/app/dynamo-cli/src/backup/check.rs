@@ -100,8 +100,10 @@ impl Report {
                     (self.cluster, self.began) = (Some(start.cluster), Some(start.at));
                     self.revocations.extend(start.revocations);
                 }
-                Ok(Entry::Bucket { name, settings }) => {
-                    let name = Bucket::plain_or_typed(name)?;
+                Ok(
+                    Entry::Bucket { name, settings } | Entry::LinearizableBucket { name, settings },
+                ) => {
+                    let name = Bucket::parse(name)?;
                     self.buckets.entry(name.clone()).or_default().settings = settings;
                     (bucket, is_certain) = (Some(name), true);
                 }

@@ -27,6 +27,12 @@ pub(crate) enum Entry {
         name: String,
         settings: Option<SavedSettings>,
     },
+    /// Release 0.1.2 does not know this entry, so it refuses the backup before it writes anything. The
+    /// format in the first line cannot do that: a resumed backup may meet its first such bucket later.
+    LinearizableBucket {
+        name: String,
+        settings: Option<SavedSettings>,
+    },
     Part(Part),
     End {
         at: String,

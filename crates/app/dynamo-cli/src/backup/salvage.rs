@@ -40,7 +40,7 @@ pub(super) fn adopt(
         if part.number != number || *report.cluster.get_or_insert(cluster.clone()) != cluster {
             return unusable("belongs to another backup");
         }
-        let saved = report.buckets.entry(Bucket::plain_or_typed(bucket)?);
+        let saved = report.buckets.entry(Bucket::parse(bucket)?);
         let saved = saved.or_insert(SavedBucket { settings, ..SavedBucket::default() });
         saved.parts.insert(number, Part::new(part, file.len(), blake3::hash(&file)));
         return Ok(Ok(()));

@@ -16,7 +16,7 @@ use super::writer::Writer;
 use crate::ndjson::Value;
 
 fn bucket(name: &str) -> Bucket {
-    Bucket::new(name.to_owned()).unwrap()
+    Bucket::parse(name.to_owned()).unwrap()
 }
 
 fn object(key: &'static str) -> SavedObject {
@@ -217,6 +217,27 @@ fn a_backup_never_writes_into_a_directory_that_holds_something_else() {
     assert_eq!(fs::read_to_string(&manifest).unwrap(), damaged);
     fs::remove_file(manifest).unwrap();
     assert_refused(open(directory.path()), "new or empty directory");
+}
+
+#[test]
+fn a_linearizable_bucket_has_an_entry_of_its_own_and_is_resumed_and_salvaged() {
+    let (directory, mut writer) = unfinished();
+    writer.begin_bucket(&bucket(":c"), None).unwrap();
+    writer.add_part(draft([object("4")])).unwrap();
+    drop(writer);
+    let mut writer = open(directory.path()).unwrap();
+    assert_eq!(writer.saved().bucket, Some(bucket(":c")));
+    writer.add_part(draft([object("5")])).unwrap();
+    writer.finish(Vec::new()).unwrap();
+    assert!(is_whole(directory.path(), &[]));
+
+    let manifest = directory.path().join(manifest::FILE_NAME);
+    assert!(
+        fs::read_to_string(&manifest).unwrap().contains(r#"{"linearizable_bucket":{"name":":c""#)
+    );
+    assert_eq!(objects(directory.path(), &[bucket(":c")]), [object("4"), object("5")]);
+    fs::remove_file(manifest).unwrap();
+    assert_eq!(objects(directory.path(), &[bucket(":c")]), [object("4"), object("5")]);
 }
 
 #[test]

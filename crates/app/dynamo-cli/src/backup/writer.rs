@@ -86,7 +86,13 @@ impl Writer {
         bucket: &Bucket,
         settings: Option<SavedSettings>,
     ) -> anyhow::Result<()> {
-        self.append(&Entry::Bucket { name: bucket.to_string(), settings }, 0)
+        let name = bucket.to_string();
+        let entry = if bucket.is_linearizable() {
+            Entry::LinearizableBucket { name, settings }
+        } else {
+            Entry::Bucket { name, settings }
+        };
+        self.append(&entry, 0)
     }
 
     /// Adds objects to the bucket that was begun last.
@@ -164,8 +170,8 @@ impl Saved {
     fn count(&mut self, entry: &Entry) -> anyhow::Result<()> {
         match entry {
             Entry::Start(_) | Entry::End { .. } => {}
-            Entry::Bucket { name, settings } => {
-                let bucket = Bucket::plain_or_typed(name.clone())?;
+            Entry::Bucket { name, settings } | Entry::LinearizableBucket { name, settings } => {
+                let bucket = Bucket::parse(name.clone())?;
                 self.buckets.insert(bucket.clone());
                 (self.bucket, self.settings, self.key) = (Some(bucket), *settings, None);
             }
@@ -187,7 +193,7 @@ fn unfinished_start(text: &[u8]) -> anyhow::Result<Option<Start>> {
     while let Some(entry) = reader.next()?.transpose()? {
         match entry {
             Entry::Start(start) => first = Some(start),
-            Entry::Bucket { .. } | Entry::Part(_) => {}
+            Entry::Bucket { .. } | Entry::LinearizableBucket { .. } | Entry::Part(_) => {}
             Entry::End { at, .. } => {
                 bail!("it holds a backup that was finished at {at}; choose another directory")
             }

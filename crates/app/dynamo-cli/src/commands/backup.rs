@@ -52,13 +52,16 @@ pub(super) async fn backup(
     only.sort();
     only.dedup();
     let cluster = repeat(patience, || client.cluster()).await?;
-    let (buckets, estimate) = if only.is_empty() {
+    let (mut buckets, estimate) = if only.is_empty() {
         let sizes = all_buckets(client, read, patience).await?;
         (sizes.keys().cloned().collect(), Some(sizes.values().sum::<u64>()))
     } else {
         check_names(client, &only, read.r, patience).await?;
         (only.clone(), None)
     };
+    // Linearizable buckets need a majority, and release 0.1.2 reads no further than the first of
+    // them. They go last, so that `--salvage` restores all other buckets in both cases.
+    buckets.sort_by_key(Bucket::is_linearizable);
 
     let revocations = revocations::current(client, patience).await?;
     let open = move || Writer::open(folder, cluster.cluster, &only, revocations);
@@ -110,7 +113,7 @@ async fn all_buckets(
     read: ReadArguments,
     patience: Duration,
 ) -> anyhow::Result<BTreeMap<Bucket, u64>> {
-    let mut request = client.all_buckets();
+    let mut request = client.all_buckets().with_linearizable();
     if let Some(r) = read.r {
         request = request.r(r);
     }

@@ -8,7 +8,9 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::bail;
-use dynamo_client::{BucketDetails, BucketPolicy, BucketSettings, Client, SettingsError, Sla};
+use dynamo_client::{
+    Bucket, BucketDetails, BucketPolicy, BucketSettings, Client, SettingsError, Sla,
+};
 use dynamo_json::BucketBody;
 
 use crate::arguments::{BucketCommand, BucketSetArguments};
@@ -34,7 +36,7 @@ pub(super) async fn run(
             contents::list_all(client, &arguments).await?
         }
         BucketCommand::List(arguments) => {
-            print(&client.all_bucket_details().await?, arguments.json)?
+            print(&client.all_bucket_details_with_linearizable().await?, arguments.json)?
         }
     }
     Ok(ExitCode::SUCCESS)
@@ -176,13 +178,18 @@ fn print(buckets: &[BucketDetails], as_json: bool) -> anyhow::Result<()> {
     Ok(())
 }
 
+/// No profile applies to a linearizable bucket, so tables show its sort instead.
+fn profile_name(bucket: &Bucket, settings: BucketSettings) -> String {
+    if bucket.is_linearizable() { "linearizable" } else { settings.profile.name() }.to_owned()
+}
+
 fn row(info: &BucketDetails) -> Vec<String> {
     let settings = &info.settings;
     let expiry = settings.expiry.map(|expiry| humantime::format_duration(expiry).to_string());
     vec![
         info.bucket.to_string(),
-        settings.profile.to_string(),
-        settings.reconciliation.name().to_owned(),
+        profile_name(&info.bucket, *settings),
+        if info.bucket.is_linearizable() { "-" } else { settings.reconciliation.name() }.to_owned(),
         settings.r.to_string(),
         settings.w.to_string(),
         settings.durability.name().to_owned(),

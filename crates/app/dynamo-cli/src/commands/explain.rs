@@ -3,7 +3,7 @@
 use std::process::ExitCode;
 
 use dynamo_client::{
-    Client, Explanation, HintView, ReplicaState, ReplicaView, SiblingView, TypedVersion,
+    Client, Explanation, HintView, ReplicaState, ReplicaView, SiblingView, TypedVersion, Version,
 };
 use dynamo_json::{timestamp, verified_until};
 use dynamo_types::ObjectName;
@@ -49,6 +49,16 @@ pub(super) async fn explain(
     let rows: Vec<Vec<String>> = replicas.chain(hints).collect();
     output::table(&head, &rows)?;
     output::line(&verdict(&explanation, &names))?;
+    if arguments.object.bucket.is_linearizable() {
+        let stored = explanation.replicas.iter().flat_map(|replica| &replica.siblings);
+        let newest = stored.max_by_key(|version| version.dot.counter);
+        if let Some(value) = newest.filter(|it| !it.is_delete(&arguments.object.bucket)) {
+            output::line(&format!("newest stored version: {}", Version::from(value.dot)))?;
+        }
+        output::line(
+            "linearizable: a write appears here a moment after a majority has decided it",
+        )?;
+    }
     if let Some(at) = verified_until(&explanation, clock::wall()) {
         output::line(&format!("the partition's replicas were last found equal at {at}"))?;
     }

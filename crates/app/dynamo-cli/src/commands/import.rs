@@ -77,7 +77,7 @@ pub(super) async fn import(
         output::note(&format!("warning: {name} holds no objects"));
     }
     if repeated > 0 {
-        let all_stay = blind && !bucket.is_typed();
+        let all_stay = blind && !bucket.is_typed() && !bucket.is_linearizable();
         let effect = if all_stay { "with --blind all values stay" } else { "the last one counts" };
         output::note(&format!("warning: {repeated} objects repeat an earlier key; {effect}"));
     }
@@ -108,7 +108,7 @@ impl Jobs for Import {
 
     async fn settings(&mut self, saved: SavedSettings) -> anyhow::Result<()> {
         let Destination { client, bucket, .. } = &self.destination;
-        let fitted = saved.fit(client.cluster().await?.replication);
+        let fitted = saved.fit_for(bucket, client.cluster().await?.replication);
         let before = client.bucket_details(bucket).await?;
         let restored = bucket::restore(client, &before, &fitted, &self.progress).await;
         let BucketSettings { r, w, expiry, .. } = fitted.settings;
@@ -149,7 +149,7 @@ impl Jobs for Import {
     }
 
     fn ended(&mut self, item: &Item, outcome: Self::Outcome) {
-        match outcome {
+        match outcome.map_err(|error| error.in_bucket(&self.destination.bucket)) {
             Ok(Outcome::Written) => {}
             Ok(Outcome::Unchanged) => self.unchanged += 1,
             Ok(Outcome::Expired) => self.expired += 1,

@@ -10,12 +10,14 @@ use anyhow::{Context as _, ensure};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use dynamo_client::{
-    Answer, Client, Context, Expiry, Get, Object, QuorumMet, Receipt, RenewError, Stored, WallTime,
+    Answer, Bucket, Client, Context, Expiry, Get, Object, QuorumMet, Receipt, RenewError, Stored,
+    WallTime,
 };
 use dynamo_json::timestamp;
 use dynamo_types::limits::VALUE_BYTES_CEILING;
 use serde_json::json;
 
+use super::linearizable::{note_version, print_json, print_version};
 use super::{typed, versions};
 use crate::arguments::{
     DeleteArguments, GetArguments, PutArguments, RenewArguments, RequestArguments,
@@ -35,11 +37,13 @@ pub(super) async fn put(client: &Client, arguments: PutArguments) -> anyhow::Res
     }
     let began = clock::now();
     let time_left = || Some(arguments.request.timeout?.saturating_sub(clock::now() - began));
-    let is_blind = !arguments.replace && arguments.context.is_empty();
+    // A put in a linearizable bucket replaces the value without a read.
+    let has_siblings = !arguments.object.bucket.is_linearizable();
+    let is_blind = has_siblings && !arguments.replace && arguments.context.is_empty();
     let mut put = client
         .put(&arguments.object.bucket, &key, value)
         .content_type(arguments.content_type.into_bytes());
-    if arguments.replace {
+    if has_siblings && arguments.replace {
         let seen =
             with_options(client.get(&arguments.object.bucket, &key), &arguments.request).await;
         let seen = seen.context("nothing was written: cannot read the versions to replace")?;
@@ -54,6 +58,9 @@ pub(super) async fn put(client: &Client, arguments: PutArguments) -> anyhow::Res
     if let Some(w) = arguments.w {
         put = put.w(w);
     }
+    if let Some(condition) = arguments.condition.given() {
+        put = put.only_if(condition);
+    }
     if arguments.request.strict {
         put = put.strict();
     }
@@ -63,7 +70,8 @@ pub(super) async fn put(client: &Client, arguments: PutArguments) -> anyhow::Res
     if let Some(timeout) = time_left() {
         put = put.timeout(timeout);
     }
-    let code = print_stored(&put.answer().await?, arguments.request.json)?;
+    let code =
+        print_stored(&put.answer().await?, &arguments.object.bucket, arguments.request.json)?;
     if is_blind {
         let get = client.get(&arguments.object.bucket, &key);
         warn_of_siblings(get.timeout(time_left().unwrap_or(SIBLINGS_TIMEOUT))).await;
@@ -95,6 +103,9 @@ pub(super) async fn renew(client: &Client, arguments: RenewArguments) -> anyhow:
     if let Some(w) = arguments.w {
         renew = renew.w(w);
     }
+    if let Some(condition) = arguments.condition.given() {
+        renew = renew.only_if(condition);
+    }
     if arguments.request.strict {
         renew = renew.strict();
     }
@@ -104,7 +115,7 @@ pub(super) async fn renew(client: &Client, arguments: RenewArguments) -> anyhow:
     if let Some(timeout) = arguments.request.timeout {
         renew = renew.timeout(timeout);
     }
-    let Answer { result: renewed, quorum, .. } = match renew.answer().await {
+    let Answer { result: renewed, quorum, version, .. } = match renew.answer().await {
         Err(error @ RenewError::NoValue) => {
             output::note(&error.to_string());
             return Ok(ExitCode::from(output::ABSENT));
@@ -121,10 +132,11 @@ pub(super) async fn renew(client: &Client, arguments: RenewArguments) -> anyhow:
             "expires_at": renewed.expires_at.map(timestamp),
             "receipt": receipt_json(renewed.receipt),
         });
-        output::json(&with_quorum(json, quorum))?;
+        print_json(with_quorum(json, quorum), &arguments.object.bucket, version)?;
     } else {
         output::line(&receipt_line(renewed.receipt, quorum))?;
         output::line(&expiry_line(renewed.expires_at))?;
+        print_version(version)?;
     }
     Ok(ExitCode::SUCCESS)
 }
@@ -144,6 +156,9 @@ pub(super) async fn delete(
     if let Some(w) = arguments.w {
         delete = delete.w(w);
     }
+    if let Some(condition) = arguments.condition.given() {
+        delete = delete.only_if(condition);
+    }
     if arguments.request.strict {
         delete = delete.strict();
     }
@@ -153,7 +168,7 @@ pub(super) async fn delete(
     if let Some(timeout) = arguments.request.timeout {
         delete = delete.timeout(timeout);
     }
-    print_stored(&delete.answer().await?, arguments.request.json)
+    print_stored(&delete.answer().await?, &arguments.object.bucket, arguments.request.json)
 }
 
 /// Prints an object. `config` is the file that the user named, if any: a terminal then shows it in the
@@ -171,7 +186,7 @@ pub(super) async fn get(
     if let Some(r) = arguments.r {
         get = get.r(r);
     }
-    let Answer { result: object, quorum, .. } = get.answer().await?;
+    let Answer { result: object, quorum, version, .. } = get.answer().await?;
     warn_if_degraded(quorum);
     let code = match object.siblings.len() {
         0 => output::ABSENT,
@@ -198,8 +213,13 @@ pub(super) async fn get(
             let shown = versions::for_a_person(config, &arguments.object, siblings);
             output::bytes(shown.as_bytes(), false)?;
         }
-        _ => output::json(&with_quorum(object_json(&object), quorum))?,
+        _ => print_json(
+            with_quorum(object_json(&object), quorum),
+            &arguments.object.bucket,
+            version,
+        )?,
     }
+    note_version(version.filter(|_| !as_json && !arguments.raw));
     Ok(ExitCode::from(code))
 }
 
@@ -252,14 +272,19 @@ fn with_quorum(mut json: serde_json::Value, quorum: QuorumMet) -> serde_json::Va
     json
 }
 
-fn print_stored(answer: &Answer<Stored>, as_json: bool) -> anyhow::Result<ExitCode> {
+fn print_stored(
+    answer: &Answer<Stored>,
+    bucket: &Bucket,
+    as_json: bool,
+) -> anyhow::Result<ExitCode> {
     let Stored { context, receipt } = &answer.result;
     if as_json {
         let json = json!({"context": context.as_str(), "receipt": receipt_json(*receipt)});
-        output::json(&with_quorum(json, answer.quorum))?;
+        print_json(with_quorum(json, answer.quorum), bucket, answer.version)?;
     } else {
         output::line(&receipt_line(*receipt, answer.quorum))?;
         output::line(&format!("context: {context}"))?;
+        print_version(answer.version)?;
     }
     Ok(ExitCode::SUCCESS)
 }

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use anyhow::Context as _;
-use dynamo_client::{Bucket, Client, Key, List, ListError, SiblingReply, Snapshot};
+use dynamo_client::{Bucket, Client, Get, Key, List, ListError, SiblingReply, Snapshot, Update};
 use tokio::task::JoinHandle;
 
 use crate::output;
@@ -93,7 +93,7 @@ impl Reading {
                 object = repeat(self.options.patience, || self.get(&key)).await;
             }
             let name = || format!("{}/{}", self.bucket, output::harmless(key.as_bytes()));
-            let found = match object {
+            let found = match object.map_err(|error| error.in_bucket(&self.bucket)) {
                 Ok(None) => continue,
                 Ok(Some(found)) => {
                     self.typical_bytes = (self.typical_bytes / 2).max(found.bytes());
@@ -135,9 +135,9 @@ impl Reading {
         let r = self.options.r;
         async move {
             if bucket.is_typed() {
-                return Ok(client.typed(&bucket, &key).read().r(r).await?.map(Found::Typed));
+                return Ok(read_typed(&client, &bucket, &key, r).await?.map(Found::Typed));
             }
-            let siblings = client.get(&bucket, &key).r(r).await?.siblings;
+            let siblings = read_object(&client, &bucket, &key, r).await?.siblings;
             Ok((!siblings.is_empty()).then_some(Found::Object(siblings)))
         }
     }
@@ -151,6 +151,23 @@ impl Found {
             Self::Refused(_) => 0,
         }
     }
+}
+
+/// A get that waits for `r` replicas. A linearizable bucket takes no r: it always needs a majority.
+pub(super) fn read_object(client: &Client, bucket: &Bucket, key: &Key, r: u8) -> Get {
+    let get = client.get(bucket, key);
+    if bucket.is_linearizable() { get } else { get.r(r) }
+}
+
+/// Like [`read_object`], for a typed value.
+pub(super) fn read_typed(
+    client: &Client,
+    bucket: &Bucket,
+    key: &Key,
+    r: u8,
+) -> Update<Option<Snapshot>> {
+    let read = client.typed(bucket, key).read();
+    if bucket.is_linearizable() { read } else { read.r(r) }
 }
 
 pub(super) fn listing(client: &Client, bucket: &Bucket, after: Option<Key>, r: Option<u8>) -> List {

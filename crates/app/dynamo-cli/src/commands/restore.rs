@@ -127,6 +127,9 @@ fn read(
     buckets: BTreeMap<Bucket, SavedBucket>,
     steps: &mpsc::Sender<Step>,
 ) -> anyhow::Result<()> {
+    // A cluster without a majority, or of an older format, can still take all other buckets.
+    let mut buckets = Vec::from_iter(buckets);
+    buckets.sort_by_key(|(bucket, _)| bucket.is_linearizable());
     for (bucket, SavedBucket { settings, parts }) in buckets {
         let objects = parts.values().map(|part| part.objects(folder).map(Step::Objects));
         for step in [Ok(Step::Bucket(bucket, settings))].into_iter().chain(objects) {

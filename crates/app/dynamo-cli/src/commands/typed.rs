@@ -8,14 +8,16 @@ use std::process::ExitCode;
 use anyhow::{Context as _, anyhow, bail, ensure};
 use dynamo_client::datatypes::{Comparison, Range};
 use dynamo_client::{
-    Answer, Bytes, Client, Command, Contents, Expiry, Kind, Outcome, QuorumMet, Updated,
+    Answer, Bucket, Bytes, Client, Command, Contents, Expiry, Kind, Outcome, QuorumMet, Updated,
+    Version,
 };
 use dynamo_json::typed::{CommandBody, ResultsBody, SnapshotBody};
 
+use super::linearizable::{note_version, print_json, print_version};
 use super::object::{expiry_line, receipt_line, warn_if_degraded};
 use crate::arguments::{
-    DeleteArguments, GetArguments, HashCommand, MembersArguments, PutArguments, RenewArguments,
-    SetCommand, SortedSetCommand, TypedChange, TypedCommand, TypedTarget, score,
+    ConditionArguments, DeleteArguments, GetArguments, HashCommand, MembersArguments, PutArguments,
+    RenewArguments, SetCommand, SortedSetCommand, TypedChange, TypedCommand, TypedTarget, score,
 };
 use crate::ndjson::BINARY;
 use crate::output;
@@ -74,40 +76,49 @@ pub(super) async fn put(
     arguments: PutArguments,
     value: Vec<u8>,
 ) -> anyhow::Result<ExitCode> {
-    let PutArguments { object, context, content_type, expiry, expires_at, w, request, .. } =
-        arguments;
+    let PutArguments {
+        object,
+        context,
+        content_type,
+        expiry,
+        expires_at,
+        w,
+        condition,
+        request,
+        ..
+    } = arguments;
     ensure!(context.is_empty(), "typed values have no contexts; leave out --context");
     ensure!(content_type == BINARY, "typed values have no media type; leave out --content-type");
     ensure!(expiry.is_none_or(|after| after.as_millis() > 0), "--expiry must be at least 1ms");
     let expiry = Some(expiry.map(Expiry::After).or(expires_at).unwrap_or(Expiry::Never));
     let set = Command::Set { value: value.into(), expiry, only_if: None, returns_old: false };
-    write(client, &TypedTarget { object, r: None, w, request }, set).await
+    write(client, &TypedTarget { object, r: None, w, condition, request }, set).await
 }
 
 pub(super) async fn delete(
     client: &Client,
     arguments: DeleteArguments,
 ) -> anyhow::Result<ExitCode> {
-    let DeleteArguments { object, context, w, request } = arguments;
+    let DeleteArguments { object, context, w, condition, request } = arguments;
     ensure!(context.is_empty(), "typed values have no contexts; leave out --context");
-    write(client, &TypedTarget { object, r: None, w, request }, Command::Delete).await
+    write(client, &TypedTarget { object, r: None, w, condition, request }, Command::Delete).await
 }
 
 pub(super) async fn renew(
     client: &Client,
-    RenewArguments { object, w, request, .. }: RenewArguments,
+    RenewArguments { object, w, condition, request, .. }: RenewArguments,
     expiry: Expiry,
 ) -> anyhow::Result<ExitCode> {
-    let target = TypedTarget { object, r: None, w, request };
+    let target = TypedTarget { object, r: None, w, condition, request };
     let lengthen = Command::Expire { expiry, only_if: None, comparison: Some(Comparison::Greater) };
-    let Answer { result, quorum, .. } =
+    let Answer { result, quorum, version, .. } =
         send(client, &target, vec![lengthen, Command::Describe]).await?;
     if target.request.json {
-        print_results(&result)?;
+        print_results(&result, &target.object.bucket, version)?;
     }
     let [_, Outcome::Summary(Some(summary))] = result.outcomes[..] else { return absent(&target) };
     if !target.request.json {
-        print_receipt(&result, quorum)?;
+        print_receipt(&result, quorum, version)?;
         output::line(&expiry_line(summary.expires_at))?;
     }
     Ok(ExitCode::SUCCESS)
@@ -115,25 +126,30 @@ pub(super) async fn renew(
 
 pub(super) async fn get(client: &Client, arguments: GetArguments) -> anyhow::Result<ExitCode> {
     let GetArguments { object, r, raw, request } = arguments;
-    let target = TypedTarget { object, r, w: None, request };
-    let Answer { result, quorum, .. } = send(client, &target, vec![Command::Read]).await?;
+    let target =
+        TypedTarget { object, r, w: None, condition: ConditionArguments::default(), request };
+    let Answer { result, quorum, version, .. } = send(client, &target, vec![Command::Read]).await?;
     warn_if_degraded(quorum);
     let [Outcome::Snapshot(found)] = &result.outcomes[..] else { bail!("unexpected answer") };
     if target.request.json {
-        output::json(&found.as_ref().map(SnapshotBody::new))?;
+        match found {
+            Some(found) => print_json(SnapshotBody::new(found), &target.object.bucket, version)?,
+            None => output::json(&serde_json::Value::Null)?,
+        }
     } else if let Some(snapshot) = found {
         contents::print(&snapshot.contents, raw)?;
         contents::note_deadline(snapshot.expires_at.filter(|_| !raw));
+        note_version(version.filter(|_| !raw));
     }
     if found.is_some() { Ok(ExitCode::SUCCESS) } else { absent(&target) }
 }
 
 /// Runs a command that reads a part of a value, and prints that part.
 async fn read(client: &Client, target: &TypedTarget, command: Command) -> anyhow::Result<ExitCode> {
-    let Answer { mut result, quorum, .. } = send(client, target, vec![command]).await?;
+    let Answer { mut result, quorum, version, .. } = send(client, target, vec![command]).await?;
     warn_if_degraded(quorum);
     if target.request.json {
-        print_results(&result)?;
+        print_results(&result, &target.object.bucket, version)?;
     }
     let part = match result.outcomes.pop() {
         Some(Outcome::Values(mut values)) => values.pop().flatten().map(Contents::String),
@@ -143,6 +159,7 @@ async fn read(client: &Client, target: &TypedTarget, command: Command) -> anyhow
     let Some(part) = part else { return absent(target) };
     if !target.request.json {
         contents::print(&part, false)?;
+        note_version(version);
     }
     Ok(ExitCode::SUCCESS)
 }
@@ -154,15 +171,15 @@ async fn write(
     command: Command,
 ) -> anyhow::Result<ExitCode> {
     let needs_value = matches!(command, Command::Expire { .. });
-    let Answer { result, quorum, .. } = send(client, target, vec![command]).await?;
+    let Answer { result, quorum, version, .. } = send(client, target, vec![command]).await?;
     if target.request.json {
-        print_results(&result)?;
+        print_results(&result, &target.object.bucket, version)?;
     }
     if needs_value && !result.is_repeat && result.outcomes == [Outcome::Flag(false)] {
         return absent(target);
     }
     if !target.request.json {
-        print_receipt(&result, quorum)?;
+        print_receipt(&result, quorum, version)?;
     }
     Ok(ExitCode::SUCCESS)
 }
@@ -176,13 +193,14 @@ async fn count(
 ) -> anyhow::Result<ExitCode> {
     let expire = expiry.map(|after| Command::expire(Expiry::After(after)));
     let commands = [command].into_iter().chain(expire).collect();
-    let Answer { result, quorum, .. } = send(client, &target, commands).await?;
+    let Answer { result, quorum, version, .. } = send(client, &target, commands).await?;
     warn_if_few_copies(quorum);
     match result.outcomes.first() {
-        _ if target.request.json => print_results(&result)?,
+        _ if target.request.json => print_results(&result, &target.object.bucket, version)?,
         Some(Outcome::Integer(number)) => output::line(&format!("{label}{number}"))?,
         _ => output::note("done by an earlier attempt, whose result is lost"),
     }
+    note_version(version.filter(|_| !target.request.json));
     Ok(ExitCode::SUCCESS)
 }
 
@@ -197,15 +215,15 @@ async fn update(
             .map_err(|fault| anyhow!("command {}: {fault}", index + 1))
     };
     let commands = texts.iter().enumerate().map(parse).collect::<anyhow::Result<_>>()?;
-    let Answer { result, quorum, .. } = send(client, target, commands).await?;
+    let Answer { result, quorum, version, .. } = send(client, target, commands).await?;
     warn_if_few_copies(quorum);
-    print_results(&result)?;
+    print_results(&result, &target.object.bucket, version)?;
     Ok(ExitCode::SUCCESS)
 }
 
 async fn send(
     client: &Client,
-    TypedTarget { object, r, w, request }: &TypedTarget,
+    TypedTarget { object, r, w, condition, request }: &TypedTarget,
     commands: Vec<Command>,
 ) -> anyhow::Result<Answer<Updated>> {
     let mut update = client.typed(&object.bucket, &object.key()?).run(commands);
@@ -214,6 +232,9 @@ async fn send(
     }
     if let Some(w) = *w {
         update = update.w(w);
+    }
+    if let Some(condition) = condition.given() {
+        update = update.only_if(condition);
     }
     if request.strict {
         update = update.strict();
@@ -227,13 +248,22 @@ async fn send(
     Ok(update.answer().await?)
 }
 
-fn print_results(updated: &Updated) -> std::io::Result<()> {
-    output::json(&ResultsBody::new(&updated.outcomes, updated.is_repeat))
+fn print_results(
+    updated: &Updated,
+    bucket: &Bucket,
+    version: Option<Version>,
+) -> std::io::Result<()> {
+    print_json(ResultsBody::new(&updated.outcomes, updated.is_repeat), bucket, version)
 }
 
-fn print_receipt(updated: &Updated, quorum: QuorumMet) -> std::io::Result<()> {
+fn print_receipt(
+    updated: &Updated,
+    quorum: QuorumMet,
+    version: Option<Version>,
+) -> std::io::Result<()> {
     let stored = updated.receipt.map(|receipt| receipt_line(receipt, quorum));
-    output::line(stored.as_deref().unwrap_or("unchanged"))
+    output::line(stored.as_deref().unwrap_or("unchanged"))?;
+    print_version(version)
 }
 
 fn warn_if_few_copies(quorum: QuorumMet) {

@@ -9,7 +9,7 @@ use dynamo_client::{Bucket, BucketSettings, Client, Key, NodeId, Replication};
 
 use super::comparing::{follows_expiry, same_values};
 use super::job::{self, Item, Jobs};
-use super::reading::{listing, next_page};
+use super::reading::{listing, next_page, read_object, read_typed};
 use crate::arguments::VerifyArguments;
 use crate::clock;
 use crate::import_file::{Object, TypedObject};
@@ -113,7 +113,7 @@ impl Jobs for Verification {
     type Outcome = Differences;
 
     async fn settings(&mut self, saved: SavedSettings) -> anyhow::Result<()> {
-        let fitted = saved.fit(self.replication);
+        let fitted = saved.fit_for(&self.bucket, self.replication);
         self.settings_differ =
             !fitted.is_in_force(&self.client.bucket_details(&self.bucket).await?);
         self.expiry = fitted.settings.expiry;
@@ -141,8 +141,8 @@ impl Jobs for Verification {
                     Item::Plain(object) => probe.plain(object, expiry).await,
                     Item::Typed(object) => probe.typed(object).await,
                 };
-                let difference =
-                    compared.unwrap_or_else(|error| Some(Difference::Unreadable(error)));
+                let difference = compared
+                    .unwrap_or_else(|error| Some(Difference::Unreadable(error.in_bucket(&bucket))));
                 differences.extend(difference.map(|difference| (node, difference)));
             }
             differences
@@ -186,8 +186,8 @@ impl Probe<'_> {
         object: &Object,
         expiry: Option<Duration>,
     ) -> Result<Option<Difference>, ObjectError> {
-        let get = self.client.get(self.bucket, &object.key);
-        let found = get.r(self.r).only_at(self.node).await?.siblings;
+        let get = read_object(self.client, self.bucket, &object.key, self.r);
+        let found = get.only_at(self.node).await?.siblings;
         if !same_values(&object.values, &found) {
             return Ok(Some(Difference::Values(found.len())));
         }
@@ -196,8 +196,8 @@ impl Probe<'_> {
 
     async fn typed(self, object: &TypedObject) -> Result<Option<Difference>, ObjectError> {
         let TypedObject { key, value, .. } = object;
-        let read = self.client.typed(self.bucket, key).read();
-        Ok(match read.r(self.r).only_at(self.node).await? {
+        let read = read_typed(self.client, self.bucket, key, self.r);
+        Ok(match read.only_at(self.node).await? {
             // An import leaves such a value out.
             _ if value.expiry().is_none() => None,
             None => Some(Difference::Values(0)),
@@ -216,7 +216,7 @@ impl Verification {
             (absent, server) =
                 tokio::task::spawn_blocking(move || (server.absent(keys), server)).await?;
             for key in absent? {
-                let read = || self.client.typed(&self.bucket, &key).read().r(self.r);
+                let read = || read_typed(&self.client, &self.bucket, &key, self.r);
                 let Some(found) = repeat(SHORT_PATIENCE, read).await? else { continue };
                 let left = found.expires_at.map(|at| at.0.saturating_sub(clock::wall().0));
                 if left.is_none_or(|micros| Duration::from_micros(micros) > LATE_EXPIRY_MAX) {

@@ -1,23 +1,28 @@
 //! Writes an object with all its siblings, or a typed value, for `import` and `restore`.
 
+mod swapping;
+
 use std::time::Duration;
 
 use dynamo_client::datatypes::{self, Presence};
 use dynamo_client::{
-    Bucket, Client, Command, Context, Expiry, GetError, Key, Object, PutError, RequestId,
+    Bucket, Client, Command, Context, Expiry, GetError, Key, Object, Put, PutError, RequestId,
     SiblingReply, Snapshot, UpdateError,
 };
 
+use super::reading::{read_object, read_typed};
 use crate::ndjson::Value;
 use crate::retries::{ObjectError, Retries, repeat};
 use crate::typed_value::TypedValue;
+use swapping::Wanted;
 
 /// A bucket, and how to write to it.
 #[derive(Clone)]
 pub(super) struct Destination {
     pub(super) client: Client,
     pub(super) bucket: Bucket,
-    /// Requests name r and w, so that no policy of the bucket lets them end with fewer replicas.
+    /// Requests name r and w, so that no policy of the bucket lets them end with fewer replicas. In a
+    /// linearizable bucket, only listings do.
     pub(super) r: u8,
     pub(super) w: u8,
     pub(super) patience: Duration,
@@ -60,24 +65,28 @@ impl Destination {
         if compares && self.read_typed(key).await?.is_some_and(|found| value.is_held_by(&found)) {
             return Ok(Outcome::Unchanged);
         }
-        self.write_typed(key, value, None).await
+        self.write_typed(key, value, false).await
     }
 
     pub(super) async fn read(&self, key: &Key) -> Result<Object, GetError> {
-        repeat(self.patience, || self.client.get(&self.bucket, key).r(self.r)).await
+        repeat(self.patience, || read_object(&self.client, &self.bucket, key, self.r)).await
     }
 
     pub(super) async fn read_typed(&self, key: &Key) -> Result<Option<Snapshot>, UpdateError> {
-        repeat(self.patience, || self.client.typed(&self.bucket, key).read().r(self.r)).await
+        repeat(self.patience, || read_typed(&self.client, &self.bucket, key, self.r)).await
     }
 
     /// Replaces what `context` has seen. Without one, the versions stand beside those of the object.
+    /// A linearizable bucket takes one version, which replaces any value.
     pub(super) async fn write(
         &self,
         key: &Key,
         versions: Vec<Version>,
         mut context: Option<Context>,
-    ) -> Result<(), PutError> {
+    ) -> Result<(), ObjectError> {
+        if self.bucket.is_linearizable() {
+            return self.write_linearizable(key, &versions, false).await.map(drop);
+        }
         // The first version replaces what was seen, and the others stand beside it.
         for version in versions {
             self.put(key, version, context.take()).await?;
@@ -85,13 +94,28 @@ impl Destination {
         Ok(())
     }
 
-    /// The key's home checks `only_if` and writes in one step.
+    /// Writes an object of a linearizable bucket; with `keeps_value`, only if the key is absent.
+    pub(super) async fn write_linearizable(
+        &self,
+        key: &Key,
+        versions: &[Version],
+        keeps_value: bool,
+    ) -> Result<Outcome, ObjectError> {
+        let [(value, expiry)] = versions else { return Err(ObjectError::Siblings(versions.len())) };
+        self.swap(key, Wanted::Object(value, *expiry), keeps_value).await
+    }
+
+    /// The key's home checks `keeps_value` and writes in one step.
     pub(super) async fn write_typed(
         &self,
         key: &Key,
         value: &TypedValue,
-        only_if: Option<Presence>,
+        keeps_value: bool,
     ) -> Result<Outcome, ObjectError> {
+        if self.bucket.is_linearizable() {
+            return self.swap(key, Wanted::Typed(value), keeps_value).await;
+        }
+        let only_if = keeps_value.then_some(Presence::Absent);
         let (typed, mut retries) =
             (self.client.typed(&self.bucket, key), Retries::new(self.patience));
         // Each attempt has an id of its own: replacing a value twice does no harm.
@@ -108,6 +132,11 @@ impl Destination {
         Ok(Outcome::Expired)
     }
 
+    fn prepare_put(&self, key: &Key, value: &Value, expiry: Option<Expiry>) -> Put {
+        let put = self.client.put(&self.bucket, key, value.bytes.clone());
+        expiry.into_iter().fold(put.content_type(value.content_type.clone()), Put::expiry)
+    }
+
     async fn put(
         &self,
         key: &Key,
@@ -116,13 +145,9 @@ impl Destination {
     ) -> Result<(), PutError> {
         let (mut retries, mut unsettled) = (Retries::new(self.patience), None::<RequestId>);
         loop {
-            let put = self.client.put(&self.bucket, key, value.bytes.clone());
-            let mut put = put.content_type(value.content_type.clone()).w(self.w);
+            let mut put = self.prepare_put(key, &value, expiry).w(self.w);
             if let Some(context) = &context {
                 put = put.context(context.clone());
-            }
-            if let Some(expiry) = expiry {
-                put = put.expiry(expiry);
             }
             // An attempt that may have been applied is repeated under its id, and makes no sibling.
             if let Some(request) = unsettled {

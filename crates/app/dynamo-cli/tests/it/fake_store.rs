@@ -12,14 +12,14 @@ use dynamo_messages::datatypes::Replica;
 use dynamo_messages::{
     ClusterChange, ClusterView, Explanation, Failure, HintView, Invalid, LeftOverView, LinkView,
     ListPage, MemberView, Mutation, ObjectReply, PlanView, PlannedNodeView, Receipt, ReplicaState,
-    ReplicaView, Reply, Request, RingView, SiblingReply, SiblingView, TransferView, TransfersView,
-    Updated,
+    ReplicaView, Reply, ReplyExtras, Request, RingView, SiblingReply, SiblingView, TransferView,
+    TransfersView, Updated,
 };
 use dynamo_transport::certificates::Authority;
 use dynamo_transport::{PeerName, Role};
 use dynamo_types::{
-    ActorId, Bucket, BucketSettings, ClusterId, Expiry, Key, NodeId, ObjectName, PartitionId,
-    Profile, Replication, RequestId, WallTime,
+    ActorId, Bucket, BucketSettings, ClusterId, Expiry, Format, Key, NodeId, ObjectName,
+    PartitionId, Profile, Replication, RequestId, WallTime,
 };
 use dynamo_versioning::{Content, Dot, VersionsDigest};
 use nix::pty::openpty;
@@ -57,7 +57,7 @@ struct Store {
     changes: Vec<ClusterChange>,
     /// Partitions in transfer: one fewer after each request for them.
     moving: u32,
-    /// Whether the answer to a commit or a force gets lost.
+    /// Whether the answer to a commit, a force or a linearizable write gets lost.
     forgetful: bool,
     /// Whether listings fail.
     unlistable: bool,
@@ -78,9 +78,9 @@ impl FakeStore {
         for node in (1..=nodes).map(NodeId) {
             let shared = store.clone();
             let answer =
-                move |request| Behaviour::Answer(shared.lock().unwrap().answer(node, request));
+                move |request| Behaviour::Answer(shared.lock().unwrap().serve(node, request));
             let listen = (Ipv4Addr::LOCALHOST, 0).into();
-            let (address, _) = fake_node::start(&authority, node, listen, answer);
+            let (address, _) = fake_node::start(&authority, node, listen, Format::NEWEST, answer);
             store.lock().unwrap().members.push(fake_node::member(node, address));
         }
         let folder = tempfile::tempdir().unwrap();
@@ -274,6 +274,28 @@ pub(crate) fn argument(path: &Path) -> &str {
 }
 
 impl Store {
+    /// Adds conditions and versions for the objects of linearizable buckets.
+    fn serve(&mut self, node: NodeId, request: Request) -> Reply {
+        let (request, extras) = request.into_parts();
+        let Some(name) = request.object().filter(|name| name.bucket.is_linearizable()).cloned()
+        else {
+            return self.answer(node, request);
+        };
+        let version = |store: &Self| Some(store.objects.get(&name)?.first()?.dot);
+        if extras.condition.is_some_and(|condition| !condition.holds(version(self))) {
+            return Reply::ConditionFailed { current: version(self) };
+        }
+        let writes = matches!(request, Request::Mutate(_));
+        if writes {
+            self.objects.remove(&name);
+        }
+        let reply = self.answer(node, request);
+        if writes && self.forgetful {
+            return Reply::Failed(Failure::OutcomeUnknown { reached: 1, needed: 2 });
+        }
+        reply.with(ReplyExtras::of_version(version(self)))
+    }
+
     fn answer(&mut self, node: NodeId, request: Request) -> Reply {
         let replication = Replication::new(1).unwrap();
         match request {

@@ -14,6 +14,7 @@ mod formats;
 mod health;
 mod help;
 mod large;
+mod linearizable;
 mod objects;
 mod redis_imports;
 mod saved_files;

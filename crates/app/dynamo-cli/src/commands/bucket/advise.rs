@@ -25,6 +25,11 @@ pub(super) async fn advise(
     as_json: bool,
     config: Option<&Path>,
 ) -> anyhow::Result<()> {
+    ensure!(
+        !bucket.is_linearizable(),
+        "there is nothing to advise: {bucket} is linearizable, so its r, w, quorum and durability are \
+         fixed; `dynamo cluster health` says whether it meets its SLA"
+    );
     let set = |options: &str| match bucket.to_string() {
         name if name.starts_with('-') => {
             format!("{} bucket set {options} -- {name}", program(config))

@@ -22,7 +22,7 @@ pub(super) async fn list_all(
     client: &Client,
     arguments: &BucketListArguments,
 ) -> anyhow::Result<()> {
-    let mut request = client.all_buckets();
+    let mut request = client.all_buckets().with_linearizable();
     if let Some(r) = arguments.r {
         request = request.r(r);
     }
@@ -41,7 +41,7 @@ pub(super) async fn list_all(
             usage.keys.to_string(),
             usage.bytes.to_string(),
             if usage.is_exact { "counted" } else { "estimated" }.to_owned(),
-            usage.info.settings.profile.to_string(),
+            super::profile_name(&usage.info.bucket, usage.info.settings),
             if usage.info.version > 0 { "own" } else { "default" }.to_owned(),
         ]
     };
@@ -76,6 +76,12 @@ pub(super) async fn delete(
     progress.finish();
     let keys = count_keys(progress.done());
     let remedy = match &outcome {
+        Err(DeleteBucketError::Keys(PutError::NotEnoughReplicas { .. }))
+            if bucket.is_linearizable() =>
+        {
+            "a linearizable bucket needs a majority of each key's replicas; start the nodes that are \
+             down and repeat the command"
+        }
         Err(DeleteBucketError::Keys(PutError::NotEnoughReplicas { .. })) if r.is_none() => {
             "start the nodes that are down and repeat the command, or let fewer replicas list the \
              keys with -r"

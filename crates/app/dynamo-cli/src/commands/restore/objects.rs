@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use anyhow::Context as _;
-use dynamo_client::datatypes::Presence;
 use dynamo_client::{
     Bucket, Client, Expiry, Invalid, Key, PutError, Replication, SettingsError, SiblingReply,
     WallTime,
@@ -81,6 +80,16 @@ enum Change {
     Expired,
 }
 
+impl Change {
+    fn if_written(self, outcome: &Outcome) -> Self {
+        match outcome {
+            Outcome::Written => self,
+            Outcome::Unchanged => Self::Unchanged,
+            Outcome::Expired => Self::Expired,
+        }
+    }
+}
+
 impl<'a> Restore<'a> {
     pub(super) fn new(
         client: &'a Client,
@@ -114,6 +123,10 @@ impl<'a> Restore<'a> {
                 }
             }
         }
+        self.finish_jobs().await
+    }
+
+    async fn finish_jobs(&mut self) -> anyhow::Result<()> {
         while let Some(ended) = self.jobs.join_next().await {
             self.count(ended?)?;
         }
@@ -125,6 +138,10 @@ impl<'a> Restore<'a> {
         bucket: &Bucket,
         saved: Option<SavedSettings>,
     ) -> anyhow::Result<Current> {
+        // If the cluster cannot serve this bucket, the earlier buckets are complete all the same.
+        if bucket.is_linearizable() {
+            self.finish_jobs().await?;
+        }
         let Self { client, arguments, replication, progress, .. } = self;
         let error =
             match Target::prepare(client, arguments, *replication, (bucket, saved), progress).await
@@ -211,7 +228,7 @@ impl<'a> Restore<'a> {
     fn count(&mut self, (job, change): (Job, Result<Change, ObjectError>)) -> anyhow::Result<()> {
         self.in_flight_bytes -= job.bytes;
         let name = || name(&job.destination.bucket, &job.key);
-        match change {
+        match change.map_err(|error| error.in_bucket(&job.destination.bucket)) {
             Ok(Change::Created) => self.counts.created += 1,
             Ok(Change::Replaced) => self.counts.replaced += 1,
             Ok(Change::Unchanged) => self.counts.unchanged += 1,
@@ -244,9 +261,18 @@ impl Job {
         never: Option<Expiry>,
     ) -> Result<Change, ObjectError> {
         let Self { destination, key, .. } = self;
-        let versions = || {
+        let versions = || -> Vec<_> {
             saved.iter().map(|(value, at)| (value.clone(), at.map(Expiry::At).or(never))).collect()
         };
+        let is_linearizable = destination.bucket.is_linearizable();
+        // Checked here, so that a dry run names these objects too.
+        if is_linearizable && saved.len() > 1 {
+            return Err(ObjectError::Siblings(saved.len()));
+        }
+        if is_linearizable && self.keeps_values && !self.is_dry_run {
+            let outcome = destination.write_linearizable(key, &versions(), true).await?;
+            return Ok(Change::Created.if_written(&outcome));
+        }
         if !self.reads {
             if self.is_dry_run {
                 return Ok(Change::Created);
@@ -254,8 +280,11 @@ impl Job {
             match destination.write(key, versions(), None).await {
                 // A listing omits a deleted key, whose delete counts as a sibling until a put
                 // with a context replaces it.
-                Err(PutError::Invalid { reason: Invalid::TooManySiblings, .. }) => {}
-                written => return Ok(written.map(|()| Change::Created)?),
+                Err(ObjectError::Put(PutError::Invalid {
+                    reason: Invalid::TooManySiblings,
+                    ..
+                })) => {}
+                written => return written.map(|()| Change::Created),
             }
         }
         let found = destination.read(key).await?;
@@ -285,11 +314,6 @@ impl Job {
         if self.is_dry_run {
             return Ok(written);
         }
-        let only_if = self.keeps_values.then_some(Presence::Absent);
-        Ok(match destination.write_typed(key, value, only_if).await? {
-            Outcome::Written => written,
-            Outcome::Unchanged => Change::Unchanged,
-            Outcome::Expired => Change::Expired,
-        })
+        Ok(written.if_written(&destination.write_typed(key, value, self.keeps_values).await?))
     }
 }

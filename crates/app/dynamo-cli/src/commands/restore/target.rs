@@ -40,7 +40,7 @@ impl Target {
             let list = listing(client, bucket, None, Some(r_of(before.settings)));
             anyhow::Ok(next_page(list, patience).await?.is_none())
         };
-        let fitted = saved.map(|saved| saved.fit(replication));
+        let fitted = saved.map(|saved| saved.fit_for(bucket, replication));
         let differs = fitted.as_ref().map_or(before.version > 0, |it| !it.is_in_force(&before));
         // The settings also govern the keys that such a restore must leave alone.
         let keeps_settings = arguments.keep_settings

@@ -1,0 +1,28 @@
+//! The options that make a write conditional.
+
+use clap::Args;
+use dynamo_client::{Condition, Version};
+
+/// At most one condition.
+#[derive(Debug, Args, Clone, Copy, Default)]
+#[group(multiple = false)]
+pub struct ConditionArguments {
+    /// Takes effect only if the key has no value; otherwise the exit code is 7. Conditions need a
+    /// linearizable bucket, whose name begins with : or @:.
+    #[arg(long)]
+    pub if_absent: bool,
+    /// Takes effect only if the key has a value.
+    #[arg(long)]
+    pub if_present: bool,
+    /// Takes effect only if the key's value has this version, which `get` and `put` print.
+    #[arg(long, value_name = "VERSION")]
+    pub if_version: Option<Version>,
+}
+
+impl ConditionArguments {
+    pub(crate) fn given(self) -> Option<Condition> {
+        (self.if_version.map(Condition::Version))
+            .or(self.if_absent.then_some(Condition::Absent))
+            .or(self.if_present.then_some(Condition::Present))
+    }
+}
