@@ -12,6 +12,7 @@ use crate::cluster::OperationCounts;
 use crate::markers::Markers;
 use crate::options::SeedOptions;
 use crate::run::{SeedReport, run_seed};
+use crate::theme::Theme;
 
 /// The percentage of operations that must succeed in the median seed. Faults so heavy that nothing
 /// is acknowledged prove nothing.
@@ -34,6 +35,18 @@ pub struct BatchPlan {
     pub duration: Duration,
     /// Whether to stop at the first failure.
     pub stop_at_failure: bool,
+    /// Whether every seed gets the theme of linearizable buckets.
+    pub all_linearizable: bool,
+}
+
+impl BatchPlan {
+    /// What a seed decides under this plan.
+    #[must_use]
+    pub fn options(&self, seed: u64) -> SeedOptions {
+        let theme =
+            if self.all_linearizable { Some(Theme::Linearizable) } else { Theme::of_seed(seed) };
+        SeedOptions::with_theme(seed, self.duration, theme)
+    }
 }
 
 /// The result of a batch.
@@ -61,6 +74,7 @@ pub struct BatchReport {
     pub machine_counters: BTreeMap<&'static str, u64>,
     /// How many facts each check looked at.
     pub checked: BTreeMap<&'static str, u64>,
+    all_linearizable: bool,
     success_percents: Vec<u64>,
     /// The first eight bytes of each seed's trace hash, combined by XOR, so that the order in which
     /// seeds end does not matter.
@@ -129,10 +143,12 @@ impl BatchReport {
         if median < SUCCESS_PERCENT_MIN {
             found.push(format!("only {median} % of operations succeed in the median seed"));
         }
-        for (marker, count, least) in self.markers.too_rare(self.runs) {
+        // A batch of one theme owes only the markers of that theme.
+        let mixed_runs = if self.all_linearizable { 0 } else { self.runs };
+        for (marker, count, least) in self.markers.too_rare(mixed_runs) {
             found.push(format!("`{}` happened {count} times, not {least}", marker.name()));
         }
-        if self.runs >= 20 {
+        if mixed_runs >= 20 {
             let idle = invariants::ALL
                 .iter()
                 .filter(|i| self.checked.get(i.name).is_none_or(|count| *count == 0));
@@ -178,7 +194,10 @@ impl fmt::Display for BatchReport {
 pub fn run_batch(plan: BatchPlan, on_failure: impl Fn(&SeedReport) + Sync) -> BatchReport {
     let next = AtomicU64::new(0);
     let stop = AtomicBool::new(false);
-    let total = Mutex::new(BatchReport::default());
+    let total = Mutex::new(BatchReport {
+        all_linearizable: plan.all_linearizable,
+        ..BatchReport::default()
+    });
     std::thread::scope(|scope| {
         for _ in 0..plan.jobs.max(1) {
             scope.spawn(|| {
@@ -188,7 +207,7 @@ pub fn run_batch(plan: BatchPlan, on_failure: impl Fn(&SeedReport) + Sync) -> Ba
                         break;
                     }
                     let seed = plan.first_seed + index;
-                    let run = || run_seed(SeedOptions::of_seed(seed, plan.duration), false);
+                    let run = || run_seed(plan.options(seed), false);
                     let report = run();
                     let twice = index.is_multiple_of(TWICE_EVERY);
                     let repeats = !twice || run().trace_hash == report.trace_hash;

@@ -12,6 +12,7 @@ mod clients;
 mod faults;
 mod formats;
 mod genesis;
+mod linearizable;
 mod listings;
 mod lockstep;
 mod media;
@@ -162,6 +163,13 @@ pub enum Happening {
     },
     /// The next put to the bucket whose settings change is due.
     ChangingBucketUsed,
+    /// A client of linearizable buckets sends its next request.
+    LinearizableClientWakes {
+        /// The client's index.
+        client: usize,
+        /// Its last attempt; the event is ignored if it has made another one since.
+        after: u64,
+    },
     /// The next fault strikes.
     Fault,
     /// A fault ends.
@@ -278,6 +286,7 @@ pub struct Cluster {
     raised: BTreeMap<usize, quorums::Raised>,
     /// The bucket whose settings all change, if the seed has one.
     changing: Option<changing::Changing>,
+    linearizable: linearizable::Linearizable,
     healed_at: Instant,
     /// The node whose `meta` rows were damaged.
     meta_damaged_at: Option<HostIndex>,
@@ -420,6 +429,9 @@ impl Cluster {
                 self.operator_commits(attempt, host, changes);
             }
             Happening::ChangingBucketUsed => self.use_changing_bucket(),
+            Happening::LinearizableClientWakes { client, after } => {
+                self.linearizable_client_wakes(client, after);
+            }
             Happening::Fault => self.fault(),
             Happening::FaultEnds(end) => self.fault_ends(end),
         }

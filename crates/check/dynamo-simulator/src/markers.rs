@@ -190,7 +190,48 @@ markers! {
     NotEnoughReplicas = "not enough replicas", at_least 100;
     /// A node answered that the outcome is unknown.
     OutcomeUnknown = "outcome unknown", at_least 100;
+    /// A seed had the theme of linearizable buckets. The markers below count per thousand such seeds.
+    LinearizableSeed = "seed with linearizable buckets", at_least 0;
+    /// The whole history of a key was judged. A seed has six keys.
+    HistoryJudged = "linearizable: whole history judged", at_least 5700;
+    /// A history was judged only up to a forced plan.
+    HistoryExcused = "linearizable: history excused after a forced plan", at_least 0;
+    /// Nothing was left of a deleted or expired key.
+    KeyForgotten = "linearizable: key forgotten", at_least 5400;
+    /// A tombstone stayed, because a number had vanished from all clocks.
+    TombstoneExcused = "linearizable: tombstone excused by a lost number", at_least 0;
+    /// The last value of a key expired, and no request found it.
+    LeftToExpire = "linearizable: key left to expire", at_least 200;
+    /// A write on condition of a version or a value took effect.
+    Swapped = "linearizable: compare-and-set", at_least 5000;
+    /// A condition did not hold.
+    ConditionFailed = "linearizable: condition failed", at_least 10000;
+    /// A value was renewed.
+    LinearizableRenewed = "linearizable: renewal", at_least 1000;
+    /// A request was refused for lack of a majority.
+    NoMajority = "linearizable: no majority", at_least 2000;
+    /// A node answered that the outcome of a write is unknown.
+    LinearizableUnknown = "linearizable: outcome unknown", at_least 1000;
+    /// A write took effect although its client never learned so.
+    UnknownApplied = "linearizable: unknown outcome applied", at_least 500;
+    /// A request was refused because a node used an older format.
+    LinearizableTooEarly = "linearizable: refused by an old format", at_least 100;
+    /// A home met a higher ballot.
+    Outbid = "linearizable: home outbid", at_least 500;
+    /// A home could not trust its own row.
+    HomeReadOthers = "linearizable: quorum read of a home", at_least 200;
+    /// A client was answered after its partition had got another epoch.
+    AnsweredAfterTransfer = "linearizable: answer after a transfer", at_least 200;
+    /// A client was answered while a copy of its partition was incomplete.
+    AnsweredBesideRefill = "linearizable: answer beside an incomplete copy", at_least 200;
+    /// A ledger was damaged.
+    LedgerDamaged = "linearizable: damaged ledger", at_least 50;
+    /// The row of a linearizable key was damaged.
+    LinearizableDamaged = "linearizable: damaged row", at_least 50;
 }
+
+/// Among fewer seeds of a theme, one odd seed could fail a batch.
+const THEMED_RUNS_MIN: u64 = 30;
 
 /// How often each marker was hit.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -205,7 +246,11 @@ impl Default for Markers {
 impl Markers {
     /// Counts one more event.
     pub fn hit(&mut self, marker: Marker) {
-        self.0[marker as usize] += 1;
+        self.hit_times(marker, 1);
+    }
+
+    pub(crate) fn hit_times(&mut self, marker: Marker, times: u64) {
+        self.0[marker as usize] += times;
     }
 
     /// How often a marker was hit.
@@ -226,6 +271,11 @@ impl Markers {
     /// waived.
     pub fn too_rare(&self, runs: u64) -> impl Iterator<Item = (Marker, u64, u64)> + '_ {
         Marker::ALL.iter().filter_map(move |marker| {
+            let runs = match self.count(Marker::LinearizableSeed) {
+                _ if *marker <= Marker::LinearizableSeed => runs,
+                ..THEMED_RUNS_MIN => 0,
+                themed => themed,
+            };
             let least = marker.least_per_thousand_runs() * runs / 1000;
             let found = self.count(*marker);
             (least >= 10 && found < least).then_some((*marker, found, least))
@@ -245,6 +295,19 @@ impl fmt::Display for Markers {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_batch_that_excuses_many_histories_is_reported() {
+        let mut markers = Markers::default();
+        let is_short = |markers: &Markers| {
+            markers.too_rare(0).any(|(marker, ..)| marker == Marker::HistoryJudged)
+        };
+        markers.hit_times(Marker::LinearizableSeed, 100);
+        markers.hit_times(Marker::HistoryJudged, 500);
+        assert!(is_short(&markers));
+        markers.hit_times(Marker::HistoryJudged, 100);
+        assert!(!is_short(&markers));
+    }
 
     #[test]
     fn a_path_that_a_batch_misses_is_reported() {

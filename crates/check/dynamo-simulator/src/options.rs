@@ -95,6 +95,18 @@ impl FaultClass {
         Self::DamagedMeta,
         Self::OperatorsChangeMembers,
     ];
+
+    /// Whether the fault takes something from a node's copies, or from its memory of them.
+    pub(crate) fn harms_copies(self) -> bool {
+        matches!(
+            self,
+            Self::DamagedRow
+                | Self::DamagedMeta
+                | Self::VanishedRow
+                | Self::LostDisk
+                | Self::OldDisk
+        )
+    }
 }
 
 /// Which programs the nodes run.
@@ -220,6 +232,12 @@ impl SeedOptions {
     /// Draws everything that a seed decides.
     #[must_use]
     pub fn of_seed(seed: u64, duration: Duration) -> Self {
+        Self::with_theme(seed, duration, Theme::of_seed(seed))
+    }
+
+    /// Like [`SeedOptions::of_seed`], with this theme in place of the seed's own.
+    #[must_use]
+    pub fn with_theme(seed: u64, duration: Duration, theme: Option<Theme>) -> Self {
         let mut random = Stream::new(seed, "options");
         let milliseconds = Duration::from_millis;
         let nodes = u8::try_from(random.between(3, 7)).expect("small");
@@ -309,7 +327,7 @@ impl SeedOptions {
             ]),
             programs,
             expiry,
-            theme: Theme::of_seed(seed),
+            theme,
         };
         if let Some(theme) = options.theme {
             theme.arrange(&mut options);

@@ -79,10 +79,15 @@ pub fn run_seed(options: SeedOptions, readable: bool) -> SeedReport {
         report.failure = Some(Failure { invariant: "panic", detail, history: String::new() });
         return report;
     }
+    let linearizable = cluster.judge_linearizable_keys();
     let (evidence, markers, machine_counters) = cluster.into_evidence();
     report.trace_hash = with_counters(report.trace_hash, &machine_counters);
     report.markers = markers;
     report.machine_counters = machine_counters;
+    match linearizable {
+        Ok(checked) => report.checked = checked,
+        Err(failure) => return SeedReport { failure: Some(failure), ..report },
+    }
     for invariant in invariants::ALL {
         match (invariant.check)(&evidence) {
             Ok(checked) => *report.checked.entry(invariant.name).or_default() += checked,

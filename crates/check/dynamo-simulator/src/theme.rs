@@ -2,7 +2,7 @@
 
 use core::time::Duration;
 
-use dynamo_types::Replication;
+use dynamo_types::{Limits, PartitionCount, Replication};
 
 use crate::network::Sites;
 use crate::options::{ExpiryKnobs, FaultClass, Programs, SeedOptions};
@@ -37,13 +37,15 @@ pub enum Theme {
     /// One node at a time restarts under commands for typed values, once on an old or an empty disk.
     /// Nothing else fails, and settings change meanwhile.
     Restarts,
+    /// Most operations are for a few keys of linearizable buckets. The run is short, and its faults dense.
+    Linearizable,
 }
 
 /// Themes take turns, so that a small batch has each. The other seeds of a round have none.
 const SEEDS_PER_ROUND: u64 = 16;
 
 impl Theme {
-    const ALL: [Self; 12] = [
+    const ALL: [Self; 13] = [
         Self::TinyCluster,
         Self::ManyReplicas,
         Self::TwoLostDisks,
@@ -56,6 +58,7 @@ impl Theme {
         Self::Renewals,
         Self::TypedValues,
         Self::Restarts,
+        Self::Linearizable,
     ];
 
     pub(crate) fn of_seed(seed: u64) -> Option<Self> {
@@ -147,6 +150,11 @@ impl Theme {
                 options.faults.extend([Fault::OperatorSetsBucket; 4]);
                 options.workload.changes_settings = true;
             }
+            Self::Linearizable => {
+                shape_linearizable_cluster(options, &mut random);
+                draw_linearizable_faults(options, &mut random);
+                shorten(options);
+            }
             Self::Restarts => {
                 options.zones = None;
                 resize(options, *random.pick(&[3, 3, 5]), 3);
@@ -186,6 +194,67 @@ fn use_typed_values(options: &mut SeedOptions, random: &mut Stream) {
     // Only the scrub finds expired values, and it reads one partition at a time.
     timing.background_interval = Duration::from_millis(50);
     timing.scrub_interval = Duration::from_millis(20);
+}
+
+/// Few nodes and partitions, so that most faults meet the replicas of a hot key.
+fn shape_linearizable_cluster(options: &mut SeedOptions, random: &mut Stream) {
+    options.partitions = PartitionCount::new(*random.pick(&[1, 1, 2, 4])).expect("powers of two");
+    options.programs = match options.programs {
+        Programs::Mixed(old) if random.chance(400) => Programs::Mixed(old),
+        _ => Programs::New,
+    };
+    let usual = [(3, 3), (4, 3), (4, 3), (5, 3)];
+    let layouts = if random.chance(800) { usual } else { [(3, 1), (3, 2), (4, 4), (5, 5)] };
+    let (nodes, n) = *random.pick(&layouts);
+    resize(options, nodes, n);
+    match random.below(10) {
+        0 => Theme::Sites.arrange(options),
+        1..5 => {
+            options.nodes += 1;
+            // After leaves, zones could be too few, and the wrong clock could be one of only two.
+            (options.zones, options.expiry) = (None, None);
+            options.faults.extend([FaultClass::OperatorsChangeMembers; 6]);
+        }
+        _ => {}
+    }
+    if let Some(knobs) = &mut options.expiry {
+        knobs.wrong_host %= options.nodes;
+        knobs.short = knobs.short.min(Duration::from_secs(4));
+    }
+}
+
+fn draw_linearizable_faults(options: &mut SeedOptions, random: &mut Stream) {
+    use FaultClass as Fault;
+    // Cuts of single links give a partition two homes.
+    options.faults.extend([Fault::CutLinks, Fault::SplitGroups, Fault::CrashMidTurn]);
+    let stressed = [Fault::LostDisk, Fault::DamagedRow, Fault::ClogLinks, Fault::Isolate];
+    options.faults.extend([*random.pick(&stressed); 2]);
+    // The promise covers neither an unnoticed loss, nor one that leaves no majority.
+    options.faults.retain(|fault| !matches!(fault, Fault::OldDisk | Fault::VanishedRow));
+    if options.replication.get() < 3 {
+        options.faults.retain(|fault| !fault.harms_copies());
+    }
+    options.fault_pause_max = Duration::from_millis(random.magnitude(500, 2_000));
+}
+
+/// Makes a run cheap. Refills, transfers, upgrades and collection must still end amid its faults.
+fn shorten(options: &mut SeedOptions) {
+    options.duration /= 3;
+    let workload = &mut options.workload;
+    (workload.clients, workload.keys_per_bucket, workload.large_per_mille) = (1, 1, 0);
+    options.limits.value_bytes_max = Limits::default().value_bytes_max;
+    let timing = &mut options.timing;
+    for (time, milliseconds_max) in [
+        (&mut workload.patience, 1_500),
+        (&mut options.settling_period, 1_000),
+        (&mut timing.anti_entropy_interval, 2_000),
+        (&mut timing.anti_entropy_pause, 300),
+        (&mut timing.checkpoint_interval, 1_000),
+        (&mut timing.move_interval, 500),
+        (&mut timing.return_window, 1_000),
+    ] {
+        *time = Duration::from_millis(milliseconds_max).min(*time);
+    }
 }
 
 /// Gives the cluster a fixed number of members, and this N.

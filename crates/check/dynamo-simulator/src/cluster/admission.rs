@@ -56,7 +56,8 @@ impl Cluster {
         let Some(gate) = &mut self.hosts[host.index()].gate else { return Some(event) };
         match event {
             Event::Requested { client, request }
-                if self.attempts.get(&client.0).is_some_and(|attempt| attempt.client.is_some()) =>
+                if self.attempts.get(&client.0).is_some_and(|attempt| attempt.client.is_some())
+                    || self.linearizable.is_of_client(client.0) =>
             {
                 self.admit(host, client, request)
             }

@@ -51,7 +51,12 @@ impl Cluster {
     /// Sends requests to nodes, all at the same time, and runs the cluster until all have answered.
     pub(super) fn ask(&mut self, questions: Vec<(HostIndex, Request)>) -> Vec<Option<Reply>> {
         let sent = questions.into_iter().map(|(host, request)| self.send_request(host, request));
-        let attempts: Vec<u64> = sent.collect();
+        let attempts = sent.collect();
+        self.await_replies(attempts)
+    }
+
+    /// Runs the cluster until all these attempts of [`Cluster::send_request`] have their answers.
+    pub(super) fn await_replies(&mut self, attempts: Vec<u64>) -> Vec<Option<Reply>> {
         let until = self.now + ANSWER_WITHIN;
         while !attempts.iter().all(|attempt| self.audit_answers.contains_key(attempt))
             && self.queue.next_at().is_some_and(|at| at <= until)
@@ -73,6 +78,7 @@ impl Cluster {
 
     pub(super) fn audit(&mut self) {
         self.await_agreement();
+        self.audit_linearizable_keys();
         self.await_silence();
         let before = self.read_repairs();
         let reads_before = self.history.reads.len();
@@ -135,7 +141,7 @@ impl Cluster {
     }
 
     /// Why the nodes cannot be at rest yet; none if they can.
-    fn unfinished_healing(&self) -> Option<String> {
+    pub(super) fn unfinished_healing(&self) -> Option<String> {
         for host in self.host_indices() {
             let state = &self.hosts[host.index()];
             let Some(machine) = &state.machine else { return Some(format!("{host} does not run")) };
@@ -320,7 +326,10 @@ impl Cluster {
                 .collect();
             for (row, value) in rows {
                 let of_changing = rows::parse_object_key(&row).zip(self.changing.as_ref());
+                let is_linearizable = rows::parse_object_key(&row)
+                    .is_some_and(|(_, name)| name.bucket.is_linearizable());
                 if rows::is_of_typed_bucket(Column::Objects, &row)
+                    || is_linearizable
                     || of_changing.is_some_and(|((_, name), changing)| changing.owns(&name))
                 {
                     continue;

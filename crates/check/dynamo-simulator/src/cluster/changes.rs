@@ -196,6 +196,7 @@ impl Cluster {
 
     fn force(&mut self, host: HostIndex) {
         self.markers.hit(Marker::Forced);
+        self.linearizable.note_force(self.now);
         let serving = self.serving_hosts();
         let removed = self.host_indices().filter(|other| !serving.contains(other));
         let given_up = removed.map(|other| format!("{:016x}", self.hosts[other.index()].id.0));

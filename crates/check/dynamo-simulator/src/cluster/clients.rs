@@ -388,6 +388,7 @@ impl Cluster {
     pub(super) fn answer_arrives(&mut self, attempt: u64, answer: Answer) {
         if self.attempts.get(&attempt).is_some_and(|waiting| waiting.client.is_none()) {
             self.changing_put_answered(attempt, &answer);
+            self.linearizable_call_answered(attempt, &answer);
             self.audit_answers.insert(attempt, answer);
             return;
         }

@@ -41,6 +41,7 @@ impl Cluster {
             self.schedule(Duration::from_millis(1), Happening::ClientWakes(client));
         }
         self.use_changing_bucket();
+        self.begin_linearizable_clients();
         if !self.options.faults.is_empty() {
             self.schedule_fault();
         }
@@ -89,6 +90,9 @@ impl Cluster {
 
     fn strike(&mut self, class: FaultClass) {
         let host = self.draw_host();
+        if self.takes_media_fault(class, host) {
+            return;
+        }
         match class {
             FaultClass::Crash => {
                 if self.crash(host, Crash::Process) {
@@ -302,6 +306,8 @@ impl Cluster {
     }
 
     pub(super) fn add_counters(&mut self, machine: &Node) {
+        self.markers.hit_times(Marker::Outbid, machine.counters().ledger_ballots_outbid);
+        self.markers.hit_times(Marker::HomeReadOthers, machine.counters().ledger_quorum_reads);
         for (name, count) in machine.counters().each() {
             *self.machine_counters.entry(name).or_default() += count;
         }

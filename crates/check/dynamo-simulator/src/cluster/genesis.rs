@@ -93,6 +93,7 @@ impl Cluster {
             clients_work: false,
             raised: BTreeMap::new(),
             changing: options.workload.changes_settings.then(|| Changing::new(seed)),
+            linearizable: Default::default(),
             healed_at: dynamo_types::Instant::ZERO,
             meta_damaged_at: None,
             rows_damaged_in: BTreeMap::new(),

@@ -38,6 +38,7 @@ impl Cluster {
             }
         }
         self.begin_changing_put(host);
+        self.rush_linearizable_client_to(host);
         if self.has_just_lost(host, &self.evidence.rollbacks) {
             self.update_dormant_key(host, add("new"));
         }

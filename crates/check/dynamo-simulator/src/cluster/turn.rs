@@ -202,6 +202,9 @@ impl Cluster {
                 self.observer.see(self.now, (partition, key), piece, host);
             }
         }
+        if let PeerMessage::Write(write) = &envelope.message {
+            write.pieces.iter().for_each(|piece| self.observe_linearizable(&write.name, piece));
+        }
         if let PeerMessage::Forward { mutation, .. }
         | PeerMessage::ForwardExtended { mutation, .. }
         | PeerMessage::ForwardWithSettings { mutation, .. } = &envelope.message
@@ -421,6 +424,7 @@ impl Cluster {
         let Some(key) = self.key_of_row.get(&object).copied() else {
             let ((_, name), stored) = rows::parse_object_key(&object).zip(stored)?;
             self.observe_changing_record(&name, &stored.record);
+            self.observe_linearizable(&name, &stored.record);
             if column == Column::Objects {
                 self.observe_typed_row(host, &object, &stored.record);
             } else {
@@ -473,7 +477,8 @@ fn is_dangerous(effects: &[Effect]) -> bool {
     let stores = effects.iter().any(|effect| matches!(effect, Effect::Store { .. }));
     let sends = effects.iter().any(|effect| {
         matches!(effect, Effect::Send { envelope, .. }
-            if matches!(envelope.message, PeerMessage::Write(_) | PeerMessage::WriteReply(_)))
+            if matches!(envelope.message, PeerMessage::Write(_) | PeerMessage::WriteReply(_)
+                | PeerMessage::Vote(_) | PeerMessage::Voted(_)))
     });
     stores || sends
 }

@@ -17,6 +17,8 @@ mod reconfiguration;
 #[cfg(not(planted_bugs))]
 mod scenarios;
 #[cfg(not(planted_bugs))]
+mod second_versions;
+#[cfg(not(planted_bugs))]
 mod seeds;
 #[cfg_attr(planted_bugs, expect(dead_code, reason = "other histories use the rest"))]
 mod steps;
@@ -25,6 +27,8 @@ mod transfer_faults;
 mod transfer_races;
 #[cfg(not(planted_bugs))]
 mod transfers;
+#[cfg(not(planted_bugs))]
+mod two_holders;
 #[cfg(not(planted_bugs))]
 mod two_sites;
 mod zones;

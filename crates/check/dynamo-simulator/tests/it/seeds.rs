@@ -6,6 +6,7 @@ use core::time::Duration;
 use dynamo_simulator::batch::{BatchPlan, run_batch};
 use dynamo_simulator::options::{Programs, SeedOptions};
 use dynamo_simulator::run::run_seed;
+use dynamo_simulator::theme::Theme;
 use dynamo_types::Format;
 
 /// Long enough for faults to start and end, and short enough for a debug build.
@@ -14,8 +15,14 @@ const STORM: Duration = Duration::from_secs(8);
 #[test]
 fn every_promise_holds_in_twenty_seeds() {
     // Two of these seeds have several sites. One alone may have no local get after a local put.
-    let plan =
-        BatchPlan { first_seed: 5, runs: 20, jobs: 2, duration: STORM, stop_at_failure: false };
+    let plan = BatchPlan {
+        first_seed: 5,
+        runs: 20,
+        jobs: 2,
+        duration: STORM,
+        stop_at_failure: false,
+        all_linearizable: false,
+    };
     let report = run_batch(plan, |_| {});
     assert!(report.failures.is_empty(), "{:#?}", report.failures);
     assert_eq!(report.runs, 20);
@@ -40,9 +47,13 @@ fn reading_the_trace_changes_nothing() {
 }
 
 /// Runs a seed for a simulated minute, as a batch does. Its old programs are those of format 1,
-/// and it has no cache of records, no SLAs and no admission: these seeds found their bugs that way.
+/// and it has no cache of records, no SLAs, no admission and no linearizable buckets: these seeds found
+/// their bugs that way.
 fn holds(seed: u64) {
     let mut options = SeedOptions::of_seed(seed, Duration::from_secs(60));
+    if options.theme == Some(Theme::Linearizable) {
+        options = SeedOptions::with_theme(seed, Duration::from_secs(60), None);
+    }
     options.record_cache_bytes = 0;
     options.has_slas = false;
     options.admission = None;

@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 
 use clap::{Parser, Subcommand};
+use dynamo_simulator::batch::BatchPlan;
 
 /// Runs clusters of Dynamo nodes under a virtual clock, with faults, and checks every promise.
 #[derive(Debug, Clone, Parser)]
@@ -23,6 +24,9 @@ pub(crate) struct Arguments {
     /// Simulated seconds of work and faults per seed.
     #[arg(long, default_value_t = 60, global = true)]
     pub(crate) seconds: u64,
+    /// Give every seed the theme of linearizable buckets, which takes a third of those seconds.
+    #[arg(long, global = true)]
+    pub(crate) linearizable: bool,
     /// Run only this seed and print its outcome.
     #[arg(long, conflicts_with_all = ["runs", "first_seed"])]
     pub(crate) seed: Option<u64>,
@@ -55,14 +59,21 @@ pub(crate) enum Command {
 }
 
 impl Arguments {
-    pub(crate) fn jobs(&self) -> usize {
+    fn jobs(&self) -> usize {
         self.jobs.unwrap_or_else(|| {
             std::thread::available_parallelism().map_or(1, std::num::NonZeroUsize::get)
         })
     }
 
-    pub(crate) fn duration(&self) -> core::time::Duration {
-        core::time::Duration::from_secs(self.seconds)
+    pub(crate) fn plan(&self) -> BatchPlan {
+        BatchPlan {
+            first_seed: self.first_seed,
+            runs: self.runs,
+            jobs: self.jobs(),
+            duration: core::time::Duration::from_secs(self.seconds),
+            stop_at_failure: !self.keep_going,
+            all_linearizable: self.linearizable,
+        }
     }
 }
 

@@ -3,8 +3,7 @@
 
 use std::process::ExitCode;
 
-use dynamo_simulator::batch::{BatchPlan, BatchReport, run_batch};
-use dynamo_simulator::options::SeedOptions;
+use dynamo_simulator::batch::{BatchReport, run_batch};
 use dynamo_simulator::run::SeedReport;
 
 use crate::arguments::Arguments;
@@ -17,13 +16,7 @@ pub(crate) fn say(text: &str) {
 
 /// Runs a batch and prints its summary.
 pub(crate) fn batch(arguments: &Arguments) -> ExitCode {
-    let plan = BatchPlan {
-        first_seed: arguments.first_seed,
-        runs: arguments.runs,
-        jobs: arguments.jobs(),
-        duration: arguments.duration(),
-        stop_at_failure: !arguments.keep_going,
-    };
+    let plan = arguments.plan();
     let watch = Stopwatch::start();
     let report = run_batch(plan, |failed| {
         if arguments.verbose {
@@ -54,7 +47,7 @@ fn conclude(arguments: &Arguments, report: &BatchReport) -> ExitCode {
     if !report.failures.is_empty() {
         say(&format!("{} seeds FAILED: {:?}", report.failed_runs, report.failures_by_invariant));
         if let Some(first) = report.failures.keys().next() {
-            let options = SeedOptions::of_seed(*first, arguments.duration());
+            let options = arguments.plan().options(*first);
             say(&format!("what seed {first} drew: {options}"));
         }
         for (seed, failure) in &report.failures {
@@ -82,7 +75,8 @@ pub(crate) fn reproduce(seed: u64, arguments: &Arguments) -> String {
     };
     let planted =
         arguments.planted.as_ref().map_or_else(String::new, |name| format!(" --planted {name}"));
-    format!("repeat with: cargo xtask simulate --seed {seed}{seconds}{planted}")
+    let theme = if arguments.linearizable { " --linearizable" } else { "" };
+    format!("repeat with: cargo xtask simulate --seed {seed}{theme}{seconds}{planted}")
 }
 
 /// Prints a seed's outcome.

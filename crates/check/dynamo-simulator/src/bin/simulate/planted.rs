@@ -65,13 +65,7 @@ pub(crate) fn find_bugs(arguments: &Arguments) -> ExitCode {
 fn find_bug(arguments: &Arguments, bug: PlantedBug) -> bool {
     use dynamo_simulator::batch::{BatchPlan, run_batch};
     let watch = crate::clock::Stopwatch::start();
-    let plan = BatchPlan {
-        first_seed: arguments.first_seed,
-        runs: arguments.expect_found_within,
-        jobs: arguments.jobs(),
-        duration: arguments.duration(),
-        stop_at_failure: !arguments.keep_going,
-    };
+    let plan = BatchPlan { runs: arguments.expect_found_within, ..arguments.plan() };
     let report = run_batch(plan, |_| {});
     let took = watch.elapsed().as_secs();
     let name = bug.name();

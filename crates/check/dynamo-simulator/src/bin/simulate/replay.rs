@@ -3,7 +3,6 @@
 use std::path::Path;
 use std::process::ExitCode;
 
-use dynamo_simulator::options::SeedOptions;
 use dynamo_simulator::run::{SeedReport, run_seed};
 
 use crate::arguments::Arguments;
@@ -14,7 +13,7 @@ use crate::planted;
 const HEADER: &str = "event log of seed ";
 
 fn run(seed: u64, arguments: &Arguments, readable: bool) -> SeedReport {
-    run_seed(SeedOptions::of_seed(seed, arguments.duration()), readable)
+    run_seed(arguments.plan().options(seed), readable)
 }
 
 /// Runs `--seed`.
@@ -26,7 +25,7 @@ pub(crate) fn one_seed(arguments: &Arguments) -> ExitCode {
     }
     let report = run(seed, arguments, arguments.log.is_some());
     if arguments.verbose || report.failure.is_some() {
-        say(&format!("{}", SeedOptions::of_seed(seed, arguments.duration())));
+        say(&format!("{}", arguments.plan().options(seed)));
     }
     if let Some(path) = &arguments.log {
         save(path, &report, arguments);
@@ -43,6 +42,7 @@ pub(crate) fn replay(what: &str, arguments: &Arguments) -> ExitCode {
             Ok(header) => {
                 arguments.seconds = header.seconds;
                 arguments.planted = header.planted;
+                arguments.linearizable = header.linearizable;
                 header.seed
             }
             Err(why) => {
@@ -55,7 +55,7 @@ pub(crate) fn replay(what: &str, arguments: &Arguments) -> ExitCode {
         say(&why);
         return ExitCode::FAILURE;
     }
-    say(&format!("{}", SeedOptions::of_seed(seed, arguments.duration())));
+    say(&format!("{}", arguments.plan().options(seed)));
     let report = run(seed, &arguments, true);
     for line in &report.lines {
         say(line);
@@ -69,12 +69,14 @@ struct Header {
     seed: u64,
     seconds: u64,
     planted: Option<String>,
+    linearizable: bool,
 }
 
 impl Header {
     fn write(&self) -> String {
         let planted = self.planted.as_deref().unwrap_or("nothing");
-        format!("{HEADER}{}, {} seconds, planted {planted}\n", self.seed, self.seconds)
+        let theme = if self.linearizable { ", linearizable" } else { "" };
+        format!("{HEADER}{}, {} seconds, planted {planted}{theme}\n", self.seed, self.seconds)
     }
 
     fn parse(log: &str) -> Option<Self> {
@@ -83,7 +85,7 @@ impl Header {
         let seconds = words.next()?.strip_suffix(" seconds")?.parse().ok()?;
         let planted = words.next()?.strip_prefix("planted ")?;
         let planted = (planted != "nothing").then(|| planted.to_owned());
-        Some(Self { seed, seconds, planted })
+        Some(Self { seed, seconds, planted, linearizable: words.next() == Some("linearizable") })
     }
 }
 
@@ -105,9 +107,10 @@ fn save(path: &Path, report: &SeedReport, arguments: &Arguments) {
         seed: report.seed,
         seconds: arguments.seconds,
         planted: arguments.planted.clone(),
+        linearizable: arguments.linearizable,
     };
     let mut text = header.write();
-    text.push_str(&SeedOptions::of_seed(report.seed, arguments.duration()).to_string());
+    text.push_str(&arguments.plan().options(report.seed).to_string());
     for line in &report.lines {
         text.push_str(line);
         text.push('\n');
@@ -128,7 +131,7 @@ mod tests {
     #[test]
     fn the_header_of_a_log_identifies_its_run() {
         for planted in [None, Some("lww_in_merge".to_owned())] {
-            let header = Header { seed: 17, seconds: 60, planted };
+            let header = Header { seed: 17, seconds: 60, linearizable: planted.is_some(), planted };
             assert_eq!(Header::parse(&header.write()), Some(header));
         }
         assert_eq!(Header::parse("something else"), None);

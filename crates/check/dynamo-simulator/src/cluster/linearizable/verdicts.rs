@@ -1,0 +1,104 @@
+//! Judges the linearizable keys of a run, and counts those that a limit of the promise excuses.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use dynamo_checker::linearizability::{self, End};
+use dynamo_types::{Instant, ObjectName, Position, RequestId};
+use dynamo_versioning::Record;
+
+use super::KeyHistory;
+use super::requests::request_id;
+use crate::cluster::Cluster;
+use crate::markers::Marker;
+use crate::run::Failure;
+
+const HISTORIES: &str = "histories_are_linearizable";
+const FORGOTTEN: &str = "linearizable_keys_are_forgotten";
+
+impl Cluster {
+    /// Observes a record in a row, or in a write to a replica: each dot must name one version.
+    pub(in crate::cluster) fn observe_linearizable(&mut self, name: &ObjectName, record: &Record) {
+        if !self.has_linearizable_theme() || !name.bucket.is_linearizable() {
+            return;
+        }
+        let partition = self.options.partitions.partition_of(Position::of_object(name));
+        for sibling in record.siblings() {
+            let first = self.linearizable.versions.entry((partition, sibling.dot));
+            let (of, first) = first.or_insert_with(|| (name.clone(), sibling.clone()));
+            if of != name || first != sibling {
+                self.observer
+                    .conflicts
+                    .push(format!("{of} has {first:?}, and {name} has {sibling:?}"));
+            }
+        }
+    }
+
+    /// When the promise has ended for a key, because a plan was forced on its partition.
+    pub(super) fn forced_at(&self, key: &KeyHistory) -> Option<Instant> {
+        let mut epochs = self.epochs.keys();
+        let is_forced = epochs.any(|(of, epoch)| *of == key.partition && epoch.force.is_some());
+        self.linearizable.forced_at.filter(|_| is_forced)
+    }
+
+    /// Returns the first broken promise, or how many facts each check has looked at.
+    pub(crate) fn judge_linearizable_keys(
+        &mut self,
+    ) -> Result<BTreeMap<&'static str, u64>, Failure> {
+        if !self.has_linearizable_theme() {
+            return Ok(BTreeMap::new());
+        }
+        let failure = |invariant, detail| Failure { invariant, detail, history: String::new() };
+        let values =
+            self.linearizable.versions.values().filter(|(_, version)| !version.is_tombstone());
+        let published: BTreeSet<RequestId> = values.map(|(_, version)| version.request).collect();
+        let mut answers = 0;
+        for key in &self.linearizable.keys {
+            answers += self.judge_history(key, &published).map_err(|why| {
+                failure(HISTORIES, format!("{} in {}: {why}", key.name, key.partition))
+            })?;
+            let in_doubt = key.calls.iter().filter(|call| call.end == End::Unknown);
+            let applied =
+                in_doubt.filter(|call| published.contains(&request_id(call.client.into())));
+            self.markers.hit_times(Marker::UnknownApplied, applied.count() as u64);
+            let (is_forced, is_left) =
+                (self.forced_at(key).is_some(), self.rows_of(key).next().is_some());
+            self.markers.hit(if is_forced {
+                Marker::HistoryExcused
+            } else {
+                Marker::HistoryJudged
+            });
+            self.markers.hit(if is_left { Marker::TombstoneExcused } else { Marker::KeyForgotten });
+        }
+        match self.linearizable.remnant.take().or_else(|| self.remnant()) {
+            Some(remnant) => Err(failure(FORGOTTEN, remnant)),
+            None => {
+                Ok([(HISTORIES, answers), (FORGOTTEN, self.markers.count(Marker::KeyForgotten))]
+                    .into())
+            }
+        }
+    }
+
+    fn judge_history(
+        &self,
+        key: &KeyHistory,
+        published: &BTreeSet<RequestId>,
+    ) -> Result<u64, String> {
+        let (mut calls, forced_at) = (key.calls.clone(), self.forced_at(key));
+        for call in &mut calls {
+            if call
+                .answer()
+                .zip(forced_at)
+                .is_some_and(|(answer, forced_at)| answer.at >= forced_at)
+            {
+                call.end = End::Unknown;
+            }
+            // The next write could hide this from all clients.
+            let has_failed =
+                call.end == End::Refused || call.answer().is_some_and(|answer| !answer.has_held);
+            if has_failed && published.contains(&request_id(call.client.into())) {
+                return Err(format!("a replica got the value of this call: {call}"));
+            }
+        }
+        linearizability::check(&calls).map_err(|finding| finding.to_string())
+    }
+}
