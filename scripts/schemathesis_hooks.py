@@ -2,6 +2,7 @@
 
 from pathlib import Path
 from typing import Any
+from urllib.parse import unquote
 
 import schemathesis
 
@@ -24,6 +25,13 @@ def before_call(_context: Any, case: Any, _options: Any) -> None:
     # Only a node can make a context.
     if headers.get("Dynamo-Context"):
         headers["Dynamo-Context"] = ""
+    if "If-Match" in headers:
+        headers.pop("If-None-Match", None)
+    if is_linearizable(case):
+        drop_quorums(case, query)
+    else:
+        headers.pop("If-Match", None)
+        headers.pop("If-None-Match", None)
     if query.get("quorum") == "local":
         query.pop("r", None)
         query.pop("w", None)
@@ -46,6 +54,22 @@ def before_call(_context: Any, case: Any, _options: Any) -> None:
 
 def is_typed(case: Any) -> bool:
     return str(case.path_parameters["bucket"]).startswith(("@", "%40"))
+
+
+def is_linearizable(case: Any) -> bool:
+    return ":" in unquote(str((case.path_parameters or {}).get("bucket")))
+
+
+def drop_quorums(case: Any, query: dict[str, Any]) -> None:
+    """A majority decides in a linearizable bucket, so only its listings choose a quorum."""
+    query.pop("w", None)
+    if case.path.endswith("{key}"):
+        query.pop("r", None)
+    if query.get("quorum") == "local":
+        del query["quorum"]
+    if case.path == "/v1/buckets/{bucket}" and isinstance(case.body, dict):
+        for setting in ("profile", "reconciliation", "r", "w", "durability", "quorum", "degraded"):
+            case.body.pop(setting, None)
 
 
 def keep_one_expiry(command: dict[str, Any]) -> None:

@@ -45,6 +45,10 @@ impl<'a> Access<'a> {
                 let Update { name, options, .. } = update;
                 Some(Self { kind, name, options })
             }
+            // There a renewal writes the value again, as a new version.
+            Request::Renew { name, options, .. } if name.bucket.is_linearizable() => {
+                Some(Self { kind: Kind::Put { bytes: keys.size_of(name) }, name, options })
+            }
             // These neither send a value nor return one.
             Request::Renew { .. }
             | Request::List { .. }

@@ -8,7 +8,7 @@
 //! - `problem` defines all errors and their bodies. `target` parses paths and queries, `body`
 //!   receives request bodies, and `limits` answers those that find no room.
 //! - `browsers` keeps foreign web pages out, and `write_headers` refuses headers that a write
-//!   cannot honour.
+//!   cannot honour. `conditions` handles the entity tags of linearizable buckets.
 //! - `server` accepts connections, with or without TLS. `watched` adds a problem body to the
 //!   refusals that the HTTP library sends by itself. `abandoned` finishes the requests of clients
 //!   that have given up.
@@ -24,6 +24,7 @@ mod browsers;
 mod buckets;
 mod changes;
 mod cluster;
+mod conditions;
 mod explain;
 mod health;
 mod limits;

@@ -9,8 +9,10 @@ use axum::extract::State;
 use bytes::Bytes;
 use dynamo_json::{KeyBody, timestamp};
 use dynamo_messages::{
-    ListPage, Mutation, ObjectReply, Receipt, Reply, Request as StoreRequest, RequestExtras,
+    ListPage, Mutation, ObjectReply, Receipt, Reply, ReplyExtras, Request as StoreRequest,
+    RequestExtras,
 };
+use dynamo_service::problem::describe_linearizable;
 use dynamo_service::quota::SMALL_BYTES_MAX;
 use dynamo_types::limits::{CONTENT_TYPE_BYTES_MAX, CONTEXT_TEXT_BYTES_MAX, CONTEXTS_PER_PUT_MAX};
 use dynamo_types::{Key, ObjectName, QuorumMet, RequestId, WallTime};
@@ -22,14 +24,14 @@ use utoipa::ToSchema;
 
 use crate::openapi::parameters::{
     AfterKey, Expiry, InBucket, InPlainBucket, ObjectQuorum, OfKey, PageOfKeys, QuorumSizes,
-    Replaces, Retries, StrictQuorum, Timeout,
+    ReadConditions, Replaces, Retries, StrictQuorum, Timeout, WriteConditions,
 };
 use crate::problem::{Problem, ProblemKind};
 use crate::router::{json_response, unexpected};
 use crate::siblings::{Siblings, SiblingsBody};
 use crate::state::HttpState;
 use crate::target::{self, Query};
-use crate::{body, browsers};
+use crate::{body, browsers, conditions};
 
 const CONTEXT: HeaderName = HeaderName::from_static("dynamo-context");
 const SIBLINGS: HeaderName = HeaderName::from_static("dynamo-siblings");
@@ -50,7 +52,7 @@ const DEFAULT_CONTENT_TYPE: HeaderValue = HeaderValue::from_static("application/
 /// In a typed bucket, the body is JSON with `type`, `value` and `expires_at`, and there is no context.
 #[utoipa::path(
     get, path = "/v1/kv/{bucket}/{key}", operation_id = "get_object",
-    params(InBucket, OfKey, QuorumSizes, ObjectQuorum, Timeout),
+    params(InBucket, OfKey, QuorumSizes, ObjectQuorum, Timeout, ReadConditions),
     responses(
         (status = 200, description = "The value, with the content type of its put.",
             content(("*/*")),
@@ -62,6 +64,7 @@ const DEFAULT_CONTENT_TYPE: HeaderValue = HeaderValue::from_static("application/
             )),
         (status = 300, description = "Several values that did not see each other.", body = Siblings,
             headers(("Dynamo-Context" = String, description = "Send it with the next write."))),
+        (status = 304, description = "The value has a version that If-None-Match lists."),
         (status = 404, description = "The key has no value.",
             headers(("Dynamo-Context" = String, description = "Send it with the next write."))),
     ),
@@ -69,6 +72,7 @@ const DEFAULT_CONTENT_TYPE: HeaderValue = HeaderValue::from_static("application/
 pub(crate) async fn get(
     State(state): State<Arc<HttpState>>,
     uri: Uri,
+    headers: HeaderMap,
 ) -> Result<Response<Body>, Problem> {
     let name = target::object(uri.path(), target::OBJECTS)?;
     let mut query = Query::parse(uri.query())?;
@@ -77,16 +81,28 @@ pub(crate) async fn get(
     let options = query.options(state.facts.replication)?;
     query.finish()?;
     if name.bucket.is_typed() {
-        return Box::pin(typed::get(&state, name, options, extras)).await;
+        return Box::pin(typed::get(&state, name, options, extras, &headers)).await;
     }
-    let (reply, extras) =
-        state.ask(StoreRequest::Get { name, options }.with(extras)).await?.into_parts();
+    let (reply, extras) = ask(&state, StoreRequest::Get { name, options }.with(extras)).await?;
     let Reply::Object(object) = reply else { return Err(unexpected(reply)) };
     let mut response = object_response(&state, object)?;
     if extras.quorum != QuorumMet::Regular {
         response.headers_mut().insert(QUORUM, HeaderValue::from_static(extras.quorum.name()));
     }
-    Ok(response)
+    conditions::name_version(response.headers_mut(), extras.version);
+    conditions::apply_to_read(&headers, extras.version, response)
+}
+
+/// Asks the node about one key. The refusals of a linearizable bucket become problems here.
+async fn ask(state: &HttpState, request: StoreRequest) -> Result<(Reply, ReplyExtras), Problem> {
+    let is_linearizable = request.linearizable_bucket().is_some();
+    match state.ask(request).await?.into_parts() {
+        (Reply::ConditionFailed { current }, _) => Err(conditions::failed(current)),
+        (Reply::Failed(failure), _) if is_linearizable => {
+            Err(Problem { detail: describe_linearizable(&failure), ..Problem::of_failure(failure) })
+        }
+        answer => Ok(answer),
+    }
 }
 
 fn object_response(state: &HttpState, mut object: ObjectReply) -> Result<Response<Body>, Problem> {
@@ -134,10 +150,12 @@ fn context_value(context: String) -> Result<HeaderValue, Problem> {
 
 /// Put an object
 ///
-/// The value replaces the versions that the context covers. All others stay as siblings.
+/// The value replaces the versions that the context covers. All others stay as siblings. In a
+/// linearizable bucket, the value replaces the only version, and a context acts as a condition.
 #[utoipa::path(
     put, path = "/v1/kv/{bucket}/{key}", operation_id = "put_object",
-    params(InPlainBucket, OfKey, QuorumSizes, ObjectQuorum, Timeout, Expiry, Replaces, Retries),
+    params(InPlainBucket, OfKey, QuorumSizes, ObjectQuorum, Timeout, Expiry, Replaces, Retries,
+        WriteConditions),
     request_body(content(("*/*")), description = "Any bytes, or none."),
     responses(
         (status = 204, description = "The value is stored.",
@@ -183,7 +201,7 @@ async fn put_object(state: &HttpState, request: Request<Body>) -> Result<Respons
 /// The request needs `expiry_ms` or `expires_at`.
 #[utoipa::path(
     patch, path = "/v1/kv/{bucket}/{key}", operation_id = "renew_object",
-    params(InBucket, OfKey, QuorumSizes, ObjectQuorum, Timeout, Expiry),
+    params(InBucket, OfKey, QuorumSizes, ObjectQuorum, Timeout, Expiry, WriteConditions),
     responses(
         (status = 204, description = "The new expiry is stored.",
             headers(
@@ -197,11 +215,13 @@ async fn put_object(state: &HttpState, request: Request<Body>) -> Result<Respons
 pub(crate) async fn renew(
     State(state): State<Arc<HttpState>>,
     uri: Uri,
+    headers: HeaderMap,
 ) -> Result<Response<Body>, Problem> {
     let name = target::object(uri.path(), target::OBJECTS)?;
     let mut query = Query::parse(uri.query())?;
     let mut extras = RequestExtras::default();
     extras.quorum = query.scope();
+    extras.condition = conditions::of_write(&headers)?;
     let expiry = query.expiry()?;
     let options = query.options(state.facts.replication)?;
     query.finish()?;
@@ -212,13 +232,14 @@ pub(crate) async fn renew(
         return typed::renew(&state, name, expiry, options, extras).await;
     }
     let (reply, extras) =
-        state.ask(StoreRequest::Renew { name, expiry, options }.with(extras)).await?.into_parts();
+        ask(&state, StoreRequest::Renew { name, expiry, options }.with(extras)).await?;
     match reply {
         Reply::Renewed { expires_at, receipt, .. } => {
             let mut response = Response::new(Body::empty());
             *response.status_mut() = StatusCode::NO_CONTENT;
             response.headers_mut().extend(expires_at.map(expiry_header));
             response.headers_mut().insert(RECEIPT, receipt_value(receipt, extras.quorum));
+            conditions::name_version(response.headers_mut(), extras.version);
             Ok(response)
         }
         Reply::NotRenewed { values: 0 } => Err(no_such_object()),
@@ -236,7 +257,7 @@ pub(crate) async fn renew(
 /// Without a context, the node first reads the key, and deletes what it finds.
 #[utoipa::path(
     delete, path = "/v1/kv/{bucket}/{key}", operation_id = "delete_object",
-    params(InBucket, OfKey, QuorumSizes, ObjectQuorum, Timeout, Replaces, Retries),
+    params(InBucket, OfKey, QuorumSizes, ObjectQuorum, Timeout, Replaces, Retries, WriteConditions),
     responses(
         (status = 204, description = "The delete is stored, whether or not there was a value.",
             headers(
@@ -279,6 +300,7 @@ impl MutationTarget {
         (extras.expiry, extras.quorum) = (query.expiry()?, query.scope());
         let options = query.options(state.facts.replication)?;
         query.finish()?;
+        extras.condition = conditions::of_write(headers)?;
         let contexts = contexts(headers)?;
         attempt(headers)?;
         let (request, retry) = (request_id(state, &name, headers)?, may_be_retry(headers));
@@ -293,14 +315,14 @@ async fn mutate(
 ) -> Result<Response<Body>, Problem> {
     let MutationTarget { name, contexts, request, retry, options, extras } = target;
     let mutation = Mutation { contexts, retry, options, ..Mutation::new(name, content, request) };
-    let (reply, extras) =
-        state.ask(StoreRequest::Mutate(mutation).with(extras)).await?.into_parts();
+    let (reply, extras) = ask(state, StoreRequest::Mutate(mutation).with(extras)).await?;
     match reply {
         Reply::Stored { context, receipt } => {
             let mut response = Response::new(Body::empty());
             *response.status_mut() = StatusCode::NO_CONTENT;
             response.headers_mut().insert(CONTEXT, context_value(context)?);
             response.headers_mut().insert(RECEIPT, receipt_value(receipt, extras.quorum));
+            conditions::name_version(response.headers_mut(), extras.version);
             Ok(response)
         }
         other if state.settings.distinct_zones => Err(unexpected(other).counted_by_zone()),

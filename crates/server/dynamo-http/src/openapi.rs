@@ -15,7 +15,9 @@ use dynamo_config::access::Permission;
 use http::Response;
 use utoipa::openapi::path::Operation;
 use utoipa::openapi::security::{Http, HttpAuthScheme, SecurityRequirement, SecurityScheme};
-use utoipa::openapi::{ComponentsBuilder, Content, Info, OpenApi, Paths, Ref, RefOr};
+use utoipa::openapi::{
+    ComponentsBuilder, Content, HeaderBuilder, Info, ObjectBuilder, OpenApi, Paths, Ref, RefOr,
+};
 use utoipa::{ToSchema, openapi};
 
 use crate::problem::{Problem, ProblemBody, ProblemKind};
@@ -82,6 +84,9 @@ fn describe(state: &HttpState) -> OpenApi {
 
 fn add_common_parts(operation: &mut Operation, needs: Option<Permission>) {
     add_problems(operation, &PROBLEMS);
+    if operation.parameters.iter().flatten().any(|parameter| parameter.name == "If-Match") {
+        add_versions(operation);
+    }
     if let Some(needs) = needs {
         add_problems(operation, &[401]);
         operation.security = Some(vec![SecurityRequirement::new(TOKEN, [needs.name()])]);
@@ -91,6 +96,25 @@ fn add_common_parts(operation: &mut Operation, needs: Option<Permission>) {
         if let RefOr::T(response) = response {
             let schema = Ref::from_schema_name(ProblemBody::name());
             response.content.insert(PROBLEM.to_owned(), Content::new(Some(schema)));
+        }
+    }
+}
+
+/// Adds what an operation on one key answers in a linearizable bucket.
+fn add_versions(operation: &mut Operation) {
+    add_problems(operation, &[412, 501]);
+    let header = |schema: ObjectBuilder, about: &str| {
+        let about = format!("If the key has a value in a linearizable bucket: {about}.");
+        HeaderBuilder::new().schema(schema).description(Some(about)).build()
+    };
+    for status in ["200", "204", "304", "412"] {
+        let Some(RefOr::T(response)) = operation.responses.responses.get_mut(status) else {
+            continue;
+        };
+        response.headers.insert("ETag".into(), header(schemas::text(), "its version"));
+        if status != "412" {
+            let token = header(schemas::number(1, u64::MAX), "a number that grows with each write");
+            response.headers.insert("Dynamo-Fencing-Token".into(), token);
         }
     }
 }

@@ -188,7 +188,7 @@ async fn search(state: &HttpState, text: &Bytes) -> Search {
 /// The error is a reason for people.
 async fn explain(state: &HttpState, bucket: Bytes, key: Bytes) -> Result<FoundKey, String> {
     let name = ObjectName {
-        bucket: Bucket::plain_or_typed(bucket).map_err(|error| error.to_string())?,
+        bucket: Bucket::parse(bucket).map_err(|error| error.to_string())?,
         key: Key::new(key).map_err(|error| error.to_string())?,
     };
     let request = Request::Explain { name: name.clone(), timeout_ms: Some(EXPLAIN_MS) };

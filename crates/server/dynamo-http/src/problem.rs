@@ -99,11 +99,11 @@ impl Problem {
 
     /// The same problem for a write that may be a retry. A node that is overloaded, starting or stopping has
     /// not looked for earlier attempts, so it says that its answer leaves their outcome open
-    /// (history 41).
+    /// (history 41). A condition may fail because of an earlier attempt that no replica remembers.
     #[must_use]
     pub fn of_retry(mut self) -> Self {
-        use ProblemKind::{NotReady, Overloaded, Stopping};
-        if matches!(self.kind, NotReady | Overloaded | Stopping) {
+        use ProblemKind::{ConditionFailed, NotReady, Overloaded, Stopping};
+        if matches!(self.kind, ConditionFailed | NotReady | Overloaded | Stopping) {
             self.detail += "; an earlier attempt with this Idempotency-Key may have been applied";
         } else if self.kind == ProblemKind::OutcomeUnknown && self.reached == Some(0) {
             self.detail += "; if this repeats, the key may have too many siblings or bytes (get it, \

@@ -75,7 +75,10 @@ async fn respond(
     // Boxing the other futures keeps that of a get small.
     let answered = match shortcut {
         Err(problem) => Err(problem),
-        Ok(Some(Shortcut::Get)) => objects::get(State(Arc::clone(state)), uri.clone()).await,
+        Ok(Some(Shortcut::Get)) => {
+            let headers = request.into_parts().0.headers;
+            objects::get(State(Arc::clone(state)), uri.clone(), headers).await
+        }
         Ok(Some(Shortcut::Put)) => {
             Box::pin(objects::put(State(Arc::clone(state)), with_body(request))).await
         }
@@ -115,7 +118,7 @@ fn admit(
         client.credential()?;
     }
     if !request.method().is_safe() {
-        write_headers::check(request.headers())?;
+        write_headers::check(request.uri().path(), request.headers())?;
     }
     // Monitoring matters most when the node is overloaded.
     if is_health { Ok(()) } else { Ok(ticket.take_place(&state.places)?) }

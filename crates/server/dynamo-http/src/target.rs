@@ -53,8 +53,7 @@ pub(crate) fn bucket(path: &str, prefix: &str) -> Result<Bucket, Problem> {
 fn parse_bucket(encoded: &str) -> Result<Bucket, Problem> {
     let name = percent_decode(encoded, false)
         .ok_or_else(|| Problem::new(ProblemKind::InvalidBucket, BROKEN_ESCAPE))?;
-    Bucket::plain_or_typed(name)
-        .map_err(|error| Problem::new(ProblemKind::InvalidBucket, error.to_string()))
+    Bucket::parse(name).map_err(|error| Problem::new(ProblemKind::InvalidBucket, error.to_string()))
 }
 
 /// Undoes percent-encoding; `None` for a `%` without two hexadecimal digits after it.

@@ -2,16 +2,18 @@
 //!
 //! If the node ignored them, it would acknowledge a write that the client did not ask for.
 
+use dynamo_types::Bucket;
 use http::header::{
     ACCEPT_ENCODING, CONTENT_ENCODING, CONTENT_RANGE, IF_MATCH, IF_NONE_MATCH, IF_UNMODIFIED_SINCE,
     RANGE, TRANSFER_ENCODING,
 };
-use http::{HeaderMap, HeaderValue};
+use http::{HeaderMap, HeaderName, HeaderValue};
 
 use crate::problem::{Problem, ProblemKind};
+use crate::target;
 
-/// Checks the headers of a PUT, DELETE or POST.
-pub(crate) fn check(headers: &HeaderMap) -> Result<(), Problem> {
+/// Checks the headers of a PUT, PATCH, DELETE or POST.
+pub(crate) fn check(path: &str, headers: &HeaderMap) -> Result<(), Problem> {
     for (name, value) in headers {
         let reason = match *name {
             // RFC 9110, 14.5.
@@ -19,9 +21,14 @@ pub(crate) fn check(headers: &HeaderMap) -> Result<(), Problem> {
                 "a write replaces the whole value; send all of it, without this header"
             }
             // The status is not 412, which would claim that the condition was checked and is false.
-            IF_MATCH | IF_NONE_MATCH | IF_UNMODIFIED_SINCE => {
-                "a leaderless store cannot guarantee a condition; send the Dynamo-Context of your \
-                 last read, so that concurrent values survive as siblings"
+            IF_MATCH | IF_NONE_MATCH if !takes_conditions(path) => {
+                "only a key of a linearizable bucket, such as `:locks` or `@:locks`, can guarantee a \
+                 condition; use one, or send the Dynamo-Context of your last read, so that \
+                 concurrent values survive as siblings"
+            }
+            IF_UNMODIFIED_SINCE => {
+                "a time does not identify a version; send If-Match to a linearizable bucket, such as \
+                 `:locks`"
             }
             TRANSFER_ENCODING if !lists_only(value, b"chunked") => {
                 "the node decodes only `chunked`; send the body uncompressed"
@@ -31,10 +38,19 @@ pub(crate) fn check(headers: &HeaderMap) -> Result<(), Problem> {
             }
             _ => continue,
         };
-        let detail = format!("cannot honour the header `{name}`: {reason}");
-        return Err(Problem::new(ProblemKind::InvalidHeader, detail));
+        return Err(cannot_honour(name, reason));
     }
     Ok(())
+}
+
+pub(crate) fn cannot_honour(name: &HeaderName, reason: &str) -> Problem {
+    Problem::new(ProblemKind::InvalidHeader, format!("cannot honour the header `{name}`: {reason}"))
+}
+
+/// Whether the path leads to a key of a linearizable bucket. The handler checks the key itself.
+fn takes_conditions(path: &str) -> bool {
+    let bucket = Bucket::parse(target::bucket_of_object(path).into_owned());
+    bucket.is_ok_and(|bucket| bucket.is_linearizable())
 }
 
 fn lists_only(value: &HeaderValue, coding: &[u8]) -> bool {

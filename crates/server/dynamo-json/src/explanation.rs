@@ -6,6 +6,7 @@ use serde::Serialize;
 use utoipa::ToSchema;
 
 use crate::values::{KeyBody, timestamp, verified_until};
+use crate::versions::version_text;
 
 /// The versions that each replica and fallback holds of one key.
 #[derive(Debug, Serialize, ToSchema)]
@@ -54,6 +55,9 @@ struct HintBody {
 #[schema(as = Version)]
 struct VersionBody {
     dot: String,
+    /// Only in a linearizable bucket: the `ETag` without its quotes.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    version: Option<String>,
     tombstone: bool,
     bytes: u64,
     #[schema(format = DateTime)]
@@ -79,6 +83,7 @@ pub fn explanation<'a>(
 ) -> ExplanationBody<'a> {
     let version = |sibling: &SiblingView| VersionBody {
         dot: sibling.dot.to_string(),
+        version: name.bucket.is_linearizable().then(|| version_text(sibling.dot)),
         tombstone: sibling.is_delete(&name.bucket),
         bytes: sibling.value_bytes,
         written_at: timestamp(sibling.written_at),

@@ -17,6 +17,7 @@ pub mod sla_status;
 mod transfers;
 pub mod typed;
 mod values;
+mod versions;
 
 pub use buckets::{BucketBody, SettingsBody, policy_warning};
 pub use cluster::{ClusterBody, RingBody, cluster, ring};
@@ -26,3 +27,4 @@ pub use revocations::{RevocationBody, RevocationsBody, RevokedBody};
 pub use sla::SlaBody;
 pub use transfers::{CancelledBody, PlanBody, TransfersBody, cancelled, plan, transfers};
 pub use values::{KeyBody, parse_expires_at, parse_plan_id, share, timestamp, verified_until};
+pub use versions::{parse_version, version_text};

@@ -83,6 +83,8 @@ problems! {
     CommandRefused = CONFLICT, "command-refused", "A command does not fit the value";
     /// A membership change that is not possible, or a plan made before the cluster changed.
     ChangeRefused = CONFLICT, "change-refused", "This membership change is not possible";
+    /// A key of a linearizable bucket that is not as the request demands; nothing was applied.
+    ConditionFailed = PRECONDITION_FAILED, "condition-failed", "The condition does not hold";
     /// A value over the limit.
     ValueTooLarge = PAYLOAD_TOO_LARGE, "value-too-large", "The value is too large";
     /// A request line over the limit.
@@ -163,6 +165,22 @@ pub fn describe(failure: &Failure) -> String {
             "a disk, or the space for hints, is full; nothing was applied".to_owned()
         }
         Failure::StorageFailed => "the node cannot use its disk; nothing was applied".to_owned(),
+    }
+}
+
+/// Like [`describe`], for a request that names one key of a linearizable bucket.
+#[must_use]
+pub fn describe_linearizable(failure: &Failure) -> String {
+    match failure {
+        Failure::NotEnoughReplicas { reached, needed } => format!(
+            "a linearizable bucket needs a majority of the key's replicas, and this request reached \
+             {reached} of the {needed} needed; nothing was applied; try again, or ask another node"
+        ),
+        Failure::OutcomeUnknown { .. } => "a linearizable bucket needs a majority of the key's \
+             replicas, and no majority confirmed this change in time; it may still take effect, so \
+             repeat it only with a condition"
+            .to_owned(),
+        _ => describe(failure),
     }
 }
 

@@ -18,9 +18,9 @@ impl BucketScope {
         if patterns.is_empty() || patterns.contains(&"*") {
             return Err("name some buckets, or leave `buckets` out to allow all".to_owned());
         }
-        for pattern in patterns.iter().filter(|pattern| **pattern != "@*") {
+        for pattern in patterns.iter().filter(|pattern| !["@*", ":*", "@:*"].contains(pattern)) {
             let name = pattern.strip_suffix('*').unwrap_or(pattern);
-            Bucket::plain_or_typed(name.to_owned())
+            Bucket::parse(name.to_owned())
                 .map_err(|error| format!("{pattern:?} matches no bucket: {error}"))?;
         }
         Ok(Self { patterns: patterns.iter().map(|pattern| (*pattern).to_owned()).collect() })
@@ -57,6 +57,22 @@ mod tests {
             assert!(!scope.contains(outside), "{outside}");
         }
         assert!(BucketScope::parse(&["@*"]).unwrap().contains("@redis-7"));
+    }
+
+    #[test]
+    fn the_colon_of_a_linearizable_bucket_is_part_of_its_name() {
+        let buckets = ["locks", ":locks", "@redis-0", "@:redis-0"];
+        for (pattern, expected) in [
+            ("locks", [true, false, false, false]),
+            (":locks", [false, true, false, false]),
+            (":*", [false, true, false, false]),
+            ("@redis-*", [false, false, true, false]),
+            ("@:*", [false, false, false, true]),
+            ("@*", [false, false, true, true]),
+        ] {
+            let scope = BucketScope::parse(&[pattern]).unwrap();
+            assert_eq!(buckets.map(|bucket| scope.contains(bucket)), expected, "{pattern}");
+        }
     }
 
     #[test]

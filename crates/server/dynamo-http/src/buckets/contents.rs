@@ -57,7 +57,7 @@ pub(super) async fn list_all(
     scope: &BucketScope,
     mut query: Query,
 ) -> Result<Response<Body>, Problem> {
-    let after = query.after(Bucket::plain_or_typed)?;
+    let after = query.after(Bucket::parse)?;
     let options = query.options(state.facts.replication)?;
     query.finish()?;
     let (sizes, next) = sizes_within(state, scope, after.clone(), options).await?;

@@ -8,25 +8,26 @@ use bytes::Bytes;
 use dynamo_config::access::Permission;
 use dynamo_json::typed::{ResultsBody, SnapshotBody, UpdateBody};
 use dynamo_messages::datatypes::{Command, CommandError, Comparison, Outcome};
-use dynamo_messages::{Options, Reply, Request as StoreRequest, RequestExtras, Update, Updated};
+use dynamo_messages::{
+    Options, Reply, ReplyExtras, Request as StoreRequest, RequestExtras, Update, Updated,
+};
 use dynamo_service::NoRoom;
 use dynamo_types::{Expiry, ObjectName, QuorumMet, RequestId, WallTime};
-use http::{HeaderValue, Method, Request, Response, StatusCode};
+use http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode};
 use serde::Serialize;
 
 use super::{
-    MutationTarget, QUORUM, RECEIPT, expiry_header, may_be_retry, no_such_object,
+    MutationTarget, QUORUM, RECEIPT, ask, expiry_header, may_be_retry, no_such_object,
     random_request_id, receipt_value,
 };
 use crate::access::Client;
-use crate::body;
 use crate::openapi::parameters::{
-    InTypedBucket, ObjectQuorum, OfKey, QuorumSizes, Retries, Timeout,
+    InTypedBucket, ObjectQuorum, OfKey, QuorumSizes, Retries, Timeout, WriteConditions,
 };
 use crate::problem::{Problem, ProblemKind};
 use crate::router::{json_response, unexpected};
 use crate::state::HttpState;
-use crate::target;
+use crate::{body, conditions, target};
 
 /// A body may have twice the bytes of a value, for base64 and escapes, and this much for the rest.
 const BODY_MARGIN_BYTES: usize = 64 << 10;
@@ -40,7 +41,7 @@ const JSON_VALUES_MAX: usize = 250_000;
 /// also need the permission `write`.
 #[utoipa::path(
     post, path = "/v1/kv/{bucket}/{key}", operation_id = "update_value",
-    params(InTypedBucket, OfKey, QuorumSizes, ObjectQuorum, Timeout, Retries),
+    params(InTypedBucket, OfKey, QuorumSizes, ObjectQuorum, Timeout, Retries, WriteConditions),
     request_body(content = UpdateBody, example = json!({"commands": [{"op": "increment"}]})),
     responses(
         (status = 200, description = "The commands have run.", body = ResultsBody,
@@ -81,7 +82,7 @@ async fn update_value(
         client.require(Permission::Write, Some(bucket.as_str()))?;
     }
     let _memory = state.door.reserve_body(update.size())?;
-    let (updated, quorum) = run(state, update, extras).await?;
+    let (updated, extras) = run(state, update, extras).await?;
     let response = json(state, &ResultsBody::new(&updated.outcomes, updated.is_repeat));
     let response = response.map_err(|full| match updated.receipt {
         // `overloaded` would say that nothing was applied.
@@ -91,7 +92,7 @@ async fn update_value(
         }
         None => full.into(),
     })?;
-    Ok(with_headers(response, &updated, quorum))
+    Ok(with_headers(response, &updated, &extras))
 }
 
 /// The answer to a PUT.
@@ -107,10 +108,11 @@ pub(super) async fn get(
     name: ObjectName,
     options: Options,
     extras: RequestExtras,
+    headers: &HeaderMap,
 ) -> Result<Response<Body>, Problem> {
     let mut update = Update::new(name, vec![Command::Read], RequestId(0));
     update.options = options;
-    let (updated, quorum) = run(state, update, extras).await?;
+    let (updated, extras) = run(state, update, extras).await?;
     let response = match &updated.outcomes[..] {
         [Outcome::Snapshot(Some(snapshot))] => {
             with_deadline(json(state, &SnapshotBody::new(snapshot))?, snapshot.expires_at)
@@ -118,7 +120,7 @@ pub(super) async fn get(
         [Outcome::Snapshot(None)] => no_such_object().into_response(),
         _ => return Err(unexpected(Reply::Updated(updated))),
     };
-    Ok(with_headers(response, &updated, quorum))
+    conditions::apply_to_read(headers, extras.version, with_headers(response, &updated, &extras))
 }
 
 /// Lengthens the life of a value, as the renewal of a plain object does.
@@ -132,11 +134,11 @@ pub(super) async fn renew(
     let lengthen = Command::Expire { expiry, only_if: None, comparison: Some(Comparison::Greater) };
     let mut update = Update::new(name, vec![lengthen, Command::Describe], random_request_id()?);
     update.options = options;
-    let (updated, quorum) = run(state, update, extras).await?;
+    let (updated, extras) = run(state, update, extras).await?;
     let [_, Outcome::Summary(Some(summary))] = updated.outcomes[..] else {
         return Err(no_such_object());
     };
-    Ok(with_headers(with_deadline(no_content(), summary.expires_at), &updated, quorum))
+    Ok(with_headers(with_deadline(no_content(), summary.expires_at), &updated, &extras))
 }
 
 pub(super) async fn delete(
@@ -144,8 +146,8 @@ pub(super) async fn delete(
     target: MutationTarget,
 ) -> Result<Response<Body>, Problem> {
     let (update, extras) = update_of(target, vec![Command::Delete])?;
-    let (updated, quorum) = run(state, update, extras).await?;
-    Ok(with_headers(no_content(), &updated, quorum))
+    let (updated, extras) = run(state, update, extras).await?;
+    Ok(with_headers(no_content(), &updated, &extras))
 }
 
 async fn receive_commands(
@@ -183,7 +185,11 @@ fn update_of(
 ) -> Result<(Update, RequestExtras), Problem> {
     let MutationTarget { name, contexts, request, retry, options, extras } = target;
     if !contexts.is_empty() {
-        let detail = "typed values merge by themselves; leave out Dynamo-Context";
+        let detail = if name.bucket.is_linearizable() {
+            "typed values have no context; send If-Match instead of Dynamo-Context"
+        } else {
+            "typed values merge by themselves; leave out Dynamo-Context"
+        };
         return Err(Problem::new(ProblemKind::InvalidContext, detail));
     }
     if extras.expiry.is_some() {
@@ -200,9 +206,9 @@ async fn run(
     state: &HttpState,
     update: Update,
     extras: RequestExtras,
-) -> Result<(Updated, QuorumMet), Problem> {
+) -> Result<(Updated, ReplyExtras), Problem> {
     let (is_retry, changes) = (update.retry, !update.is_read());
-    let (reply, extras) = state.ask(StoreRequest::Update(update).with(extras)).await?.into_parts();
+    let (reply, extras) = ask(state, StoreRequest::Update(update).with(extras)).await?;
     let updated = match reply {
         Reply::Updated(updated) => updated,
         other if changes && state.settings.distinct_zones => {
@@ -210,7 +216,7 @@ async fn run(
         }
         other => return Err(unexpected(other)),
     };
-    let Some((index, error)) = updated.first_failure() else { return Ok((updated, extras.quorum)) };
+    let Some((index, error)) = updated.first_failure() else { return Ok((updated, extras)) };
     let kind = match error {
         CommandError::Unavailable if is_retry => ProblemKind::OutcomeUnknown,
         CommandError::Unavailable => ProblemKind::NotEnoughReplicas,
@@ -245,8 +251,9 @@ fn with_deadline(mut response: Response<Body>, expires_at: Option<WallTime>) -> 
 fn with_headers(
     mut response: Response<Body>,
     updated: &Updated,
-    quorum: QuorumMet,
+    &ReplyExtras { quorum, version, .. }: &ReplyExtras,
 ) -> Response<Body> {
+    conditions::name_version(response.headers_mut(), version);
     if let Some(receipt) = updated.receipt {
         response.headers_mut().insert(RECEIPT, receipt_value(receipt, quorum));
     }

@@ -24,13 +24,16 @@ macro_rules! groups {
 
 groups! {
     InBucket {
-        Path "bucket": bucket(), "A bucket exists as soon as it is used. With `@`, it is typed.";
+        Path "bucket": bucket(),
+            "A bucket exists as soon as it is used. With `@` it is typed, and with `:` linearizable.";
     }
     InPlainBucket {
-        Path "bucket": name_after(""), "A bucket exists as soon as it is used.";
+        Path "bucket": name_after(""),
+            "A bucket exists as soon as it is used. With `:`, it is linearizable.";
     }
     InTypedBucket {
-        Path "bucket": name_after("@"), "A typed bucket. It exists as soon as it is used.";
+        Path "bucket": name_after("@"),
+            "A typed bucket. It exists as soon as it is used. With `@:`, it is linearizable.";
     }
     OfKey {
         Path "key": key(), "Any bytes, percent-encoded. The limit on its length counts bytes.";
@@ -45,7 +48,7 @@ groups! {
     ObjectQuorum {
         Query "quorum": one_of(&["strict", "local", "any"]),
             "`strict` counts no fallbacks. `local` and `any` replace the bucket's setting, and \
-             `local` excludes `r` and `w`.";
+             `local` excludes `r` and `w`. A linearizable bucket refuses `local`, `r` and `w`.";
     }
     StrictQuorum {
         Query "quorum": one_of(&["strict"]), "Counts no fallbacks.";
@@ -71,6 +74,18 @@ groups! {
         Header "Dynamo-Context": text(),
             "The context of an earlier answer for this key. The write replaces what it covers.";
     }
+    ReadConditions {
+        Header "If-Match": text(),
+            "In a linearizable bucket: ETags, one of which the value must have.";
+        Header "If-None-Match": text(),
+            "In a linearizable bucket: the ETags of the versions that the client has already.";
+    }
+    WriteConditions {
+        Header "If-Match": text().pattern(Some(r#"^(\*|"[1-9][0-9]{0,18}-[0-9a-f]{16}")$"#)),
+            "Only in a linearizable bucket: the ETag that the value must have, or `*` for any value.";
+        Header "If-None-Match": one_of(&["*"]),
+            "Only in a linearizable bucket: the key must have no value. It excludes If-Match.";
+    }
     Retries {
         Header "Idempotency-Key":
             text().min_length(Some(1)).max_length(Some(IDEMPOTENCY_KEY_BYTES_MAX)),
@@ -80,8 +95,13 @@ groups! {
     }
 }
 
-pub(super) const EXPIRES_AT: &str = "^(never|(19[7-9][0-9]|[2-9][0-9]{3})-(0[1-9]|1[0-2])-(0[1-9]|[12][0-9]|3[01])\
-                          T([01][0-9]|2[0-3]):[0-5][0-9]:[0-5][0-9](\\.[0-9]{1,9})?Z)$";
+/// Matches only days that exist. The last two lines of dates are the 29th of February.
+pub(super) const EXPIRES_AT: &str = "^(never|(\
+    (19[7-9][0-9]|[2-9][0-9]{3})-\
+    ((0[1-9]|1[0-2])-(0[1-9]|1[0-9]|2[0-8])|(0[13-9]|1[0-2])-(29|30)|(0[13578]|1[02])-31)|\
+    (19([79][26]|8[048])|[2-9][0-9](0[48]|[2468][048]|[13579][26]))-02-29|\
+    ([2468][048]|[3579][26])00-02-29\
+    )T([01][0-9]|2[0-3]):[0-5][0-9]:[0-5][0-9](\\.[0-9]{1,9})?Z)$";
 
 fn parameter(place: ParameterIn, name: &str, schema: RefOr<Schema>, about: &str) -> Parameter {
     let required = if place == Path { Required::True } else { Required::False };
@@ -94,7 +114,7 @@ fn bucket() -> ObjectBuilder {
 }
 
 fn name_after(prefix: &str) -> ObjectBuilder {
-    text().pattern(Some(format!("^{prefix}[A-Za-z0-9._-]+$"))).max_length(Some(BUCKET_BYTES_MAX))
+    text().pattern(Some(format!("^{prefix}:?[A-Za-z0-9._-]+$"))).max_length(Some(BUCKET_BYTES_MAX))
 }
 
 fn key() -> ObjectBuilder {

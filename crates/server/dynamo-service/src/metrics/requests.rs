@@ -41,7 +41,7 @@ impl Protocol {
 /// How a request ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Outcome {
-    /// The request succeeded. This includes a get of a key without a value.
+    /// The request succeeded. This includes a get of a key without a value, and a failed condition.
     Ok,
     /// The client made a mistake.
     Invalid,
@@ -54,7 +54,7 @@ pub enum Outcome {
 impl Outcome {
     pub(crate) fn of(problem: Option<ProblemKind>) -> Self {
         match problem {
-            None | Some(ProblemKind::NoSuchObject) => Self::Ok,
+            None | Some(ProblemKind::NoSuchObject | ProblemKind::ConditionFailed) => Self::Ok,
             Some(ProblemKind::OutcomeUnknown) => Self::Unknown,
             Some(kind) if kind.status().is_client_error() => Self::Invalid,
             Some(_) => Self::Failed,
@@ -121,7 +121,7 @@ impl RequestMetrics {
         took: Duration,
     ) {
         if OPERATIONS.contains(&route) {
-            let problem = problem.filter(|kind| *kind != ProblemKind::NoSuchObject);
+            let problem = problem.filter(|_| Outcome::of(problem) != Outcome::Ok);
             let mut histograms = self.histograms.lock().unwrap_or_else(PoisonError::into_inner);
             histograms.entry((route, protocol, problem)).or_default().record(took);
         }
