@@ -8,6 +8,7 @@ mod expiry;
 mod hashes;
 mod keys;
 mod listing;
+mod locks;
 mod members;
 mod multi;
 mod refused;
@@ -97,7 +98,7 @@ pub(crate) fn receive(session: &mut Session, request: Request) -> (Plan, Envelop
             queue(session, request)
         }
         Ok(spec) => {
-            let plan = run(session, spec, request.words);
+            let plan = run(session, spec, request.words).unwrap_or_else(Plan::reply);
             if matches!(plan, Plan::Sequence(_)) {
                 bytes += queued_before;
                 route = Some(if plan.writes() { Route::Put } else { Route::Get });
@@ -187,11 +188,16 @@ fn too_large(what: &str, session: &Session) -> Error {
     Error::problem(ProblemKind::ValueTooLarge, detail)
 }
 
-fn run(session: &mut Session, spec: &Spec, words: Vec<Bytes>) -> Plan {
+fn run(session: &mut Session, spec: &Spec, words: Vec<Bytes>) -> Planned {
     let mut words = words.into_iter();
     let _name = words.nth(usize::from(spec.name.contains('|')));
     let arguments = Arguments::new(spec.name, session.bucket().clone(), words);
-    (spec.plan)(session, arguments).unwrap_or_else(Plan::reply)
+    match (spec.plan)(session, arguments)? {
+        Plan::Steps(steps, _) if steps.len() > 1 && session.bucket().is_linearizable() => {
+            Err(Error::not_atomic(spec.name))
+        }
+        plan => Ok(plan),
+    }
 }
 
 /// `CLIENT HELP` and the like: the subcommands that exist here.

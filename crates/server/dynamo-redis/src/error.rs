@@ -70,6 +70,15 @@ impl Error {
         Self::problem(ProblemKind::Overloaded, detail)
     }
 
+    /// Refuses a command that takes several requests, in a database whose clients rely on atomicity.
+    pub(crate) fn not_atomic(command: &str) -> Self {
+        let detail = format!(
+            "'{command}' is refused: in a linearizable database, only commands for one key are \
+             atomic; send one command for each key"
+        );
+        Self::problem(ProblemKind::Unsupported, detail)
+    }
+
     /// A bug: the node's answer does not fit the question.
     pub(crate) fn mismatch() -> Self {
         tracing::error!("the node's reply does not match the command of a Redis client");

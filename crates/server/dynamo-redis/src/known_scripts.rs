@@ -34,6 +34,12 @@ pub(crate) enum Script {
     IncrementExisting,
     /// Increments a key. Argument: the amount.
     Increment,
+    /// Deletes a lock if the caller holds it. Argument: the holder.
+    Release,
+    /// Sets the time that is left of such a lock. Arguments: the holder, and milliseconds.
+    Renew,
+    /// The same, unless the lock has no deadline. With the third argument `0`, it adds to that time.
+    Extend,
 }
 
 /// Each script with the SHA-1 of its text without white space, and that of its text as the library
@@ -53,6 +59,17 @@ const KNOWN: &[(Script, &str, &str)] = &[
     // django-redis 5.4 to 7.
     (Script::IncrementExisting, "280c81bd93d75c279dc0f3c5cb43208a5421dd76", "f4a7da3e5d8ea3b46642af08427151cae0190400"),
     (Script::Increment, "67d4d606295e3ec2d0af09176074a741d7204446", "4d15273b16b10c15e1d9202cbe93c959ab7d250b"),
+    // The locks of `docs/use/redis.md`, with double and with single quotes.
+    (Script::Release, "8495ec8158ab82a537af96feaa2f098671909b2f", "b70c2384248f88e6b75b9f89241a180f856ad852"),
+    (Script::Release, "588c09aae54753afd325984e748a4e18801f6735", "ae3671744a5dbb24ea37ef607b8b10ac7856d43e"),
+    (Script::Renew, "69c83c2c72f194f785721733b61d8e231462a0f3", "36e94d1c6e02fcefaa7ee5d79eee614dbac55f10"),
+    (Script::Renew, "54dbf8d5b825beba1c79c099bd30cabbb42c44b9", "0be193f9697b4b30826e1bc553c0064e0e04668c"),
+    // redis-py 8.2, then the two scripts that differ in 5.2.
+    (Script::Release, "1179e693b29fda653472cdbc3d5eb3ba1316ffd4", "c3f8721cbb97f72bc19e972846bd7aaf91901658"),
+    (Script::Renew, "bb65483f89683aae15c6bbadc31ea4d93ad1cce4", "86adac77e1e4eac7090cbbe12386ad98a2b4124c"),
+    (Script::Extend, "3c23d0c3217ccc6db36edeb9c55e329605309d07", "f335028e570b0f7f958d558097d9857b8dd9b09b"),
+    (Script::Renew, "44f9927bdcb1e8eac2b677d9aff29ef04afdca7a", "1cac51482acf5858da00f6d685d68f886cd6b6b2"),
+    (Script::Extend, "e1fe8513294e5629adf82de9a2d3c50099b005a0", "a4e8783852e6b949f9ef3a97212805108459a890"),
 ];
 
 /// The scripts that clients may name by their SHA-1.

@@ -96,6 +96,16 @@ impl Plan {
         Self::Steps(commands.into_iter().map(step).collect(), Box::new(finish))
     }
 
+    /// How many steps and tasks the plan has. Other clients' commands may run between any two.
+    pub(crate) fn parts(&self) -> usize {
+        match self {
+            Self::Reply(_) => 0,
+            Self::Steps(steps, _) => steps.len(),
+            Self::Alone(_) => 1,
+            Self::Sequence(plans) => plans.iter().map(Self::parts).sum(),
+        }
+    }
+
     /// Whether the plan may change a key.
     pub(crate) fn writes(&self) -> bool {
         match self {

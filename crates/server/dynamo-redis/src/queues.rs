@@ -149,7 +149,7 @@ impl Queues {
             let began = self.store.clock.monotonic();
             unfinished = match self.update(&name, &batch).await {
                 Ok(updated) if updated.is_repeat => self.deliver_repeat(batch, updated.outcomes),
-                Ok(updated) => self.deliver(batch, updated.outcomes, began),
+                Ok(updated) => self.deliver(&name, batch, updated.outcomes, began),
                 Err(error) => self.fail(&name, batch, &error),
             };
         }
@@ -165,12 +165,16 @@ impl Queues {
             waiting.remove(name);
             return None;
         };
-        let (mut commands, mut bytes) = (0, 0);
+        let (mut commands, mut bytes, mut may_be_full) = (0, 0, false);
         let fits = |job: &&Job| {
             commands += job.commands.len();
             bytes += job.commands.iter().map(Command::size).sum::<usize>();
             let may_join = !first.is_apart || job.effect == first.effect;
-            may_join && commands <= COMMANDS_MAX && bytes <= UPDATE_BYTES_MAX
+            // The node postpones what follows large outcomes, which must not split an atomic job.
+            let may_be_split = may_be_full && job.commands.len() > 1;
+            may_be_full |=
+                name.bucket.is_linearizable() && !job.commands.iter().all(has_small_outcome);
+            may_join && !may_be_split && commands <= COMMANDS_MAX && bytes <= UPDATE_BYTES_MAX
         };
         let count = queue.iter().take_while(fits).count().max(1);
         Some(queue.drain(..count).collect())
@@ -190,7 +194,13 @@ impl Queues {
     }
 
     /// Answers the jobs, and returns those whose commands the node has postponed.
-    fn deliver(&self, batch: Vec<Job>, outcomes: Vec<Outcome>, began: Instant) -> Vec<Job> {
+    fn deliver(
+        &self,
+        name: &ObjectName,
+        batch: Vec<Job>,
+        outcomes: Vec<Outcome>,
+        began: Instant,
+    ) -> Vec<Job> {
         let took = (batch.len() == 1).then(|| self.store.clock.monotonic().saturating_since(began));
         // The first outcome always counts, so every update makes progress.
         let has_run = |(place, outcome): &(usize, Outcome)| {
@@ -204,6 +214,10 @@ impl Queues {
             job.commands.drain(..job.outcomes.len() - before);
             if job.commands.is_empty() {
                 job.succeed(&self.door, took);
+            } else if name.bucket.is_linearizable() && !job.outcomes.is_empty() {
+                // Another client's write could come between this update and the next.
+                let detail = "the replies are too large for one atomic step; read less at once";
+                job.fail(Error::problem(ProblemKind::ValueTooLarge, detail));
             } else {
                 unfinished.push(job);
             }
@@ -263,6 +277,20 @@ impl Queues {
         }
         reads
     }
+}
+
+/// Knows the commands of locks and rate limiters, whose keys are the hot ones.
+fn has_small_outcome(command: &Command) -> bool {
+    use Command::{Delete, Describe, Expire, If, Increment, Set};
+    matches!(
+        command,
+        Delete
+            | Describe
+            | Expire { .. }
+            | If { .. }
+            | Increment { .. }
+            | Set { returns_old: false, .. }
+    )
 }
 
 fn not_applied() -> Error {

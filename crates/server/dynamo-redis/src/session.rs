@@ -24,7 +24,7 @@ pub(crate) struct Session {
     pub(crate) id: u64,
     pub(crate) peer: SocketAddr,
     pub(crate) version: Version,
-    pub(crate) database: usize,
+    pub(crate) database: Bucket,
     pub(crate) name: Option<Bytes>,
     pub(crate) transaction: Option<Transaction>,
     pub(crate) has_quit: bool,
@@ -40,7 +40,7 @@ impl Session {
             id,
             peer,
             version: Version::Resp2,
-            database: 0,
+            database: Bucket::redis(0),
             name: None,
             transaction: None,
             has_quit: false,
@@ -54,7 +54,7 @@ impl Session {
 
     /// The bucket of the selected database.
     pub(crate) fn bucket(&self) -> &Bucket {
-        &self.shared.databases[self.database]
+        &self.database
     }
 
     /// The memory of the open transaction.

@@ -9,8 +9,7 @@ use dynamo_service::clock::Clock;
 use dynamo_service::input::NodeHandle;
 use dynamo_service::metrics::Protocol;
 use dynamo_service::quota::Quota;
-use dynamo_types::limits::REDIS_DATABASES;
-use dynamo_types::{Bucket, Replication};
+use dynamo_types::Replication;
 
 use crate::known_scripts::Scripts;
 use crate::metrics::Metrics;
@@ -31,8 +30,6 @@ pub(crate) struct Shared {
     pub(crate) queues: Arc<Queues>,
     /// The places of `redis.requests_max`.
     pub(crate) places: Quota,
-    /// The bucket of each database.
-    pub(crate) databases: Vec<Bucket>,
     pub(crate) scripts: Scripts,
     pub(crate) metrics: Arc<Metrics>,
 }
@@ -60,7 +57,6 @@ impl Shared {
             door,
             store,
             places,
-            databases: (0..REDIS_DATABASES).map(Bucket::redis).collect(),
             scripts: Scripts::default(),
             metrics,
         }

@@ -6,6 +6,7 @@ use std::time::Duration;
 use dynamo_messages::{Failure, Reply, Request};
 use dynamo_service::clock::Clock;
 use dynamo_service::input::{AskError, NodeHandle};
+use dynamo_service::problem::{ProblemKind, describe_linearizable};
 use dynamo_types::RequestId;
 
 use crate::error::Error;
@@ -42,19 +43,34 @@ impl Store {
         (self.request_id().0 as u64).wrapping_mul(0x9e37_79b9_7f4a_7c15)
     }
 
-    /// Asks the node. While it is overloaded, the request waits here and is made again, because
-    /// most Redis clients would hand the refusal to their application.
+    /// Like [`ask_with_extras`](Self::ask_with_extras), for the plain reply.
     pub(crate) async fn ask(
+        &self,
+        writes: bool,
+        request: impl Fn() -> Request,
+    ) -> Result<Reply, Error> {
+        self.ask_with_extras(writes, request).await.map(|reply| reply.into_parts().0)
+    }
+
+    /// Asks the node. While it is overloaded, the request waits here and is made again, because
+    /// most Redis clients would hand the refusal to their application. A write whose outcome is
+    /// unknown is never made again.
+    pub(crate) async fn ask_with_extras(
         &self,
         writes: bool,
         request: impl Fn() -> Request,
     ) -> Result<Reply, Error> {
         let mut first_refusal = None;
         loop {
-            let reply = self.node.ask(request()).await.map(|reply| reply.into_parts().0);
-            let (pause, error) = match reply {
+            let request = request();
+            let needs_majority = request.object().is_some_and(|name| name.bucket.is_linearizable());
+            let (pause, error) = match self.node.ask(request).await {
                 Ok(Reply::Failed(failure @ Failure::Overloaded { retry_after_ms })) => {
                     (Duration::from_millis(retry_after_ms.into()).max(PAUSE_MIN), failure.into())
+                }
+                Ok(Reply::Failed(failure)) if needs_majority => {
+                    let kind = ProblemKind::of_failure(&failure);
+                    return Err(Error::problem(kind, describe_linearizable(&failure)));
                 }
                 Ok(Reply::Failed(failure)) => return Err(failure.into()),
                 Ok(reply) => return Ok(reply),

@@ -1,6 +1,7 @@
 //! Commands about the connection itself, most of which clients send when they connect.
 
 use bytes::Bytes;
+use dynamo_types::Bucket;
 
 use super::server::REDIS_VERSION;
 use super::{Planned, Session};
@@ -71,9 +72,8 @@ pub(super) fn select(session: &mut Session, mut arguments: Arguments) -> Planned
         let text = format!("value is out of range, value must between {min} and {max}");
         return Err(Error::naming(text));
     };
-    let exists = |index: &usize| *index < session.shared.databases.len();
-    let index = usize::try_from(index).ok().filter(exists);
-    session.database = index.ok_or(Error::mistake("DB index is out of range"))?;
+    let bucket = u32::try_from(index).ok().and_then(Bucket::of_redis_database);
+    session.database = bucket.ok_or(Error::mistake("DB index is out of range"))?;
     Ok(Plan::reply(Reply::OK))
 }
 

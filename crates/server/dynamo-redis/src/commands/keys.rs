@@ -42,6 +42,9 @@ pub(super) fn rename(
     mut arguments: Arguments,
     only_if: Option<Presence>,
 ) -> Planned {
+    if arguments.bucket.is_linearizable() {
+        return Err(Error::not_atomic(arguments.command));
+    }
     let (from, to, queues) =
         (arguments.key()?, arguments.key()?, Arc::clone(&session.shared.queues));
     Ok(Plan::alone(async move {

@@ -8,7 +8,9 @@ use dynamo_datatypes::{Command, Kind, Outcome, Range};
 use dynamo_messages::{self as messages, ListedKey, Options, Request};
 use dynamo_service::audit::{Entry, Occasion};
 use dynamo_service::problem::ProblemKind;
-use dynamo_types::limits::{KEY_BYTES_MAX, LIST_LIMIT_MAX};
+use dynamo_types::limits::{
+    KEY_BYTES_MAX, LINEARIZABLE_REDIS_DATABASES_FROM, LIST_LIMIT_MAX, REDIS_DATABASES,
+};
 use dynamo_types::{Bucket, Key, ObjectName, Position};
 
 use super::keys::type_name;
@@ -140,6 +142,16 @@ pub(super) fn dbsize(session: &mut Session, arguments: Arguments) -> Planned {
     }))
 }
 
+/// Needs all always-writable databases. Of the linearizable ones it empties those that the token may
+/// use, so a token for `@redis-*` can flush its caches and never frees a lock.
+pub(super) fn flushall(session: &mut Session, arguments: Arguments) -> Planned {
+    let scope = session.credential(arguments.command)?.buckets();
+    let linearizable = (LINEARIZABLE_REDIS_DATABASES_FROM..).map_while(Bucket::of_redis_database);
+    let allowed = linearizable.filter(|bucket| scope.contains(bucket.as_str()));
+    let buckets = (0..REDIS_DATABASES).map(Bucket::redis).chain(allowed).collect();
+    flush(session, arguments, buckets)
+}
+
 /// `FLUSHDB` and `FLUSHALL`. `ASYNC` waits too, because later commands must not see old keys.
 pub(super) fn flush(
     session: &mut Session,
@@ -215,7 +227,15 @@ async fn delete_all(shared: &Shared, buckets: &[Bucket]) -> Result<(), Error> {
         loop {
             let request =
                 || Request::DeleteKeys { bucket: bucket.clone(), after: after.clone(), options };
-            match shared.store.ask(true, request).await.map_err(partly_deleted)? {
+            let reply = shared.store.ask(true, request).await;
+            // A cluster below the format of linearizable buckets has no keys in them.
+            if bucket.is_linearizable()
+                && after.is_none()
+                && reply.as_ref().is_err_and(|error| error.kind == ProblemKind::Unsupported)
+            {
+                break;
+            }
+            match reply.map_err(partly_deleted)? {
                 messages::Reply::KeysDeleted { next: None, .. } => break,
                 messages::Reply::KeysDeleted { next, .. } => after = next,
                 _ => return Err(Error::mismatch()),

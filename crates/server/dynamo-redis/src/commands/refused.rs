@@ -31,8 +31,8 @@ pub(super) const REFUSED: &[(&str, &str)] = &[
          unsubscribe monitor client|tracking client|caching",
     ),
     (
-        "without a leader, no node can promise to notice a concurrent write; use commands that \
-         merge, such as INCR, SADD and HSET",
+        "Dynamo watches no keys; use commands that merge, such as INCR, SADD and HSET, or a lock in \
+         one of the linearizable databases 100 to 115",
         "watch",
     ),
     (

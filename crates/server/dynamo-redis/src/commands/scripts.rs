@@ -9,7 +9,7 @@ use dynamo_service::problem::ProblemKind;
 use dynamo_types::ObjectName;
 
 use super::expiry::{Time, deadline, positive_expiry};
-use super::{Planned, Session, listing};
+use super::{Planned, Session, listing, locks};
 use crate::arguments::Arguments;
 use crate::error::Error;
 use crate::known_scripts::Script;
@@ -39,7 +39,7 @@ fn refusal(session: &Session, sha1: &str) -> Error {
     let text = format!(
         "Dynamo has no Lua, and cannot run script {sha1}; it knows only the scripts of \
          rate-limit-redis, rate-limiter-flexible, the fixed window of limits and Flask-Limiter, \
-         and the increments of django-redis"
+         the increments of django-redis, and the locks of redis-py"
     );
     Error { code: "UNSUPPORTED", text: text.into(), kind: ProblemKind::Unsupported }
 }
@@ -122,6 +122,9 @@ fn run(session: &Session, script: Script, keys: usize, mut arguments: Arguments)
                 _ => Err(first_failure(&outcomes)),
             }))
         }
+        Script::Release => locks::release(session, arguments),
+        Script::Renew => locks::renew(session, arguments),
+        Script::Extend => locks::extend(session, arguments),
         Script::Increment => {
             Ok(Plan::one(arguments.key()?, Command::Increment { by: arguments.integer()? }))
         }
@@ -170,7 +173,7 @@ fn with_time(count: Reply, summary: &Outcome) -> Result<Reply, Error> {
     Ok(Reply::Array(vec![count, deadline(summary, Time::MILLISECONDS)?]))
 }
 
-fn first_failure(outcomes: &[Outcome]) -> Error {
+pub(super) fn first_failure(outcomes: &[Outcome]) -> Error {
     let failed = outcomes.iter().find(|outcome| matches!(outcome, Outcome::Failed(_)));
     failed.map_or_else(Error::mismatch, unexpected)
 }

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use dynamo_types::limits::REDIS_DATABASES;
+
 use super::{Planned, Session};
 use crate::arguments::Arguments;
 use crate::glob;
@@ -47,10 +49,11 @@ pub(super) fn info(session: &mut Session, arguments: Arguments) -> Planned {
 
 /// The parameters that clients and tools read, as far as they have a true answer.
 pub(super) fn config_get(session: &mut Session, arguments: Arguments) -> Planned {
-    let (shared, settings) = (&session.shared, &session.shared.settings);
+    let settings = &session.shared.settings;
     let parameters = BTreeMap::from([
         ("appendonly", "yes".to_owned()),
-        ("databases", shared.databases.len().to_string()),
+        // Tools select every number below this one, so it leaves out the linearizable databases.
+        ("databases", REDIS_DATABASES.to_string()),
         ("maxclients", settings.redis.connections_max.to_string()),
         ("maxmemory", "0".to_owned()),
         ("maxmemory-policy", "noeviction".to_owned()),

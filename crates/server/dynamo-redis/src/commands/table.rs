@@ -51,7 +51,7 @@ pub(super) static COMMANDS: &[Spec] = &[
     row("keys", 2, List, listing::keys),
     row("dbsize", 1, List, listing::dbsize),
     row("flushdb", -1, Flush, |s, a| listing::flush(s, a, vec![s.bucket().clone()])),
-    row("flushall", -1, Flush, |s, a| listing::flush(s, a, s.shared.databases.clone())),
+    row("flushall", -1, Flush, listing::flushall),
 
     row("expire", -3, Write, |s, a| expiry::expire(s, a, Time::SECONDS)),
     row("pexpire", -3, Write, |s, a| expiry::expire(s, a, Time::MILLISECONDS)),

@@ -5,7 +5,7 @@ use dynamo_config::access::{BucketScope, Credential, Permission};
 
 use crate::stage::start_serving;
 
-fn token(name: &str, permissions: &[Permission]) -> Credential {
+pub(crate) fn token(name: &str, permissions: &[Permission]) -> Credential {
     let permissions = permissions.iter().copied().collect();
     Credential::new(name.to_owned(), format!("{name}-secret").as_bytes(), permissions)
 }

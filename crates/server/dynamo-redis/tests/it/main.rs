@@ -6,6 +6,7 @@
 mod access;
 mod connections;
 mod failures;
+mod linearizable;
 mod order;
 mod scans;
 mod stage;
