@@ -6,7 +6,7 @@ use std::fmt;
 use dynamo_membership::MemberStatus;
 use dynamo_messages::{RingView, TransferView};
 use dynamo_types::{
-    BucketPolicy, BucketSettings, Degraded, Instant, NodeId, QuorumScope, Sla, WallTime,
+    Bucket, BucketPolicy, BucketSettings, Degraded, Instant, NodeId, QuorumScope, Sla, WallTime,
 };
 use serde::{Serialize, Serializer};
 use utoipa::ToSchema;
@@ -53,6 +53,10 @@ impl Needs {
             if policy.degraded == Degraded::Serve { (1, 1) } else { (settings.r, settings.w) };
         Self { r, w, is_local: policy.quorum == QuorumScope::Local }
     }
+}
+
+pub(crate) fn is_linearizable(bucket: &str) -> bool {
+    Bucket::parse(bucket.to_owned()).is_ok_and(|bucket| bucket.is_linearizable())
 }
 
 /// What the answering node knows of one member.
@@ -102,6 +106,12 @@ impl Facts {
     /// The replica set of each partition, in order.
     pub fn replica_sets(&self) -> impl ExactSizeIterator<Item = &[NodeId]> {
         self.ring.replicas.chunks(usize::from(self.ring.replication.get()))
+    }
+
+    /// Whether a linearizable bucket has settings, or a member that answered has had a request for one.
+    pub(crate) fn uses_linearizable_buckets(&self) -> bool {
+        self.reports().any(|(_, figures)| figures.linearizable_requests > 0)
+            || self.buckets.values().flatten().any(|name| is_linearizable(name))
     }
 
     /// A majority of a partition's replicas.

@@ -20,6 +20,8 @@ pub struct Figures {
     pub version: String,
     /// Since the start of the process.
     pub puts_stored: u64,
+    /// Requests for keys of linearizable buckets, since the start of the process.
+    pub linearizable_requests: u64,
     /// The reads and writes of the last `traffic_seconds`.
     pub traffic: Traffic,
     pub traffic_seconds: f64,

@@ -62,6 +62,7 @@ impl Judge<'_> {
         let findings = [
             self.keys_unreadable(),
             self.keys_unwritable(),
+            self.majority_lost(),
             self.votes_lost(),
             self.requests_fail(),
             self.disk_failed(),

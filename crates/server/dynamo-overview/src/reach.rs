@@ -76,6 +76,8 @@ pub(crate) struct Reach<'a> {
     fallbacks: Vec<&'a Member>,
     /// Nodes of releases that do not say which copies are incomplete, if all of them are.
     wholly_incomplete: BTreeSet<NodeId>,
+    /// The old and the new replica set of each partition whose transfer has begun.
+    moving: BTreeMap<usize, [&'a [NodeId]; 2]>,
 }
 
 impl<'a> Reach<'a> {
@@ -91,8 +93,10 @@ impl<'a> Reach<'a> {
             let held = || facts.ring.replicas.iter().filter(|id| **id == member.id).count() as u64;
             figures.incomplete_copies.is_none() && figures.incomplete_partitions.count >= held()
         };
+        let begun = facts.transfers.iter().filter(|transfer| transfer.stage != "planned");
         Self {
             facts,
+            moving: begun.map(|t| (t.partition.0.into(), [&t.current[..], &t.next[..]])).collect(),
             nodes: usable().map(|member| (member.id, member)).collect(),
             fallbacks: usable().filter(takes_hints).collect(),
             wholly_incomplete: facts
@@ -119,8 +123,6 @@ impl<'a> Reach<'a> {
         let zone = self.nodes.get(&self.facts.own).map(|own| &own.zone);
         let in_zone = self.facts.members.iter().filter(|member| Some(&member.zone) == zone);
         let in_zone: BTreeSet<NodeId> = in_zone.map(|member| member.id).collect();
-        let begun = self.facts.transfers.iter().filter(|transfer| transfer.stage != "planned");
-        let moving: BTreeSet<usize> = begun.map(|transfer| transfer.partition.0.into()).collect();
         let none = vec![0; usize::from(self.facts.ring.replication.get()) + 1];
         let mut found = Copies { all: none.clone(), without_local_quorum: none };
         for (partition, set) in self.facts.replica_sets().enumerate() {
@@ -128,7 +130,7 @@ impl<'a> Reach<'a> {
             let local = self.replicas(set, None).filter(|member| in_zone.contains(&member.id));
             let local = local.filter(|member| counts(self, member, partition)).count();
             // Requests get no local quorum during a transfer, or where copies count by zone.
-            let has_local_quorum = !moving.contains(&partition)
+            let has_local_quorum = !self.moving.contains_key(&partition)
                 && !self.facts.counts_copies_by_zone
                 && local > set.iter().filter(|id| in_zone.contains(id)).count() / 2;
             found.all[copies] += 1;
@@ -164,6 +166,22 @@ impl<'a> Reach<'a> {
         // All copies end on replicas, so no more zones count than the replicas are in.
         let members = self.facts.members.iter().filter(|member| set.contains(&member.id));
         count_zones(holders, count_zones(members, set.len()))
+    }
+
+    /// Whether enough replicas can vote on a write of a linearizable bucket. Fallbacks never vote, and
+    /// during a transfer both replica sets need a majority.
+    pub(crate) fn has_majority(
+        &self,
+        partition: usize,
+        set: &[NodeId],
+        without: Option<NodeId>,
+    ) -> bool {
+        let voters =
+            |set| self.replicas(set, without).filter(|m| self.counts_in_writes(m, partition));
+        let (majority, mut sets) =
+            (self.facts.majority(), self.moving.get(&partition).into_iter().flatten());
+        voters(set).filter(|member| self.counts_in_reads(member, partition)).count() >= majority
+            && sets.all(|set| voters(set).count() >= majority)
     }
 
     fn replicas(

@@ -43,6 +43,32 @@ impl Judge<'_> {
         Some(finding)
     }
 
+    /// Linearizable buckets refuse, even where fallbacks or a low quorum let the others serve.
+    pub(crate) fn majority_lost(&self) -> Option<Finding> {
+        let ring = &self.summary.ring;
+        let lacking = ring.partitions_without_majority;
+        (lacking > 0 && self.facts.uses_linearizable_buckets()).then(|| {
+            let has_named_causes =
+                self.keys_unreadable().or_else(|| self.keys_unwritable()).is_some();
+            Finding {
+                level: Level::Act,
+                kind: "majority_lost",
+                title: format!(
+                    "{} % of the keys in linearizable buckets lack a majority",
+                    percent(lacking, ring.partitions)
+                ),
+                detail: format!(
+                    "Their requests need {} of {} replicas, and no other node can stand in.{}",
+                    self.facts.majority(),
+                    ring.replication,
+                    if has_named_causes { String::new() } else { self.causes() }
+                ),
+                since: self.away().map(|node| node.since).max(),
+                commands: self.remedies(),
+            }
+        })
+    }
+
     /// Only buckets without settings fail, and no client seems to use one.
     pub(crate) fn defaults_unmet(&self) -> Option<Finding> {
         let default = &self.summary.quorums[..1];

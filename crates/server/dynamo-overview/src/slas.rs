@@ -7,7 +7,7 @@ use dynamo_json::sla_status::milliseconds;
 pub use dynamo_json::sla_status::{Attainment, SlaStatus, TradeOffs, Verdict, figure};
 use dynamo_types::Sla;
 
-use crate::facts::Facts;
+use crate::facts::{Facts, is_linearizable};
 use crate::figures::BucketFigures;
 use crate::findings::{Finding, Judge, Level};
 use crate::words::{count, list, number};
@@ -108,7 +108,9 @@ impl Judge<'_> {
                 number(window.failed)
             ),
         };
-        let commands = names.iter().take(COMMANDS_MAX).map(|name| self.facts.tools.tune(name));
+        // A linearizable bucket has no settings that could make it faster.
+        let tunable = names.iter().filter(|name| !is_linearizable(name));
+        let commands = tunable.take(COMMANDS_MAX).map(|name| self.facts.tools.tune(name));
         Some(Finding {
             level,
             kind,

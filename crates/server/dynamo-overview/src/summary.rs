@@ -50,6 +50,8 @@ pub struct Ring {
     pub partitions: u64,
     /// How many partitions have 0, 1, … N copies that count in a read.
     pub(crate) copies_within_reach: Vec<u64>,
+    /// In these partitions, too few replicas can vote on the writes of linearizable buckets.
+    pub(crate) partitions_without_majority: u64,
 }
 
 /// One row of the table of nodes.
@@ -181,11 +183,21 @@ fn count_copies(facts: &Facts, nodes: &[NodeSummary]) -> (Ring, Vec<Quorum>) {
     let serves =
         |n: &&NodeSummary| n.is_up() || n.presence == Presence::Silent && is_linked(n.node);
     let serving: BTreeSet<NodeId> = nodes.iter().filter(serves).map(|n| n.node).collect();
-    let (readable, writable) = Reach::new(facts, |id| serving.contains(&id)).copies();
+    let reach = Reach::new(facts, |id| serving.contains(&id));
+    let (readable, writable) = reach.copies();
+    let sets = facts.replica_sets().enumerate();
+    let lacking = sets.filter(|(partition, set)| !reach.has_majority(*partition, set, None));
     let replication = usize::from(facts.ring.replication.get());
     let quorums = Quorum::all(facts, &readable, &writable);
     let (version, partitions) = (facts.ring.version, facts.replica_sets().len() as u64);
-    (Ring { version, replication, partitions, copies_within_reach: readable.all }, quorums)
+    let ring = Ring {
+        version,
+        replication,
+        partitions,
+        copies_within_reach: readable.all,
+        partitions_without_majority: lacking.count() as u64,
+    };
+    (ring, quorums)
 }
 
 fn find_needed_nodes(facts: &Facts, quorums: &[Quorum], nodes: &mut [NodeSummary]) {
@@ -200,13 +212,15 @@ fn find_needed_nodes(facts: &Facts, quorums: &[Quorum], nodes: &mut [NodeSummary
     }
     let reach = Reach::new(facts, |id| reliable.contains(&id));
     let (r, w) = quorums.iter().fold((0, 0), |(r, w), quorum| (quorum.r.max(r), quorum.w.max(w)));
+    let needs_votes = facts.uses_linearizable_buckets();
     for (partition, set) in facts.replica_sets().enumerate() {
         for place in set.iter().filter_map(|id| places.get(id)) {
             let node = &mut nodes[*place];
             node.partitions += 1;
             node.may_stop = node.may_stop
                 && reach.readable(partition, set, Some(node.node)) >= r
-                && reach.writable(partition, set, Some(node.node)) >= w;
+                && reach.writable(partition, set, Some(node.node)) >= w
+                && (!needs_votes || reach.has_majority(partition, set, Some(node.node)));
         }
     }
 }

@@ -62,6 +62,23 @@ fn a_node_may_stop_exactly_if_no_key_becomes_unreadable() {
     );
 }
 
+#[test]
+fn linearizable_buckets_in_use_need_a_majority_where_fallbacks_serve_the_others() {
+    let with_full_disk = |requests, dead: &[usize]| {
+        six_nodes(|facts| {
+            figures(facts, 1).linearizable_requests = requests;
+            figures(facts, 2).disk_full = true;
+            dead.iter().for_each(|number| kill(facts, *number));
+        })
+    };
+    assert!(with_full_disk(0, &[]).summary.nodes[2].may_stop);
+    assert!(!with_full_disk(1, &[]).summary.nodes[2].may_stop);
+    assert_eq!(with_full_disk(0, &[3]).verdict.kind, "disk_full");
+    let verdict = with_full_disk(1, &[3]).verdict;
+    assert_eq!(verdict.title, "33 % of the keys in linearizable buckets lack a majority");
+    assert!(verdict.detail.ends_with("node-3 is out of reach. node-2 stores no puts."));
+}
+
 fn commands(overview: &Overview) -> Vec<&str> {
     overview.verdict.commands.iter().map(|command| command.command.as_str()).collect()
 }

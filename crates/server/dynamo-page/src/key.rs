@@ -63,11 +63,12 @@ impl FoundKey {
             all((!names.is_empty()).then(|| html!("{}. ", clause(names, singular, plural))))
         };
         html!(
-            "<h2>{} {}. <span class=alarm>{}</span></h2><p>It belongs on {}.{}</p>{}<p>{}{}{}</p>{}",
+            "<h2>{} {}. <span class=alarm>{}</span></h2><p>It belongs on {}.{}{}</p>{}<p>{}{}{}</p>{}",
             self.label(),
             outcome,
             sentence(&stale, "is behind", "are behind"),
             list(&owners),
+            self.votes(),
             siblings.unwrap_or_default(),
             all((!versions.is_empty()).then(|| self.table(&owners, &versions, overview.time))),
             sentence(&stale, "catches up by itself", "catch up by themselves"),
@@ -75,6 +76,19 @@ impl FoundKey {
             sentence(&fallbacks, "keeps a write for a replica", "keep writes for replicas"),
             all((values > 0).then(|| self.read_command(overview)))
         )
+    }
+
+    /// What a reader must know if the bucket is linearizable, after a space.
+    fn votes(&self) -> &'static str {
+        let replicas = &self.explanation.replicas;
+        let answers = replicas.iter().filter(|replica| has_answered(replica)).count();
+        if !self.name.bucket.is_linearizable() {
+            ""
+        } else if answers > replicas.len() / 2 {
+            " A majority of them decides each request. A write shows here a moment after its vote."
+        } else {
+            " Its requests need a majority of them, and fewer have answered."
+        }
     }
 
     /// All versions on replicas and in hints, the latest first.
@@ -101,6 +115,7 @@ impl FoundKey {
 
     fn table(&self, owners: &[String], versions: &[&SiblingView], now: Time) -> Html {
         let is_typed = self.name.bucket.is_typed();
+        let is_linearizable = self.name.bucket.is_linearizable();
         let row = |version: &&SiblingView| {
             let typed = TypedVersion::of(version, &self.typed).map(|typed| typed.to_string());
             let is_replaced = self.is_replaced(version);
@@ -112,19 +127,21 @@ impl FoundKey {
                 (false, true) => html!("<td>replaced"),
             };
             html!(
-                "<tr class='{}'><td>{}{}<td class=number>{}{}</tr>",
+                "<tr class='{}'><td>{}{}{}<td class=number>{}{}</tr>",
                 if is_replaced { "quiet" } else { "" },
                 time(Time(version.written_at)),
                 all(is_typed.then(|| html!("<td>{}", typed.unwrap_or_default()))),
+                all(is_linearizable.then(|| html!("<td class=number>{}", version.dot.counter))),
                 self.without_value(version, now)
                     .map_or_else(|| number(version.value_bytes), Into::into),
                 all(self.explanation.replicas.iter().map(cell))
             )
         };
         html!(
-            "<div class=versions><table><thead><tr><th>Written{}<th class=number>Bytes{}</thead>\
+            "<div class=versions><table><thead><tr><th>Written{}{}<th class=number>Bytes{}</thead>\
              <tbody>{}</table></div>",
             all(is_typed.then(|| html!("<th>{}", "Holds"))),
+            all(is_linearizable.then(|| html!("<th class=number>{}", "Fencing token"))),
             all(owners.iter().map(|name| html!("<th>{}", name))),
             all(versions.iter().map(row))
         )

@@ -12,7 +12,7 @@
 //!
 //! - how a node works: `event_loop`, the only caller of the state machine, and `effect_executor`
 //! - its disk: [`database`], [`formats`], [`run_marker`], `reserve`, `disk_watch`
-//! - its connections: `links`, `peers`, `seeds`, `copies`, and `native` for clients
+//! - its connections: `links`, `peers`, `seeds`, `copies`, and for clients `native` and `older_clients`
 //! - what bounds its memory: `read_memory`, `peer_writes`, and the crate `dynamo-admission`
 //! - what it collects for the overview: `history`, `survey`
 
@@ -26,6 +26,7 @@ pub mod formats;
 mod history;
 mod links;
 mod native;
+mod older_clients;
 mod peer_writes;
 mod peers;
 mod read_memory;

@@ -10,10 +10,7 @@ use bytes::Bytes;
 use dynamo_config::access::Permission;
 use dynamo_config::settings::Settings;
 use dynamo_messages::encoding::{ClientFrame, decode_client, encode_client};
-use dynamo_messages::listing::LISTING_FROM;
-use dynamo_messages::{
-    BULK_ID_BIT, EXTRAS_FROM, Failure, Invalid, Reply, Request, TYPES_FROM, Updated,
-};
+use dynamo_messages::{BULK_ID_BIT, Failure, Invalid, Reply, Request, Updated};
 use dynamo_service::audit::{self, Entry, Occasion};
 use dynamo_service::clock::Clock;
 use dynamo_service::input::NodeHandle;
@@ -25,6 +22,7 @@ use dynamo_transport::{Lane, LinkId, SendError};
 use dynamo_types::Instant;
 
 use crate::links::Links;
+use crate::older_clients;
 
 /// All replies use one lane, because a link serves only one client.
 const REPLY_LANE: Lane = Lane::Foreground(0);
@@ -88,7 +86,7 @@ impl NativeServer {
         let has_room = memory.is_ok();
         // The share stays with the value, which may wait for a slow replica after the reply.
         let frame = memory.unwrap_or_default().tie_to(frame);
-        let (id, request) = match decode_client(frame) {
+        let (id, mut request) = match decode_client(frame) {
             Ok(ClientFrame::Request { id, request }) => (id, request),
             Ok(ClientFrame::Reply { .. }) => {
                 refuse_link(links, link, &"a client sent a reply");
@@ -100,6 +98,7 @@ impl NativeServer {
             }
         };
         let client = links.client(link)?;
+        older_clients::adapt_request(&mut request, client.format);
         let operation = Operation::of(&request);
         let is_allowed = client.credential.check(operation.needs, None).is_ok();
         let note = (!is_allowed || operation.needs == Permission::Admin).then(|| {
@@ -135,23 +134,8 @@ impl NativeServer {
     /// Sends a reply. If there is no room for an object in memory, in a frame or on the lane, the
     /// client learns why it gets none.
     pub(crate) fn reply(&self, links: &mut Links, call: Call, mut reply: Reply) {
-        // An older client would take a page without keys for the end of the bucket.
-        if matches!(reply, Reply::EmptyPage { .. })
-            && links.client(call.link).is_some_and(|client| client.format < LISTING_FROM)
-        {
-            reply = overloaded();
-        }
-        if matches!(reply, Reply::Extended { .. })
-            && links.client(call.link).is_some_and(|client| client.format < EXTRAS_FROM)
-        {
-            // A client of an older release cannot read extras.
-            (reply, _) = reply.into_parts();
-        }
-        if let Reply::Buckets(buckets) = &mut reply
-            && links.client(call.link).is_some_and(|client| client.format < TYPES_FROM)
-        {
-            // Such a client cannot decode the name of a typed bucket.
-            buckets.retain(|(bucket, ..)| !bucket.is_typed());
+        if let Some(client) = links.client(call.link) {
+            reply = older_clients::adapt_reply(reply, client.format);
         }
         let is_object = matches!(
             reply.plain(),

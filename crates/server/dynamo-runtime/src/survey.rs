@@ -224,6 +224,7 @@ impl Survey {
             refuses_puts: report.refuses_puts,
             version: env!("CARGO_PKG_VERSION").to_owned(),
             puts_stored: shell.node.counters().puts_stored,
+            linearizable_requests: shell.node.counters().linearizable_requests,
             incomplete_copies: Some(shell.node.incomplete_copies().collect()),
             forgotten_promises: shell.node.forgotten_promises().collect(),
             uncompared_partitions: shell.node.uncompared_partitions() as u64,
