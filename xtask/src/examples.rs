@@ -2,8 +2,10 @@
 //!
 //! One of the three nodes is dead, and every program asks that one first: so each must fail over
 //! to another node. The programs that speak HTTP run twice: in clear, and over HTTPS. Two more
-//! clusters play the examples of docs/operate/sites.md and docs/use/tune.md.
+//! clusters play the examples of docs/operate/sites.md and docs/use/tune.md. Those of
+//! docs/use/conditions.md run on the first cluster, before its node dies.
 
+mod conditions;
 mod sites;
 mod tuning;
 
@@ -18,6 +20,7 @@ use crate::programs::{self, CHAOS, COMMAND, DEV, EXAMPLES, NODE};
 use crate::scratch_cluster::Cluster;
 use crate::setup::toolchain::find_program;
 use crate::workspace::{Workspace, output_of, written};
+pub(crate) use conditions::PAGE as CONDITIONS_PAGE;
 pub(crate) use tuning::PAGE as TUNING_PAGE;
 
 const NODES: [u16; 3] = [1, 2, 3];
@@ -123,6 +126,7 @@ pub(crate) fn run(workspace: &Workspace, options: &Options) -> Result<()> {
     let programs = programs::build(workspace, &[NODE, COMMAND, CHAOS], DEV)?;
 
     Cluster::with(workspace, &programs, &["--nodes=3"], |cluster| {
+        conditions::run(workspace, cluster)?;
         run_carts(workspace, &programs, cluster, &installed, Scheme::Http)?;
         run_rust(&programs, cluster)
     })?;

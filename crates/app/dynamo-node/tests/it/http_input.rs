@@ -44,6 +44,34 @@ fn conditional_writes_are_refused() {
 }
 
 #[test]
+fn a_linearizable_bucket_refuses_the_conditions_that_it_cannot_vote_on() {
+    let (node, tag) = (untouched(), r#""1-0000000000000001""#);
+    for headers in [
+        &[("if-match", &*format!("W/{tag}"))][..],
+        &[("if-match", &format!("{tag}, {tag}"))],
+        &[("if-match", tag), ("if-match", tag)],
+        &[("if-match", tag), ("if-none-match", "*")],
+        &[("if-match", tag.trim_matches('"'))],
+        &[("if-match", r#""foreign""#)],
+        &[("if-match", "")],
+        &[("if-none-match", tag)],
+        &[("if-unmodified-since", "Sun, 14 Oct 2007 00:00:00 GMT")],
+    ] {
+        for (method, bucket) in [("PUT", ":b"), ("PATCH", ":b"), ("DELETE", ":b"), ("POST", "@:b")]
+        {
+            let response =
+                request(node.address, method, &format!("/v1/kv/{bucket}/k"), headers, None);
+            assert_eq!(response.problem(), "invalid-header", "{method} with {headers:?}");
+        }
+    }
+    for target in ["/v1/buckets/:b", "/v1/kv/b/:k", "/v1/kv/@b/k"] {
+        let response = request(node.address, "DELETE", target, &[("if-match", tag)], None);
+        assert_eq!(response.problem(), "invalid-header", "{target}");
+        assert!(response.text().contains(":locks"), "{target}");
+    }
+}
+
+#[test]
 fn compressed_bodies_are_refused() {
     assert_writes_refuse("content-encoding", "gzip", 415);
     assert_writes_refuse("content-encoding", "identity, br", 415);

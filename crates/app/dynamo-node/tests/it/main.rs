@@ -30,6 +30,8 @@ mod https;
 mod incompleteness;
 mod joining;
 mod large_keys;
+mod linearizable;
+mod linearizable_commands;
 mod machines;
 mod metrics;
 mod native_clients;

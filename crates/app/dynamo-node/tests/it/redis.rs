@@ -29,7 +29,7 @@ pub(crate) fn run(cluster: &mut Cluster, number: usize, settings: &[&str]) {
     cluster.run_command(number, command);
 }
 
-fn start() -> Cluster {
+pub(crate) fn start() -> Cluster {
     let mut cluster = Cluster::create(3);
     // A busy machine must not make a node look silent.
     let patient = ["timing.request_timeout=30s", "timing.hop_timeout=30s"];
