@@ -162,7 +162,8 @@ Once there is an entry, every request to `/v1/…` and `/metrics` needs the head
 [Roles](security.md#roles) says what each permission allows, and [Permissions](permissions.md) has every route.
 
 A token with `buckets` uses only those: each entry is a name, such as `carts` or `@redis-0`, or the beginning of names and
-a `*`. The lists of buckets, the overview and the page name no other bucket. Such a token cannot change the members, even
+a `*`. The `:` of a linearizable bucket is part of its name: `@redis-*` excludes `@:redis-0`, and `@*` includes it.
+The lists of buckets, the overview and the page name no other bucket. Such a token cannot change the members, even
 with `admin`.
 
 Without an entry, a node on a loopback address serves everyone on its machine. Beyond loopback, a node warns if it
