@@ -10,6 +10,7 @@ mod inspection;
 mod lockstep;
 mod requests;
 mod setup;
+mod traffic;
 
 use core::time::Duration;
 
@@ -20,6 +21,7 @@ use crate::cluster::Cluster;
 pub use changes::{join, leave, remove, reweight};
 pub use lockstep::Asked;
 pub use requests::Shown;
+pub use traffic::Traffic;
 
 pub use crate::cluster::{Faults, Seen};
 

@@ -6,20 +6,28 @@ use std::collections::{BTreeMap, BTreeSet};
 use dynamo_checker::history::HostIndex;
 use dynamo_membership::Member;
 use dynamo_messages::PeerMessage;
-use dynamo_protocol::{Column, Effect, Event, LoadedRow, Node, StoreId, StoreResult};
-use dynamo_types::{NodeId, Now};
+use dynamo_protocol::{Column, Effect, Event, LoadedRow, Node, StoreId, StoreResult, StoreWrite};
+use dynamo_types::{Durability, NodeId, Now};
 
 use super::Cluster;
 use crate::disk::Crash;
+use crate::script::Traffic;
 
 /// The longest datagram that fits a QUIC packet on every path.
 const DATAGRAM_BYTES_MAX: usize = 1100;
+
+/// The messages of one kind from a sender to a receiver.
+type Flow = (HostIndex, HostIndex, Traffic);
 
 /// The faults that a script has switched on. A link is a sender and a receiver.
 #[derive(Debug, Default)]
 pub struct Faults {
     /// Links that lose every message and datagram, although their connection stays open.
     pub silent_links: BTreeSet<(HostIndex, HostIndex)>,
+    /// Links that lose the messages of one kind.
+    pub lost_messages: BTreeSet<Flow>,
+    /// Links on which the messages of one kind wait.
+    pub held_messages: BTreeSet<Flow>,
     /// Links whose clock reports wait.
     pub held_reports: BTreeSet<(HostIndex, HostIndex)>,
     /// Nodes whose stores wait.
@@ -36,6 +44,8 @@ pub struct Faults {
     pub full_queues: BTreeSet<HostIndex>,
     /// Nodes whose disks refuse every store.
     pub full_disks: BTreeSet<HostIndex>,
+    /// Nodes whose disks refuse each store that has a write of some sort.
+    pub refused_writes: BTreeMap<HostIndex, fn(&StoreWrite) -> bool>,
     /// Nodes whose stores fail, so that the node cannot tell whether they are on disk.
     pub failing_disks: BTreeSet<HostIndex>,
     /// A node that is killed after this many more effects.
@@ -52,6 +62,8 @@ pub struct Seen {
     pub told: BTreeMap<(HostIndex, NodeId), Member>,
     /// For each read of a single record, whether it served background work.
     pub loads_in_background: Vec<bool>,
+    /// The node and the durability of each store, including refused and held ones.
+    pub stores: Vec<(HostIndex, Durability)>,
 }
 
 /// A script's faults, and what they have held back.
@@ -89,6 +101,22 @@ impl Cluster {
             }
         }
         self.run_until_idle();
+    }
+
+    pub(crate) fn deliver_held_messages(&mut self, flow: Flow) {
+        for (host, process, effect) in core::mem::take(&mut self.lockstep.held) {
+            if self.flow_of(host, &effect) != Some(flow) {
+                self.lockstep.held.push((host, process, effect));
+            } else if self.is_current(host, process) {
+                self.do_effect(host, effect, &mut Vec::new());
+            }
+        }
+        self.run_until_idle();
+    }
+
+    fn flow_of(&self, host: HostIndex, effect: &Effect) -> Option<Flow> {
+        let Effect::Send { to, envelope, .. } = effect else { return None };
+        Some((host, self.index_of(*to)?, Traffic::of(&envelope.message)?))
     }
 
     /// Keeps a late sync from ending, if the script says so.
@@ -165,12 +193,12 @@ impl Cluster {
                 let machine = state.machine.as_ref().expect("only a running node has effects");
                 self.lockstep.seen.loads_in_background.push(machine.loads_for_background(*load));
             }
+            Effect::Store { durability, .. } => self.lockstep.seen.stores.push((host, *durability)),
             Effect::Datagram { bytes, .. } => assert!(bytes.len() <= DATAGRAM_BYTES_MAX),
             Effect::IncompletenessRecorded => assert!(state.disk_lost, "{host} has lost nothing"),
             Effect::FormatRaised { format } => panic!("no node knows {format}"),
             Effect::LivenessChanged { .. }
             | Effect::Reply { .. }
-            | Effect::Store { .. }
             | Effect::Scan { .. }
             | Effect::EndProcess => {}
         }
@@ -181,12 +209,19 @@ impl Cluster {
         let has_link = |links: &BTreeSet<_>, to| {
             self.index_of(to).is_some_and(|to| links.contains(&(host, to)))
         };
+        let flow = self.flow_of(host, &effect);
+        let has_flow = |flows: &BTreeSet<Flow>| flow.is_some_and(|flow| flows.contains(&flow));
+        let refuses = |writes: &[StoreWrite]| {
+            faults.full_disks.contains(&host)
+                || faults.refused_writes.get(&host).is_some_and(|sort| writes.iter().any(sort))
+        };
         let is_held = match effect {
             Effect::Send { to, .. } | Effect::Datagram { to, .. }
-                if has_link(&faults.silent_links, to) =>
+                if has_link(&faults.silent_links, to) || has_flow(&faults.lost_messages) =>
             {
                 return None;
             }
+            Effect::Send { .. } if has_flow(&faults.held_messages) => true,
             Effect::Send { to, ref envelope, .. } => {
                 matches!(envelope.message, PeerMessage::ClockReports { .. })
                     && has_link(&faults.held_reports, to)
@@ -200,7 +235,7 @@ impl Cluster {
                 self.call(host, |machine, now| machine.handle_full_queue(now, store));
                 return None;
             }
-            Effect::Store { store, .. } if faults.full_disks.contains(&host) => {
+            Effect::Store { store, ref writes, .. } if refuses(writes) => {
                 self.deliver(host, Event::Stored { store, result: StoreResult::Refused });
                 return None;
             }

@@ -7,7 +7,7 @@ use dynamo_protocol::{Event, Node};
 use dynamo_types::Now;
 use dynamo_versioning::Hlc;
 
-use super::{Faults, Script, Seen};
+use super::{Faults, Script, Seen, Traffic};
 
 /// A request whose answer may come later.
 #[derive(Debug, Clone, Copy)]
@@ -57,6 +57,17 @@ impl Script {
     /// Delivers the held clock reports of a link.
     pub fn release_reports(&mut self, from: HostIndex, to: HostIndex) {
         self.faults().held_reports.remove(&(from, to));
+        self.cluster.release_held();
+    }
+
+    /// Delivers the messages of a kind that a link holds now. The fault stays on for later ones.
+    pub fn deliver_messages(&mut self, from: HostIndex, to: HostIndex, traffic: Traffic) {
+        self.cluster.deliver_held_messages((from, to, traffic));
+    }
+
+    /// Delivers all held messages, and holds no later ones.
+    pub fn release_messages(&mut self) {
+        self.faults().held_messages.clear();
         self.cluster.release_held();
     }
 

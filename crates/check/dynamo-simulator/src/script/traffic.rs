@@ -1,0 +1,45 @@
+//! The kinds of messages that a script can hold or lose on a link, while all others pass.
+
+use dynamo_messages::PeerMessage;
+
+/// A kind of messages between nodes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[non_exhaustive]
+pub enum Traffic {
+    /// A home's requests for votes.
+    Proposals,
+    /// The replicas' answers to proposals.
+    Votes,
+    /// Writes to replicas, which include a home's publications.
+    Writes,
+    /// Reads from replicas.
+    Reads,
+    /// The answers to forwarded requests.
+    Replies,
+    /// The exchanges of anti-entropy, refills and transfers.
+    Exchanges,
+    /// The requests that take a reconfiguration to its next stage.
+    Reconfigurations,
+    /// All other messages that carry a partition configuration, or the target layout.
+    Configurations,
+}
+
+impl Traffic {
+    /// The kind of a message; `None` if no script needs to single it out.
+    #[must_use]
+    pub fn of(message: &PeerMessage) -> Option<Self> {
+        Some(match message {
+            PeerMessage::Vote(_) => Self::Proposals,
+            PeerMessage::Voted(_) => Self::Votes,
+            PeerMessage::Write(_) => Self::Writes,
+            PeerMessage::Read(_) => Self::Reads,
+            PeerMessage::ForwardReply { .. } => Self::Replies,
+            PeerMessage::Repair(_) => Self::Exchanges,
+            PeerMessage::RegisterRequest { .. } => Self::Reconfigurations,
+            PeerMessage::WantedLayout { .. }
+            | PeerMessage::Registers { .. }
+            | PeerMessage::RegisterAnswer { .. } => Self::Configurations,
+            _ => return None,
+        })
+    }
+}
