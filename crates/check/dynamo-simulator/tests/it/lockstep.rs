@@ -15,6 +15,7 @@ pub(crate) mod journal_histories;
 mod known_requests;
 mod large;
 pub(crate) mod leaving;
+pub(crate) mod linearizable;
 mod listings;
 mod membership;
 mod object_expiry;

@@ -5,6 +5,8 @@ use std::panic::catch_unwind;
 use dynamo_types::planted::PlantedBug::*;
 use dynamo_types::planted::{Finder, PlantedBug, plant};
 
+use crate::lockstep::linearizable::{buckets::*, deletions::*, refills::*, retries::*};
+use crate::lockstep::linearizable::{rivals::*, takeovers::*, transfers::*};
 use crate::lockstep::{bucket_removals::*, retry_histories::*, sites::*, stores::*};
 use crate::lockstep::{buffered::*, revocations::*};
 use crate::lockstep::{clock_histories::*, journal_histories::*, leaving::*, reports::*};
@@ -36,6 +38,31 @@ const CAUGHT_BY: &[(PlantedBug, History)] = &[
     (SentWithoutWindow, history_30_an_object_larger_than_a_lane_is_read_and_deleted_everywhere),
     (EachNodeIsAZone, history_39_a_lost_machine_takes_no_acknowledged_write),
     (HintsStayInTheirZone, history_40_a_hint_counts_in_the_zone_that_it_goes_to),
+    (AdoptsOwnEntry, a_successor_adopts_the_entry_that_its_own_replica_missed),
+    (AnswersBeforeSync, a_vote_outlives_a_power_cut),
+    (OverwritesUnpublished, an_entry_carries_the_unpublished_versions_of_the_one_before),
+    (TrustsOwnRow, a_successor_that_missed_a_publication_reads_from_a_majority),
+    (BallotNamesNode, a_restarted_home_outranks_the_entries_of_its_last_process),
+    (ReadsWithoutRound, a_deposed_home_reads_the_write_of_its_rival),
+    (IgnoresHigherBallot, a_deposed_home_does_not_create_a_key_again),
+    (PublishesUndecided, an_adopted_entry_is_decided_again_before_it_counts),
+    (OutbidMeansFailed, an_outbid_home_learns_that_its_batch_has_won),
+    (NoPause, two_homes_whose_proposals_alternate_both_make_progress),
+    (ForwardsAgain, a_write_in_doubt_goes_to_no_second_home),
+    (ExpiresWithoutTombstone, a_value_that_a_client_saw_expired_stays_away_when_clocks_go_back),
+    (CollectsWithoutTombstone, no_replica_drops_an_expired_value_without_a_vote),
+    (IgnoresHorizon, a_late_publication_does_not_bring_a_collected_key_back),
+    (SkipsCollectionCheck, a_delete_that_is_collected_during_the_read_of_a_home_counts),
+    (NeverFinishes, a_deleted_key_leaves_the_records_and_the_ledgers),
+    (IncompleteCopyCounts, an_empty_disk_makes_no_majority_with_a_replica_that_missed_the_vote),
+    (RefillsInOldEpoch, a_round_that_counts_the_vote_of_a_lost_disk_is_not_forgotten),
+    (DamageKeepsVotes, a_round_that_counts_the_vote_of_a_damaged_ledger_is_not_forgotten),
+    (RefillSkipsNewMembers, a_refill_gets_a_lost_vote_from_the_successor_of_the_other_voter),
+    (LedgerStaysBehind, an_unpublished_entry_moves_with_its_partition),
+    (OneSetSuffices, a_round_during_a_transfer_needs_a_majority_of_both_sets),
+    (TakesStaleTag, a_home_that_missed_a_transfer_gets_no_vote),
+    (ForceKeepsSeries, a_version_that_a_forced_plan_gave_up_matches_no_later_one),
+    (ListsBeforePublication, a_listing_waits_for_the_publication_of_an_acknowledged_write),
 ];
 
 /// Histories that panic if a promise is broken.

@@ -1,0 +1,97 @@
+//! Disks refuse votes or publications, and later take them again.
+
+use dynamo_checker::history::HostIndex;
+use dynamo_protocol::{Column, StoreWrite, rows};
+use dynamo_versioning::StoredRecord;
+
+use super::rig::ledger_name;
+use super::*;
+
+const FULL: Reply = Reply::Failed(Failure::StorageFull);
+
+/// A real disk that is full keeps a reserve for all other rows.
+fn adds_value(write: &StoreWrite) -> bool {
+    let StoreWrite::Put { column: Column::Objects, key, value } = write else { return false };
+    *key != rows::object_key(&ledger_name())
+        && StoredRecord::decode(value).unwrap().record.value_bytes() > 0
+}
+
+/// All disks are full, so the acknowledged key "k" is only in the ledgers.
+fn with_refused_publication() -> (Rig, [HostIndex; 3]) {
+    let (mut rig, [a, b, c]) = Rig::new();
+    rig.lead(a);
+    for at in [a, b, c] {
+        rig.script.faults().refused_writes.insert(at, adds_value);
+    }
+    rig.write(b, put("k", "v"));
+    rig.script.wait(10 * SECOND);
+    assert_eq!(rig.holders("k"), []);
+    assert_eq!(rig.send(b, put("refused", "v")), FULL);
+    (rig, [a, b, c])
+}
+
+#[test]
+fn full_disks_serve_reads_and_deletes_and_publish_once_they_have_room() -> Verdict {
+    let (mut rig, [a, b, c]) = with_refused_publication();
+    rig.shows(c, "k", Some("v"))?;
+    rig.delete(c, "first");
+    rig.wait_until("the tombstones", |rig| rig.holders("first").is_empty());
+    rig.script.faults().refused_writes.clear();
+    rig.await_rest();
+    assert_eq!(rig.holders("k"), [a, b, c]);
+    rig.write(b, create("refused", "v"));
+    Ok(())
+}
+
+#[test]
+fn deleting_the_value_that_full_disks_refuse_puts_the_ledger_to_rest() -> Verdict {
+    let (mut rig, [a, b, _]) = with_refused_publication();
+    rig.delete(b, "k");
+    rig.await_rest();
+    rig.shows(a, "k", None)
+}
+
+#[test]
+fn a_home_whose_own_disk_refuses_everything_serves_with_the_others() {
+    let (mut rig, [a, b, _]) = Rig::new();
+    rig.write(a, increment("k"));
+    rig.script.faults().full_disks.insert(a);
+    for count in 2..5 {
+        assert_eq!(outcome(&rig.send(b, increment("k"))), Outcome::Integer(count));
+    }
+    let is_equal = |rig: &Rig| {
+        rig.record(a, &typed_name("k")).dots().eq(rig.record(b, &typed_name("k")).dots())
+    };
+    assert!(!is_equal(&rig));
+    rig.script.faults().full_disks.clear();
+    rig.wait_until("the repair", is_equal);
+    rig.script.wait(30 * SECOND);
+    let reads = rig.script.counters(a).ledger_quorum_reads;
+    assert_eq!(outcome(&rig.send(b, increment("k"))), Outcome::Integer(5));
+    assert_eq!(rig.script.counters(a).ledger_quorum_reads, reads, "a trusts its rows again");
+}
+
+#[test]
+fn a_vote_that_full_queues_refuse_is_repeated_soon() {
+    let (mut rig, [a, b, c]) = Rig::new();
+    rig.lead(a);
+    rig.script.faults().full_queues.extend([b, c]);
+    let asked = rig.ask(a, increment("k"));
+    assert_eq!((rig.script.answer(asked), rig.unfinished()), (None, vec![a]));
+    rig.script.faults().full_queues.clear();
+    rig.script.wait(SECOND / 50);
+    assert_eq!(rig.script.answer(asked).map(outcome), Some(Outcome::Integer(1)));
+}
+
+#[test]
+fn a_write_whose_votes_are_refused_is_in_doubt_and_counts_once() {
+    let (mut rig, [a, b, c]) = Rig::new();
+    rig.lead(a);
+    rig.script.faults().full_disks.extend([b, c]);
+    let reply = rig.send(b, increment("k"));
+    assert!(is_unknown(&reply), "{reply:?}");
+    rig.script.wait(10 * SECOND);
+    rig.script.faults().full_disks.clear();
+    rig.await_rest();
+    assert_eq!(outcome(&rig.send(b, increment("k"))), Outcome::Integer(2));
+}
