@@ -26,6 +26,7 @@ const RETRY_FOR: Duration = Duration::from_secs(120);
 const PERMANENT: [&str; 2] = ["invalid", "storage full"];
 /// The keys are valid, so a node refuses a put as invalid only for the size of its value.
 const SIZE_HINT: &str = "; larger values need --set limits.value_bytes_max=SIZE";
+const SWAP_HINT: &str = "; swaps need nodes of format 4, and values of at most 1 MiB";
 
 /// Which records a load touches.
 #[derive(Debug, Clone, Copy)]
@@ -49,6 +50,8 @@ pub(super) struct Callers {
 #[derive(Debug, Clone, Default)]
 pub(super) struct Tally {
     pub(super) succeeded: u64,
+    /// Swaps whose compare failed. They count neither as successes nor as failures.
+    pub(super) lost: u64,
     /// From the start of the load to its latest answer.
     pub(super) elapsed: Duration,
     /// Latencies of successful operations in milliseconds, retries included.
@@ -73,6 +76,7 @@ struct Shared {
 #[derive(Debug, Default)]
 struct State {
     recorder: Recorder,
+    lost: u64,
     elapsed: Duration,
 }
 
@@ -126,6 +130,7 @@ impl Callers {
         let ms = |quantile| latencies.map_or(0, |it| it.value_at_quantile(quantile)) as f64 / 1e3;
         Tally {
             succeeded: state.recorder.succeeded(),
+            lost: state.lost,
             elapsed: state.elapsed,
             p50_ms: ms(0.5),
             p999_ms: ms(0.999),
@@ -176,7 +181,11 @@ impl Shared {
                 break;
             }
             let may_pass = !PERMANENT.contains(&&*kind) && turn.latency() < RETRY_FOR;
-            let hint = if kind == "invalid" { SIZE_HINT } else { "" };
+            let hint = match self.driver {
+                _ if kind != "invalid" => "",
+                Driver::Swaps { .. } => SWAP_HINT,
+                _ => SIZE_HINT,
+            };
             ensure!(may_pass, "gave up on record {record}: {kind}{hint}");
         }
         Ok(())
@@ -186,6 +195,11 @@ impl Shared {
         let result = self.driver.perform(turn.number, self.action, record, value).await;
         let (latency, mut state) = (turn.latency(), self.lock());
         state.elapsed = turn.offset + latency;
+        if result == Ok(false) {
+            state.lost += 1;
+            return Ok(());
+        }
+        let result = result.map(drop);
         // A load has one kind of operation, so one class holds all latencies.
         state.recorder.record(Class::Update, latency, result.clone());
         result

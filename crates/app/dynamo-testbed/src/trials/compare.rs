@@ -18,6 +18,7 @@ use super::light_http::PIPELINE;
 use super::options::{Options, Other, Row};
 use super::store::{QUIET_CPU_SHARE, Store};
 use super::summary::{self, Sample};
+use super::swaps::Swaps;
 use super::{nodes, turns};
 use crate::clock;
 
@@ -36,6 +37,9 @@ pub(super) async fn run(options: &Options, directory: &Path, say: fn(&str)) -> R
             sides.iter().map(|side| (side.store.name, &*side.samples[&side.row(*row)])).collect();
         say("");
         summary::lines(row.name(), &columns).iter().for_each(|line| say(line));
+        if row.is_swap() {
+            summary::table("", &summary::ATTEMPTS, &columns)[1..].iter().for_each(|line| say(line));
+        }
         if options.is_beside(Other::Threads) {
             let lines = summary::table("state machine's thread", &summary::STATE_MACHINE, &columns);
             lines.iter().for_each(|line| say(line));
@@ -53,6 +57,9 @@ pub(super) async fn run(options: &Options, directory: &Path, say: fn(&str)) -> R
             say("etcd is measured over gRPC in all rows.");
         }
         say(&format!("failures of {name}: {}", side.failures));
+        if let swaps @ 1.. = side.swaps.check()? {
+            say(&format!("swaps of {name}: {swaps} won, and no two on one version"));
+        }
         if side.doubtful_turns > 0 {
             let turns = side.doubtful_turns;
             say(&format!("warning: background work distorted {turns} turn(s) of {name}"));
@@ -67,6 +74,7 @@ pub(super) async fn run(options: &Options, directory: &Path, say: fn(&str)) -> R
 struct Side {
     store: Store,
     native: Driver,
+    swaps: Swaps,
     /// One sample per round.
     samples: BTreeMap<Row, Vec<Sample>>,
     /// Also those of loading, warming up and repeated turns.
@@ -132,9 +140,20 @@ impl Side {
     async fn load(store: Store, options: &Options) -> Result<Self> {
         let native = store.connect().await?;
         let (samples, failures) = Default::default();
-        let mut side = Self { store, native: native.clone(), samples, failures, doubtful_turns: 0 };
-        let written = side.call(&native, (Action::Put, Extent::EveryRecord), options, 0).await;
-        written.with_context(|| format!("cannot write the records to {}", side.store.name))?;
+        let swaps = native.swaps().context("the store's own protocol has no compare-and-set")?;
+        let drivers = [
+            (false, native.clone()),
+            (true, Driver::Swaps { swaps: swaps.clone(), is_hot: false }),
+        ];
+        let mut side = Self { store, native, swaps, samples, failures, doubtful_turns: 0 };
+        for (is_swap, driver) in drivers {
+            if options.rows.iter().any(|row| row.is_swap() == is_swap) {
+                let written =
+                    side.call(&driver, (Action::Put, Extent::EveryRecord), options, 0).await;
+                written
+                    .with_context(|| format!("cannot write the records to {}", side.store.name))?;
+            }
+        }
         side.doubtful_turns += u32::from(!side.store.settle(options.settle).await?);
         Ok(side)
     }
@@ -156,6 +175,9 @@ impl Side {
         match row {
             Row::HttpGet if options.is_beside(Other::Threads) => {
                 self.store.connect_lightly(options.records)
+            }
+            Row::Cas | Row::HotCas => {
+                Ok(Driver::Swaps { swaps: self.swaps.clone(), is_hot: row == Row::HotCas })
             }
             row if row == row.native() => Ok(self.native.clone()),
             _ => Ok(self.store.connect_http()),
@@ -193,6 +215,7 @@ impl Side {
         let us = |cpu: Duration| cpu.as_secs_f64() * 1e6 / operations as f64;
         let sample = Sample {
             throughput: tally.throughput() * driver.operations() as f64,
+            attempts: (tally.succeeded + tally.lost) as f64 / tally.elapsed.as_secs_f64(),
             cpu_us: us(after.cpu - before.cpu),
             main_thread_us: us(after.main_thread_cpu - before.main_thread_cpu)
                 / f64::from(options.nodes),
@@ -216,6 +239,7 @@ impl Side {
         let outcome = callers.finish().await;
         // A server that has ended explains the failure better than a caller can.
         self.store.usage().and(outcome)?;
+        self.swaps.check().with_context(|| format!("{} is not linearizable", self.store.name))?;
         let tally = callers.tally();
         self.failures.add(&tally.failures);
         Ok(tally)

@@ -10,6 +10,7 @@ use dynamo_client::{Bucket, Client, DeleteError};
 
 use super::grpc::Grpc;
 use super::light_http::{self, LightHttp};
+use super::swaps::{HOT_RECORD, Link, Swaps};
 
 /// A server that hangs must not hang the trial. The native client gives up earlier by itself.
 const TIMEOUT: Duration = Duration::from_secs(15);
@@ -33,30 +34,50 @@ pub(super) enum Driver {
     /// Only for gets.
     LightHttp(LightHttp, Bucket),
     Etcd(Grpc),
+    /// Only for puts, each of which is one attempt at a compare-and-set.
+    Swaps {
+        swaps: Swaps,
+        is_hot: bool,
+    },
 }
 
 impl Driver {
+    /// Compare-and-set over this connection, if it speaks the store's own protocol.
+    pub(super) fn swaps(&self) -> Option<Swaps> {
+        Some(Swaps::new(match self {
+            Self::Native(client, _) => {
+                Link::Native(client.clone(), Bucket::parse(":bench").expect("a valid name"))
+            }
+            Self::Etcd(grpc) => Link::Etcd(grpc.clone()),
+            Self::Http(..) | Self::LightHttp(..) | Self::Swaps { .. } => return None,
+        }))
+    }
+
     /// The operations that one action stands for.
     pub(super) fn operations(&self) -> u64 {
         if matches!(self, Self::LightHttp(..)) { light_http::PIPELINE } else { 1 }
     }
 
     /// Performs an action. `turn` chooses the server if the protocol does not. A get takes only the
-    /// expected length from `value`. An error is returned as its kind.
+    /// expected length from `value`. An error is returned as its kind, and a swap that lost as `false`.
     pub(super) async fn perform(
         &self,
         turn: u64,
         action: Action,
         record: u64,
         value: Bytes,
-    ) -> Result<(), String> {
+    ) -> Result<bool, String> {
         let operation = async {
+            if let Self::Swaps { swaps, is_hot } = self {
+                return swaps.attempt(turn, if *is_hot { HOT_RECORD } else { record }, value).await;
+            }
             match action {
                 Action::Put => self.put(turn, record, value).await,
                 Action::Delete => self.delete(turn, record).await,
                 Action::Get => check(self.get(turn, record).await?, Some(value.len())),
                 Action::GetDeleted => check(self.get(turn, record).await?, None),
             }
+            .map(|()| true)
         };
         tokio::time::timeout(TIMEOUT, operation).await.map_err(|_| "timed out".to_owned())?
     }
@@ -70,6 +91,7 @@ impl Driver {
             }
             Self::Http(http, bucket) => http.put(turn, bucket, &key, value, None).await.map(drop),
             Self::LightHttp(..) => unreachable!("the light client only gets"),
+            Self::Swaps { .. } => unreachable!("`perform` makes the swaps"),
             Self::Etcd(grpc) => grpc.put(turn, key.as_bytes(), &value).await,
         }
     }
@@ -84,6 +106,7 @@ impl Driver {
             Self::Http(..) | Self::LightHttp(..) => {
                 unreachable!("only a fill deletes, and it does not use HTTP")
             }
+            Self::Swaps { .. } => unreachable!("`perform` makes the swaps"),
             Self::Etcd(grpc) => grpc.delete(turn, key.as_bytes()).await,
         }
     }
@@ -101,6 +124,7 @@ impl Driver {
             Self::LightHttp(light, bucket) => {
                 light.get(turn, bucket, record).await.map(Some).map_err(|error| error.to_string())
             }
+            Self::Swaps { .. } => unreachable!("`perform` makes the swaps"),
             Self::Etcd(grpc) => grpc.get(turn, key.as_bytes()).await,
         }
     }

@@ -1,4 +1,4 @@
-//! The three calls of etcd's gRPC service `KV` that the trials need, directly on HTTP/2.
+//! The four calls of etcd's gRPC service `KV` that the trials need, directly on HTTP/2.
 //!
 //! The field numbers are those of `etcdserverpb/rpc.proto` and `mvccpb/kv.proto`.
 
@@ -52,6 +52,19 @@ impl Grpc {
         value_length(&reply).ok_or_else(|| "malformed reply".to_owned())
     }
 
+    /// Puts a value if the key has this `mod_revision`, which is 0 for an absent key. Returns whether
+    /// it did, and the key's `mod_revision` afterwards.
+    pub(super) async fn swap(
+        &self,
+        turn: u64,
+        key: &[u8],
+        revision: u64,
+        value: &[u8],
+    ) -> Result<(bool, u64), String> {
+        let reply = self.call(turn, "Txn", encode_swap(key, revision, value)).await?;
+        swap_outcome(&reply).ok_or_else(|| "malformed reply".to_owned())
+    }
+
     async fn call(&self, turn: u64, method: &str, message: Bytes) -> Result<Vec<u8>, String> {
         let (address, sender) = &self.0[(turn % self.0.len() as u64) as usize];
         let request = Request::post(format!("http://{address}/etcdserverpb.KV/{method}"))
@@ -89,22 +102,60 @@ fn check_status(headers: &HeaderMap) -> Result<(), String> {
 
 /// A gRPC message whose fields 1, 2 and so on are these byte strings.
 fn encode(fields: &[&[u8]]) -> Bytes {
-    let capacity = fields.iter().map(|field| field.len() + 6).sum::<usize>();
-    let mut message = Vec::with_capacity(PREFIX_BYTES + capacity);
-    message.put_bytes(0, PREFIX_BYTES);
+    let mut message = vec![0; PREFIX_BYTES];
+    message.reserve(fields.iter().map(|field| field.len() + 6).sum());
     for (number, field) in (1..).zip(fields) {
-        message.put_u8(number << 3 | 2);
-        let mut length = field.len();
-        while length >= 0x80 {
-            message.put_u8(length as u8 | 0x80);
-            length >>= 7;
-        }
-        message.put_u8(length as u8);
-        message.put_slice(field);
+        put_field(&mut message, number, field);
     }
     let length = u32::try_from(message.len() - PREFIX_BYTES).expect("values have at most 16 MiB");
     message[1..PREFIX_BYTES].copy_from_slice(&length.to_be_bytes());
     message.into()
+}
+
+fn put_field(message: &mut Vec<u8>, number: u8, field: &[u8]) {
+    message.put_u8(number << 3 | 2);
+    put_varint(message, field.len() as u64);
+    message.put_slice(field);
+}
+
+fn put_integer(message: &mut Vec<u8>, number: u8, value: u64) {
+    message.put_u8(number << 3);
+    put_varint(message, value);
+}
+
+fn put_varint(message: &mut Vec<u8>, mut value: u64) {
+    while value >= 0x80 {
+        message.put_u8(value as u8 | 0x80);
+        value >>= 7;
+    }
+    message.put_u8(value as u8);
+}
+
+/// A `TxnRequest` that puts the value if the key has this `mod_revision`, and else reads the key
+/// without its value.
+fn encode_swap(key: &[u8], revision: u64, value: &[u8]) -> Bytes {
+    let [mut compare, mut range, mut success, mut failure] = [const { Vec::new() }; 4];
+    put_integer(&mut compare, 2, 2); // target: MOD; the default result is EQUAL
+    put_field(&mut compare, 3, key);
+    put_integer(&mut compare, 6, revision);
+    put_field(&mut success, 2, &encode(&[key, value])[PREFIX_BYTES..]); // request_put
+    put_field(&mut range, 1, key);
+    put_integer(&mut range, 8, 1); // keys_only
+    put_field(&mut failure, 1, &range); // request_range
+    encode(&[&compare, &success, &failure])
+}
+
+/// `succeeded` of a `TxnResponse`, and the key's `mod_revision` afterwards. `None` means a malformed
+/// reply.
+fn swap_outcome(reply: &[u8]) -> Option<(bool, u64)> {
+    let reply = reply.get(PREFIX_BYTES..)?;
+    if integer(reply, 2)? != 0 {
+        // The put has made `header.revision`.
+        return Some((true, integer(find(reply, 1)??, 3)?));
+    }
+    // `responses[0].response_range.kvs[0]`
+    let pair = find(find(find(reply, 3)??, 1)??, 2)?;
+    Some((false, integer(pair.unwrap_or_default(), 3)?))
 }
 
 /// The length of `kvs[0].value` in a `RangeResponse`. The outer `None` means a malformed reply.
@@ -116,18 +167,26 @@ fn value_length(reply: &[u8]) -> Option<Option<usize>> {
 }
 
 /// The first byte string with this field number. The outer `None` means a malformed message.
-fn find(mut message: &[u8], number: u64) -> Option<Option<&[u8]>> {
+fn find(message: &[u8], number: u64) -> Option<Option<&[u8]>> {
+    Some(tagged(message, number << 3 | 2)?.map(|(_, bytes)| bytes))
+}
+
+/// The integer with this field number, which is 0 if it is left out.
+fn integer(message: &[u8], number: u64) -> Option<u64> {
+    Some(tagged(message, number << 3)?.map_or(0, |(value, _)| value))
+}
+
+/// The first field with this tag: its integer, or its length and its bytes.
+fn tagged(mut message: &[u8], wanted: u64) -> Option<Option<(u64, &[u8])>> {
     while !message.is_empty() {
         let (tag, value) = (varint(&mut message)?, varint(&mut message)?);
-        match tag & 7 {
-            0 => {}
-            2 => {
-                let field = message.split_off(..usize::try_from(value).ok()?)?;
-                if tag >> 3 == number {
-                    return Some(Some(field));
-                }
-            }
+        let bytes = match tag & 7 {
+            0 => &[],
+            2 => message.split_off(..usize::try_from(value).ok()?)?,
             _ => return None,
+        };
+        if tag == wanted {
+            return Some(Some((value, bytes)));
         }
     }
     Some(None)
@@ -163,6 +222,14 @@ mod tests {
         assert_eq!(value_length(&reply[..9]), Some(None));
         assert_eq!(value_length(&reply[..15]), None);
         assert_eq!(value_length(b""), None);
+    }
+
+    #[test]
+    fn a_lost_swap_reports_the_revision_of_its_key_and_not_that_of_the_store() {
+        assert_eq!(swap_outcome(b"\0\0\0\0\x06\x0a\x02\x18\x09\x10\x01"), Some((true, 9)));
+        let lost = b"\0\0\0\0\x0c\x0a\x02\x18\x09\x1a\x06\x0a\x04\x12\x02\x18\x07";
+        assert_eq!(swap_outcome(lost), Some((false, 7)));
+        assert_eq!(swap_outcome(&lost[..9]), None);
     }
 
     #[test]

@@ -61,7 +61,8 @@ pub struct Options {
     #[arg(value_parser = value_parser!(u32).range(1..=1000))]
     pub(super) rounds: u32,
     /// The rows of a round. A `half-` row is an open loop at half the throughput of the row `put` or
-    /// `get`, which must come before it [default: the first four, beside the release all].
+    /// `get`, which must come before it [default: the first four, beside etcd also the two `cas`
+    /// rows of compare-and-set, beside the release all but those two].
     #[arg(long, value_enum, value_delimiter = ',', conflicts_with = "fill")]
     pub(super) rows: Vec<Row>,
     /// Write every record at full speed, and report speed, disk and memory through --phases.
@@ -145,6 +146,8 @@ pub(super) enum Row {
     HalfPut,
     HalfGet,
     HalfBufferedPut,
+    Cas,
+    HotCas,
 }
 
 impl Row {
@@ -158,6 +161,8 @@ impl Row {
             Self::HalfPut => "put, half load",
             Self::HalfGet => "get, half load",
             Self::HalfBufferedPut => "put, buffered, half load",
+            Self::Cas => "compare-and-set",
+            Self::HotCas => "compare-and-set, hot key",
         }
     }
 
@@ -174,6 +179,10 @@ impl Row {
         matches!(self, Self::Get | Self::HttpGet | Self::HalfGet)
     }
 
+    pub(super) fn is_swap(self) -> bool {
+        matches!(self, Self::Cas | Self::HotCas)
+    }
+
     pub(super) fn is_buffered(self) -> bool {
         matches!(self, Self::BufferedPut | Self::HalfBufferedPut)
     }
@@ -184,7 +193,13 @@ impl Row {
         match self {
             Self::HalfPut | Self::HalfBufferedPut => Some(Self::Put),
             Self::HalfGet => Some(Self::Get),
-            Self::Put | Self::Get | Self::HttpPut | Self::HttpGet | Self::BufferedPut => None,
+            Self::Put
+            | Self::Get
+            | Self::HttpPut
+            | Self::HttpGet
+            | Self::BufferedPut
+            | Self::Cas
+            | Self::HotCas => None,
         }
     }
 }
@@ -252,10 +267,15 @@ impl Options {
         }
         if has_rounds && !is_given("rows") {
             options.rows = match options.beside {
-                Some(Other::Release) => Row::value_variants().to_vec(),
+                Some(Other::Release) => {
+                    Row::value_variants().iter().copied().filter(|row| !row.is_swap()).collect()
+                }
                 Some(Other::Https) => vec![Row::HttpPut, Row::HttpGet],
                 Some(Other::Threads) => vec![Row::HttpGet],
-                Some(Other::Etcd | Other::Redis) | None => {
+                Some(Other::Etcd) => {
+                    vec![Row::Put, Row::Get, Row::HttpPut, Row::HttpGet, Row::Cas, Row::HotCas]
+                }
+                Some(Other::Redis) | None => {
                     vec![Row::Put, Row::Get, Row::HttpPut, Row::HttpGet]
                 }
             };
@@ -343,7 +363,9 @@ impl Options {
             return 0;
         }
         let stores = if self.fill { 1 } else { self.sides().len() as u64 };
-        let data = self.records * (u64::from(self.value_bytes) + RECORD_OVERHEAD_BYTES);
+        // Swaps have keys of their own.
+        let sets = 1 + u64::from(self.rows.iter().any(|row| row.is_swap()));
+        let data = sets * self.records * (u64::from(self.value_bytes) + RECORD_OVERHEAD_BYTES);
         let copies = u64::from(self.replication()) * COPIES_ON_DISK;
         stores * (data * copies + u64::from(self.nodes) * SERVER_BYTES)
     }
@@ -377,6 +399,8 @@ mod tests {
             ("", (false, 3, 10, 0)),
             ("--clients 8 --http-base 9000 --default-binaries x", (false, 3, 10, 0)),
             ("--profile dev", (true, 3, 4, 4)),
+            ("--beside etcd", (true, 3, 4, 6)),
+            ("--beside etcd --rows cas,hot-cas", (true, 3, 4, 2)),
             ("--beside release", (true, 3, 4, 8)),
             ("--beside https --duration 3s", (true, 3, 3, 2)),
             ("--beside threads", (true, 1, 4, 1)),

@@ -6,6 +6,8 @@ use std::fmt;
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Sample {
     pub(super) throughput: f64,
+    /// Answered attempts per second, including swaps whose compare failed.
+    pub(super) attempts: f64,
     /// The CPU time of all servers per successful operation.
     pub(super) cpu_us: f64,
     pub(super) p50_ms: f64,
@@ -27,6 +29,12 @@ const FIGURES: [Figure; 5] = [
     ("p99.9, ms", 2, |sample| sample.p999_ms),
     ("p50, ms", 2, |sample| sample.p50_ms),
     ("generator's CPU, us", 1, |sample| sample.generator_cpu_us),
+];
+
+/// The other figures of a row of swaps count only those that won.
+pub(super) const ATTEMPTS: [Figure; 2] = [
+    ("attempts/s", 0, |sample| sample.attempts),
+    ("attempts per swap", 2, |sample| sample.attempts / sample.throughput),
 ];
 
 /// The ceiling is the throughput at which the state machines' threads would never rest.
