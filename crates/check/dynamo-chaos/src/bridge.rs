@@ -16,6 +16,7 @@
 mod dots;
 mod held;
 mod hidden;
+mod second_versions;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -95,41 +96,10 @@ pub fn gather(mut observations: Observations, audit: Audit, nodes: &[NodeId]) ->
             evidence.stored.insert((write, *host), at);
         }
     }
-    evidence.minted_unseen = minted_unseen(&observations, &evidence.minted);
+    evidence.minted_unseen = second_versions::find(&observations, &evidence.minted);
     evidence.history = observations.history;
     add_retries(&mut evidence, &audit.retried, &audit.covered);
     evidence
-}
-
-/// Finds writes with a version whose dot is unknown although a client saw the version. A retry
-/// minted it, or a node that forwarded the put again because the first coordinator stayed silent.
-///
-/// An answer with one value does not name the version's dot, but the context of a put over this
-/// answer covers it. So the version exists only if that context covers a dot that is neither known
-/// nor older than the write. Otherwise the context itself is wrong.
-fn minted_unseen(
-    observations: &Observations,
-    minted: &BTreeMap<WriteId, Vec<Minted>>,
-) -> BTreeSet<WriteId> {
-    let is_unseen = |(covered, parent): &(&DotSet, WriteId)| {
-        let versions = minted.get(parent).map_or(&[][..], Vec::as_slice);
-        if versions.is_empty() || versions.iter().any(|version| covered.contains(version.dot)) {
-            return false;
-        }
-        let mut beyond = (*covered).clone();
-        if let Some(older) = observations.contexts.get(parent) {
-            beyond.subtract(older);
-        }
-        let of_key = observations.history.writes_to(observations.history.write(*parent).key);
-        let known = of_key.filter_map(|(id, _)| minted.get(&id)).flatten();
-        beyond.subtract(&known.map(|version| version.dot).collect());
-        !beyond.is_empty()
-    };
-    let over = observations.contexts.iter().flat_map(|(write, covered)| {
-        let parents = &observations.history.write(*write).parents;
-        parents.iter().map(move |parent| (covered, *parent))
-    });
-    over.filter(is_unseen).map(|(_, parent)| parent).collect()
 }
 
 /// Adds the versions that the audit's retries minted. There should be none, because all replicas

@@ -42,10 +42,23 @@ pub struct Observations {
     pub sent: BTreeMap<WriteId, SentWrite>,
     /// The dots in answers with several values, and when those versions were written.
     pub shown: Vec<(KeyIndex, Dot, WriteId, WallTime)>,
+    /// The answers with one value that did not name its dot, in the order of their arrival.
+    pub(crate) shown_alone: Vec<ShownAlone>,
     /// Descriptions of answers that break the interface.
     pub odd: Vec<String>,
     /// How many requests succeeded, failed, and had an unknown outcome.
     pub counts: [u64; 3],
+}
+
+/// An answer with one value and without its dot.
+#[derive(Debug)]
+pub(crate) struct ShownAlone {
+    pub(crate) key: KeyIndex,
+    pub(crate) value: WriteId,
+    /// The dots that the answer's context covers.
+    pub(crate) covered: DotSet,
+    /// How many writes of the history had begun when the answer arrived.
+    pub(crate) writes_before: usize,
 }
 
 /// A write as it was sent over HTTP.
@@ -252,6 +265,22 @@ impl Recorder {
                 observations.shown.push((key, dot, *write, at));
             }
             seen.push(value);
+        }
+        if let [Seen::Write(value)] = seen[..]
+            && values[0].version.is_none()
+        {
+            let writes_before = observations.history.writes.len();
+            match self.open(&context, &observations.history.key(key).name) {
+                Ok(ClientContext { dots: covered, .. }) => {
+                    observations.shown_alone.push(ShownAlone {
+                        key,
+                        value,
+                        covered,
+                        writes_before,
+                    });
+                }
+                Err(error) => observations.odd.push(error),
+            }
         }
         let read = Read { host, ended, values: seen, ..begun };
         let parents = read.writes().collect();

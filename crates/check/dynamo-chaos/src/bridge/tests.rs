@@ -444,3 +444,25 @@ fn a_version_that_was_seen_alone_may_be_another_one_of_its_write() {
         assert_eq!(story.broken(audit), expected, "covered: {covered:?}");
     }
 }
+
+/// The simulator's `second_versions.rs` plays this history on whole nodes.
+#[test]
+fn a_deleted_value_may_show_again_only_as_another_version() {
+    for (is_another, beside_tombstone) in
+        [(true, true), (true, false), (false, true), (false, false)]
+    {
+        let mut story = Story::new();
+        let of_mute_node = Dot { actor: ActorId(8), counter: 1 };
+        let (a_id, known, a) = story.put(vec![]);
+        let delete = story.begin(WriteKind::Delete, vec![known]);
+        let (_, d) = story.stored(delete);
+        let shown = if is_another { of_mute_node } else { a };
+        let covered = if beside_tombstone { vec![shown, a, d] } else { vec![shown] };
+        let seen = story.read(&[(a_id, shown)], &covered);
+        // The next put replaces the version, so the audit cannot name its dot either.
+        let (b_id, _, b) = story.put(vec![seen]);
+        let audit = story.look(&[(b_id, b)], &[shown, a, d, b]);
+        let expected = (!is_another).then_some("deleted_stays_deleted");
+        assert_eq!(story.broken(audit), expected, "covered: {covered:?}");
+    }
+}
