@@ -21,7 +21,7 @@ use dynamo_versioning::ContextKey;
 use tokio::time::Instant;
 
 use crate::clock;
-use crate::http::HttpClient;
+use crate::http::{Explained, HttpClient};
 use crate::proxy::Proxy;
 use crate::starts::{self, Starts};
 
@@ -37,6 +37,8 @@ pub const SPARE: HostIndex = HostIndex(NODES - 1);
 /// N, the number of replicas of each key.
 pub const REPLICATION: u8 = 3;
 
+/// The setting by which a node serves Redis clients.
+pub(crate) const SERVE_REDIS: &str = "redis.address=127.0.0.1:0";
 /// Q in scenarios. There are few partitions, so that keys share partitions and their clocks.
 pub(crate) const PARTITIONS: u32 = 16;
 /// How long a node may take from its start until it listens. It reads its database log first, and
@@ -270,6 +272,12 @@ impl Cluster {
     pub(crate) fn node_of_id(&self, id: &str) -> Result<HostIndex> {
         let found = self.all().find(|node| self.secrets.nodes[node.index()].to_string() == id);
         found.with_context(|| format!("no node has the id {id}"))
+    }
+
+    /// The home of an explained key while all nodes are healthy.
+    pub(crate) fn home(&self, explained: &Explained) -> Result<HostIndex> {
+        let first = explained.replicas.first().context("a key has no replicas")?;
+        self.node_of_id(&first.node.to_string())
     }
 
     pub(crate) fn process_id(&self, node: HostIndex) -> Option<u32> {

@@ -313,7 +313,7 @@ impl<'a> Drill<'a> {
 }
 
 fn object(bucket: &'static str, key: impl ToString) -> ObjectName {
-    let bucket = Bucket::new(bucket).expect("the drills use valid names");
+    let bucket = Bucket::parse(bucket).expect("the drills use valid names");
     ObjectName { bucket, key: Key::new(key.to_string()).expect("a short key") }
 }
 

@@ -1,5 +1,6 @@
 //! A client of the nodes' HTTP interface, written like any other client.
 
+mod conditions;
 mod explain;
 mod members;
 mod operator;
@@ -26,6 +27,7 @@ use serde::de::Error as _;
 use serde::{Deserialize, Deserializer};
 use tokio::time::timeout;
 
+pub(crate) use conditions::{Precondition, Versioned};
 pub use explain::{Explained, ExplainedReplica, ExplainedSibling};
 pub use members::SeenMember;
 pub(crate) use operator::Plan;

@@ -14,7 +14,8 @@
 //!   saw.
 //! - [`audit`]: what the healed cluster shows. [`bridge`]: turns this into the checker's evidence.
 //! - [`typed`]: the scenario `redis`, which has clients and checks of its own.
-//! - `restarts`: the scenario of that name, likewise. `starts`: tells clients when a node listens.
+//! - `restarts`, `linearizable`: the scenarios of these names, likewise.
+//! - `starts`: tells clients when a node listens.
 //! - [`health`]: compares the nodes' overviews with what requests meet.
 //! - [`verdict`]: the outcome of a run. [`clock`]: the only clock.
 //! - [`drill`]: measures an operator's events on larger clusters.
@@ -35,6 +36,7 @@ pub mod cluster;
 pub mod drill;
 pub mod health;
 pub mod http;
+mod linearizable;
 pub mod nemesis;
 pub mod network;
 pub mod observations;

@@ -20,7 +20,7 @@ use tokio::time::Instant;
 use crate::audit::{AuditError, Auditor, Convergence};
 use crate::bridge::{self, Audit};
 use crate::clock::{self, RunClock};
-use crate::cluster::{Cluster, NodeKnobs, NodeProgram, nodes};
+use crate::cluster::{Cluster, NodeKnobs, NodeProgram, SERVE_REDIS, nodes};
 use crate::health::judgement;
 use crate::health::watch::Watch;
 use crate::http::{Explained, HttpClient};
@@ -34,7 +34,7 @@ use crate::session::{Session, Way};
 use crate::starts::Protocol;
 use crate::verdict::{self, Judgement, Verdict};
 use crate::workload::Workload;
-use crate::{restarts, typed};
+use crate::{linearizable, restarts, typed};
 
 /// How many clients use HTTP.
 const HTTP_CLIENTS: u16 = 6;
@@ -68,6 +68,8 @@ pub struct RunOptions {
     pub convergence: Convergence,
     /// How many restarts each rolling restart of the scenario `restarts` has.
     pub restarts: u8,
+    /// The database of the Redis clients in the scenario `linearizable`.
+    pub redis_database: u32,
 }
 
 /// The result of a run.
@@ -102,6 +104,9 @@ pub async fn run(options: &RunOptions) -> Result<RunReport> {
     }
     if options.scenario.procedure == Some(Procedure::Restarts) {
         return Box::pin(restarts::run(options)).await;
+    }
+    if options.scenario.procedure == Some(Procedure::Linearizable) {
+        return Box::pin(linearizable::run(options)).await;
     }
     let clock = RunClock::start();
     let journal = Journal::new(clock);
@@ -234,7 +239,7 @@ fn releases(options: &RunOptions) -> Result<Option<Releases>> {
     Ok(Some(Releases {
         old: NodeProgram::new(old.join("dynamo-node")),
         old_command: old.join("dynamo"),
-        new: NodeProgram::new(options.program.clone()),
+        new: NodeProgram::new(options.program.clone()).with_settings([SERVE_REDIS]),
     }))
 }
 

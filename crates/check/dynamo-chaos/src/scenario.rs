@@ -71,6 +71,8 @@ pub enum Procedure {
     Redis,
     /// Nodes restart in turn on intact, old and empty disks, and clients meet each of them at once.
     Restarts,
+    /// Clients use linearizable buckets during a join, the faults, single deaths and a leave.
+    Linearizable,
 }
 
 const MIXED_PROCESS: [ProcessFault; 4] =
@@ -87,7 +89,7 @@ const MIXED_NETWORK: [NetworkFault; 8] = [
 ];
 
 /// All scenarios.
-pub const ALL: [Scenario; 12] = [
+pub const ALL: [Scenario; 13] = [
     Scenario {
         name: "kill",
         about: "nodes are killed and start again",
@@ -148,6 +150,13 @@ pub const ALL: [Scenario; 12] = [
         process: &MIXED_PROCESS,
         network: &MIXED_NETWORK,
         procedure: Some(Procedure::Redis),
+    },
+    Scenario {
+        name: "linearizable",
+        about: "conditional writes and locks under mixed faults, with a join and a leave",
+        process: &MIXED_PROCESS,
+        network: &MIXED_NETWORK,
+        procedure: Some(Procedure::Linearizable),
     },
     Scenario {
         name: "restarts",

@@ -26,7 +26,7 @@ use dynamo_simulator::random::Stream;
 use dynamo_types::{Bucket, Key, ObjectName};
 
 use crate::clock::{self, RunClock};
-use crate::cluster::{Cluster, NodeKnobs, NodeProgram, nodes};
+use crate::cluster::{Cluster, NodeKnobs, NodeProgram, SERVE_REDIS, nodes};
 use crate::http::HttpClient;
 use crate::nemesis::Journal;
 use crate::run::{self, RunOptions, RunReport};
@@ -36,7 +36,7 @@ use connection::Connection;
 use history::{Contents, KeyHistory, Outcome};
 
 const SETTINGS: [&str; 4] = [
-    "redis.address=127.0.0.1:0",
+    SERVE_REDIS,
     // Fallbacks must hand over their hints in this time, or removed members may return.
     "timing.settling_period=3s",
     // The settled point advances at most once per interval.

@@ -2,6 +2,7 @@
 //!
 //! The layouts take turns where latency and bytes are measured. Their cuts run side by side.
 
+mod linearizable;
 mod shoppers;
 mod slow_requests;
 mod traffic;
@@ -82,6 +83,7 @@ async fn play(layouts: &mut [Layout<'_>]) -> Result<()> {
         layout.create_carts().await?;
         layout.local_quorums().await?;
         layout.one_trip().await?;
+        layout.linearizable_writes().await?;
     }
     try_join_all(layouts.iter_mut().map(Layout::cut_and_heal)).await?;
     for layout in layouts {

@@ -130,6 +130,15 @@ impl HttpClient {
         self.members(address).await
     }
 
+    /// Fails unless a node is ready, reaches all members, and considers them up.
+    pub(crate) async fn check_all_up(&self, address: SocketAddr) -> Result<()> {
+        for member in self.members_if_ready(address).await? {
+            let is_up = member.reachable && member.liveness == "up";
+            ensure!(is_up, "it cannot reach {}, or considers it down", member.node);
+        }
+        Ok(())
+    }
+
     /// The members as a node knows them, in the order of their ids.
     pub(crate) async fn members(&self, address: SocketAddr) -> Result<Vec<SeenMember>> {
         let mut members: Vec<SeenMember> =

@@ -47,6 +47,12 @@ impl NetworkNemesis {
         }
     }
 
+    /// Causes one fault, which stays until the caller heals the network.
+    pub(crate) fn cause(mut self, fault: NetworkFault) {
+        let (name, what) = self.begin(fault);
+        self.journal.fault(name, &what);
+    }
+
     fn begin(&mut self, fault: NetworkFault) -> (&'static str, String) {
         match fault {
             NetworkFault::CutOneWay => {

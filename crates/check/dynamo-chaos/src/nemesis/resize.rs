@@ -31,6 +31,7 @@ pub struct ResizeNemesis<'a> {
     http: HttpClient,
     random: Stream,
     journal: Journal,
+    leaver: HostIndex,
 }
 
 /// A node's part in a transfer.
@@ -41,10 +42,13 @@ enum Side {
 }
 
 impl<'a> ResizeNemesis<'a> {
-    /// A nemesis for a cluster whose spare node runs and has not joined.
+    /// A nemesis for a cluster whose spare node runs.
     #[must_use]
     pub fn new(cluster: &'a mut Cluster, seed: u64, journal: Journal) -> Self {
-        Self { cluster, http: HttpClient::default(), random: Stream::new(seed, "resize"), journal }
+        let mut random = Stream::new(seed, "resize");
+        let founders: Vec<_> = nodes().filter(|node| ![OPERATED, SPARE].contains(node)).collect();
+        let leaver = *random.pick(&founders);
+        Self { cluster, http: HttpClient::default(), random, journal, leaver }
     }
 
     /// Makes both changes, even if they take longer than `time`.
@@ -53,16 +57,24 @@ impl<'a> ResizeNemesis<'a> {
     /// If a node ends by itself, or a change is refused or does not end.
     pub async fn run(mut self, time: Duration) -> Result<()> {
         let until = clock::now() + time;
-        let mut founders = self.cluster.members();
-        founders.retain(|node| *node != OPERATED);
-        let leaver = *self.random.pick(&founders);
         // Clients first write and delete something that can be lost.
         last(time / 10, until).await;
-        self.change("join", SPARE, nodes().collect()).await?;
-        self.change("leave", leaver, nodes().filter(|node| *node != leaver).collect()).await?;
-        self.cluster.kill(&[leaver])?;
+        self.join().await?;
+        self.leave().await?;
         last(time, until).await;
         Ok(())
+    }
+
+    /// Lets the spare node join.
+    pub(crate) async fn join(&mut self) -> Result<()> {
+        self.change("join", SPARE, nodes().collect()).await
+    }
+
+    /// Lets one of the first members leave, and then kills it. The spare node must have joined.
+    pub(crate) async fn leave(&mut self) -> Result<()> {
+        let leaver = self.leaver;
+        self.change("leave", leaver, nodes().filter(|node| *node != leaver).collect()).await?;
+        self.cluster.kill(&[leaver])
     }
 
     async fn change(&mut self, kind: &str, node: HostIndex, members: Vec<HostIndex>) -> Result<()> {

@@ -3,7 +3,7 @@
 //! 1. Every node restarts once with the old program. This shows what restarts alone cost clients.
 //! 2. All nodes change to the new program, then back to the old one, then to the new one for good.
 //!    The share of failed requests may exceed that of step 1 only by a margin for chance.
-//! 3. The cluster begins the next format.
+//! 3. The cluster begins the next format. Until then, the new program refuses linearizable buckets.
 //! 4. The old program refuses the data of a node and leaves it unchanged. The new one serves it.
 //!
 //! Nodes change one at a time, as `docs/operate/deploy.md` asks of operators. Whenever all of them are up,
@@ -11,6 +11,7 @@
 //! release.
 
 mod data_files;
+mod linearizable;
 mod requests;
 
 use std::path::PathBuf;
@@ -108,6 +109,12 @@ impl<'a> UpgradeNemesis<'a> {
             );
         }
         self.wait_for_new_format().await?;
+        for node in nodes() {
+            let served = self.serves_linearizable(node).await;
+            served.with_context(|| format!("{node} does not serve linearizable buckets"))?;
+            self.old_command_lists_buckets(node).await?;
+        }
+        self.journal.note("all nodes serve linearizable buckets");
         self.old_program_refuses_data().await
     }
 
@@ -125,6 +132,14 @@ impl<'a> UpgradeNemesis<'a> {
             self.restarts += 1;
             let restarted = self.restart(node, program).await;
             restarted.with_context(|| format!("{name} of {node} to {}", program.path.display()))?;
+            // Only after the very last restart may the new format begin.
+            let is_last = self.restarts == ROUNDS * u32::from(NODES);
+            if program.path == self.releases.new.path && !is_last {
+                self.refuses_linearizable(node).await.with_context(|| {
+                    format!("{name}: {node} does not refuse linearizable buckets clearly")
+                })?;
+                self.journal.note(&format!("{node} refuses linearizable buckets"));
+            }
             clock::pass(next.saturating_duration_since(clock::now())).await;
         }
         let requests = self.requests().since(before);
@@ -148,10 +163,7 @@ impl<'a> UpgradeNemesis<'a> {
     /// Waits until every node serves, considers all others up, and keeps no hints.
     async fn wait_until_calm(&self) -> Result<()> {
         let is_calm = async |address| {
-            for member in self.http.members_if_ready(address).await? {
-                let is_up = member.reachable && member.liveness == "up";
-                ensure!(is_up, "it cannot reach {}, or considers it down", member.node);
-            }
+            self.http.check_all_up(address).await?;
             let bytes = self.http.metrics(address).await?.total("dynamo_hint_space_bytes")?;
             ensure!(bytes == 0.0, "it keeps {bytes} bytes of hints");
             Ok(())

@@ -20,7 +20,7 @@ const REFUSALS: [&str; 4] = ["not-enough-replicas", "overloaded", "not-ready", "
 const RENEWAL_SECONDS: u32 = 86_400;
 
 pub(crate) struct Connection {
-    pub(super) address: SocketAddr,
+    pub(crate) address: SocketAddr,
     inner: redis::Connection,
 }
 
@@ -33,6 +33,11 @@ impl Connection {
     /// Connects without a round trip, so the first command may arrive before the node reads any.
     pub(crate) fn open_without_greeting(address: SocketAddr) -> Result<Self> {
         Self::open_with(address, RedisConnectionInfo::default().set_skip_set_lib_name())
+    }
+
+    /// Connects, and waits for the node to select a database.
+    pub(crate) fn open_database(address: SocketAddr, database: u32) -> Result<Self> {
+        Self::open_with(address, RedisConnectionInfo::default().set_db(database.into()))
     }
 
     fn open_with(address: SocketAddr, settings: RedisConnectionInfo) -> Result<Self> {
@@ -62,6 +67,12 @@ impl Connection {
             Ok(Contents { elements: numbers.into_iter().collect(), count: 0 })
         });
         contents.with_context(|| format!("cannot read {}", key.name))
+    }
+
+    /// Sends a command whose words may hold spaces. An error of the node is a reply too.
+    pub(crate) fn command(&mut self, command: &Cmd) -> Result<Value> {
+        self.inner.send_packed_command(&command.get_packed_command())?;
+        Ok(self.inner.recv_response()?)
     }
 
     /// Sends commands in one pipeline, and returns the last reply.

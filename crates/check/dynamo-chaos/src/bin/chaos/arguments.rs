@@ -10,6 +10,8 @@ use dynamo_chaos::network::NetworkOptions;
 use dynamo_chaos::paper::PaperOptions;
 use dynamo_chaos::scenario::{self, Scenario};
 use dynamo_chaos::soak::SoakOptions;
+use dynamo_types::Bucket;
+use dynamo_types::limits::LINEARIZABLE_REDIS_DATABASES_FROM as REDIS_DATABASE;
 
 /// The longest run of a scenario. The checks' memory grows with the square of the writes to one
 /// key, and in twenty minutes the busiest key gets some thirty thousand. To test for longer, run
@@ -87,6 +89,10 @@ pub(crate) struct Arguments {
     /// How many restarts each of the three rolling restarts has, in the scenario `restarts`.
     #[arg(long, default_value_t = RESTARTS, value_parser = clap::value_parser!(u8).range(1..))]
     pub(crate) restarts: u8,
+    /// The database of the Redis clients in the scenario `linearizable`. Database 0 is not
+    /// linearizable, so it shows that the check can fail.
+    #[arg(long, value_name = "NUMBER", default_value_t = REDIS_DATABASE, value_parser = database)]
+    pub(crate) redis_database: u32,
     /// Print everything that was done.
     #[arg(long)]
     pub(crate) verbose: bool,
@@ -105,6 +111,11 @@ fn scenarios(name: &str) -> Result<Scenarios, String> {
         format!("choose `all` or one of\n{}", lines.join("\n"))
     };
     Scenario::of_name(name).map(|scenario| Scenarios(vec![scenario])).ok_or_else(known)
+}
+
+fn database(text: &str) -> Result<u32, &'static str> {
+    let number = text.parse().ok().filter(|number| Bucket::of_redis_database(*number).is_some());
+    number.ok_or("expected a number from 0 to 15, or from 100 to 115")
 }
 
 impl Arguments {
@@ -126,6 +137,9 @@ impl Arguments {
         }
         if self.restarts != RESTARTS {
             command.push_str(&format!(" --restarts {}", self.restarts));
+        }
+        if self.redis_database != REDIS_DATABASE {
+            command.push_str(&format!(" --redis-database {}", self.redis_database));
         }
         command
     }

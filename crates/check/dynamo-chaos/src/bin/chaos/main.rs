@@ -167,6 +167,7 @@ async fn run_all(arguments: &Arguments) -> Result<ExitCode> {
             wipes: arguments.wipe,
             convergence: arguments.converge,
             restarts: arguments.restarts,
+            redis_database: arguments.redis_database,
         };
         println!("{}: {}", scenario.name, scenario.about);
         let report = run::run(&options).await;
