@@ -167,7 +167,10 @@ fn programs(workspace: &Workspace, end: Option<Instant>) -> Result<Vec<Step>> {
         readmes.filter_map(|it| Some(Input::path(it.strip_prefix(&root).ok()?.to_str()?)));
     let packed = api.iter().cloned().chain(readmes).collect();
 
-    let mut shown = inputs(&[NODE, COMMAND, CHAOS], &["docs/clients", examples::TUNING_PAGE]);
+    let mut shown = inputs(
+        &[NODE, COMMAND, CHAOS],
+        &["docs/clients", examples::TUNING_PAGE, examples::CONDITIONS_PAGE],
+    );
     shown.push(Input::code("dynamo-client"));
     Ok(vec![
         Step { name: "test", run: Box::new(test::all) },
