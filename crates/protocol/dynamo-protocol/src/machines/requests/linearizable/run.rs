@@ -3,7 +3,7 @@
 use alloc::string::String;
 use alloc::sync::Arc;
 
-use dynamo_datatypes::{Command, Outcome, State, Writer};
+use dynamo_datatypes::{Command, CommandError, Outcome, State, Writer};
 use dynamo_messages::{
     Failure, Invalid, KnownRequest, ObjectReply, Precondition, Receipt, Reply, ReplyExtras, Updated,
 };
@@ -174,7 +174,7 @@ impl Requests<'_> {
         let latest = key.record.newest().filter(|latest| key.record.is_alive(latest, now));
         let visible = latest.and_then(|latest| key.record.version(latest.dot)).unwrap_or_default();
         let (ran, change) = match self.earlier_attempt(order, key) {
-            Some(known) => (self.repeat(order, known, &visible)?, None),
+            Some(known) => (self.repeat(order, known, &key.record)?, None),
             None => self.evaluate(order, &visible, next)?,
         };
 
@@ -311,7 +311,7 @@ impl Requests<'_> {
         &mut self,
         order: &Order,
         known: KnownRequest,
-        visible: &Record,
+        record: &Record,
     ) -> Result<Ran, Failure> {
         if order.identity.is_some_and(|identity| identity.digest != known.digest) {
             return Err(request_id_reused());
@@ -319,10 +319,15 @@ impl Requests<'_> {
         self.base.counters.retries_recognised += 1;
         Ok(match &order.action {
             Action::Update { commands, atomic } => {
-                let updated =
-                    recalled(visible, commands, *atomic, self.time.cluster_time().likely)?;
-                // The client must not get a later writer's version as its fencing token.
-                Ran::written(Success::Updated(updated), (!visible.is_empty()).then_some(known.dot))
+                let mut updated =
+                    recalled(record, commands, *atomic, self.time.cluster_time().likely)?;
+                let own = record.sibling(known.dot);
+                if own.is_none() {
+                    // The present value would give this client the results of a later write.
+                    updated.outcomes.fill(Outcome::Failed(CommandError::ResultLost));
+                }
+                let has_deleted = own.is_some_and(Sibling::is_tombstone);
+                Ran::written(Success::Updated(updated), (!has_deleted).then_some(known.dot))
             }
             Action::Put { content: Content::Tombstone, .. } => self.stored(order, None),
             Action::Put { .. } => self.stored(order, Some(known.dot)),
