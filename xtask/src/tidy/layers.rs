@@ -71,7 +71,7 @@ const ALL: &[&[&str]] = &[
     &["dynamo-checker", "dynamo-simulator", "dynamo-chaos", "dynamo-experiments"],
 ];
 
-const TABLE: [Row; 35] = [
+const TABLE: [Row; 36] = [
     row("model", "dynamo-types", &[]),
     row("model", "dynamo-ring", &[TYPES]),
     row("model", "dynamo-versioning", &[TYPES]),

@@ -9,6 +9,7 @@ mod clock_messages;
 mod extended_messages;
 mod golden;
 mod junk;
+mod linearizable_messages;
 mod listing_messages;
 mod register_messages;
 mod renewal_messages;

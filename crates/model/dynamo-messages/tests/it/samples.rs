@@ -9,8 +9,8 @@ use dynamo_types::*;
 use dynamo_versioning::{BodyDigest, Content, Dot, DotSet, Hlc, Record, Sibling, VersionsDigest};
 
 use crate::{
-    change_messages, clock_messages, extended_messages, listing_messages, register_messages,
-    renewal_messages, repair_messages,
+    change_messages, clock_messages, extended_messages, linearizable_messages, listing_messages,
+    register_messages, renewal_messages, repair_messages,
 };
 
 pub(crate) fn name() -> ObjectName {
@@ -220,6 +220,7 @@ pub(crate) fn peer() -> Vec<(&'static str, PeerMessage)> {
     messages.extend(register_messages::samples());
     messages.extend(repair_messages::samples());
     messages.extend(renewal_messages::peer());
+    messages.extend(linearizable_messages::peer());
     messages.extend(crate::revocation_messages::peer());
     messages.extend(extended_messages::peer());
     messages
@@ -253,6 +254,7 @@ pub(crate) fn requests() -> Vec<(&'static str, Request)> {
     requests.extend(crate::revocation_messages::requests());
     requests.extend(change_messages::requests());
     requests.extend(renewal_messages::requests());
+    requests.extend(linearizable_messages::requests());
     requests.extend(extended_messages::requests());
     requests
 }
@@ -335,6 +337,7 @@ pub(crate) fn replies() -> Vec<(&'static str, Reply)> {
     replies.extend(crate::revocation_messages::replies());
     replies.extend(change_messages::replies());
     replies.extend(renewal_messages::replies());
+    replies.extend(linearizable_messages::replies());
     replies.extend(extended_messages::replies());
     replies
 }

@@ -4,6 +4,7 @@
 //! `dynamo-messages` has the golden bytes of the messages themselves.
 
 use bytes::Bytes;
+use dynamo_ledger::{LedgerNames, Proposer, Won};
 use dynamo_membership::{
     BucketEntry, BucketTable, Genesis, GenesisMember, Gossip, GossipConfig, GossipEffect,
     GossipEvent, Member, MemberStatus, Members, WantedLayout,
@@ -35,7 +36,7 @@ const SEALS: [&str; 3] = [
 
 #[test]
 fn rows_values_and_digests_keep_their_released_bytes() {
-    let samples = [rows(), registers(), memberships(), digests()].concat();
+    let samples = [rows(), registers(), ledgers(), memberships(), digests()].concat();
     let formats = golden::check(env!("CARGO_MANIFEST_DIR"), &SEALS, &samples);
     for (name, bytes) in rows() {
         let found = match name {
@@ -144,6 +145,7 @@ fn rows() -> Samples {
         ("leftover_key", rows::leftover_key(PARTITION)),
         ("wanted_layout_key", rows::wanted_layout_key()),
         ("settings_known_key", rows::settings_known_key()),
+        ("unfinished_key", rows::unfinished_key(PARTITION)),
         ("time_key", rows::time_key()),
         ("time", rows::TimeRow(WallTime(0x0506)).encode()),
         ("index_key", rows::index_key(&name().bucket, Position::of_object(&name()), &name().key)),
@@ -239,6 +241,27 @@ fn registers() -> Samples {
         ("answer_barred", answer(Some(Vote::Barred(ballot)))),
         ("wanted_layout", wanted.encode()),
         ("wanted_layout_cancelled", WantedLayout::after(Some(&wanted), NodeId(8), None).encode()),
+    ]
+}
+
+/// A ledger's name, its versions, and a replica's report of it.
+fn ledgers() -> Samples {
+    let (mut home, hlc) = (Proposer::new(NodeId(1), ActorId(0x0c0d)), Hlc(0x1111));
+    let round = home.take_over(5, hlc);
+    let promise = round.proposal().clone();
+    let Won::Promise(round) = home.won(round, hlc) else { panic!("a takeover has two rounds") };
+    home.won(round, hlc);
+    let (dot, request, digest) = (home.next_dot(), RequestId(0x2222), BodyDigest(0x3333));
+    let sibling = Sibling { dot, hlc, content: value(), expires_at: None, request, digest };
+    let lock = ObjectName { bucket: Bucket::parse(":locks").unwrap(), ..name() };
+    home.write(&lock, sibling, &Record::new());
+    let entry = home.propose(hlc).proposal().clone();
+    let ledger = LedgerNames::new(PartitionCount::new(1024).unwrap()).of(PARTITION);
+    vec![
+        ("ledger_key", rows::object_key(&ledger)),
+        ("ledger_promise", promise.encode()),
+        ("ledger_entry", entry.encode()),
+        ("ledger_report", dynamo_ledger::Report::of(&entry, &promise).unwrap().encode()),
     ]
 }
 
