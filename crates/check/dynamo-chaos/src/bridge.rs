@@ -96,7 +96,7 @@ pub fn gather(mut observations: Observations, audit: Audit, nodes: &[NodeId]) ->
             evidence.stored.insert((write, *host), at);
         }
     }
-    evidence.minted_unseen = second_versions::find(&observations, &evidence.minted);
+    evidence.minted_unseen = second_versions::find(&observations, &evidence.minted, &visible);
     evidence.history = observations.history;
     add_retries(&mut evidence, &audit.retried, &audit.covered);
     evidence

@@ -14,9 +14,14 @@ use crate::observations::Observations;
 
 type Versions = BTreeMap<WriteId, Vec<Minted>>;
 
-pub(super) fn find(observations: &Observations, minted: &Versions) -> BTreeSet<WriteId> {
+/// `held` are the writes on the disks at the end. The audit names their dots, so no guess excuses them.
+pub(super) fn find(
+    observations: &Observations,
+    minted: &Versions,
+    held: &BTreeSet<WriteId>,
+) -> BTreeSet<WriteId> {
     let mut found = seen_first(observations, minted);
-    found.extend(seen_last(observations));
+    found.extend(seen_last(observations).difference(held));
     found
 }
 
@@ -50,7 +55,7 @@ fn seen_first(observations: &Observations, minted: &Versions) -> BTreeSet<WriteI
 /// taken for another version of the value.
 ///
 /// This misses one kind of fault: a replaced version that returns beside a new tombstone whose
-/// acknowledgement was lost.
+/// acknowledgement was lost, and is replaced again before the audit.
 fn seen_last(observations: &Observations) -> BTreeSet<WriteId> {
     let history = &observations.history;
     let mut writes = (0u32..).map(WriteId).zip(&history.writes).peekable();

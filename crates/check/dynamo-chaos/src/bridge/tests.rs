@@ -466,3 +466,15 @@ fn a_deleted_value_may_show_again_only_as_another_version() {
         assert_eq!(story.broken(audit), expected, "covered: {covered:?}");
     }
 }
+
+#[test]
+fn a_dot_that_no_write_explains_does_not_excuse_a_deleted_value_on_the_disks() {
+    let mut story = Story::new();
+    let unacknowledged = Dot { actor: ActorId(8), counter: 1 };
+    let (a_id, known, a) = story.put(vec![]);
+    let delete = story.begin(WriteKind::Delete, vec![known]);
+    story.read(&[(a_id, a)], &[a, unacknowledged]);
+    let (_, d) = story.stored(delete);
+    let audit = story.look(&[(a_id, a)], &[a, d, unacknowledged]);
+    assert_eq!(story.broken(audit), Some("deleted_stays_deleted"));
+}
