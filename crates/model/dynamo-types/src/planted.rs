@@ -392,12 +392,26 @@ planted_bugs! {
     CollectsWithoutTombstone = "collects_without_tombstone" by MachineTests,
     /// No home finishes an entry unless a request comes.
     NeverFinishes = "never_finishes" by MachineTests,
-    /// A replica goes on voting after it has found a damaged ledger or linearizable row.
+    /// A copy that has lost a ledger or a linearizable row is refilled under the same configuration.
     DamageKeepsVotes = "damage_keeps_votes" by MachineTests,
+    /// A restart makes a copy forget that it has lost votes, once a new row has replaced the corrupt one.
+    RestartForgetsLostVotes = "restart_forgets_lost_votes" by MachineTests,
+    /// A vote counts once any one member has checked the voter's disk for a rollback.
+    OneRollbackCheckSuffices = "one_rollback_check_suffices" by MachineTests,
     /// A replica lists a linearizable bucket without waiting for the versions in its ledgers.
     ListsBeforePublication = "lists_before_publication" by MachineTests,
     /// After a forced plan, a home continues the numbers of the entry that it finds.
     ForceKeepsSeries = "force_keeps_series" by MachineTests,
+    /// A ballot does not name the forced plan, so the entry of a side that was given up can outrank it.
+    BallotIgnoresForce = "ballot_ignores_force" by MachineTests,
+    /// Of a key's versions from both sides of a forced plan, the one with the later timestamp counts.
+    LatestByTimestamp = "latest_by_timestamp" by MachineTests,
+    /// A home publishes old versions again without a round that confirms its lead.
+    PublishesWithoutRound = "publishes_without_round" by MachineTests,
+    /// A home refuses values only if full disks have refused a publication of the same partition.
+    FullDisksPerPartition = "full_disks_per_partition" by MachineTests,
+    /// A lone replica continues a series of which its clock has lost numbers.
+    LoneReplicaKeepsSeries = "lone_replica_keeps_series" by MachineTests,
 }
 
 #[cfg(planted_bugs)]

@@ -11,7 +11,7 @@ use dynamo_types::{ActorId, Bucket, Key, ObjectName};
 use dynamo_versioning::{DotSet, Record};
 use thiserror::Error;
 
-use crate::entry::{AUTHORS_MAX, Author, Ballot, Entry, Rank, Series, Version};
+use crate::entry::{AUTHORS_MAX, Author, Ballot, Entry, ForcedPlan, Rank, Series, Version};
 
 /// Bytes are no version of a ledger, or no report of one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
@@ -34,13 +34,15 @@ const HEAD_BYTES: usize = 128;
 
 impl Rank {
     pub(crate) fn write(self, out: &mut Vec<u8>) {
+        varint::write(out, self.ballot.force.0);
         out.put_u64(self.ballot.counter);
         out.put_u64(self.ballot.process.0);
         varint::write(out, self.step);
     }
 
     pub(crate) fn read(cursor: &mut Cursor<'_>) -> Result<Self, Malformed> {
-        let ballot = Ballot { counter: cursor.u64()?, process: ActorId(cursor.u64()?) };
+        let force = ForcedPlan(cursor.varint()?);
+        let ballot = Ballot { force, counter: cursor.u64()?, process: ActorId(cursor.u64()?) };
         Ok(Self { ballot, step: cursor.varint()? })
     }
 }
@@ -76,7 +78,7 @@ impl Entry {
         self.unpublished().encode(&mut out);
         let Series { actor, force, floor, last } = self.series;
         out.put_u64(actor.0);
-        for number in [force, floor, last, self.authors.len() as u64] {
+        for number in [force.0, floor, last, self.authors.len() as u64] {
             varint::write(&mut out, number);
         }
         for author in &self.authors {
@@ -98,7 +100,7 @@ impl Entry {
         let unpublished = read_dots(cursor)?;
         let series = Series {
             actor: ActorId(cursor.u64()?),
-            force: cursor.varint()?,
+            force: ForcedPlan(cursor.varint()?),
             floor: cursor.varint()?,
             last: cursor.varint()?,
         };

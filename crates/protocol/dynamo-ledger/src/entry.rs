@@ -2,6 +2,7 @@
 
 use alloc::vec::Vec;
 
+use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_types::{ActorId, ObjectName};
 use dynamo_versioning::{Content, Dot, DotSet, Record, Sibling};
 
@@ -9,9 +10,34 @@ use dynamo_versioning::{Content, Dot, DotSet, Record, Sibling};
 /// others have written since, and a partition seldom has more than two rivals.
 pub(crate) const AUTHORS_MAX: usize = 4;
 
+/// Names a partition's last forced plan. A plan ranks above all that its node knew.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct ForcedPlan(pub(crate) u64);
+
+impl ForcedPlan {
+    /// No plan was ever forced.
+    pub const NONE: Self = Self(0);
+
+    /// The low bits tell apart the plans of two sides that did not know of each other.
+    const HASH_BITS: u32 = 48;
+
+    /// The plan with this Lamport timestamp, which counts from 1, and this digest.
+    #[must_use]
+    pub fn new(lamport: u64, digest: u128) -> Self {
+        let hash = (digest >> (u128::BITS - Self::HASH_BITS)) as u64;
+        Self(lamport.min(u64::MAX >> Self::HASH_BITS) << Self::HASH_BITS | hash)
+    }
+
+    pub(crate) fn lamport(self) -> u64 {
+        self.0 >> Self::HASH_BITS
+    }
+}
+
 /// Names one takeover. No other process has the same `process`, and no process repeats a counter.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Ballot {
+    /// Comes first, because replicas that were given up may return with any counter.
+    pub(crate) force: ForcedPlan,
     pub(crate) counter: u64,
     pub(crate) process: ActorId,
 }
@@ -25,8 +51,10 @@ pub(crate) struct Rank {
 
 impl Rank {
     /// Below every rank that a home uses.
-    pub(crate) const NONE: Self =
-        Self { ballot: Ballot { counter: 0, process: ActorId(0) }, step: 0 };
+    pub(crate) const NONE: Self = Self {
+        ballot: Ballot { force: ForcedPlan::NONE, counter: 0, process: ActorId(0) },
+        step: 0,
+    };
 
     pub(crate) fn is_promise(self) -> bool {
         self.step == 0
@@ -38,8 +66,8 @@ impl Rank {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Series {
     pub(crate) actor: ActorId,
-    /// Names the last forced plan before the series began; 0 if there was none.
-    pub(crate) force: u64,
+    /// The last forced plan before the series began.
+    pub(crate) force: ForcedPlan,
     /// The numbers above `floor`, up to `last`, are used.
     pub(crate) floor: u64,
     pub(crate) last: u64,
@@ -116,6 +144,16 @@ impl Version {
         let sibling = Sibling { content: Content::Tombstone, expires_at: None, ..*self.sibling() };
         self.record = lone(sibling, self.record.context().clone());
     }
+}
+
+/// The version of a linearizable key that counts. A record has several only if replicas return that a
+/// forced plan gave up. The numbers after that plan are the higher ones, whatever the clocks showed.
+#[must_use]
+pub fn latest(record: &Record) -> Option<&Sibling> {
+    if planted(PlantedBug::LatestByTimestamp) {
+        return record.newest();
+    }
+    record.siblings().iter().max_by_key(|sibling| (sibling.dot.counter, sibling.dot.actor))
 }
 
 /// The record in which one version replaces everything else in the context.

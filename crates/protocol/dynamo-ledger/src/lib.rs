@@ -31,7 +31,7 @@ mod report;
 mod round;
 
 pub use encoding::Malformed;
-pub use entry::Version;
+pub use entry::{ForcedPlan, Version, latest};
 pub use names::LedgerNames;
 pub use proposer::{Fate, Proposer, Won};
 pub use quorum::Quorum;

@@ -16,7 +16,7 @@ use dynamo_types::{ActorId, NodeId, ObjectName, RequestId};
 use dynamo_versioning::{BodyDigest, Content, Dot, DotSet, Hlc, Record, Sibling};
 
 use crate::encoding::encode_promise;
-use crate::entry::{AUTHORS_MAX, Author, Ballot, Entry, Rank, Series, Version, lone};
+use crate::entry::{AUTHORS_MAX, Author, Ballot, Entry, ForcedPlan, Rank, Series, Version, lone};
 use crate::round::Round;
 
 /// An entry of this size takes no further value. Each round writes the whole entry again, so a large
@@ -27,9 +27,14 @@ const ENTRY_BYTES: usize = 256 << 10;
 /// about 1 MiB, and all versions of one key fit one message.
 const VERSIONS_MAX: usize = 1024;
 
+/// An entry with this many versions takes no further value. Values that full disks refuse thus leave
+/// room for the tombstones that free those disks.
+const VALUES_MAX: usize = VERSIONS_MAX / 2;
+
 /// The numbers that a forced plan skips, because the lost replicas may have used them. Fencing tokens
-/// then go on growing.
-const SKIPPED_BY_FORCE: u64 = 1 << 32;
+/// then go on growing. A partition needs 35 years for so many at 1,000 writes a second, and the tokens
+/// stay exact as JSON numbers for 8,000 forced plans.
+const SKIPPED_BY_FORCE: u64 = 1 << 40;
 
 /// One process's proposals for one partition. It must live as long as the process, because it numbers
 /// the process's versions of the ledger.
@@ -42,10 +47,10 @@ pub struct Proposer {
     minted_entry: u64,
     /// The rank of the last proposal.
     rank: Rank,
-    /// The greatest counter in a rival's ballot.
-    rival: u64,
+    /// The highest ballot of a rival.
+    rival: Ballot,
     /// The forced plan under which the last takeover began.
-    force: u64,
+    force: ForcedPlan,
     /// The versions of the ledger that the next entry replaces.
     seen: DotSet,
     /// The entry to build on; `None` until a majority has promised.
@@ -87,8 +92,8 @@ impl Proposer {
             minted: 0,
             minted_entry: 0,
             rank: Rank::NONE,
-            rival: 0,
-            force: 0,
+            rival: Rank::NONE.ballot,
+            force: ForcedPlan::NONE,
             seen: DotSet::new(),
             entry: None,
             decided: 0,
@@ -98,25 +103,33 @@ impl Proposer {
 
     /// Between two rounds: whether the home has taken over under this forced plan, and knows of no rival.
     #[must_use]
-    pub fn leads(&self, force: u64) -> bool {
+    pub fn leads(&self, force: ForcedPlan) -> bool {
         self.entry.is_some() && self.began_under(force)
     }
 
     /// Whether no plan was forced since the takeover began. Otherwise the home must resign.
     #[must_use]
-    pub fn began_under(&self, force: u64) -> bool {
+    pub fn began_under(&self, force: ForcedPlan) -> bool {
         self.force == force
     }
 
-    /// Begins a takeover. `force` names the partition's last forced plan, or is 0.
+    /// Begins a takeover under the partition's last forced plan.
     ///
     /// The ballot's counter is at least `now`. Hybrid clocks travel with every message, so a first
     /// attempt usually outbids the previous home. Safety does not depend on that.
-    pub fn take_over(&mut self, force: u64, now: Hlc) -> Round {
-        let next = self.rank.ballot.counter.max(self.rival).saturating_add(1);
-        let mut ballot = Ballot { counter: next.max(now.0), process: self.process };
+    pub fn take_over(&mut self, force: ForcedPlan, now: Hlc) -> Round {
+        let next = self.rank.ballot.counter.max(self.rival.counter).saturating_add(1);
+        let mut ballot = Ballot {
+            // A rival's plan may rank higher here, although its configuration has lost.
+            force: force.max(self.rival.force).max(self.rank.ballot.force),
+            counter: next.max(now.0),
+            process: self.process,
+        };
         if planted(PlantedBug::BallotNamesNode) {
-            ballot = Ballot { counter: next, process: ActorId(self.node.0) };
+            (ballot.counter, ballot.process) = (next, ActorId(self.node.0));
+        }
+        if planted(PlantedBug::BallotIgnoresForce) {
+            ballot.force = ForcedPlan::NONE;
         }
         (self.rank, self.force) = (Rank { ballot, step: 0 }, force);
         (self.entry, self.decided) = (None, 0);
@@ -154,10 +167,10 @@ impl Proposer {
         }
     }
 
-    /// A number that differs between takeovers and between homes, for the length of a pause.
+    /// A number that differs between proposals and between homes.
     #[must_use]
     pub fn chance(&self) -> u64 {
-        let seed = [self.process.0, self.rank.ballot.counter].map(u64::to_be_bytes);
+        let seed = [self.process.0, self.rank.ballot.counter, self.rank.step].map(u64::to_be_bytes);
         let hash = blake3::hash(seed.as_flattened());
         u64::from_be_bytes(*hash.as_bytes().first_chunk().expect("a hash has 32 bytes"))
     }
@@ -192,14 +205,26 @@ impl Proposer {
         series.last = series.last.max(used.last_interval(series.actor).map_or(0, |(_, last)| last));
     }
 
+    /// Goes on with a new series, whose versions do not cover the numbers so far. Call it between batches.
+    ///
+    /// [`published_dots`](Self::published_dots) then says nothing about earlier versions, so every copy
+    /// that a home may trust must have them.
+    pub fn begin_series(&mut self) {
+        assert!(self.open.is_none(), "a batch lies in one series");
+        // The next write raises the step, so a series that has a version never gets its actor again.
+        self.entry_mut().series = self.series_above(self.entry().series.last);
+    }
+
     /// Whether the entry takes this content now. Tombstones pass where values wait, so that a full disk
     /// can be freed.
     #[must_use]
     pub fn has_room_for(&self, content: &Content) -> bool {
         let versions = &self.entry().versions;
-        versions.len() < VERSIONS_MAX
-            && (*content == Content::Tombstone
-                || versions.iter().map(Version::bytes).sum::<usize>() < ENTRY_BYTES)
+        if *content == Content::Tombstone {
+            return versions.len() < VERSIONS_MAX;
+        }
+        versions.len() < VALUES_MAX
+            && versions.iter().map(Version::bytes).sum::<usize>() < ENTRY_BYTES
     }
 
     /// The dot that the next [`write`](Self::write) must have.
@@ -234,7 +259,7 @@ impl Proposer {
     /// The round that decides a batch. Without writes, it only confirms that no rival has taken over.
     pub fn propose(&mut self, now: Hlc) -> Round {
         if self.open.is_none() {
-            return Round::new(self.rank, Record::new());
+            return Round::new(self.rank, Record::new(), self.unused_dot());
         }
         self.propose_entry(now)
     }
@@ -256,9 +281,10 @@ impl Proposer {
     }
 
     fn round(&mut self, bytes: Bytes, replaced: DotSet, now: Hlc) -> Round {
-        self.minted += 1;
+        let dot = self.unused_dot();
+        self.minted = dot.counter;
         let sibling = Sibling {
-            dot: Dot::new(self.process, self.minted),
+            dot,
             hlc: now,
             content: Content::Value { bytes, content_type: Bytes::new() },
             expires_at: None,
@@ -266,7 +292,11 @@ impl Proposer {
             request: RequestId(0),
             digest: BodyDigest(0),
         };
-        Round::new(self.rank, lone(sibling, replaced))
+        Round::new(self.rank, lone(sibling, replaced), self.unused_dot())
+    }
+
+    fn unused_dot(&self) -> Dot {
+        Dot::new(self.process, self.minted + 1)
     }
 
     /// The entry with which a takeover goes on.
@@ -277,13 +307,17 @@ impl Proposer {
         let (floor, versions) = match found {
             Some(entry) if entry.series.force == self.force => return entry,
             // The replicas that were given up may have continued the series.
-            Some(entry) => (entry.series.last + SKIPPED_BY_FORCE, entry.versions),
+            Some(entry) => (entry.series.last.saturating_add(SKIPPED_BY_FORCE), entry.versions),
             None => (0, Vec::new()),
         };
+        // All copies of the ledger may be lost, and then only the plans say how far the numbers have got.
+        let floor = floor.max(self.force.lamport() * SKIPPED_BY_FORCE);
+        Entry { series: self.series_above(floor), authors: Vec::new(), versions }
+    }
+
+    fn series_above(&self, floor: u64) -> Series {
         // A random actor also keeps a client's old version from matching in another cluster.
-        let series =
-            Series { actor: ActorId(self.chance()), force: self.force, floor, last: floor };
-        Entry { series, authors: Vec::new(), versions }
+        Series { actor: ActorId(self.chance()), force: self.force, floor, last: floor }
     }
 
     fn entry_decided(&mut self) -> Won {

@@ -16,6 +16,8 @@ pub struct Report {
     pub(crate) highest: Rank,
     /// The dots that the ledger holds or has replaced.
     pub(crate) context: DotSet,
+    /// Whether the ledger holds another version with the proposal's dot.
+    pub(crate) has_twin: bool,
     /// The bytes of the highest entry. Empty if there is none, or the vote was on no promise.
     pub(crate) entry: Bytes,
 }
@@ -34,19 +36,23 @@ impl Report {
                 entry = Some((rank, bytes));
             }
         }
-        let proposed = proposal.siblings().first().map(ranked).transpose()?;
+        let version = proposal.siblings().first();
+        let has_twin =
+            version.is_some_and(|new| ledger.sibling(new.dot).is_some_and(|held| held != new));
+        let proposed = version.map(ranked).transpose()?;
         let entry = entry.filter(|_| proposed.is_some_and(|(rank, _)| rank.is_promise()));
         let entry = entry.map(|(_, bytes)| bytes.clone()).unwrap_or_default();
-        Ok(Self { highest, context: ledger.context().clone(), entry })
+        Ok(Self { highest, context: ledger.context().clone(), has_twin, entry })
     }
 
     /// The bytes in a replica's answer.
     #[must_use]
     pub fn encode(&self) -> Bytes {
-        let bytes = size_of::<Rank>() + self.context.encoded_len() + self.entry.len();
+        let bytes = size_of::<Rank>() + self.context.encoded_len() + 1 + self.entry.len();
         let mut out = Vec::with_capacity(bytes);
         self.highest.write(&mut out);
         self.context.encode(&mut out);
+        out.put_u8(self.has_twin.into());
         out.put_slice(&self.entry);
         out.into()
     }
@@ -54,7 +60,8 @@ impl Report {
     pub(crate) fn decode(bytes: &Bytes) -> Result<Self, Malformed> {
         let cursor = &mut Cursor::new(bytes);
         let (highest, context) = (Rank::read(cursor)?, read_dots(cursor)?);
-        Ok(Self { highest, context, entry: bytes.slice_ref(cursor.rest()) })
+        let has_twin = cursor.take(1)? != [0];
+        Ok(Self { highest, context, has_twin, entry: bytes.slice_ref(cursor.rest()) })
     }
 }
 

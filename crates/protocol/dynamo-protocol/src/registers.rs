@@ -247,6 +247,7 @@ impl Registers {
             tag: Some(self.tag(id)),
             epoch: Some(register.epoch),
             others,
+            majority_with: (register.majority() - 1).min(members.len()),
             members,
             leavers,
             knows_all_holders: at_rest && removed.is_empty(),

@@ -164,8 +164,7 @@ pub(crate) enum ReplicaEffect {
     BecameIncomplete {
         partition: PartitionId,
     },
-    /// This node has forgotten some of its promises or votes: another member knows a newer state of
-    /// this disk, or a row of a linearizable bucket is corrupt.
+    /// Another member knows a newer state of this disk, so this node has forgotten some of its promises.
     RolledBack {
         partition: PartitionId,
     },

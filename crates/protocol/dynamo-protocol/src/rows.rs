@@ -16,6 +16,7 @@
 //! | meta | `s` | empty: the disk has had the cluster's bucket settings |
 //! | meta | `t` | [`TimeRow`] |
 //! | meta | `u`, partition (2) | empty: the partition's ledger holds versions that may be unpublished |
+//! | meta | `v`, partition (2) | empty: the copy has lost votes, and is not refilled yet |
 //! | meta | `V` | the revoked keys, as `dynamo-membership` writes them |
 //! | meta | `w` | the target layout, as `dynamo-membership` writes it |
 //! | meta | `xb` | [`IndexBuild`] |
@@ -48,6 +49,8 @@ pub const REGISTER: u8 = b'g';
 pub const LEFTOVER: u8 = b'l';
 /// First byte of a row that says that a partition's ledger is not at rest.
 pub const UNFINISHED: u8 = b'u';
+/// First byte of a row that says that this node's copy of a partition has lost votes.
+pub const LOST_VOTES: u8 = b'v';
 /// The only byte in the key of the row with the target layout.
 pub const WANTED_LAYOUT: u8 = b'w';
 /// The only byte in the key of the row with the revoked keys.
@@ -208,6 +211,18 @@ pub fn unfinished_key(partition: PartitionId) -> Bytes {
 #[must_use]
 pub fn parse_unfinished_key(row: &[u8]) -> Option<PartitionId> {
     parse_partition_key(UNFINISHED, row)
+}
+
+/// The key of the mark that says that this node's copy of a partition has lost votes.
+#[must_use]
+pub fn lost_votes_key(partition: PartitionId) -> Bytes {
+    partition_key(LOST_VOTES, partition)
+}
+
+/// The partition of such a mark; `None` for other keys.
+#[must_use]
+pub fn parse_lost_votes_key(row: &[u8]) -> Option<PartitionId> {
+    parse_partition_key(LOST_VOTES, row)
 }
 
 /// A key after those of all objects.

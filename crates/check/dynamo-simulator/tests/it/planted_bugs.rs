@@ -5,7 +5,9 @@ use std::panic::catch_unwind;
 use dynamo_types::planted::PlantedBug::*;
 use dynamo_types::planted::{Finder, PlantedBug, plant};
 
-use crate::lockstep::linearizable::{buckets::*, deletions::*, refills::*, retries::*};
+use crate::lockstep::linearizable::{
+    buckets::*, deletions::*, full_disks::*, refills::*, retries::*,
+};
 use crate::lockstep::linearizable::{rivals::*, takeovers::*, transfers::*};
 use crate::lockstep::{bucket_removals::*, retry_histories::*, sites::*, stores::*};
 use crate::lockstep::{buffered::*, revocations::*};
@@ -62,6 +64,16 @@ const CAUGHT_BY: &[(PlantedBug, History)] = &[
     (OneSetSuffices, a_round_during_a_transfer_needs_a_majority_of_both_sets),
     (TakesStaleTag, a_home_that_missed_a_transfer_gets_no_vote),
     (ForceKeepsSeries, a_version_that_a_forced_plan_gave_up_matches_no_later_one),
+    (BallotIgnoresForce, replicas_that_were_given_up_take_back_no_later_write_and_no_token),
+    (LatestByTimestamp, replicas_that_were_given_up_take_back_no_later_write_and_no_token),
+    (RestartForgetsLostVotes, a_restart_does_not_hide_that_a_ledger_was_damaged),
+    (OneRollbackCheckSuffices, an_old_disk_has_no_vote_until_a_majority_has_checked_it),
+    (LoneReplicaKeepsSeries, a_lone_replica_forgets_deleted_keys_after_it_has_lost_a_row),
+    (PublishesWithoutRound, an_outbid_home_does_not_publish_a_collected_version_to_an_empty_disk),
+    (
+        FullDisksPerPartition,
+        each_node_acknowledges_one_value_on_full_disks_however_many_partitions_it_has,
+    ),
     (ListsBeforePublication, a_listing_waits_for_the_publication_of_an_acknowledged_write),
 ];
 

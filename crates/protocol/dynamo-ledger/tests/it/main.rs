@@ -6,13 +6,15 @@ mod orders;
 mod rules;
 
 use bytes::Bytes;
-use dynamo_ledger::{Proposer, Report};
+use dynamo_ledger::{ForcedPlan, Proposer, Report};
 use dynamo_ring::ReplicaSet;
 use dynamo_types::{ActorId, Bucket, Key, NodeId, ObjectName, RequestId};
 use dynamo_versioning::{BodyDigest, Content, Dot, Hlc, Record, Sibling};
 
 /// All clocks stand still, so that ballots must get by without them.
 const NOW: Hlc = Hlc::ZERO;
+
+const UNFORCED: ForcedPlan = ForcedPlan::NONE;
 
 fn name(key: u8) -> ObjectName {
     ObjectName { bucket: Bucket::parse(":locks").unwrap(), key: Key::new(vec![key]).unwrap() }

@@ -10,7 +10,7 @@ use dynamo_versioning::{Dot, DotSet, Record};
 use proptest::prelude::prop;
 use proptest::test_runner::{Config, TestRunner};
 
-use crate::{NOW, proposer, set, value, vote, write};
+use crate::{NOW, UNFORCED, proposer, set, value, vote, write};
 
 struct Home {
     proposer: Proposer,
@@ -83,12 +83,12 @@ impl World {
         if home.round.is_some() {
             return;
         }
-        let round = if home.proposer.leads(0) {
+        let round = if home.proposer.leads(UNFORCED) {
             home.batch = (key < 2)
                 .then(|| (write(&mut home.proposer, key as u8, request, value(1)), request));
             home.proposer.propose(NOW)
         } else {
-            home.proposer.take_over(0, NOW)
+            home.proposer.take_over(UNFORCED, NOW)
         };
         self.send(index, round);
     }
@@ -126,6 +126,7 @@ impl World {
         match round.judge(&report, replica == index).unwrap() {
             Verdict::Agrees => quorum.stored(NodeId(replica as u64), true),
             Verdict::Abstains => panic!("a ledger keeps each proposal, or a higher one"),
+            Verdict::Reverted => panic!("no home forgets its proposals"),
             Verdict::Outbid => return self.resign(index),
         }
         if quorum.is_met() {

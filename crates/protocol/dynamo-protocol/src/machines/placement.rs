@@ -157,7 +157,7 @@ impl PlacementState {
         let target_layout = self.target.as_ref();
         let target = target_layout.and_then(|layout| layout.set_of(id));
         let is_there = target.is_none_or(|target| register.settled_set().same_members(&target));
-        let goal = match (undecided, target) {
+        match (undecided, target) {
             (Some(_), None) if target_layout.is_some() => Goal::Cancel,
             // The partition is already in place: cancel its reconfiguration to another set. A
             // renewal keeps the set, and may go on.
@@ -167,11 +167,7 @@ impl PlacementState {
             (Some(movement), Some(target)) if movement.next.same_members(&target) => Goal::Finish,
             (_, Some(target)) if !is_there => Goal::Move(target),
             _ => Goal::Finish,
-        };
-        let forgot = register.movement.is_none() && !registers.remembers_promises(id);
-        // A member that has forgotten its votes can take part from the next epoch on: begin one,
-        // with the same set.
-        if forgot && goal == Goal::Finish { Goal::Move(register.current) } else { goal }
+        }
     }
 
     /// Whether a partition is placed as the target layout says, with no reconfiguration under way.

@@ -190,7 +190,7 @@ impl Transfers<'_> {
             self.state.needs_review = !moving.is_empty()
                 || count.partitions().any(|id| {
                     !self.placement.is_settled(self.registers, id)
-                        || !self.registers.remembers_promises(id)
+                        || self.facts().needs_next_epoch(id)
                 });
         }
         true

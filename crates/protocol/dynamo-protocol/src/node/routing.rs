@@ -496,7 +496,7 @@ impl Node {
                 // Peers can compare this copy only after the scrub has rebuilt its hash tree;
                 // `upkeep` resets it once more then.
                 ReplicaEffect::BecameIncomplete { partition } => {
-                    self.transfers().forget_progress(partition);
+                    self.transfers().became_incomplete(partition);
                     self.exchanges().repair_event(AntiEntropyEvent::Reset { partition });
                 }
                 ReplicaEffect::RolledBack { partition } => self.transfers().rolled_back(partition),

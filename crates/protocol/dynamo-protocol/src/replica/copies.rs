@@ -4,7 +4,7 @@
 //! | part | job |
 //! |---|---|
 //! | [`partition`], [`digests`], [`dot_blocks`] | the state of one copy |
-//! | [`roles`], [`completeness`] | whether the copy counts |
+//! | [`roles`], [`completeness`], [`lost_votes`] | whether the copy counts |
 //! | [`reports`], [`reverted`] | what the members know of each other's disks |
 //! | [`dead`], [`settled_point`], [`sweep`] | what may be collected |
 //! | [`chores`] | what the homes of linearizable buckets have left to do |
@@ -20,6 +20,7 @@ mod completeness;
 mod dead;
 mod digests;
 mod dot_blocks;
+mod lost_votes;
 mod partition;
 mod recovery;
 mod reports;
@@ -175,13 +176,13 @@ impl Copies {
         self.checkpoint_now.insert(id);
     }
 
-    /// Notes that a record of this node's own copy joins the write batch. Returns a row that must
+    /// Notes that a record of this node's own copy joins the write batch. Returns the rows that must
     /// be stored with it.
     pub(super) fn record_store_began(
         &mut self,
         key: &SlotKey,
         record: &Record,
-    ) -> Option<StoreWrite> {
+    ) -> impl Iterator<Item = StoreWrite> + use<> {
         let id = self.partition_of(key.position);
         self.note_dead(id, &key.name, record);
         let partition = self.partitions.get_mut(id);
@@ -189,7 +190,11 @@ impl Copies {
         partition.in_flight += 1;
         // A crash may take this node back to an earlier configuration, in which it had no role. The
         // mark tells it then that it has data to offer.
-        (!partition.tag_is_synced).then(|| StoreWrite::meta(rows::leftover_key(id), Bytes::new()))
+        let orphaned = (!partition.tag_is_synced)
+            .then(|| StoreWrite::meta(rows::leftover_key(id), Bytes::new()));
+        let lost_votes =
+            partition.lost_votes_mark(id).filter(|_| key.name.bucket.is_linearizable());
+        orphaned.into_iter().chain(lost_votes)
     }
 
     /// Notes that these stores of records have ended. A store that was applied has replaced its

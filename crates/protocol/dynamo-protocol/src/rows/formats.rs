@@ -10,8 +10,8 @@ use dynamo_versioning::StoredRecord;
 
 use super::{
     BUCKET, CHECKPOINT, FORGOTTEN_REMOVALS, Hint, INDEX, INDEX_FROM, INDEX_STATE, JOURNAL,
-    LEFTOVER, MEMBERS, NAMES, REGISTER, REPORT, REVOCATIONS, SETTINGS_KNOWN, SETTINGS_KNOWN_FROM,
-    TIME, TimeRow, UNFINISHED, WANTED_LAYOUT,
+    LEFTOVER, LOST_VOTES, MEMBERS, NAMES, REGISTER, REPORT, REVOCATIONS, SETTINGS_KNOWN,
+    SETTINGS_KNOWN_FROM, TIME, TimeRow, UNFINISHED, WANTED_LAYOUT,
 };
 use crate::effect::Column;
 
@@ -55,7 +55,9 @@ fn format_of_value(column: Column, key: &[u8], value: &Bytes) -> Option<Format> 
         Column::Hints => return Some(Hint::MINTED_FROM),
         Column::Meta if key == [REVOCATIONS] => return Some(REVOCATIONS_FROM),
         Column::Meta if key == [SETTINGS_KNOWN] => return Some(SETTINGS_KNOWN_FROM),
-        Column::Meta if key.first() == Some(&UNFINISHED) => return Some(LINEARIZABLE_FROM),
+        Column::Meta if matches!(key, [UNFINISHED | LOST_VOTES, ..]) => {
+            return Some(LINEARIZABLE_FROM);
+        }
         Column::Meta if key == [TIME] => return Some(TimeRow::KNOWN_FROM),
         Column::Meta if key == [FORGOTTEN_REMOVALS] => return Some(EXTRAS_FROM),
         Column::Meta if key.first() == Some(&BUCKET) => {

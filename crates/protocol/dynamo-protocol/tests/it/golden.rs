@@ -4,7 +4,7 @@
 //! `dynamo-messages` has the golden bytes of the messages themselves.
 
 use bytes::Bytes;
-use dynamo_ledger::{LedgerNames, Proposer, Won};
+use dynamo_ledger::{ForcedPlan, LedgerNames, Proposer, Won};
 use dynamo_membership::{
     BucketEntry, BucketTable, Genesis, GenesisMember, Gossip, GossipConfig, GossipEffect,
     GossipEvent, Member, MemberStatus, Members, WantedLayout,
@@ -146,6 +146,7 @@ fn rows() -> Samples {
         ("wanted_layout_key", rows::wanted_layout_key()),
         ("settings_known_key", rows::settings_known_key()),
         ("unfinished_key", rows::unfinished_key(PARTITION)),
+        ("lost_votes_key", rows::lost_votes_key(PARTITION)),
         ("time_key", rows::time_key()),
         ("time", rows::TimeRow(WallTime(0x0506)).encode()),
         ("index_key", rows::index_key(&name().bucket, Position::of_object(&name()), &name().key)),
@@ -247,7 +248,7 @@ fn registers() -> Samples {
 /// A ledger's name, its versions, and a replica's report of it.
 fn ledgers() -> Samples {
     let (mut home, hlc) = (Proposer::new(NodeId(1), ActorId(0x0c0d)), Hlc(0x1111));
-    let round = home.take_over(5, hlc);
+    let round = home.take_over(ForcedPlan::new(2, 5 << 80), hlc);
     let promise = round.proposal().clone();
     let Won::Promise(round) = home.won(round, hlc) else { panic!("a takeover has two rounds") };
     home.won(round, hlc);

@@ -10,7 +10,7 @@ pub(crate) mod buckets;
 mod conditions;
 mod costs;
 pub(crate) mod deletions;
-mod full_disks;
+pub(crate) mod full_disks;
 pub(crate) mod refills;
 mod refusals;
 pub(crate) mod retries;

@@ -9,6 +9,7 @@
 //! | `reads` | finds the latest version of each key of a batch |
 //! | `run` | checks the request's condition, and makes its version and its reply |
 //! | `polls` | has a majority vote on the batch, and then store its versions in their records |
+//! | `full_disks` | remembers which replicas have no room for values |
 //! | `chores` | puts ledgers to rest, and deletes expired values |
 //!
 //! An event only changes a home's state, and marks the home as ready. [`Requests::run_homes`] takes the
@@ -16,6 +17,7 @@
 
 mod checks;
 mod chores;
+mod full_disks;
 mod home;
 mod polls;
 mod reads;

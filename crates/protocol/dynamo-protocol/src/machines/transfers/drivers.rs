@@ -26,8 +26,34 @@ const TAKEOVER_INTERVALS: u32 = 10;
 const STUCK_AFTER: Duration = Duration::from_secs(30);
 
 impl TransferFacts<'_> {
+    /// Whether this node has forgotten its promises, or its copy has lost votes. It then counts
+    /// again from the next epoch on.
+    pub(super) fn needs_next_epoch(&self, id: PartitionId) -> bool {
+        !self.registers.remembers_promises(id)
+            || self.base.replica.copies.awaits_next_configuration(id)
+    }
+
+    /// What the target layout asks of a partition, or a new epoch with the same set if this node
+    /// needs one.
+    pub(super) fn goal(&self, id: PartitionId) -> Goal {
+        let register = self.registers.register(id);
+        // An undecided transfer may wait for this copy to be complete, which needs another configuration
+        // first. So the transfer begins again.
+        let blocks_transfer = register.movement.is_some()
+            && !register.is_decided()
+            && register.current.contains(self.base.here)
+            && self.base.replica.copies.awaits_next_configuration(id);
+        match self.placement.goal(self.registers, id) {
+            _ if blocks_transfer => Goal::Cancel,
+            Goal::Finish if register.movement.is_none() && self.needs_next_epoch(id) => {
+                Goal::Move(register.current)
+            }
+            goal => goal,
+        }
+    }
+
     /// Whether this node drives a partition's reconfiguration. The first healthy node of its sets
-    /// does, and so does a member that has forgotten its votes.
+    /// does, and so does a member that needs the next epoch.
     pub(super) fn drives(&self, id: PartitionId) -> bool {
         let here = self.base.here;
         if self.membership.is_removed(here) {
@@ -35,7 +61,7 @@ impl TransferFacts<'_> {
             return false;
         }
         let register = self.registers.register(id);
-        let forgot = !self.registers.remembers_promises(id) && register.current.contains(here);
+        let needs_epoch = self.needs_next_epoch(id) && register.current.contains(here);
         let up = |node: &NodeId| {
             self.base.is_healthy(*node) && (*node != here || self.registers.remembers_promises(id))
         };
@@ -48,7 +74,7 @@ impl TransferFacts<'_> {
         let takes_over = place
             .and_then(|place| u32::try_from(place).ok())
             .is_some_and(|place| place > 0 && waited >= patience * place);
-        forgot || takes_over || everyone.into_iter().find(up) == Some(here)
+        needs_epoch || takes_over || everyone.into_iter().find(up) == Some(here)
     }
 
     /// Whether a partition is misplaced, or this node has forgotten its promises for it, and
@@ -74,7 +100,7 @@ impl Transfers<'_> {
     /// Advances every reconfiguration that this node drives, and begins more of them.
     pub(super) fn advance_transfers(&mut self) {
         for id in self.registers.count().partitions() {
-            let goal = self.placement.goal(self.registers, id);
+            let goal = self.facts().goal(id);
             let needs = self.registers.register(id).movement.is_some() || goal != Goal::Finish;
             if !needs || !self.facts().drives(id) {
                 self.state.drivers.remove(&id);
@@ -101,7 +127,7 @@ impl Transfers<'_> {
             if room == 0 {
                 return;
             }
-            let goal = self.placement.goal(self.registers, id);
+            let goal = self.facts().goal(id);
             if !self.is_yet_to_begin(id, goal) || !self.facts().drives(id) {
                 continue;
             }

@@ -80,8 +80,10 @@ impl Transfers<'_> {
         self.tell_progress(id);
     }
 
-    /// This node's copy may lack something, so its earlier reports of progress no longer hold.
-    pub(crate) fn forget_progress(&mut self, id: PartitionId) {
+    /// This node's copy may lack something, so its earlier reports of progress no longer hold. It may
+    /// also need a new epoch.
+    pub(crate) fn became_incomplete(&mut self, id: PartitionId) {
+        self.state.needs_review = true;
         self.state.caught_up_with.remove(&id);
     }
 

@@ -54,7 +54,7 @@ impl TransferFacts<'_> {
         let forgot = !self.registers.remembers_promises(id);
         format!(
             "{id}: {register:?}, goal {:?}, forgot {forgot}, drives {}, waits for {:?}, lacks {:?}",
-            self.placement.goal(self.registers, id),
+            self.goal(id),
             self.drives(id),
             self.waiting_for(id),
             self.base.replica.copies.awaited(id)

@@ -34,8 +34,12 @@ impl Copies {
 
     /// Whether the partition's clock includes all of these versions.
     pub(crate) fn has_incorporated(&self, id: PartitionId, dots: &DotSet) -> bool {
-        let partition = self.partitions.get(id);
-        partition.is_some_and(|partition| dots.is_subset_of(&partition.clock.dots))
+        self.incorporated(id).is_some_and(|incorporated| dots.is_subset_of(incorporated))
+    }
+
+    /// The dots that the partition's clock includes, if this node has dealt with the partition.
+    pub(crate) fn incorporated(&self, id: PartitionId) -> Option<&DotSet> {
+        self.partitions.get(id).map(|partition| &partition.clock.dots)
     }
 
     /// Partitions in which both this node and another one have a role.
@@ -58,11 +62,7 @@ impl Copies {
 
 impl Replica {
     /// Makes this node's copy incomplete, because it may lack acknowledged writes.
-    pub(in crate::replica) fn become_incomplete(
-        &mut self,
-        id: PartitionId,
-        counters: &mut Counters,
-    ) {
+    pub(super) fn become_incomplete(&mut self, id: PartitionId, counters: &mut Counters) {
         self.become_incomplete_for(id, Doubt::Rows, counters);
     }
 
@@ -98,24 +98,26 @@ impl Replica {
         // If this row is known to be corrupt, its repair has begun. The repair would never end if
         // every read of the row restarted it.
         if partition.corrupt.insert(name.clone()) {
-            self.become_incomplete(id, counters);
-            if name.bucket.is_linearizable() && self.copies.is_own(id) {
-                self.forget_votes(id);
-            }
+            self.lose_row(id, name, counters);
         }
     }
 
-    /// A round may count a vote or a publication that this copy has lost, and end after the refill. So
-    /// the node abstains until the next epoch, which ends all such rounds (protocol rule 12).
-    fn forget_votes(&mut self, partition: PartitionId) {
-        if planted(PlantedBug::DamageKeepsVotes) {
-            return;
+    /// Makes this node's copy incomplete, because it lacks versions that this row once had.
+    pub(in crate::replica) fn lose_row(
+        &mut self,
+        id: PartitionId,
+        name: &ObjectName,
+        counters: &mut Counters,
+    ) {
+        if name.bucket.is_linearizable() {
+            self.copies.lose_votes(id);
         }
-        self.effects.push_back(ReplicaEffect::RolledBack { partition });
+        self.become_incomplete(id, counters);
     }
 
     pub(super) fn became_complete(&mut self, id: PartitionId) {
         self.copies.checkpoint_now.insert(id);
+        self.forget_lost_votes(id);
         // No other member has what these rows held. Otherwise the exchanges would have replaced
         // them.
         for name in self.copies.partitions.get_mut(id).corrupt.clone() {

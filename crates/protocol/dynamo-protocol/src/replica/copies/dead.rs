@@ -3,6 +3,7 @@
 
 use alloc::vec::Vec;
 
+use dynamo_ledger::latest;
 use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_types::{Bucket, ObjectName, PartitionId, Position, Reconciliation};
 use dynamo_versioning::{
@@ -113,7 +114,7 @@ impl Copies {
     /// Whether a linearizable record holds a value, although its latest version shows none.
     fn needs_tombstone(&self, record: &Record) -> bool {
         !record.siblings().iter().all(Sibling::is_tombstone)
-            && record.newest().is_some_and(|latest| !record.is_alive(latest, self.expired_by))
+            && latest(record).is_some_and(|latest| !record.is_alive(latest, self.expired_by))
     }
 
     /// Returns whether the record is new among the dead ones, and there was room for it.

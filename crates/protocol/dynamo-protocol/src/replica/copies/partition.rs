@@ -8,7 +8,7 @@ use core::ops::Bound;
 use dynamo_merkle::{SumTree, TreeKey};
 use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_types::{
-    ActorId, CheckpointName, NodeId, ObjectName, PartitionCount, PartitionId, Position,
+    ActorId, CheckpointName, NodeId, ObjectName, PartitionCount, PartitionId, Position, RegisterTag,
 };
 use dynamo_versioning::{Dot, DotClock, DotMint, DotSet};
 
@@ -63,6 +63,8 @@ pub(in crate::replica) struct Partition {
     pub(super) losses: u64,
     /// How often this process has found that the copy may have lost rows.
     pub(super) row_losses: u64,
+    /// The configuration under which this copy has lost votes, until it is complete again.
+    pub(super) lost_votes_under: Option<RegisterTag>,
     /// Corrupt rows that no store has replaced yet.
     pub(super) corrupt: BTreeSet<ObjectName>,
     /// Grows whenever a store of records starts or ends.
@@ -351,6 +353,7 @@ impl Partition {
             return false;
         }
         self.changed = true;
+        let awaits_next_configuration = self.awaits_next_configuration();
         let Some(incomplete) = &mut self.incomplete else {
             self.clock.join(clock);
             return false;
@@ -360,7 +363,7 @@ impl Partition {
         incomplete.has_exchanged |= incomplete.waiting.contains(&with);
         // A put may have counted a copy that this node has lost since, and its other copy may reach
         // a disk only after this exchange. The next epoch ends all such puts (history 49).
-        let mut takes_part = self.standing.remembers_promises;
+        let mut takes_part = self.standing.remembers_promises && !awaits_next_configuration;
         if planted(PlantedBug::RefillsInOldEpoch) {
             takes_part = true;
         }
@@ -491,6 +494,7 @@ impl Partitions {
             incomplete: None,
             losses: 0,
             row_losses: 0,
+            lost_votes_under: None,
             corrupt: BTreeSet::new(),
             revision: 0,
             in_flight: 0,

@@ -103,6 +103,10 @@ impl Replica {
                 Some(&rows::UNFINISHED) => rows::parse_unfinished_key(key)
                     .filter(|id| self.copies.partitions.count.contains(*id))
                     .map(|id| self.copies.chores.touch(id, now.monotonic)),
+                Some(&rows::LOST_VOTES) => rows::parse_lost_votes_key(key).map(|id| {
+                    self.copies.lose_votes(id);
+                    incomplete.insert(id);
+                }),
                 Some(&rows::NAMES) => self.copies.recover_names(value),
                 Some(_) | None => Some(()),
             };

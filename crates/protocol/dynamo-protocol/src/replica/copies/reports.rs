@@ -21,7 +21,7 @@ use dynamo_types::{CheckpointName, NodeId, PartitionId, RegisterTag};
 use dynamo_versioning::DotSet;
 
 use super::Copies;
-use super::partition::Durable;
+use super::partition::{Durable, Partition};
 use crate::counters::Counters;
 use crate::effect::StoreWrite;
 use crate::replica::{Effects, MetaTag, Replica, ReplicaEffect};
@@ -121,6 +121,19 @@ impl Copies {
     pub(crate) fn lacks_rollback_check(&self, id: PartitionId) -> bool {
         let partition = self.partitions.get(id);
         partition.is_some_and(|p| !p.standing.others.is_empty() && p.known_by.is_empty())
+    }
+
+    /// Whether this node makes a majority with the members that have said by which checkpoints they
+    /// know it. One of them would know if its disk had been set back.
+    pub(in crate::replica) fn is_checked_by_majority(&self, id: PartitionId) -> bool {
+        self.partitions.get(id).is_some_and(|Partition { standing, known_by, .. }| {
+            let mut checks =
+                standing.members.iter().filter(|node| known_by.contains_key(node)).count();
+            if planted(PlantedBug::OneRollbackCheckSuffices) {
+                checks *= standing.members.len();
+            }
+            checks >= standing.majority_with
+        })
     }
 
     /// The checkpoints by which this node knows a member.

@@ -12,7 +12,7 @@ use dynamo_types::{CheckpointName, PartitionId, Position};
 use dynamo_versioning::DotSet;
 
 use super::Copies;
-use crate::replica::{Effects, ReplicaEffect};
+use crate::replica::{Effects, Replica, ReplicaEffect};
 
 impl Copies {
     /// Ends the process if another member knows it by a checkpoint that it never took.
@@ -54,6 +54,13 @@ impl Copies {
         {
             end_process(effects);
         }
+    }
+}
+
+impl Replica {
+    /// Ends the process, because a ledger holds a proposal that it has made and does not remember.
+    pub(crate) fn found_memory_reverted(&mut self) {
+        end_process(&mut self.effects);
     }
 }
 

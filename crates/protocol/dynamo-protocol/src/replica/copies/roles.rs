@@ -57,6 +57,8 @@ pub(crate) struct Standing {
     /// Those of `others` that hold the partition. Joining nodes hold it only once the transfer is
     /// decided.
     pub(crate) members: Vec<NodeId>,
+    /// How many of `members` make a majority of the replica set with this node.
+    pub(crate) majority_with: usize,
     /// Leaving nodes, which only hand over their data.
     pub(crate) leavers: Vec<NodeId>,
     /// Whether no node outside `others` can hold data of the partition that counts. That is so if
@@ -212,6 +214,7 @@ impl Replica {
             (false, true) => self.begin_joining(id, counters),
             (true, false) => {
                 self.copies.become_outside(id);
+                self.forget_lost_votes(id);
                 self.mark_orphaned(id);
             }
             (true, true) if begins_anew => self.become_incomplete_for(id, Doubt::Deletes, counters),

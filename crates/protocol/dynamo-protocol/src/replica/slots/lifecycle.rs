@@ -182,7 +182,7 @@ impl Replica {
         if result.lost {
             // Until all other members have been asked, this copy may not report anything as
             // missing.
-            self.become_incomplete(self.copies.partition_of(key.position), counters);
+            self.lose_row(self.copies.partition_of(key.position), &key.name, counters);
         }
         if result.changed {
             let state = State::Storing(self.begin_store(&key, before, after, result));
@@ -230,10 +230,10 @@ impl Replica {
             durability,
             awaited,
         });
-        if key.place == Place::Own
-            && let Some(mark) = self.copies.record_store_began(key, &after.stored.record)
-        {
-            self.stores.add_write(mark);
+        if key.place == Place::Own {
+            for mark in self.copies.record_store_began(key, &after.stored.record) {
+                self.stores.add_write(mark);
+            }
         }
         Box::new(Storing { before, after, row_to_cache, awaiting, bytes })
     }

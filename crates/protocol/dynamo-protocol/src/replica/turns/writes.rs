@@ -203,10 +203,10 @@ impl Turn<'_> {
                     return self.refuse_write(job.reply_to, WriteOutcome::Failed);
                 };
                 vote.answer.report = report.encode();
-                // A disk that no other replica has checked may be an old one, and lack earlier votes.
+                // An unchecked disk may be an old one, and lack earlier votes.
                 vote.answer.is_complete = self.copies.is_complete(partition)
                     && !self.result.lost
-                    && !self.copies.lacks_rollback_check(partition);
+                    && self.copies.is_checked_by_majority(partition);
             }
             ReplyTo::Local(_) | ReplyTo::Peer { .. } | ReplyTo::Nobody => {}
         }

@@ -1,5 +1,6 @@
 //! A deleted or expired value never returns, and nothing of its key stays on a disk.
 
+use dynamo_messages::{OperationId, PeerMessage};
 use dynamo_simulator::script::Traffic::{self, Exchanges, Reads, Writes};
 
 use super::*;
@@ -60,6 +61,29 @@ pub(crate) fn a_late_publication_does_not_bring_a_collected_key_back() -> Verdic
     assert_eq!(rig.script.counters(b).replica_writes, writes + 1);
     rig.script.isolate(a, true);
     rig.shows(b, KEY, None)
+}
+
+#[test]
+pub(crate) fn an_outbid_home_does_not_publish_a_collected_version_to_an_empty_disk() -> Verdict {
+    let (mut rig, [a, b]) = Rig::new();
+    rig.lose(Writes, a, &[b]);
+    rig.write(a, put(KEY, "v"));
+    let request = Box::new(rig.identified(delete(KEY)));
+    let forwarded = PeerMessage::ForwardToHome {
+        operation: OperationId(0),
+        remaining_ms: 1_000,
+        request,
+        settings: None,
+    };
+    rig.script.receive(b, a, forwarded);
+    rig.wait_until("the collection", |rig| rig.with_trace_of(KEY).is_empty());
+
+    rig.block(&[Exchanges]);
+    rig.script.lose_disk(b);
+    rig.script.wait(10 * SECOND);
+    rig.allow(&[Writes]);
+    rig.send(a, get("other"));
+    promised("the replicas with the deleted value", rig.holders(KEY), vec![])
 }
 
 #[test]

@@ -2,9 +2,9 @@
 
 use dynamo_checker::history::HostIndex;
 use dynamo_protocol::{Column, StoreWrite, rows};
+use dynamo_types::PartitionCount;
 use dynamo_versioning::StoredRecord;
 
-use super::rig::ledger_name;
 use super::*;
 
 const FULL: Reply = Reply::Failed(Failure::StorageFull);
@@ -12,7 +12,7 @@ const FULL: Reply = Reply::Failed(Failure::StorageFull);
 /// A real disk that is full keeps a reserve for all other rows.
 fn adds_value(write: &StoreWrite) -> bool {
     let StoreWrite::Put { column: Column::Objects, key, value } = write else { return false };
-    *key != rows::object_key(&ledger_name())
+    !rows::bucket_of(Column::Objects, key).unwrap().holds_ledgers()
         && StoredRecord::decode(value).unwrap().record.value_bytes() > 0
 }
 
@@ -49,6 +49,30 @@ fn deleting_the_value_that_full_disks_refuse_puts_the_ledger_to_rest() -> Verdic
     rig.delete(b, "k");
     rig.await_rest();
     rig.shows(a, "k", None)
+}
+
+#[test]
+pub(crate) fn each_node_acknowledges_one_value_on_full_disks_however_many_partitions_it_has()
+-> Verdict {
+    let (mut rig, hosts @ [a, ..]) =
+        Rig::with::<3>(|options| options.partitions = PartitionCount::new(16).unwrap());
+    rig.script
+        .faults()
+        .refused_writes
+        .extend(hosts.map(|at| (at, adds_value as fn(&StoreWrite) -> bool)));
+    let mut acknowledged = 0;
+    for key in 0..60 {
+        let reply = rig.send(a, put(&format!("key {key}"), "v"));
+        assert!(is_stored(&reply) || reply == FULL, "{reply:?}");
+        acknowledged += usize::from(is_stored(&reply));
+        rig.script.wait(SECOND);
+    }
+    promised("the acknowledged values", acknowledged, hosts.len())?;
+
+    rig.script.faults().refused_writes.clear();
+    rig.script.wait(5 * SECOND);
+    (0..60).for_each(|key| _ = rig.write(a, put(&format!("key {key}"), "w")));
+    Ok(())
 }
 
 #[test]

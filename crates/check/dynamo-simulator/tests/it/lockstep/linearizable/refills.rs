@@ -6,6 +6,7 @@ use dynamo_simulator::script::Traffic::{
     Configurations, Exchanges, Proposals, Reconfigurations, Writes,
 };
 use dynamo_simulator::script::{join, leave, remove};
+use dynamo_types::Replication;
 
 use super::rig::ledger_name;
 use super::*;
@@ -58,6 +59,18 @@ pub(crate) fn a_round_that_counts_the_vote_of_a_damaged_ledger_is_not_forgotten(
     a_round_outlasts_the_refill(damage_ledger)
 }
 
+#[test]
+pub(crate) fn a_restart_does_not_hide_that_a_ledger_was_damaged() -> Verdict {
+    a_round_outlasts_the_refill(|rig, at| {
+        damage_ledger(rig, at);
+        rig.allow(&[Exchanges]);
+        rig.wait_until("a new row", |rig| !rig.record(at, &ledger_name()).is_empty());
+        rig.block(&[Exchanges]);
+        rig.script.restart(at);
+        rig.script.wait(SECOND / 100);
+    })
+}
+
 /// c votes, loses its vote, and asks a and b for a refill. Only then does the vote of b end the round.
 fn a_round_outlasts_the_refill(lose_vote: fn(&mut Rig, HostIndex)) -> Verdict {
     let (mut rig, [a, b, c]) = Rig::new();
@@ -67,7 +80,8 @@ fn a_round_outlasts_the_refill(lose_vote: fn(&mut Rig, HostIndex)) -> Verdict {
     let is_record =
         |write: &StoreWrite| matches!(write, StoreWrite::Put { column: Column::Objects, .. });
     rig.script.faults().refused_writes.insert(a, is_record);
-    let asked = rig.ask(a, patient(create("k", "v")));
+    let options = Options { timeout_ms: Some(60_000), ..Options::default() };
+    let asked = rig.ask(a, with_options(options, create("k", "v")));
     assert_eq!(rig.unfinished(), [c]);
 
     lose_vote(&mut rig, c);
@@ -85,6 +99,7 @@ fn a_round_outlasts_the_refill(lose_vote: fn(&mut Rig, HostIndex)) -> Verdict {
     rig.script.release_messages();
     rig.allow(&[Configurations, Reconfigurations]);
     await_voting(&mut rig, c);
+    rig.script.await_start(a);
     rig.script.isolate(b, true);
     rig.allow(&[Proposals]);
     rig.shows_or_refuses(a, "k", "v")?;
@@ -137,6 +152,99 @@ fn a_home_whose_row_is_damaged_does_not_take_the_key_for_absent() {
     assert!(rig.script.damage_row(a, Column::Objects, rows::object_key(&name("k"))));
     assert_eq!(rig.send(a, create("k", "w")), lost_to(winner));
     assert!(rig.script.counters(a).rows_damaged > 0);
+}
+
+#[test]
+fn replicas_with_damaged_ledgers_take_ordinary_puts_and_need_no_force() -> Verdict {
+    let (mut rig, [a, b, c]) = Rig::new();
+    rig.write(a, create("k", "v"));
+    rig.await_rest();
+    rig.block(&[Reconfigurations]);
+    damage_ledger(&mut rig, b);
+    damage_ledger(&mut rig, c);
+    let all = Options { w: Some(3), ..Options::default() };
+    assert!(is_stored(&rig.script.mutate(b, "cart", Some("milk"), &[], all)));
+
+    rig.allow(&[Reconfigurations]);
+    rig.wait_until("the refills", |rig| {
+        [b, c].iter().all(|at| rig.script.incomplete_partitions(*at) == 0)
+    });
+    assert!(rig.script.disk(b).peek(Column::Meta, &rows::lost_votes_key(PARTITION)).is_none());
+    rig.script.isolate(a, true);
+    rig.shows(b, "k", Some("v"))
+}
+
+#[test]
+fn a_dead_replica_is_replaced_although_a_source_loses_its_ledger_during_the_transfer() -> Verdict {
+    let (mut rig, [a, b, c, j]) = Rig::new();
+    rig.write(a, create("k", "v"));
+    rig.await_rest();
+    rig.script.isolate(c, true);
+    rig.script.wait(10 * SECOND);
+    rig.block(&[Exchanges]);
+    committed(&rig.script.change(a, &[join(j), remove(c)]));
+    rig.wait_until("the fence", |rig| rig.script.next_set(b, PARTITION).is_some());
+    damage_ledger(&mut rig, b);
+
+    rig.allow(&[Exchanges]);
+    rig.script.await_rest_of(&[a, b, j], 3 * MINUTE);
+    rig.script.isolate(a, true);
+    rig.shows(j, "k", Some("v"))
+}
+
+#[test]
+pub(crate) fn an_old_disk_has_no_vote_until_a_majority_has_checked_it() -> Verdict {
+    let (mut rig, [a, b, c, d, e]) = Rig::with(|options| {
+        (options.founders, options.replication) = (5, Replication::new(5).unwrap());
+    });
+    rig.lead(a);
+    rig.script.wait(MINUTE);
+    rig.script.back_up(c);
+    rig.block(&[Exchanges]);
+    rig.script.faults().held_reports.insert((c, e));
+    rig.lose(Proposals, a, &[d, e]);
+    rig.lose(Writes, a, &[d, e]);
+    rig.write(a, create("k", "v"));
+    rig.script.wait(MINUTE);
+
+    // d would notice the old disk, but only e reaches c.
+    rig.script.split(&[a, b], true);
+    rig.script.cut(c, d, true);
+    rig.script.restore(c);
+    rig.script.wait(10 * SECOND);
+    assert_eq!(rig.script.rollbacks_noticed(), 0);
+    rig.shows_or_refuses(e, "k", "v")
+}
+
+#[test]
+pub(crate) fn a_lone_replica_forgets_deleted_keys_after_it_has_lost_a_row() -> Verdict {
+    let (mut rig, [a]) = Rig::new();
+    let lost = rig.write(a, put("k", "v"));
+    rig.await_rest();
+    assert!(rig.script.damage_row(a, Column::Objects, rows::object_key(&name("k"))));
+    rig.wait_until("the scrub", |rig| rig.script.counters(a).rows_damaged > 0);
+    rig.wait_until("the new hash tree", |rig| rig.script.incomplete_partitions(a) == 0);
+    assert!(rig.write(a, put("short-lived", "v")).counter > lost.counter);
+    rig.delete(a, "short-lived");
+    rig.script.wait(MINUTE);
+    promised("the disks that know the key", rig.with_trace_of("short-lived"), vec![])
+}
+
+#[test]
+fn a_home_with_an_old_ledger_uses_no_number_that_its_clock_has() {
+    let (mut rig, [a]) = Rig::new();
+    rig.lead(a);
+    let old = rig
+        .script
+        .disk(a)
+        .peek(Column::Objects, &rows::object_key(&ledger_name()))
+        .unwrap()
+        .clone();
+    let used = rig.write(a, put("k", "v"));
+    rig.await_rest();
+    rig.script.plant_row(a, &ledger_name(), old);
+    rig.script.restart(a);
+    assert!(rig.write(a, put("other", "v")).counter > used.counter);
 }
 
 #[test]

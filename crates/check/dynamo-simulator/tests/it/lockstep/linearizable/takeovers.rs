@@ -1,7 +1,7 @@
 //! A home fails, and its successor must find every write that it has acknowledged.
 
 use dynamo_simulator::disk::Crash;
-use dynamo_simulator::script::Traffic::{Exchanges, Proposals, Writes};
+use dynamo_simulator::script::Traffic::{self, Exchanges, Proposals, Writes};
 
 use super::*;
 
@@ -103,4 +103,21 @@ fn a_lone_replica_keeps_its_versions_through_a_power_cut() -> Verdict {
     assert_eq!(rig.send(a, create("k", "w")), lost_to(first));
     assert!(rig.write(a, put("k", "w")).counter > first.counter);
     rig.shows(a, "k", Some("w"))
+}
+
+#[test]
+fn a_home_that_is_reverted_with_its_memory_ends_at_its_first_round() {
+    let (mut rig, [a, b, _]) = Rig::new();
+    rig.script.take_snapshot(a);
+    let winner = rig.write(b, create("k", "v"));
+    rig.script.revert_to_snapshot(a);
+    rig.script.await_start(a);
+    rig.script.seen().sent.clear();
+    let asked = rig.ask(a, create("k", "w"));
+    assert!(
+        rig.script.seen().sent.iter().any(|(.., message)| Traffic::of(message) == Some(Proposals))
+    );
+    // The client has lost its connection, and the counters are those of the next process.
+    assert_eq!((rig.script.answer(asked), rig.script.counters(a).ledger_takeovers), (None, 0));
+    assert_eq!(rig.send(b, patient(create("k", "w"))), lost_to(winner));
 }

@@ -95,6 +95,30 @@ pub(crate) fn a_version_that_a_forced_plan_gave_up_matches_no_later_one() -> Ver
 }
 
 #[test]
+pub(crate) fn replicas_that_were_given_up_take_back_no_later_write_and_no_token() -> Verdict {
+    let (mut rig, [a, b, c, d, e]) = Rig::with(|options| options.founders = 5);
+    rig.write(a, put("k", "kept"));
+    rig.script.split(&[a, b], true);
+    rig.script.wait(10 * SECOND);
+    committed(&rig.script.force(c, &[a, b]));
+    rig.script.await_rest_of(&[c, d, e], 3 * MINUTE);
+    let new = ["one", "two", "three", "new"].map(|value| rig.write(c, put("k", value)))[3];
+
+    // The side that was given up makes the later ballot, and the later version.
+    rig.script.wait(10 * SECOND);
+    rig.script.restart(a);
+    let lost = rig.write(a, patient(put("k", "given up")));
+    rig.script.split(&[a, b], false);
+    rig.wait_until("the orphaned data", |rig| {
+        rig.record(c, &name("k")).sibling(lost).is_some()
+            && [a, b].iter().all(|at| rig.script.object_rows(*at) == 0)
+    });
+    rig.shows(c, "k", Some("new"))?;
+    let next = rig.write(c, only_if(Precondition::Version(new), put("k", "next")));
+    promised("the next fencing token", next.counter, new.counter + 1)
+}
+
+#[test]
 fn a_counter_is_exact_while_all_its_replicas_are_replaced() {
     let (mut rig, [a, b, c, j, k, l]) = Rig::new();
     assert_eq!(outcome(&rig.send(a, increment("k"))), Outcome::Integer(1));

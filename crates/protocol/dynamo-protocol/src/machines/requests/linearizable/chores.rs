@@ -11,7 +11,7 @@ use crate::machines::requests::Requests;
 
 /// A home puts a ledger to rest after this time without a write. That costs a round, which a busy
 /// partition saves.
-const REST_AFTER: Duration = Duration::from_secs(2);
+pub(super) const REST_AFTER: Duration = Duration::from_secs(2);
 
 /// Each further replica waits this much longer. It steps in only if the home's copy lacks the entry.
 const NEXT_REPLICA_AFTER: Duration = Duration::from_secs(8);

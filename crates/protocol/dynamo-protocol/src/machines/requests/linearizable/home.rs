@@ -11,13 +11,14 @@ use alloc::vec::Vec;
 use core::mem::take;
 use core::time::Duration;
 
-use dynamo_ledger::{Fate, LedgerNames, Proposer, Round, Won};
+use dynamo_ledger::{Fate, ForcedPlan, LedgerNames, Proposer, Round, Version, Won};
 use dynamo_messages::{Failure, OperationId, Receipt, Reply};
 use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_types::{ActorId, Instant, ObjectName, PartitionCount, PartitionId};
 use dynamo_versioning::Hlc;
 
 use super::Task;
+use super::full_disks::FullDisks;
 use super::reads::Batch;
 use super::run::{Access, Order, Ran};
 use crate::machines::requests::operations::Operation;
@@ -46,6 +47,7 @@ pub(in crate::machines::requests) struct Homes {
     homes: BTreeMap<PartitionId, Box<Home>>,
     /// The homes that may have a step to take.
     pub(super) ready: BTreeSet<PartitionId>,
+    pub(super) full_disks: FullDisks,
     /// When the replica may again name the expired keys of all partitions.
     pub(super) heeds_all_at: Instant,
 }
@@ -63,8 +65,6 @@ pub(super) struct Home {
     proposed: Vec<OperationId>,
     /// The keys with a publication under way.
     pub(super) publishing: BTreeSet<ObjectName>,
-    /// The keys whose last publication met full disks. While there are any, the home takes no values.
-    pub(super) lack_space: BTreeSet<ObjectName>,
     /// How many replicas the last round has reached, if it lacks its majority.
     pub(super) stalled: Option<u8>,
     /// How long the last successful round took.
@@ -106,8 +106,14 @@ impl Homes {
             names: LedgerNames::new(count),
             homes: BTreeMap::new(),
             ready: BTreeSet::new(),
+            full_disks: FullDisks::default(),
             heeds_all_at: Instant::ZERO,
         }
+    }
+
+    /// A home that is at work. Unlike [`Requests::home`], this borrows nothing else.
+    pub(super) fn existing(&mut self, partition: PartitionId) -> &mut Home {
+        self.homes.get_mut(&partition).expect("a home is never removed")
     }
 }
 
@@ -115,6 +121,12 @@ impl Home {
     /// Puts requests before those that came later.
     fn requeue(&mut self, requests: Vec<OperationId>) {
         requests.into_iter().rev().for_each(|id| self.queue.push_front(id));
+    }
+
+    /// The keys that have decided versions to publish, and no publication under way.
+    pub(super) fn due_publications(&self) -> impl Iterator<Item = &ObjectName> {
+        let names = self.proposer.unpublished().iter().map(Version::name);
+        names.filter(|name| !self.publishing.contains(name))
     }
 
     pub(super) fn requeue_postponed(&mut self) {
@@ -134,7 +146,6 @@ impl Requests<'_> {
                 postponed: Vec::new(),
                 proposed: Vec::new(),
                 publishing: BTreeSet::new(),
-                lack_space: BTreeSet::new(),
                 stalled: None,
                 round_time: Duration::ZERO,
                 shall_finish: false,
@@ -150,10 +161,9 @@ impl Requests<'_> {
         })
     }
 
-    /// Names the partition's last forced plan; 0 if it has had none.
-    pub(super) fn force_of(&self, partition: PartitionId) -> u64 {
+    pub(super) fn force_of(&self, partition: PartitionId) -> ForcedPlan {
         let force = self.registers.register(partition).epoch.force;
-        force.map_or(0, |force| (force.plan.0 as u64 ^ force.lamport).max(1))
+        force.map_or(ForcedPlan::NONE, |force| ForcedPlan::new(force.lamport, force.plan.0))
     }
 
     pub(super) fn enqueue(&mut self, origin: Option<Origin>, order: Order, deadline: Instant) {
@@ -201,7 +211,6 @@ impl Requests<'_> {
         let home = self.home(partition);
         if !home.proposer.leads(force) {
             home.requeue_postponed();
-            home.lack_space.clear();
             let round = home.proposer.take_over(force, now);
             self.base.counters.ledger_takeovers += 1;
             self.begin_vote(partition, round);
@@ -210,8 +219,9 @@ impl Requests<'_> {
             let round = home.proposer.propose_entry(now);
             self.begin_vote(partition, round);
         } else {
-            // A publication may have been given up.
-            self.publish(partition);
+            if planted(PlantedBug::PublishesWithoutRound) {
+                self.publish(partition);
+            }
             self.begin_batch(partition);
         }
     }
@@ -243,7 +253,11 @@ impl Requests<'_> {
         let home = self.home(partition);
         home.requeue(requests.collect());
         let round = home.proposer.propose(now);
-        if home.proposed.is_empty() && round.proposal().is_empty() {
+        // A publication that was given up waits for a round too.
+        if home.proposed.is_empty()
+            && round.proposal().is_empty()
+            && home.due_publications().next().is_none()
+        {
             return self.home_is_free(partition);
         }
         if planted(PlantedBug::ReadsWithoutRound) {
@@ -283,6 +297,8 @@ impl Requests<'_> {
             }
         }
         self.home(partition).requeue(again);
+        // Only a home that has just won a round publishes. An outbid one may hold versions that were
+        // deleted and collected long ago, and a copy that is being refilled would take them.
         self.publish(partition);
         self.home_is_free(partition);
     }

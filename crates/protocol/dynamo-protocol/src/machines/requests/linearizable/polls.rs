@@ -36,7 +36,6 @@ pub(in crate::machines::requests) struct Poll {
     quorum: Quorum,
     attempts: u32,
     asked_at: Instant,
-    has_met_full_disk: bool,
     pub(super) wakes_at: Instant,
 }
 
@@ -45,6 +44,13 @@ enum Subject {
     Vote(Box<Round>),
     /// All unpublished versions of the key, oldest first. A replica stores them together.
     Publication(Vec<Version>),
+}
+
+impl Subject {
+    fn publishes_value(&self) -> bool {
+        let Self::Publication(versions) = self else { return false };
+        versions.last().is_some_and(|last| !last.sibling().is_tombstone())
+    }
 }
 
 impl Requests<'_> {
@@ -57,10 +63,8 @@ impl Requests<'_> {
 
     /// Begins the publication of each key that needs one, and has none under way.
     pub(super) fn publish(&mut self, partition: PartitionId) {
-        let home = self.home(partition);
-        let names = home.proposer.unpublished().iter().map(Version::name);
         let names: BTreeSet<ObjectName> =
-            names.filter(|name| !home.publishing.contains(name)).cloned().collect();
+            self.home(partition).due_publications().cloned().collect();
         for name in names {
             self.publish_key(partition, name, 0);
         }
@@ -77,7 +81,6 @@ impl Requests<'_> {
             .collect();
         if versions.is_empty() {
             home.publishing.remove(&name);
-            home.lack_space.remove(&name);
             return;
         }
         home.publishing.insert(name.clone());
@@ -110,7 +113,6 @@ impl Requests<'_> {
             ),
             attempts,
             asked_at: now,
-            has_met_full_disk: false,
             wakes_at: now,
         };
         let id = self.base.new_operation();
@@ -187,6 +189,11 @@ impl Requests<'_> {
                 self.end(id);
                 return self.round_outbid(poll.partition, round);
             }
+            Ok(Verdict::Reverted) => {
+                self.base.replica.found_memory_reverted();
+                self.end(id);
+                return self.round_outbid(poll.partition, round);
+            }
             Err(_) => {
                 self.base.counters.messages_refused += 1;
                 poll.quorum.refused(from);
@@ -203,6 +210,9 @@ impl Requests<'_> {
         outcome: WriteOutcome,
     ) {
         let Some(mut poll) = self.take_poll(id) else { return };
+        if poll.subject.publishes_value() {
+            self.note_disk_space(from, &poll.name, outcome);
+        }
         let (Subject::Publication(_), WriteOutcome::Stored { synced: true }) =
             (&poll.subject, outcome)
         else {
@@ -224,7 +234,6 @@ impl Requests<'_> {
             self.end(id);
             return self.poll_again(*poll);
         }
-        poll.has_met_full_disk |= outcome == WriteOutcome::DiskFull;
         self.replica_missed(&mut poll, from);
         self.review_poll(id, poll);
     }
@@ -249,7 +258,9 @@ impl Requests<'_> {
             if !poll.quorum.is_possible() {
                 let wait = self.base.config.timing.hop_timeout
                     / (1 << HALVINGS.saturating_sub(poll.attempts - 1));
-                poll.wakes_at = poll.wakes_at.min(now + wait);
+                // A full disk refuses a whole store, so keys that were refused together must part.
+                let share = u32::from(Position::of_object(&poll.name).0 as u8);
+                poll.wakes_at = poll.wakes_at.min(now + wait + wait * share / 512);
             }
             return self.keep_task(id, Task::Poll(poll));
         }
@@ -290,11 +301,7 @@ impl Requests<'_> {
                 home.publishing.remove(&poll.name);
                 return;
             }
-            Subject::Publication(_) => {
-                if poll.has_met_full_disk && !poll.quorum.is_possible() {
-                    home.lack_space.insert(poll.name.clone());
-                }
-            }
+            Subject::Publication(_) => {}
         }
         if poll.quorum.is_possible() && poll.register == self.registers.tag(partition) {
             // A link may have dropped the question. If a disk is only slow, its first answer still counts.

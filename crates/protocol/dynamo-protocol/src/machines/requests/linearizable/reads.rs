@@ -90,7 +90,8 @@ impl KeyRead {
 }
 
 impl Requests<'_> {
-    /// Takes the next requests from a home's queue, if it has any, and reads their keys.
+    /// Takes the next requests from a home's queue, and reads their keys. A batch without requests only
+    /// leads to the round that a publication waits for.
     pub(super) fn begin_batch(&mut self, partition: PartitionId) {
         let (mut batch, mut reads) = (Batch::default(), Vec::new());
         let own_until = self.base.now.monotonic + self.base.config.timing.stand_in_delay;
@@ -115,10 +116,11 @@ impl Requests<'_> {
                 reads.push(Box::new(KeyRead { name, position, retried, own_until }));
             }
         }
-        if batch.requests.is_empty() {
+        if batch.requests.is_empty() && self.home(partition).due_publications().next().is_none() {
             return;
         }
         batch.reads_under_way = reads.len();
+        self.check_series(partition);
         let trusts_own_rows = self.has_all_published(partition);
         self.home(partition).stage = Stage::Reading(batch);
         self.state.homes.ready.insert(partition);
@@ -148,6 +150,23 @@ impl Requests<'_> {
             key.record.merge(version.record());
         }
         key
+    }
+
+    /// Compares the home's numbers with its own clock, which disagree after a loss.
+    fn check_series(&mut self, partition: PartitionId) {
+        let copies = &self.base.replica.copies;
+        if let Some(used) = copies.incorporated(partition) {
+            self.state.homes.existing(partition).proposer.skip_used(used);
+        }
+        if planted(PlantedBug::LoneReplicaKeepsSeries) {
+            return;
+        }
+        // No other replica can bring a lone one the numbers that it lacks. Every later tombstone of the
+        // series would cover them, and could never be collected.
+        let is_lone = self.majority() == 1 && self.registers.holders(partition) == [self.base.here];
+        if is_lone && copies.is_complete(partition) && !self.has_all_published(partition) {
+            self.home(partition).proposer.begin_series();
+        }
     }
 
     fn has_all_published(&mut self, partition: PartitionId) -> bool {

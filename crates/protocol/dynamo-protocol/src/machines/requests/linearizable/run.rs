@@ -4,6 +4,7 @@ use alloc::string::String;
 use alloc::sync::Arc;
 
 use dynamo_datatypes::{Command, CommandError, Outcome, State, Writer};
+use dynamo_ledger::latest;
 use dynamo_messages::{
     Failure, Invalid, KnownRequest, ObjectReply, Precondition, Receipt, Reply, ReplyExtras, Updated,
 };
@@ -169,9 +170,8 @@ impl Requests<'_> {
         proposer.skip_used(key.record.context());
         let next = Next { dot: proposer.next_dot(), hlc };
 
-        // A record has several versions only after a forced plan.
         let now = self.time.cluster_time().likely;
-        let latest = key.record.newest().filter(|latest| key.record.is_alive(latest, now));
+        let latest = latest(&key.record).filter(|latest| key.record.is_alive(latest, now));
         let visible = latest.and_then(|latest| key.record.version(latest.dot)).unwrap_or_default();
         let (ran, change) = match self.earlier_attempt(order, key) {
             Some(known) => (self.repeat(order, known, &key.record)?, None),
@@ -193,10 +193,10 @@ impl Requests<'_> {
             Some(Identity { request, digest, .. }) => (request, digest),
             None => (self.new_request_id(), BodyDigest(0)),
         };
-        let home = self.home(partition);
-        if !home.lack_space.is_empty() && content != Content::Tombstone && order.adds_data() {
+        if content != Content::Tombstone && order.adds_data() && self.lacks_space(partition) {
             return Err(Failure::StorageFull);
         }
+        let home = self.home(partition);
         if !home.proposer.has_room_for(&content) {
             return Ok(None);
         }
@@ -297,7 +297,7 @@ impl Requests<'_> {
 
     fn earlier_attempt(&self, order: &Order, key: &KeyState) -> Option<KnownRequest> {
         let request = order.identity?.request;
-        let latest = key.record.newest().map(|s| KnownRequest {
+        let latest = latest(&key.record).map(|s| KnownRequest {
             request: s.request,
             digest: s.digest,
             dot: s.dot,
