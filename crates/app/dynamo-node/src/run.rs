@@ -22,7 +22,7 @@ use dynamo_config::settings::Settings;
 use dynamo_config::{file_modes, identity_files};
 use dynamo_http::{HttpFacts, HttpServer, HttpState};
 use dynamo_protocol::{Node, NodeConfig};
-use dynamo_redis::RedisServer;
+use dynamo_redis::{LuaInterpreter, RedisServer};
 use dynamo_runtime::formats::DataFormat;
 use dynamo_runtime::{Disk, Runtime, Threads, bind_quic, database};
 use dynamo_service::clock::Clock;
@@ -116,6 +116,8 @@ async fn serve_until_stopped(
     let mut machine = Node::new(config, &recovered, clock.now(), u64::from_le_bytes(seed))?;
     machine.set_settling_period(settings.settling_period);
     machine.cache_records(database::record_cache_bytes(&settings));
+    // Any node may be the home of a script's key, also one without a Redis listener.
+    machine.set_interpreter(Arc::new(LuaInterpreter::new(clock)));
     if settings.distinct_zones {
         machine.count_copies_by_zone();
     }

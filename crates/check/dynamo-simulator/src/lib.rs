@@ -12,6 +12,7 @@
 //! # Map, in reading order
 //! - [`options`]: what a seed decides. [`run`]: one seed from beginning to end.
 //! - [`cluster`]: the event loop. [`network`], [`disk`], [`wall_clock`], [`workload`]: the models.
+//!   [`toy_scripts`] stands in for Lua.
 //! - [`observer`]: what the checks need from the run itself. [`script`]: a calm cluster that a test
 //!   drives by hand.
 //! - [`batch`]: many seeds and their summary. [`markers`]: how often each rare event happened.
@@ -34,6 +35,7 @@ pub mod random;
 pub mod run;
 pub mod script;
 pub mod theme;
+pub mod toy_scripts;
 pub mod trace;
 pub mod wall_clock;
 mod wire;

@@ -1,14 +1,20 @@
 //! Runs the commands of one update in order: conditions, partial states and the bound on results.
 
+mod scripting;
+
 use alloc::borrow::Cow;
+use alloc::vec;
 use alloc::vec::Vec;
+use core::time::Duration;
 
 use dynamo_types::WallTime;
 use dynamo_types::limits::OBJECT_BYTES_MAX;
+use dynamo_types::planted::{PlantedBug, planted};
 
 use crate::command::{Access, Command, Condition};
 use crate::editor::{Editor, Writer};
 use crate::outcome::{CommandError, Outcome};
+use crate::scripts::Interpreter;
 use crate::state::State;
 use crate::view::View;
 
@@ -33,6 +39,9 @@ pub struct Applied {
 impl State {
     /// Runs commands in order, as one update.
     pub fn update(&mut self, writer: Writer<'_>, commands: &[Command]) -> Applied {
+        if scripting::must_wait(commands, writer.interpreter) {
+            return Applied { outcomes: all_postponed(commands), has_changed: false };
+        }
         // Only an update that is stored may remove the hidden parts.
         let original = match self.visible(writer.now) {
             Cow::Borrowed(_) => None,
@@ -58,15 +67,39 @@ impl State {
     /// [`ResultLost`](CommandError::ResultLost).
     #[must_use]
     pub fn read(&self, now: WallTime, commands: &[Command]) -> Vec<Outcome> {
+        self.read_with(now, commands, None)
+    }
+
+    /// Like [`read`](Self::read), with an interpreter for the scripts that only read.
+    #[must_use]
+    pub fn read_with(
+        &self,
+        now: WallTime,
+        commands: &[Command],
+        interpreter: Option<&dyn Interpreter>,
+    ) -> Vec<Outcome> {
         let view = View { state: &self.visible(now), now };
         let is_repeat = !commands.iter().all(Command::is_read);
+        if !is_repeat && scripting::must_wait(commands, interpreter) {
+            return all_postponed(commands);
+        }
         let mut outcomes = run_all(commands, |command, done| match command {
-            Command::If { condition, .. } => {
-                // The earlier attempt has changed what the condition looked at.
-                let is_stale = is_repeat && *condition != Condition::Succeeded;
-                Ok(Outcome::Flag(is_stale || view.holds(condition, done.outcomes.last())))
+            // The present value cannot tell which of two transactions with the same writes has won.
+            Command::If { condition: Condition::Unchanged(_), .. } if is_repeat => {
+                if planted(PlantedBug::RepeatedWatchSucceeds) {
+                    return Ok(Outcome::Flag(true));
+                }
+                Err(CommandError::ResultLost)
             }
-            _ => view.answer(command),
+            // The earlier attempt has changed what the condition looked at.
+            Command::If { condition, .. } if is_repeat && *condition != Condition::Succeeded => {
+                Ok(Outcome::Flag(true))
+            }
+            Command::Script(script) if !is_repeat => {
+                scripting::read(view, interpreter, script, done)
+            }
+            Command::Script(script) if script.is_read => Err(CommandError::Postponed),
+            _ => answer(view, command, done),
         });
         // Every other error would say that the write has changed nothing.
         for (command, outcome) in commands.iter().zip(&mut outcomes) {
@@ -82,18 +115,24 @@ fn is_failed_write(command: &Command, outcome: &Outcome) -> bool {
     !command.is_read() && matches!(outcome, Outcome::Failed(_))
 }
 
+fn all_postponed(commands: &[Command]) -> Vec<Outcome> {
+    vec![Outcome::Failed(CommandError::Postponed); commands.len()]
+}
+
 /// The outcomes so far.
 struct Done {
     outcomes: Vec<Outcome>,
     size: usize,
+    script_time: Duration,
 }
 
 fn run_all(
     commands: &[Command],
-    mut run: impl FnMut(&Command, &Done) -> Result<Outcome, CommandError>,
+    mut run: impl FnMut(&Command, &mut Done) -> Result<Outcome, CommandError>,
 ) -> Vec<Outcome> {
-    use CommandError::{Postponed, ResultTooLarge};
-    let mut done = Done { outcomes: Vec::with_capacity(commands.len()), size: 0 };
+    use CommandError::{OutOfTime, Postponed, ResultTooLarge};
+    let outcomes = Vec::with_capacity(commands.len());
+    let mut done = Done { outcomes, size: 0, script_time: Duration::ZERO };
     // Commands before these places are skipped, or depend on a condition.
     let (mut skips_until, mut guards_until) = (0, 0);
     let mut is_full = false;
@@ -101,7 +140,7 @@ fn run_all(
         let result = match place < skips_until {
             true => Ok(Outcome::Skipped),
             false if is_full => Err(Postponed),
-            false => run(command, &done).and_then(|outcome| done.admit(command, outcome)),
+            false => run(command, &mut done).and_then(|outcome| done.admit(command, outcome)),
         };
         is_full |= matches!(result, Err(Postponed | ResultTooLarge));
         if let Command::If { commands, .. } = command
@@ -113,10 +152,11 @@ fn run_all(
                 skips_until = skips_until.max(end);
             }
         }
+        let final_error = if done.is_out_of_time() { OutOfTime } else { ResultTooLarge };
         done.outcomes.push(match result {
             Ok(outcome) => outcome,
             // Sent again, the command would run without its condition.
-            Err(Postponed) if place < guards_until => Outcome::Failed(ResultTooLarge),
+            Err(Postponed) if place < guards_until => Outcome::Failed(final_error),
             Err(error) => Outcome::Failed(error),
         });
     }
@@ -142,7 +182,20 @@ impl Done {
     }
 }
 
-fn step(editor: &mut Editor<'_>, command: &Command, done: &Done) -> Result<Outcome, CommandError> {
+fn answer(view: View<'_>, command: &Command, done: &Done) -> Result<Outcome, CommandError> {
+    match command {
+        Command::If { condition, .. } => {
+            Ok(Outcome::Flag(view.holds(condition, done.outcomes.last())))
+        }
+        _ => view.answer(command),
+    }
+}
+
+fn step(
+    editor: &mut Editor<'_>,
+    command: &Command,
+    done: &mut Done,
+) -> Result<Outcome, CommandError> {
     let lacks_data = match command.access() {
         Access::Adds => false,
         Access::Reads | Access::Renews => editor.view().state.runs.is_empty(),
@@ -156,9 +209,8 @@ fn step(editor: &mut Editor<'_>, command: &Command, done: &Done) -> Result<Outco
         return Err(CommandError::Postponed);
     }
     match command {
-        Command::If { condition, .. } => {
-            Ok(Outcome::Flag(editor.view().holds(condition, done.outcomes.last())))
-        }
+        Command::If { .. } => answer(editor.view(), command, done),
+        Command::Script(script) => scripting::edit(editor, script, done),
         _ => editor.run(command),
     }
 }

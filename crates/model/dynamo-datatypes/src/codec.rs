@@ -67,6 +67,12 @@ impl Sink for Vec<u8> {
     }
 }
 
+impl Sink for blake3::Hasher {
+    fn bytes(&mut self, bytes: &[u8]) {
+        self.update(bytes);
+    }
+}
+
 impl Sink for usize {
     fn bytes(&mut self, bytes: &[u8]) {
         *self = self.saturating_add(bytes.len());
@@ -109,6 +115,13 @@ pub(crate) fn size_of(value: &impl Field) -> usize {
     let mut size = 0;
     value.write(&mut size);
     size
+}
+
+/// The first 16 bytes of the hash of a value's bytes.
+pub(crate) fn digest_of(value: &impl Field) -> Bytes {
+    let mut hasher = blake3::Hasher::new();
+    value.write(&mut hasher);
+    Bytes::copy_from_slice(&hasher.finalize().as_bytes()[..16])
 }
 
 pub(crate) fn encode_list<T: Field>(list: &[T]) -> Bytes {

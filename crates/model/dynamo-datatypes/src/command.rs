@@ -1,12 +1,16 @@
 //! The commands. Each works on one key, and means what the Redis commands named beside it mean.
 
+use alloc::boxed::Box;
 use alloc::vec::Vec;
 use core::ops::Bound;
+use core::time::Duration;
 
 use bytes::Bytes;
 use dynamo_types::Expiry;
+use dynamo_types::planted::{PlantedBug, planted};
 
 use crate::contents::{Contents, Kind, Score};
+use crate::scripts::Script;
 
 /// One operation on a key. Each variant names its [`Outcome`](crate::Outcome).
 ///
@@ -238,6 +242,11 @@ pub enum Command {
         /// The members to remove.
         range: Range,
     },
+
+    /// `WATCH`. Outcome: `Value`, a digest of the value and its deadline for [`Condition::Unchanged`].
+    Digest,
+    /// `EVAL`. It needs an [`Interpreter`](crate::Interpreter). Outcome: `Value`, the interpreter's reply.
+    Script(Box<Script>),
 }
 
 /// Whether something must exist.
@@ -270,6 +279,8 @@ pub enum Condition {
     Equals(Bytes),
     /// The previous command ran, and did not fail.
     Succeeded,
+    /// [`Command::Digest`] would give this digest. A change that was undone goes unnoticed.
+    Unchanged(Bytes),
 }
 
 /// Some members of a sorted set.
@@ -336,18 +347,41 @@ impl Command {
         }
     }
 
+    /// Adds to the lifetime that the command gives its key. A lifetime of zero still deletes the key.
+    pub fn lengthen(&mut self, by: Duration) {
+        if let Some(Expiry::After(lifetime)) = self.expiry_mut()
+            && lifetime.as_millis() > 0
+        {
+            *lifetime = lifetime.saturating_add(by);
+        }
+    }
+
+    /// Whether the command is a [`Script`].
+    #[must_use]
+    pub fn is_script(&self) -> bool {
+        matches!(self, Self::Script(_))
+    }
+
     /// Whether the command never changes a key.
     #[must_use]
     pub fn is_read(&self) -> bool {
         self.access() == Access::Reads
     }
 
-    /// Whether running the command twice leaves the same value as running it once.
+    /// Whether running the command twice leaves the same value as running it once. A second run of
+    /// [`Condition::Unchanged`] does not count as such: it would deny the first run's writes.
     #[must_use]
     pub fn is_idempotent(&self) -> bool {
+        if let Self::Script(script) = self {
+            if planted(PlantedBug::ScriptRunsTwice) {
+                return true;
+            }
+            return script.is_read;
+        }
         !matches!(
             self,
-            Self::Append { .. }
+            Self::If { condition: Condition::Unchanged(_), .. }
+                | Self::Append { .. }
                 | Self::Increment { .. }
                 | Self::IncrementFloat { .. }
                 | Self::IncrementField { .. }
@@ -384,7 +418,11 @@ impl Command {
 
     pub(crate) fn access(&self) -> Access {
         match self {
+            Self::Script(script) if script.is_read => Access::Reads,
+            // Each of its calls is judged by itself.
+            Self::Script(_) => Access::Adds,
             Self::Describe
+            | Self::Digest
             | Self::Read
             | Self::If { .. }
             | Self::Length { .. }

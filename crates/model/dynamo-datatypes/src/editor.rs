@@ -5,6 +5,7 @@ mod sizes;
 
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
+use core::time::Duration;
 
 use bytes::Bytes;
 use dynamo_types::planted::{PlantedBug, planted};
@@ -14,6 +15,7 @@ use dynamo_versioning::{Dot, DotSet, Hlc};
 use self::sizes::{Sizes, size_of_counter, size_of_name, size_of_value};
 use crate::contents::Kind;
 use crate::outcome::CommandError;
+use crate::scripts::Interpreter;
 use crate::state::{Body, Deadline, Life, NEVER, Part, PartId, Run, Share, State, Sum, Tag};
 use crate::view::View;
 
@@ -50,6 +52,10 @@ pub struct Writer<'a> {
     /// Whether an update that changes nothing is stored all the same, so that it can be recognised.
     /// This does not hold if a write fails, or if a partial state knows nothing.
     pub stores_unchanged: bool,
+    /// Runs the update's scripts. Without one they fail.
+    pub interpreter: Option<&'a dyn Interpreter>,
+    /// By how much `now` may be behind. It [lengthens](crate::Command::lengthen) the calls of scripts.
+    pub clock_doubt: Duration,
 }
 
 impl Writer<'_> {
@@ -66,6 +72,8 @@ impl Writer<'_> {
             bytes_max: Limits::default().value_bytes_max,
             folds_above: FOLDS_ABOVE,
             stores_unchanged: false,
+            interpreter: None,
+            clock_doubt: Duration::ZERO,
         }
     }
 
@@ -79,6 +87,13 @@ pub(crate) struct Editor<'a> {
     state: &'a mut State,
     pub(crate) writer: Writer<'a>,
     run: Dot,
+    sizes: Sizes,
+    has_changed: bool,
+}
+
+/// All that an editor can change, at one moment.
+pub(crate) struct Savepoint {
+    state: State,
     sizes: Sizes,
     has_changed: bool,
 }
@@ -100,6 +115,16 @@ impl<'a> Editor<'a> {
 
     pub(crate) fn view(&self) -> View<'_> {
         View { state: self.state, now: self.writer.now }
+    }
+
+    pub(crate) fn savepoint(&self) -> Savepoint {
+        Savepoint { state: self.state.clone(), sizes: self.sizes, has_changed: self.has_changed }
+    }
+
+    /// Undoes all changes since the savepoint.
+    pub(crate) fn roll_back(&mut self, savepoint: Savepoint) {
+        Savepoint { state: *self.state, sizes: self.sizes, has_changed: self.has_changed } =
+            savepoint;
     }
 
     pub(crate) fn size(&self) -> usize {

@@ -1,6 +1,7 @@
 //! The number of every command and outcome, and its fields in their order. Released rows never
 //! change, and a number is never reused.
 
+use alloc::boxed::Box;
 use alloc::vec::Vec;
 
 use bytes::Bytes;
@@ -9,6 +10,7 @@ use crate::codec::{self, DecodeError, Field, Reader, Sink, enumerations};
 use crate::command::{Command, Comparison, Condition, Presence, Range};
 use crate::contents::{Contents, Kind, Snapshot, Summary};
 use crate::outcome::{CommandError, Outcome};
+use crate::scripts::Script;
 
 enumerations! {
     "command" Command {
@@ -19,6 +21,8 @@ enumerations! {
         5 => Expire { expiry, only_if, comparison },
         6 => If { condition, commands },
         7 => Length { kind },
+        8 => Digest,
+        9 => Script(script),
         16 => Get,
         17 => GetAndDelete,
         18 => GetAndExpire { expiry },
@@ -57,7 +61,13 @@ enumerations! {
     }
     "presence" Presence { 1 => Absent, 2 => Present, }
     "comparison" Comparison { 1 => Greater, 2 => Less, }
-    "condition" Condition { 1 => Key(presence), 2 => NeverExpires, 3 => Equals(value), 4 => Succeeded, }
+    "condition" Condition {
+        1 => Key(presence),
+        2 => NeverExpires,
+        3 => Equals(value),
+        4 => Succeeded,
+        5 => Unchanged(digest),
+    }
     "range" Range { 1 => Ranks { start, stop }, 2 => Scores { min, max }, 3 => Members { min, max }, }
     "outcome" Outcome {
         1 => Flag(flag),
@@ -91,6 +101,23 @@ enumerations! {
         12 => Postponed,
         13 => Unavailable,
         14 => ResultLost,
+        15 => NotAllowed,
+        16 => OutOfTime,
+    }
+}
+
+impl Field for Box<Script> {
+    fn write(&self, out: &mut impl Sink) {
+        self.text.write(out);
+        self.keys.write(out);
+        self.arguments.write(out);
+        (self.seed, (self.is_read, self.reply_format)).write(out);
+    }
+
+    fn read(reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        let (text, (keys, arguments)) = Field::read(reader)?;
+        let (seed, (is_read, reply_format)) = Field::read(reader)?;
+        Ok(Self::new(Script { text, keys, arguments, seed, is_read, reply_format }))
     }
 }
 

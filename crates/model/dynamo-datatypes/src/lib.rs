@@ -12,6 +12,7 @@
 //! - `contents`, `command` and `outcome`: what callers see.
 //! - `state`: what is stored, its merge and its bytes; `view`: what a state shows at one moment.
 //! - `batch`: runs the commands of an update. `reads` and `writes` give them their meaning.
+//! - `scripts`: what an interpreter of scripts must do.
 //! - `editor`: the changes that writes are made of, forgetting, and the folding of counters.
 //! - `numbers`: numbers as text; `codec` and `layouts`: the bytes of commands and outcomes.
 #![no_std]
@@ -30,6 +31,7 @@ mod ranges;
 mod reads;
 mod repeats;
 mod replica;
+mod scripts;
 #[cfg(feature = "testing")]
 pub mod specification;
 mod state;
@@ -45,6 +47,7 @@ pub use editor::Writer;
 pub use numbers::parse_integer;
 pub use outcome::{CommandError, Outcome};
 pub use replica::Replica;
+pub use scripts::{Interpreter, Script, ScriptKey, ScriptRun};
 pub use state::State;
 
 pub use dynamo_types::{ActorId, Bytes, Expiry, WallTime};

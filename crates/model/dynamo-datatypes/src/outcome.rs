@@ -82,8 +82,8 @@ pub enum CommandError {
     /// The result exceeds [`BATCH_BYTES_MAX`](crate::BATCH_BYTES_MAX), and cannot be postponed.
     #[error("the result is too large; ask for fewer members")]
     ResultTooLarge,
-    /// Earlier results have filled the reply. All later commands of the update fail like this, and
-    /// can be sent again as a new update.
+    /// Earlier results have filled the reply, or scripts have used up their time. All later commands of
+    /// the update fail like this, and can be sent again as a new update.
     #[error("earlier results have filled the reply; send this command again")]
     Postponed,
     /// The command depends on what the key holds, and no complete copy of the key was at hand.
@@ -92,6 +92,13 @@ pub enum CommandError {
     /// An earlier attempt has run the command, and its result cannot be told from the present value.
     #[error("an earlier attempt has run this command, and its result is lost")]
     ResultLost,
+    /// There is no interpreter for a script, or a script may not make this call.
+    #[error("this node has no interpreter for scripts, or the script may not run this command")]
+    NotAllowed,
+    /// Earlier scripts have used up the update's time, and a condition keeps the command from being
+    /// postponed.
+    #[error("the scripts of this transaction have used up its time; run fewer scripts in it")]
+    OutOfTime,
 }
 
 impl Outcome {

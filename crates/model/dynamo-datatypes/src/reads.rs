@@ -8,7 +8,7 @@ use rand_core::{Rng, SeedableRng};
 use rand_xoshiro::Xoshiro256PlusPlus;
 
 use crate::batch::BATCH_BYTES_MAX;
-use crate::codec::ELEMENT_BYTES;
+use crate::codec::{ELEMENT_BYTES, digest_of};
 use crate::command::{Command, Condition, allows};
 use crate::contents::Kind;
 use crate::numbers::parse_integer;
@@ -22,6 +22,7 @@ impl View<'_> {
         Ok(match command {
             Command::Describe => Outcome::Summary(self.summary()),
             Command::Read => Outcome::Snapshot(self.snapshot()),
+            Command::Digest => Outcome::Value(Some(digest_of(&self.snapshot()))),
             Command::Length { kind: Kind::String } => {
                 Outcome::count(self.string()?.unwrap_or_default().len())
             }
@@ -129,6 +130,7 @@ impl View<'_> {
             Condition::Key(presence) => allows(Some(*presence), self.exists()),
             Condition::NeverExpires => self.exists() && self.deadline() == NEVER,
             Condition::Equals(value) => self.string().ok().flatten().as_ref() == Some(value),
+            Condition::Unchanged(digest) => digest_of(&self.snapshot()) == *digest,
             Condition::Succeeded => {
                 !matches!(previous, None | Some(Outcome::Skipped | Outcome::Failed(_)))
             }

@@ -28,7 +28,7 @@ pub use explanation::{
     Explanation, HintView, ReplicaState, ReplicaView, SiblingView, TypedVersion,
 };
 pub use extras::{EXTRAS_FROM, ReplyExtras, RequestExtras};
-pub use update::{COMMANDS_MAX, ListedKey, TYPES_FROM, Update, Updated};
+pub use update::{COMMANDS_MAX, ListedKey, SCRIPTS_FROM, TYPES_FROM, Update, Updated};
 
 /// The format that introduced renewals and the settled point.
 pub const RENEWALS_FROM: Format = Format(3);

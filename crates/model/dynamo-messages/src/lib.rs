@@ -33,7 +33,9 @@ pub use client::{
     Receipt, ReplicaState, ReplicaView, Reply, Request, RingView, SiblingReply, SiblingView,
     TRANSFERS_MAX, TransferView, TransfersView, WAITING_PER_TRANSFER,
 };
-pub use client::{COMMANDS_MAX, ListedKey, TYPES_FROM, TypedVersion, Update, Updated};
+pub use client::{
+    COMMANDS_MAX, ListedKey, SCRIPTS_FROM, TYPES_FROM, TypedVersion, Update, Updated,
+};
 pub use client::{EXTRAS_FROM, ReplyExtras, RequestExtras};
 #[expect(deprecated, reason = "programs written against 0.1.0 import it from here")]
 pub use encoding::PROTOCOL_VERSION;

@@ -3,7 +3,7 @@
 use dynamo_types::{Bucket, Format};
 use dynamo_versioning::Record;
 
-use crate::client::{EXTRAS_FROM, RENEWALS_FROM, Reply, ReplyExtras, TYPES_FROM};
+use crate::client::{EXTRAS_FROM, RENEWALS_FROM, Reply, ReplyExtras, SCRIPTS_FROM, TYPES_FROM};
 use crate::linearizable::LINEARIZABLE_FROM;
 use crate::listing::{BucketScanReply, LISTING_FROM};
 use crate::peer::{
@@ -71,6 +71,11 @@ impl PeerMessage {
             Self::ForwardExtended { .. }
             | Self::ForwardReply { reply: Reply::Extended { .. }, .. }
             | Self::RemovalsForgotten { .. } => Needs::Cluster(EXTRAS_FROM),
+            Self::ForwardUpdate { update, .. } | Self::ForwardUpdateWithSettings { update, .. }
+                if update.scripts_or_watches() =>
+            {
+                Needs::Cluster(SCRIPTS_FROM)
+            }
             Self::ForwardUpdate { .. } | Self::ForwardReply { reply: Reply::Updated(_), .. } => {
                 Needs::Cluster(TYPES_FROM)
             }

@@ -412,6 +412,16 @@ planted_bugs! {
     FullDisksPerPartition = "full_disks_per_partition" by MachineTests,
     /// A lone replica continues a series of which its clock has lost numbers.
     LoneReplicaKeepsSeries = "lone_replica_keeps_series" by MachineTests,
+
+    // Scripts and `WATCH`.
+    /// A script whose coordinator stays silent runs again at the next replica.
+    ScriptRunsTwice = "script_runs_twice" by MachineTests,
+    /// The writes of a script stay, although the interpreter has refused to go on.
+    RefusedScriptKeepsWrites = "refused_script_keeps_writes" by MachineTests,
+    /// A lifetime that a script sets counts from a clock that may be far behind.
+    ScriptLifetimeNotLengthened = "script_lifetime_not_lengthened" by MachineTests,
+    /// A recognised retry says of every watched transaction in its update that it has run.
+    RepeatedWatchSucceeds = "repeated_watch_succeeds" by MachineTests,
 }
 
 #[cfg(planted_bugs)]

@@ -296,6 +296,15 @@ impl Node {
         self.base.replica.cache_rows(bytes_max);
     }
 
+    /// Lets the node run [scripts](dynamo_datatypes::Command::Script). Give all nodes of a cluster the same
+    /// kind of interpreter, because a script runs at its key's home.
+    pub fn set_interpreter(
+        &mut self,
+        interpreter: alloc::sync::Arc<dyn dynamo_datatypes::Interpreter>,
+    ) {
+        self.base.replica.interpreter = Some(interpreter);
+    }
+
     /// Makes the node keep a trace of what it does with typed values, for a checker. The trace grows
     /// until the shell takes it with [`take_type_traces`](Self::take_type_traces).
     pub fn trace_types(&mut self) {

@@ -205,6 +205,7 @@ pub(crate) struct Replica {
     pub(crate) clock: HybridClock,
     /// Kept only for a checker, which takes them after every event.
     pub(crate) traces: Option<Vec<crate::trace::TypeTrace>>,
+    pub(crate) interpreter: Option<alloc::sync::Arc<dyn dynamo_datatypes::Interpreter>>,
     effects: Effects,
 }
 
@@ -233,6 +234,7 @@ impl Replica {
             collection: collection::Round::default(),
             clock: HybridClock::new(),
             traces: None,
+            interpreter: None,
             effects: Effects::new(),
         };
         replica.recover(now, recovered, counters);

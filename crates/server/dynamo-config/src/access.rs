@@ -21,11 +21,13 @@ pub enum Permission {
     Admin,
     /// The metrics and the overview, but no data.
     Monitor,
+    /// Lua scripts of Redis clients, as far as the other permissions allow their commands.
+    Script,
 }
 
 impl Permission {
     /// Every permission.
-    pub const ALL: [Self; 4] = [Self::Read, Self::Write, Self::Admin, Self::Monitor];
+    pub const ALL: [Self; 5] = [Self::Read, Self::Write, Self::Admin, Self::Monitor, Self::Script];
 
     /// The name in the configuration.
     #[must_use]
@@ -35,6 +37,7 @@ impl Permission {
             Self::Write => "write",
             Self::Admin => "admin",
             Self::Monitor => "monitor",
+            Self::Script => "script",
         }
     }
 

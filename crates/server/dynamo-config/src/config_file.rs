@@ -334,7 +334,8 @@ impl FileReader<'_> {
         &self,
         value: &Spanned<DeValue<'_>>,
     ) -> Result<BTreeSet<Permission>, ConfigError> {
-        let reason = "expected a list of \"read\", \"write\", \"admin\" and \"monitor\"";
+        let reason =
+            "expected a list of \"read\", \"write\", \"script\", \"admin\" and \"monitor\"";
         let refused = || self.refuse(&value.span(), "http.tokens.permissions", reason);
         let names = value.get_ref().as_array().ok_or_else(refused)?;
         let permission = |name: &Spanned<DeValue<'_>>| {

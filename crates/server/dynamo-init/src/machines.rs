@@ -263,7 +263,7 @@ impl Machine {
              genesis = \"genesis.toml\"\nidentity = \"identity\"\ndata = {data}\n{listen}\n\
              # HTTP requests need the token in this file: Authorization: Bearer TOKEN\n\
              [[http.tokens]]\nprincipal = \"operator\"\ntoken_file = \"{TOKEN_FILE}\"\n\
-             permissions = [\"read\", \"write\", \"admin\"]\n{}",
+             permissions = [\"read\", \"write\", \"script\", \"admin\"]\n{}",
             https::SETTINGS
         )
     }

@@ -4,7 +4,7 @@ use std::vec;
 
 use bytes::Bytes;
 use dynamo_datatypes::parse_integer;
-use dynamo_types::{Bucket, Key, ObjectName};
+use dynamo_types::{Bucket, Key, ObjectName, WallTime};
 
 use crate::error::Error;
 
@@ -18,12 +18,24 @@ pub(crate) struct Arguments {
     pub(crate) command: &'static str,
     /// The bucket of the selected database.
     pub(crate) bucket: Bucket,
+    pub(crate) now: WallTime,
+    /// Decides the command's random choices.
+    pub(crate) seed: u64,
     words: vec::IntoIter<Bytes>,
 }
 
 impl Arguments {
-    pub(crate) fn new(command: &'static str, bucket: Bucket, words: vec::IntoIter<Bytes>) -> Self {
-        Self { command, bucket, words }
+    /// `words` begin with the command's name.
+    pub(crate) fn new(
+        command: &'static str,
+        words: Vec<Bytes>,
+        bucket: Bucket,
+        now: WallTime,
+        seed: u64,
+    ) -> Self {
+        let mut words = words.into_iter();
+        let _name = words.nth(usize::from(command.contains('|')));
+        Self { command, bucket, now, seed, words }
     }
 
     /// The words that are left.

@@ -3,12 +3,13 @@
 //! The checks come in the order in which Redis makes them, so a request with two mistakes gets the
 //! same error. To add a command, give it a row in `table` and one in `docs/use/redis.md`.
 
+mod calls;
 mod connection;
 mod expiry;
 mod hashes;
 mod keys;
+mod known;
 mod listing;
-mod locks;
 mod members;
 mod multi;
 mod refused;
@@ -18,6 +19,8 @@ mod sets;
 mod sorted_sets;
 mod strings;
 mod table;
+mod texts;
+mod watch;
 
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
@@ -36,6 +39,9 @@ use crate::request::{Request, Skipped};
 use crate::session::Session;
 use table::COMMANDS;
 
+pub(crate) use calls::Calls;
+pub(crate) use watch::Watch;
+
 /// The commands whose second word names a subcommand.
 const CONTAINERS: [&str; 4] = ["client", "command", "config", "script"];
 
@@ -43,7 +49,12 @@ static BY_NAME: LazyLock<BTreeMap<&str, &Spec>> =
     LazyLock::new(|| COMMANDS.iter().map(|spec| (spec.name, spec)).collect());
 
 type Planned = Result<Plan, Error>;
-type Handler = fn(&mut Session, Arguments) -> Planned;
+
+/// Reads a command's arguments, and makes its plan.
+enum Handler {
+    Data(fn(Arguments) -> Planned),
+    Session(fn(&mut Session, Arguments) -> Planned),
+}
 
 /// One command.
 struct Spec {
@@ -62,7 +73,7 @@ enum Class {
     Handshake,
     /// A valid token.
     Connection,
-    /// A valid token; the command begins or ends a transaction.
+    /// A valid token; the command prepares, begins or ends a transaction.
     Control,
     /// The permission to read the selected database.
     Read,
@@ -74,9 +85,26 @@ enum Class {
     Flush,
 }
 
-/// Plans a request, or queues it in the open transaction.
+/// Plans a request, or queues it in the open transaction. If it names a script that this node lacks,
+/// the plan only fetches that, and [`resume`] follows.
 pub(crate) fn receive(session: &mut Session, request: Request) -> (Plan, Envelope) {
     session.refresh();
+    let Some(fetch) = texts::fetch_for(session, &request.words) else {
+        return plan(session, request);
+    };
+    let envelope = Envelope { version: session.version, route: None, bytes: request.bytes };
+    session.deferred = Some(request);
+    (fetch, envelope)
+}
+
+/// Plans the request that has waited for the text of a script, if there is one.
+pub(crate) fn resume(session: &mut Session) -> Option<(Plan, Envelope)> {
+    let request = session.deferred.take()?;
+    session.refresh();
+    Some(plan(session, request))
+}
+
+fn plan(session: &mut Session, request: Request) -> (Plan, Envelope) {
     let queued_before = session.queued_bytes();
     let (mut route, mut bytes) = (None, request.bytes);
     let found = find(&request.words);
@@ -86,7 +114,7 @@ pub(crate) fn receive(session: &mut Session, request: Request) -> (Plan, Envelop
     }
     let plan = match found.and_then(|spec| spec.check_access(session).map(|()| spec)) {
         Err(error) if request.words[0].eq_ignore_ascii_case(b"exec") => {
-            session.transaction = None;
+            (session.transaction, session.watch) = (None, None);
             let reason = format!("{} {}", error.code, error.text);
             let reason = reason.strip_prefix("ERR ").unwrap_or(&reason);
             let text = format!("Transaction discarded because of: {reason}").into();
@@ -98,7 +126,10 @@ pub(crate) fn receive(session: &mut Session, request: Request) -> (Plan, Envelop
             queue(session, request)
         }
         Ok(spec) => {
-            let plan = run(session, spec, request.words).unwrap_or_else(Plan::reply);
+            let mut plan = run(session, spec, request.words).unwrap_or_else(Plan::reply);
+            if let Some(watch) = &session.watch {
+                plan = watch.follow(plan);
+            }
             if matches!(plan, Plan::Sequence(_)) {
                 bytes += queued_before;
                 route = Some(if plan.writes() { Route::Put } else { Route::Get });
@@ -189,10 +220,13 @@ fn too_large(what: &str, session: &Session) -> Error {
 }
 
 fn run(session: &mut Session, spec: &Spec, words: Vec<Bytes>) -> Planned {
-    let mut words = words.into_iter();
-    let _name = words.nth(usize::from(spec.name.contains('|')));
-    let arguments = Arguments::new(spec.name, session.bucket().clone(), words);
-    match (spec.plan)(session, arguments)? {
+    let (now, seed) = (session.shared.store.clock.now().wall, session.seeds.next());
+    let arguments = Arguments::new(spec.name, words, session.bucket().clone(), now, seed);
+    let plan = match spec.plan {
+        Handler::Data(plan) => plan(arguments),
+        Handler::Session(plan) => plan(session, arguments),
+    };
+    match plan? {
         Plan::Steps(steps, _) if steps.len() > 1 && session.bucket().is_linearizable() => {
             Err(Error::not_atomic(spec.name))
         }

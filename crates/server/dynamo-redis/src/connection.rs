@@ -135,6 +135,12 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
 
     /// Hands the requests in the input to the pipeline, while it takes them.
     fn begin_commands(&mut self) {
+        if self.phase == Phase::Open
+            && self.pipeline.is_open()
+            && let Some((plan, envelope)) = commands::resume(&mut self.session)
+        {
+            self.pipeline.push(plan, envelope, self.session.bucket());
+        }
         while self.phase == Phase::Open && !self.needs_input && self.pipeline.is_open() {
             let held = self.input.len() + self.held_request_bytes();
             let has_room = |bytes| self.request_room.fit(&self.shared.door, held + bytes);
@@ -172,7 +178,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
                 self.phase = Phase::Closing;
             }
         }
-        if self.phase == Phase::Open && self.has_input_ended && self.needs_input {
+        let has_no_request = self.needs_input && self.session.deferred.is_none();
+        if self.phase == Phase::Open && self.has_input_ended && has_no_request {
             self.phase = Phase::Closing;
         }
         release_if_large(&mut self.input);

@@ -18,6 +18,12 @@ pub(crate) const QUOTED_BYTES_MAX: usize = 128;
 /// Says that nothing was applied. Some clients then repeat the command by themselves.
 const TRY_AGAIN: &str = "TRYAGAIN";
 const GENERAL: &str = "ERR";
+/// A script was stopped, and has changed nothing.
+pub(crate) const ABORTED: &str = "ABORTED";
+/// A script needs something that Dynamo lacks, and has changed nothing.
+pub(crate) const UNSUPPORTED: &str = "UNSUPPORTED";
+/// A script needs a second key, and has changed nothing.
+pub(crate) const CROSS_SLOT: &str = "CROSSSLOT";
 
 /// An error reply.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -70,6 +76,12 @@ impl Error {
         Self::problem(ProblemKind::Overloaded, detail)
     }
 
+    /// The error for a script that has waited in vain for its turn.
+    pub(crate) fn no_time_for_scripts() -> Self {
+        let detail = "scripts take half of the node's time already; nothing was applied";
+        Self::problem(ProblemKind::Overloaded, detail)
+    }
+
     /// Refuses a command that takes several requests, in a database whose clients rely on atomicity.
     pub(crate) fn not_atomic(command: &str) -> Self {
         let detail = format!(
@@ -105,6 +117,18 @@ impl Error {
         Self::problem(ProblemKind::OutcomeUnknown, format!("{what_happened}: {}", self.text))
     }
 
+    /// The same error of the cluster under a code that no library hides. phpredis turns `ERR` into
+    /// `false`, which the caller of a script or of `EXEC` takes for a result.
+    pub(crate) fn loud(self) -> Self {
+        let code = match self.kind {
+            _ if self.code != GENERAL => self.code,
+            _ if self.is_uncertain() => "UNKNOWN",
+            ProblemKind::Unsupported => UNSUPPORTED,
+            _ => ABORTED,
+        };
+        Self { code, ..self }
+    }
+
     /// The same error without the invitation to repeat the command.
     pub(crate) fn without_retry(self) -> Self {
         Self { code: if self.code == TRY_AGAIN { GENERAL } else { self.code }, ..self }
@@ -136,6 +160,9 @@ impl From<CommandError> for Error {
                 Self::problem(ProblemKind::ValueTooLarge, error)
             }
             CommandError::Postponed => Self::problem(ProblemKind::Overloaded, error),
+            CommandError::NotAllowed | CommandError::OutOfTime => {
+                Self::problem(ProblemKind::Unsupported, error).loud()
+            }
             CommandError::Unavailable => Self::problem(ProblemKind::NotEnoughReplicas, error),
             CommandError::ResultLost => Self::problem(ProblemKind::OutcomeUnknown, error),
             // The other errors have the texts of Redis.

@@ -9,6 +9,9 @@
 //! 4. `queues` joins the waiting steps of a key into one update, and `store` asks the node.
 //! 5. `pipeline` collects the outcomes in the order of the requests, and `reply` encodes them.
 //!
+//! A Lua script travels to its key's home as one command. There `interpreter` runs it, and `commands`
+//! translates its calls.
+//!
 //! This crate knows nothing of replication, and `dynamo-datatypes` decides what a command does.
 
 mod arguments;
@@ -16,7 +19,9 @@ mod commands;
 mod connection;
 mod error;
 mod glob;
+mod interpreter;
 mod known_scripts;
+mod loaded_scripts;
 mod metrics;
 mod numbers;
 mod pipeline;
@@ -25,6 +30,7 @@ mod queues;
 mod reply;
 pub mod request;
 mod room;
+mod seeds;
 mod server;
 mod session;
 mod shared;
@@ -32,4 +38,5 @@ mod store;
 mod transaction;
 mod window;
 
+pub use interpreter::LuaInterpreter;
 pub use server::RedisServer;

@@ -22,7 +22,7 @@ use tokio::sync::oneshot;
 
 use crate::error::Error;
 use crate::metrics::Metrics;
-use crate::store::Store;
+use crate::store::{PAUSE_MIN, Store};
 
 /// Steps join an update up to this size. A larger one would hold up the state machine, and save
 /// little.
@@ -149,6 +149,9 @@ impl Queues {
             let began = self.store.clock.monotonic();
             unfinished = match self.update(&name, &batch).await {
                 Ok(updated) if updated.is_repeat => self.deliver_repeat(batch, updated.outcomes),
+                Ok(updated) if waits_for_interpreter(&batch, &updated) => {
+                    self.hold_back(batch).await
+                }
                 Ok(updated) => self.deliver(&name, batch, updated.outcomes, began),
                 Err(error) => self.fail(&name, batch, &error),
             };
@@ -170,10 +173,11 @@ impl Queues {
             commands += job.commands.len();
             bytes += job.commands.iter().map(Command::size).sum::<usize>();
             let may_join = !first.is_apart || job.effect == first.effect;
-            // The node postpones what follows large outcomes, which must not split an atomic job.
+            // The node postpones what follows large outcomes or slow scripts, which must not split an
+            // atomic job.
             let may_be_split = may_be_full && job.commands.len() > 1;
-            may_be_full |=
-                name.bucket.is_linearizable() && !job.commands.iter().all(has_small_outcome);
+            may_be_full |= job.has_script()
+                || name.bucket.is_linearizable() && !job.commands.iter().all(has_small_outcome);
             may_join && !may_be_split && commands <= COMMANDS_MAX && bytes <= UPDATE_BYTES_MAX
         };
         let count = queue.iter().take_while(fits).count().max(1);
@@ -191,6 +195,18 @@ impl Queues {
             Reply::Updated(updated) if updated.outcomes.len() == count => Ok(updated),
             _ => Err(Error::mismatch()),
         }
+    }
+
+    /// Pauses, because the node has no time for scripts. Returns the jobs that may still wait.
+    async fn hold_back(&self, batch: Vec<Job>) -> Vec<Job> {
+        tokio::time::sleep(PAUSE_MIN).await;
+        let now = self.store.clock.monotonic();
+        let gives_up = |job: &Job| {
+            job.has_script() && now.saturating_since(job.arrived) >= self.store.patience
+        };
+        let (overdue, waiting): (Vec<Job>, _) = batch.into_iter().partition(gives_up);
+        overdue.into_iter().for_each(|job| job.fail(Error::no_time_for_scripts()));
+        waiting
     }
 
     /// Answers the jobs, and returns those whose commands the node has postponed.
@@ -216,7 +232,8 @@ impl Queues {
                 job.succeed(&self.door, took);
             } else if name.bucket.is_linearizable() && !job.outcomes.is_empty() {
                 // Another client's write could come between this update and the next.
-                let detail = "the replies are too large for one atomic step; read less at once";
+                let detail = "the replies are too large for one atomic step, or the scripts too slow; \
+                              do less at once";
                 job.fail(Error::problem(ProblemKind::ValueTooLarge, detail));
             } else {
                 unfinished.push(job);
@@ -279,6 +296,12 @@ impl Queues {
     }
 }
 
+/// Whether the node has run nothing of an update with a script.
+fn waits_for_interpreter(batch: &[Job], updated: &Updated) -> bool {
+    updated.outcomes.first() == Some(&Outcome::Failed(CommandError::Postponed))
+        && batch.iter().any(Job::has_script)
+}
+
 /// Knows the commands of locks and rate limiters, whose keys are the hot ones.
 fn has_small_outcome(command: &Command) -> bool {
     use Command::{Delete, Describe, Expire, If, Increment, Set};
@@ -326,6 +349,10 @@ impl Job {
     ) -> Self {
         let effect = commands.iter().map(Effect::of).max().unwrap_or(Effect::Reads);
         Self { commands, outcomes: Vec::new(), effect, is_apart: false, sender, arrived, answer }
+    }
+
+    fn has_script(&self) -> bool {
+        self.commands.iter().any(Command::is_script)
     }
 
     fn succeed(self, door: &Door, took: Option<Duration>) {

@@ -24,6 +24,8 @@ pub(crate) enum Reply {
     Integer(i64),
     Bulk(Bytes),
     Null,
+    /// The null that stands for an array.
+    NullArray,
     Double(Score),
     /// Lines for people.
     Text(String),
@@ -36,6 +38,8 @@ pub(crate) enum Reply {
     ArrayHead(usize),
     /// Several replies, one after the other.
     Sequence(Vec<Self>),
+    /// The reply of a script, in the client's protocol.
+    Encoded(Bytes),
 }
 
 impl Reply {
@@ -66,6 +70,7 @@ impl Reply {
         match self {
             Self::Error(error) => Some(error.kind),
             Self::Sequence(replies) => replies.iter().find_map(Self::problem),
+            Self::Encoded(bytes) if bytes.starts_with(b"-") => Some(ProblemKind::InvalidParameter),
             _ => None,
         }
     }
@@ -89,8 +94,9 @@ impl Reply {
             }
             Self::Integer(number) => line(output, b':', number),
             Self::Bulk(bytes) => bulk(output, b'$', bytes),
-            Self::Null if is_resp3 => line(output, b'_', ""),
+            Self::Null | Self::NullArray if is_resp3 => line(output, b'_', ""),
             Self::Null => line(output, b'$', -1),
+            Self::NullArray => line(output, b'*', -1),
             Self::Double(score) if is_resp3 => line(output, b',', score_text(*score)),
             Self::Double(score) => bulk(output, b'$', score_text(*score).as_bytes()),
             Self::Text(text) if is_resp3 => bulk(output, b'=', format!("txt:{text}").as_bytes()),
@@ -115,18 +121,19 @@ impl Reply {
                     value.encode(version, output);
                 }
             }
+            Self::Encoded(bytes) => output.put_slice(bytes),
             Self::ArrayHead(length) => line(output, b'*', length),
             Self::Sequence(replies) => replies.iter().for_each(|one| one.encode(version, output)),
         }
     }
 }
 
-fn line(output: &mut BytesMut, marker: u8, content: impl Display) {
+pub(crate) fn line(output: &mut BytesMut, marker: u8, content: impl Display) {
     output.put_u8(marker);
     write!(output, "{content}\r\n").expect("a buffer grows as needed");
 }
 
-fn bulk(output: &mut BytesMut, marker: u8, bytes: &[u8]) {
+pub(crate) fn bulk(output: &mut BytesMut, marker: u8, bytes: &[u8]) {
     line(output, marker, bytes.len());
     output.reserve(bytes.len() + 2);
     output.put_slice(bytes);

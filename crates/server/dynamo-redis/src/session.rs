@@ -9,8 +9,11 @@ use dynamo_service::audit::{Entry, Occasion};
 use dynamo_service::problem::ProblemKind;
 use dynamo_types::Bucket;
 
+use crate::commands::Watch;
 use crate::error::Error;
 use crate::reply::Version;
+use crate::request::Request;
+use crate::seeds::Seeds;
 use crate::shared::Shared;
 use crate::transaction::Transaction;
 
@@ -27,6 +30,12 @@ pub(crate) struct Session {
     pub(crate) database: Bucket,
     pub(crate) name: Option<Bytes>,
     pub(crate) transaction: Option<Transaction>,
+    /// Whether `EXEC` is planning the commands of a transaction.
+    pub(crate) is_executing: bool,
+    pub(crate) watch: Option<Watch>,
+    /// A request that waits until the scripts that it names are fetched.
+    pub(crate) deferred: Option<Request>,
+    pub(crate) seeds: Seeds,
     pub(crate) has_quit: bool,
     /// `None` if the node has tokens, and the client has shown none that is still valid.
     credential: Option<Arc<Credential>>,
@@ -36,6 +45,7 @@ impl Session {
     pub(crate) fn new(shared: Arc<Shared>, id: u64, peer: SocketAddr) -> Self {
         Self {
             credential: shared.tokens.identify(None),
+            seeds: shared.store.seeds(),
             shared,
             id,
             peer,
@@ -43,6 +53,9 @@ impl Session {
             database: Bucket::redis(0),
             name: None,
             transaction: None,
+            is_executing: false,
+            watch: None,
+            deferred: None,
             has_quit: false,
         }
     }
@@ -107,6 +120,12 @@ impl Session {
         let refusal =
             || self.refuse(command, None, "NOAUTH", "Authentication required.".to_owned());
         self.credential.as_deref().ok_or_else(refusal)
+    }
+
+    /// Whether the client has a permission for the selected database. Unlike a refusal, this logs nothing.
+    pub(crate) fn may(&self, needed: Permission) -> bool {
+        let bucket = Some(self.bucket().as_str());
+        self.credential.as_ref().is_some_and(|credential| credential.check(needed, bucket).is_ok())
     }
 
     /// Checks that the client has a permission for a database.

@@ -11,7 +11,7 @@ use dynamo_service::metrics::Protocol;
 use dynamo_service::quota::Quota;
 use dynamo_types::Replication;
 
-use crate::known_scripts::Scripts;
+use crate::loaded_scripts::LoadedScripts;
 use crate::metrics::Metrics;
 use crate::queues::Queues;
 use crate::store::Store;
@@ -30,7 +30,7 @@ pub(crate) struct Shared {
     pub(crate) queues: Arc<Queues>,
     /// The places of `redis.requests_max`.
     pub(crate) places: Quota,
-    pub(crate) scripts: Scripts,
+    pub(crate) scripts: LoadedScripts,
     pub(crate) metrics: Arc<Metrics>,
 }
 
@@ -57,7 +57,7 @@ impl Shared {
             door,
             store,
             places,
-            scripts: Scripts::default(),
+            scripts: LoadedScripts::default(),
             metrics,
         }
     }

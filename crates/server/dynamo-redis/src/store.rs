@@ -10,9 +10,10 @@ use dynamo_service::problem::{ProblemKind, describe_linearizable};
 use dynamo_types::RequestId;
 
 use crate::error::Error;
+use crate::seeds::Seeds;
 
 /// The shortest pause before a request that found the node overloaded is sent again.
-const PAUSE_MIN: Duration = Duration::from_millis(10);
+pub(crate) const PAUSE_MIN: Duration = Duration::from_millis(10);
 
 /// Asks the node, and names updates.
 #[derive(Debug)]
@@ -37,10 +38,9 @@ impl Store {
         RequestId(self.first_id.wrapping_add(count.into()))
     }
 
-    /// A seed for a command that chooses members at random.
-    pub(crate) fn seed(&self) -> u64 {
-        // An odd factor keeps the numbers distinct, and spreads them over all bits.
-        (self.request_id().0 as u64).wrapping_mul(0x9e37_79b9_7f4a_7c15)
+    /// Seeds that no other connection has.
+    pub(crate) fn seeds(&self) -> Seeds {
+        Seeds::new(self.request_id().0 as u64)
     }
 
     /// Like [`ask_with_extras`](Self::ask_with_extras), for the plain reply.

@@ -40,17 +40,23 @@ pub(crate) fn combine(plans: Vec<Plan>) -> Plan {
     let mut combined = vec![Plan::Reply(Reply::ArrayHead(plans.len()))];
     let mut group = Group::default();
     for plan in plans {
-        match plan {
-            Plan::Reply(reply) => group.add(Vec::new(), Box::new(|_| reply)),
-            Plan::Steps(steps, finish) => group.add(steps, finish),
-            Plan::Alone(_) | Plan::Sequence(_) => {
-                combined.extend(mem::take(&mut group).into_plan());
-                combined.push(plan);
-            }
+        if let Err(plan) = group.take(plan) {
+            combined.extend(mem::take(&mut group).into_plan());
+            combined.push(plan);
         }
     }
     combined.extend(group.into_plan());
     Plan::Sequence(combined)
+}
+
+/// Joins the plans of a transaction into its steps, and the way to all its replies. `None` if one of them
+/// runs alone.
+pub(crate) fn join(plans: Vec<Plan>) -> Option<(Vec<Step>, Finish)> {
+    let mut group = Group::default();
+    for plan in plans {
+        group.take(plan).ok()?;
+    }
+    Some(group.into_steps())
 }
 
 /// Plans whose steps are joined by key.
@@ -70,9 +76,16 @@ struct Part {
 }
 
 impl Group {
-    fn add(&mut self, steps: Vec<Step>, finish: Finish) {
+    /// Gives back a plan that must run alone.
+    fn take(&mut self, plan: Plan) -> Result<(), Plan> {
+        let (steps, finish): (_, Finish) = match plan {
+            Plan::Reply(reply) => (Vec::new(), Box::new(|_| reply)),
+            Plan::Steps(steps, finish) => (steps, finish),
+            Plan::Alone(_) | Plan::Sequence(_) => return Err(plan),
+        };
         let parts = steps.into_iter().map(|step| self.join(step)).collect();
         self.plans.push((parts, finish));
+        Ok(())
     }
 
     /// Appends the step to its key's last one, or begins another if an update could not hold both.
@@ -94,10 +107,12 @@ impl Group {
     }
 
     fn into_plan(self) -> Option<Plan> {
+        let (steps, finish) = (!self.plans.is_empty()).then(|| self.into_steps())?;
+        Some(Plan::Steps(steps, finish))
+    }
+
+    fn into_steps(self) -> (Vec<Step>, Finish) {
         let Self { joined, plans, .. } = self;
-        if plans.is_empty() {
-            return None;
-        }
         let finish = |joined: Vec<Outcomes>| {
             let mut joined: Vec<_> =
                 joined.into_iter().map(|step| step.map(Vec::into_iter)).collect();
@@ -111,6 +126,6 @@ impl Group {
             };
             Reply::Sequence(plans.into_iter().map(reply).collect())
         };
-        Some(Plan::Steps(joined, Box::new(finish)))
+        (joined, Box::new(finish))
     }
 }

@@ -226,6 +226,10 @@ fn own_revocation() -> Reply {
 /// for that, so it is the nearest kind of invalid request.
 fn forbidden(request: &Request) -> Reply {
     let needs = Operation::of(request).needs;
+    if needs == Permission::Script {
+        let detail = "native clients cannot send scripts; use a Redis client".to_owned();
+        return Reply::Failed(Failure::Invalid { reason: Invalid::Option, detail });
+    }
     let (reason, what) = match request.plain() {
         _ if needs != Permission::Admin => (Invalid::Option, "this request"),
         Request::PutBucket { .. } | Request::RemoveBucket { .. } => {

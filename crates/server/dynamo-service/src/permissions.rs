@@ -39,6 +39,7 @@ operations! {
     Read "Explain": Request::Explain { .. },
     Write "Mutate": Request::Mutate(_),
     Write "Renew": Request::Renew { .. },
+    Script "Update (script)": Request::Update(update) if update.has_script(),
     Read "Update (reading)": Request::Update(update) if update.is_read(),
     Write "Update": Request::Update(_),
     Read "GetBucket": Request::GetBucket { .. },
@@ -65,7 +66,10 @@ pub fn of_certificate(peer: &PeerIdentity, is_read_only: bool) -> Credential {
     let permissions = match peer.role {
         _ if is_read_only => [Permission::Read].into(),
         Role::Client | Role::Node => [Permission::Read, Permission::Write].into(),
-        Role::Admin => Permission::ALL.into(),
+        // No certificate allows scripts: only the Redis listener knows their replies.
+        Role::Admin => {
+            [Permission::Read, Permission::Write, Permission::Admin, Permission::Monitor].into()
+        }
     };
     Credential::without_token(peer.dns_name(), permissions)
 }

@@ -9,9 +9,6 @@ use crate::redis::{self, Client};
 type Header<'a> = (&'a str, &'a str);
 
 const ABSENT: Header<'_> = ("if-none-match", "*");
-/// The names under which redis-py 8.2 calls its scripts.
-const RELEASE: &str = "c3f8721cbb97f72bc19e972846bd7aaf91901658";
-const EXTEND: &str = "f335028e570b0f7f958d558097d9857b8dd9b09b";
 
 /// `line` is a method, a path below `/v1`, and perhaps a body.
 fn ask(cluster: &Cluster, node: usize, line: &str, headers: &[Header<'_>]) -> Response {
@@ -152,21 +149,17 @@ fn only_its_holder_extends_or_releases_a_redis_lock() {
     let page = std::fs::read_to_string(page).unwrap();
     let scripts: Vec<_> = page.lines().filter(|line| line.starts_with("if redis.call")).collect();
     let [release, renew] = scripts[..] else { panic!("{scripts:?}") };
-    assert!(clients[0].call(&format!("EVALSHA {RELEASE} 1 lock a")).starts_with("UNSUPPORTED"));
     clients.iter_mut().for_each(|client| assert_eq!(client.call("SELECT 115"), "OK"));
     let steps = [
         ("SET lock a NX PXAT 9000000000000", "OK"),
         ("SET lock b NX PX 600000", "nil"),
         (&format!("EVAL '{release}' 1 lock b"), "0"),
         (&format!("EVAL '{renew}' 1 lock b 1"), "0"),
-        (&format!("EVALSHA {EXTEND} 1 lock b 5 0"), "0"),
-        (&format!("EVALSHA {EXTEND} 1 lock a 7 0"), "1"),
-        ("PEXPIRETIME lock", "9000000000007"),
-        (&format!("EVALSHA {EXTEND} 1 lock a 600000 1"), "1"),
+        ("PEXPIRETIME lock", "9000000000000"),
+        (&format!("EVAL '{renew}' 1 lock a 600000"), "1"),
         ("PEXPIRE lock 700000 GT", "1"),
-        (&format!("EVALSHA {RELEASE} 1 lock a"), "1"),
+        (&format!("EVAL '{release}' 1 lock a"), "1"),
         ("SET lock b NX", "OK"),
-        (&format!("EVALSHA {EXTEND} 1 lock b 5 0"), "0"),
         ("KEYS *", "lock"),
         ("SCAN 0 TYPE string", "0 lock"),
         (&format!("EVAL '{renew}' 1 lock b 100"), "1"),

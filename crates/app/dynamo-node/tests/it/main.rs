@@ -47,6 +47,7 @@ mod replication;
 mod restarts;
 mod restores;
 mod scoped_tokens;
+mod scripts;
 mod service;
 mod slas;
 mod starting;

@@ -120,7 +120,7 @@ async fn native_table(cluster: &Cluster) -> Vec<String> {
         for client in &mut clients {
             cells.push(yes_or_no(!matches!(
                 client.ask(1, sample.clone()).await,
-                Reply::Failed(Failure::Invalid { detail, .. }) if detail.contains("of role")
+                Reply::Failed(Failure::Invalid { detail, .. }) if detail.contains("of role") || detail.contains("cannot send")
             )));
         }
         rows.push(row(operation.name, cells));
@@ -146,6 +146,7 @@ fn samples() -> Vec<Request> {
         Request::Explain { name: name("k"), timeout_ms: None },
         put("k"),
         Request::Renew { name: name("k"), expiry: Expiry::Never, options },
+        update(Command::Script(Box::new(dynamo_protocol::datatypes::Script::new("return 1")))),
         update(Command::Read),
         update(Command::Delete),
         Request::GetBucket { bucket: bucket() },

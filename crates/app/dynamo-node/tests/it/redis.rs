@@ -56,11 +56,11 @@ impl Client {
         let mut line = String::new();
         self.0.read_line(&mut line).unwrap();
         match line.trim_end().split_at(1) {
+            ("$" | "*", "-1") => "nil".to_owned(),
             ("*", count) => {
                 let elements = (0..count.parse().unwrap()).map(|_: u32| self.reply());
                 elements.collect::<Vec<_>>().join(" ")
             }
-            ("$", "-1") => "nil".to_owned(),
             ("$", _) => (&mut self.0).lines().next().unwrap().unwrap(),
             (_, text) => text.to_owned(),
         }
@@ -146,21 +146,6 @@ fn the_known_scripts_run_at_nodes_that_never_loaded_them() {
         let reply = clients[step % 3].call(&request);
         assert!(reply.starts_with(expected), "{request}: {reply}");
     }
-}
-
-#[test]
-fn a_refused_script_has_a_code_of_its_own_and_a_few_lines_in_the_log() {
-    const SHA1: &str = "e0e1f9fabfc9d4800c877a703b823ac0578ff8db";
-    let cluster = start();
-    let mut client = Client::connect(&cluster, 1);
-    for request in ["EVAL 'return 1' 0".to_owned(), format!("EVALSHA {SHA1} 0")] {
-        for _ in 0..100 {
-            let reply = client.call(&request);
-            assert!(reply.starts_with("UNSUPPORTED ") && reply.contains(SHA1), "{reply}");
-        }
-    }
-    let lines = cluster.log(1).matches(SHA1).count();
-    assert!((1..100).contains(&lines), "{lines} lines");
 }
 
 #[test]

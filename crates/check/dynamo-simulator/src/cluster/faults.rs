@@ -365,6 +365,7 @@ impl Cluster {
                 machine.set_settling_period(settling_period);
                 machine.cache_records(record_cache_bytes);
                 machine.trace_types();
+                machine.set_interpreter(std::sync::Arc::new(crate::toy_scripts::ToyInterpreter));
                 if by_zone {
                     machine.count_copies_by_zone();
                 }

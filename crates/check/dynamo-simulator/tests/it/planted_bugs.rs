@@ -12,7 +12,7 @@ use crate::lockstep::linearizable::{rivals::*, takeovers::*, transfers::*};
 use crate::lockstep::{bucket_removals::*, retry_histories::*, sites::*, stores::*};
 use crate::lockstep::{buffered::*, revocations::*};
 use crate::lockstep::{clock_histories::*, journal_histories::*, leaving::*, reports::*};
-use crate::lockstep::{old_settings::*, updates::starts::*};
+use crate::lockstep::{old_settings::*, updates::scripts::*, updates::starts::*};
 use crate::lockstep::{refills::*, scrub::*};
 use crate::lockstep::{renewals::*, settled_point::*, updates::*};
 use crate::{collected::*, garbage_collection::*, hints::*, join_speed::*, large::*};
@@ -126,6 +126,16 @@ const PANICS_WITH: &[(PlantedBug, fn())] = &[
     (RetryAcknowledgesOldExpiry, history_28_no_attempt_is_acknowledged_with_an_old_expiry),
     (ForwardDropsSettings, history_28_a_forwarded_put_brings_the_settings_of_its_entry_node),
     (AnswersFromUnstoredRecord, history_75_a_condition_does_not_lose_against_a_refused_write),
+    (ScriptRunsTwice, a_script_in_doubt_is_not_forwarded_again),
+    (RefusedScriptKeepsWrites, a_refused_script_leaves_only_the_writes_around_it),
+    (
+        ScriptLifetimeNotLengthened,
+        a_script_sets_no_early_deadline_at_a_node_that_knows_only_an_old_time,
+    ),
+    (
+        RepeatedWatchSucceeds,
+        of_two_transactions_that_watch_one_value_only_one_succeeds_also_in_a_retry,
+    ),
     (FormerHomeGoesOn, history_76_a_former_home_passes_its_updates_on),
     (FallbackScattersDots, the_hint_of_a_busy_key_stays_small_and_its_delete_is_collected),
     (WritesVoidScrubPage, a_rebuild_ends_although_a_key_is_written_during_every_page),

@@ -19,7 +19,7 @@ const SHARE_BYTES: usize = 32;
 const REMOVED_LIMITS_MAX: usize = 4;
 
 /// Sizes in bytes. Only `value` follows the changes of an update.
-#[derive(Default)]
+#[derive(Clone, Copy, Default)]
 pub(super) struct Sizes {
     /// What counts towards the limit.
     pub(super) value: usize,

@@ -119,6 +119,22 @@ fn outcomes() -> Vec<Outcome> {
     results.into_iter().chain(errors.map(Outcome::Failed)).collect()
 }
 
+fn script_commands() -> Vec<Command> {
+    let mut script = Script::new("return 1");
+    (script.keys, script.arguments) = (words("k"), words("a b"));
+    (script.seed, script.is_read, script.reply_format) = (300, true, 3);
+    let guard = Command::If { condition: Condition::Unchanged("digest".into()), commands: 1 };
+    vec![Command::Digest, guard, Command::Script(Box::new(script))]
+}
+
+/// Nodes of different releases compare each other's digests.
+fn script_outcomes() -> Vec<Outcome> {
+    let digest =
+        Replica::new(ActorId(1)).run_all(at(1), &[set_for("milk", 60), Command::Digest]).pop();
+    let errors = [CommandError::NotAllowed, CommandError::OutOfTime];
+    digest.into_iter().chain(errors.map(Outcome::Failed)).collect()
+}
+
 fn samples() -> Vec<(&'static str, Bytes)> {
     vec![
         (
@@ -131,6 +147,8 @@ fn samples() -> Vec<(&'static str, Bytes)> {
         ("state_sorted_set", state([&[zadd("a", 1)], &[zadd("b", -2)], &[expire(9)]])),
         ("commands", Command::encode_all(&commands())),
         ("outcomes", Outcome::encode_all(&outcomes())),
+        ("commands_of_scripts", Command::encode_all(&script_commands())),
+        ("outcomes_of_scripts", Outcome::encode_all(&script_outcomes())),
     ]
 }
 
@@ -141,8 +159,10 @@ const SEALS: [&str; 3] = ["missing", "missing", "d7b4c40f1ec79c380d320378d72c48c
 #[test]
 fn states_commands_and_outcomes_have_their_golden_bytes() {
     golden::check(env!("CARGO_MANIFEST_DIR"), &SEALS, &samples());
-    assert_eq!(Command::decode_all(&Command::encode_all(&commands())), Ok(commands()));
-    assert_eq!(Outcome::decode_all(&Outcome::encode_all(&outcomes())), Ok(outcomes()));
+    let commands = [commands(), script_commands()].concat();
+    let outcomes = [outcomes(), script_outcomes()].concat();
+    assert_eq!(Command::decode_all(&Command::encode_all(&commands)), Ok(commands));
+    assert_eq!(Outcome::decode_all(&Outcome::encode_all(&outcomes)), Ok(outcomes));
 }
 
 #[test]

@@ -9,4 +9,5 @@ mod histories;
 #[cfg(planted_bugs)]
 mod planted_bugs;
 mod races;
+mod scripts;
 mod words;

@@ -34,6 +34,9 @@ pub struct Update {
     pub options: Options,
 }
 
+/// The format that introduced scripts and `WATCH`.
+pub const SCRIPTS_FROM: Format = Format(4);
+
 impl Update {
     /// The first attempt at an update, under the settings of its bucket.
     #[must_use]
@@ -46,6 +49,24 @@ impl Update {
     #[must_use]
     pub fn is_read(&self) -> bool {
         self.commands.iter().all(Command::is_read)
+    }
+
+    /// Whether any command is a script.
+    #[must_use]
+    pub fn has_script(&self) -> bool {
+        self.commands.iter().any(Command::is_script)
+    }
+
+    /// Whether a command belongs to scripts or to `WATCH`, and so needs [`SCRIPTS_FROM`].
+    #[must_use]
+    pub fn scripts_or_watches(&self) -> bool {
+        use dynamo_datatypes::Condition::Unchanged;
+        self.commands.iter().any(|command| {
+            matches!(
+                command,
+                Command::Script(_) | Command::Digest | Command::If { condition: Unchanged(_), .. }
+            )
+        })
     }
 
     /// The sum of the commands' [sizes](Command::size), in bytes.

@@ -22,6 +22,7 @@ mod writes;
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 
+use dynamo_datatypes::Interpreter;
 use dynamo_messages::WriteOutcome;
 use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_types::{Durability, NodeId, Now, PartitionId};
@@ -51,6 +52,7 @@ pub(super) struct Turn<'a> {
     hints: &'a HintSpace,
     clock: &'a mut HybridClock,
     traces: Option<&'a mut Vec<TypeTrace>>,
+    interpreter: Option<&'a dyn Interpreter>,
     effects: &'a mut Effects,
     counters: &'a mut Counters,
 }
@@ -91,7 +93,7 @@ impl<'a> Turn<'a> {
         key: &'a SlotKey,
         counters: &'a mut Counters,
     ) -> Self {
-        let Replica { copies, retries, hints, clock, traces, effects, .. } = replica;
+        let Replica { copies, retries, hints, clock, traces, interpreter, effects, .. } = replica;
         Self {
             now,
             key,
@@ -113,6 +115,7 @@ impl<'a> Turn<'a> {
             hints,
             clock,
             traces: traces.as_mut(),
+            interpreter: interpreter.as_deref(),
             effects,
             counters,
         }

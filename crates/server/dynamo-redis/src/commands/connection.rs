@@ -77,7 +77,7 @@ pub(super) fn select(session: &mut Session, mut arguments: Arguments) -> Planned
     Ok(Plan::reply(Reply::OK))
 }
 
-pub(super) fn ping(_: &mut Session, arguments: Arguments) -> Planned {
+pub(super) fn ping(arguments: Arguments) -> Planned {
     match arguments.left() {
         [] => Ok(Plan::reply(Reply::Status("PONG"))),
         [message] => Ok(Plan::reply(message.clone())),
@@ -85,7 +85,7 @@ pub(super) fn ping(_: &mut Session, arguments: Arguments) -> Planned {
     }
 }
 
-pub(super) fn echo(_: &mut Session, mut arguments: Arguments) -> Planned {
+pub(super) fn echo(mut arguments: Arguments) -> Planned {
     Ok(Plan::reply(arguments.word()?))
 }
 

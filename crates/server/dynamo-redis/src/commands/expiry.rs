@@ -5,7 +5,7 @@ use std::time::Duration;
 use dynamo_datatypes::{Command, Comparison, Expiry, Outcome, Presence};
 use dynamo_types::WallTime;
 
-use super::{Planned, Session};
+use super::Planned;
 use crate::arguments::{Arguments, integer};
 use crate::error::{Error, quoted};
 use crate::plan::{Plan, unexpected};
@@ -27,29 +27,30 @@ impl Time {
 
     /// Returns `None` if the deadline overflows 64 bits of milliseconds. A duration stays a duration,
     /// so that the cluster's time decides and not this node's clock.
-    fn expiry(self, session: &Session, amount: i64) -> Option<Expiry> {
+    fn expiry(self, now: WallTime, amount: i64) -> Option<Expiry> {
         let signed = amount.checked_mul(self.unit_ms)?;
         let milliseconds = u64::try_from(signed).unwrap_or(0);
         if self.is_unix {
             return Some(Expiry::At(WallTime(milliseconds.saturating_mul(1000))));
         }
-        signed.checked_add_unsigned(session.shared.store.clock.now().wall.0 / 1000)?;
+        signed.checked_add_unsigned(now.0 / 1000)?;
         Some(Expiry::After(Duration::from_millis(milliseconds)))
     }
 }
 
 /// Reads the time of a command that refuses zero and less.
 pub(super) fn positive_expiry(
-    session: &Session,
-    command: &str,
+    arguments: &Arguments,
     time: Time,
     word: &[u8],
 ) -> Result<Expiry, Error> {
     let amount = integer(word)?;
-    time.expiry(session, amount).filter(|_| amount > 0).ok_or_else(|| invalid_time(command))
+    time.expiry(arguments.now, amount)
+        .filter(|_| amount > 0)
+        .ok_or_else(|| invalid_time(arguments.command))
 }
 
-pub(super) fn expire(session: &mut Session, mut arguments: Arguments, time: Time) -> Planned {
+pub(super) fn expire(mut arguments: Arguments, time: Time) -> Planned {
     let (name, amount) = (arguments.key()?, arguments.word()?);
     let [mut nx, mut xx, mut gt, mut lt] = [false; 4];
     while let Some((option, word)) = arguments.option() {
@@ -68,13 +69,13 @@ pub(super) fn expire(session: &mut Session, mut arguments: Arguments, time: Time
     if gt && lt {
         return Err(Error::mistake("GT and LT options at the same time are not compatible"));
     }
-    let expiry = time.expiry(session, integer(&amount)?);
+    let expiry = time.expiry(arguments.now, integer(&amount)?);
     let expiry = expiry.ok_or_else(|| invalid_time(arguments.command))?;
     let (only_if, comparison) = (presence(nx, xx), comparison(gt, lt));
     Ok(Plan::one(name, Command::Expire { expiry, only_if, comparison }))
 }
 
-pub(super) fn persist(_: &mut Session, mut arguments: Arguments) -> Planned {
+pub(super) fn persist(mut arguments: Arguments) -> Planned {
     let only_if = Some(Presence::Present);
     let command = Command::Expire { expiry: Expiry::Never, only_if, comparison: None };
     Ok(Plan::one(arguments.key()?, command))

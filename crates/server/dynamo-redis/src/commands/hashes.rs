@@ -3,8 +3,8 @@
 use bytes::Bytes;
 use dynamo_datatypes::{Command, Kind, Outcome, Presence};
 
+use super::Planned;
 use super::members::{first, random_count};
-use super::{Planned, Session};
 use crate::arguments::Arguments;
 use crate::error::Error;
 use crate::plan::Plan;
@@ -14,7 +14,7 @@ pub(super) fn hset(mut arguments: Arguments, only_if: Option<Presence>) -> Plann
     Ok(Plan::one(arguments.key()?, set_fields(&mut arguments, only_if)?))
 }
 
-pub(super) fn hmset(_: &mut Session, mut arguments: Arguments) -> Planned {
+pub(super) fn hmset(mut arguments: Arguments) -> Planned {
     let name = arguments.key()?;
     Ok(Plan::one_with(name, set_fields(&mut arguments, None)?, |outcome| match outcome {
         Outcome::Integer(_) => Reply::OK,
@@ -22,15 +22,15 @@ pub(super) fn hmset(_: &mut Session, mut arguments: Arguments) -> Planned {
     }))
 }
 
-pub(super) fn hget(_: &mut Session, mut arguments: Arguments) -> Planned {
+pub(super) fn hget(mut arguments: Arguments) -> Planned {
     Ok(Plan::one_with(arguments.key()?, Command::GetFields { fields: arguments.rest() }, first))
 }
 
-pub(super) fn hmget(_: &mut Session, mut arguments: Arguments) -> Planned {
+pub(super) fn hmget(mut arguments: Arguments) -> Planned {
     Ok(Plan::one(arguments.key()?, Command::GetFields { fields: arguments.rest() }))
 }
 
-pub(super) fn hstrlen(_: &mut Session, mut arguments: Arguments) -> Planned {
+pub(super) fn hstrlen(mut arguments: Arguments) -> Planned {
     let (name, fields) = (arguments.key()?, arguments.rest());
     Ok(Plan::one_with(name, Command::GetFields { fields }, |outcome| match outcome {
         Outcome::Values(values) => {
@@ -40,33 +40,33 @@ pub(super) fn hstrlen(_: &mut Session, mut arguments: Arguments) -> Planned {
     }))
 }
 
-pub(super) fn hgetall(_: &mut Session, mut arguments: Arguments) -> Planned {
+pub(super) fn hgetall(mut arguments: Arguments) -> Planned {
     Ok(Plan::one(arguments.key()?, Command::Fields))
 }
 
-pub(super) fn hkeys(_: &mut Session, mut arguments: Arguments) -> Planned {
+pub(super) fn hkeys(mut arguments: Arguments) -> Planned {
     Ok(Plan::one(arguments.key()?, Command::Members { kind: Kind::Hash }))
 }
 
-pub(super) fn hvals(_: &mut Session, mut arguments: Arguments) -> Planned {
+pub(super) fn hvals(mut arguments: Arguments) -> Planned {
     Ok(Plan::one_with(arguments.key()?, Command::Fields, |outcome| match outcome {
         Outcome::Fields(fields) => Reply::array(fields.into_iter().map(|(_, value)| value)),
         other => other.into(),
     }))
 }
 
-pub(super) fn hincrby(_: &mut Session, mut arguments: Arguments) -> Planned {
+pub(super) fn hincrby(mut arguments: Arguments) -> Planned {
     let (name, field, by) = (arguments.key()?, arguments.word()?, arguments.integer()?);
     Ok(Plan::one(name, Command::IncrementField { field, by }))
 }
 
-pub(super) fn hincrbyfloat(_: &mut Session, mut arguments: Arguments) -> Planned {
+pub(super) fn hincrbyfloat(mut arguments: Arguments) -> Planned {
     let (name, field, by) = (arguments.key()?, arguments.word()?, arguments.word()?);
     Ok(Plan::one(name, Command::IncrementFieldFloat { field, by }))
 }
 
-pub(super) fn hrandfield(session: &mut Session, mut arguments: Arguments) -> Planned {
-    let (name, seed) = (arguments.key()?, session.shared.store.seed());
+pub(super) fn hrandfield(mut arguments: Arguments) -> Planned {
+    let (name, seed) = (arguments.key()?, arguments.seed);
     if arguments.left().is_empty() {
         return Ok(Plan::one_with(name, Command::RandomFields { count: 1, seed }, first));
     }

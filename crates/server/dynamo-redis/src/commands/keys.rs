@@ -22,15 +22,15 @@ pub(super) fn type_name(kind: Kind) -> &'static str {
     }
 }
 
-pub(super) fn del(_: &mut Session, arguments: Arguments) -> Planned {
+pub(super) fn del(arguments: Arguments) -> Planned {
     count_keys(arguments, &Command::Delete)
 }
 
-pub(super) fn exists(_: &mut Session, arguments: Arguments) -> Planned {
+pub(super) fn exists(arguments: Arguments) -> Planned {
     count_keys(arguments, &Command::Describe)
 }
 
-pub(super) fn kind(_: &mut Session, mut arguments: Arguments) -> Planned {
+pub(super) fn kind(mut arguments: Arguments) -> Planned {
     Ok(Plan::one_with(arguments.key()?, Command::Describe, |outcome| match outcome {
         Outcome::Summary(found) => Reply::Status(found.map_or("none", |key| type_name(key.kind))),
         other => other.into(),

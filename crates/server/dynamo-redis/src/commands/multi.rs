@@ -4,7 +4,7 @@ use dynamo_datatypes::BATCH_BYTES_MAX;
 use dynamo_messages::COMMANDS_MAX;
 use dynamo_service::problem::ProblemKind;
 
-use super::{Planned, Session, find, run};
+use super::{Planned, Session, Watch, find, run};
 use crate::arguments::Arguments;
 use crate::error::Error;
 use crate::plan::Plan;
@@ -22,22 +22,29 @@ pub(super) fn multi(session: &mut Session, _: Arguments) -> Planned {
 
 pub(super) fn discard(session: &mut Session, _: Arguments) -> Planned {
     session.transaction.take().ok_or(Error::mistake("DISCARD without MULTI"))?;
+    session.watch = None;
     Ok(Plan::reply(Reply::OK))
 }
 
 pub(super) fn exec(session: &mut Session, _: Arguments) -> Planned {
     let queued = session.transaction.take().ok_or(Error::mistake("EXEC without MULTI"))?;
+    let watch = session.watch.take();
     if queued.is_aborted {
         let text = "Transaction discarded because of previous errors.";
         return Err(Error::with_code("EXECABORT", text));
     }
+    let guard = match watch.map(Watch::into_guard).transpose().map_err(discarded)? {
+        Some(None) => return Ok(Plan::reply(Reply::NullArray)),
+        guard => guard.flatten(),
+    };
     let selected = session.database.clone();
     let (mut must_be_atomic, mut refusal) = (false, None);
+    session.is_executing = true;
     let plan = |Request { words, .. }| {
         // A `SELECT` in the transaction, or a reload, may have changed what the client may do.
         let allowed = find(&words).and_then(|spec| spec.check_access(session).map(|()| spec));
         let planned = allowed.and_then(|spec| run(session, spec, words));
-        if session.bucket().is_linearizable() {
+        if session.bucket().is_linearizable() || guard.is_some() {
             match &planned {
                 Ok(plan) => must_be_atomic |= plan.parts() > 0,
                 Err(error) if error.kind == ProblemKind::Unsupported => {
@@ -48,12 +55,21 @@ pub(super) fn exec(session: &mut Session, _: Arguments) -> Planned {
         }
         planned.unwrap_or_else(Plan::reply)
     };
-    let plan = transaction::combine(queued.requests.into_iter().map(plan).collect());
-    let is_split = must_be_atomic && plan.parts() > 1;
-    let Some(error) = refusal.or_else(|| is_split.then(not_one_update)) else { return Ok(plan) };
-    session.database = selected;
+    let plans = queued.requests.into_iter().map(plan).collect();
+    session.is_executing = false;
+    let planned = match (refusal, guard) {
+        (Some(error), _) => Err(error),
+        (None, Some(guard)) => guard.protect(plans, session.database != selected),
+        (None, None) => Some(transaction::combine(plans))
+            .filter(|plan| !must_be_atomic || plan.parts() <= 1)
+            .ok_or_else(not_one_update),
+    };
+    planned.inspect_err(|_| session.database = selected).map_err(discarded)
+}
+
+fn discarded(error: Error) -> Error {
     let text = format!("Transaction discarded because of: {}", error.text).into();
-    Err(Error { code: "EXECABORT", text, ..error })
+    Error { code: "EXECABORT", text, ..error }
 }
 
 fn not_one_update() -> Error {

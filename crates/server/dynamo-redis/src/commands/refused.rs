@@ -31,11 +31,6 @@ pub(super) const REFUSED: &[(&str, &str)] = &[
          unsubscribe monitor client|tracking client|caching",
     ),
     (
-        "Dynamo watches no keys; use commands that merge, such as INCR, SADD and HSET, or a lock in \
-         one of the linearizable databases 100 to 115",
-        "watch",
-    ),
-    (
         "without a leader, several keys cannot change atomically; change one key at a time",
         "copy move msetnx sdiffstore sinterstore smove sunionstore swapdb zdiffstore zinterstore \
          zrangestore zunionstore",

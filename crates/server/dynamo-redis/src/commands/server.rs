@@ -75,9 +75,9 @@ pub(super) fn config_get(session: &mut Session, arguments: Arguments) -> Planned
     Ok(Plan::reply(Reply::map(wanted)))
 }
 
-/// This node's clock.
-pub(super) fn time(session: &mut Session, _: Arguments) -> Planned {
-    let micros = session.shared.store.clock.now().wall.0;
+/// This node's clock, or in a script the time of its update.
+pub(super) fn time(arguments: Arguments) -> Planned {
+    let micros = arguments.now.0;
     let parts = [micros / 1_000_000, micros % 1_000_000];
     Ok(Plan::reply(Reply::array(parts.map(|part| part.to_string()))))
 }

@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 use dynamo_datatypes::{Command, Kind, Outcome};
 
+use super::Planned;
 use super::members::{first, random_count};
-use super::{Planned, Session};
 use crate::arguments::Arguments;
 use crate::error::Error;
 use crate::plan::{Plan, unexpected};
@@ -22,21 +22,21 @@ pub(super) enum Operator {
     Difference,
 }
 
-pub(super) fn sadd(_: &mut Session, mut arguments: Arguments) -> Planned {
+pub(super) fn sadd(mut arguments: Arguments) -> Planned {
     Ok(Plan::one(arguments.key()?, Command::AddMembers { members: arguments.rest() }))
 }
 
-pub(super) fn smembers(_: &mut Session, mut arguments: Arguments) -> Planned {
+pub(super) fn smembers(mut arguments: Arguments) -> Planned {
     Ok(Plan::one_with(arguments.key()?, MEMBERS, as_set))
 }
 
-pub(super) fn smismember(_: &mut Session, mut arguments: Arguments) -> Planned {
+pub(super) fn smismember(mut arguments: Arguments) -> Planned {
     let (name, members) = (arguments.key()?, arguments.rest());
     Ok(Plan::one(name, Command::Contains { kind: Kind::Set, members }))
 }
 
-pub(super) fn spop(session: &mut Session, mut arguments: Arguments) -> Planned {
-    let (name, seed) = (arguments.key()?, session.shared.store.seed());
+pub(super) fn spop(mut arguments: Arguments) -> Planned {
+    let (name, seed) = (arguments.key()?, arguments.seed);
     arguments.expect_at_most(1)?;
     if arguments.left().is_empty() {
         return Ok(Plan::one_with(name, Command::PopMembers { count: 1, seed }, first));
@@ -46,8 +46,8 @@ pub(super) fn spop(session: &mut Session, mut arguments: Arguments) -> Planned {
     Ok(Plan::one_with(name, Command::PopMembers { count, seed }, as_set))
 }
 
-pub(super) fn srandmember(session: &mut Session, mut arguments: Arguments) -> Planned {
-    let (name, seed) = (arguments.key()?, session.shared.store.seed());
+pub(super) fn srandmember(mut arguments: Arguments) -> Planned {
+    let (name, seed) = (arguments.key()?, arguments.seed);
     arguments.expect_at_most(1)?;
     if arguments.left().is_empty() {
         return Ok(Plan::one_with(name, Command::RandomMembers { count: 1, seed }, first));

@@ -5,9 +5,9 @@ use std::ops::Bound;
 use bytes::Bytes;
 use dynamo_datatypes::{Command, Outcome, Range};
 
+use super::Planned;
 use super::expiry::{comparison, presence};
 use super::members::first;
-use super::{Planned, Session};
 use crate::arguments::{Arguments, integer};
 use crate::error::Error;
 use crate::numbers;
@@ -60,11 +60,11 @@ pub(super) fn zadd(mut arguments: Arguments, increments: bool) -> Planned {
     Ok(Plan::one(name, command))
 }
 
-pub(super) fn zscore(_: &mut Session, mut arguments: Arguments) -> Planned {
+pub(super) fn zscore(mut arguments: Arguments) -> Planned {
     Ok(Plan::one_with(arguments.key()?, Command::GetScores { members: arguments.rest() }, first))
 }
 
-pub(super) fn zmscore(_: &mut Session, mut arguments: Arguments) -> Planned {
+pub(super) fn zmscore(mut arguments: Arguments) -> Planned {
     Ok(Plan::one(arguments.key()?, Command::GetScores { members: arguments.rest() }))
 }
 
@@ -72,7 +72,7 @@ pub(super) fn zrank(mut arguments: Arguments, reverse: bool) -> Planned {
     Ok(Plan::one(arguments.key()?, Command::Rank { member: arguments.word()?, reverse }))
 }
 
-pub(super) fn zcount(_: &mut Session, mut arguments: Arguments) -> Planned {
+pub(super) fn zcount(mut arguments: Arguments) -> Planned {
     let (name, min, max) = (arguments.key()?, arguments.word()?, arguments.word()?);
     Ok(Plan::one(name, Command::CountRange { range: range(By::Score, &min, &max)? }))
 }

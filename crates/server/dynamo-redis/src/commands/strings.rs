@@ -3,22 +3,22 @@
 use bytes::Bytes;
 use dynamo_datatypes::{Command, CommandError, Expiry, Kind, Outcome, Presence};
 
+use super::Planned;
 use super::expiry::{Time, positive_expiry};
-use super::{Planned, Session};
 use crate::arguments::Arguments;
 use crate::error::Error;
 use crate::plan::Plan;
 use crate::reply::Reply;
 
-pub(super) fn get(_: &mut Session, mut arguments: Arguments) -> Planned {
+pub(super) fn get(mut arguments: Arguments) -> Planned {
     Ok(Plan::one(arguments.key()?, Command::Get))
 }
 
-pub(super) fn getdel(_: &mut Session, mut arguments: Arguments) -> Planned {
+pub(super) fn getdel(mut arguments: Arguments) -> Planned {
     Ok(Plan::one(arguments.key()?, Command::GetAndDelete))
 }
 
-pub(super) fn getex(session: &mut Session, mut arguments: Arguments) -> Planned {
+pub(super) fn getex(mut arguments: Arguments) -> Planned {
     let name = arguments.key()?;
     let Options { deadline, only_if: None, returns_old: false } = Options::read(&mut arguments)?
     else {
@@ -28,7 +28,7 @@ pub(super) fn getex(session: &mut Session, mut arguments: Arguments) -> Planned 
         None => return Ok(Plan::one(name, Command::Get)),
         Some(Deadline::Keep) => return Err(Error::SYNTAX),
         Some(Deadline::Persist) => Ok(Expiry::Never),
-        Some(Deadline::Given(time, word)) => positive_expiry(session, "getex", time, &word),
+        Some(Deadline::Given(time, word)) => positive_expiry(&arguments, time, &word),
     };
     Ok(match expiry {
         Ok(expiry) => Plan::one(name, Command::GetAndExpire { expiry }),
@@ -40,7 +40,7 @@ pub(super) fn getex(session: &mut Session, mut arguments: Arguments) -> Planned 
     })
 }
 
-pub(super) fn mget(_: &mut Session, mut arguments: Arguments) -> Planned {
+pub(super) fn mget(mut arguments: Arguments) -> Planned {
     let gets = arguments.repeat(|arguments| Ok((arguments.key()?, Command::Get)))?;
     let value = |outcome| match outcome {
         Outcome::Failed(CommandError::WrongKind) => Reply::Null,
@@ -49,57 +49,57 @@ pub(super) fn mget(_: &mut Session, mut arguments: Arguments) -> Planned {
     Ok(Plan::each(gets, move |outcomes| Ok(Reply::array(outcomes.into_iter().map(value)))))
 }
 
-pub(super) fn strlen(_: &mut Session, mut arguments: Arguments) -> Planned {
+pub(super) fn strlen(mut arguments: Arguments) -> Planned {
     Ok(Plan::one(arguments.key()?, Command::Length { kind: Kind::String }))
 }
 
-pub(super) fn getrange(_: &mut Session, mut arguments: Arguments) -> Planned {
+pub(super) fn getrange(mut arguments: Arguments) -> Planned {
     let (name, start, end) = (arguments.key()?, arguments.integer()?, arguments.integer()?);
     Ok(Plan::one(name, Command::GetRange { start, end }))
 }
 
-pub(super) fn set(session: &mut Session, mut arguments: Arguments) -> Planned {
+pub(super) fn set(mut arguments: Arguments) -> Planned {
     let (name, value) = (arguments.key()?, arguments.word()?);
     let Options { deadline, only_if, returns_old } = Options::read(&mut arguments)?;
     let expiry = match deadline {
         None => Some(Expiry::Never),
         Some(Deadline::Keep) => None,
         Some(Deadline::Persist) => return Err(Error::SYNTAX),
-        Some(Deadline::Given(time, word)) => Some(positive_expiry(session, "set", time, &word)?),
+        Some(Deadline::Given(time, word)) => Some(positive_expiry(&arguments, time, &word)?),
     };
     Ok(Plan::one_with(name, Command::Set { value, expiry, only_if, returns_old }, ok_or_null))
 }
 
-pub(super) fn setex(session: &mut Session, mut arguments: Arguments, time: Time) -> Planned {
+pub(super) fn setex(mut arguments: Arguments, time: Time) -> Planned {
     let (name, word, value) = (arguments.key()?, arguments.word()?, arguments.word()?);
-    let expiry = Some(positive_expiry(session, arguments.command, time, &word)?);
+    let expiry = Some(positive_expiry(&arguments, time, &word)?);
     let command = Command::Set { value, expiry, only_if: None, returns_old: false };
     Ok(Plan::one_with(name, command, ok_or_null))
 }
 
-pub(super) fn setnx(_: &mut Session, mut arguments: Arguments) -> Planned {
+pub(super) fn setnx(mut arguments: Arguments) -> Planned {
     let (name, value) = (arguments.key()?, arguments.word()?);
     let (expiry, only_if) = (Some(Expiry::Never), Some(Presence::Absent));
     Ok(Plan::one(name, Command::Set { value, expiry, only_if, returns_old: false }))
 }
 
-pub(super) fn getset(_: &mut Session, mut arguments: Arguments) -> Planned {
+pub(super) fn getset(mut arguments: Arguments) -> Planned {
     let (name, value, expiry) = (arguments.key()?, arguments.word()?, Some(Expiry::Never));
     Ok(Plan::one(name, Command::Set { value, expiry, only_if: None, returns_old: true }))
 }
 
-pub(super) fn mset(_: &mut Session, mut arguments: Arguments) -> Planned {
+pub(super) fn mset(mut arguments: Arguments) -> Planned {
     arguments.expect_pairs()?;
     let sets = arguments.repeat(|pair| Ok((pair.key()?, Command::set(pair.word()?))))?;
     Ok(Plan::each(sets, |_| Ok(Reply::OK)))
 }
 
-pub(super) fn append(_: &mut Session, mut arguments: Arguments) -> Planned {
+pub(super) fn append(mut arguments: Arguments) -> Planned {
     let (name, value) = (arguments.key()?, arguments.word()?);
     Ok(Plan::one_with(name, Command::Append { value }, new_length))
 }
 
-pub(super) fn setrange(_: &mut Session, mut arguments: Arguments) -> Planned {
+pub(super) fn setrange(mut arguments: Arguments) -> Planned {
     let (name, offset, value) = (arguments.key()?, arguments.integer()?, arguments.word()?);
     let offset = u64::try_from(offset).map_err(|_| Error::mistake("offset is out of range"))?;
     Ok(Plan::one_with(name, Command::SetRange { offset, value }, new_length))
@@ -115,7 +115,7 @@ pub(super) fn incrby(mut arguments: Arguments, sign: i64) -> Planned {
     Ok(Plan::one(name, Command::Increment { by }))
 }
 
-pub(super) fn incrbyfloat(_: &mut Session, mut arguments: Arguments) -> Planned {
+pub(super) fn incrbyfloat(mut arguments: Arguments) -> Planned {
     Ok(Plan::one(arguments.key()?, Command::IncrementFloat { by: arguments.word()? }))
 }
 

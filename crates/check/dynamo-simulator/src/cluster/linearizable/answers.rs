@@ -9,8 +9,10 @@ use dynamo_types::QuorumMet;
 use dynamo_versioning::Dot;
 
 use super::Pending;
+use super::requests::is_scripted;
 use crate::cluster::{Answer, Cluster, Happening};
 use crate::markers::Marker;
+use crate::toy_scripts;
 
 /// What a reply says, apart from failures.
 #[derive(Debug)]
@@ -138,9 +140,11 @@ fn read_reply(call: &mut Call, reply: Reply) -> Option<Said> {
             (version == Some(renewed)).then_some(done)
         }
         (Action::Renew(_), Reply::NotRenewed { values: 0 }) => version.is_none().then_some(done),
-        (_, Reply::Updated(updated)) if !updated.is_repeat => {
-            read_outcomes(call, &updated.outcomes, done)
+        (_, Reply::Updated(updated)) if updated.is_repeat => None,
+        (_, Reply::Updated(updated)) if is_scripted(call.client.into()) => {
+            read_outcomes(call, &toy_scripts::outcomes(updated.outcomes.first()?)?, done)
         }
+        (_, Reply::Updated(updated)) => read_outcomes(call, &updated.outcomes, done),
         _ => None,
     }
 }

@@ -10,6 +10,7 @@ use dynamo_types::{Expiry, Instant, ObjectName, RequestId};
 use dynamo_versioning::{Content, Dot};
 
 use crate::random::Stream;
+use crate::toy_scripts;
 
 /// Tells these request ids from all others. The rest of an id is the number of the attempt.
 const REQUEST_PREFIX: u128 = 0x11 << 120;
@@ -70,6 +71,11 @@ pub(super) fn unchanged(version: Option<Dot>) -> Precondition {
     version.map_or(Precondition::Absent, Precondition::Version)
 }
 
+/// Whether an attempt at a typed value wraps its commands in a script.
+pub(super) fn is_scripted(attempt: u64) -> bool {
+    attempt.is_multiple_of(3)
+}
+
 impl Ask {
     pub(super) fn draw(random: &mut Stream, sort: Sort, known: &Known) -> Self {
         let lifetime = Duration::from_millis(random.magnitude(50, 5_000));
@@ -109,7 +115,11 @@ impl Ask {
             Guard::None | Guard::Presence(_) | Guard::Equals(_) => {}
         }
         if name.bucket.is_typed() {
-            let mut update = Update::new(name, self.commands(bytes), id);
+            let mut commands = self.commands(bytes);
+            if is_scripted(attempt) {
+                commands = vec![toy_scripts::script(&commands)];
+            }
+            let mut update = Update::new(name, commands, id);
             update.options = options;
             return Request::Update(update).with(extras);
         }

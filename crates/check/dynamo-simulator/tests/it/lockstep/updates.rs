@@ -1,5 +1,6 @@
 //! Updates of typed values (protocol rule 10).
 
+pub(crate) mod scripts;
 pub(crate) mod starts;
 
 use core::time::Duration;
@@ -319,6 +320,10 @@ fn a_state_forgets_ended_runs_and_folds_their_shares_once_they_are_settled() {
 
 #[test]
 fn history_46_a_deadline_is_not_early_at_a_node_that_knows_only_an_old_time() {
+    deadline_is_not_early(|expire| expire);
+}
+
+fn deadline_is_not_early(wrap: fn(Command) -> Command) {
     let mut cluster = Typed::new(3);
     let home = cluster.replicas[0];
     cluster.run(home, INCR);
@@ -326,7 +331,8 @@ fn history_46_a_deadline_is_not_early_at_a_node_that_knows_only_an_old_time() {
     cluster.script.isolate(home, true);
     cluster.script.restart(home);
     cluster.script.await_start(home);
-    assert_eq!(cluster.run(home, Command::expire(Expiry::After(30 * SECOND))), Flag(true));
+    let reply = cluster.reply(home, &[wrap(Command::expire(Expiry::After(30 * SECOND)))]);
+    assert!(updated(&reply).receipt.is_some());
     cluster.script.isolate(home, false);
     cluster.script.wait(29 * SECOND);
     assert_eq!(cluster.run(home, Command::Get), value("1"));

@@ -14,12 +14,13 @@ use bytes::Bytes;
 use dynamo_datatypes::{Command, CommandError, DecodeError, Outcome, State};
 use dynamo_membership::ClusterTime;
 use dynamo_messages::{
-    Failure, Invalid, OperationId, Options, Reply, Request, TYPES_FROM, Update, Updated,
+    Failure, Invalid, OperationId, Options, Reply, Request, SCRIPTS_FROM, TYPES_FROM, Update,
+    Updated,
 };
 use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_types::{
-    BucketSettings, Expiry, Instant, NodeId, ObjectName, Position, QuorumMet, QuorumScope,
-    Reconciliation, WallTime,
+    BucketSettings, Instant, NodeId, ObjectName, Position, QuorumMet, QuorumScope, Reconciliation,
+    WallTime,
 };
 use dynamo_versioning::{BodyDigest, Content, DotSet, Record};
 
@@ -115,6 +116,9 @@ impl Requests<'_> {
                 "{bucket} is a typed bucket, which takes only commands; send those, or use a bucket without `@`"
             );
             return Err(invalid(Invalid::Option, detail));
+        }
+        if matches!(request, Request::Update(update) if update.scripts_or_watches()) {
+            self.membership.require(SCRIPTS_FROM, "a script or WATCH")?;
         }
         if let Request::PutBucket { settings, .. } = request {
             check_settings(settings)?;
@@ -215,7 +219,7 @@ impl Requests<'_> {
         let time = self.time.cluster_time();
         Box::new(LocalUpdate {
             name: name.clone(),
-            commands: lengthened(&commands.list, time),
+            commands: lengthened(&commands.list, clock_doubt(time)),
             bytes: commands.size + commands.read.value_bytes(),
             atomic: commands.atomic,
             is_in_doubt: commands.is_in_doubt,
@@ -224,6 +228,7 @@ impl Requests<'_> {
             read: commands.read.clone(),
             has_read_replica: commands.has_read_replica,
             now: time.likely,
+            clock_doubt: clock_doubt(time),
             value_bytes_max: self.base.config.limits.value_bytes_max,
         })
     }
@@ -294,7 +299,8 @@ impl Requests<'_> {
         record: &Record,
     ) -> Result<Vec<Outcome>, Failure> {
         let state = State::of_record(record).map_err(unreadable)?;
-        Ok(state.read(self.time.cluster_time().likely, commands))
+        let interpreter = self.base.replica.interpreter.as_deref();
+        Ok(state.read_with(self.time.cluster_time().likely, commands, interpreter))
     }
 }
 
@@ -320,19 +326,19 @@ pub(super) fn unreadable(error: DecodeError) -> Failure {
     invalid(Invalid::Unsupported, detail)
 }
 
-/// Lets lifetimes count from the latest time that the cluster may have. After a start, this node may
+/// What lets lifetimes count from the latest time that the cluster may have. After a start, this node may
 /// know only a time that is far behind, and new deadlines would pass early (history 46).
-pub(super) fn lengthened(commands: &Arc<[Command]>, time: ClusterTime) -> Arc<[Command]> {
+pub(super) fn clock_doubt(time: ClusterTime) -> Duration {
     let doubt = Duration::from_micros(time.latest.0.saturating_sub(time.likely.0));
-    if doubt <= DOUBT_IGNORED_MAX {
+    if doubt <= DOUBT_IGNORED_MAX { Duration::ZERO } else { doubt }
+}
+
+pub(super) fn lengthened(commands: &Arc<[Command]>, doubt: Duration) -> Arc<[Command]> {
+    if doubt.is_zero() {
         return Arc::clone(commands);
     }
     let lengthen = |mut command: Command| {
-        if let Some(Expiry::After(lifetime)) = command.expiry_mut()
-            && lifetime.as_millis() > 0
-        {
-            *lifetime = lifetime.saturating_add(doubt);
-        }
+        command.lengthen(doubt);
         command
     };
     commands.iter().cloned().map(lengthen).collect()

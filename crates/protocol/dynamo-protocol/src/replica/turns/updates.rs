@@ -2,6 +2,7 @@
 //! coordinator has read. The new state becomes an ordinary put that replaces both.
 
 use alloc::sync::Arc;
+use core::time::Duration;
 
 use dynamo_datatypes::{Command, Outcome, State, Writer};
 use dynamo_types::limits::OBJECT_BYTES_MAX;
@@ -35,6 +36,8 @@ pub(crate) struct LocalUpdate {
     pub(crate) has_read_replica: bool,
     /// The cluster's time.
     pub(crate) now: WallTime,
+    /// By how much that time may be behind. The commands are lengthened already, but not their scripts' calls.
+    pub(crate) clock_doubt: Duration,
     pub(crate) value_bytes_max: usize,
 }
 
@@ -66,6 +69,7 @@ impl Turn<'_> {
         writer.is_partial = !is_complete && !update.has_read_replica;
         writer.bytes_max = update.value_bytes_max;
         writer.stores_unchanged = update.is_in_doubt;
+        (writer.interpreter, writer.clock_doubt) = (self.interpreter, update.clock_doubt);
         let applied = state.update(writer, &update.commands);
 
         let has_failed =

@@ -3,7 +3,7 @@
 use dynamo_checker::history::HostIndex;
 use dynamo_protocol::{Column, StoreWrite, rows};
 use dynamo_simulator::script::Traffic::{
-    Configurations, Exchanges, Proposals, Reconfigurations, Writes,
+    self, Configurations, Exchanges, Proposals, Reconfigurations, Writes,
 };
 use dynamo_simulator::script::{join, leave, remove};
 use dynamo_types::Replication;
@@ -62,12 +62,18 @@ pub(crate) fn a_round_that_counts_the_vote_of_a_damaged_ledger_is_not_forgotten(
 #[test]
 pub(crate) fn a_restart_does_not_hide_that_a_ledger_was_damaged() -> Verdict {
     a_round_outlasts_the_refill(|rig, at| {
-        damage_ledger(rig, at);
-        rig.allow(&[Exchanges]);
-        rig.wait_until("a new row", |rig| !rig.record(at, &ledger_name()).is_empty());
-        rig.block(&[Exchanges]);
+        let sent = rig.script.seen().sent.iter();
+        let mut proposals =
+            sent.filter(|(_, to, message)| *to == at && Traffic::of(message) == Some(Proposals));
+        let (home, _, earlier) = proposals.nth_back(1).unwrap().clone();
+        assert!(rig.script.damage_row(at, Column::Objects, rows::object_key(&ledger_name())));
         rig.script.restart(at);
-        rig.script.wait(SECOND / 100);
+        // A late proposal meets the corrupt row, and replaces it.
+        rig.script.receive(at, home, earlier);
+        assert_eq!(rig.script.counters(at).rows_damaged, 1);
+        assert!(!rig.record(at, &ledger_name()).is_empty());
+        rig.script.restart(at);
+        assert_eq!(rig.script.next_set(at, PARTITION), None);
     })
 }
 

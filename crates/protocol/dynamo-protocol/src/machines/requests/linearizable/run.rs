@@ -21,7 +21,7 @@ use crate::machines::requests::Requests;
 use crate::machines::requests::gets::sibling_reply;
 use crate::machines::requests::minting::request_id_reused;
 use crate::machines::requests::replication::Success;
-use crate::machines::requests::updates::{lengthened, recalled, unreadable};
+use crate::machines::requests::updates::{clock_doubt, lengthened, recalled, unreadable};
 
 /// Bytes of a typed value's state, which are more than its members count. With the rest of an entry
 /// they stay far below a frame.
@@ -264,8 +264,9 @@ impl Requests<'_> {
             Ok((Ran::unchanged(Reply::Updated(Updated::new(outcomes, None)), current), None))
         };
         let mut state = State::of_record(visible).map_err(unreadable)?;
+        let interpreter = self.base.replica.interpreter.as_deref();
         if commands.iter().all(Command::is_read) {
-            return unchanged(state.read(time.likely, commands));
+            return unchanged(state.read_with(time.likely, commands, interpreter));
         }
         // No update is concurrent with this one, so it continues the last run, and the state need not
         // remember what it has removed.
@@ -276,7 +277,8 @@ impl Requests<'_> {
         writer.settled = Some(&settled);
         writer.bytes_max =
             self.base.config.limits.value_bytes_max.min(LINEARIZABLE_VALUE_BYTES_MAX);
-        let applied = state.update(writer, &lengthened(commands, time));
+        (writer.interpreter, writer.clock_doubt) = (interpreter, clock_doubt(time));
+        let applied = state.update(writer, &lengthened(commands, writer.clock_doubt));
         let has_failed =
             applied.outcomes.iter().any(|outcome| matches!(outcome, Outcome::Failed(_)));
         if !applied.has_changed || atomic && has_failed {
