@@ -412,6 +412,10 @@ planted_bugs! {
     FullDisksPerPartition = "full_disks_per_partition" by MachineTests,
     /// A lone replica continues a series of which its clock has lost numbers.
     LoneReplicaKeepsSeries = "lone_replica_keeps_series" by MachineTests,
+    /// A listing leaves out the keys that only ledgers hold.
+    ListsWithoutLedgers = "lists_without_ledgers" by MachineTests,
+    /// A node that does not know all nodes of the target layout plans again without them.
+    PlansWithoutUnknownMembers = "plans_without_unknown_members" by MachineTests,
 
     // Scripts and `WATCH`.
     /// A script whose coordinator stays silent runs again at the next replica.

@@ -35,5 +35,5 @@ pub use entry::{ForcedPlan, Version, latest};
 pub use names::LedgerNames;
 pub use proposer::{Fate, Proposer, Won};
 pub use quorum::Quorum;
-pub use report::{Report, unpublished};
+pub use report::{Report, unpublished, unpublished_versions};
 pub use round::{Round, Verdict};

@@ -7,7 +7,7 @@ use bytes::{BufMut, Bytes};
 use dynamo_versioning::{Content, DotSet, Record, Sibling};
 
 use crate::encoding::{Cursor, Malformed, read_dots};
-use crate::entry::Rank;
+use crate::entry::{Entry, Rank, Version};
 
 /// A replica's ledger, as far as a home needs to know it.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -78,6 +78,21 @@ pub fn unpublished(ledger: &Record) -> Result<DotSet, Malformed> {
         }
     }
     Ok(dots)
+}
+
+/// The versions of keys that the entries in a ledger hold. Some may never be decided.
+///
+/// # Errors
+/// If a version of the record is neither a promise nor an entry.
+pub fn unpublished_versions(ledger: &Record) -> Result<Vec<Version>, Malformed> {
+    let mut versions = Vec::new();
+    for sibling in ledger.siblings() {
+        let (rank, bytes) = ranked(sibling)?;
+        if !rank.is_promise() {
+            versions.extend(Entry::decode(bytes)?.versions);
+        }
+    }
+    Ok(versions)
 }
 
 fn ranked(sibling: &Sibling) -> Result<(Rank, &Bytes), Malformed> {

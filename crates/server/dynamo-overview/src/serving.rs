@@ -50,6 +50,7 @@ impl Judge<'_> {
         (lacking > 0 && self.facts.uses_linearizable_buckets()).then(|| {
             let has_named_causes =
                 self.keys_unreadable().or_else(|| self.keys_unwritable()).is_some();
+            let has_full_disks = !self.facts.reporting(|figures| figures.disk_full).is_empty();
             Finding {
                 level: Level::Act,
                 kind: "majority_lost",
@@ -58,9 +59,14 @@ impl Judge<'_> {
                     percent(lacking, ring.partitions)
                 ),
                 detail: format!(
-                    "Their requests need {} of {} replicas, and no other node can stand in.{}",
+                    "Their requests need {} of {} replicas, and no other node can stand in.{}{}",
                     self.facts.majority(),
                     ring.replication,
+                    if has_full_disks {
+                        " A full disk counts only for gets and deletes."
+                    } else {
+                        ""
+                    },
                     if has_named_causes { String::new() } else { self.causes() }
                 ),
                 since: self.away().map(|node| node.since).max(),
@@ -74,7 +80,13 @@ impl Judge<'_> {
         let default = &self.summary.quorums[..1];
         let finding = self.unserved(&READ, default).or_else(|| self.unserved(&WRITE, default))?;
         let is_unused = !self.quorums_in_use()[0].is_default;
-        is_unused.then_some(Finding { level: Level::Look, kind: "defaults_unmet", ..finding })
+        let worse = [self.keys_unreadable(), self.keys_unwritable()];
+        let is_told = worse.iter().flatten().any(|other| other.title == finding.title);
+        (is_unused && !is_told).then_some(Finding {
+            level: Level::Look,
+            kind: "defaults_unmet",
+            ..finding
+        })
     }
 
     /// Replicas that have lost data have also forgotten their votes. If the rest is no majority, no

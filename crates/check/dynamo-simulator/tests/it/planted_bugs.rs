@@ -74,7 +74,8 @@ const CAUGHT_BY: &[(PlantedBug, History)] = &[
         FullDisksPerPartition,
         each_node_acknowledges_one_value_on_full_disks_however_many_partitions_it_has,
     ),
-    (ListsBeforePublication, a_listing_waits_for_the_publication_of_an_acknowledged_write),
+    (ListsBeforePublication, a_listing_waits_for_the_publication_of_an_acknowledged_delete),
+    (ListsWithoutLedgers, a_listing_shows_a_key_whose_publication_never_comes),
 ];
 
 /// Histories that panic if a promise is broken.
@@ -126,6 +127,10 @@ const PANICS_WITH: &[(PlantedBug, fn())] = &[
     (RetryAcknowledgesOldExpiry, history_28_no_attempt_is_acknowledged_with_an_old_expiry),
     (ForwardDropsSettings, history_28_a_forwarded_put_brings_the_settings_of_its_entry_node),
     (AnswersFromUnstoredRecord, history_75_a_condition_does_not_lose_against_a_refused_write),
+    (
+        PlansWithoutUnknownMembers,
+        history_92_an_empty_disk_that_gets_the_target_layout_first_undoes_no_join,
+    ),
     (ScriptRunsTwice, a_script_in_doubt_is_not_forwarded_again),
     (RefusedScriptKeepsWrites, a_refused_script_leaves_only_the_writes_around_it),
     (

@@ -8,6 +8,7 @@ mod census;
 mod reads;
 mod records;
 mod scans;
+mod unpublished;
 mod votes;
 mod walks;
 mod writes;
@@ -15,6 +16,7 @@ mod writes;
 use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
 
+use dynamo_ledger::LedgerNames;
 use dynamo_types::NodeId;
 
 use crate::effect::LoadId;
@@ -36,6 +38,8 @@ const PEER_READS_MAX: usize = 4096;
 pub(crate) struct HolderState {
     reads: BTreeMap<LoadId, Box<PendingRead>>,
     walks: Walks,
+    /// `None` until a walk needs a ledger.
+    ledgers: Option<LedgerNames>,
 }
 
 pub(crate) struct Holder<'a> {

@@ -115,7 +115,8 @@ fn value_of(reply: Reply, resp: Resp) -> Result<Value, Refusal> {
         Reply::Set(elements) if is_resp3 => Value::Set(all(elements)?),
         Reply::Array(elements) | Reply::Set(elements) => Value::Array(all(elements)?),
         Reply::Map(pairs) if is_resp3 => {
-            let pair = |(name, value)| Ok((value_of(name, resp)?, value_of(value, resp)?));
+            let pair =
+                |(name, value)| Ok::<_, Refusal>((value_of(name, resp)?, value_of(value, resp)?));
             Value::Map(pairs.into_iter().map(pair).collect::<Result<_, _>>()?)
         }
         Reply::Pairs(pairs) if is_resp3 => Value::Array(all(pairs

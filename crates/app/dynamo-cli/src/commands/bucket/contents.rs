@@ -88,7 +88,7 @@ pub(super) async fn delete(
         }
         _ => "repeat the command to go on",
     };
-    outcome.with_context(|| format!("stopped after {keys}; {remedy}"))?;
+    outcome.with_context(|| format!("stopped after at least {keys}; {remedy}"))?;
     if json {
         return Ok(output::json(&DeletionBody::new(&bucket, progress.done(), None))?);
     }

@@ -5,11 +5,11 @@ use core::time::Duration;
 
 use dynamo_checker::history::HostIndex;
 use dynamo_membership::MemberStatus;
-use dynamo_messages::{Failure, Invalid, Reply, Request};
-use dynamo_simulator::script::{Script, reweight};
+use dynamo_messages::{Failure, Invalid, PeerMessage, Reply, Request};
+use dynamo_simulator::script::{Script, join, reweight};
 
 use super::{in_zones, leave, node, put_with_w};
-use crate::steps::stored;
+use crate::steps::{committed, stored};
 
 const KEY: &str = "k";
 
@@ -106,4 +106,35 @@ pub(crate) fn a_removed_node_refuses_changes_of_the_members() {
         };
         assert!(detail.contains("this node was removed"), "{detail}");
     }
+}
+
+#[test]
+pub(crate) fn history_92_an_empty_disk_that_gets_the_target_layout_first_undoes_no_join() {
+    let mut script = Script::lockstep_with(4, 3, |options| options.founders = 3);
+    let (wiped, peer, joiner) = (node(1), node(2), node(4));
+    script.wait(Duration::from_secs(3));
+    committed(&script.change(peer, &[join(joiner)]));
+    script.await_rest(Duration::from_secs(180));
+    let share = |script: &Script| {
+        script
+            .partitions()
+            .into_iter()
+            .filter(|id| script.replica_set(peer, *id).contains(&joiner))
+            .count()
+    };
+    let before = share(&script);
+    assert!(before > 0);
+    let mut sent = script.seen().sent.iter().map(|(.., message)| message);
+    let layout =
+        sent.rfind(|message| matches!(message, PeerMessage::WantedLayout { .. })).unwrap().clone();
+
+    script.isolate(wiped, true);
+    script.lose_disk(wiped);
+    script.wait(Duration::from_secs(1));
+    script.receive(wiped, peer, layout);
+    script.wait(Duration::from_secs(2));
+    script.isolate(wiped, false);
+    script.wait(Duration::from_secs(10));
+    script.await_rest(Duration::from_secs(180));
+    assert_eq!(share(&script), before);
 }

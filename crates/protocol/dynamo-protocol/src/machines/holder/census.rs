@@ -9,14 +9,15 @@
 mod sample;
 
 use alloc::boxed::Box;
-use alloc::collections::{BTreeMap, VecDeque};
+use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::vec::Vec;
 
 use bytes::Bytes;
+use dynamo_ledger::Version;
 use dynamo_messages::listing::BUCKET_SIZES_MAX;
 use dynamo_messages::{BucketSize, CensusReply, OperationId, PeerMessage};
 use dynamo_register::requests;
-use dynamo_types::{Bucket, Instant, NodeId, ObjectName};
+use dynamo_types::{Bucket, Instant, NodeId, ObjectName, PartitionId};
 use dynamo_versioning::{Record, View};
 
 use super::records::{self, Named, RecordLoads};
@@ -48,6 +49,10 @@ pub(super) struct CensusWalk {
     deadline: Instant,
     /// At most a page, and one more to show that others follow.
     sizes: BTreeMap<Bucket, BucketSize>,
+    /// The first buckets of which ledgers hold unpublished values. It has the bound of `sizes`.
+    unpublished: BTreeSet<Bucket>,
+    /// The partitions whose ledgers cannot be read.
+    unread: BTreeSet<PartitionId>,
     /// Rows of the index that are read and not counted. They begin with a bucket's first row.
     names: VecDeque<Named>,
     /// Whether `names` reaches to the end of the index.
@@ -75,6 +80,19 @@ impl CensusWalk {
     fn size_of(&mut self, bucket: &Bucket) -> &mut BucketSize {
         let empty = || BucketSize { bucket: bucket.clone(), keys: 0, bytes: 0, is_exact: true };
         self.sizes.entry(bucket.clone()).or_insert_with(empty)
+    }
+
+    /// Takes the unpublished values of a partition, which is left out of the answer if they are unknown.
+    pub(super) fn count_unpublished(&mut self, id: PartitionId, values: Option<Vec<Version>>) {
+        let Some(values) = values else {
+            self.unread.insert(id);
+            return;
+        };
+        let buckets = values.iter().map(|version| version.name().detached().bucket);
+        self.unpublished.extend(buckets.filter(|bucket| Some(bucket) > self.after.as_ref()));
+        while self.unpublished.len() > BUCKET_SIZES_MAX + 1 {
+            self.unpublished.pop_last();
+        }
     }
 
     fn end_sample(&mut self, bucket: &Bucket) {
@@ -116,6 +134,8 @@ impl Holder<'_> {
             stop_at: self.base.deadline_in(remaining_ms / 2),
             deadline: self.base.deadline_in(remaining_ms),
             sizes: BTreeMap::new(),
+            unpublished: BTreeSet::new(),
+            unread: BTreeSet::new(),
             names: VecDeque::new(),
             is_at_end: false,
             loads: RecordLoads::default(),
@@ -273,15 +293,25 @@ impl Holder<'_> {
     }
 
     /// Returns the answer if this node has asked itself.
-    pub(super) fn answer_census(&mut self, census: CensusWalk) -> Option<CensusReply> {
-        let CensusWalk { asker, operation, ring, sizes, stage, .. } = census;
+    pub(super) fn answer_census(&mut self, mut census: CensusWalk) -> Option<CensusReply> {
+        // An unpublished value may replace one that is counted, so it only shows that its bucket exists.
+        for bucket in core::mem::take(&mut census.unpublished) {
+            if matches!(census.stage, Stage::Finished) || Some(&bucket) <= census.after.as_ref() {
+                let size = census.size_of(&bucket);
+                (size.keys, size.is_exact) = (size.keys.max(1), false);
+            }
+        }
+        let CensusWalk { asker, operation, ring, sizes, stage, unread, .. } = census;
         let mut reply =
             CensusReply { operation, partitions: Vec::new(), sizes: Vec::new(), more: false };
         if !matches!(stage, Stage::Failed) {
             reply.more = !matches!(stage, Stage::Finished) || sizes.len() > BUCKET_SIZES_MAX;
             reply.sizes = sizes.into_values().take(BUCKET_SIZES_MAX).collect();
             // A copy may have become incomplete during the census.
-            reply.partitions = ring.partitions().filter(|id| self.can_answer_for(*id)).collect();
+            reply.partitions = ring
+                .partitions()
+                .filter(|id| self.can_answer_for(*id) && !unread.contains(id))
+                .collect();
         }
         let Asker::Peer(node) = asker else { return Some(reply) };
         self.base.send(node, Lane::Background, PeerMessage::Census(reply));

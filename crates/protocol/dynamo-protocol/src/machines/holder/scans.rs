@@ -7,6 +7,7 @@
 use alloc::boxed::Box;
 use alloc::vec::Vec;
 
+use dynamo_ledger::Version;
 use dynamo_messages::{
     BucketScan, BucketScanReply, PeerMessage, ReplicaScan, ReplicaScanReply, ScannedKey,
 };
@@ -26,6 +27,9 @@ use crate::rows;
 const PAGE_ROWS: u32 = 1024;
 /// Keys of an answer, deleted ones included. The coordinator merges them in one turn.
 const KEYS_MAX: usize = 4096;
+/// Keys that an answer takes from ledgers: those of several full entries. The longest keys then add
+/// about 2 MiB.
+const UNPUBLISHED_MAX: usize = 2048;
 /// About the length of an answer, which shares its lane with other messages.
 const REPLY_BYTES_MAX: usize = 1 << 20;
 /// Bytes of the records that one answer may load. Their values are read although none is sent.
@@ -50,6 +54,8 @@ pub(super) struct ScanWalk {
     /// `keys` has all keys up to this position.
     reached: Option<Position>,
     keys: Vec<ScannedKey>,
+    /// The keys that only ledgers hold, wherever they lie. At most [`UNPUBLISHED_MAX`].
+    unpublished: Vec<(Position, ScannedKey)>,
     keys_with_value: u32,
     reply_bytes: usize,
     read_bytes: usize,
@@ -92,6 +98,7 @@ impl Holder<'_> {
             page_end: None,
             reached: question.after,
             keys: Vec::new(),
+            unpublished: Vec::new(),
             keys_with_value: 0,
             reply_bytes: 0,
             read_bytes: 0,
@@ -192,6 +199,32 @@ impl Holder<'_> {
         scan.is_over |= scan.page_end.is_none();
     }
 
+    /// Takes the unpublished values of a partition. It refuses the partition if they are unknown, or
+    /// too many.
+    pub(super) fn scan_unpublished(
+        &self,
+        scan: &mut ScanWalk,
+        id: PartitionId,
+        values: Option<Vec<Version>>,
+    ) {
+        let keys = values.map(|values| {
+            let wanted = values.iter().filter_map(|version| {
+                let named = (Position::of_object(version.name()), version.name().detached());
+                let record = version.record().without_values();
+                (Some(named.0) > scan.question.after && self.is_wanted(scan, &named))
+                    .then_some((named.0, ScannedKey { key: named.1.key, record }))
+            });
+            wanted.collect::<Vec<_>>()
+        });
+        match keys.filter(|keys| scan.unpublished.len() + keys.len() <= UNPUBLISHED_MAX) {
+            Some(keys) => scan.unpublished.extend(keys),
+            None => {
+                let asked = scan.question.partitions.extract_if(.., |(asked, _)| *asked == id);
+                scan.refused.extend(asked.map(|(id, _)| id));
+            }
+        }
+    }
+
     fn is_wanted(&self, scan: &ScanWalk, (position, name): &Named) -> bool {
         let BucketScan { bucket, prefix, partitions, .. } = &scan.question;
         let partition = self.registers.partition_of(*position);
@@ -256,8 +289,12 @@ impl Holder<'_> {
     pub(super) fn answer_scan(&mut self, mut scan: ScanWalk) -> Option<BucketScanReply> {
         // A copy may have become incomplete during the scan.
         self.refuse_unfit(&mut scan);
-        let ScanWalk { question, keys, mut refused, .. } = scan;
+        let ScanWalk { question, mut keys, unpublished, mut refused, .. } = scan;
         let reached = scan.reached.filter(|reached| Some(*reached) > question.after);
+        // The coordinator sorts the keys, and merges the records of one that comes twice.
+        keys.extend(
+            unpublished.into_iter().filter(|(at, _)| Some(*at) <= reached).map(|(_, key)| key),
+        );
         if reached.is_none() {
             refused.extend(question.partitions.iter().map(|(id, _)| *id));
         }

@@ -6,13 +6,11 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 use dynamo_messages::{BucketScanReply, CensusReply};
-use dynamo_types::planted::{PlantedBug, planted};
-use dynamo_types::{Instant, PartitionId};
-use dynamo_versioning::DotSet;
 
 use super::Holder;
 use super::census::CensusWalk;
 use super::scans::ScanWalk;
+use super::unpublished::{HeldWalk, LedgerWalk};
 use crate::effect::{Column, LoadId, ScanId};
 use crate::event::LoadedRow;
 use crate::machines::base::{Page, ScanOwner};
@@ -27,6 +25,7 @@ const PAGE_BYTES_MAX: u32 = 4 << 20;
 pub(super) enum Walk {
     Scan(Box<ScanWalk>),
     Census(Box<CensusWalk>),
+    Ledgers(Box<LedgerWalk>),
 }
 
 /// What a walk waits for.
@@ -52,16 +51,7 @@ pub(super) struct Walks {
     scans: BTreeMap<ScanId, u64>,
     /// A load may outlive its walk.
     loads: BTreeMap<LoadId, u64>,
-    held: Vec<HeldWalk>,
-}
-
-/// A walk that begins once this replica has the linearizable versions that it has voted for.
-#[derive(Debug)]
-struct HeldWalk {
-    walk: Walk,
-    first: Wait,
-    awaited: Vec<(PartitionId, DotSet)>,
-    until: Instant,
+    pub(super) held: Vec<HeldWalk>,
 }
 
 impl Walks {
@@ -77,34 +67,6 @@ impl Holder<'_> {
         self.wait(self.state.walks.next, walk, first);
     }
 
-    /// Begins a walk over linearizable buckets. A home answers a write before it publishes it, so the
-    /// writer's own listing would often miss the key. A home that has failed is not waited for long.
-    pub(super) fn begin_walk_once_published(&mut self, walk: Walk, first: Wait, remaining_ms: u32) {
-        let mut awaited = self.base.replica.copies.awaited_publications();
-        if planted(PlantedBug::ListsBeforePublication) {
-            awaited.clear();
-        }
-        if awaited.is_empty() {
-            return self.begin_walk(walk, first);
-        }
-        let patience = self.base.now.monotonic + self.base.config.timing.hop_timeout;
-        let until = self.base.deadline_in(remaining_ms / 4).min(patience);
-        self.state.walks.held.push(HeldWalk { walk, first, awaited, until });
-    }
-
-    /// Begins the held walks that have nothing left to wait for. Call it after each store and tick.
-    pub(crate) fn begin_held_walks(&mut self) {
-        for mut held in core::mem::take(&mut self.state.walks.held) {
-            let copies = &self.base.replica.copies;
-            while held.awaited.pop_if(|(id, dots)| copies.has_incorporated(*id, dots)).is_some() {}
-            if held.awaited.is_empty() || self.base.now.monotonic >= held.until {
-                self.begin_walk(held.walk, held.first);
-            } else {
-                self.state.walks.held.push(held);
-            }
-        }
-    }
-
     /// Takes in the rows of a range.
     pub(crate) fn scanned(&mut self, page: Page<'_>) -> Option<OwnReply> {
         let number = self.state.walks.scans.remove(&page.scan)?;
@@ -113,6 +75,7 @@ impl Holder<'_> {
         match &mut walk {
             Walk::Scan(scan) => self.scan_page_read(scan, page),
             Walk::Census(census) => self.census_page_read(census, page),
+            Walk::Ledgers(_) => unreachable!("ledgers are loaded by name"),
         }
         self.continue_walk(number, walk)
     }
@@ -124,6 +87,7 @@ impl Holder<'_> {
         match &mut walk {
             Walk::Scan(scan) => self.scan_record_loaded(scan, load, row),
             Walk::Census(census) => self.census_record_loaded(census, load, row),
+            Walk::Ledgers(ledgers) => self.ledger_loaded(ledgers, load, row),
         }
         self.continue_walk(number, walk)
     }
@@ -132,9 +96,13 @@ impl Holder<'_> {
         let next = match &mut walk {
             Walk::Scan(scan) => self.next_of_scan(scan),
             Walk::Census(census) => self.next_of_census(census),
+            Walk::Ledgers(ledgers) => {
+                (!ledgers.loads.is_empty()).then(|| Wait::Loads(ledgers.loads.begin(self.base)))
+            }
         };
         match (next, walk) {
             (Some(wait), walk) => self.wait(number, walk, wait),
+            (None, Walk::Ledgers(ledgers)) => self.wait(number, ledgers.walk, ledgers.first),
             (None, Walk::Scan(scan)) => return self.answer_scan(*scan).map(OwnReply::Scan),
             (None, Walk::Census(census)) => {
                 return self.answer_census(*census).map(OwnReply::Census);

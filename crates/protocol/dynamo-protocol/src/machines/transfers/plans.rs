@@ -296,12 +296,19 @@ impl Transfers<'_> {
     /// healthy active member does it for all.
     pub(crate) fn renewed_plan(&mut self) -> Option<WantedLayout> {
         let sets = self.placement.target()?.sets.as_ref()?;
+        // The layout may arrive before the members that it names, above all on an empty disk. A plan
+        // without them would undo their joins (history 92).
+        let mut lacks_members =
+            sets.iter().flatten().any(|node| self.membership.status_of(node).is_none());
+        if planted(PlantedBug::PlansWithoutUnknownMembers) {
+            lacks_members = false;
+        }
         let is_out =
             |node| self.membership.status_of(node).is_none_or(|is| is >= MemberStatus::Leaving);
         let active =
             self.membership.current_members().filter(|(_, m)| m.status == MemberStatus::Active);
         let first = active.map(|(node, _)| node).find(|node| self.base.is_healthy(*node));
-        if first != Some(self.base.here) || !sets.iter().flatten().any(is_out) {
+        if lacks_members || first != Some(self.base.here) || !sets.iter().flatten().any(is_out) {
             return None;
         }
         let (count, n) = (self.registers.count(), self.registers.replication());

@@ -31,6 +31,8 @@ struct Unfinished {
     touched_at: Instant,
     /// Versions that this replica has seen in the ledger, and perhaps not in their records.
     awaited: DotSet,
+    /// Whether this process has stored the ledger. If not, it knows only the mark, and `awaited` is empty.
+    is_known: bool,
 }
 
 impl Chores {
@@ -45,7 +47,7 @@ impl Chores {
     }
 
     fn touched(&mut self, id: PartitionId, now: Instant) -> &mut Unfinished {
-        let new = || Unfinished { touched_at: now, awaited: DotSet::new() };
+        let new = || Unfinished { touched_at: now, awaited: DotSet::new(), is_known: false };
         let ledger = self.unfinished.entry(id).or_insert_with(new);
         ledger.touched_at = now;
         ledger
@@ -103,9 +105,16 @@ impl Copies {
         if dots.is_empty() {
             return self.chores.forget_ledger(id);
         }
-        let awaited = &mut self.chores.touched(id, now).awaited;
+        let Unfinished { awaited, is_known, .. } = self.chores.touched(id, now);
+        *is_known = true;
         awaited.union_with(&dots);
         awaited.subtract(&self.partitions.get_mut(id).clock.dots);
+    }
+
+    /// The partitions whose ledgers an earlier process has left unfinished.
+    pub(crate) fn inherited_ledgers(&self) -> impl Iterator<Item = PartitionId> {
+        let ledgers = self.chores.unfinished.iter();
+        ledgers.filter(|(id, ledger)| !ledger.is_known && self.is_complete(**id)).map(|(id, _)| *id)
     }
 
     /// The versions that this node has voted for, and that its complete copies still lack.

@@ -1,5 +1,7 @@
 //! Listings, sizes, settings and the deletion of whole buckets.
 
+use std::collections::BTreeSet;
+
 use dynamo_simulator::script::Traffic::Writes;
 use dynamo_types::{BucketSettings, Profile};
 
@@ -14,11 +16,13 @@ fn listed(reply: &Reply) -> Vec<Key> {
 }
 
 #[test]
-pub(crate) fn a_listing_waits_for_the_publication_of_an_acknowledged_write() -> Verdict {
+pub(crate) fn a_listing_waits_for_the_publication_of_an_acknowledged_delete() -> Verdict {
     let (mut rig, [a, b, c]) = Rig::new();
+    rig.write(a, put("deleted", "v"));
     rig.hold(Writes, a, &[b, c]);
     rig.script.faults().held_disks.insert(a);
     rig.write(a, put("k", "v"));
+    rig.delete(a, "deleted");
     let asked = rig.ask(b, list(bucket()));
     rig.script.wait(SECOND / 10);
     assert_eq!(rig.holders("k"), []);
@@ -28,11 +32,23 @@ pub(crate) fn a_listing_waits_for_the_publication_of_an_acknowledged_write() -> 
 }
 
 #[test]
-fn a_listing_ends_although_a_publication_never_comes() {
+pub(crate) fn a_listing_shows_a_key_whose_publication_never_comes() -> Verdict {
     let (mut rig, [a, b, c]) = Rig::new();
     rig.decide_unpublished(a, c);
     rig.script.isolate(a, true);
-    assert_eq!(listed(&rig.send(b, list(bucket()))), [name("first").key]);
+    let both = BTreeSet::from(["first", "k"].map(|key| name(key).key));
+    promised(
+        "the listing",
+        BTreeSet::from_iter(listed(&rig.send(b, list(bucket())))),
+        both.clone(),
+    )?;
+    rig.script.restart(c);
+    rig.script.await_start(c);
+    promised(
+        "the listing after a start",
+        BTreeSet::from_iter(listed(&rig.send(c, list(bucket())))),
+        both,
+    )
 }
 
 #[test]

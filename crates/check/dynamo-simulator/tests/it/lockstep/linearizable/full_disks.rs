@@ -52,6 +52,22 @@ fn deleting_the_value_that_full_disks_refuse_puts_the_ledger_to_rest() -> Verdic
 }
 
 #[test]
+fn a_bucket_whose_only_value_full_disks_refuse_is_found_and_deleted() -> Verdict {
+    let (mut rig, [a, b, c]) = with_refused_publication();
+    rig.delete(a, "first");
+    let reply = rig.send(b, Request::BucketSizes { after: None, options: Options::default() });
+    let Reply::BucketSizes { sizes, next: None } = reply else { panic!("{reply:?}") };
+    assert_eq!(
+        Vec::from_iter(sizes.into_iter().map(|size| (size.bucket, size.keys))),
+        [(bucket(), 1)]
+    );
+    let request =
+        Request::DeleteKeys { bucket: bucket(), after: None, options: Options::default() };
+    assert_eq!(rig.send(c, request), Reply::KeysDeleted { deleted: 1, next: None });
+    rig.shows(a, "k", None)
+}
+
+#[test]
 pub(crate) fn each_node_acknowledges_one_value_on_full_disks_however_many_partitions_it_has()
 -> Verdict {
     let (mut rig, hosts @ [a, ..]) =
