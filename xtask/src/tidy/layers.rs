@@ -45,6 +45,7 @@ const TRANSPORT: &[&str] = &["dynamo-transport"];
 const TLS: &[&str] = &["dynamo-tls"];
 const CLIENT: &[&str] = &["dynamo-client"];
 const JSON: &[&str] = &["dynamo-json"];
+const LUA: &[&str] = &["dynamo-lua"];
 const CONFIG: &[&str] = &["dynamo-config"];
 const OVERVIEW: &[&str] = &["dynamo-overview"];
 /// The crates that only `dynamo-node` brings together.
@@ -64,6 +65,7 @@ const ALL: &[&[&str]] = &[
     TLS,
     CLIENT,
     JSON,
+    LUA,
     SEAM,
     WIRED,
     BENCH,
@@ -71,7 +73,7 @@ const ALL: &[&[&str]] = &[
     &["dynamo-checker", "dynamo-simulator", "dynamo-chaos", "dynamo-experiments"],
 ];
 
-const TABLE: [Row; 36] = [
+const TABLE: [Row; 37] = [
     row("model", "dynamo-types", &[]),
     row("model", "dynamo-ring", &[TYPES]),
     row("model", "dynamo-versioning", &[TYPES]),
@@ -95,6 +97,7 @@ const TABLE: [Row; 36] = [
     row("io", "dynamo-transport", &[]),
     row("io", "dynamo-tls", &[]),
     row("server", "dynamo-json", &[MODEL]),
+    row("server", "dynamo-lua", &[]),
     row("server", "dynamo-config", &[MODEL, MACHINES, PROTOCOL, TEXT, TRANSPORT, TLS]),
     row("server", "dynamo-overview", &[MODEL, MACHINES, TEXT, JSON]),
     row("server", "dynamo-init", &[MODEL, MACHINES, TEXT, TRANSPORT, CONFIG]),
@@ -107,7 +110,7 @@ const TABLE: [Row; 36] = [
     row("server", "dynamo-runtime", &[MODEL, PROTOCOL, ADMISSION, STORAGE, TRANSPORT, JSON, SEAM]),
     // A listener names neither the state machine, nor storage, nor another listener.
     row("server", "dynamo-http", &[MODEL, TEXT, TLS, JSON, SEAM, &["dynamo-page"]]),
-    row("server", "dynamo-redis", &[MODEL, TLS, SEAM]),
+    row("server", "dynamo-redis", &[MODEL, TLS, LUA, SEAM]),
     row("app", "dynamo-client", &[MODEL, TEXT, TRANSPORT]),
     row("app", "dynamo-bench", &[MODEL, TEXT, TRANSPORT, TLS, CLIENT]),
     // The testbed starts nodes as processes, so it can also run those of another release.
@@ -133,13 +136,14 @@ const ORDER: [&str; 6] = ["model", "protocol", "io", "server", "app", "check"];
 const APART: [&str; 3] = ["dynamo-runtime", "dynamo-http", "dynamo-redis"];
 
 /// External crates, each with the only crates of ours that may use it.
-const CONFINED: [(&str, &[&str]); 6] = [
+const CONFINED: [(&str, &[&str]); 7] = [
     ("rocksdb", STORAGE),
     ("quinn", TRANSPORT),
     ("rustls", &["dynamo-transport", "dynamo-tls"]),
     ("tokio-rustls", TLS),
     ("rkyv", &["dynamo-messages"]),
     ("axum", &["dynamo-http"]),
+    ("mlua", LUA),
 ];
 
 /// External crates that use no clock, file or socket, so pure crates may use them.

@@ -1,82 +1,58 @@
-//! Runs the Lua scripts of Redis 7.0 in a sandbox.
+//! Runs the Lua scripts of Redis 7.0 in a sandbox, on Luau.
+//!
+//! [`run`] blocks its thread for about [`TIME_MAX`] at most. The script reaches data only through
+//! its [`Host`], and sees nothing of other scripts. Each thread keeps one interpreter, which needs
+//! up to 1 MiB of the thread's stack.
+//!
+//! ```
+//! use bytes::Bytes;
+//! use dynamo_lua::{Host, Refusal, Resp, Script, Value};
+//!
+//! struct Counter(i64);
+//!
+//! impl Host for Counter {
+//!     fn call(&mut self, _words: Vec<Bytes>, _resp: Resp) -> Result<Value, Refusal> {
+//!         self.0 += 1;
+//!         Ok(Value::Integer(self.0))
+//!     }
+//! }
+//!
+//! let text = Bytes::from("return redis.call('INCR', KEYS[1]) * 2");
+//! let keys = [Bytes::from("hits")];
+//! let script = Script { text: &text, keys: &keys, arguments: &[], seed: 1, resp: Resp::Two };
+//! assert_eq!(dynamo_lua::run(script, &mut Counter(20)).result, Ok(Value::Integer(42)));
+//! ```
+//!
+//! # How the budget holds
+//!
+//! Luau lets its embedder interrupt a script only at calls, returns and the ends of loops. Three
+//! parts bound the work between two interrupts:
+//!
+//! - `syntax` bounds the nesting of the text, and adds calls to long runs of operators.
+//! - `globals` allows only those built-ins of Luau that take at most linear time.
+//! - `library` replaces the other built-ins with functions that check the budget as they work.
 
-use std::time::Duration;
+mod budget;
+mod cache;
+mod call;
+mod clock;
+mod digest;
+mod failure;
+mod from_lua;
+mod globals;
+mod interpreter;
+mod library;
+mod limits;
+mod number;
+mod script;
+mod shebang;
+mod state;
+mod syntax;
+mod to_lua;
+mod value;
 
-use bytes::Bytes;
-
-/// The longest text of a script.
-pub const TEXT_BYTES_MAX: usize = 64 << 10;
-
-/// A version of the Redis protocol.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Resp {
-    /** RESP2 */
-    Two,
-    /** RESP3 */
-    Three,
-}
-/// A reply of a command or a script.
-#[allow(missing_docs, reason = "the names are those of RESP")]
-#[derive(Debug, Clone, PartialEq)]
-pub enum Value {
-    Null,
-    Bool(bool),
-    Integer(i64),
-    Double(f64),
-    Bulk(Bytes),
-    Status(Bytes),
-    Error(Bytes),
-    Array(Vec<Value>),
-    Set(Vec<Value>),
-    Map(Vec<(Value, Value)>),
-}
-/// Ends a script.
-#[allow(missing_docs, reason = "the names say it")]
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Refusal {
-    pub code: &'static str,
-    pub text: String,
-}
-/// Runs commands.
-pub trait Host {
-    /** Runs one command. */
-    fn call(&mut self, words: Vec<Bytes>, resp: Resp) -> Result<Value, Refusal>;
-}
-/// A script with its input.
-#[allow(missing_docs, reason = "the names say it")]
-#[derive(Debug, Clone, Copy)]
-pub struct Script<'a> {
-    pub text: &'a Bytes,
-    pub keys: &'a [Bytes],
-    pub arguments: &'a [Bytes],
-    pub seed: u64,
-    pub resp: Resp,
-}
-/// The outcome of a script.
-#[allow(missing_docs, reason = "the names say it")]
-#[derive(Debug)]
-pub struct Run {
-    pub result: Result<Value, Refusal>,
-    pub took: Duration,
-}
-/// Runs a script.
-pub fn run(script: Script<'_>, _host: &mut dyn Host) -> Run {
-    check(script.text)
-}
-/// Compiles a script.
-pub fn check(_text: &Bytes) -> Run {
-    Run {
-        result: Err(Refusal { code: "UNSUPPORTED", text: "scripts are not available".into() }),
-        took: Duration::ZERO,
-    }
-}
-/// Whether the shebang line has the flag `no-writes`.
-pub fn declares_no_writes(_text: &[u8]) -> bool {
-    false
-}
-/// 40 lower-case hex digits.
-pub fn sha1_hex(parts: &mut dyn Iterator<Item = &[u8]>) -> String {
-    let mut context = ring::digest::Context::new(&ring::digest::SHA1_FOR_LEGACY_USE_ONLY);
-    parts.for_each(|part| context.update(part));
-    context.finish().as_ref().iter().map(|byte| format!("{byte:02x}")).collect()
-}
+pub use digest::sha1_hex;
+pub use limits::{TEXT_BYTES_MAX, TIME_MAX};
+pub use script::{Host, Refusal, Run, Script, check, run, run_within};
+pub use shebang::declares_no_writes;
+pub use value::{Resp, Value};
