@@ -28,6 +28,7 @@ T = TypeVar("T")
 NODES = 3
 QUIC_BASE, HTTP_BASE, REDIS_BASE = 17100, 17200, 17300
 COMMANDS_PER_ROUND = 300
+WATCHES_PER_ROUND = 4
 PATIENCE_SECONDS = 60
 
 # Each command with the forms of its arguments. `WORDS` explains the forms. `?` makes a group optional, `*` repeats
@@ -56,6 +57,15 @@ ZRANGE zset int int *range_option ?LIMIT,int,int | ZREVRANGE zset int int ?WITHS
 ZRANGEBYSCORE zset bound bound ?WITHSCORES ?LIMIT,int,int | ZREVRANGEBYSCORE zset bound bound ?LIMIT,int,int ?WITHSCORES
 ZADD WORDS 0 member *0,member | ZRANGE WORDS lex lex BYLEX ?REV ?LIMIT,int,int ?range_option
 ZREMRANGEBYSCORE zset bound bound | ZREMRANGEBYRANK zset int int | ZSCAN zset cursor COUNT 1000 ?MATCH,pattern
+ZRANGEBYLEX WORDS lex lex ?LIMIT,int,int ?range_option | ZREVRANGEBYLEX WORDS lex lex ?LIMIT,int,int
+ZLEXCOUNT WORDS lex lex | ZREMRANGEBYLEX WORDS lex lex | ZRANDMEMBER zset ?count | ZRANDMEMBER zset count WITHSCORES
+ZUNION 2 zset input ?WEIGHTS,float,float ?AGGREGATE,aggregate ?WITHSCORES | ZUNION 3 input input input WITHSCORES
+ZINTER 2 zset input ?WEIGHTS,float,float ?AGGREGATE,aggregate ?WITHSCORES | ZINTER int input *input ?LIMIT,int
+ZDIFF 2 input input ?WITHSCORES ?no_diff_option | ZINTERCARD 2 input input ?LIMIT,int | ZINTERCARD int input *input
+SINTERCARD 2 set set ?LIMIT,int | SINTERCARD int set *set
+SORT sortable *sort_option ?LIMIT,int,int | SORT_RO sortable ALPHA
+SET str text | LCS str str *lcs_option ?MINMATCHLEN,int | SUBSTR str int int | MSETNX str value | RANDOMKEY
+MEMORY USAGE key ?SAMPLES,int | CLIENT GETREDIR | CLIENT TRACKINGINFO | CLIENT NO-EVICT switch | ROLE
 PING ?value | ECHO value | CLIENT SETNAME value | CLIENT GETNAME | NOSUCH *value | CLIENT NOSUCH | UNWATCH
 MULTI | EXEC | EXEC | EXEC
 """
@@ -71,6 +81,10 @@ ALL_KEYS = [key for keys in KEYS.values() for key in keys]
 # Each form has usual words, and odd ones.
 WORDS: dict[str, tuple[Sequence[str], Sequence[str]]] = {
     **{form: (keys, ALL_KEYS) for form, keys in KEYS.items()},
+    "input": (KEYS["zset"] + KEYS["set"], ALL_KEYS),
+    # `SORT` changes the encoding of a sorted set in Redis, and with it how `ZSCAN` writes large scores.
+    "sortable": ([*KEYS["set"], "WORDS"], ["s", "h"]),
+    "text": (["ohmytext", "mynewtext", "abcabba", "cbabac", "textbook"], ["", "é"]),
     "key": (ALL_KEYS, ["absent"]),
     "value": (["0", "7", "-3", "10", "2.5", "text", ""], [LONGEST, str(-(2**63)), "a\r\nb", "é", "x" * 200, "007"]),
     "member": (["a", "b", "c", "ab", "1", "2"], ["", "a b"]),
@@ -89,12 +103,17 @@ WORDS: dict[str, tuple[Sequence[str], Sequence[str]]] = {
     "condition": (["NX", "XX", "GT", "LT"], ["KEEPTTL"]),
     "add_option": (["NX", "XX", "GT", "LT", "CH", "INCR"], ["GET"]),
     "range_option": (["REV", "WITHSCORES", "BYSCORE"], ["LIMIT"]),
+    "aggregate": (["SUM", "MIN", "MAX"], ["AVG"]),
+    "no_diff_option": (["WITHSCORES"], ["WEIGHTS", "AGGREGATE"]),
+    "sort_option": (["ALPHA", "ALPHA", "ASC", "DESC"], ["LIMIT"]),
+    "lcs_option": (["IDX", "IDX", "WITHMATCHLEN", "LEN"], ["MINMATCHLEN"]),
+    "switch": (["ON", "off"], ["1"]),
     "flush_option": (["SYNC", "ASYNC"], ["NOW"]),
     "unix": (["4100000000", "4200000000", "1"], [*NO_INTEGERS, "0", "-1", LONGEST]),
     "unix_ms": (["4100000000000", "4200000000499", "4200000000500", "1"], [*NO_INTEGERS, "0", "-1"]),
 }
 UNORDERED = {"SMEMBERS", "SUNION", "SINTER", "SDIFF", "HKEYS", "HVALS", "KEYS"}
-RANDOM = {"SPOP", "SRANDMEMBER", "HRANDFIELD"}
+RANDOM = {"SPOP", "SRANDMEMBER", "HRANDFIELD", "ZRANDMEMBER", "RANDOMKEY"}
 # By how much the times of the two servers may differ.
 SLACK = {"TTL": 60, "EXPIRETIME": 60, "PTTL": 60_000, "PEXPIRETIME": 60_000}
 
@@ -180,8 +199,8 @@ def in_pairs(reply: Reply) -> Reply:
 
 
 def shape(reply: Reply) -> Reply:
-    """A reply without its strings."""
-    is_string = reply.text.startswith(b"'")
+    """A reply without its strings and scores."""
+    is_string = reply.text.startswith(b"'") or reply.marker == ","
     return Reply(reply.marker, b"" if is_string else reply.text, tuple(map(shape, reply.elements)))
 
 
@@ -194,6 +213,8 @@ def canonical(name: str, reply: Reply) -> Reply:
     if name.endswith("SCAN") and reply.elements:
         cursor, page = reply.elements
         return reply._replace(elements=(cursor, canonical("HGETALL" if name[0] in "HZ" else "KEYS", page)))
+    if name == "MEMORY" and reply.marker == ":":
+        return reply._replace(text=b"")
     return shape(reply) if name in RANDOM else reply
 
 
@@ -238,6 +259,35 @@ def play(seed: int, redis: Client, dynamo: Client) -> bool:
             queued.append(name)
         elif name == "EXEC" or (name in ("MULTI", "DISCARD") and theirs.marker == "+"):
             is_queueing, queued = name == "MULTI", []
+    return True
+
+
+def watched_transaction(generator: Generator) -> Iterator[tuple[bool, list[str]]]:
+    """Commands on one key, each with whether another client sends it."""
+    # Dynamo compares values where Redis notices writes, so the other client's write must change the value.
+    chance = generator.random.random
+    yield False, ["WATCH", "watched"]
+    for is_other, words in [(False, ["GET", "watched"]), (True, ["APPEND", "watched", "1"]), (False, ["UNWATCH"])]:
+        if chance() < 0.4:
+            yield is_other, words
+    yield False, ["MULTI"]
+    yield False, generator.random.choice([["APPEND", "watched", "2"], ["GETDEL", "watched"], ["PING"]])
+    yield False, ["EXEC" if chance() < 0.8 else "DISCARD"]
+
+
+def play_watches(seed: int, redis: Callable[[], Client], dynamo: Callable[[], Client]) -> bool:
+    """Like `play`, for transactions with `WATCH`."""
+    generator, history = Generator(seed), []
+    clients = {is_other: (redis(), dynamo()) for is_other in (False, True)}
+    opening = [(False, ["HELLO", str(2 + seed % 2)]), (False, ["SET", "watched", "0"])]
+    steps = [step for _ in range(WATCHES_PER_ROUND) for step in watched_transaction(generator)]
+    for is_other, words in opening + steps:
+        history.append(words)
+        theirs, ours = (client.call(*words) for client in clients[is_other])
+        if words[0] != "HELLO" and theirs != ours:
+            print(*history, f"redis:  {theirs}", f"dynamo: {ours}", sep="\n")
+            print(f"repeat it with --seed {seed} --rounds 1")
+            return False
     return True
 
 
@@ -318,7 +368,8 @@ def main() -> None:
         redis = start_redis(stack, options.redis, directory)
         nodes = start_nodes(stack, options.node, directory / "cluster")
         for seed in range(options.seed, options.seed + options.rounds):
-            if not play(seed, redis(), nodes[seed % NODES]()):
+            node = nodes[seed % NODES]
+            if not (play(seed, redis(), node()) and play_watches(seed, redis, node)):
                 sys.exit(1)
     print(f"{options.rounds} rounds of up to {COMMANDS_PER_ROUND} commands got the same replies")
 

@@ -6,6 +6,7 @@ use bytes::Bytes;
 use dynamo_datatypes::parse_integer;
 use dynamo_types::{Bucket, Key, ObjectName, WallTime};
 
+use crate::budget::Budget;
 use crate::error::Error;
 
 /// The longest option of any command. A longer word is no option, and need not be looked at.
@@ -21,6 +22,8 @@ pub(crate) struct Arguments {
     pub(crate) now: WallTime,
     /// Decides the command's random choices.
     pub(crate) seed: u64,
+    /// Bounds what the listener computes for the reply.
+    pub(crate) budget: Budget,
     words: vec::IntoIter<Bytes>,
 }
 
@@ -35,7 +38,7 @@ impl Arguments {
     ) -> Self {
         let mut words = words.into_iter();
         let _name = words.nth(usize::from(command.contains('|')));
-        Self { command, bucket, now, seed, words }
+        Self { command, bucket, now, seed, budget: Budget::default(), words }
     }
 
     /// The words that are left.

@@ -4,11 +4,14 @@
 //! same error. To add a command, give it a row in `table` and one in `docs/use/redis.md`.
 
 mod calls;
+mod combinations;
 mod connection;
 mod expiry;
 mod hashes;
+mod info;
 mod keys;
 mod known;
+mod lcs;
 mod listing;
 mod members;
 mod multi;
@@ -16,6 +19,7 @@ mod refused;
 mod scripts;
 mod server;
 mod sets;
+mod sort;
 mod sorted_sets;
 mod strings;
 mod table;
@@ -43,7 +47,7 @@ pub(crate) use calls::Calls;
 pub(crate) use watch::Watch;
 
 /// The commands whose second word names a subcommand.
-const CONTAINERS: [&str; 4] = ["client", "command", "config", "script"];
+const CONTAINERS: [&str; 5] = ["client", "command", "config", "memory", "script"];
 
 static BY_NAME: LazyLock<BTreeMap<&str, &Spec>> =
     LazyLock::new(|| COMMANDS.iter().map(|spec| (spec.name, spec)).collect());
@@ -92,7 +96,7 @@ pub(crate) fn receive(session: &mut Session, request: Request) -> (Plan, Envelop
     let Some(fetch) = texts::fetch_for(session, &request.words) else {
         return plan(session, request);
     };
-    let envelope = Envelope { version: session.version, route: None, bytes: request.bytes };
+    let envelope = Envelope { bytes: request.bytes, ..Envelope::new(session.version) };
     session.deferred = Some(request);
     (fetch, envelope)
 }
@@ -108,6 +112,7 @@ fn plan(session: &mut Session, request: Request) -> (Plan, Envelope) {
     let queued_before = session.queued_bytes();
     let (mut route, mut bytes) = (None, request.bytes);
     let found = find(&request.words);
+    let command = found.as_ref().ok().map(|spec| spec.name);
     if let Ok(spec) = found {
         session.shared.metrics.count_command(spec.name);
         route = spec.route().filter(|_| session.transaction.is_none() || !spec.waits_for_exec());
@@ -137,7 +142,7 @@ fn plan(session: &mut Session, request: Request) -> (Plan, Envelope) {
             plan
         }
     };
-    (plan, Envelope { version: session.version, route, bytes })
+    (plan, Envelope { version: session.version, route, bytes, command })
 }
 
 /// Answers a request that the parser has passed over.
@@ -146,10 +151,7 @@ pub(crate) fn receive_skipped(session: &mut Session, reason: Skipped) -> (Plan, 
         Skipped::TooLarge => too_large("request", session),
         Skipped::NoRoom => Error::no_room("requests"),
     };
-    (
-        refuse(session, error),
-        Envelope { version: session.version, route: Some(Route::Put), bytes: 0 },
-    )
+    (refuse(session, error), Envelope { route: Some(Route::Put), ..Envelope::new(session.version) })
 }
 
 fn find(words: &[Bytes]) -> Result<&'static Spec, Error> {
@@ -165,7 +167,7 @@ fn find(words: &[Bytes]) -> Result<&'static Spec, Error> {
     };
     let needed = usize::from(spec.arity.unsigned_abs());
     if words.len() == needed || (spec.arity < 0 && words.len() > needed) {
-        return Ok(spec);
+        return refused::refusal_of_form(spec.name, words).map_or(Ok(spec), Err);
     }
     Err(Error::arity(spec.name))
 }
@@ -221,7 +223,8 @@ fn too_large(what: &str, session: &Session) -> Error {
 
 fn run(session: &mut Session, spec: &Spec, words: Vec<Bytes>) -> Planned {
     let (now, seed) = (session.shared.store.clock.now().wall, session.seeds.next());
-    let arguments = Arguments::new(spec.name, words, session.bucket().clone(), now, seed);
+    let mut arguments = Arguments::new(spec.name, words, session.bucket().clone(), now, seed);
+    arguments.budget = session.budget.clone();
     let plan = match spec.plan {
         Handler::Data(plan) => plan(arguments),
         Handler::Session(plan) => plan(session, arguments),
@@ -287,6 +290,18 @@ mod tests {
     fn the_page_lists_exactly_the_commands_there_are() {
         assert_eq!(BY_NAME.len(), COMMANDS.len(), "a command has two rows");
         assert_eq!(documented("Commands"), BY_NAME.keys().map(ToString::to_string).collect());
+    }
+
+    #[test]
+    fn no_command_of_redis_is_unknown() {
+        let lines = include_str!("commands/redis-7.0.txt").lines().skip(1);
+        let names: Vec<_> = lines.flat_map(str::split_whitespace).collect();
+        assert_eq!(names.len(), 366);
+        let is_unknown = |name: &&str| {
+            let words: Vec<_> = name.split('|').map(|word| word.to_owned().into()).collect();
+            find(&words).is_err_and(|error| error.text.starts_with("unknown "))
+        };
+        assert_eq!(names.into_iter().filter(is_unknown).collect::<Vec<_>>(), [""; 0]);
     }
 
     #[test]

@@ -118,7 +118,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
                 }
             }
             events = (events + 1) % EVENTS_PER_TURN;
-            if events == 0 {
+            if self.session.budget.renew() || events == 0 {
                 tokio::task::yield_now().await;
             }
         }
@@ -167,8 +167,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
                 Err(error) => {
                     self.shared.metrics.count_closure(Closure::Malformed);
                     self.phase = Phase::Closing;
-                    let envelope =
-                        Envelope { version: self.session.version, route: None, bytes: 0 };
+                    let envelope = Envelope::new(self.session.version);
                     (Plan::reply(Error::naming(format!("Protocol error: {error}"))), envelope)
                 }
             };
@@ -251,6 +250,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
                 return Poll::Ready(Err(io::ErrorKind::WriteZero.into()));
             }
             self.output.advance(written);
+            self.shared.metrics.count_written(written);
             release_if_large(&mut self.output);
         }
         self.needs_flush = written > 0;
@@ -269,6 +269,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => 0,
             read => read?,
         };
+        self.shared.metrics.count_read(bytes);
         (self.has_input_ended, self.needs_input) = (bytes == 0, false);
         Poll::Ready(Ok(bytes))
     }

@@ -15,11 +15,13 @@
 //! This crate knows nothing of replication, and `dynamo-datatypes` decides what a command does.
 
 mod arguments;
+mod budget;
 mod commands;
 mod connection;
 mod error;
 mod glob;
 mod interpreter;
+mod key_counts;
 mod known_scripts;
 mod loaded_scripts;
 mod metrics;

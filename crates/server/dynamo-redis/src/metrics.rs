@@ -2,7 +2,9 @@
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
+use dynamo_datatypes::{Command, Kind, Outcome};
 use dynamo_service::metrics::{ListenerMetrics, TextFormat};
 use dynamo_service::quota::Quota;
 
@@ -50,9 +52,35 @@ pub(crate) struct Metrics {
 struct Counts {
     connections: usize,
     closures: BTreeMap<Closure, u64>,
-    commands: BTreeMap<&'static str, u64>,
+    commands: BTreeMap<&'static str, Usage>,
     updates: u64,
     commands_in_updates: u64,
+    /// Without the figures that follow from the maps.
+    totals: Totals,
+}
+
+/// The use of one command.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct Usage {
+    pub(crate) calls: u64,
+    /// From the start of each call to its reply.
+    pub(crate) time: Duration,
+}
+
+/// Sums since the start of the process.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct Totals {
+    /// Connections within `redis.connections_max`.
+    pub(crate) accepted: u64,
+    /// Connections beyond it.
+    pub(crate) refused: u64,
+    pub(crate) commands: u64,
+    /// Bytes of RESP, without those of TLS.
+    pub(crate) bytes_read: u64,
+    pub(crate) bytes_written: u64,
+    /// Reads that found their key.
+    pub(crate) hits: u64,
+    pub(crate) misses: u64,
 }
 
 impl Metrics {
@@ -69,7 +97,31 @@ impl Metrics {
     }
 
     pub(crate) fn count_command(&self, name: &'static str) {
-        *self.counts().commands.entry(name).or_default() += 1;
+        self.counts().commands.entry(name).or_default().calls += 1;
+    }
+
+    pub(crate) fn add_time(&self, name: &'static str, time: Duration) {
+        self.counts().commands.entry(name).or_default().time += time;
+    }
+
+    pub(crate) fn count_connection(&self) {
+        self.counts().totals.accepted += 1;
+    }
+
+    pub(crate) fn count_read(&self, bytes: usize) {
+        self.counts().totals.bytes_read += bytes as u64;
+    }
+
+    pub(crate) fn count_written(&self, bytes: usize) {
+        self.counts().totals.bytes_written += bytes as u64;
+    }
+
+    /// Counts the hits and misses among the commands of an update.
+    pub(crate) fn count_lookups<'a>(&self, all: impl Iterator<Item = (&'a Command, &'a Outcome)>) {
+        for is_hit in all.filter_map(|(command, outcome)| has_found_key(command, outcome)) {
+            let totals = &mut self.counts().totals;
+            *if is_hit { &mut totals.hits } else { &mut totals.misses } += 1;
+        }
     }
 
     pub(crate) fn count_update(&self, commands: usize) {
@@ -82,12 +134,35 @@ impl Metrics {
         self.counts().connections
     }
 
-    pub(crate) fn commands(&self) -> u64 {
-        self.counts().commands.values().sum()
+    pub(crate) fn commands(&self) -> BTreeMap<&'static str, Usage> {
+        self.counts().commands.clone()
+    }
+
+    pub(crate) fn totals(&self) -> Totals {
+        let counts = self.counts();
+        Totals {
+            refused: counts.closures.get(&Closure::Refused).copied().unwrap_or(0),
+            commands: counts.commands.values().map(|usage| usage.calls).sum(),
+            ..counts.totals
+        }
     }
 
     fn counts(&self) -> MutexGuard<'_, Counts> {
         self.counts.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// `None` unless every outcome of the command shows whether the key exists. `HGET`, for example, gives the
+/// same for a missing key and a missing field, and counting only its hits would distort the ratio.
+fn has_found_key(command: &Command, outcome: &Outcome) -> Option<bool> {
+    use Command::{Describe, Fields, Get, GetAndDelete, GetAndExpire, Length, Members};
+    match (command, outcome) {
+        (Get | GetAndDelete | GetAndExpire { .. }, Outcome::Value(value)) => Some(value.is_some()),
+        (Describe, Outcome::Summary(summary)) => Some(summary.is_some()),
+        (Members { .. }, Outcome::Members(members)) => Some(!members.is_empty()),
+        (Fields, Outcome::Fields(fields)) => Some(!fields.is_empty()),
+        (Length { kind }, Outcome::Integer(length)) if *kind != Kind::String => Some(*length > 0),
+        _ => None,
     }
 }
 
@@ -102,7 +177,8 @@ impl ListenerMetrics for Metrics {
         let closures = Closure::ALL.map(|closure| (closure.name(), count(closure)));
         page.family("dynamo_redis_connection_errors_total", "counter", help, "kind", closures);
         let help = "Redis commands received, by name.";
-        page.family("dynamo_redis_commands_total", "counter", help, "command", &counts.commands);
+        let calls = counts.commands.iter().map(|(name, usage)| (name, usage.calls));
+        page.family("dynamo_redis_commands_total", "counter", help, "command", calls);
         let help = "Batches of one key's commands that the Redis listener handed to the node.";
         page.counter("dynamo_redis_batches", help, counts.updates);
         let help = "Commands in those batches.";

@@ -12,7 +12,7 @@ use std::vec;
 use dynamo_service::Ticket;
 use dynamo_service::metrics::Route;
 use dynamo_service::quota::Share;
-use dynamo_types::Bucket;
+use dynamo_types::{Bucket, Instant};
 use tokio::sync::oneshot;
 
 use crate::error::Error;
@@ -44,12 +44,23 @@ pub(crate) struct Envelope {
     pub(crate) route: Option<Route>,
     /// The memory that the request is charged with.
     pub(crate) bytes: usize,
+    /// The command to which the metrics add the time until the reply.
+    pub(crate) command: Option<&'static str>,
+}
+
+impl Envelope {
+    /// For a reply that is neither counted nor charged.
+    pub(crate) fn new(version: Version) -> Self {
+        Self { version, route: None, bytes: 0, command: None }
+    }
 }
 
 struct Call {
     work: Work,
     version: Version,
     ticket: Option<Ticket>,
+    command: Option<&'static str>,
+    began: Instant,
     bytes: usize,
 }
 
@@ -115,19 +126,20 @@ impl Pipeline {
                 // The last part stands for the request, in the metrics and in memory.
                 let last = plans.pop();
                 for plan in plans {
-                    self.push(plan, Envelope { route: None, bytes: 0, ..envelope }, bucket);
+                    self.push(plan, Envelope::new(envelope.version), bucket);
                 }
                 return last.into_iter().for_each(|plan| self.push(plan, envelope, bucket));
             }
         };
-        let Envelope { version, route, bytes } = envelope;
+        let Envelope { version, route, bytes, command } = envelope;
+        let began = self.shared.store.clock.monotonic();
         let ticket = route.map(|route| {
-            let mut ticket = Ticket::new(route, self.shared.store.clock.monotonic());
+            let mut ticket = Ticket::new(route, began);
             self.shared.door.measure(&mut ticket, || bucket.as_bytes());
             ticket
         });
         self.request_bytes += bytes;
-        self.calls.push_back(Call { work, version, ticket, bytes });
+        self.calls.push_back(Call { work, version, ticket, command, began, bytes });
         self.submit_steps();
     }
 
@@ -169,6 +181,10 @@ impl Pipeline {
         };
         if let Some(ticket) = call.ticket {
             self.shared.door.finish(ticket, reply.problem());
+        }
+        if let Some(command) = call.command {
+            let took = self.shared.store.clock.monotonic().saturating_since(call.began);
+            self.shared.metrics.add_time(command, took);
         }
         self.started = self.started.saturating_sub(1);
         self.request_bytes -= call.bytes;

@@ -192,7 +192,10 @@ impl Queues {
         self.metrics.count_update(count);
         let writes = batch.iter().any(|job| job.effect != Effect::Reads);
         match self.store.ask(writes, update).await? {
-            Reply::Updated(updated) if updated.outcomes.len() == count => Ok(updated),
+            Reply::Updated(updated) if updated.outcomes.len() == count => {
+                self.metrics.count_lookups(commands().zip(&updated.outcomes));
+                Ok(updated)
+            }
             _ => Err(Error::mismatch()),
         }
     }

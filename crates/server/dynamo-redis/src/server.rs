@@ -87,6 +87,7 @@ impl RedisServer {
                 (socket, peer) = sockets::accept(&listener) => {
                     if connections.len() < shared.settings.redis.connections_max {
                         last_id += 1;
+                        shared.metrics.count_connection();
                         let session = Session::new(Arc::clone(&shared), last_id, peer);
                         let stop = stop_connection.clone();
                         connections.spawn(serve(socket, session, tls.clone(), stop));

@@ -9,6 +9,7 @@ use dynamo_service::audit::{Entry, Occasion};
 use dynamo_service::problem::ProblemKind;
 use dynamo_types::Bucket;
 
+use crate::budget::Budget;
 use crate::commands::Watch;
 use crate::error::Error;
 use crate::reply::Version;
@@ -36,6 +37,7 @@ pub(crate) struct Session {
     /// A request that waits until the scripts that it names are fetched.
     pub(crate) deferred: Option<Request>,
     pub(crate) seeds: Seeds,
+    pub(crate) budget: Budget,
     pub(crate) has_quit: bool,
     /// `None` if the node has tokens, and the client has shown none that is still valid.
     credential: Option<Arc<Credential>>,
@@ -56,13 +58,16 @@ impl Session {
             is_executing: false,
             watch: None,
             deferred: None,
+            budget: Budget::of_connection(),
             has_quit: false,
         }
     }
 
     /// Forgets everything, the token included.
     pub(crate) fn reset(&mut self) {
-        *self = Self::new(Arc::clone(&self.shared), self.id, self.peer);
+        // Commands in progress still spend the old budget, so the connection must go on renewing it.
+        let budget = self.budget.clone();
+        *self = Self { budget, ..Self::new(Arc::clone(&self.shared), self.id, self.peer) };
     }
 
     /// The bucket of the selected database.

@@ -11,6 +11,7 @@ use dynamo_service::metrics::Protocol;
 use dynamo_service::quota::Quota;
 use dynamo_types::Replication;
 
+use crate::key_counts::KeyCounts;
 use crate::loaded_scripts::LoadedScripts;
 use crate::metrics::Metrics;
 use crate::queues::Queues;
@@ -31,6 +32,7 @@ pub(crate) struct Shared {
     /// The places of `redis.requests_max`.
     pub(crate) places: Quota,
     pub(crate) scripts: LoadedScripts,
+    pub(crate) key_counts: KeyCounts,
     pub(crate) metrics: Arc<Metrics>,
 }
 
@@ -54,6 +56,7 @@ impl Shared {
             replication,
             tokens,
             queues: Queues::new(Arc::clone(&store), Arc::clone(&door), Arc::clone(&metrics)),
+            key_counts: KeyCounts::new(Arc::clone(&store)),
             door,
             store,
             places,

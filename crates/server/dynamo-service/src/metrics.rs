@@ -32,7 +32,7 @@ use dynamo_versioning::Content;
 pub use disk::DiskReport;
 pub use histogram::Histogram;
 pub use links::LinkCounters;
-pub use process::thread_cpu;
+pub use process::{process_cpu, resident_bytes, thread_cpu};
 pub use requests::{ListenerMetrics, Outcome, Protocol, RequestMetrics, Series};
 use status::NodeStatus;
 pub use text::TextFormat;

@@ -98,6 +98,25 @@ fn pipelined_increments_at_all_nodes_get_distinct_numbers_and_outlast_a_killed_n
 }
 
 #[test]
+fn a_node_that_is_left_alone_still_counts_the_keys_for_info() {
+    let mut cluster = start();
+    let mut client = Client::connect(&cluster, 1);
+    assert_eq!(client.call("RANDOMKEY"), "nil");
+    assert_eq!(client.call("ZADD scores 1 ann 2 bob"), "2");
+    assert_eq!(client.call("MEMORY USAGE scores"), "28");
+    assert!((0..20).all(|_| client.call("RANDOMKEY") == "scores"));
+    cluster.kill(2);
+    cluster.kill(3);
+    until("INFO counts the key", || {
+        let mut client = Client::connect(&cluster, 1);
+        client.send("INFO\nQUIT\n");
+        let info = std::io::read_to_string(client.0).unwrap();
+        assert!(info.contains("\nused_memory:"), "{info}");
+        info.contains("\ndb0:keys=1,")
+    });
+}
+
+#[test]
 fn a_scan_goes_on_at_any_node_and_lists_each_key_once() {
     let cluster = start();
     let mut clients = [1, 2, 3].map(|number| Client::connect(&cluster, number));

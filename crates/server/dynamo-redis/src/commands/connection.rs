@@ -7,6 +7,7 @@ use super::server::REDIS_VERSION;
 use super::{Planned, Session};
 use crate::arguments::Arguments;
 use crate::error::{Error, quoted};
+use crate::key_counts::databases;
 use crate::plan::Plan;
 use crate::reply::{Reply, Version};
 
@@ -118,6 +119,36 @@ pub(super) fn client_setinfo(_: &mut Session, mut arguments: Arguments) -> Plann
         return Ok(Plan::reply(Reply::OK));
     }
     Err(Error::naming(format!("Unrecognized option '{}'", quoted(&arguments.word()?))))
+}
+
+/// The fields of Redis that the connection knows.
+pub(super) fn client_info(session: &mut Session, arguments: Arguments) -> Planned {
+    let database = databases().find(|(_, bucket)| bucket == session.bucket());
+    let (database, _) = database.expect("SELECT accepts only these databases");
+    Ok(Plan::reply(Reply::Text(format!(
+        "id={} addr={} name={} db={database} sub=0 psub=0 ssub=0 cmd={} user={} redir=-1 resp={}\n",
+        session.id,
+        session.peer,
+        String::from_utf8_lossy(session.name.as_deref().unwrap_or_default()),
+        arguments.command,
+        session.credential(arguments.command)?.principal,
+        session.version as u8
+    ))))
+}
+
+/// Tracking is refused, so it is always off.
+pub(super) fn client_trackinginfo(_: &mut Session, _: Arguments) -> Planned {
+    Ok(Plan::reply(Reply::map([
+        ("flags", Reply::set(["off"])),
+        ("redirect", Reply::Integer(-1)),
+        ("prefixes", Reply::Array(Vec::new())),
+    ])))
+}
+
+/// The listener closes no connection to free memory, so both modes mean the same.
+pub(super) fn client_no_evict(_: &mut Session, mut arguments: Arguments) -> Planned {
+    let is_mode = arguments.take("on") || arguments.take("off");
+    is_mode.then(|| Plan::reply(Reply::OK)).ok_or(Error::SYNTAX)
 }
 
 /// An empty name removes the name.

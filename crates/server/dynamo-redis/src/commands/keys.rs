@@ -2,7 +2,8 @@
 
 use std::sync::Arc;
 
-use dynamo_datatypes::{Command, Expiry, Kind, Outcome, Presence, Snapshot};
+use bytes::Bytes;
+use dynamo_datatypes::{Command, Contents, Expiry, Kind, Outcome, Presence, Snapshot};
 use dynamo_types::ObjectName;
 
 use super::{Planned, Session};
@@ -35,6 +36,36 @@ pub(super) fn kind(mut arguments: Arguments) -> Planned {
         Outcome::Summary(found) => Reply::Status(found.map_or("none", |key| type_name(key.kind))),
         other => other.into(),
     }))
+}
+
+/// `MEMORY USAGE`: the bytes of the key's name and contents, without the history that merging needs.
+pub(super) fn memory_usage(mut arguments: Arguments) -> Planned {
+    let name = arguments.key()?;
+    // Every member counts, so the size of the sample does not matter.
+    while arguments.take("samples") {
+        if arguments.integer()? < 0 {
+            return Err(Error::SYNTAX);
+        }
+    }
+    arguments.expect_at_most(0)?;
+    let name_bytes = name.key.as_bytes().len();
+    Ok(Plan::one_with(name, Command::Read, move |outcome| match outcome {
+        Outcome::Snapshot(found) => {
+            found.map(|key| Reply::count(name_bytes + bytes_of(&key.contents))).into()
+        }
+        other => other.into(),
+    }))
+}
+
+fn bytes_of(contents: &Contents) -> usize {
+    match contents {
+        Contents::String(value) => value.len(),
+        Contents::Set(members) => members.iter().map(Bytes::len).sum(),
+        Contents::Hash(fields) => fields.iter().map(|(name, value)| name.len() + value.len()).sum(),
+        Contents::SortedSet(members) => {
+            members.iter().map(|(member, score)| member.len() + size_of_val(score)).sum()
+        }
+    }
 }
 
 pub(super) fn rename(

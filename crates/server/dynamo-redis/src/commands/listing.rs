@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use dynamo_config::access::Permission;
-use dynamo_datatypes::{Command, Kind, Outcome, Range};
+use dynamo_datatypes::{Command, Kind, Outcome};
 use dynamo_messages::{self as messages, ListedKey, Options, Request};
 use dynamo_service::audit::{Entry, Occasion};
 use dynamo_service::problem::ProblemKind;
@@ -14,7 +14,7 @@ use dynamo_types::limits::{
 use dynamo_types::{Bucket, Key, ObjectName, Position};
 
 use super::keys::type_name;
-use super::{Planned, Session};
+use super::{Planned, Session, sorted_sets};
 use crate::arguments::Arguments;
 use crate::error::Error;
 use crate::plan::{Plan, unexpected};
@@ -25,6 +25,8 @@ use crate::{glob, numbers};
 
 /// The smallest page of `SCAN`. Each page asks several nodes, so Redis's ten keys would waste rounds.
 const PAGE_KEYS_MIN: u32 = 100;
+/// The page of `RANDOMKEY`. It needs one key, but deleted keys may come first.
+const RANDOM_PAGE_KEYS: u32 = 16;
 /// The longest pattern: as long as a key that it spells out.
 const PATTERN_BYTES_MAX: usize = KEY_BYTES_MAX;
 /// The memory of a key in a reply, besides its bytes.
@@ -84,10 +86,7 @@ pub(super) fn scan_members(mut arguments: Arguments, kind: Kind) -> Planned {
     let command = match kind {
         Kind::String | Kind::Set => Command::Members { kind },
         Kind::Hash => Command::Fields,
-        Kind::SortedSet => {
-            let range = Range::Ranks { start: 0, stop: -1 };
-            Command::Range { range, reverse: false, offset: 0, limit: None }
-        }
+        Kind::SortedSet => sorted_sets::ALL,
     };
     let page = |outcome| -> Result<Reply, Error> {
         let entries: Vec<(Bytes, Option<Bytes>)> = match outcome {
@@ -128,6 +127,24 @@ pub(super) fn keys(session: &mut Session, mut arguments: Arguments) -> Planned {
             }
         }
         Ok(Reply::Array(keys))
+    }))
+}
+
+/// The first key behind a random position of the ring. So a key's chance grows with the gap before it.
+pub(super) fn randomkey(session: &mut Session, arguments: Arguments) -> Planned {
+    let mut pages = Pages::new(session, arguments.bucket, "*".into())?;
+    let start = Position(u128::from(session.seeds.random()) << u64::BITS);
+    Ok(Plan::alone(async move {
+        for after in [Some(start), None] {
+            (pages.after, pages.limit, pages.has_ended) = (after, RANDOM_PAGE_KEYS, false);
+            while let Some(page) = pages.next().await? {
+                if let Some(listed) = page.first() {
+                    return Ok(listed.key.as_bytes().clone().into());
+                }
+                pages.limit = LIST_LIMIT_MAX.min(2 * pages.limit);
+            }
+        }
+        Ok(Reply::Null)
     }))
 }
 
@@ -253,7 +270,7 @@ fn cursor(arguments: &mut Arguments) -> Result<u64, Error> {
     numbers::cursor(&arguments.word()?).ok_or(Error::mistake("invalid cursor"))
 }
 
-fn checked_pattern(pattern: Bytes) -> Result<Bytes, Error> {
+pub(super) fn checked_pattern(pattern: Bytes) -> Result<Bytes, Error> {
     if pattern.len() > PATTERN_BYTES_MAX {
         let detail = format!("a pattern has at most {PATTERN_BYTES_MAX} bytes");
         return Err(Error::problem(ProblemKind::InvalidParameter, detail));

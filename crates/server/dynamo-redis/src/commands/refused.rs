@@ -1,11 +1,15 @@
 //! The commands of Redis that the listener refuses, each with the reason.
 
+use bytes::Bytes;
 use dynamo_service::problem::ProblemKind;
 
 use crate::error::Error;
 
 /// What a Redis without a cluster says. Clients probe with these commands and compare the text.
 const CLUSTER: &str = "cluster readonly readwrite asking";
+
+const SEVERAL_KEYS: &str =
+    "without a leader, several keys cannot change atomically; change one key at a time";
 
 /// Each reason with its commands. `docs/use/redis.md` lists them too, and a test compares the two.
 pub(super) const REFUSED: &[(&str, &str)] = &[
@@ -31,21 +35,43 @@ pub(super) const REFUSED: &[(&str, &str)] = &[
          unsubscribe monitor client|tracking client|caching",
     ),
     (
-        "without a leader, several keys cannot change atomically; change one key at a time",
-        "copy move msetnx sdiffstore sinterstore smove sunionstore swapdb zdiffstore zinterstore \
+        SEVERAL_KEYS,
+        "copy move sdiffstore sinterstore smove sunionstore swapdb zdiffstore zinterstore \
          zrangestore zunionstore",
     ),
     (
         "Dynamo has no bitmaps, HyperLogLogs, places or Lua functions",
         "bitcount bitfield bitfield_ro bitop bitpos getbit setbit pfadd pfcount pfmerge geoadd \
          geodist geohash geopos georadius georadiusbymember geosearch geosearchstore fcall fcall_ro \
-         function",
+         function georadius_ro georadiusbymember_ro pfdebug pfselftest",
     ),
     (
         "this is Dynamo, which has no primary; manage it with the `dynamo` command",
         "acl bgrewriteaof bgsave client|kill client|list client|pause config|rewrite config|set \
          debug dump failover lastsave migrate module psync replicaof restore save shutdown slaveof \
-         slowlog sync wait",
+         sync wait client|unpause replconf restore-asking",
+    ),
+    (
+        "Dynamo keeps values on disk, without the encodings, access statistics and allocator of \
+         Redis; use MEMORY USAGE or INFO",
+        "object memory|doctor memory|malloc-stats memory|purge memory|stats",
+    ),
+    (
+        "Dynamo keeps no log of slow commands, and its counters only grow; use the node's metrics",
+        "config|resetstat latency slowlog",
+    ),
+    (
+        "Dynamo has no descriptions of commands; use COMMAND LIST",
+        "command|getkeys command|getkeysandflags command|info",
+    ),
+    (
+        "no command blocks, and each gets its reply, which alone shows that a write has succeeded; \
+         use a pipeline",
+        "client|reply client|unblock",
+    ),
+    (
+        "a script runs at the home of its key and cannot pause; debug it on a Redis server",
+        "script|debug",
     ),
 ];
 
@@ -56,5 +82,27 @@ pub(super) fn refusal(name: &str) -> Option<Error> {
         return Some(Error::mistake("This instance has cluster support disabled"));
     }
     let (reason, _) = REFUSED.iter().find(|(_, names)| is_among(names))?;
-    Some(Error::problem(ProblemKind::Unsupported, format!("'{name}' is refused: {reason}")))
+    Some(refuse(&format!("'{name}'"), reason))
+}
+
+/// The error for a command that works, but not with these arguments. Like any refusal, it comes before the
+/// command is queued, and so makes its transaction fail as a whole.
+pub(super) fn refusal_of_form(name: &str, words: &[Bytes]) -> Option<Error> {
+    let has =
+        |option: &str| words[2..].iter().any(|one| one.eq_ignore_ascii_case(option.as_bytes()));
+    match name {
+        "msetnx" if words.len() > 3 && !words.len().is_multiple_of(2) => {
+            Some(refuse("'msetnx' with several keys", SEVERAL_KEYS))
+        }
+        "sort" if has("store") => Some(refuse("'sort' with STORE", SEVERAL_KEYS)),
+        "sort" | "sort_ro" if has("by") || has("get") => Some(refuse(
+            &format!("'{name}' with BY or GET"),
+            "the other keys live on different nodes; read them with MGET",
+        )),
+        _ => None,
+    }
+}
+
+fn refuse(what: &str, reason: &str) -> Error {
+    Error::problem(ProblemKind::Unsupported, format!("{what} is refused: {reason}"))
 }

@@ -1,11 +1,15 @@
 //! What clients and tools ask about the server.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
+use bytes::Bytes;
+use dynamo_service::problem::ProblemKind;
 use dynamo_types::limits::REDIS_DATABASES;
 
-use super::{Planned, Session};
+use super::listing::checked_pattern;
+use super::{BY_NAME, CONTAINERS, Planned, Session};
 use crate::arguments::Arguments;
+use crate::error::Error;
 use crate::glob;
 use crate::plan::Plan;
 use crate::reply::Reply;
@@ -13,38 +17,49 @@ use crate::reply::Reply;
 /// The release of Redis whose replies these are. Clients choose their commands by it.
 pub(super) const REDIS_VERSION: &str = "7.0.15";
 
-pub(super) fn info(session: &mut Session, arguments: Arguments) -> Planned {
-    let shared = &session.shared;
-    let uptime = shared.store.clock.monotonic().saturating_since(dynamo_types::Instant::ZERO);
-    let server = format!(
-        "redis_version:{REDIS_VERSION}\nredis_mode:standalone\nserver_name:dynamo\n\
-         dynamo_version:{}\nuptime_in_seconds:{}\n",
-        env!("CARGO_PKG_VERSION"),
-        uptime.as_secs()
-    );
-    let clients = format!(
-        "connected_clients:{}\nmaxclients:{}\n",
-        shared.metrics.connections(),
-        shared.settings.redis.connections_max
-    );
-    let stats = format!("total_commands_processed:{}\n", shared.metrics.commands());
-    let sections = [
-        ("Server", server.as_str()),
-        ("Clients", &clients),
-        ("Memory", "maxmemory:0\nmaxmemory_policy:noeviction\n"),
-        ("Persistence", "loading:0\n"),
-        ("Stats", &stats),
-        ("Replication", "role:master\nconnected_slaves:0\n"),
-        ("Cluster", "cluster_enabled:0\n"),
-    ];
-    let is_asked = |name: &&str| {
-        arguments.left().iter().any(|word| word.eq_ignore_ascii_case(name.as_bytes()))
-    };
-    let wants_all =
-        arguments.left().is_empty() || ["default", "all", "everything"].iter().any(is_asked);
-    let wanted = sections.iter().filter(|(name, _)| wants_all || is_asked(name));
-    let texts: Vec<_> = wanted.map(|(name, lines)| format!("# {name}\n{lines}")).collect();
-    Ok(Plan::reply(Reply::Text(texts.join("\n").replace('\n', "\r\n"))))
+/// `ROLE`: every node takes writes, and none sends a Redis replica a stream that would have an offset.
+pub(super) fn role(_: &mut Session, _: Arguments) -> Planned {
+    Ok(Plan::reply(Reply::Array(vec![
+        "master".into(),
+        Reply::Integer(0),
+        Reply::Array(Vec::new()),
+    ])))
+}
+
+/// `LOLWUT`: the version, without a picture.
+pub(super) fn lolwut(_: Arguments) -> Planned {
+    Ok(Plan::reply(Reply::Text(format!("Dynamo ver. {}\n", env!("CARGO_PKG_VERSION")))))
+}
+
+/// `COMMAND COUNT`: the commands that work, without their subcommands.
+pub(super) fn command_count(_: Arguments) -> Planned {
+    Ok(Plan::reply(Reply::count(command_names().iter().filter(|one| !one.contains('|')).count())))
+}
+
+/// `COMMAND LIST`: the commands and subcommands that work.
+pub(super) fn command_list(mut arguments: Arguments) -> Planned {
+    let mut names: Vec<Bytes> = command_names().into_iter().map(Bytes::from).collect();
+    if arguments.take("filterby") {
+        let (filter, word) = (arguments.word()?.to_ascii_lowercase(), arguments.word()?);
+        match &filter[..] {
+            b"pattern" => {
+                let pattern = checked_pattern(word.to_ascii_lowercase().into())?;
+                names = glob::Matcher::new().filter(&pattern, names, |name| name)?;
+            }
+            b"module" => names.clear(),
+            b"aclcat" => {
+                let detail = "Dynamo has no ACL categories; filter by a pattern";
+                return Err(Error::problem(ProblemKind::Unsupported, detail));
+            }
+            _ => return Err(Error::SYNTAX),
+        }
+    }
+    arguments.expect_at_most(0)?;
+    Ok(Plan::reply(Reply::array(names)))
+}
+
+fn command_names() -> BTreeSet<&'static str> {
+    BY_NAME.keys().copied().chain(CONTAINERS).collect()
 }
 
 /// The parameters that clients and tools read, as far as they have a true answer.

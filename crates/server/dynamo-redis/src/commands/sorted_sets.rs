@@ -3,16 +3,28 @@
 use std::ops::Bound;
 
 use bytes::Bytes;
-use dynamo_datatypes::{Command, Outcome, Range};
+use dynamo_datatypes::{Command, Outcome, Range, Score};
 
 use super::Planned;
 use super::expiry::{comparison, presence};
-use super::members::first;
+use super::members::{first, random_count};
 use crate::arguments::{Arguments, integer};
+use crate::budget::Budget;
 use crate::error::Error;
 use crate::numbers;
-use crate::plan::Plan;
+use crate::plan::{Plan, unexpected};
 use crate::reply::Reply;
+use crate::seeds::Seeds;
+
+/// Reads all members with their scores.
+pub(super) const ALL: Command = Command::Range {
+    range: Range::Ranks { start: 0, stop: -1 },
+    reverse: false,
+    offset: 0,
+    limit: None,
+};
+/// The memory of a member and its score in a reply, besides the member's bytes.
+const MEMBER_OVERHEAD: usize = 128;
 
 /// What the two ends of a range name.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -72,9 +84,9 @@ pub(super) fn zrank(mut arguments: Arguments, reverse: bool) -> Planned {
     Ok(Plan::one(arguments.key()?, Command::Rank { member: arguments.word()?, reverse }))
 }
 
-pub(super) fn zcount(mut arguments: Arguments) -> Planned {
+pub(super) fn zcount(mut arguments: Arguments, by: By) -> Planned {
     let (name, min, max) = (arguments.key()?, arguments.word()?, arguments.word()?);
-    Ok(Plan::one(name, Command::CountRange { range: range(By::Score, &min, &max)? }))
+    Ok(Plan::one(name, Command::CountRange { range: range(by, &min, &max)? }))
 }
 
 pub(super) fn zremrange(mut arguments: Arguments, by: By) -> Planned {
@@ -124,6 +136,46 @@ pub(super) fn zrange(
         Outcome::Scored(members) if with_scores => Reply::pairs(members),
         other => other.into(),
     }))
+}
+
+/// Reads the whole sorted set, and chooses here.
+pub(super) fn zrandmember(mut arguments: Arguments) -> Planned {
+    let name = arguments.key()?;
+    let count = (!arguments.left().is_empty()).then(|| random_count(&mut arguments)).transpose()?;
+    let with_scores = arguments.take("withscores");
+    arguments.expect_at_most(0)?;
+    if with_scores && count.is_some_and(|count| count.abs() > i64::MAX / 2) {
+        return Err(Error::mistake("value is out of range"));
+    }
+    let (seeds, budget) = (Seeds::new(arguments.seed), arguments.budget);
+    let reply = move |outcome| -> Result<Reply, Error> {
+        let Outcome::Scored(all) = outcome else { return Err(unexpected(&outcome)) };
+        let chosen = choose(all, count.unwrap_or(1), seeds, budget)?;
+        Ok(match count {
+            None => first(Outcome::Scored(chosen)),
+            Some(_) if with_scores => Reply::pairs(chosen),
+            Some(_) => Outcome::Scored(chosen).into(),
+        })
+    };
+    Ok(Plan::one_with(name, ALL, |outcome| reply(outcome).into()))
+}
+
+/// At most `count` distinct members. If `count` is negative, exactly that many, with repetitions.
+fn choose(
+    mut all: Vec<(Bytes, Score)>,
+    count: i64,
+    mut seeds: Seeds,
+    budget: Budget,
+) -> Result<Vec<(Bytes, Score)>, Error> {
+    let wanted = usize::try_from(count.unsigned_abs()).unwrap_or(usize::MAX);
+    if count < 0
+        && let Some(longest) = all.iter().map(|(member, _)| member.len()).max()
+    {
+        // Repetitions make the reply larger than the key, so they count as its longest member.
+        budget.spend(wanted.saturating_mul(longest + MEMBER_OVERHEAD), "ask for fewer members")?;
+        return Ok((0..wanted).map(|_| all[seeds.place(all.len())].clone()).collect());
+    }
+    Ok((0..wanted.min(all.len())).map(|_| all.swap_remove(seeds.place(all.len()))).collect())
 }
 
 fn range(by: By, min: &Bytes, max: &Bytes) -> Result<Range, Error> {

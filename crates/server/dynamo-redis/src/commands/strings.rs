@@ -83,6 +83,12 @@ pub(super) fn setnx(mut arguments: Arguments) -> Planned {
     Ok(Plan::one(name, Command::Set { value, expiry, only_if, returns_old: false }))
 }
 
+/// `refused` has let only one key pass.
+pub(super) fn msetnx(arguments: Arguments) -> Planned {
+    arguments.expect_pairs()?;
+    setnx(arguments)
+}
+
 pub(super) fn getset(mut arguments: Arguments) -> Planned {
     let (name, value, expiry) = (arguments.key()?, arguments.word()?, Some(Expiry::Never));
     Ok(Plan::one(name, Command::Set { value, expiry, only_if: None, returns_old: true }))

@@ -4,8 +4,10 @@
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 
 mod access;
+mod computed;
 mod connections;
 mod failures;
+mod info;
 mod linearizable;
 mod order;
 mod scans;

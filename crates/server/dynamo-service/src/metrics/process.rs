@@ -14,18 +14,22 @@ pub fn thread_cpu() -> Option<Duration> {
     getrusage(UsageWho::RUSAGE_THREAD).inspect_err(warn).ok().map(|usage| cpu(&usage))
 }
 
+/// The user time and the system time of the process.
+#[must_use]
+pub fn process_cpu() -> Option<(Duration, Duration)> {
+    let warn = |error: &_| tracing::warn!(%error, "cannot read the CPU time of the process");
+    let usage = getrusage(UsageWho::RUSAGE_SELF).inspect_err(warn).ok()?;
+    Some((duration(usage.user_time()), duration(usage.system_time())))
+}
+
 pub(super) fn render(page: &mut TextFormat, state_machine_cpu: Option<Duration>) {
     if let Some(time) = state_machine_cpu {
         let help = "User and system time of the thread that runs the state machine.";
         page.counter("dynamo_state_machine_cpu_seconds", help, time.as_secs_f64());
     }
-    match getrusage(UsageWho::RUSAGE_SELF) {
-        Ok(usage) => {
-            let help = "User and system time of the process.";
-            page.head("process_cpu_seconds_total", "counter", help);
-            page.sample("process_cpu_seconds_total", &[], cpu(&usage).as_secs_f64());
-        }
-        Err(error) => tracing::warn!(%error, "cannot read the CPU time of the process"),
+    if let Some((user, system)) = process_cpu() {
+        page.head("process_cpu_seconds_total", "counter", "User and system time of the process.");
+        page.sample("process_cpu_seconds_total", &[], (user + system).as_secs_f64());
     }
     if let Some(bytes) = resident_bytes() {
         page.gauge("process_resident_memory_bytes", "Memory of the process.", bytes);
@@ -33,16 +37,18 @@ pub(super) fn render(page: &mut TextFormat, state_machine_cpu: Option<Duration>)
 }
 
 fn cpu(usage: &Usage) -> Duration {
-    let duration = |time: TimeVal| {
-        let seconds = u64::try_from(time.tv_sec()).unwrap_or(0);
-        let microseconds = u64::try_from(time.tv_usec()).unwrap_or(0);
-        Duration::from_secs(seconds) + Duration::from_micros(microseconds)
-    };
     duration(usage.user_time()) + duration(usage.system_time())
 }
 
-/// `VmRSS` of `/proc/self/status`, which is in units of 1,024 bytes.
-fn resident_bytes() -> Option<u64> {
+fn duration(time: TimeVal) -> Duration {
+    let seconds = u64::try_from(time.tv_sec()).unwrap_or(0);
+    let microseconds = u64::try_from(time.tv_usec()).unwrap_or(0);
+    Duration::from_secs(seconds) + Duration::from_micros(microseconds)
+}
+
+/// The memory of the process: `VmRSS` of `/proc/self/status`. `None` on a system without that file.
+#[must_use]
+pub fn resident_bytes() -> Option<u64> {
     let status = std::fs::read_to_string("/proc/self/status").ok()?;
     let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"))?;
     let kibibytes = line.trim().strip_suffix("kB")?.trim().parse::<u64>().ok()?;
