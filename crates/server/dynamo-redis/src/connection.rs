@@ -230,10 +230,10 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         let is_large = self.output.len() - before > SMALL_BYTES_MAX;
         if is_large && !self.reply_room.fit(&self.shared.door, self.output.len()) {
             self.output = BytesMut::from(&self.output[..before]);
-            let detail = "the command has run, but the replies in progress have reached \
-                          limits.bytes_in_flight_max";
-            let error = Error::problem(ProblemKind::OutcomeUnknown, detail);
-            Reply::Error(error).encode(version, &mut self.output);
+            let error = Error::reply_dropped();
+            let is_of_script = matches!(reply, Reply::Encoded(_));
+            Reply::Error(if is_of_script { error.loud() } else { error })
+                .encode(version, &mut self.output);
         }
     }
 

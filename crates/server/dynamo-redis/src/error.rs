@@ -76,6 +76,13 @@ impl Error {
         Self::problem(ProblemKind::Overloaded, detail)
     }
 
+    /// The error for a command that has run, and whose reply finds no memory.
+    pub(crate) fn reply_dropped() -> Self {
+        let detail = "the command has run, but the replies in progress have reached \
+                      limits.bytes_in_flight_max";
+        Self::problem(ProblemKind::OutcomeUnknown, detail)
+    }
+
     /// The error for a script that has waited in vain for its turn.
     pub(crate) fn no_time_for_scripts() -> Self {
         let detail = "scripts take half of the node's time already; nothing was applied";
@@ -118,10 +125,11 @@ impl Error {
     }
 
     /// The same error of the cluster under a code that no library hides. phpredis turns `ERR` into
-    /// `false`, which the caller of a script or of `EXEC` takes for a result.
+    /// `false`, which the caller of a script or of `EXEC` takes for a result. `TRYAGAIN` would become
+    /// `ERR` in a pipeline, and a client that repeated only a transaction would drop its `WATCH`.
     pub(crate) fn loud(self) -> Self {
         let code = match self.kind {
-            _ if self.code != GENERAL => self.code,
+            _ if ![GENERAL, TRY_AGAIN].contains(&self.code) => self.code,
             _ if self.is_uncertain() => "UNKNOWN",
             ProblemKind::Unsupported => UNSUPPORTED,
             _ => ABORTED,

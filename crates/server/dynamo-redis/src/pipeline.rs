@@ -156,12 +156,13 @@ impl Pipeline {
         {
             let answer = ready!(Pin::new(answered).poll(cx)).unwrap_or_else(|_| Answer::lost());
             steps.sent.pop_front();
-            let Answer { mut outcomes, bytes, is_read, took, share } = answer;
+            let Answer { mut outcomes, bytes, is_read, is_large_of_script, took, share } = answer;
             drop(share);
-            if has_room(self.outcome_bytes + bytes) || !is_read {
+            if has_room(self.outcome_bytes + bytes) || !(is_read || is_large_of_script) {
                 self.outcome_bytes += bytes;
             } else {
-                outcomes = Err(Error::no_room("replies"));
+                outcomes =
+                    Err(if is_read { Error::no_room("replies") } else { Error::reply_dropped() });
             }
             steps.answered.push(outcomes);
             self.steps_in_flight -= 1;

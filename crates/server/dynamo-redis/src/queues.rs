@@ -12,11 +12,11 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use dynamo_datatypes::{Command, CommandError, Outcome};
+use dynamo_datatypes::{BATCH_BYTES_MAX, Command, CommandError, Condition, Outcome};
 use dynamo_messages::{COMMANDS_MAX, Reply, Request, Update, Updated};
 use dynamo_service::Door;
 use dynamo_service::problem::ProblemKind;
-use dynamo_service::quota::Share;
+use dynamo_service::quota::{SMALL_BYTES_MAX, Share};
 use dynamo_types::{Instant, ObjectName};
 use tokio::sync::oneshot;
 
@@ -50,6 +50,8 @@ pub(crate) struct Answer {
     pub(crate) bytes: usize,
     /// Whether the outcomes may be dropped for lack of memory, because nothing has changed.
     pub(crate) is_read: bool,
+    /// Whether they may be dropped all the same. A short script can ask for a reply of any size.
+    pub(crate) is_large_of_script: bool,
     /// How long the node took, if the step had an update to itself and succeeded.
     pub(crate) took: Option<Duration>,
     /// The memory of the outcomes, until the connection takes them over.
@@ -73,7 +75,8 @@ struct Job {
     commands: Vec<Command>,
     outcomes: Vec<Outcome>,
     effect: Effect,
-    /// Whether the job may share an update only with jobs of the same effect.
+    has_script: bool,
+    /// Whether the job may share an update only with jobs of the same class.
     is_apart: bool,
     sender: Sender,
     arrived: Instant,
@@ -168,16 +171,18 @@ impl Queues {
             waiting.remove(name);
             return None;
         };
-        let (mut commands, mut bytes, mut may_be_full) = (0, 0, false);
+        let (mut commands, mut bytes, mut may_be_full, mut may_be_late) = (0, 0, false, false);
         let fits = |job: &&Job| {
             commands += job.commands.len();
             bytes += job.commands.iter().map(Command::size).sum::<usize>();
-            let may_join = !first.is_apart || job.effect == first.effect;
+            let may_join = !first.is_apart || job.class() == first.class();
             // The node postpones what follows large outcomes or slow scripts, which must not split an
             // atomic job.
-            let may_be_split = may_be_full && job.commands.len() > 1;
-            may_be_full |= job.has_script()
-                || name.bucket.is_linearizable() && !job.commands.iter().all(has_small_outcome);
+            let may_be_split = job.commands.len() > 1
+                && (may_be_late
+                    || may_be_full && (name.bucket.is_linearizable() || job.is_watched()));
+            may_be_full |= !job.commands.iter().all(has_small_outcome);
+            may_be_late |= job.has_script;
             may_join && !may_be_split && commands <= COMMANDS_MAX && bytes <= UPDATE_BYTES_MAX
         };
         let count = queue.iter().take_while(fits).count().max(1);
@@ -204,9 +209,8 @@ impl Queues {
     async fn hold_back(&self, batch: Vec<Job>) -> Vec<Job> {
         tokio::time::sleep(PAUSE_MIN).await;
         let now = self.store.clock.monotonic();
-        let gives_up = |job: &Job| {
-            job.has_script() && now.saturating_since(job.arrived) >= self.store.patience
-        };
+        let gives_up =
+            |job: &Job| job.has_script && now.saturating_since(job.arrived) >= self.store.patience;
         let (overdue, waiting): (Vec<Job>, _) = batch.into_iter().partition(gives_up);
         overdue.into_iter().for_each(|job| job.fail(Error::no_time_for_scripts()));
         waiting
@@ -233,8 +237,11 @@ impl Queues {
             job.commands.drain(..job.outcomes.len() - before);
             if job.commands.is_empty() {
                 job.succeed(&self.door, took);
-            } else if name.bucket.is_linearizable() && !job.outcomes.is_empty() {
-                // Another client's write could come between this update and the next.
+            } else if name.bucket.is_linearizable() && !job.outcomes.is_empty()
+                || job.has_script && job.outcome_bytes() > BATCH_BYTES_MAX
+            {
+                // Another client's write could come between this update and the next, or the replies of
+                // scripts would pile up.
                 let detail = "the replies are too large for one atomic step, or the scripts too slow; \
                               do less at once";
                 job.fail(Error::problem(ProblemKind::ValueTooLarge, detail));
@@ -277,9 +284,10 @@ impl Queues {
                 job.fail(not_applied.clone());
             }
         }
-        let is_mixed = batch.iter().any(|job| job.effect != batch[0].effect);
+        let is_mixed = batch.iter().any(|job| job.class() != batch[0].class());
         if is_mixed && !error.is_uncertain() && !is_overdue(&batch[0]) {
-            // A read must not fail only because it shared its update with a write.
+            // A read must not fail only because it shared its update with a write, nor a write because
+            // of a script.
             batch.iter_mut().for_each(|job| job.is_apart = true);
             return batch;
         }
@@ -302,7 +310,7 @@ impl Queues {
 /// Whether the node has run nothing of an update with a script.
 fn waits_for_interpreter(batch: &[Job], updated: &Updated) -> bool {
     updated.outcomes.first() == Some(&Outcome::Failed(CommandError::Postponed))
-        && batch.iter().any(Job::has_script)
+        && batch.iter().any(|job| job.has_script)
 }
 
 /// Knows the commands of locks and rate limiters, whose keys are the hot ones.
@@ -351,24 +359,60 @@ impl Job {
         answer: oneshot::Sender<Answer>,
     ) -> Self {
         let effect = commands.iter().map(Effect::of).max().unwrap_or(Effect::Reads);
-        Self { commands, outcomes: Vec::new(), effect, is_apart: false, sender, arrived, answer }
+        let has_script = commands.iter().any(Command::is_script);
+        Self {
+            commands,
+            outcomes: Vec::new(),
+            effect,
+            has_script,
+            is_apart: false,
+            sender,
+            arrived,
+            answer,
+        }
     }
 
-    fn has_script(&self) -> bool {
-        self.commands.iter().any(Command::is_script)
+    fn is_watched(&self) -> bool {
+        let of_watch = |command: &Command| {
+            matches!(
+                command,
+                Command::Digest | Command::If { condition: Condition::Unchanged(_), .. }
+            )
+        };
+        self.commands.iter().any(of_watch)
+    }
+
+    /// A node may refuse one class of jobs and serve another. An older format lacks scripts and `WATCH`.
+    fn class(&self) -> (Effect, bool) {
+        (self.effect, self.has_script || self.is_watched())
+    }
+
+    fn outcome_bytes(&self) -> usize {
+        self.outcomes.iter().map(Outcome::size).sum()
     }
 
     fn succeed(self, door: &Door, took: Option<Duration>) {
         let is_read = self.effect == Effect::Reads;
-        let bytes = self.outcomes.iter().map(Outcome::size).sum();
+        let bytes = self.outcome_bytes();
+        let is_large_of_script = self.has_script && bytes > SMALL_BYTES_MAX;
         let share = match door.reserve_reply(bytes) {
             Err(_) if is_read => return self.fail(Error::no_room("replies")),
+            Err(_) if is_large_of_script => {
+                let _sent = self.answer.send(Answer::failed(Error::reply_dropped()));
+                return;
+            }
             // A write has happened, so its client gets the outcome even beyond the bound.
             reserved => reserved.unwrap_or_default(),
         };
         // The client may have gone.
-        let _sent =
-            self.answer.send(Answer { outcomes: Ok(self.outcomes), bytes, is_read, took, share });
+        let _sent = self.answer.send(Answer {
+            outcomes: Ok(self.outcomes),
+            bytes,
+            is_read,
+            is_large_of_script,
+            took,
+            share,
+        });
     }
 
     fn fail(self, error: Error) {
@@ -397,6 +441,13 @@ impl Answer {
     }
 
     fn failed(error: Error) -> Self {
-        Self { outcomes: Err(error), bytes: 0, is_read: false, took: None, share: Share::default() }
+        Self {
+            outcomes: Err(error),
+            bytes: 0,
+            is_read: false,
+            is_large_of_script: false,
+            took: None,
+            share: Share::default(),
+        }
     }
 }

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use crate::cluster::{Cluster, token};
+use crate::http_client::request;
 use crate::redis::{self, Client};
 
 /// Loses increments unless it is atomic.
@@ -50,8 +51,8 @@ fn a_script_that_one_node_has_loaded_runs_atomically_through_all() {
     // A text that does not have its name is not run.
     let (mut client, forged) = (Client::connect(&cluster, 3), "0".repeat(40));
     let url = format!("/v1/kv/@redis-scripts/{forged}");
-    let stored = crate::http_client::request(cluster.http(1), "PUT", &url, &[], Some(b"return 1"));
-    assert!(stored.status < 300, "{}", stored.status);
+    let body = br#"{"commands": [{"op": "set", "value": "return 1"}]}"#;
+    assert_eq!(request(cluster.http(1), "POST", &url, &[], Some(body)).status, 200);
     check(&mut client, &format!("EVALSHA {forged} 0"), "NOSCRIPT");
     check(&mut client, &format!("SCRIPT EXISTS {name} {forged}"), "1 0");
 }
@@ -65,6 +66,7 @@ fn a_refused_script_changes_nothing_and_has_a_code_of_its_own() {
             (r#"redis.pcall("GET", "other")"#, "CROSSSLOT"),
             (r#"pcall(redis.call, "LPUSH", KEYS[1], 1)"#, "UNSUPPORTED"),
             (r#"redis.pcall("KEYS", "*")"#, "UNSUPPORTED"),
+            (r#"redis.pcall("MGET", "k", "k", "k", "k", "k")"#, "ABORTED"),
             ("while true do pcall(function() while true do end end) end", "ABORTED"),
             (r#"return string.rep("x", 2^30)"#, "ABORTED"),
         ] {

@@ -13,12 +13,16 @@ use crate::arguments::Arguments;
 use crate::error::{ABORTED, CROSS_SLOT, Error, UNSUPPORTED, quoted};
 use crate::numbers::score_text;
 use crate::plan::Plan;
-use crate::queues::Step;
+use crate::queues::{Outcomes, Step};
 use crate::reply::Reply;
 use crate::seeds::Seeds;
 
 /// A script cannot leave its key, so the bucket in its plans does not matter.
 static ANY_BUCKET: LazyLock<Bucket> = LazyLock::new(|| Bucket::redis(0));
+
+/// How often one call may name the script's key. Each time may read the whole value, and the budget is
+/// checked only after the call.
+const STEPS_MAX: usize = 4;
 
 /// Answers the calls of one script.
 pub(crate) struct Calls<'a, 'k> {
@@ -39,11 +43,6 @@ impl<'a, 'k> Calls<'a, 'k> {
     }
 
     fn plan(&mut self, words: Vec<Bytes>) -> Result<Plan, Error> {
-        if words.is_empty() {
-            return Err(Error::mistake(
-                "Please specify at least one argument for this redis lib call",
-            ));
-        }
         let spec = find(&words).map_err(|error| match error.kind {
             ProblemKind::Unsupported => error,
             _ if BY_NAME.contains_key(&*quoted(&words[0]).to_ascii_lowercase()) => {
@@ -62,17 +61,28 @@ impl<'a, 'k> Calls<'a, 'k> {
         plan(Arguments::new(spec.name, words, ANY_BUCKET.clone(), self.now, self.seeds.next()))
     }
 
-    fn run(&mut self, step: Step) -> Result<Vec<dynamo_datatypes::Outcome>, Refusal> {
-        let is_declared =
-            self.script.keys.first().is_some_and(|key| key == step.name.key.as_bytes());
-        let Some(key) = self.key.as_mut().filter(|_| is_declared) else {
+    fn is_declared(&self, step: &Step) -> bool {
+        self.script.keys.first().is_some_and(|key| key == step.name.key.as_bytes())
+    }
+
+    fn run(&mut self, steps: Vec<Step>) -> Result<Vec<Outcomes>, Refusal> {
+        if let Some(step) = steps.iter().find(|step| !self.is_declared(step)) {
             let text = format!(
                 "the script uses the key '{}', which is not its one declared key; nothing was applied",
                 quoted(step.name.key.as_bytes())
             );
             return Err(Refusal { code: CROSS_SLOT, text });
+        }
+        if steps.len() > STEPS_MAX {
+            let text = format!(
+                "a call names the script's key at most {STEPS_MAX} times; nothing was applied"
+            );
+            return Err(Refusal { code: ABORTED, text });
+        }
+        let run = |step: Step| {
+            self.key.as_mut().map(|key| key.call(step.commands)).ok_or_else(Error::mismatch)
         };
-        Ok(key.call(step.commands))
+        Ok(steps.into_iter().map(run).collect())
     }
 }
 
@@ -80,9 +90,7 @@ impl Host for Calls<'_, '_> {
     fn call(&mut self, words: Vec<Bytes>, resp: Resp) -> Result<Value, Refusal> {
         let reply = match self.plan(words) {
             Ok(Plan::Reply(reply)) => reply,
-            Ok(Plan::Steps(steps, finish)) => finish(
-                steps.into_iter().map(|step| self.run(step).map(Ok)).collect::<Result<_, _>>()?,
-            ),
+            Ok(Plan::Steps(steps, finish)) => finish(self.run(steps)?),
             Ok(Plan::Alone(_) | Plan::Sequence(_)) => Error::mismatch().into(),
             Err(error) => error.into(),
         };

@@ -70,21 +70,20 @@ fn run(
     }
     let (sha1, client) = (loaded.name.clone(), session.peer);
     // Some libraries hide every error. The node's log limits how often a warning repeats.
-    let log_refusal = move |reply: Reply| {
-        if let Some(reason) = refusal_in(&reply) {
-            tracing::warn!(sha1 = &*sha1, %client, reason, "refused a Lua script of a Redis client");
-        }
-        reply
+    let log = move |reason: &str| {
+        tracing::warn!(sha1 = &*sha1, %client, reason, "refused a Lua script of a Redis client");
     };
-    let (script, key) = match script_of(session, loaded.text, keys, &mut arguments, access) {
-        Ok(found) => found,
-        Err(error) => return Ok(Plan::Reply(log_refusal(error.loud().into()))),
+    let found = script_of(session, loaded.text, keys, &mut arguments, access);
+    let (script, key) = found.map_err(Error::loud).inspect_err(|error| log(error.code))?;
+    let log_refusal = move |reply: Reply| {
+        refusal_in(&reply).inspect(|code| log(code));
+        reply
     };
     let Some(key) = key else {
         let (clock, patience) = (session.shared.store.clock, session.shared.store.patience);
         return Ok(Plan::alone(async move {
-            let reply = LuaInterpreter::new(clock).run_without_key(&script, patience).await?;
-            Ok(log_refusal(Reply::Encoded(reply)))
+            let reply = LuaInterpreter::new(clock).run_without_key(&script, patience).await;
+            Ok(log_refusal(reply.map(Reply::Encoded).map_err(Error::loud).into()))
         }));
     };
     let name = ObjectName { bucket: arguments.bucket, key };

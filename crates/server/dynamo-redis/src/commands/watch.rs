@@ -164,8 +164,7 @@ impl Guard {
                 Outcome::Flag(false) => Ok(Reply::NullArray),
                 other => Err(unexpected(&other)),
             });
-            // A client that only sent the transaction again would run it without its condition.
-            replies.map_err(|error| error.without_retry().loud()).into()
+            replies.map_err(Error::loud).into()
         };
         let step = Step { name: self.name, commands };
         Ok(Plan::Sequence(vec![Plan::Steps(vec![step], Box::new(finish))]))

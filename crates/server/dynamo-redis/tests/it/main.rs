@@ -11,4 +11,5 @@ mod info;
 mod linearizable;
 mod order;
 mod scans;
+mod scripts;
 mod stage;
