@@ -22,7 +22,7 @@ def redis_py(url: str) -> Round:
     import redis
 
     client = redis.Redis.from_url(url, decode_responses=True)
-    locks = redis.Redis.from_url(f"{url}?db=100")
+    linearizable = redis.Redis.from_url(f"{url}?db=100")
 
     def play(key: str) -> None:
         expect(client.set(f"{key}:text", "grüß\r\n", ex=600), True)
@@ -43,13 +43,14 @@ def redis_py(url: str) -> Round:
         expect(sorted(set(client.scan_iter(f"{key}:*"))), keys)
         expect(client.delete(*keys), 4)
         expect(client.exists(*keys), 0)
-        with locks.lock(key, timeout=600, blocking=False) as lock:
-            expect(locks.lock(key).acquire(blocking=False), False)
-            lock.extend(600)
-            expect(locks.ttl(key) in range(601, 1201), True)
-            lock.reacquire()
-            expect(locks.ttl(key) in range(1, 601), True)
-        expect(locks.exists(key), 0)
+        for locks in (client, linearizable):
+            with locks.lock(key, timeout=600, blocking=False) as lock:
+                expect(locks.lock(key).acquire(blocking=False), False)
+                lock.extend(600)
+                expect(locks.ttl(key) in range(601, 1201), True)
+                lock.reacquire()
+                expect(locks.ttl(key) in range(1, 601), True)
+            expect(locks.exists(key), 0)
 
     return play
 

@@ -6,9 +6,14 @@
 //!
 //! Until the others have noticed that a node is dead, an increment may have an unknown outcome, and
 //! a connection to that node breaks. Rounds that fail then are printed. All others must pass.
+//!
+//! Afterwards, processes contend for [`locks`] during further faults.
 
 mod balancer;
+mod holdings;
 pub(crate) mod libraries;
+mod locks;
+mod php;
 mod player;
 
 use std::path::{Path, PathBuf};
@@ -39,9 +44,9 @@ const SESSION_STORES: [&str; 2] = ["flask-session", "connect-redis"];
 const ROUNDS: usize = 3;
 /// Only a failing run waits this long for the nodes to agree on who is alive.
 const NOTICE_WITHIN: Duration = Duration::from_secs(60);
-const COMPARISON: &str = "scripts/redis_compare.py";
-/// Each sends 300 random commands.
-const COMPARISON_ROUNDS: u32 = 6;
+/// Each comparison with Redis, and its rounds. A round has 300 random commands, or 100 random scripts.
+const COMPARISONS: [(&str, u32); 2] =
+    [("scripts/redis_compare.py", 6), ("scripts/redis_compare_scripts.py", 4)];
 
 pub(crate) const REDIS: Need = Need {
     name: "Redis",
@@ -55,12 +60,15 @@ pub(crate) struct Options {
     /// Run only these libraries, and no comparison with Redis.
     #[arg(value_parser = libraries::names())]
     libraries: Vec<String>,
-    /// Format the programs in JavaScript and Go first.
+    /// Format the programs in JavaScript, Go and PHP first.
     #[arg(long)]
     fix: bool,
     /// Run `dynamo-node` from this directory and build nothing.
     #[arg(long, value_name = "DIRECTORY")]
     binaries: Option<PathBuf>,
+    /// The faults during the contention for locks. Six kill and pause every node. [default: 3]
+    #[arg(long, value_name = "COUNT")]
+    lock_faults: Option<usize>,
 }
 
 pub(crate) fn run(workspace: &Workspace, options: &Options) -> Result<()> {
@@ -72,7 +80,12 @@ pub(crate) fn run(workspace: &Workspace, options: &Options) -> Result<()> {
         let address = balancer::start(NODES.map(|node| cluster.redis(node)).into())?;
         let start = |name| Player::start(name, &mut installed.command(name, address));
         let players = libraries::names().into_iter().filter(is_wanted).map(start);
-        play(cluster, &mut players.collect::<Result<Vec<_>>>()?)
+        play(cluster, &mut players.collect::<Result<Vec<_>>>()?)?;
+        let with_locks: Vec<_> = libraries::WITH_LOCKS.into_iter().filter(is_wanted).collect();
+        if with_locks.is_empty() {
+            return Ok(());
+        }
+        locks::check(cluster, &installed, &with_locks, options.lock_faults.unwrap_or(NODES.len()))
     })?;
     if options.libraries.is_empty() { compare(workspace, &programs) } else { Ok(()) }
 }
@@ -134,9 +147,9 @@ fn must_pass(cluster: &Cluster, players: &mut [Player], dead: Option<u16>) -> Re
 }
 
 /// Runs `task` for all players at once, and `meanwhile` on this thread.
-fn side_by_side(
-    players: &mut [Player],
-    task: impl Fn(&mut Player) -> Result<()> + Sync,
+fn side_by_side<P: Send>(
+    players: &mut [P],
+    task: impl Fn(&mut P) -> Result<()> + Sync,
     meanwhile: impl FnOnce() -> Result<()>,
 ) -> Result<()> {
     thread::scope(|scope| {
@@ -164,11 +177,13 @@ fn wait_until_noticed(cluster: &Cluster, dead: Option<u16>) -> Result<()> {
     Ok(())
 }
 
-/// Sends random commands to Redis and to Dynamo, and compares the replies.
+/// Sends random commands and scripts to Redis and to Dynamo, and compares the replies.
 fn compare(workspace: &Workspace, programs: &Path) -> Result<()> {
     provide(&[REDIS])?;
-    let mut script = Command::new("python3");
-    script.arg(workspace.root().join(COMPARISON)).arg("--node").arg(programs.join(NODE.1));
-    script.env("XTASK", std::env::current_exe().context("cannot find this program")?);
-    must_succeed(script.arg(format!("--rounds={COMPARISON_ROUNDS}")))
+    COMPARISONS.into_iter().try_for_each(|(file, rounds)| {
+        let mut script = Command::new("python3");
+        script.arg(workspace.root().join(file)).arg("--node").arg(programs.join(NODE.1));
+        script.env("XTASK", std::env::current_exe().context("cannot find this program")?);
+        must_succeed(script.arg(format!("--rounds={rounds}")))
+    })
 }

@@ -5,9 +5,11 @@
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::thread;
 
 use anyhow::{Context, Result, ensure};
 
+use super::php;
 use crate::setup::toolchain::{Need, find_program, provide};
 use crate::workspace::{Workspace, must_succeed, output_of};
 use crate::{npm, python};
@@ -17,6 +19,9 @@ const PYTHON: [&str; 5] = ["redis-py", "django", "django-redis", "flask-session"
 const JAVASCRIPT: [&str; 6] =
     ["node-redis", "ioredis", "connect-redis", "keyv", "rate-limit-redis", "rate-limiter-flexible"];
 const GO_REDIS: &str = "go-redis";
+pub(super) const PHPREDIS_SESSION: &str = "phpredis-session";
+const PHP: [&str; 3] = [PHPREDIS_SESSION, "laravel", "symfony"];
+pub(super) const WITH_LOCKS: [&str; 4] = ["redis-py", PHPREDIS_SESSION, "laravel", "symfony"];
 
 const GO: Need = Need {
     name: "Go",
@@ -26,7 +31,7 @@ const GO: Need = Need {
 };
 
 pub(super) fn names() -> Vec<&'static str> {
-    [&PYTHON[..], &JAVASCRIPT, &[GO_REDIS]].concat()
+    [&PYTHON[..], &JAVASCRIPT, &[GO_REDIS], &PHP].concat()
 }
 
 /// An interpreter that has the Python libraries.
@@ -40,8 +45,8 @@ pub(super) struct Installed {
 }
 
 impl Installed {
-    /// Installs the libraries, and checks the programs in JavaScript and Go. `cargo xtask scripts`
-    /// checks the one in Python.
+    /// Installs the libraries, and checks the programs in JavaScript, Go and PHP.
+    /// `cargo xtask scripts` checks those in Python.
     pub(super) fn check(workspace: &Workspace, fix: bool) -> Result<Self> {
         provide(&[GO])?;
         let (sources, copy) = (workspace.root().join(SOURCES), workspace.target().join("clients"));
@@ -51,10 +56,16 @@ impl Installed {
         let (differences, _) = output_of(Command::new("gofmt").arg("-d").arg(&sources))?;
         ensure!(differences.is_empty(), "run `cargo xtask clients --fix`:\n{differences}");
         npm::install(&sources, &copy)?;
-        npm::check(workspace, &copy, &[SOURCES], fix)
-            .context("`cargo xtask clients --fix` repairs the format")?;
-        build_go(&copy)?;
-        Ok(Self { copy, python: python(workspace)? })
+        // Debian's installer often waits for the disk, so it runs beside the others.
+        let python = thread::scope(|scope| {
+            let php = scope.spawn(|| php::check(&sources, fix));
+            npm::check(workspace, &copy, &[SOURCES], fix)
+                .context("`cargo xtask clients --fix` repairs the format")?;
+            build_go(&copy)?;
+            let python = python(workspace)?;
+            php.join().expect("the check does not panic").map(|()| python)
+        })?;
+        Ok(Self { copy, python })
     }
 
     /// The program that uses this library.
@@ -63,9 +74,31 @@ impl Installed {
             (self.python.clone(), Some("python_clients.py"))
         } else if JAVASCRIPT.contains(&library) {
             ("node".into(), Some("node-clients.js"))
+        } else if PHP.contains(&library) {
+            ("php".into(), Some(php::CLIENTS))
         } else {
             (self.copy.join(GO_REDIS), None)
         };
+        self.program(&program, script, library, address)
+    }
+
+    /// The program that takes the locks of one of [`WITH_LOCKS`]. It needs a database as a further
+    /// argument.
+    pub(super) fn lock_command(&self, library: &str, address: SocketAddr) -> Command {
+        if PHP.contains(&library) {
+            self.program(Path::new("php"), Some(php::LOCKS), library, address)
+        } else {
+            self.program(&self.python, Some("python_locks.py"), library, address)
+        }
+    }
+
+    fn program(
+        &self,
+        program: &Path,
+        script: Option<&str>,
+        library: &str,
+        address: SocketAddr,
+    ) -> Command {
         let mut command = Command::new(program);
         command.args(script).args([library, &address.to_string()]).current_dir(&self.copy);
         command

@@ -1,5 +1,5 @@
-//! The process that uses one library. It reads a prefix for keys, plays a round, and answers with one
-//! line: `ok`, or what went wrong.
+//! The process that uses one library. It answers each line of input with one line. For a round, the
+//! input is a prefix for keys, and the answer is `ok`, or what went wrong.
 
 use std::io::{self, BufRead as _, BufReader, Write as _};
 use std::process::{Child, Command, Stdio};
@@ -36,17 +36,22 @@ impl Player {
     /// Plays a round on fresh keys, and returns what went wrong in it. Fails if the process has
     /// ended or hangs.
     pub(super) fn play(&mut self) -> Result<Option<String>> {
-        let (library, round) = (self.library, self.passed + self.failed);
-        let input = self.process.stdin.as_mut().expect("the input is piped");
-        writeln!(input, "{library}-{round}").with_context(|| format!("{library} has ended"))?;
-        let answer = match self.answers.recv_timeout(ANSWER_WITHIN) {
-            Ok(answer) => answer.with_context(|| format!("cannot read the answer of {library}"))?,
-            Err(RecvTimeoutError::Timeout) => bail!("{library} hangs"),
-            Err(RecvTimeoutError::Disconnected) => bail!("{library} has ended"),
-        };
+        let answer = self.ask(&format!("{}-{}", self.library, self.passed + self.failed))?;
         let failure = (answer != "ok").then_some(answer);
         *(if failure.is_some() { &mut self.failed } else { &mut self.passed }) += 1;
         Ok(failure)
+    }
+
+    /// Sends a line, and returns the answer. Fails if the process has ended or hangs.
+    pub(super) fn ask(&mut self, line: &str) -> Result<String> {
+        let library = self.library;
+        let input = self.process.stdin.as_mut().expect("the input is piped");
+        writeln!(input, "{line}").with_context(|| format!("{library} has ended"))?;
+        match self.answers.recv_timeout(ANSWER_WITHIN) {
+            Ok(answer) => answer.with_context(|| format!("cannot read the answer of {library}")),
+            Err(RecvTimeoutError::Timeout) => bail!("{library} hangs"),
+            Err(RecvTimeoutError::Disconnected) => bail!("{library} has ended"),
+        }
     }
 }
 
