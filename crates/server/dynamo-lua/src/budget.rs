@@ -43,6 +43,11 @@ impl Budget {
         self.refusal.take();
     }
 
+    /// The time so far does not count.
+    pub(crate) fn start_again(&self) {
+        self.started.set(clock::cpu_time());
+    }
+
     /// Fails if the script is refused or out of time.
     pub(crate) fn check(&self) -> mlua::Result<()> {
         if self.refusal.borrow().is_some() {

@@ -42,13 +42,22 @@ pub(crate) fn calling_line(lua: &Lua) -> Option<usize> {
     (1..FRAMES_MAX).map_while(frame_at).filter_map(|(_, line)| line).find(|line| *line > 0)
 }
 
+/// An error of a library that [`reply`] gives no second code.
+pub(crate) fn with_code(message: &str) -> mlua::Error {
+    mlua::Error::runtime(format!("ERR {message}"))
+}
+
 /// The reply to a script that ended with the error `value`.
 pub(crate) fn reply(lua: &Lua, state: &State, value: LuaValue, text: &[u8]) -> mlua::Result<Value> {
+    let is_of_library = value.is_error();
     let mut message = match visible(lua, state, value)? {
         LuaValue::Table(table) => match table.raw_get("err")? {
             LuaValue::String(message) => line(&message.as_bytes()).to_vec(),
             _ => b"ERR unknown error".to_vec(),
         },
+        LuaValue::String(message) if is_of_library && message.as_bytes().starts_with(b"ERR ") => {
+            line(&message.as_bytes()).to_vec()
+        }
         LuaValue::String(message) => [b"ERR ", line(&message.as_bytes())].concat(),
         other => match number::of(&other) {
             Some(number) => format!("ERR {}", number::text(number)).into_bytes(),

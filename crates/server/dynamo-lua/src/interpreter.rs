@@ -89,7 +89,7 @@ impl Interpreter {
         let source = match syntax::translate(body) {
             Ok(source) => source,
             Err(SyntaxError::Invalid(message)) => return Ok(Err(compile_error(&message))),
-            Err(SyntaxError::TooDeep) => return Err(self.state.budget.refuse(Limit::TextDepth)),
+            Err(SyntaxError::Exceeds(limit)) => return Err(self.state.budget.refuse(limit)),
         };
         // Higher levels call built-ins without an interrupt, and take longer to compile.
         let bytecode = match Compiler::new().set_optimization_level(0).compile(source) {
@@ -102,6 +102,8 @@ impl Interpreter {
         let chunk = self.lua.load(bytecode).set_mode(ChunkMode::Binary).set_name("@user_script");
         let function = chunk.set_environment(self.globals.table().clone()).into_function()?;
         self.cache.insert(text, function.clone());
+        // Otherwise a long script would fail or not, depending on the cache.
+        self.state.budget.start_again();
         Ok(Ok(function))
     }
 

@@ -7,8 +7,15 @@ use crate::Refusal;
 /// The longest text of a script. Nothing interrupts the compiler, so only this bounds its time.
 pub const TEXT_BYTES_MAX: usize = 64 << 10;
 
-/// The CPU time of a script, with its compilation and its commands. The script's thread serves no
-/// other request meanwhile.
+/// The different names, strings and numbers of a text. Luau's hash functions have no seed, so
+/// values that collide take quadratic time to compile.
+pub(crate) const WORDS_MAX: usize = 2000;
+
+/// The targets of one assignment that are fields of tables. Nothing interrupts their stores.
+pub(crate) const STORES_MAX: u32 = 16;
+
+/// The CPU time of a script with its commands, without its compilation. The script's thread serves
+/// no other request meanwhile.
 pub const TIME_MAX: Duration = Duration::from_millis(10);
 
 /// What a script may allocate, uncollected garbage included: four values of the largest size.
@@ -35,6 +42,8 @@ pub(crate) const RESULTS_MAX: usize = 8000;
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Limit {
     Text,
+    Words,
+    Stores,
     Time(Duration),
     Memory,
     ValueSize,
@@ -51,6 +60,13 @@ impl From<Limit> for Refusal {
                 "the script is longer than {} KiB; pass its data in ARGV, or split it",
                 TEXT_BYTES_MAX >> 10
             ),
+            Limit::Words => format!(
+                "the script has more than {WORDS_MAX} different names, strings and numbers; pass \
+                 its data in ARGV"
+            ),
+            Limit::Stores => {
+                format!("an assignment of the script sets more than {STORES_MAX} fields; split it")
+            }
             Limit::Time(time) => format!(
                 "the script used more than {} ms of CPU time; do less work in one script",
                 time.as_millis()

@@ -84,6 +84,9 @@ fn with_interpreter(
     let started = clock::cpu_time();
     interpreter.reset(started, time, seed);
     let result = work(&mut interpreter);
-    INTERPRETER.set(interpreter.shrink().then_some(interpreter));
-    Run { result, took: clock::cpu_time().saturating_sub(started) }
+    let took = || clock::cpu_time().saturating_sub(started);
+    // Strings whose hashes collide may be the cause, and would slow every later script of the kind.
+    let overran = took() > time.saturating_mul(2);
+    INTERPRETER.set((!overran && interpreter.shrink()).then_some(interpreter));
+    Run { result, took: took() }
 }

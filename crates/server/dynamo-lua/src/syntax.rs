@@ -17,11 +17,13 @@ mod statement;
 
 pub(crate) use output::CHECKPOINT;
 
+use crate::limits::Limit;
+
 #[derive(Debug)]
 pub(crate) enum SyntaxError {
     /// Lua 5.1's message, beginning with the number of the line.
     Invalid(String),
-    TooDeep,
+    Exceeds(Limit),
 }
 
 type Parsed<T = ()> = Result<T, SyntaxError>;

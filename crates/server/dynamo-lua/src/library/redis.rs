@@ -4,7 +4,7 @@ use mlua::{Lua, MultiValue, Table, Value as LuaValue};
 
 use crate::call::{Call, Functions, Results};
 use crate::state::State;
-use crate::{Host, Resp, Value, from_lua, number, sha1_hex, to_lua};
+use crate::{Host, Resp, Value, failure, from_lua, number, sha1_hex, to_lua};
 
 pub(super) const FUNCTIONS: Functions = &[
     ("error_reply", error_reply),
@@ -49,15 +49,21 @@ pub(crate) fn run_command(
     arguments: &MultiValue,
 ) -> mlua::Result<(LuaValue, bool)> {
     let (budget, resp) = (&state.budget, state.resp.get());
+    let misuse = |text| Ok((LuaValue::Table(to_lua::error(lua, text)?), true));
     let reply = match from_lua::words(budget, arguments)? {
-        None => Value::error(b"ERR Lua redis lib command arguments must be strings or integers"),
+        None => return misuse(b"ERR Lua redis lib command arguments must be strings or integers"),
         Some(words) if words.is_empty() => {
-            Value::error(b"ERR Please specify at least one argument for this redis lib call")
+            return misuse(b"ERR Please specify at least one argument for this redis lib call");
         }
         Some(words) => host.call(words, resp).map_err(|refusal| budget.refuse(refusal))?,
     };
     // The conversion begins with a check of the budget, which charges the command's time.
-    Ok((to_lua::reply(lua, budget, &reply, resp)?, matches!(reply, Value::Error(_))))
+    let converted = to_lua::reply(lua, budget, &reply, resp)?;
+    let error = converted.as_table().filter(|_| matches!(reply, Value::Error(_)));
+    // A script that encodes the error shows this field of Redis.
+    error.map(|error| error.raw_set("ignore_error_stats_update", true)).transpose()?;
+    let is_error = error.is_some();
+    Ok((converted, is_error))
 }
 
 fn error_reply(call: &Call<'_>) -> Results {
@@ -121,7 +127,7 @@ fn first_integer(call: &Call<'_>) -> mlua::Result<Option<i64>> {
     Ok(call.as_number(call.value(1))?.map(number::truncate))
 }
 
-/// The errors of this library name no line.
+/// The errors of this library name no line, and have their code even where `pcall` catches them.
 fn require(holds: bool, message: &str) -> mlua::Result<()> {
-    if holds { Ok(()) } else { Err(mlua::Error::runtime(message)) }
+    if holds { Ok(()) } else { Err(failure::with_code(message)) }
 }

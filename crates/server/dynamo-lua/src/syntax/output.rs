@@ -5,7 +5,7 @@
 
 use super::lexer::Token;
 
-/// The global that returns its argument. A script that shadows the name still makes a call.
+/// The global that returns its argument. No script may use the name.
 pub(crate) const CHECKPOINT: &str = "__checkpoint";
 
 /// One unit is a millisecond or two, with the longest strings that a script can make in its time.
@@ -13,7 +13,7 @@ pub(super) type Cost = u32;
 
 /// Reading, writing, comparing for equality or measuring a table: at worst a chain of colliding
 /// keys, or a built-in as the metamethod.
-pub(super) const TABLE_ACCESS: Cost = 2;
+pub(super) const TABLE_ACCESS: Cost = 4;
 
 /// Ordering two strings, or copying one.
 pub(super) const STRING_COPY: Cost = 4;
@@ -70,6 +70,12 @@ impl Output {
             self.text.extend(CHECKPOINT.bytes().chain(*b"(); "));
             self.unchecked = 0;
         }
+    }
+
+    /// Without the semicolon, a checkpoint at the statement's end would make a call of a `(` that
+    /// begins the next statement.
+    pub(super) fn end_statement(&mut self) {
+        self.text.extend(b"; ");
     }
 
     /// Another path, with the cost `other`, joins this one.

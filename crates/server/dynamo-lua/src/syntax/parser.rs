@@ -1,9 +1,13 @@
 //! The parser's state: the current token, the depth of the syntax tree, and the output.
 
+use std::borrow::Cow;
+use std::collections::BTreeSet;
+use std::mem;
+
 use super::lexer::{Kind, Lexer, Token};
-use super::output::{Cost, Output};
+use super::output::{CHECKPOINT, Cost, Output};
 use super::{Parsed, SyntaxError};
-use crate::limits::CODE_DEPTH_MAX;
+use crate::limits::{CODE_DEPTH_MAX, Limit, WORDS_MAX};
 
 /// Copies each token to the output as it accepts the token. It builds no tree.
 pub(super) struct Parser<'a> {
@@ -12,6 +16,8 @@ pub(super) struct Parser<'a> {
     pub(super) previous_line: usize,
     pub(super) output: Output,
     pub(super) function: FunctionState,
+    /// The names, strings and numbers so far.
+    words: BTreeSet<Cow<'a, [u8]>>,
     /// The depth of the node being parsed, as far as it is known yet.
     depth: usize,
     /// The depth of the deepest node below it.
@@ -29,8 +35,8 @@ impl<'a> Parser<'a> {
         let mut lexer = Lexer::new(text);
         let token = lexer.token()?;
         let function = FunctionState { has_varargs: true, breaks: None };
-        let output = Output::new();
-        Ok(Self { lexer, token, previous_line: 1, output, function, depth: 0, deepest: 0 })
+        let (output, words) = (Output::new(), BTreeSet::new());
+        Ok(Self { lexer, token, previous_line: 1, output, function, words, depth: 0, deepest: 0 })
     }
 
     pub(super) fn finish(self) -> Parsed<Vec<u8>> {
@@ -55,10 +61,16 @@ impl<'a> Parser<'a> {
     }
 
     pub(super) fn advance(&mut self) -> Parsed {
+        if self.token.text == CHECKPOINT.as_bytes() {
+            return Err(self.token.error("reserved name"));
+        }
         self.output.push(&self.token);
         self.previous_line = self.token.line;
-        self.token = self.lexer.token()?;
-        Ok(())
+        let token = mem::replace(&mut self.token, self.lexer.token()?);
+        if token.kind != Kind::Symbol {
+            self.words.insert(token.translation);
+        }
+        if self.words.len() > WORDS_MAX { Err(SyntaxError::Exceeds(Limit::Words)) } else { Ok(()) }
     }
 
     pub(super) fn accept(&mut self, symbol: &str) -> Parsed<bool> {
@@ -116,6 +128,9 @@ impl<'a> Parser<'a> {
     }
 
     fn check_depth(&self) -> Parsed {
-        if self.deepest > CODE_DEPTH_MAX { Err(SyntaxError::TooDeep) } else { Ok(()) }
+        if self.deepest > CODE_DEPTH_MAX {
+            return Err(SyntaxError::Exceeds(Limit::TextDepth));
+        }
+        Ok(())
     }
 }

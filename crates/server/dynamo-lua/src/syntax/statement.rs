@@ -2,11 +2,12 @@
 
 use std::mem;
 
-use super::Parsed;
 use super::expression::Form;
 use super::lexer::Kind;
 use super::output::{STRING_SCAN, TABLE_ACCESS, UNCHECKED_COST_MAX};
 use super::parser::{FunctionState, Parser};
+use super::{Parsed, SyntaxError};
+use crate::limits::{Limit, STORES_MAX};
 
 impl Parser<'_> {
     pub(super) fn block(&mut self) -> Parsed {
@@ -15,7 +16,9 @@ impl Parser<'_> {
             self.start();
             self.output.check_statement();
             self.nested(Self::statement)?;
-            self.accept(";")?;
+            if !self.accept(";")? {
+                self.output.end_statement();
+            }
             if is_last {
                 break;
             }
@@ -204,7 +207,7 @@ impl Parser<'_> {
         loop {
             match target {
                 Form::Name => {}
-                Form::Field => stores += TABLE_ACCESS,
+                Form::Field => stores += 1,
                 Form::Call | Form::Number | Form::Other => {
                     return Err(self.token.error("syntax error"));
                 }
@@ -215,9 +218,12 @@ impl Parser<'_> {
             self.descend()?;
             target = self.suffixed()?;
         }
+        if stores > STORES_MAX {
+            return Err(SyntaxError::Exceeds(Limit::Stores));
+        }
         self.require("=")?;
         self.expressions()?;
-        self.output.unchecked += stores;
+        self.output.unchecked += stores * TABLE_ACCESS;
         Ok(())
     }
 }

@@ -151,6 +151,40 @@ fn a_long_text_is_refused() {
 }
 
 #[test]
+fn a_text_with_too_many_different_words_is_refused() {
+    let text = |count| {
+        let strings: Vec<String> = (0..count).map(|number| format!("'{number}'")).collect();
+        format!("return #{{{0}, {0}}}", strings.join(","))
+    };
+    assert_eq!(eval(&text(2000)), Ok(Value::Integer(4000)));
+    assert_all_aborted("2000 different names", &[&text(2001)]);
+}
+
+#[test]
+fn an_assignment_to_too_many_fields_is_refused() {
+    let text = |count| format!("local t = {{}} {}t.b = 1 return t.a", "t.a, ".repeat(count));
+    assert_eq!(eval(&text(1)), Ok(Value::Integer(1)));
+    assert!(eval(&text(15)).is_ok());
+    assert_all_aborted("16 fields", &[&text(16)]);
+}
+
+#[test]
+fn a_checkpoint_does_not_join_two_statements() {
+    for operators in 0..8 {
+        let sum = "a + ".repeat(operators);
+        let text =
+            format!("local a, n = 1, 0 local x = {sum}a * 1 (function() n = 1 end)() return n");
+        assert_eq!(eval(&text), Ok(Value::Integer(1)), "{text}");
+    }
+}
+
+#[test]
+fn no_script_replaces_the_checkpoint() {
+    let Ok(Value::Error(error)) = eval("local __checkpoint = tonumber") else { panic!("it ran") };
+    assert!(error.ends_with(b"reserved name near '__checkpoint'"), "{error:?}");
+}
+
+#[test]
 fn deep_data_is_refused() {
     on_small_stack(|| {
         assert_all_aborted(
