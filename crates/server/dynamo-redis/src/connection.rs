@@ -11,7 +11,6 @@ use std::task::{Context, Poll, ready};
 
 use bytes::{Buf as _, BytesMut};
 use dynamo_service::pace::Pace;
-use dynamo_service::problem::ProblemKind;
 use dynamo_service::quota::SMALL_BYTES_MAX;
 use dynamo_service::sockets::{self, stop_requested};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite};
