@@ -47,10 +47,12 @@ pub(crate) fn run(workspace: &Workspace) -> Result<()> {
     unpack(workspace, &libraries, &sources)?;
 
     let build = build_directory(workspace);
+    // Nothing here is linked, so a setting replaces the build script that compiles Luau for minutes.
+    let without_luau = format!("target.{}.lua.rustc-link-lib=[]", host_triple(workspace)?);
     let cargo = |arguments: &[&str]| {
         let mut cargo = workspace.cargo();
         cargo.args(arguments).args(["--quiet", "--manifest-path"]).arg(sources.join("Cargo.toml"));
-        cargo.args(["--package", "shared-features"]);
+        cargo.args(["--package", "shared-features", "--config", &without_luau]);
         must_succeed(cargo.env("CARGO_TARGET_DIR", &build).env("RUSTDOCFLAGS", "--deny=warnings"))
     };
     progress("crates: compiling each crate alone");
@@ -67,6 +69,13 @@ pub(crate) fn run(workspace: &Workspace) -> Result<()> {
     cargo(&["doc", "--no-deps", "--workspace", "--all-features", "--keep-going"])?;
     say(&format!("{} packages passed; their docs are in {}/doc", libraries.len(), build.display()));
     Ok(())
+}
+
+fn host_triple(workspace: &Workspace) -> Result<String> {
+    let output = workspace.cargo().arg("-vV").output().context("cannot start Cargo")?;
+    let version = String::from_utf8_lossy(&output.stdout);
+    let host = version.lines().find_map(|line| line.strip_prefix("host: "));
+    host.map(str::to_owned).context("`cargo -vV` names no host")
 }
 
 /// The packages of a tree that may be published.

@@ -7,8 +7,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use dynamo_checker::causality::Ancestry;
 use dynamo_checker::evidence::{CLOCK_SKEW_MAX, HeldRecord};
 use dynamo_checker::history::{HostIndex, KeyIndex, Outcome, WriteId, WriteKind};
+use dynamo_membership::MemberStatus;
 use dynamo_messages::{Mutation, Options, Reply, Request};
-use dynamo_protocol::{Column, rows};
+use dynamo_protocol::{Column, Node, rows};
 use dynamo_types::{PartitionId, QuorumMet, QuorumScope, RequestId};
 use dynamo_versioning::{Content, Dot, DotSet, Sibling, StoredRecord};
 
@@ -26,6 +27,8 @@ const GETS_AT_ONCE: usize = 2;
 const ANSWER_WITHIN: Duration = Duration::from_secs(20);
 /// How long a node may take for a get of the largest key.
 const GET_TIMEOUT_MS: u32 = 5_000;
+/// How long a leaving node may take to see its clients off: far above four request timeouts.
+const DEPARTURE_WITHIN: Duration = Duration::from_secs(120);
 /// The client number of the audit's reads.
 const AUDITOR: usize = 999;
 
@@ -80,6 +83,7 @@ impl Cluster {
         self.await_agreement();
         self.audit_linearizable_keys();
         self.await_silence();
+        self.await_departures();
         let before = self.read_repairs();
         let reads_before = self.history.reads.len();
         self.read_everything(true);
@@ -137,6 +141,31 @@ impl Cluster {
         }
         if let Some(why) = self.unfinished_healing() {
             self.evidence.strays.push(why);
+        }
+    }
+
+    /// Waits for the removal of each leaving node that has handed everything over. Such a node tells
+    /// its clients to go, and refuses them soon after.
+    pub(super) fn await_departures(&mut self) {
+        let is_leaving = |cluster: &Self, host: &HostIndex| {
+            let host = &cluster.hosts[host.index()];
+            let status = host.machine.as_ref().and_then(|node| node.members().get(host.id));
+            status.is_some_and(|member| member.status == MemberStatus::Leaving)
+        };
+        let until = self.now + DEPARTURE_WITHIN;
+        while self.host_indices().any(|host| is_leaving(self, &host)) {
+            // A node looks at its own status once in this interval.
+            self.advance_to(self.now + self.options.timing.move_interval * 2);
+            let retiring = self.serving_hosts().into_iter().find(|host| {
+                self.hosts[host.index()].machine.as_ref().is_some_and(Node::is_retiring)
+            });
+            match retiring {
+                None => return,
+                Some(host) if self.now >= until => {
+                    return self.evidence.strays.push(format!("{host} never ends its leave"));
+                }
+                Some(_) => {}
+            }
         }
     }
 

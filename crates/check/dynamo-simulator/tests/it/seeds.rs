@@ -275,3 +275,11 @@ fn seed_1034_an_old_disk_revives_a_member_in_the_only_copy() {
 fn seed_1099_a_starting_node_may_hold_a_deleted_typed_value() {
     holds(1099);
 }
+
+/// A node ends its leave while the audit begins. The audit must not count its refusals as failures.
+#[test]
+fn seed_6365_the_audit_waits_for_a_node_that_sees_its_clients_off() {
+    let options = SeedOptions::with_theme(6365, Duration::from_secs(60), Some(Theme::Linearizable));
+    let report = run_seed(options, false);
+    assert!(report.failure.is_none(), "{:?}", report.failure);
+}

@@ -153,7 +153,7 @@ To give an application a token of its own:
 [[http.tokens]]
 principal = "shop"              # a name for the log
 token_file = "shop-token"       # or token = "…"; at least 16 characters
-permissions = ["read", "write"] # some of read, write, admin, monitor
+permissions = ["read", "write"] # some of read, write, script, admin, monitor
 buckets = ["carts", "shop-*"]   # without this line, all buckets
 ```
 

@@ -67,7 +67,6 @@ fn a_run_of_operators_is_interrupted() {
     let time = Duration::from_millis(100);
     for statement in [
         "x=s+s ",
-        "x=s..s ",
         "if x then x=s+s end ",
         "x=x and s+s or -s ",
         "for i=s,s,s do break end ",
@@ -76,6 +75,10 @@ fn a_run_of_operators_is_interrupted() {
         let run = run_within(script(&text.clone().into()), &mut Commands::default(), time);
         assert_aborted(run.result, "CPU time", &text);
     }
+    // With longer strings, the garbage could reach the limit of memory first.
+    let joins = format!("local s, x = ('0'):rep(2^19), 1 {}", "x=s..s ".repeat(2000));
+    let run = run_within(script(&joins.clone().into()), &mut Commands::default(), time / 20);
+    assert_aborted(run.result, "CPU time", &joins);
 }
 
 #[test]

@@ -43,6 +43,7 @@ impl Cluster {
             cluster.unfinished_healing().or_else(|| cluster.restless_ledger())
         });
         self.linearizable.remnant = self.restless_ledger();
+        self.await_departures();
         for key in 0..self.linearizable.keys.len() {
             self.use_for_the_last_time(key);
         }
