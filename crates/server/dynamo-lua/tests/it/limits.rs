@@ -65,12 +65,9 @@ fn slow_work_runs_out_of_time() {
 #[test]
 fn a_run_of_operators_is_interrupted() {
     let time = Duration::from_millis(100);
-    for statement in [
-        "x=s+s ",
-        "if x then x=s+s end ",
-        "x=x and s+s or -s ",
-        "for i=s,s,s do break end ",
-    ] {
+    for statement in
+        ["x=s+s ", "if x then x=s+s end ", "x=x and s+s or -s ", "for i=s,s,s do break end "]
+    {
         let text = format!("local s, x = ('0'):rep(2^23), 1 {}", statement.repeat(2000));
         let run = run_within(script(&text.clone().into()), &mut Commands::default(), time);
         assert_aborted(run.result, "CPU time", &text);
