@@ -116,6 +116,8 @@ async fn serve_until_stopped(
     let mut machine = Node::new(config, &recovered, clock.now(), u64::from_le_bytes(seed))?;
     machine.set_settling_period(settings.settling_period);
     machine.cache_records(database::record_cache_bytes(&settings));
+    machine.patch_collections(dynamo_runtime::collection_settings(&settings));
+    machine.limit_collections(settings.collection_bytes_max.max(limits.value_bytes_max));
     // Any node may be the home of a script's key, also one without a Redis listener.
     machine.set_interpreter(Arc::new(LuaInterpreter::new(clock)));
     if settings.distinct_zones {

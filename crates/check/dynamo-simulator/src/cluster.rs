@@ -37,7 +37,7 @@ use dynamo_protocol::{Column, Effect, Event, LoadId, MemberInfo, Node, NodeConfi
 use dynamo_register::Epoch;
 use dynamo_ring::ReplicaSet;
 use dynamo_types::{ClusterId, Format, Instant, NodeId, Now, ObjectName, PartitionId};
-use dynamo_versioning::{ContextKey, DotSet};
+use dynamo_versioning::{Content, ContextKey, Dot, DotSet, Hlc};
 
 use crate::disk::Disk;
 use crate::markers::Markers;
@@ -294,6 +294,8 @@ pub struct Cluster {
     rows_damaged_in: BTreeMap<PartitionId, BTreeSet<HostIndex>>,
     rows_vanished_in: BTreeMap<PartitionId, HostIndex>,
     pub(crate) object_rows_written: u64,
+    /// The content of each version of a typed value that a disk has had.
+    typed_contents: BTreeMap<(ObjectName, Dot, Hlc), Content>,
     /// The dots in the contexts that each write carried.
     contexts: BTreeMap<WriteId, DotSet>,
     observer: Observer,

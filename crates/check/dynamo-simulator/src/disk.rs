@@ -11,6 +11,8 @@
 //! The `MemoryEngine` of dynamo-storage cannot serve here. It loses all unsynced writes at once,
 //! hides the writes of a failed sync, and lets no check read the durable rows.
 
+mod rows;
+
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -19,6 +21,7 @@ use dynamo_protocol::{Column, LoadedRow, ScannedRow, StoreId, StoreResult, Store
 use dynamo_types::{Durability, Format};
 
 use crate::random::Stream;
+use rows::apply;
 
 /// The column and key of a row.
 pub type RowKey = (Column, Bytes);
@@ -52,6 +55,8 @@ pub struct Committed {
     pub applied: Vec<StoreWrite>,
     /// Writes that reads see although their store was reported as failed.
     pub unreported: Vec<StoreWrite>,
+    /// Whether a store has replaced or deleted a row, and left its tails.
+    pub has_left_tails: bool,
 }
 
 /// What a crash does to the disk.
@@ -165,7 +170,10 @@ impl Disk {
                 StoreResult::Refused
             } else {
                 apply(&mut self.visible, &mut self.damaged, &store.writes);
-                committed.applied.extend(store.writes.iter().cloned());
+                for write in &store.writes {
+                    committed.has_left_tails |= rows::leaves_tails(&self.visible, write);
+                    committed.applied.push(rows::observed(&self.visible, write));
+                }
                 self.unsynced.push(store.writes);
                 StoreResult::Applied { synced }
             };
@@ -213,7 +221,8 @@ impl Disk {
             apply(&mut self.visible, &mut self.damaged, &store.writes);
             self.unsynced.push(store.writes.clone());
         }
-        kept.iter().flat_map(|store| store.writes.iter().cloned()).collect()
+        let writes = kept.iter().flat_map(|store| &store.writes);
+        writes.map(|write| rows::observed(&self.visible, write)).collect()
     }
 
     /// How long a read takes; none if it comes from the cache.
@@ -335,6 +344,13 @@ impl Disk {
             return false;
         }
         self.durable.remove(&row);
+        if column == Column::Objects && dynamo_protocol::rows::parse_object_key(&row.1).is_some() {
+            let (from, to) = dynamo_protocol::rows::tail_range(&row.1);
+            let tails = [StoreWrite::DeleteRange { column: Column::Meta, from, to }];
+            for rows in [&mut self.visible, &mut self.durable] {
+                apply(rows, &mut self.damaged, &tails);
+            }
+        }
         self.vanished.insert(row);
         true
     }
@@ -376,41 +392,21 @@ impl Disk {
         self.stopped
     }
 
-    /// All rows of a column; a damaged one has no value.
+    /// The number of tails of large collections.
+    #[must_use]
+    pub fn tail_count(&self) -> usize {
+        rows::tails(&self.visible).count()
+    }
+
+    /// All rows of a column except tails; a damaged one has no value.
     pub fn rows(&self, column: Column) -> impl Iterator<Item = (&Bytes, Option<&Bytes>)> {
         let from_first = self.visible.range((column, Bytes::new())..);
-        from_first.take_while(move |(row, _)| row.0 == column).map(|(row, value)| {
-            (&row.1, if self.damaged.contains(row) { None } else { Some(value) })
-        })
-    }
-}
-
-fn apply(
-    rows: &mut BTreeMap<RowKey, Bytes>,
-    damaged: &mut BTreeSet<RowKey>,
-    writes: &[StoreWrite],
-) {
-    for write in writes {
-        match write {
-            StoreWrite::Put { column, key, value } => {
-                let row = (*column, key.clone());
-                damaged.remove(&row);
-                rows.insert(row, value.clone());
-            }
-            StoreWrite::Delete { column, key } => {
-                let row = (*column, key.clone());
-                damaged.remove(&row);
-                rows.remove(&row);
-            }
-            StoreWrite::DeleteRange { column, from, to } => {
-                let range = (*column, from.clone())..(*column, to.clone());
-                let gone: Vec<RowKey> = rows.range(range).map(|(row, _)| row.clone()).collect();
-                for row in gone {
-                    damaged.remove(&row);
-                    rows.remove(&row);
-                }
-            }
-        }
+        from_first
+            .take_while(move |(row, _)| row.0 == column)
+            .filter(|(row, _)| !rows::is_tail(row))
+            .map(|(row, value)| {
+                (&row.1, if self.damaged.contains(row) { None } else { Some(value) })
+            })
     }
 }
 

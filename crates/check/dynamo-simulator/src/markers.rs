@@ -174,6 +174,12 @@ markers! {
     UpdateRecognised = "update recognised", at_least 50;
     /// Commands ran on concurrent versions of a typed value.
     StatesMerged = "states merged", at_least 20;
+    /// A version of a collection travelled as a patch.
+    Patched = "patch", at_least 200;
+    /// A holder lacked the base of a patch.
+    PatchRefused = "patch refused", at_least 20;
+    /// A replica answered a read with a patch.
+    ReadAsPatch = "read as patch", at_least 20;
     /// A listing was answered.
     Listed = "listing", at_least 200;
     /// A request waited for its turn.

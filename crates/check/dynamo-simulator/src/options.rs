@@ -194,6 +194,8 @@ pub struct SeedOptions {
     pub hint_bytes_max: u64,
     /// The memory of each state machine's cache of records; 0 turns it off.
     pub record_cache_bytes: usize,
+    /// The memory of its cache of collections, which then all get patches; `None` turns patches off.
+    pub collection_cache_bytes: Option<usize>,
     /// Whether the declared buckets have an SLA, so that the nodes sample their requests.
     pub has_slas: bool,
     /// Set if the clients' requests pass through admission.
@@ -281,6 +283,7 @@ impl SeedOptions {
             requests_max: usize::try_from(random.magnitude(16, 4096)).expect("small"),
             hint_bytes_max: random.magnitude(2_000, 64 << 20),
             record_cache_bytes: *Stream::new(seed, "record cache").pick(&RECORD_CACHE_BYTES),
+            collection_cache_bytes: *Stream::new(seed, "collections").pick(&COLLECTION_CACHE_BYTES),
             has_slas: false,
             admission: None,
             background: draw_background(seed),
@@ -350,6 +353,10 @@ impl SeedOptions {
 /// Caches that are off, that hold a few records, or that hold all. Without a cache, more requests
 /// meet the faults of disks.
 const RECORD_CACHE_BYTES: [usize; 5] = [0, 0, 0, 2_000, 1 << 20];
+
+/// Caches that are off, or that hold no collection, two, or all.
+const COLLECTION_CACHE_BYTES: [Option<usize>; 6] =
+    [None, Some(0), Some(12_000), Some(12_000), Some(1 << 20), Some(1 << 20)];
 
 /// Samples add reads, so few seeds have SLAs. As a prime, it meets every theme.
 const SEEDS_PER_SLA: u64 = 17;

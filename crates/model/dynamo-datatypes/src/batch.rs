@@ -2,7 +2,6 @@
 
 mod scripting;
 
-use alloc::borrow::Cow;
 use alloc::vec;
 use alloc::vec::Vec;
 use core::time::Duration;
@@ -12,6 +11,7 @@ use dynamo_types::limits::OBJECT_BYTES_MAX;
 use dynamo_types::planted::{PlantedBug, planted};
 
 use crate::command::{Access, Command, Condition};
+use crate::editor::journal::{Journal, Moment};
 use crate::editor::{Editor, Writer};
 use crate::outcome::{CommandError, Outcome};
 use crate::scripts::Interpreter;
@@ -25,6 +25,8 @@ pub const BATCH_BYTES_MAX: usize = OBJECT_BYTES_MAX;
 /// An outcome of up to this size is never postponed. A message has room for hundreds of them beyond
 /// [`BATCH_BYTES_MAX`].
 const SHORT_BYTES_MAX: usize = 64;
+/// A walk over so many parts takes about 10 ms, for which all other clients of the node wait.
+const WALKED_MAX: usize = 50_000;
 
 /// The result of [`State::update`].
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -39,24 +41,32 @@ pub struct Applied {
 impl State {
     /// Runs commands in order, as one update.
     pub fn update(&mut self, writer: Writer<'_>, commands: &[Command]) -> Applied {
-        if scripting::must_wait(commands, writer.interpreter) {
-            return Applied { outcomes: all_postponed(commands), has_changed: false };
+        let (applied, mut journal, beginning) = self.edit(writer, commands);
+        if !applied.has_changed {
+            // Only an update that is stored may remove the hidden parts.
+            journal.roll_back(self, beginning);
         }
-        // Only an update that is stored may remove the hidden parts.
-        let original = match self.visible(writer.now) {
-            Cow::Borrowed(_) => None,
-            Cow::Owned(visible) => Some(core::mem::replace(self, visible)),
-        };
+        applied
+    }
+
+    /// Runs an update, and returns the way back to its beginning.
+    pub(crate) fn edit(
+        &mut self,
+        writer: Writer<'_>,
+        commands: &[Command],
+    ) -> (Applied, Journal, Moment) {
         let mut editor = Editor::new(self, writer);
-        let outcomes = run_all(commands, |command, done| step(&mut editor, command, done));
+        let must_wait = scripting::must_wait(commands, writer.interpreter);
+        let outcomes = match must_wait {
+            true => all_postponed(commands),
+            false => run_all(commands, |command, done| step(&mut editor, command, done)),
+        };
         let has_failed = commands.iter().zip(&outcomes).any(|(one, its)| is_failed_write(one, its));
         // Such a state would pass for one that knows the key.
         let is_blind = writer.is_partial && editor.view().state.runs.is_empty();
-        let has_changed = editor.finish(writer.stores_unchanged && !has_failed && !is_blind);
-        if let Some(original) = original.filter(|_| !has_changed) {
-            *self = original;
-        }
-        Applied { outcomes, has_changed }
+        let must_store = writer.stores_unchanged && !must_wait && !has_failed && !is_blind;
+        let (has_changed, journal, beginning) = editor.finish(must_store);
+        (Applied { outcomes, has_changed }, journal, beginning)
     }
 
     /// Answers commands without changing the state.
@@ -78,7 +88,11 @@ impl State {
         commands: &[Command],
         interpreter: Option<&dyn Interpreter>,
     ) -> Vec<Outcome> {
-        let view = View { state: &self.visible(now), now };
+        let mut state = self.readable(now);
+        if state.parts.repays_index(commands.len()) {
+            state.to_mut().parts.build_index();
+        }
+        let view = View { state: &state, now };
         let is_repeat = !commands.iter().all(Command::is_read);
         if !is_repeat && scripting::must_wait(commands, interpreter) {
             return all_postponed(commands);
@@ -124,6 +138,8 @@ struct Done {
     outcomes: Vec<Outcome>,
     size: usize,
     script_time: Duration,
+    /// The parts that commands have walked although their outcomes are short.
+    walked: usize,
 }
 
 fn run_all(
@@ -132,7 +148,7 @@ fn run_all(
 ) -> Vec<Outcome> {
     use CommandError::{OutOfTime, Postponed, ResultTooLarge};
     let outcomes = Vec::with_capacity(commands.len());
-    let mut done = Done { outcomes, size: 0, script_time: Duration::ZERO };
+    let mut done = Done { outcomes, size: 0, script_time: Duration::ZERO, walked: 0 };
     // Commands before these places are skipped, or depend on a condition.
     let (mut skips_until, mut guards_until) = (0, 0);
     let mut is_full = false;
@@ -177,12 +193,22 @@ impl Done {
         Ok(outcome)
     }
 
+    /// Counts a walk over all parts, or postpones its command if earlier ones have walked enough.
+    fn begin_walk(&mut self, view: View<'_>) -> Result<(), CommandError> {
+        let is_first = self.walked == 0;
+        self.walked += view.state.parts.len();
+        if is_first || self.walked <= WALKED_MAX { Ok(()) } else { Err(CommandError::Postponed) }
+    }
+
     fn has_room_for(&self, size: usize) -> bool {
         size <= SHORT_BYTES_MAX || self.size == 0 || self.size + size <= BATCH_BYTES_MAX
     }
 }
 
-fn answer(view: View<'_>, command: &Command, done: &Done) -> Result<Outcome, CommandError> {
+fn answer(view: View<'_>, command: &Command, done: &mut Done) -> Result<Outcome, CommandError> {
+    if view.walks_for(command) {
+        done.begin_walk(view)?;
+    }
     match command {
         Command::If { condition, .. } => {
             Ok(Outcome::Flag(view.holds(condition, done.outcomes.last())))
@@ -196,6 +222,7 @@ fn step(
     command: &Command,
     done: &mut Done,
 ) -> Result<Outcome, CommandError> {
+    editor.command_begins();
     let lacks_data = match command.access() {
         Access::Adds => false,
         Access::Reads | Access::Renews => editor.view().state.runs.is_empty(),
@@ -210,6 +237,9 @@ fn step(
     }
     match command {
         Command::If { .. } => answer(editor.view(), command, done),
+        _ if editor.view().walks_for(command) => {
+            done.begin_walk(editor.view()).and_then(|()| editor.run(command))
+        }
         Command::Script(script) => scripting::edit(editor, script, done),
         _ => editor.run(command),
     }

@@ -1,9 +1,11 @@
 //! The changes that all writes are made of, and what an update forgets at its end.
 
 mod folding;
-mod sizes;
+pub(crate) mod journal;
+pub(crate) mod sizes;
 
-use alloc::collections::BTreeSet;
+use alloc::borrow::Cow;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 use core::time::Duration;
 
@@ -12,10 +14,12 @@ use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_types::{Limits, WallTime};
 use dynamo_versioning::{Dot, DotSet, Hlc};
 
+use self::journal::{Journal, Moment};
 use self::sizes::{Sizes, size_of_counter, size_of_name, size_of_value};
 use crate::contents::Kind;
 use crate::outcome::CommandError;
 use crate::scripts::Interpreter;
+use crate::state::parts::INDEXED_ABOVE;
 use crate::state::{Body, Deadline, Life, NEVER, Part, PartId, Run, Share, State, Sum, Tag};
 use crate::view::View;
 
@@ -46,6 +50,11 @@ pub struct Writer<'a> {
     /// The size beyond which the value may not grow, in bytes. A member or field counts 16 more
     /// than its own.
     pub bytes_max: usize,
+    /// Takes the place of `bytes_max` for sets, hashes and sorted sets.
+    pub collection_bytes_max: Option<usize>,
+    /// A collection of more than about this many bytes is written so that [patches](crate::Collection)
+    /// may follow it. By default none is.
+    pub patches_above: usize,
     /// An increment folds the idle shares of a counter that has more than this many. It folds fewer
     /// if the spare shares of all fields take more than half of `bytes_max`.
     pub folds_above: usize,
@@ -70,6 +79,8 @@ impl Writer<'_> {
             settled: None,
             is_partial: false,
             bytes_max: Limits::default().value_bytes_max,
+            collection_bytes_max: None,
+            patches_above: usize::MAX,
             folds_above: FOLDS_ABOVE,
             stores_unchanged: false,
             interpreter: None,
@@ -89,17 +100,27 @@ pub(crate) struct Editor<'a> {
     run: Dot,
     sizes: Sizes,
     has_changed: bool,
+    journal: Journal,
+    beginning: Moment,
+    commands_run: usize,
 }
 
 /// All that an editor can change, at one moment.
 pub(crate) struct Savepoint {
-    state: State,
+    moment: Moment,
     sizes: Sizes,
     has_changed: bool,
 }
 
 impl<'a> Editor<'a> {
+    /// Begins an update, and removes the hidden parts.
     pub(crate) fn new(state: &'a mut State, writer: Writer<'a>) -> Self {
+        let mut journal = Journal::default();
+        let beginning = journal.moment(state);
+        if let Cow::Owned(mut visible) = state.visible(writer.now) {
+            journal.replace_all(state, core::mem::take(visible.parts.unindexed()));
+            state.deadlines = visible.deadlines;
+        }
         let ends_at_previous =
             |(name, run): &(&Dot, &Run)| Some(Dot::new(name.actor, run.last)) == writer.previous;
         let mut run = state.runs.iter().find(ends_at_previous).map(|(name, _)| *name);
@@ -110,7 +131,16 @@ impl<'a> Editor<'a> {
             run = state.runs.keys().find(|name| name.actor == writer.dot.actor).copied();
         }
         let sizes = Sizes::of(state, &writer);
-        Self { run: run.unwrap_or(writer.dot), state, writer, sizes, has_changed: false }
+        let run = run.unwrap_or(writer.dot);
+        Self { run, state, writer, sizes, has_changed: false, journal, beginning, commands_run: 0 }
+    }
+
+    /// Builds an index for a long series of commands on many parts.
+    pub(crate) fn command_begins(&mut self) {
+        self.commands_run += 1;
+        if self.state.parts.repays_index(self.commands_run) {
+            self.state.parts.build_index();
+        }
     }
 
     pub(crate) fn view(&self) -> View<'_> {
@@ -118,13 +148,14 @@ impl<'a> Editor<'a> {
     }
 
     pub(crate) fn savepoint(&self) -> Savepoint {
-        Savepoint { state: self.state.clone(), sizes: self.sizes, has_changed: self.has_changed }
+        let moment = self.journal.moment(self.state);
+        Savepoint { moment, sizes: self.sizes, has_changed: self.has_changed }
     }
 
     /// Undoes all changes since the savepoint.
     pub(crate) fn roll_back(&mut self, savepoint: Savepoint) {
-        Savepoint { state: *self.state, sizes: self.sizes, has_changed: self.has_changed } =
-            savepoint;
+        self.journal.roll_back(self.state, savepoint.moment);
+        (self.sizes, self.has_changed) = (savepoint.sizes, savepoint.has_changed);
     }
 
     pub(crate) fn size(&self) -> usize {
@@ -137,11 +168,17 @@ impl<'a> Editor<'a> {
         kind: Kind,
         values: &[(Bytes, Bytes)],
     ) -> Result<(), CommandError> {
-        self.check_size(values.iter().map(|(name, value)| size_of_value(kind, name, value)).sum())
+        let sizes = values.iter().map(|(name, value)| size_of_value(kind, name, value));
+        self.check_size(kind, sizes.sum())
     }
 
-    pub(crate) fn check_size(&self, size: usize) -> Result<(), CommandError> {
-        if size > self.writer.bytes_max { Err(CommandError::TooLarge) } else { Ok(()) }
+    pub(crate) fn check_size(&self, kind: Kind, size: usize) -> Result<(), CommandError> {
+        let own_limit = self.writer.collection_bytes_max.filter(|_| kind != Kind::String);
+        if size > own_limit.unwrap_or(self.writer.bytes_max) {
+            Err(CommandError::TooLarge)
+        } else {
+            Ok(())
+        }
     }
 
     /// Writes members or fields with distinct names, unless the value would grow beyond its limit.
@@ -156,7 +193,7 @@ impl<'a> Editor<'a> {
             freed += size_of_name(self.state, kind, name);
         }
         if added > freed {
-            self.check_size(self.size() + added - freed)?;
+            self.check_size(kind, self.size() + added - freed)?;
         }
         self.insert(kind, values, NEVER);
         Ok(())
@@ -180,7 +217,9 @@ impl<'a> Editor<'a> {
 
     /// Removes everything that the state has seen, and hides older strings that it has not seen.
     pub(crate) fn clear(&mut self) {
-        self.state.parts.retain(|_, part| part.reset());
+        let reset = |(id, part): (&PartId, &Part)| part.reset_copy().map(|it| (id.clone(), it));
+        let shares = self.state.parts.iter().filter_map(reset).collect();
+        self.journal.replace_all(self.state, shares);
         self.state.deadlines.clear();
         self.state.cleared = self.state.cleared.max(self.writer.timestamp);
         self.sizes.value = 0;
@@ -191,8 +230,9 @@ impl<'a> Editor<'a> {
     pub(crate) fn remove<'n>(
         &mut self,
         kind: Kind,
-        names: impl Iterator<Item = &'n Bytes>,
+        names: impl ExactSizeIterator<Item = &'n Bytes>,
     ) -> usize {
+        self.expect_changes(names.len());
         // Even a removal that finds nothing makes a version: an earlier attempt may have removed
         // the member on too few replicas.
         self.has_changed |= !self.state.runs.is_empty();
@@ -228,7 +268,7 @@ impl<'a> Editor<'a> {
         };
         let own = self.state.parts_of(kind, name).find(is_usable).map(|(id, _)| id.tag);
         if kind != Kind::String && self.view().value(kind, name).is_none() {
-            self.check_size(self.size() + size_of_counter(kind, name))?;
+            self.check_size(kind, self.size() + size_of_counter(kind, name))?;
             self.sizes.check_room_for_counter(&self.writer)?;
         }
         self.renew(generation, life);
@@ -238,8 +278,8 @@ impl<'a> Editor<'a> {
             id.tag.step = 0;
         }
         let folded = self.fold(&id, generation);
-        let share = match self.take(&id) {
-            Some(Part { body: Body::Share(share), .. }) => share,
+        let share = match self.state.parts.get(&id) {
+            Some(Part { body: Body::Share(share), .. }) => *share,
             Some(_) | None => Share::default(),
         };
         let total = share.added.total.wrapping_add(by.into()).wrapping_add(folded);
@@ -248,23 +288,28 @@ impl<'a> Editor<'a> {
         Ok(())
     }
 
-    /// Ends the update. Returns whether it has changed the state.
-    pub(crate) fn finish(mut self, must_store: bool) -> bool {
+    /// Ends the update. Returns whether it has changed the value, and the way back to its beginning.
+    pub(crate) fn finish(mut self, must_store: bool) -> (bool, Journal, Moment) {
         if self.has_changed || must_store {
             // The run must end at this update even if it has only removed.
             self.tag();
             self.forget();
         }
-        self.has_changed
+        (self.has_changed, self.journal, self.beginning)
     }
 
     /// Marks runs and shares that hold nothing, and drops those whose mark is settled. Until then, a
     /// concurrent update may still bring the items that they say are removed.
     fn forget(&mut self) {
         let State { runs, deadlines, parts, .. } = &mut *self.state;
-        let items = parts.iter().filter(|(_, part)| !part.is_share()).map(|(id, _)| &id.tag);
-        let mut used = BTreeSet::new();
-        used.extend(items.chain(deadlines.keys()).map(|tag| tag.run));
+        let mut used: BTreeSet<Dot> = deadlines.keys().map(|tag| tag.run).collect();
+        match parts.index() {
+            Some(index) => used.extend(index.runs.keys()),
+            None => {
+                let items = parts.iter().filter(|(_, part)| !part.is_share());
+                used.extend(items.map(|(id, _)| id.tag.run));
+            }
+        }
         let writer = self.writer;
         let must_stay = |emptied: &mut Option<Dot>| {
             let mark = *emptied.get_or_insert(writer.dot);
@@ -274,16 +319,33 @@ impl<'a> Editor<'a> {
             !writer.has_settled(mark)
         };
         runs.retain(|name, run| used.contains(name) || must_stay(&mut run.emptied));
-        parts.retain(|_, part| match (part.is_live(), &mut part.body) {
-            (false, Body::Share(share)) => must_stay(&mut share.emptied),
-            (_, Body::Value(_) | Body::Share(_) | Body::Fold(_)) => true,
-        });
+        let mut due = parts.removed_and_due(writer.settled);
+        if planted(PlantedBug::ForgetsUnsettled) {
+            due = parts.iter().filter(|(_, part)| !part.is_live()).map(|(id, _)| id).collect();
+        }
+        let due: Vec<PartId> = due.into_iter().cloned().collect();
+        self.expect_changes(due.len());
+        for id in due {
+            let mut part = self.state.parts[&id].clone();
+            let Body::Share(share) = &mut part.body else { continue };
+            let stays = must_stay(&mut share.emptied);
+            self.journal.set(self.state, &id, stays.then_some(part));
+        }
+    }
+
+    /// Drops the index before so many changes that a new one would be cheaper.
+    fn expect_changes(&mut self, count: usize) {
+        if count > INDEXED_ABOVE.max(self.state.parts.len() / 8) {
+            let parts = BTreeMap::clone(&self.state.parts);
+            self.journal.replace_all(self.state, parts);
+        }
     }
 
     fn insert(&mut self, kind: Kind, values: Vec<(Bytes, Bytes)>, until: WallTime) {
         if values.is_empty() {
             return;
         }
+        self.expect_changes(values.len());
         let (generation, life) = self.generation(until);
         self.renew(generation, life);
         for (name, value) in values {
@@ -327,23 +389,15 @@ impl<'a> Editor<'a> {
     }
 
     fn remove_part(&mut self, id: &PartId) {
-        self.change(id, |state| {
-            if !state.parts.get_mut(id).is_some_and(Part::reset) {
-                state.parts.remove(id);
-            }
-        });
-    }
-
-    fn take(&mut self, id: &PartId) -> Option<Part> {
-        self.change(id, |state| state.parts.remove(id))
+        let part = self.state.parts.get(id).and_then(Part::reset_copy);
+        self.set(id, part);
     }
 
     /// Changes one part, and keeps the size of the value up to date.
-    fn change<T>(&mut self, id: &PartId, change: impl FnOnce(&mut State) -> T) -> T {
+    fn set(&mut self, id: &PartId, part: Option<Part>) {
         self.sizes.value -= size_of_name(self.state, id.kind, &id.name);
-        let result = change(self.state);
+        self.journal.set(self.state, id, part);
         self.sizes.value += size_of_name(self.state, id.kind, &id.name);
-        result
     }
 
     fn add(&mut self, kind: Kind, name: Bytes, generation: Dot, body: Body) {
@@ -353,7 +407,7 @@ impl<'a> Editor<'a> {
 
     fn store(&mut self, id: PartId, generation: Dot, body: Body) {
         let part = Part { generation, written: self.writer.timestamp, body };
-        self.change(&id, |state| state.parts.insert(id.clone(), part));
+        self.set(&id, Some(part));
     }
 
     /// The next step of this update's run.

@@ -12,6 +12,7 @@
 //! - `contents`, `command` and `outcome`: what callers see.
 //! - `state`: what is stored, its merge and its bytes; `view`: what a state shows at one moment.
 //! - `batch`: runs the commands of an update. `reads` and `writes` give them their meaning.
+//! - `collection`: keeps a large value decoded, and makes its versions as patches.
 //! - `scripts`: what an interpreter of scripts must do.
 //! - `editor`: the changes that writes are made of, forgetting, and the folding of counters.
 //! - `numbers`: numbers as text; `codec` and `layouts`: the bytes of commands and outcomes.
@@ -21,6 +22,7 @@ extern crate alloc;
 
 mod batch;
 mod codec;
+mod collection;
 mod command;
 mod contents;
 mod editor;
@@ -41,6 +43,7 @@ mod writes;
 
 pub use batch::{Applied, BATCH_BYTES_MAX};
 pub use codec::DecodeError;
+pub use collection::{Collection, NextBytes, NextVersion};
 pub use command::{Command, Comparison, Condition, Presence, Range};
 pub use contents::{Contents, Kind, Score, Snapshot, Summary};
 pub use editor::Writer;

@@ -77,7 +77,10 @@ pub enum CommandError {
     #[error("resulting score is not a number (NaN)")]
     ScoreNotNumber,
     /// The value would grow beyond its limit.
-    #[error("the value would grow beyond the size limit; remove members or use several keys")]
+    #[error(
+        "the value would grow beyond the size limit; remove members or use several keys, or wait \
+         until the counters that were removed from it have settled"
+    )]
     TooLarge,
     /// The result exceeds [`BATCH_BYTES_MAX`](crate::BATCH_BYTES_MAX), and cannot be postponed.
     #[error("the result is too large; ask for fewer members")]

@@ -1,6 +1,6 @@
 //! The outcomes of commands that only read, and of writes that an earlier attempt has run.
 
-use alloc::collections::BTreeSet;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 
 use bytes::Bytes;
@@ -26,7 +26,7 @@ impl View<'_> {
             Command::Length { kind: Kind::String } => {
                 Outcome::count(self.string()?.unwrap_or_default().len())
             }
-            Command::Length { kind } => Outcome::count(self.require(*kind)?.names().count()),
+            Command::Length { kind } => Outcome::count(self.require(*kind)?.length()),
             Command::Get => Outcome::Value(self.string()?),
             Command::GetRange { start, end } => {
                 Outcome::Value(Some(substring(&self.string()?.unwrap_or_default(), *start, *end)))
@@ -41,8 +41,8 @@ impl View<'_> {
                 )
             }
             Command::RandomMembers { count, seed } => {
-                let members = self.require(Kind::Set)?.names().cloned().collect();
-                Outcome::Members(random(members, *count, *seed)?)
+                let places = random(self.require(Kind::Set)?.length(), *count, *seed)?;
+                Outcome::Members(self.names_at(places))
             }
             Command::Fields => Outcome::Fields(self.require(Kind::Hash)?.entries()),
             Command::GetFields { fields } => {
@@ -50,7 +50,9 @@ impl View<'_> {
                 Outcome::Values(fields.iter().map(|field| self.value(Kind::Hash, field)).collect())
             }
             Command::RandomFields { count, seed } => {
-                Outcome::Fields(random(self.require(Kind::Hash)?.entries(), *count, *seed)?)
+                let places = random(self.require(Kind::Hash)?.length(), *count, *seed)?;
+                let field = |name| self.value(Kind::Hash, &name).map(|value| (name, value));
+                Outcome::Fields(self.names_at(places).into_iter().filter_map(field).collect())
             }
             Command::GetScores { members } => {
                 self.require(Kind::SortedSet)?;
@@ -159,26 +161,27 @@ pub(crate) fn saturated(number: u64) -> usize {
     usize::try_from(number).unwrap_or(usize::MAX)
 }
 
-/// At most `count` distinct elements, in random order.
-pub(crate) fn sample<T>(mut all: Vec<T>, count: u64, seed: u64) -> Vec<T> {
-    let (mut rng, count) =
-        (Xoshiro256PlusPlus::seed_from_u64(seed), saturated(count).min(all.len()));
-    for place in 0..count {
-        let chosen = place + saturated(rng.next_u64() % (all.len() - place) as u64);
-        all.swap(place, chosen);
-    }
-    // A new list, because a result is charged for its elements and not for spare capacity.
-    all.drain(..count).collect()
+/// At most `count` distinct places below `length`, in random order.
+pub(crate) fn sample(length: usize, count: u64, seed: u64) -> Vec<usize> {
+    let mut rng = Xoshiro256PlusPlus::seed_from_u64(seed);
+    // A shuffle of all places, which keeps only those that have moved.
+    let mut moved = BTreeMap::new();
+    let draw = |place: usize| {
+        let chosen = place + saturated(rng.next_u64() % (length - place) as u64);
+        let displaced = moved.get(&place).copied().unwrap_or(place);
+        moved.insert(chosen, displaced).unwrap_or(chosen)
+    };
+    (0..saturated(count).min(length)).map(draw).collect()
 }
 
-/// Like [`sample`], but a negative count asks for exactly that many elements, with repetitions.
-fn random<T: Clone>(all: Vec<T>, count: i64, seed: u64) -> Result<Vec<T>, CommandError> {
-    if count >= 0 || all.is_empty() {
-        return Ok(sample(all, count.unsigned_abs(), seed));
+/// Like [`sample`], but a negative count asks for exactly that many places, with repetitions.
+fn random(length: usize, count: i64, seed: u64) -> Result<Vec<usize>, CommandError> {
+    if count >= 0 || length == 0 {
+        return Ok(sample(length, count.unsigned_abs(), seed));
     }
     if saturated(count.unsigned_abs()) > BATCH_BYTES_MAX / ELEMENT_BYTES {
         return Err(CommandError::ResultTooLarge);
     }
     let mut rng = Xoshiro256PlusPlus::seed_from_u64(seed);
-    Ok((count..0).map(|_| all[saturated(rng.next_u64() % all.len() as u64)].clone()).collect())
+    Ok((count..0).map(|_| saturated(rng.next_u64() % length as u64)).collect())
 }

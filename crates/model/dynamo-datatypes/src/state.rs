@@ -4,14 +4,18 @@
 //! Shares of counters are the exception: they change in place, so a removal marks them as reset.
 
 mod encoding;
+pub(crate) mod parts;
+pub(crate) mod patch;
+mod ranked;
 
 use alloc::collections::BTreeMap;
 
 use bytes::Bytes;
+use dynamo_types::WallTime;
 use dynamo_types::planted::{PlantedBug, planted};
-use dynamo_types::{ActorId, WallTime};
 use dynamo_versioning::{Dot, Hlc};
 
+use self::parts::Parts;
 use crate::contents::Kind;
 
 /// The deadline of a key that never expires.
@@ -25,7 +29,7 @@ pub struct State {
     /// The timestamp of the last `SET` or `DEL`. It hides older strings, even concurrent ones.
     pub(crate) cleared: Hlc,
     pub(crate) deadlines: BTreeMap<Tag, Deadline>,
-    pub(crate) parts: BTreeMap<PartId, Part>,
+    pub(crate) parts: Parts,
 }
 
 /// One process's unbroken series of updates to the key.
@@ -121,14 +125,14 @@ impl State {
                 self.deadlines.insert(*tag, *deadline);
             }
         }
-        self.parts.retain(|id, part| {
+        self.parts.unindexed().retain(|id, part| {
             part.is_share() || !other.has_seen(id.tag) || other.parts.contains_key(id)
         });
-        for (id, theirs) in &other.parts {
-            if let Some(ours) = self.parts.get_mut(id) {
+        for (id, theirs) in other.parts.iter() {
+            if let Some(ours) = self.parts.unindexed().get_mut(id) {
                 ours.merge(theirs);
             } else if theirs.is_share() || !self.has_seen(id.tag) {
-                self.parts.insert(id.clone(), theirs.clone());
+                self.parts.unindexed().insert(id.clone(), theirs.clone());
             }
         }
         for (name, theirs) in &other.runs {
@@ -148,8 +152,20 @@ impl State {
     /// a state even if its disk is nearly full.
     #[must_use]
     pub fn adds_nothing_to(&self, earlier: &Self) -> bool {
-        self.live_parts()
-            .all(|(id, part)| earlier.parts.get(id).is_some_and(|old| old.written >= part.written))
+        self.parts.iter().all(|(id, part)| part.adds_nothing_to(earlier.parts.get(id)))
+    }
+
+    /// Whether the state holds no string. That of a deleted hash may still be large.
+    pub(crate) fn is_collection(&self) -> bool {
+        let mut of_string = self.parts.iter().take_while(|(id, _)| id.kind == Kind::String);
+        !of_string.any(|(_, part)| part.is_live())
+    }
+
+    /// A copy for changes of many parts.
+    pub(crate) fn without_index(&self) -> Self {
+        let Self { runs, cleared, deadlines, parts } = self;
+        let parts = BTreeMap::clone(parts).into();
+        Self { runs: runs.clone(), cleared: *cleared, deadlines: deadlines.clone(), parts }
     }
 
     pub(crate) fn newest_timestamp(&self) -> Hlc {
@@ -171,9 +187,7 @@ impl State {
         kind: Kind,
         name: &Bytes,
     ) -> impl Iterator<Item = (&PartId, &Part)> {
-        let tag = Tag { run: Dot::new(ActorId(0), 0), step: 0 };
-        let from = self.parts.range(PartId { kind, name: name.clone(), tag }..);
-        from.take_while(move |(id, _)| id.kind == kind && id.name == *name)
+        self.parts.of_name(kind, name)
     }
 }
 
@@ -184,6 +198,10 @@ impl Part {
 
     pub(crate) fn is_live(&self) -> bool {
         !matches!(self.body, Body::Share(share) if share.reset.step >= share.added.step)
+    }
+
+    pub(crate) fn adds_nothing_to(&self, earlier: Option<&Self>) -> bool {
+        !self.is_live() || earlier.is_some_and(|old| old.written >= self.written)
     }
 
     /// What the part adds to a counter; `None` for a value.
@@ -205,6 +223,12 @@ impl Part {
             share.reset = share.added;
         }
         self.is_share()
+    }
+
+    /// What stays of the part after its [removal](Self::reset).
+    pub(crate) fn reset_copy(&self) -> Option<Self> {
+        let mut part = self.is_share().then(|| self.clone())?;
+        part.reset().then_some(part)
     }
 
     /// Takes the later sum and the later reset of a share. Other parts never change.

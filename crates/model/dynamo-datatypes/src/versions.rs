@@ -6,6 +6,8 @@ use dynamo_versioning::{Content, Record};
 
 use crate::codec::DecodeError;
 use crate::contents::Kind;
+use crate::editor::Writer;
+use crate::editor::sizes::encoded_bytes;
 use crate::state::State;
 use crate::view::View;
 
@@ -54,10 +56,26 @@ impl State {
     /// say which members were removed.
     #[must_use]
     pub fn to_version(&self, now: WallTime) -> (Content, Option<WallTime>) {
-        let summary = View { state: &self.visible(now), now }.summary();
+        let (content_type, expires_at) = self.heading(now);
+        (Content::Value { bytes: self.encode(), content_type }, expires_at)
+    }
+
+    /// Like [`to_version`](Self::to_version) after this writer's update. A collection that is longer
+    /// than [`Writer::patches_above`] gets [patchable](Self::is_patchable) bytes.
+    #[must_use]
+    pub fn to_version_of(&self, writer: &Writer<'_>) -> (Content, Option<WallTime>) {
+        let (content_type, expires_at) = self.heading(writer.now);
+        let is_large = self.is_collection() && encoded_bytes(self) > writer.patches_above;
+        let bytes = if is_large { self.encode_patchable() } else { self.encode() };
+        (Content::Value { bytes, content_type }, expires_at)
+    }
+
+    /// The content type and the expiry of this state's version.
+    pub(crate) fn heading(&self, now: WallTime) -> (Bytes, Option<WallTime>) {
+        let summary = View { state: &self.readable(now), now }.summary();
         let content_type = summary.map_or("", |summary| summary.kind.content_type());
         let content_type = Bytes::from_static(content_type.as_bytes());
         let expires_at = summary.map_or(Some(Self::DELETED_AT), |summary| summary.expires_at);
-        (Content::Value { bytes: self.encode(), content_type }, expires_at)
+        (content_type, expires_at)
     }
 }

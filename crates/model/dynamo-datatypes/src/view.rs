@@ -17,7 +17,12 @@ use dynamo_versioning::Dot;
 use crate::contents::{Contents, Kind, Score, Snapshot, Summary};
 use crate::numbers::parse_integer;
 use crate::outcome::CommandError;
+use crate::state::parts::Index;
 use crate::state::{Body, Life, NEVER, Part, PartId, State};
+
+/// Finding a place in the index takes as long as this many steps of a walk. A few places never take one.
+const LOOKUP_STEPS: usize = 32;
+const LOOKUPS_MIN: usize = 4;
 
 /// A state without hidden parts, and the time at which they were removed.
 #[derive(Clone, Copy)]
@@ -30,6 +35,9 @@ impl State {
     /// This state with all parts removed that are hidden at `now`.
     pub(crate) fn visible(&self, now: WallTime) -> Cow<'_, Self> {
         let lives = self.lives();
+        if self.parts.index().is_some_and(|index| hides_nothing(index, &lives, now)) {
+            return Cow::Borrowed(self);
+        }
         let until = |part: &Part| lives.get(&part.generation).map_or(NEVER, |life| life.until);
         let is_cleared = |id: &PartId, part: &Part| {
             id.kind == Kind::String && part.amount().is_none() && part.written < self.cleared
@@ -56,10 +64,22 @@ impl State {
         {
             return Cow::Borrowed(self);
         }
-        let mut visible = self.clone();
-        visible.parts.retain(|id, part| !is_hidden(id, part) || part.reset());
+        let mut visible = self.without_index();
+        visible.parts.unindexed().retain(|id, part| !is_hidden(id, part) || part.reset());
         visible.drop_unused_deadlines();
         Cow::Owned(visible)
+    }
+
+    /// Like [`visible`](Self::visible) for commands that only read, which need no reset shares.
+    pub(crate) fn readable(&self, now: WallTime) -> Cow<'_, Self> {
+        let has_expired = |index: &Index| {
+            let lives = self.lives();
+            index.generations.keys().all(|name| lives.get(name).is_some_and(|it| it.until <= now))
+        };
+        if self.parts.index().is_some_and(has_expired) {
+            return Cow::Owned(Self::default());
+        }
+        self.visible(now)
     }
 
     /// The deadline that counts for each generation.
@@ -79,14 +99,20 @@ impl State {
     }
 
     fn uses(&self, generation: Dot) -> bool {
-        self.live_parts().any(|(_, part)| part.generation == generation)
+        match self.parts.index() {
+            Some(index) => index.generations.contains_key(&generation),
+            None => self.live_parts().any(|(_, part)| part.generation == generation),
+        }
     }
 }
 
 impl<'a> View<'a> {
     /// The kind of the key; `None` if it is absent.
     pub(crate) fn kind(self) -> Option<Kind> {
-        self.state.live_parts().next().map(|(id, _)| id.kind)
+        match self.state.parts.index() {
+            Some(index) => index.kinds.keys().next().copied(),
+            None => self.state.live_parts().next().map(|(id, _)| id.kind),
+        }
     }
 
     pub(crate) fn exists(self) -> bool {
@@ -155,6 +181,25 @@ impl<'a> View<'a> {
         names.filter(move |name| last.replace(*name) != Some(*name))
     }
 
+    /// How many members or fields there are.
+    pub(crate) fn length(self) -> usize {
+        self.state.parts.index().map_or_else(|| self.names().count(), |index| index.names.len())
+    }
+
+    /// The members or fields at these places of [`names`](Self::names).
+    pub(crate) fn names_at(self, places: Vec<usize>) -> Vec<Bytes> {
+        match self.state.parts.index() {
+            Some(index) if places.len() < index.names.len() / LOOKUP_STEPS + LOOKUPS_MIN => {
+                let name = |place| index.names.from(place).next().map(|(_, name)| name.clone());
+                places.into_iter().filter_map(name).collect()
+            }
+            Some(_) | None => {
+                let all: Vec<&Bytes> = self.names().collect();
+                places.into_iter().map(|place| all[place].clone()).collect()
+            }
+        }
+    }
+
     /// The members or fields with their values, in the order of their bytes.
     pub(crate) fn entries(self) -> Vec<(Bytes, Bytes)> {
         let parts: Vec<_> = self.state.live_parts().collect();
@@ -174,8 +219,16 @@ impl<'a> View<'a> {
     }
 }
 
+/// Whether the tallies alone prove that no part is hidden, and that each deadline is in use.
+fn hides_nothing(index: &Index, lives: &BTreeMap<Dot, Life>, now: WallTime) -> bool {
+    index.kinds.len() <= 1
+        && !index.kinds.contains_key(&Kind::String)
+        && index.contested == 0
+        && lives.iter().all(|(name, life)| life.until > now && index.generations.contains_key(name))
+}
+
 /// The parts of one name that lose against its newest value, and belong to another generation.
-fn losers_among<'a>(
+pub(crate) fn losers_among<'a>(
     parts: &[(&'a PartId, &'a Part)],
     until: impl Fn(&Part) -> WallTime,
     now: WallTime,
@@ -198,7 +251,7 @@ fn losers_among<'a>(
 }
 
 /// The newest value among the parts of one name, plus their increments. Text hides increments.
-fn value_of<'a>(parts: impl Iterator<Item = (&'a PartId, &'a Part)>) -> Option<Bytes> {
+pub(crate) fn value_of<'a>(parts: impl Iterator<Item = (&'a PartId, &'a Part)>) -> Option<Bytes> {
     let (mut newest, mut sum) = (None, None::<i128>);
     for (id, part) in parts {
         if let Body::Value(value) = &part.body {

@@ -79,8 +79,8 @@ impl Editor<'_> {
                 self.set_entries(Kind::Set, members.iter().map(as_member), None)
             }
             Command::PopMembers { count, seed } => {
-                let members = self.view().require(Kind::Set)?.names().cloned().collect();
-                let popped = sample(members, *count, *seed);
+                let view = self.view().require(Kind::Set)?;
+                let popped = view.names_at(sample(view.length(), *count, *seed));
                 if !popped.is_empty() {
                     self.remove(Kind::Set, popped.iter());
                 }
@@ -150,7 +150,7 @@ impl Editor<'_> {
 
     /// Without an expiry, the key keeps its deadline.
     fn set_string(&mut self, value: Bytes, expiry: Option<Expiry>) -> Result<(), CommandError> {
-        self.check_size(value.len())?;
+        self.check_size(Kind::String, value.len())?;
         match expiry.map(|expiry| self.view().moment(expiry)) {
             Some(until) => self.replace(Kind::String, Vec::from([(Bytes::new(), value)]), until),
             None => self.rewrite_string(value),
@@ -161,7 +161,7 @@ impl Editor<'_> {
     fn overwrite(&mut self, old: &[u8], offset: usize, bytes: &[u8]) -> Answer {
         let end = offset.saturating_add(bytes.len());
         let length = end.max(old.len());
-        self.check_size(length)?;
+        self.check_size(Kind::String, length)?;
         let mut value = BytesMut::zeroed(length);
         value[..old.len()].copy_from_slice(old);
         value[offset..end].copy_from_slice(bytes);

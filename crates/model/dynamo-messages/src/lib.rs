@@ -21,6 +21,7 @@ pub mod encoding;
 pub mod linearizable;
 pub mod listing;
 pub mod needs;
+pub mod patches;
 pub mod peer;
 pub mod repair;
 pub mod revocation;
@@ -46,6 +47,7 @@ pub use encoding::{
 pub use linearizable::{LINEARIZABLE_FROM, Precondition, Vote, Voted};
 pub use listing::{BucketScan, BucketScanReply, BucketSize, CensusReply};
 pub use needs::Needs;
+pub use patches::{PATCHES_FROM, VersionName};
 pub use peer::{
     AskCollected, ClockReport, Envelope, HintFor, KnownBy, KnownRequest, OperationId, PeerMessage,
     PiecePlace, REGISTERS_PER_MESSAGE, ReadOutcome, ReplicaRead, ReplicaReadReply, ReplicaScan,

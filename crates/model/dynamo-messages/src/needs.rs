@@ -6,6 +6,7 @@ use dynamo_versioning::Record;
 use crate::client::{EXTRAS_FROM, RENEWALS_FROM, Reply, ReplyExtras, SCRIPTS_FROM, TYPES_FROM};
 use crate::linearizable::LINEARIZABLE_FROM;
 use crate::listing::{BucketScanReply, LISTING_FROM};
+use crate::patches::{PATCHES_FROM, has_patchable};
 use crate::peer::{
     FORWARDED_SETTINGS_FROM, PeerMessage, ReadOutcome, ReplicaReadReply, ReplicaScanReply,
 };
@@ -54,6 +55,9 @@ impl PeerMessage {
         if self.brings_bucket(Bucket::is_linearizable) {
             return Needs::Cluster(LINEARIZABLE_FROM);
         }
+        if self.brings_patchable() {
+            return Needs::Cluster(PATCHES_FROM);
+        }
         if self.has_renewals() {
             return Needs::Cluster(RENEWALS_FROM);
         }
@@ -67,6 +71,10 @@ impl PeerMessage {
                     | Reply::Extended { extras: ReplyExtras { version: Some(_), .. }, .. },
                 ..
             } => Needs::Cluster(LINEARIZABLE_FROM),
+            Self::Patch { .. }
+            | Self::PatchRefused { .. }
+            | Self::ReadSince { .. }
+            | Self::ReadPatch { .. } => Needs::Cluster(PATCHES_FROM),
             Self::SettledPoint { .. } => Needs::Link(RENEWALS_FROM),
             Self::ForwardExtended { .. }
             | Self::ForwardReply { reply: Reply::Extended { .. }, .. }
@@ -133,6 +141,20 @@ impl PeerMessage {
             Self::FormatInUse { .. } | Self::AskClock { .. } | Self::Clock { .. } => {
                 Needs::Link(Format(2))
             }
+        }
+    }
+
+    /// Whether the message has a patchable value for its receiver to store. The answer to a read names
+    /// no bucket, so the node that has asked must look for itself.
+    fn brings_patchable(&self) -> bool {
+        let any = |bucket, pieces: &[Record]| pieces.iter().any(|it| has_patchable(bucket, it));
+        match self {
+            Self::Write(write) => any(&write.name.bucket, &write.pieces),
+            Self::Repair(RepairMessage::State {
+                state: StateMessage::State { records, .. },
+                ..
+            }) => records.iter().any(|record| any(&record.name.bucket, &record.pieces)),
+            _ => false,
         }
     }
 

@@ -14,6 +14,7 @@ use dynamo_versioning::{BodyDigest, Dot, DotSet, Hlc, Record};
 use crate::client::{Mutation, Reply, Request, RequestExtras, Update};
 use crate::linearizable::{Vote, Voted};
 use crate::listing::{BucketScan, BucketScanReply, CensusReply};
+use crate::patches::VersionName;
 use crate::repair::RepairMessage;
 use crate::revocation::Revocation;
 use crate::samples::RecentPut;
@@ -51,6 +52,32 @@ pub enum PeerMessage {
     Read(ReplicaRead),
     /// Answers a read. A large record takes several of these messages.
     ReadReply(ReplicaReadReply),
+    /// Like `Write`, for one version of a large collection.
+    Patch {
+        /// Its only piece has the patches in place of the value.
+        write: ReplicaWrite,
+        /// The version whose bytes the patches follow.
+        base: VersionName,
+    },
+    /// Answers a `Patch` whose base the receiver does not have in memory. Nothing was stored.
+    PatchRefused {
+        /// The operation of the write.
+        operation: OperationId,
+    },
+    /// Like `Read`, from a node that has a version of the collection in memory.
+    ReadSince {
+        /// The question.
+        read: ReplicaRead,
+        /// That version.
+        base: VersionName,
+    },
+    /// Answers a `ReadSince` in place of `ReadReply`, if the replica's value begins with the base.
+    ReadPatch {
+        /// Its record has the patches in place of the value.
+        reply: ReplicaReadReply,
+        /// The version whose bytes the patches follow.
+        base: VersionName,
+    },
     /// Asks a replica to coordinate a put.
     Forward {
         /// The forwarding node's name for the request.

@@ -426,6 +426,20 @@ planted_bugs! {
     ScriptLifetimeNotLengthened = "script_lifetime_not_lengthened" by MachineTests,
     /// A recognised retry says of every watched transaction in its update that it has run.
     RepeatedWatchSucceeds = "repeated_watch_succeeds" by MachineTests,
+    /// A patch leaves out the parts that its update has removed.
+    PatchOmitsRemoval = "patch_omits_removal" by DatatypeTests,
+    /// A decoded collection answers for a stored version with a later one, which may never be stored.
+    ReadSeesLaterVersion = "read_sees_later_version" by DatatypeTests,
+    /// A replica that lacks the base of a patch appends it to the last version that it has.
+    PatchJoinsAnotherBase = "patch_joins_another_base" by Simulator,
+    /// A patch follows the last bytes of its chain, even those of an update that was refused.
+    CacheKeepsRefusedUpdate = "cache_keeps_refused_update" by Simulator,
+    /// A get takes the newest cached collection for a version that it has not seen.
+    ReadIgnoresNewerDots = "read_ignores_newer_dots" by Simulator,
+    /// A cached head answers a read without its value.
+    HeadTravelsAsValue = "head_travels_as_value" by Simulator,
+    /// A whole row leaves the tails of the row that it replaces.
+    RewriteLeavesTails = "rewrite_leaves_tails" by Simulator,
 }
 
 #[cfg(planted_bugs)]

@@ -344,6 +344,17 @@ impl Record {
         emptied
     }
 
+    /// Gives the version with this dot other bytes, if it is a value. This undoes
+    /// [`without_values`](Self::without_values) for a caller that has the version's own bytes.
+    #[must_use]
+    pub fn with_value(mut self, dot: Dot, value: Bytes) -> Self {
+        let sibling = self.siblings.iter_mut().find(|sibling| sibling.dot == dot);
+        if let Some(Content::Value { bytes, .. }) = sibling.map(|sibling| &mut sibling.content) {
+            *bytes = value;
+        }
+        self
+    }
+
     /// What the sibling at `place` replaced, and its own dot.
     fn claim(&self, place: usize) -> &DotSet {
         self.claims.get(place).unwrap_or(&self.context)

@@ -99,6 +99,10 @@ dynamo_types::counters! {
     versions_lost,
     /// Records that gets and puts found in the cache of records, and so did not read from the database.
     record_cache_hits,
+    /// Versions of large collections that this node sent to their holders as patches.
+    patches_sent,
+    /// Patches that this node refused, because the version before them was not in its memory.
+    patches_refused,
     /// Rows whose checksum was wrong.
     rows_damaged,
     /// Rows that could not be read from disk.

@@ -22,6 +22,7 @@
 
 extern crate alloc;
 
+mod collections;
 pub mod config;
 pub mod counters;
 pub mod effect;
@@ -34,6 +35,7 @@ mod replica;
 pub mod rows;
 pub mod trace;
 
+pub use collections::{CollectionSettings, GrowingBytes};
 pub use config::{
     Announcement, MemberInfo, NodeConfig, Recovered, SETTLING_PERIOD_DEFAULT, Timing,
 };

@@ -9,7 +9,7 @@ use crate::config::Recovered;
 use crate::effect::{Column, Effect, StoreWrite};
 use crate::event::{Event, LoadedRow, ScannedRow, StoreResult};
 use crate::node::Node;
-use crate::rows::INDEX;
+use crate::rows::{self, INDEX, TAIL};
 
 /// The rows of one node in a map, for tests and experiments. It answers at once, never fails, and
 /// reports every store as synced, although **the rows end with the process**.
@@ -37,7 +37,7 @@ impl MemoryDisk {
             match column {
                 Column::Objects => {}
                 Column::Hints => recovered.count_hint(key, value.len()),
-                Column::Meta if key.first() == Some(&INDEX) => {}
+                Column::Meta if matches!(key.first(), Some(&(INDEX | TAIL))) => {}
                 Column::Meta => recovered.meta.push((key.clone(), Some(value.clone()))),
             }
         }
@@ -47,8 +47,10 @@ impl MemoryDisk {
     fn answer(&mut self, effect: &Effect) -> Option<Event> {
         match *effect {
             Effect::Load { load, column, ref key } => {
-                let value = self.rows.get(&(column, key.clone())).cloned();
-                Some(Event::Loaded { load, row: value.map_or(LoadedRow::Absent, LoadedRow::Found) })
+                let row = self.rows.get(&(column, key.clone())).map_or(LoadedRow::Absent, |row| {
+                    self.joined(column, key, row).map_or(LoadedRow::Damaged, LoadedRow::Found)
+                });
+                Some(Event::Loaded { load, row })
             }
             Effect::Store { store, ref writes, .. } => {
                 writes.iter().cloned().for_each(|write| self.apply(write));
@@ -63,7 +65,10 @@ impl MemoryDisk {
                 while rows.len() < rows_max as usize && bytes < bytes_max as usize {
                     let Some(((_, key), value)) = range.next() else { break };
                     bytes += key.len() + value.len();
-                    rows.push(ScannedRow { key: key.clone(), value: Some(value.clone()) });
+                    rows.push(ScannedRow {
+                        key: key.clone(),
+                        value: self.joined(column, key, value),
+                    });
                 }
                 Some(Event::Scanned { scan, rows, end: range.next().is_none(), failed: None })
             }
@@ -76,6 +81,17 @@ impl MemoryDisk {
             | Effect::IncompletenessRecorded
             | Effect::EndProcess => None,
         }
+    }
+
+    /// A row with its tails; `None` if they do not follow it.
+    fn joined(&self, column: Column, key: &Bytes, row: &Bytes) -> Option<Bytes> {
+        if column != Column::Objects || !rows::may_have_tails(key, row) {
+            return Some(row.clone());
+        }
+        let (from, to) = rows::tail_range(key);
+        let tails = self.rows.range((Column::Meta, from)..(Column::Meta, to));
+        let tails: Vec<_> = tails.map(|((_, key), tail)| (key.clone(), tail.clone())).collect();
+        rows::join_tails(row, &tails)
     }
 
     fn apply(&mut self, write: StoreWrite) {

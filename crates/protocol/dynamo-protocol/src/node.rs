@@ -22,6 +22,7 @@ use rand_core::{Rng, SeedableRng};
 use rand_xoshiro::Xoshiro256PlusPlus;
 use thiserror::Error;
 
+use crate::collections::CollectionSettings;
 use crate::config::{NodeConfig, Recovered};
 use crate::counters::Counters;
 use crate::effect::{Effect, StoreId};
@@ -190,7 +191,7 @@ impl Node {
             Event::LoopLag(lag) => self.swim_event(SwimEvent::LoopLag(lag)),
             Event::Stopping => self.swim_event(SwimEvent::Stopping),
             Event::Requested { client, request } => self.requested(client, request),
-            Event::Loaded { load, row } => self.loaded(load, row),
+            Event::Loaded { load, row } => self.loaded(load, row, None),
             Event::Stored { store, result } => {
                 self.base.store_ended(store);
                 self.sampling.store_ended(now.monotonic, store);
@@ -294,6 +295,21 @@ impl Node {
     /// Call this before the first event, and only if nothing but this node changes its rows.
     pub fn cache_records(&mut self, bytes_max: usize) {
         self.base.replica.cache_rows(bytes_max);
+    }
+
+    /// Makes a command on a large set, hash or sorted set cost about as much as on a small one: the node
+    /// keeps those in use decoded, and sends and stores their changes as patches. It needs the
+    /// [cache of records](Self::cache_records) too. Call this before the first event.
+    ///
+    /// Once any node of a cluster has called this, **the shells of all nodes must
+    /// [join tails](crate::rows::join_tails)**, as [`MemoryDisk`](crate::MemoryDisk) does.
+    pub fn patch_collections(&mut self, settings: CollectionSettings) {
+        self.base.replica.chains.enable(settings);
+    }
+
+    /// Lets the collections outside linearizable buckets grow to this size, in place of the limit on values.
+    pub fn limit_collections(&mut self, bytes_max: usize) {
+        self.base.replica.collection_bytes_max = Some(bytes_max);
     }
 
     /// Lets the node run [scripts](dynamo_datatypes::Command::Script). Give all nodes of a cluster the same

@@ -9,6 +9,7 @@
 //! | [`copies`] | each partition's role, dot clock, hash tree, reports and dead records |
 //! | [`loads`] | the owner of each load |
 //! | [`cache`], [`index`] | the rows that clients use, and the index of names |
+//! | [`chains`] | the large collections that clients use |
 //! | [`retries`], [`hint_space`] | the recent puts, and the room for hints |
 //! | [`collection`] | the pace of garbage collection |
 //!
@@ -20,6 +21,7 @@
 //! 4. [`Replica::stored`] advances the copies, and the slot answers its jobs.
 
 mod cache;
+mod chains;
 mod collection;
 mod copies;
 mod hint_space;
@@ -47,6 +49,7 @@ use crate::config::{NodeConfig, Recovered};
 use crate::counters::Counters;
 use crate::effect::{Column, LoadId, StoreId, StoreWrite};
 use cache::RowCache;
+use chains::Chains;
 use copies::Copies;
 use hint_space::HintSpace;
 use index::Index;
@@ -56,6 +59,8 @@ use retries::Retries;
 use slots::Slots;
 use stores::Stores;
 
+pub(crate) use cache::decode_own_row;
+pub(crate) use chains::Attempt;
 pub(crate) use copies::{
     Garbage, NotesWait, PAGE_BYTES, PAGE_ROWS, ReportVerdict, Role, Standing, shows_all,
 };
@@ -63,7 +68,7 @@ pub use hint_space::HintCount;
 pub(crate) use index::IndexPage;
 pub(crate) use jobs::{
     CheckOrigin, CheckVerdict, IncomingWrite, Job, LocalPut, PendingVote, PutKind, PutRefusal,
-    ReplyTo,
+    ReplyTo, held_by,
 };
 pub(crate) use loads::LoadOwner;
 pub(crate) use slots::Place;
@@ -111,6 +116,8 @@ pub(crate) enum ReplicaEffect {
     Cached {
         load: LoadId,
         row: Bytes,
+        /// The value of a large collection, which `row` lacks.
+        value: Option<Bytes>,
     },
     Store {
         store: StoreId,
@@ -198,11 +205,14 @@ pub(crate) struct Replica {
     pub(crate) copies: Copies,
     pub(crate) loads: Loads,
     cache: RowCache,
+    pub(crate) chains: Chains,
     index: Index,
     retries: Retries,
     hints: HintSpace,
     collection: collection::Round,
     pub(crate) clock: HybridClock,
+    /// Takes the place of the limit on values, for collections.
+    pub(crate) collection_bytes_max: Option<usize>,
     /// Kept only for a checker, which takes them after every event.
     pub(crate) traces: Option<Vec<crate::trace::TypeTrace>>,
     pub(crate) interpreter: Option<alloc::sync::Arc<dyn dynamo_datatypes::Interpreter>>,
@@ -228,11 +238,13 @@ impl Replica {
             copies: Copies::new(config, standings, actor),
             loads: Loads::default(),
             cache: RowCache::new(hash_key),
+            chains: Chains::new(hash_key, config.formats.in_use),
             index: Index::recover(config.formats.in_use, recovered),
             retries: Retries::new(puts_max, config.timing.retry_window, hash_key),
             hints: HintSpace::new(recovered.hints.clone(), config.hint_bytes_max),
             collection: collection::Round::default(),
             clock: HybridClock::new(),
+            collection_bytes_max: None,
             traces: None,
             interpreter: None,
             effects: Effects::new(),

@@ -9,6 +9,7 @@
 //! | meta | `i`, bucket, 0, position (16), key | empty: the object has a record |
 //! | meta | `j`, number (8) | [`JournalRow`] |
 //! | meta | `n` | [`CheckpointNames`] |
+//! | meta | `p`, position (16), name length (2), name, offset (4) | a [tail](join_tails) of a large collection |
 //! | meta | `r`, partition (2), member (8) | [`Report`] |
 //! | meta | `m` | all members, as `dynamo-membership` writes them |
 //! | meta | `g`, partition (2) | configuration and promises, as `dynamo-register` writes them |
@@ -71,6 +72,7 @@ mod hint;
 mod index;
 mod journal;
 mod report;
+mod tails;
 mod time;
 
 pub use checkpoint::Checkpoint;
@@ -85,6 +87,8 @@ pub use index::{
 pub(crate) use index::{index_end, index_key_behind, index_range};
 pub use journal::{JournalEntry, JournalRow, RecordChange};
 pub use report::Report;
+pub use tails::{TAIL, join_tails, may_have_tails, object_of_tail, patches_of_tail, tail_range};
+pub(crate) use tails::{begins_with, tail_between, tails_of_positions};
 pub use time::TimeRow;
 
 /// The key of the row that says that the disk has had the cluster's bucket settings.

@@ -184,6 +184,8 @@ pub struct Settings {
     pub native_requests_max: usize,
     /// Size of the cache of database blocks.
     pub cache_bytes: usize,
+    /// Memory for the large collections in use.
+    pub collection_cache_bytes: usize,
     /// Bytes of writes that the database holds in memory before it writes a file.
     pub write_buffer_bytes: usize,
     /// Disk space below which writes are refused.
@@ -198,6 +200,8 @@ pub struct Settings {
     pub log_filter: String,
     /// Bounds on what clients may put.
     pub limits: Limits,
+    /// The size of a set, hash or sorted set, unless the limit on values is higher.
+    pub collection_bytes_max: usize,
     /// Requests of clients that the state machine handles at once.
     pub requests_max: usize,
     /// Bytes of values in progress at once.
@@ -269,6 +273,7 @@ impl Settings {
             quic_window_bytes: 0,
             native_requests_max: 0,
             cache_bytes: 0,
+            collection_cache_bytes: 0,
             write_buffer_bytes: 0,
             free_bytes_min: 0,
             open_tables_max: 0,
@@ -276,6 +281,7 @@ impl Settings {
             log_format: LogFormat::Text,
             log_filter: String::new(),
             limits: Limits { value_bytes_max: 0, siblings_max: 0 },
+            collection_bytes_max: 0,
             requests_max: 0,
             bytes_in_flight_max: 0,
             retries_remembered_max: 0,

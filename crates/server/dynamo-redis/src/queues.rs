@@ -28,6 +28,11 @@ use crate::store::{PAUSE_MIN, Store};
 /// little.
 const UPDATE_BYTES_MAX: usize = 1 << 20;
 
+/// An update should list no more bytes of members than this. All other clients wait meanwhile.
+const LISTED_BYTES_MAX: usize = 1 << 20;
+/// The jobs that may list members in a queue's first update, when their size is still unknown.
+const FIRST_LISTINGS: usize = 2;
+
 /// Commands for one key, which run in one update.
 #[derive(Debug)]
 pub(crate) struct Step {
@@ -147,10 +152,14 @@ impl Queues {
 
     /// Sends one update after the other, until the key's queue is empty.
     async fn serve(self: Arc<Self>, name: ObjectName) {
-        let mut unfinished = Vec::new();
-        while let Some(batch) = self.next_batch(&name, unfinished) {
+        let (mut unfinished, mut listings) = (Vec::new(), FIRST_LISTINGS);
+        while let Some(batch) = self.next_batch(&name, unfinished, listings) {
             let began = self.store.clock.monotonic();
-            unfinished = match self.update(&name, &batch).await {
+            let updated = self.update(&name, &batch).await;
+            if let Some(bytes) = updated.as_ref().ok().and_then(|it| longest_listing(&batch, it)) {
+                listings = (LISTED_BYTES_MAX / bytes.max(1)).clamp(1, COMMANDS_MAX);
+            }
+            unfinished = match updated {
                 Ok(updated) if updated.is_repeat => self.deliver_repeat(batch, updated.outcomes),
                 Ok(updated) if waits_for_interpreter(&batch, &updated) => {
                     self.hold_back(batch).await
@@ -161,9 +170,14 @@ impl Queues {
         }
     }
 
-    /// Takes the jobs of the next update, beginning with the unfinished ones of the last. Removes
-    /// an empty queue.
-    fn next_batch(&self, name: &ObjectName, unfinished: Vec<Job>) -> Option<Vec<Job>> {
+    /// Takes the jobs of the next update, beginning with the unfinished ones of the last. At most
+    /// `listings` of them list members. Removes an empty queue.
+    fn next_batch(
+        &self,
+        name: &ObjectName,
+        unfinished: Vec<Job>,
+        listings: usize,
+    ) -> Option<Vec<Job>> {
         let mut waiting = self.waiting();
         let queue = waiting.get_mut(name)?;
         unfinished.into_iter().rev().for_each(|job| queue.push_front(job));
@@ -172,7 +186,9 @@ impl Queues {
             return None;
         };
         let (mut commands, mut bytes, mut may_be_full, mut may_be_late) = (0, 0, false, false);
+        let mut listed = 0;
         let fits = |job: &&Job| {
+            listed += usize::from(job.commands.iter().any(lists_members));
             commands += job.commands.len();
             bytes += job.commands.iter().map(Command::size).sum::<usize>();
             let may_join = !first.is_apart || job.class() == first.class();
@@ -183,7 +199,11 @@ impl Queues {
                     || may_be_full && (name.bucket.is_linearizable() || job.is_watched()));
             may_be_full |= !job.commands.iter().all(has_small_outcome);
             may_be_late |= job.has_script;
-            may_join && !may_be_split && commands <= COMMANDS_MAX && bytes <= UPDATE_BYTES_MAX
+            may_join
+                && !may_be_split
+                && listed <= listings
+                && commands <= COMMANDS_MAX
+                && bytes <= UPDATE_BYTES_MAX
         };
         let count = queue.iter().take_while(fits).count().max(1);
         Some(queue.drain(..count).collect())
@@ -311,6 +331,22 @@ impl Queues {
 fn waits_for_interpreter(batch: &[Job], updated: &Updated) -> bool {
     updated.outcomes.first() == Some(&Outcome::Failed(CommandError::Postponed))
         && batch.iter().any(|job| job.has_script)
+}
+
+/// Whether a command's outcome may have as many members as the collection.
+fn lists_members(command: &Command) -> bool {
+    use Command::{Fields, Members, PopMembers, RandomFields, RandomMembers, Range, Read};
+    match command {
+        PopMembers { count, .. } => *count > 1,
+        RandomMembers { count, .. } | RandomFields { count, .. } => count.unsigned_abs() > 1,
+        other => matches!(other, Read | Members { .. } | Fields | Range { .. }),
+    }
+}
+
+/// The size of an update's longest list of members, if it has any.
+fn longest_listing(batch: &[Job], updated: &Updated) -> Option<usize> {
+    let all = batch.iter().flat_map(|job| &job.commands).zip(&updated.outcomes);
+    all.filter(|(command, _)| lists_members(command)).map(|(_, outcome)| outcome.size()).max()
 }
 
 /// Knows the commands of locks and rate limiters, whose keys are the hot ones.

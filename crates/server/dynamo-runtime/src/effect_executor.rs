@@ -15,12 +15,13 @@ use dynamo_protocol::{
 };
 use dynamo_service::quota::SMALL_BYTES_MAX;
 use dynamo_storage::{
-    Batch, CachedRead, Done, GroupCommit, GroupCommitLimits, ReadError, ReadPool, ReadPoolLimits,
-    ScanItem, StorageEngine, WriteError,
+    Batch, CachedRead, Done, GroupCommit, GroupCommitLimits, ReadPool, ReadPoolLimits, ScanItem,
+    StorageEngine, WriteError,
 };
 use dynamo_types::{Durability, Instant};
 use tokio::sync::mpsc;
 
+use crate::collections;
 use crate::database::column_of_row;
 use crate::disk_watch::DiskWatch;
 use crate::formats::DataFormat;
@@ -240,19 +241,18 @@ impl EffectExecutor {
             Ok(CachedRead::NotCached)
         };
         match cached {
-            Ok(CachedRead::Found(value)) => {
+            Ok(CachedRead::Found(value)) if !collections::may_have_tails(column, &key, &value) => {
                 self.turn_load_bytes += value.len();
                 Some(Event::Loaded { load, row: found(value) })
             }
             Ok(CachedRead::Absent) => Some(Event::Loaded { load, row: LoadedRow::Absent }),
-            Err(error) => Some(Event::Loaded { load, row: unreadable(&error) }),
-            Ok(CachedRead::NotCached) => {
+            Err(error) => Some(Event::Loaded { load, row: collections::loaded(Err(error)) }),
+            Ok(CachedRead::NotCached | CachedRead::Found(_)) => {
                 let results = self.results.clone();
                 let queued = self.reads.submit(Box::new(move |engine| {
-                    let row = match engine.get(column, &key) {
-                        Ok(Some(value)) => found(value),
-                        Ok(None) => LoadedRow::Absent,
-                        Err(error) => unreadable(&error),
+                    let row = match collections::load(engine, column, &key) {
+                        LoadedRow::Found(value) => found(value),
+                        other => other,
                     };
                     report(&results, vec![Event::Loaded { load, row }]);
                 }));
@@ -357,7 +357,8 @@ impl ScanRequest {
         let (mut bytes, mut end) = (0, true);
         let rows_max = usize::try_from(self.rows_max).unwrap_or(usize::MAX);
         let bytes_max = usize::try_from(self.bytes_max).unwrap_or(usize::MAX);
-        let mut damaged_range = false;
+        let mut failed = None;
+        let snapshot = engine.snapshot();
         let visit = &mut |item: ScanItem<'_>| {
             if rows.len() >= rows_max || bytes >= bytes_max {
                 end = false;
@@ -365,24 +366,30 @@ impl ScanRequest {
             }
             match item {
                 ScanItem::Row { key, value } => {
-                    bytes += key.len() + value.len();
-                    let value = Some(Bytes::copy_from_slice(value));
-                    rows.push(ScannedRow { key: Bytes::copy_from_slice(key), value });
+                    let (key, row) = (Bytes::copy_from_slice(key), Bytes::copy_from_slice(value));
+                    let value = match collections::joined(snapshot.as_ref(), column, &key, row) {
+                        LoadedRow::Found(value) => Some(value),
+                        LoadedRow::Absent | LoadedRow::Damaged => None,
+                        LoadedRow::Failed => {
+                            failed = Some("the tails of a row cannot be read".to_owned());
+                            return ControlFlow::Break(());
+                        }
+                    };
+                    bytes += key.len() + value.as_ref().map_or(0, Bytes::len);
+                    rows.push(ScannedRow { key, value });
                 }
                 ScanItem::DamagedRow { key } => {
                     bytes += key.len();
                     rows.push(ScannedRow { key: Bytes::copy_from_slice(key), value: None });
                 }
-                ScanItem::DamagedRange { .. } => damaged_range = true,
+                ScanItem::DamagedRange { .. } => {
+                    failed = Some("part of the range is damaged".to_owned())
+                }
             }
             ControlFlow::Continue(())
         };
-        let scanned = engine.scan(column, &range, visit);
-        let failed = match scanned {
-            Err(error) => Some(error.to_string()),
-            Ok(()) if damaged_range => Some("part of the range is damaged".to_owned()),
-            Ok(()) => None,
-        };
+        let scanned = snapshot.scan(column, &range, visit);
+        let failed = scanned.err().map(|error| error.to_string()).or(failed);
         Event::Scanned { scan: self.scan, rows, end: end && failed.is_none(), failed }
     }
 }
@@ -406,14 +413,6 @@ fn stored(done: Done) -> Event {
         }
     };
     Event::Stored { store: StoreId(done.ticket), result }
-}
-
-fn unreadable(error: &ReadError) -> LoadedRow {
-    tracing::error!(%error, "a row cannot be read");
-    match error {
-        ReadError::Damaged { .. } => LoadedRow::Damaged,
-        ReadError::Io { .. } => LoadedRow::Failed,
-    }
 }
 
 fn storage_write(write: StoreWrite) -> dynamo_storage::Write {

@@ -11,12 +11,13 @@
 //! with [`Runtime`], then read:
 //!
 //! - how a node works: `event_loop`, the only caller of the state machine, and `effect_executor`
-//! - its disk: [`database`], [`formats`], [`run_marker`], `reserve`, `disk_watch`
+//! - its disk: [`database`], [`formats`], [`run_marker`], `reserve`, `disk_watch`, `collections`
 //! - its connections: `links`, `peers`, `seeds`, `copies`, and for clients `native` and `older_clients`
 //! - what bounds its memory: `read_memory`, `peer_writes`, and the crate `dynamo-admission`
 //! - what it collects for the overview: `history`, `survey`
 
 mod clock_warning;
+mod collections;
 mod copies;
 pub mod database;
 mod disk_watch;
@@ -40,5 +41,6 @@ mod threads;
 mod waiters;
 mod zones;
 
+pub use collections::collection_settings;
 pub use runtime::{Disk, Runtime, bind_quic};
 pub use threads::Threads;

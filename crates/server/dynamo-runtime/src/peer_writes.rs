@@ -40,7 +40,9 @@ impl PeerWrites {
         let (quota, refusal) = if let Some((operation, _)) = envelope.message.forwarded() {
             let reply = native::overloaded();
             (&self.forwarded, Some(PeerMessage::ForwardReply { operation, reply }))
-        } else if let PeerMessage::Write(write) = &envelope.message {
+        } else if let PeerMessage::Write(write) | PeerMessage::Patch { write, .. } =
+            &envelope.message
+        {
             let refusal = write.operation.map(|operation| {
                 // A refusal counts towards no quorum, so the bucket's settings do not matter.
                 let (outcome, settings_version) = (WriteOutcome::Overloaded, 0);

@@ -3,10 +3,11 @@
 use bytes::Bytes;
 use dynamo_datatypes::State;
 use dynamo_protocol::rows::IndexBuild;
-use dynamo_protocol::{Bucket, Column, rows};
+use dynamo_protocol::{Bucket, Column, LoadedRow, rows};
 use dynamo_storage::StorageEngine;
 use dynamo_versioning::{Record, StoredRecord};
 
+use crate::collections;
 use crate::database::storage_column;
 
 /// Whether a row adds no client's value to the disk. That holds for deletes and removals, and for the rows that
@@ -24,11 +25,16 @@ pub(crate) fn adds_no_value(
     } else if key == rows::index_build_key() {
         // Each page of the build stores this row, so refusing it makes the build wait for space.
         return !matches!(IndexBuild::decode(row), Some(IndexBuild::Before(at)) if !at.is_empty());
+    } else if key.first() == Some(&rows::TAIL) {
+        return rows::patches_of_tail(row).is_some_and(|it| State::patches_add_nothing(&it));
     } else {
         return true;
     };
     let Some(new) = decode(row) else { return false };
-    let old = || engine.get(column, key).ok().flatten().as_ref().and_then(decode);
+    let old = || match collections::load(engine, column, &Bytes::copy_from_slice(key)) {
+        LoadedRow::Found(row) => decode(&row),
+        LoadedRow::Absent | LoadedRow::Damaged | LoadedRow::Failed => None,
+    };
     let is_object = column == storage_column(Column::Objects);
     let bucket = rows::bucket_of(if is_object { Column::Objects } else { Column::Hints }, key);
     if bucket.as_ref().is_some_and(Bucket::holds_ledgers) {

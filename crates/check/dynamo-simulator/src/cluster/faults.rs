@@ -4,7 +4,7 @@ use core::time::Duration;
 
 use bytes::Bytes;
 use dynamo_checker::history::HostIndex;
-use dynamo_protocol::{Column, Node, Recovered};
+use dynamo_protocol::{CollectionSettings, Column, Node, Recovered};
 use dynamo_types::{Format, Instant};
 
 use super::admission::Gate;
@@ -342,6 +342,7 @@ impl Cluster {
         let by_zone = self.options.zones.is_some();
         let settling_period = self.options.settling_period;
         let record_cache_bytes = self.options.record_cache_bytes;
+        let collections = self.options.collection_cache_bytes.map(CollectionSettings::new);
         let gate = self.options.admission.map(Gate::new);
         let state = self.host(host);
         config.node = state.id;
@@ -364,6 +365,10 @@ impl Cluster {
             Ok(mut machine) => {
                 machine.set_settling_period(settling_period);
                 machine.cache_records(record_cache_bytes);
+                if let Some(mut collections) = collections {
+                    collections.patches_above = 0;
+                    machine.patch_collections(collections);
+                }
                 machine.trace_types();
                 machine.set_interpreter(std::sync::Arc::new(crate::toy_scripts::ToyInterpreter));
                 if by_zone {

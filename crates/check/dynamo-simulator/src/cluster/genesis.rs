@@ -99,6 +99,7 @@ impl Cluster {
             rows_damaged_in: BTreeMap::new(),
             rows_vanished_in: BTreeMap::new(),
             object_rows_written: 0,
+            typed_contents: BTreeMap::new(),
             contexts: BTreeMap::new(),
             observer: Observer::default(),
             spares,

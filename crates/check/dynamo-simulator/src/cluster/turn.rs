@@ -224,6 +224,7 @@ impl Cluster {
             return;
         };
         self.check_sent_format(host, to, &envelope);
+        self.mark_patches(&envelope.message);
         self.observe_changing(host, to, &envelope.message);
         let route = (host, to, lane);
         let carried: Vec<WriteId> = match &envelope.message {
@@ -282,7 +283,10 @@ impl Cluster {
     pub(super) fn commit(&mut self, host: HostIndex) {
         let process = self.host(host).process;
         let (committed, next) = self.host(host).disk.commit();
-        let Committed { results, applied, unreported } = committed;
+        let Committed { results, applied, unreported, has_left_tails } = committed;
+        if has_left_tails {
+            self.report_anomaly(format!("{host} replaces a row and leaves its tails"));
+        }
         if let Some(delay) = next {
             self.schedule(delay, Happening::Committed { host, process });
         }
@@ -425,6 +429,7 @@ impl Cluster {
             let ((_, name), stored) = rows::parse_object_key(&object).zip(stored)?;
             self.observe_changing_record(&name, &stored.record);
             self.observe_linearizable(&name, &stored.record);
+            self.check_equal_bytes(host, &name, &stored.record);
             if column == Column::Objects {
                 self.observe_typed_row(host, &object, &stored.record);
             } else {
@@ -478,7 +483,7 @@ fn is_dangerous(effects: &[Effect]) -> bool {
     let sends = effects.iter().any(|effect| {
         matches!(effect, Effect::Send { envelope, .. }
             if matches!(envelope.message, PeerMessage::Write(_) | PeerMessage::WriteReply(_)
-                | PeerMessage::Vote(_) | PeerMessage::Voted(_)))
+                | PeerMessage::Patch { .. } | PeerMessage::Vote(_) | PeerMessage::Voted(_)))
     });
     stores || sends
 }

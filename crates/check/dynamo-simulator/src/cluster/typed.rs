@@ -6,14 +6,15 @@ use bytes::Bytes;
 use dynamo_checker::history::HostIndex;
 use dynamo_checker::typed::{ClientUpdate, End, Run, Step, TypedKey};
 use dynamo_datatypes::{Command, Kind, Presence};
-use dynamo_messages::{Options, Reply, Request, RequestExtras, Update};
+use dynamo_messages::patches::takes_patches;
+use dynamo_messages::{Options, PeerMessage, Reply, Request, RequestExtras, Update};
 use dynamo_protocol::trace::{CommandRun, TypeTrace};
 use dynamo_protocol::{Column, Node, rows};
 use dynamo_types::{
     Bucket, BucketPolicy, BucketSettings, Degraded, Expiry, Key, ObjectName, Position, Profile,
     QuorumScope, RequestId,
 };
-use dynamo_versioning::{Dot, Record, StoredRecord};
+use dynamo_versioning::{Dot, Record, Sibling, StoredRecord};
 
 use super::Cluster;
 use crate::markers::Marker;
@@ -159,6 +160,33 @@ impl Cluster {
                 key.merges.insert(record.dots().collect());
             }
         }
+    }
+
+    /// Reports a stored version whose bytes differ from those that any disk has had under its name.
+    pub(super) fn check_equal_bytes(
+        &mut self,
+        host: HostIndex,
+        name: &ObjectName,
+        record: &Record,
+    ) {
+        if !takes_patches(&name.bucket) {
+            return;
+        }
+        for Sibling { dot, hlc, content, .. } in record.siblings() {
+            let first = self.typed_contents.entry((name.clone(), *dot, *hlc));
+            if first.or_insert_with(|| content.clone()) != content {
+                self.report_anomaly(format!("{host} stores other bytes for {dot} of {name}"));
+            }
+        }
+    }
+
+    pub(super) fn mark_patches(&mut self, sent: &PeerMessage) {
+        self.markers.hit(match sent {
+            PeerMessage::Patch { .. } => Marker::Patched,
+            PeerMessage::PatchRefused { .. } => Marker::PatchRefused,
+            PeerMessage::ReadPatch { .. } => Marker::ReadAsPatch,
+            _ => return,
+        });
     }
 
     /// Notes a fallback's new hint, if it is that of a typed key.

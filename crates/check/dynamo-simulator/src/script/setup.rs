@@ -192,6 +192,7 @@ fn calm(nodes: u8) -> SeedOptions {
         requests_max: 1_000,
         hint_bytes_max: 64 << 20,
         record_cache_bytes: 0,
+        collection_cache_bytes: None,
         has_slas: false,
         admission: None,
         background: BudgetConfig::default(),

@@ -12,6 +12,8 @@ pub enum Traffic {
     Votes,
     /// Writes to replicas, which include a home's publications.
     Writes,
+    /// The refusals of patches.
+    Refusals,
     /// Reads from replicas.
     Reads,
     /// The answers to forwarded requests.
@@ -31,8 +33,9 @@ impl Traffic {
         Some(match message {
             PeerMessage::Vote(_) => Self::Proposals,
             PeerMessage::Voted(_) => Self::Votes,
-            PeerMessage::Write(_) => Self::Writes,
-            PeerMessage::Read(_) => Self::Reads,
+            PeerMessage::Write(_) | PeerMessage::Patch { .. } => Self::Writes,
+            PeerMessage::Read(_) | PeerMessage::ReadSince { .. } => Self::Reads,
+            PeerMessage::PatchRefused { .. } => Self::Refusals,
             PeerMessage::ForwardReply { .. } => Self::Replies,
             PeerMessage::Repair(_) => Self::Exchanges,
             PeerMessage::RegisterRequest { .. } => Self::Reconfigurations,

@@ -47,14 +47,14 @@ fn reading_the_trace_changes_nothing() {
 }
 
 /// Runs a seed for a simulated minute, as a batch does. Its old programs are those of format 1,
-/// and it has no cache of records, no SLAs, no admission and no linearizable buckets: these seeds found
+/// and it has no caches, no SLAs, no admission and no linearizable buckets: these seeds found
 /// their bugs that way.
 fn holds(seed: u64) {
     let mut options = SeedOptions::of_seed(seed, Duration::from_secs(60));
     if options.theme == Some(Theme::Linearizable) {
         options = SeedOptions::with_theme(seed, Duration::from_secs(60), None);
     }
-    options.record_cache_bytes = 0;
+    (options.record_cache_bytes, options.collection_cache_bytes) = (0, None);
     options.has_slas = false;
     options.admission = None;
     if let Programs::Old(old) | Programs::Mixed(old) = &mut options.programs {

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use super::Writer;
 use crate::contents::Kind;
 use crate::outcome::CommandError;
-use crate::state::{Body, State};
+use crate::state::{Body, Part, PartId, State};
 
 /// What a member or field counts besides its own bytes: about what the state stores with it.
 const ITEM_BYTES: usize = 16;
@@ -31,8 +31,14 @@ pub(super) struct Sizes {
 
 impl Sizes {
     pub(super) fn of(state: &State, writer: &Writer<'_>) -> Self {
+        if let Some(index) = state.parts.index() {
+            let due = state.parts.removed_and_due(writer.settled).into_iter();
+            let due: usize = due.map(|id| size_of_counter(id.kind, &id.name)).sum();
+            let removed = index.removed_bytes - due;
+            return Self { value: index.value_bytes, spare: index.spare_bytes, removed };
+        }
         let (mut sizes, mut counted) = (Self::default(), None);
-        for (id, part) in &state.parts {
+        for (id, part) in state.parts.iter() {
             let (name, counter) = (Some((id.kind, &id.name)), size_of_counter(id.kind, &id.name));
             match &part.body {
                 Body::Value(value) => sizes.value += size_of_value(id.kind, &id.name, value),
@@ -63,19 +69,42 @@ impl Sizes {
     }
 }
 
-/// What one member or field counts.
-pub(super) fn size_of_name(state: &State, kind: Kind, name: &Bytes) -> usize {
-    let (mut values, mut counter) = (0, 0);
-    for (_, part) in state.parts_of(kind, name).filter(|(_, part)| part.is_live()) {
-        match &part.body {
-            Body::Value(value) => values += size_of_value(kind, name, value),
-            Body::Share(_) | Body::Fold(_) => counter = size_of_counter(kind, name),
-        }
-    }
-    values + counter
+/// About the length of a state's bytes.
+pub(crate) fn encoded_bytes(state: &State) -> usize {
+    let size = |(id, part): (&PartId, &Part)| match &part.body {
+        Body::Value(value) => size_of_value(id.kind, &id.name, value),
+        Body::Share(_) | Body::Fold(_) => size_of_counter(id.kind, &id.name),
+    };
+    let parts = match state.parts.index() {
+        Some(index) => index.value_bytes + index.spare_bytes + index.removed_bytes,
+        None => state.parts.iter().map(size).sum(),
+    };
+    parts + (1 + state.runs.len() + state.deadlines.len()) * SHARE_BYTES
 }
 
-pub(super) fn size_of_counter(kind: Kind, name: &[u8]) -> usize {
+/// What one member or field counts.
+pub(super) fn size_of_name(state: &State, kind: Kind, name: &Bytes) -> usize {
+    sizes_of_name(state.parts_of(kind, name).filter(|(_, part)| part.is_live())).0
+}
+
+/// What the live parts of one name count towards the limit, and the size of their spare shares.
+pub(crate) fn sizes_of_name<'a>(
+    parts: impl Iterator<Item = (&'a PartId, &'a Part)>,
+) -> (usize, usize) {
+    let (mut values, mut counter, mut shares) = (0, 0, 0);
+    for (id, part) in parts {
+        match &part.body {
+            Body::Value(value) => values += size_of_value(id.kind, &id.name, value),
+            Body::Share(_) | Body::Fold(_) => {
+                counter = size_of_counter(id.kind, &id.name);
+                shares += counter;
+            }
+        }
+    }
+    (values + counter, shares - counter)
+}
+
+pub(crate) fn size_of_counter(kind: Kind, name: &[u8]) -> usize {
     if kind == Kind::String { 0 } else { name.len() + SHARE_BYTES }
 }
 

@@ -1,18 +1,22 @@
 //! The canonical bytes of a state. `docs/internals/storage-format.md` describes them.
 
+mod patches;
+
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
-use bytes::Bytes;
+use bytes::{Buf, Bytes};
 use dynamo_types::{ActorId, WallTime};
 use dynamo_versioning::{Dot, Hlc};
 
+use super::patch::Patch;
 use super::{Body, Deadline, Fold, Life, NEVER, Part, PartId, Run, Share, State, Sum, Tag};
 use crate::codec::{DecodeError, Field, Reader, Sink};
 use crate::contents::{Kind, Score};
 
 /// The first byte of a state.
 const LAYOUT: u8 = 1;
+const PATCHABLE_LAYOUT: u8 = 2;
 
 /// The numbers of a part's bodies.
 const VALUE: u8 = 0;
@@ -21,69 +25,77 @@ const FOLD: u8 = 2;
 
 /// Bytes that most entries stay below, besides their name and value.
 const ENTRY_BYTES: usize = 24;
+/// One node of a B-tree holds so many entries. Longer maps are built at once, from a list.
+const NODE_ENTRIES: u64 = 11;
 
 impl State {
     /// The state's bytes. Equal states have equal bytes.
     #[must_use]
     pub fn encode(&self) -> Bytes {
+        self.encode_as(LAYOUT)
+    }
+
+    /// The bytes of a state that [patches](crate::Collection) may follow. Release 0.1.2 cannot read them.
+    #[must_use]
+    pub fn encode_patchable(&self) -> Bytes {
+        self.encode_as(PATCHABLE_LAYOUT)
+    }
+
+    /// Whether these bytes begin like those of [`encode_patchable`](Self::encode_patchable).
+    #[must_use]
+    pub fn is_patchable(bytes: &[u8]) -> bool {
+        bytes.starts_with(&[PATCHABLE_LAYOUT])
+    }
+
+    fn encode_as(&self, layout: u8) -> Bytes {
         let values = self.parts.iter().map(|(id, part)| match &part.body {
             Body::Value(value) => id.name.len() + value.len(),
             Body::Share(_) | Body::Fold(_) => id.name.len() + ENTRY_BYTES,
         });
         let capacity = values.sum::<usize>() + (self.entries() + 1) * ENTRY_BYTES;
         let mut out = Output { bytes: Vec::with_capacity(capacity), dots: BTreeMap::new() };
-        out.put(&LAYOUT);
+        out.put(&layout);
         out.timestamp(self.cleared);
         out.put(&(self.runs.len() as u64));
-        for (name, run) in &self.runs {
-            out.dot(*name);
-            out.put(&run.step);
-            out.put(&run.last.wrapping_sub(name.counter));
-            out.optional_dot(run.emptied);
-        }
+        self.runs.iter().for_each(|(name, run)| out.run(name, run));
         out.put(&(self.deadlines.len() as u64));
-        for (tag, Deadline { generation, life }) in &self.deadlines {
-            out.tag(*tag);
-            out.dot(*generation);
-            out.put(&life.shortenings);
-            out.put(&Some(life.until).filter(|until| *until != NEVER));
-        }
+        self.deadlines.iter().for_each(|(tag, deadline)| out.deadline(tag, deadline));
         out.put(&(self.parts.len() as u64));
-        for (id, part) in &self.parts {
-            out.part(id, part);
-        }
+        self.parts.iter().for_each(|(id, part)| out.part(id, part));
         out.bytes.into()
     }
 
     /// Reads a state from all of `bytes`, slicing names and values out of it.
     ///
     /// # Errors
-    /// Refuses everything that [`encode`](Self::encode) would not have written.
+    /// Refuses everything that [`encode`](Self::encode) would not have written, unless it is
+    /// [patchable](Self::is_patchable) and its patches give a valid state.
     pub fn decode(bytes: &Bytes) -> Result<Self, DecodeError> {
         let mut input = Input { reader: Reader::new(bytes), dots: Vec::new() };
         match input.get()? {
-            LAYOUT => {}
+            LAYOUT | PATCHABLE_LAYOUT => {}
             layout => return Err(DecodeError::Unknown { what: "layout", number: layout }),
         }
-        let mut state = Self { cleared: input.timestamp()?, ..Self::default() };
-        for _ in 0..input.get::<u64>()? {
-            let (name, step) = (input.dot()?, input.get()?);
-            let last = name.counter.wrapping_add(input.get()?);
-            append(&mut state.runs, name, Run { step, last, emptied: input.optional_dot()? })?;
+        let mut state = Self {
+            cleared: input.timestamp()?,
+            runs: input.entries(Input::run)?,
+            deadlines: input.entries(Input::deadline)?,
+            parts: input.entries(Input::part)?.into(),
+        };
+        if Self::is_patchable(bytes) {
+            let mut rest = bytes.slice(bytes.len() - input.reader.cursor.rest().len()..);
+            while !rest.is_empty() {
+                let (mut patch, length) = Patch::decode_first(&rest)?;
+                patch.swap_with(&mut state);
+                rest.advance(length);
+            }
+        } else {
+            input.reader.finish()?;
         }
-        for _ in 0..input.get::<u64>()? {
-            let (tag, generation, shortenings) = (input.tag()?, input.dot()?, input.get()?);
-            let until: Option<WallTime> = input.get()?;
-            require(until != Some(NEVER) && state.has_seen(tag), "a deadline")?;
-            let life = Life { shortenings, until: until.unwrap_or(NEVER) };
-            append(&mut state.deadlines, tag, Deadline { generation, life })?;
+        require(state.deadlines.keys().all(|tag| state.has_seen(*tag)), "a deadline")?;
+        for (id, part) in state.parts.iter() {
+            require(is_valid(id, part) && (part.is_share() || state.has_seen(id.tag)), "a part")?;
         }
-        for _ in 0..input.get::<u64>()? {
-            let (id, part) = input.part()?;
-            require(is_valid(&id, &part) && (part.is_share() || state.has_seen(id.tag)), "a part")?;
-            append(&mut state.parts, id, part)?;
-        }
-        input.reader.finish()?;
         input.dots.sort_unstable();
         require(input.dots.is_sorted_by(|a, b| a < b), "a dot that is written twice")?;
         Ok(state)
@@ -123,6 +135,20 @@ impl Output {
     fn tag(&mut self, tag: Tag) {
         self.dot(tag.run);
         self.put(&tag.step);
+    }
+
+    fn run(&mut self, name: &Dot, run: &Run) {
+        self.dot(*name);
+        self.put(&run.step);
+        self.put(&run.last.wrapping_sub(name.counter));
+        self.optional_dot(run.emptied);
+    }
+
+    fn deadline(&mut self, tag: &Tag, Deadline { generation, life }: &Deadline) {
+        self.tag(*tag);
+        self.dot(*generation);
+        self.put(&life.shortenings);
+        self.put(&Some(life.until).filter(|until| *until != NEVER));
     }
 
     fn part(&mut self, id: &PartId, part: &Part) {
@@ -187,6 +213,40 @@ impl Input<'_> {
         Ok(Sum { step: self.get()?, total: self.get()? })
     }
 
+    /// A count, and that many entries in their order.
+    fn entries<K: Ord, V>(
+        &mut self,
+        read: impl Fn(&mut Self) -> Result<(K, V), DecodeError>,
+    ) -> Result<BTreeMap<K, V>, DecodeError> {
+        let (count, mut map) = (self.get::<u64>()?, BTreeMap::new());
+        if count > NODE_ENTRIES {
+            let list = (0..count).map(|_| read(self)).collect::<Result<Vec<_>, _>>()?;
+            require(list.is_sorted_by(|a, b| a.0 < b.0), "the order of entries")?;
+            return Ok(list.into_iter().collect());
+        }
+        for _ in 0..count {
+            let (key, value) = read(self)?;
+            let is_last = map.last_key_value().is_none_or(|(last, _)| *last < key);
+            require(is_last, "the order of entries")?;
+            map.insert(key, value);
+        }
+        Ok(map)
+    }
+
+    fn run(&mut self) -> Result<(Dot, Run), DecodeError> {
+        let (name, step) = (self.dot()?, self.get()?);
+        let last = name.counter.wrapping_add(self.get()?);
+        Ok((name, Run { step, last, emptied: self.optional_dot()? }))
+    }
+
+    fn deadline(&mut self) -> Result<(Tag, Deadline), DecodeError> {
+        let (tag, generation, shortenings) = (self.tag()?, self.dot()?, self.get()?);
+        let until: Option<WallTime> = self.get()?;
+        require(until != Some(NEVER), "a deadline")?;
+        let life = Life { shortenings, until: until.unwrap_or(NEVER) };
+        Ok((tag, Deadline { generation, life }))
+    }
+
     fn part(&mut self) -> Result<(PartId, Part), DecodeError> {
         let number: u8 = self.get()?;
         let unknown = DecodeError::Unknown { what: "part", number };
@@ -218,13 +278,6 @@ fn is_valid(id: &PartId, part: &Part) -> bool {
         (Kind::SortedSet, Body::Value(value)) => Score::from_bytes(value).is_some(),
         (Kind::Set | Kind::SortedSet, Body::Share(_) | Body::Fold(_)) => false,
     }
-}
-
-/// Adds an entry that must sort after all others.
-fn append<K: Ord, V>(map: &mut BTreeMap<K, V>, key: K, value: V) -> Result<(), DecodeError> {
-    require(map.last_key_value().is_none_or(|(last, _)| *last < key), "the order of entries")?;
-    map.insert(key, value);
-    Ok(())
 }
 
 fn require(holds: bool, what: &'static str) -> Result<(), DecodeError> {

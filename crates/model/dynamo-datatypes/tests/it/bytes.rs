@@ -23,6 +23,25 @@ fn state(updates: [&[Command]; 3]) -> Bytes {
     state.encode()
 }
 
+/// A hash, followed by a patch that adds something and one that removes something.
+fn patched_hash() -> Bytes {
+    let mut bytes =
+        State::decode(&state([&[hset("f", "v")], &[], &[]])).unwrap().encode_patchable();
+    let mut hash = Collection::decode(&bytes).unwrap();
+    for (number, commands) in
+        (4..).zip([[hincr("n", 2), expire(9)], [remove(Kind::Hash, "f"), Command::Read]])
+    {
+        let mut writer =
+            Writer::new(Dot::new(ActorId(0x0b00), number), Hlc::at(at(number)), at(number));
+        writer.patches_above = 0;
+        let (_, version) = hash.update(&bytes, writer, &commands, |_| true).unwrap();
+        let NextBytes::Patch(patch) = version.unwrap().bytes else { panic!("no patch") };
+        assert_eq!(State::patches_add_nothing(&patch), number == 5);
+        bytes = [bytes, patch].concat().into();
+    }
+    bytes
+}
+
 fn commands() -> Vec<Command> {
     let (text, score) = (Bytes::from("v"), Score::from(2));
     let (only_if, comparison) = (Some(Presence::Present), Some(Comparison::Greater));
@@ -145,6 +164,7 @@ fn samples() -> Vec<(&'static str, Bytes)> {
         ("state_set", state([&[sadd("a b")], &[sadd("c")], &[remove(Kind::Set, "c")]])),
         ("state_hash", state([&[hset("f", "v")], &[hincr("n", 2)], &[remove(Kind::Hash, "n")]])),
         ("state_sorted_set", state([&[zadd("a", 1)], &[zadd("b", -2)], &[expire(9)]])),
+        ("patched_hash", patched_hash()),
         ("commands", Command::encode_all(&commands())),
         ("outcomes", Outcome::encode_all(&outcomes())),
         ("commands_of_scripts", Command::encode_all(&script_commands())),
@@ -199,7 +219,9 @@ proptest! {
         changes.into_iter().for_each(|(place, byte)| *place.get_mut(&mut bytes) = byte);
         let bytes = Bytes::from(bytes);
         if let Ok(mut state) = State::decode(&bytes) {
-            prop_assert_eq!(&state.encode(), &bytes);
+            // The same state may be reached by different patches.
+            prop_assert!(State::is_patchable(&bytes) || state.encode() == bytes);
+            prop_assert_eq!(&State::decode(&state.encode()), &Ok(state.clone()));
             let all: Vec<Command> = commands().into_iter().rev().collect();
             state.update(Writer::new(Dot::new(ActorId(1), 1), Hlc(u64::MAX), at(4)), &all);
         }

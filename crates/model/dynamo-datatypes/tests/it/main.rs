@@ -4,6 +4,7 @@
 #![expect(clippy::unwrap_used, reason = "a failed test is meant to panic")]
 
 mod bytes;
+mod collections;
 mod commands;
 mod histories;
 #[cfg(planted_bugs)]

@@ -18,7 +18,7 @@ use dynamo_types::{
     Instant, Key, NodeId, ObjectName, PartitionId, Position, Profile, Reconciliation, RegisterTag,
     Replication, RequestId, WallTime,
 };
-use dynamo_versioning::{BodyDigest, Content, Dot, DotSet, Record, VersionsDigest};
+use dynamo_versioning::{BodyDigest, Content, Dot, DotSet, Hlc, Record, VersionsDigest};
 use rkyv::Archived;
 
 use super::archive::{self, Unpack};
@@ -34,6 +34,7 @@ use super::variants::OptionalHint;
 use crate::client::*;
 use crate::linearizable::{Vote, Voted};
 use crate::listing::*;
+use crate::patches::VersionName;
 use crate::peer::*;
 use crate::revocation::*;
 use crate::samples::{RECENT_PUTS_MAX, RecentPut};
@@ -70,6 +71,10 @@ messages! {
             known: List<(PartitionId, Checkpoints), CLOCK_REPORTS_MAX>,
             wanted: List<PartitionId, CLOCK_REPORTS_MAX>,
         },
+        17 "patch" => Patch { write: ReplicaWrite, base: VersionName },
+        18 "patch refused" => PatchRefused { operation: OperationId },
+        19 "read since" => ReadSince { read: ReplicaRead, base: VersionName },
+        54 "read patch" => ReadPatch { reply: ReplicaReadReply, base: VersionName },
         20 "gossip" => Gossip { bytes: Bounded<GOSSIP_BYTES_MAX> },
         21 "buckets fingerprint" => BucketsFingerprint { fingerprint: u128 },
         22 "bucket groups" => BucketGroups { groups: List<u128, BUCKET_GROUPS_MAX> },
@@ -200,6 +205,7 @@ structures! {
     Voted { operation: OperationId, outcome: WriteOutcome, is_complete: bool, report: Bytes }
     KnownRequest { request: RequestId, digest: BodyDigest, dot: Dot }
     Dot { actor: ActorId, counter: u64 }
+    VersionName { dot: Dot, hlc: Hlc }
     ReplicaScan {
         operation: OperationId,
         partition: PartitionId,

@@ -10,7 +10,7 @@ use dynamo_types::{
     ActorId, Bucket, ClusterId, Format, Instant, Key, NodeId, ObjectName, PartitionId, Position,
     RegisterTag, Replication, RequestId, WallTime,
 };
-use dynamo_versioning::{BodyDigest, DotSet, Record, VersionsDigest};
+use dynamo_versioning::{BodyDigest, DotSet, Hlc, Record, VersionsDigest};
 use rkyv::Archived;
 
 use super::archive::Unpack;
@@ -58,7 +58,7 @@ numbers! {
     // Every 16-bit number is a partition for some Q. Code that knows Q checks it.
     u16: Format, PartitionId;
     u32:;
-    u64: ActorId, Instant, NodeId, OperationId, WallTime;
+    u64: ActorId, Hlc, Instant, NodeId, OperationId, WallTime;
     u128: BodyDigest, ClusterId, Position, RequestId, VersionsDigest;
 }
 

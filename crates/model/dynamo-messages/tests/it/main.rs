@@ -11,6 +11,7 @@ mod golden;
 mod junk;
 mod linearizable_messages;
 mod listing_messages;
+mod patch_messages;
 mod register_messages;
 mod renewal_messages;
 mod repair_messages;

@@ -10,7 +10,7 @@ use dynamo_versioning::{BodyDigest, Content, Dot, DotSet, Hlc, Record, Sibling, 
 
 use crate::{
     change_messages, clock_messages, extended_messages, linearizable_messages, listing_messages,
-    register_messages, renewal_messages, repair_messages,
+    patch_messages, register_messages, renewal_messages, repair_messages,
 };
 
 pub(crate) fn name() -> ObjectName {
@@ -221,6 +221,7 @@ pub(crate) fn peer() -> Vec<(&'static str, PeerMessage)> {
     messages.extend(repair_messages::samples());
     messages.extend(renewal_messages::peer());
     messages.extend(linearizable_messages::peer());
+    messages.extend(patch_messages::peer());
     messages.extend(crate::revocation_messages::peer());
     messages.extend(extended_messages::peer());
     messages

@@ -35,6 +35,7 @@ mod linearizable;
 mod lists;
 mod minting;
 mod operations;
+mod patches;
 mod renewals;
 mod replication;
 mod settings;

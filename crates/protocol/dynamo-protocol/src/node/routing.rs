@@ -2,12 +2,13 @@
 
 use dynamo_membership::GossipEvent;
 use dynamo_messages::{
-    Failure, Invalid, Needs, PeerMessage, ReplicaWriteReply, Reply, Request, RequestExtras,
+    Failure, Invalid, Needs, PATCHES_FROM, PeerMessage, ReplicaWriteReply, Reply, Request,
+    RequestExtras,
 };
 use dynamo_repair::anti_entropy::AntiEntropyEvent;
 use dynamo_repair::hinted_handoff::HandoffEvent;
 use dynamo_types::planted::{PlantedBug, planted};
-use dynamo_types::{NodeId, Position};
+use dynamo_types::{Bytes, NodeId, Position};
 
 use super::Node;
 use crate::effect::{Effect, Lane, LoadId};
@@ -198,8 +199,25 @@ impl Node {
         match message {
             PeerMessage::Write(write) => self.holder().replica_write_received(from, write),
             PeerMessage::WriteReply(reply) => self.write_reply_received(from, reply),
-            PeerMessage::Read(read) => self.holder().replica_read_received(from, read),
-            PeerMessage::ReadReply(reply) => self.requests().read_reply_received(from, reply),
+            PeerMessage::Patch { write, base } => self.holder().patch_received(from, write, base),
+            PeerMessage::PatchRefused { operation } => {
+                self.requests().patch_refused(operation, from)
+            }
+            PeerMessage::Read(read) => self.holder().replica_read_received(from, read, None),
+            PeerMessage::ReadSince { read, base } => {
+                self.holder().replica_read_received(from, read, Some(base));
+            }
+            PeerMessage::ReadReply(reply) => {
+                // This node may store the record, or pass it on.
+                if self.membership.format() < PATCHES_FROM && self.requests().has_patchable(&reply)
+                {
+                    self.format_heard(PATCHES_FROM);
+                }
+                self.requests().read_reply_received(from, reply);
+            }
+            PeerMessage::ReadPatch { reply, base } => {
+                self.requests().read_patch_received(from, reply, base);
+            }
             PeerMessage::Forward { operation, remaining_ms, mutation } => {
                 let write = WriteRequest::of_forwarded(mutation, None);
                 self.requests().forward_received(from, operation, remaining_ms, write, None);
@@ -388,11 +406,12 @@ impl Node {
         }
     }
 
-    pub(super) fn loaded(&mut self, load: LoadId, row: LoadedRow) {
+    /// Passes on a row, and the value that the cache has beside it.
+    pub(super) fn loaded(&mut self, load: LoadId, row: LoadedRow, value: Option<Bytes>) {
         let Base { replica, counters, now, .. } = &mut self.base;
         match replica.loads.ended(load) {
             Some(LoadOwner::Read) => {
-                if let Some(answer) = self.holder().read_loaded(load, row) {
+                if let Some(answer) = self.holder().read_loaded(load, row, value) {
                     self.requests().own_read_answered(answer);
                 }
             }
@@ -401,7 +420,7 @@ impl Node {
                 self.own_walk_ended(reply);
             }
             Some(LoadOwner::Exchanges) => self.exchanges().repair_loaded(load, &row),
-            Some(LoadOwner::Slot(key)) => replica.slot_loaded(*now, key, &row, counters),
+            Some(LoadOwner::Slot(key)) => replica.slot_loaded(*now, key, (&row, value), counters),
             Some(LoadOwner::IndexCheck) => replica.index_checked(load, &row, counters),
             None => counters.messages_refused += 1,
         }
@@ -439,9 +458,9 @@ impl Node {
                 ReplicaEffect::Load { load, column, key } => {
                     self.base.emit(Effect::Load { load, column, key });
                 }
-                ReplicaEffect::Cached { load, row } => {
+                ReplicaEffect::Cached { load, row, value } => {
                     self.base.counters.record_cache_hits += 1;
-                    self.loaded(load, LoadedRow::Found(row));
+                    self.loaded(load, LoadedRow::Found(row), value);
                 }
                 ReplicaEffect::Store { store, writes, durability, awaited } => {
                     if awaited {

@@ -7,6 +7,9 @@
 //! - A row from the disk enters only if no store has ended since its load began.
 //! - If the disk turns out to differ from what was stored, the disk counts.
 //!
+//! Of a large collection the cache keeps the **head**: the row without its value, which is in
+//! [`chains`](super::chains).
+//!
 //! Only the gets and puts of clients use the cache. Listings, explanations, the scrub, repairs and
 //! transfers read the disk, so they find its damage and displace no row.
 
@@ -15,8 +18,11 @@ use alloc::vec::Vec;
 use core::ops::RangeInclusive;
 
 use bytes::Bytes;
+use dynamo_messages::VersionName;
+use dynamo_messages::patches::lone_value;
 use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_types::{ObjectName, PartitionId, Position};
+use dynamo_versioning::StoredRecord;
 
 use super::keyed_queue::{HashKey, KeyedQueue};
 use super::slots::SlotKey;
@@ -56,6 +62,39 @@ struct Entry {
     /// The row counts only while its arc has this generation.
     generation: u64,
     was_used: bool,
+    is_head: bool,
+}
+
+/// A row as the cache keeps it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct CachedRow {
+    bytes: Bytes,
+    is_head: bool,
+}
+
+impl CachedRow {
+    pub(super) fn whole(bytes: Bytes) -> Self {
+        Self { bytes, is_head: false }
+    }
+
+    pub(super) fn head_of(stored: &StoredRecord) -> Self {
+        let head = StoredRecord { record: stored.record.without_values(), own: stored.own };
+        Self { bytes: head.encode(), is_head: true }
+    }
+}
+
+/// Decodes a row of this node's own copy, given the value that [`ReplicaEffect::Cached`] has beside it.
+pub(crate) fn decode_own_row(row: &Bytes, value: Option<Bytes>) -> Option<StoredRecord> {
+    let mut stored = StoredRecord::decode(row).ok()?;
+    if let Some(value) = value {
+        let (version, _) = lone_value(&stored.record)?;
+        stored.record = stored.record.with_value(version.dot, value);
+    }
+    Some(stored)
+}
+
+fn version_of_head(head: &Bytes) -> Option<VersionName> {
+    lone_value(&StoredRecord::decode(head).ok()?.record).map(|(version, _)| version)
 }
 
 /// What has happened to the rows of an arc of the ring.
@@ -81,8 +120,18 @@ impl Replica {
         position: Position,
         name: &ObjectName,
     ) -> bool {
-        let Some(row) = self.cache.get(position, name) else { return false };
-        self.effects.push_back(ReplicaEffect::Cached { load, row });
+        let Some(CachedRow { bytes: row, mut is_head }) = self.cache.get(position, name) else {
+            return false;
+        };
+        let version = is_head.then(|| version_of_head(&row)).flatten();
+        let value = version.and_then(|version| self.chains.bytes_of((position, name), version));
+        if planted(PlantedBug::HeadTravelsAsValue) {
+            is_head = false;
+        }
+        if is_head && value.is_none() {
+            return false;
+        }
+        self.effects.push_back(ReplicaEffect::Cached { load, row, value });
         true
     }
 
@@ -92,14 +141,21 @@ impl Replica {
         load: LoadId,
         position: Position,
         name: &ObjectName,
-        row: &[u8],
+        (row, stored): (&[u8], &mut StoredRecord),
     ) {
-        self.cache.loaded(load, position, name, row);
+        let is_shared = self.chains.learn((position, name), &mut stored.record);
+        self.cache.loaded(load, position, name, || match is_shared {
+            true => Some(CachedRow::head_of(stored)),
+            // The shell's buffer may be larger than the row, or count against the memory of reads.
+            false => {
+                (row.len() <= ROW_BYTES_MAX).then(|| CachedRow::whole(Bytes::copy_from_slice(row)))
+            }
+        });
     }
 
     /// Replaces the cached row with the one that a store has written for a client. After any other
     /// store, the next load asks the disk: a store that has failed may be there all the same.
-    pub(super) fn update_cache(&mut self, key: &SlotKey, written: Option<Bytes>) {
+    pub(super) fn update_cache(&mut self, key: &SlotKey, written: Option<CachedRow>) {
         if let Some(row) = written {
             return self.cache.stored(self.loads.last(), key.position, &key.name, row);
         }
@@ -117,6 +173,7 @@ impl Replica {
     /// Like [`uncache_row`](Self::uncache_row), for all rows of a partition.
     pub(super) fn uncache_partition(&mut self, id: PartitionId) {
         self.cache.drop_rows(self.loads.last(), self.copies.positions_of(id));
+        self.slots.distrust_rows(&self.copies.positions_of(id));
     }
 
     /// Like [`uncache_row`](Self::uncache_row), for all rows.
@@ -140,10 +197,10 @@ impl RowCache {
         self.evict();
     }
 
-    fn get(&mut self, position: Position, name: &ObjectName) -> Option<Bytes> {
+    fn get(&mut self, position: Position, name: &ObjectName) -> Option<CachedRow> {
         let entry = self.valid_entry(position, name)?;
         entry.was_used = true;
-        Some(entry.row.clone())
+        Some(CachedRow { bytes: entry.row.clone(), is_head: entry.is_head })
     }
 
     fn valid_entry(&mut self, position: Position, name: &ObjectName) -> Option<&mut Entry> {
@@ -153,17 +210,25 @@ impl RowCache {
             .then_some(entry)
     }
 
-    fn loaded(&mut self, load: LoadId, position: Position, name: &ObjectName, row: &[u8]) {
+    fn loaded(
+        &mut self,
+        load: LoadId,
+        position: Position,
+        name: &ObjectName,
+        row: impl FnOnce() -> Option<CachedRow>,
+    ) {
         let is_current = self.arcs.get(arc_of(position)).is_some_and(|a| load > a.last_overtaken);
-        if is_current && row.len() <= ROW_BYTES_MAX && self.valid_entry(position, name).is_none() {
-            // The shell's buffer may be larger than the row, or count against the memory of reads.
-            self.insert(position, name, Bytes::copy_from_slice(row));
+        if is_current
+            && self.valid_entry(position, name).is_none()
+            && let Some(row) = row().filter(|row| row.bytes.len() <= ROW_BYTES_MAX)
+        {
+            self.insert(position, name, row);
         }
     }
 
     /// Takes a row that a store has written. The row must have an allocation of its own.
-    fn stored(&mut self, last_load: LoadId, position: Position, name: &ObjectName, row: Bytes) {
-        if row.len() > ROW_BYTES_MAX {
+    fn stored(&mut self, last_load: LoadId, position: Position, name: &ObjectName, row: CachedRow) {
+        if row.bytes.len() > ROW_BYTES_MAX {
             return self.drop_row(last_load, position);
         }
         let Some(arc) = self.arcs.get_mut(arc_of(position)) else { return };
@@ -189,17 +254,18 @@ impl RowCache {
         }
     }
 
-    fn insert(&mut self, position: Position, name: &ObjectName, row: Bytes) {
+    fn insert(&mut self, position: Position, name: &ObjectName, row: CachedRow) {
+        let CachedRow { bytes: row, is_head } = row;
         let generation = self.arcs[arc_of(position)].generation;
         if let Some(entry) = self.entries.get_mut(&position) {
             self.bytes -= entry.bytes();
             if !entry.is_of(name) {
                 entry.name = joined(name);
             }
-            (entry.row, entry.generation) = (row, generation);
+            (entry.row, entry.generation, entry.is_head) = (row, generation, is_head);
             self.bytes += entry.bytes();
         } else {
-            let entry = Entry { name: joined(name), row, generation, was_used: false };
+            let entry = Entry { name: joined(name), row, generation, was_used: false, is_head };
             self.bytes += entry.bytes();
             self.entries.push_back(position, entry);
         }
@@ -267,7 +333,7 @@ mod tests {
 
     fn store(cache: &mut RowCache, number: u32, bytes: usize) {
         let (position, name) = object(number);
-        cache.stored(LoadId(0), position, &name, vec![1; bytes].into());
+        cache.stored(LoadId(0), position, &name, CachedRow::whole(vec![1; bytes].into()));
     }
 
     fn has(cache: &mut RowCache, number: u32) -> bool {
@@ -290,7 +356,7 @@ mod tests {
                         let repeats = [1, 1, 200, ROW_BYTES_MAX][rng.next_u32() as usize % 4];
                         let row = Bytes::from(step.to_be_bytes().repeat(repeats));
                         disk.insert(*position, row.clone());
-                        cache.stored(last_load, *position, name, row);
+                        cache.stored(last_load, *position, name, CachedRow::whole(row));
                     }
                     3 => {
                         disk.remove(position);
@@ -308,11 +374,11 @@ mod tests {
                     8..10 if !loads.is_empty() => {
                         let ended = rng.next_u32() as usize % loads.len();
                         let (load, position, name, row) = loads.swap_remove(ended);
-                        cache.loaded(load, position, name, &row);
+                        cache.loaded(load, position, name, || Some(CachedRow::whole(row)));
                     }
                     _ => {
                         if let Some(row) = cache.get(*position, name) {
-                            assert_eq!(Some(&row), disk.get(position), "step {step}");
+                            assert_eq!(Some(&row.bytes), disk.get(position), "step {step}");
                             hits += 1;
                         }
                     }
@@ -348,10 +414,10 @@ mod tests {
     fn two_names_with_one_position_do_not_share_a_row() {
         let mut cache = cache(5_000);
         let ((position, one), (_, other)) = (object(1), object(2));
-        cache.stored(LoadId(0), position, &one, Bytes::from_static(b"one"));
+        cache.stored(LoadId(0), position, &one, CachedRow::whole("one".into()));
         assert_eq!(cache.get(position, &other), None);
-        cache.loaded(LoadId(1), position, &other, b"other");
+        cache.loaded(LoadId(1), position, &other, || Some(CachedRow::whole("other".into())));
         assert_eq!(cache.get(position, &one), None);
-        assert_eq!(cache.get(position, &other), Some(Bytes::from_static(b"other")));
+        assert_eq!(cache.get(position, &other), Some(CachedRow::whole("other".into())));
     }
 }

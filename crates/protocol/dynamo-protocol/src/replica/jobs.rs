@@ -16,6 +16,12 @@ use super::{LocalUpdate, ReplicaEffect};
 /// and empty values are bounded too.
 const JOB_BYTES: usize = 512;
 
+/// The bytes that a job holds for a record. The jobs of one cached collection share its buffer. Each
+/// still counts a part of it, because the jobs may outlive the cache's entry.
+pub(crate) fn held_by(record: &Record, is_shared: bool) -> usize {
+    record.value_bytes() / if is_shared { 16 } else { 1 }
+}
+
 /// Work on one row. A slot applies its jobs in order.
 #[derive(Debug, Clone)]
 pub(crate) enum Job {
@@ -92,6 +98,8 @@ pub(crate) struct IncomingWrite {
     pub(crate) acknowledging: bool,
     pub(crate) durability: Durability,
     pub(crate) deadline: Option<Instant>,
+    /// Whether the value is a slice of a cached collection.
+    pub(crate) is_shared: bool,
 }
 
 impl IncomingWrite {
@@ -105,6 +113,7 @@ impl IncomingWrite {
             acknowledging: false,
             durability: Durability::Synced,
             deadline: None,
+            is_shared: false,
         }
     }
 }
@@ -163,6 +172,8 @@ pub(crate) enum CheckVerdict {
     /// The replica has received some of the versions since, or what replaced them. This is its
     /// record.
     Newer(Record),
+    /// The same for a large collection, whose value the asker is likely to have in memory.
+    NewerCollection(Record),
     /// The replica cannot tell, because its copy is incomplete.
     Unsure,
 }
@@ -200,7 +211,7 @@ impl Job {
                 (PutKind::Given, Content::Value { bytes, .. }) => bytes.len(),
                 (PutKind::Given, Content::Tombstone) | (PutKind::Renewal(_), _) => 0,
             },
-            Self::Write(write) => write.pieces.iter().map(Record::value_bytes).sum(),
+            Self::Write(write) => write.pieces.iter().map(|it| held_by(it, write.is_shared)).sum(),
             Self::HintTaken { record, .. } => record.value_bytes(),
             Self::CheckCollected { .. }
             | Self::Collect
@@ -226,7 +237,9 @@ impl Job {
     pub(super) fn serves_client(&self) -> bool {
         match self {
             Self::Put(_) | Self::CheckCollected { .. } => true,
-            Self::Write(write) => write.register.is_some() && write.state_of.is_none(),
+            Self::Write(write) => {
+                write.is_shared || (write.register.is_some() && write.state_of.is_none())
+            }
             Self::HintTaken { .. }
             | Self::Collect
             | Self::DropVersions { .. }

@@ -16,7 +16,7 @@
 //!
 //! # Who may change a slot
 //!
-//! Only [`lifecycle`] does, at four events. The rest of the replica can only ask [`Slots`] questions.
+//! Only [`lifecycle`] does, at five events. The rest of the replica can only ask [`Slots`] questions.
 //!
 //! | event | the slot |
 //! |---|---|
@@ -24,6 +24,7 @@
 //! | `withdraw` | drops the waiting puts of one request |
 //! | `slot_loaded` | runs a [turn](super::turns), and then stores its record or closes |
 //! | `slot_stored` | answers the jobs of that turn, and then runs another or closes |
+//! | `distrust_rows` | writes its next record whole |
 
 mod lifecycle;
 
@@ -35,6 +36,7 @@ use bytes::Bytes;
 use dynamo_types::{NodeId, ObjectName, Position};
 use dynamo_versioning::{DotSet, Record, StoredRecord};
 
+use super::cache::{CachedRow, decode_own_row};
 use super::loads::{LoadOwner, Loads};
 use super::{Job, ReplyTo};
 use crate::effect::{Column, LoadId};
@@ -59,7 +61,8 @@ pub(super) struct RowContent {
     pub(super) stored: StoredRecord,
     /// For a hint: whether it counted towards w.
     pub(super) acknowledging: bool,
-    /// For a hint: whether its row exists but is corrupt.
+    /// Whether the row exists but is corrupt. An own row counts as corrupt also if it may be, and then
+    /// takes no tail.
     pub(super) corrupt: bool,
     /// For a hint: the versions that this node minted into it.
     pub(super) minted: DotSet,
@@ -69,10 +72,10 @@ pub(super) struct RowContent {
 
 impl RowContent {
     /// `None` if the row is corrupt.
-    fn decode(place: Place, row: &Bytes) -> Option<Self> {
+    fn decode(place: Place, row: &Bytes, value: Option<Bytes>) -> Option<Self> {
         match place {
             Place::Own => {
-                let stored = StoredRecord::decode(row).ok()?;
+                let stored = decode_own_row(row, value)?;
                 Some(Self { stored, ..Self::default() })
             }
             Place::Hint(_) => {
@@ -153,7 +156,7 @@ struct Storing {
     /// What it holds if the store is applied.
     after: RowContent,
     /// The bytes of `after`, if the cache shall have them.
-    row_to_cache: Option<Bytes>,
+    row_to_cache: Option<CachedRow>,
     /// Where to report the end of the store.
     awaiting: Vec<ReplyTo>,
     /// Bytes of the jobs that are being stored.

@@ -28,6 +28,7 @@ use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_types::{Durability, NodeId, Now, PartitionId};
 use dynamo_versioning::{DotSet, HybridClock, Record};
 
+use super::chains::Chains;
 use super::copies::Copies;
 use super::hint_space::HintSpace;
 use super::retries::Retries;
@@ -48,6 +49,7 @@ pub(super) struct Turn<'a> {
     /// Jobs that begin the next turn, after this one's store has ended.
     postponed: Vec<Job>,
     copies: &'a mut Copies,
+    chains: &'a mut Chains,
     retries: &'a mut Retries,
     hints: &'a HintSpace,
     clock: &'a mut HybridClock,
@@ -93,7 +95,8 @@ impl<'a> Turn<'a> {
         key: &'a SlotKey,
         counters: &'a mut Counters,
     ) -> Self {
-        let Replica { copies, retries, hints, clock, traces, interpreter, effects, .. } = replica;
+        let Replica { copies, chains, retries, hints, clock, traces, interpreter, effects, .. } =
+            replica;
         Self {
             now,
             key,
@@ -111,6 +114,7 @@ impl<'a> Turn<'a> {
             },
             postponed: Vec::new(),
             copies,
+            chains,
             retries,
             hints,
             clock,

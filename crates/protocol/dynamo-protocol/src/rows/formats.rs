@@ -2,8 +2,9 @@
 
 use bytes::Bytes;
 use dynamo_membership::BucketRow;
+use dynamo_messages::patches::has_patchable;
 use dynamo_messages::{
-    EXTRAS_FROM, LINEARIZABLE_FROM, RENEWALS_FROM, REVOCATIONS_FROM, TYPES_FROM,
+    EXTRAS_FROM, LINEARIZABLE_FROM, PATCHES_FROM, RENEWALS_FROM, REVOCATIONS_FROM, TYPES_FROM,
 };
 use dynamo_types::{Bucket, Format, NodeId};
 use dynamo_versioning::StoredRecord;
@@ -11,7 +12,7 @@ use dynamo_versioning::StoredRecord;
 use super::{
     BUCKET, CHECKPOINT, FORGOTTEN_REMOVALS, Hint, INDEX, INDEX_FROM, INDEX_STATE, JOURNAL,
     LEFTOVER, LOST_VOTES, MEMBERS, NAMES, REGISTER, REPORT, REVOCATIONS, SETTINGS_KNOWN,
-    SETTINGS_KNOWN_FROM, TIME, TimeRow, UNFINISHED, WANTED_LAYOUT,
+    SETTINGS_KNOWN_FROM, TAIL, TIME, TimeRow, UNFINISHED, WANTED_LAYOUT,
 };
 use crate::effect::Column;
 
@@ -20,7 +21,17 @@ use crate::effect::Column;
 #[must_use]
 pub fn format_of(column: Column, key: &[u8], value: &Bytes) -> Option<Format> {
     let format = format_of_value(column, key, value)?;
+    let record = || match column {
+        Column::Objects => Some(StoredRecord::decode(value).ok()?.record),
+        Column::Hints => Some(Hint::decode(value)?.stored.record),
+        Column::Meta => None,
+    };
     Some(match bucket_of(column, key) {
+        Some(bucket)
+            if bucket.is_typed() && record().is_some_and(|it| has_patchable(&bucket, &it)) =>
+        {
+            format.max(PATCHES_FROM)
+        }
         Some(bucket) if bucket.is_linearizable() => format.max(LINEARIZABLE_FROM),
         Some(bucket) if bucket.is_typed() => format.max(TYPES_FROM),
         Some(_) | None => format,
@@ -58,6 +69,7 @@ fn format_of_value(column: Column, key: &[u8], value: &Bytes) -> Option<Format> 
         Column::Meta if matches!(key, [UNFINISHED | LOST_VOTES, ..]) => {
             return Some(LINEARIZABLE_FROM);
         }
+        Column::Meta if key.first() == Some(&TAIL) => return Some(PATCHES_FROM),
         Column::Meta if key == [TIME] => return Some(TimeRow::KNOWN_FROM),
         Column::Meta if key == [FORGOTTEN_REMOVALS] => return Some(EXTRAS_FROM),
         Column::Meta if key.first() == Some(&BUCKET) => {

@@ -377,6 +377,14 @@ pub static SETTINGS: &[Setting] = &[
         apply: |s, g| g.bytes_in_memory(1 << 20..=1 << 40).map(|v| s.cache_bytes = v),
     },
     Setting {
+        key: "storage.collection_cache_bytes",
+        kind: Kind::Bytes,
+        default: "256MiB",
+        reason: "Memory for the sets, hashes and sorted sets above 16 KiB that are in use: about 550 \
+                 bytes for a short member. A command on any other one reads the whole collection.",
+        apply: |s, g| g.bytes_in_memory(1 << 20..=1 << 40).map(|v| s.collection_cache_bytes = v),
+    },
+    Setting {
         key: "storage.write_buffer_bytes",
         kind: Kind::Bytes,
         default: "64MiB",
@@ -441,6 +449,15 @@ pub static SETTINGS: &[Setting] = &[
             let ceiling = u64::try_from(VALUE_BYTES_CEILING).expect("16 MiB");
             g.bytes_in_memory(1..=ceiling).map(|v| s.limits.value_bytes_max = v)
         },
+    },
+    Setting {
+        key: "limits.collection_bytes_max",
+        kind: Kind::Bytes,
+        default: "4MiB",
+        reason: "Largest set, hash or sorted set outside linearizable buckets, the same on all \
+                 nodes; never below `limits.value_bytes_max`. At most 8MiB, because two versions \
+                 that have diverged must merge within a frame.",
+        apply: |s, g| g.bytes_in_memory(1..=8 << 20).map(|v| s.collection_bytes_max = v),
     },
     Setting {
         key: "limits.siblings_max",

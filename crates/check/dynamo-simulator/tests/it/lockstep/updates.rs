@@ -1,5 +1,6 @@
 //! Updates of typed values (protocol rule 10).
 
+mod collections;
 pub(crate) mod scripts;
 pub(crate) mod starts;
 

@@ -16,6 +16,7 @@ use core::time::Duration;
 use dynamo_coordination::put::Placement;
 use dynamo_messages::{
     HintFor, KnownRequest, OperationId, PeerMessage, ReadOutcome, ReplicaReadReply, ReplicaWrite,
+    VersionName,
 };
 use dynamo_repair::send_window::SendWindow;
 use dynamo_types::limits::{OBJECT_BYTES_MAX, TIMEOUT_MS_MAX};
@@ -95,11 +96,22 @@ impl Base {
 
     /// Sends a stale replica the versions that it lacks. While other pieces wait for the replica, a
     /// large repair is left out: the next get or anti-entropy makes up for it.
-    pub(crate) fn send_repair(&mut self, to: NodeId, name: &ObjectName, pieces: Vec<Record>) {
+    /// A short `patch`, which comes with its base, takes the place of the pieces.
+    pub(crate) fn send_repair(
+        &mut self,
+        to: NodeId,
+        name: &ObjectName,
+        pieces: Vec<Record>,
+        patch: Option<(VersionName, Record)>,
+    ) {
         // The replica that returned these versions keeps them, so the repaired copy need not be
         // synced at once.
         let durability = Durability::Buffered;
         let route = (to, Lane::Background);
+        if let Some((base, patch)) = patch.filter(|(_, it)| it.encoded_len() <= AT_ONCE_BYTES) {
+            let write = delayed(None, name, patch, durability);
+            return self.send(to, route.1, PeerMessage::Patch { write, base });
+        }
         if pieces.iter().map(Record::encoded_len).sum::<usize>() <= AT_ONCE_BYTES {
             for piece in pieces {
                 let write = delayed(None, name, piece, durability);

@@ -6,17 +6,18 @@ use alloc::vec::Vec;
 
 use dynamo_messages::{
     AskCollected, KnownRequest, OperationId, PeerMessage, PiecePlace, ReadOutcome, ReplicaRead,
+    ReplicaReadReply, VersionName,
 };
 use dynamo_register::requests;
 use dynamo_types::planted::{PlantedBug, planted};
-use dynamo_types::{Format, Instant, NodeId, PartitionId, Position};
-use dynamo_versioning::{Record, StoredRecord};
+use dynamo_types::{Bytes, Format, Instant, NodeId, PartitionId, Position};
+use dynamo_versioning::Record;
 
 use super::{Asker, Holder, PEER_READS_MAX};
 use crate::effect::{Column, Effect, Lane, LoadId};
 use crate::event::LoadedRow;
 use crate::machines::base::{ReplyHeader, lane_of};
-use crate::replica::{CheckOrigin, CheckVerdict, Job, LoadOwner, Place};
+use crate::replica::{CheckOrigin, CheckVerdict, Job, LoadOwner, Place, decode_own_row};
 use crate::rows;
 
 /// Records up to this size travel in one message. A larger one travels one sibling at a time, so
@@ -38,6 +39,8 @@ pub(crate) struct PendingRead {
     deadline: Instant,
     /// The hints found so far, if this node reads as a fallback.
     hints: Option<FoundHints>,
+    /// The version of a large collection that the asker has in memory.
+    base: Option<VersionName>,
 }
 
 impl PendingRead {
@@ -84,7 +87,7 @@ impl Holder<'_> {
     ) -> Box<PendingRead> {
         let partition = self.registers.partition_of(position);
         let hints = self.hints_to_look_for(partition);
-        Box::new(PendingRead { asker, question, position, partition, deadline, hints })
+        Box::new(PendingRead { asker, question, position, partition, deadline, hints, base: None })
     }
 
     /// The replicas for which this node may keep hints of a key. `None` if this node is itself a
@@ -100,13 +103,19 @@ impl Holder<'_> {
         Some(FoundHints { intended, found: Record::new(), any: false })
     }
 
-    pub(crate) fn replica_read_received(&mut self, from: NodeId, question: ReplicaRead) {
+    pub(crate) fn replica_read_received(
+        &mut self,
+        from: NodeId,
+        question: ReplicaRead,
+        base: Option<VersionName>,
+    ) {
         if let Some(request) = question.known {
             self.base.replica.withdraw(&question.name, request);
         }
         let position = Position::of_object(&question.name);
         let deadline = self.base.deadline_in(question.remaining_ms);
-        let pending = self.pending_read(Asker::Peer(from), position, question, deadline);
+        let mut pending = self.pending_read(Asker::Peer(from), position, question, deadline);
+        pending.base = base;
         if self.is_read_stale(&pending) {
             self.answer_read(pending, vec![ReadOutcome::Stale]);
         } else if self.state.reads.len() >= PEER_READS_MAX {
@@ -166,7 +175,12 @@ impl Holder<'_> {
     }
 
     /// Answers a read whose row has arrived. Returns the answer if this node has asked itself.
-    pub(crate) fn read_loaded(&mut self, load: LoadId, row: LoadedRow) -> Option<OwnAnswer> {
+    pub(crate) fn read_loaded(
+        &mut self,
+        load: LoadId,
+        row: LoadedRow,
+        value: Option<Bytes>,
+    ) -> Option<OwnAnswer> {
         let read = self.state.reads.remove(&load).expect("a read owns this load");
         if self.base.now.monotonic >= read.deadline {
             // The asker has given up, so nobody needs the answer.
@@ -193,9 +207,14 @@ impl Holder<'_> {
                 vec![ReadOutcome::Unsure]
             }
             LoadedRow::Absent => vec![ReadOutcome::Missing],
-            LoadedRow::Found(bytes) if let Ok(stored) = StoredRecord::decode(&bytes) => {
+            LoadedRow::Found(bytes) if let Some(mut stored) = decode_own_row(&bytes, value) => {
                 if read.uses_cache() {
-                    self.base.replica.row_read(load, read.position, &read.question.name, &bytes);
+                    let (position, name) = (read.position, &read.question.name);
+                    self.base.replica.row_read(load, position, name, (&bytes, &mut stored));
+                }
+                if let Some(patch) = self.patch_for(&read, &stored.record) {
+                    let base = read.base;
+                    return self.answer_with_base(read, pieces(patch, u32::MAX), base);
                 }
                 pieces(stored.record, read.question.value_bytes_max)
             }
@@ -209,6 +228,13 @@ impl Holder<'_> {
             }
         };
         self.answer_read(read, outcomes)
+    }
+
+    /// The record with the patches that the asker lacks in place of its value, if those are short.
+    fn patch_for(&self, read: &PendingRead, record: &Record) -> Option<Record> {
+        let key = (read.position, &read.question.name);
+        let patch = self.base.replica.chains.patch_since(key, read.base?, record)?;
+        (patch.value_bytes() <= WHOLE_RECORD_BYTES_MAX).then_some(patch)
     }
 
     /// Whether the asker acts under another partition configuration than this node.
@@ -253,7 +279,17 @@ impl Holder<'_> {
     fn answer_read(
         &mut self,
         read: Box<PendingRead>,
+        outcomes: Vec<ReadOutcome>,
+    ) -> Option<OwnAnswer> {
+        self.answer_with_base(read, outcomes, None)
+    }
+
+    /// With a `base`, the only outcome has patches in place of its value.
+    fn answer_with_base(
+        &mut self,
+        read: Box<PendingRead>,
         mut outcomes: Vec<ReadOutcome>,
+        base: Option<VersionName>,
     ) -> Option<OwnAnswer> {
         let (position, lane) = (read.position, lane_of(read.position));
         let known: Option<KnownRequest> = read
@@ -278,6 +314,12 @@ impl Holder<'_> {
         let operation = read.question.operation;
         match read.asker {
             Asker::Here => Some(OwnAnswer { operation, outcomes, known }),
+            Asker::Peer(node) if let Some(base) = base => {
+                let outcome = outcomes.pop().expect("a patch is one piece");
+                let reply = ReplicaReadReply { operation, outcome, known, settings_version, queue };
+                self.base.send(node, lane, PeerMessage::ReadPatch { reply, base });
+                None
+            }
             Asker::Peer(node) => {
                 let header = ReplyHeader { operation, known, settings_version, queue };
                 self.send_read_replies((node, lane), header, outcomes, read.deadline);
@@ -324,6 +366,7 @@ impl Holder<'_> {
                 return self.base.send(to, lane, PeerMessage::Collected { operation, dots });
             }
             CheckVerdict::Newer(record) => pieces(record, u32::MAX),
+            CheckVerdict::NewerCollection(record) => pieces(record, 0),
             CheckVerdict::Unsure => vec![ReadOutcome::Unsure],
         };
         let until = self.base.now.monotonic + self.base.config.timing.request_timeout;

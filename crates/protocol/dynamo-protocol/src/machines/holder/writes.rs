@@ -1,7 +1,9 @@
 //! Writes that other nodes send: the versions of puts, read repairs, hints and orphaned data.
 
 use dynamo_membership::MemberStatus;
-use dynamo_messages::{OperationId, PeerMessage, ReplicaWrite, ReplicaWriteReply, WriteOutcome};
+use dynamo_messages::{
+    OperationId, PeerMessage, ReplicaWrite, ReplicaWriteReply, VersionName, WriteOutcome,
+};
 use dynamo_register::requests;
 use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_types::{Bucket, Durability, NodeId, ObjectName, PartitionId, Position};
@@ -12,9 +14,43 @@ use crate::effect::Lane;
 use crate::replica::{IncomingWrite, Job, Place, ReplyTo};
 
 impl Holder<'_> {
-    /// Passes a coordinator's write to the key's slot, as this node's own copy or as a hint.
     pub(crate) fn replica_write_received(&mut self, from: NodeId, mut write: ReplicaWrite) {
         let position = Position::of_object(&write.name);
+        // The next message may be a patch of this version, so the cache cannot wait for the slot.
+        let is_shared = match (&mut write.pieces[..], write.register) {
+            ([piece], Some(_)) => self.base.replica.chains.learn((position, &write.name), piece),
+            _ => false,
+        };
+        self.accept_write(from, position, write, is_shared);
+    }
+
+    /// Makes a patch the whole version, which is then a write like any other.
+    pub(crate) fn patch_received(
+        &mut self,
+        from: NodeId,
+        mut write: ReplicaWrite,
+        base: VersionName,
+    ) {
+        let position = Position::of_object(&write.name);
+        if let [piece] = &mut write.pieces[..]
+            && self.base.replica.chains.join((position, &write.name), base, piece)
+        {
+            return self.accept_write(from, position, write, true);
+        }
+        self.base.counters.patches_refused += 1;
+        if let Some(operation) = write.operation {
+            self.base.send(from, Lane::Foreground(0), PeerMessage::PatchRefused { operation });
+        }
+    }
+
+    /// Passes a coordinator's write to the key's slot, as this node's own copy or as a hint.
+    fn accept_write(
+        &mut self,
+        from: NodeId,
+        position: Position,
+        mut write: ReplicaWrite,
+        is_shared: bool,
+    ) {
         let partition = self.registers.partition_of(position);
         let syncs_late = self.syncs_late(partition, &write);
         let reply_to = match write.operation {
@@ -77,6 +113,7 @@ impl Holder<'_> {
             acknowledging: write.hint.is_some_and(|hint| hint.acknowledging),
             durability: if syncs_late { Durability::Buffered } else { write.durability },
             deadline: Some(self.base.deadline_in(write.remaining_ms)),
+            is_shared,
         };
         self.base.replica.submit_at(position, &write.name, place, Job::Write(job));
     }

@@ -198,6 +198,7 @@ impl Requests<'_> {
             is_local: leeway.local.is_some(),
             known: None,
             asked: BTreeMap::new(),
+            asked_since: Vec::new(),
             register: self.registers.tag(partition),
             resent,
         });
@@ -264,7 +265,7 @@ impl Requests<'_> {
                 },
                 GetEffect::Differed { merged, answers, without_value } => {
                     self.base.counters.gets_that_differed += 1;
-                    self.repair_after_get(&get.query.name, &merged, &answers, &without_value);
+                    self.repair_after_get(&get.query, &merged, &answers, &without_value);
                 }
             }
         }
@@ -293,7 +294,7 @@ impl Requests<'_> {
             known: get.purpose.as_ref().and_then(GetPurpose::request),
             remaining_ms: self.base.remaining_ms(get.query.deadline),
         };
-        self.holder().ask_replica(node, get.query.position, question);
+        self.send_question(get, node, question);
     }
 
     /// Sends a collection check to a replica, which may be this node: it asks which of these
@@ -318,7 +319,9 @@ impl Requests<'_> {
             CheckVerdict::Collected(dots) => {
                 return self.collection_check_answered(operation, self.base.here, dots);
             }
-            CheckVerdict::Newer(record) => pieces(record, u32::MAX),
+            CheckVerdict::Newer(record) | CheckVerdict::NewerCollection(record) => {
+                pieces(record, u32::MAX)
+            }
             CheckVerdict::Unsure => Vec::from([ReadOutcome::Unsure]),
         };
         self.own_read_answered(OwnAnswer { operation, outcomes, known: None });
@@ -355,19 +358,25 @@ impl Requests<'_> {
 
     fn repair_after_get(
         &mut self,
-        name: &ObjectName,
+        query: &Query,
         merged: &Record,
         answers: &[(NodeId, Record)],
         without_value: &[Dot],
     ) {
-        let now = self.base.now.monotonic;
+        let (now, name) = (self.base.now.monotonic, &query.name);
         for write in self.state.read_repair.plan(now, name, merged, answers, without_value) {
             self.base.counters.read_repairs_sent += 1;
             if write.node != self.base.here {
-                self.base.send_repair(write.node, name, write.pieces);
+                let held = answers.iter().find(|(node, _)| *node == write.node);
+                let patch =
+                    held.and_then(|(_, held)| self.repair_as_patch(query, held, &write.pieces));
+                self.base.send_repair(write.node, name, write.pieces, patch);
                 continue;
             }
-            let mut job = IncomingWrite::new(ReplyTo::Nobody, write.pieces);
+            let chains = &self.base.replica.chains;
+            let is_shared = write.pieces.iter().all(|it| chains.holds((query.position, name), it));
+            let mut job =
+                IncomingWrite { is_shared, ..IncomingWrite::new(ReplyTo::Nobody, write.pieces) };
             // The replica that returned this version keeps it, so the repaired copy need not be
             // synced at once.
             job.durability = Durability::Buffered;
@@ -433,7 +442,7 @@ impl Requests<'_> {
         &mut self,
         id: OperationId,
         from: NodeId,
-        outcome: ReadOutcome,
+        mut outcome: ReadOutcome,
         known: Option<KnownRequest>,
     ) {
         let now = self.base.now.monotonic;
@@ -458,6 +467,7 @@ impl Requests<'_> {
                     self.state.read_latency.record(latency);
                     self.base.read_took(latency);
                 }
+                self.fill_answer(&get.query, &mut outcome);
                 get.machine.handle(now, GetEvent::Answered { from, outcome });
                 self.drive_get(id, get);
             }

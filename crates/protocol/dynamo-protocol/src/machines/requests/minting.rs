@@ -204,7 +204,7 @@ impl Requests<'_> {
                 (PutKind::Renewal(version), Content::Tombstone, Some(*expiry))
             }
             Write::Update(commands) => {
-                let update = self.local_update(&intent.name, commands);
+                let update = self.local_update((position, &intent.name), commands);
                 (PutKind::Update(update), Content::Tombstone, None)
             }
         };

@@ -20,6 +20,7 @@ use super::gets::{GetPurpose, Query};
 use super::intent::WriteIntent;
 use super::linearizable::Task;
 use super::lists::ListOperation;
+use super::patches::SentPatch;
 use super::replication::Success;
 use super::settings::SetBucket;
 use super::terms::Terms;
@@ -61,6 +62,8 @@ pub(super) struct GetOperation {
     pub(super) known: Option<KnownRequest>,
     /// When each replica was asked.
     pub(super) asked: BTreeMap<NodeId, Instant>,
+    /// The nodes that were asked for patches.
+    pub(super) asked_since: Vec<NodeId>,
     /// The partition configuration that the get acts under.
     pub(super) register: RegisterTag,
     /// How often the get began or asked again because of another partition configuration.
@@ -101,6 +104,7 @@ pub(super) struct PutOperation {
     pub(super) success: Option<Success>,
     /// When the version was sent to each holder.
     pub(super) sent: BTreeMap<NodeId, Instant>,
+    pub(super) patches: Vec<SentPatch>,
     /// That of the bucket when the put began.
     pub(super) durability: Durability,
     pub(super) terms: Terms,

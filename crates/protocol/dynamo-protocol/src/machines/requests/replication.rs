@@ -10,8 +10,8 @@ use dynamo_coordination::put::{
     Copy, Placement, PutAcknowledgements, PutEffect, PutEvent, PutPlan,
 };
 use dynamo_messages::{
-    Failure, HintFor, OperationId, PeerMessage, Receipt, ReplicaWrite, ReplicaWriteReply, Reply,
-    Updated, WriteOutcome,
+    Failure, HintFor, OperationId, Receipt, ReplicaWrite, ReplicaWriteReply, Reply, Updated,
+    WriteOutcome,
 };
 use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_types::{Durability, Instant, NodeId, ObjectName, QuorumMet, WallTime};
@@ -24,8 +24,7 @@ use super::operations::{Minting, Operation, PutOperation};
 use super::settings::GatedReply;
 use super::terms::Review;
 use super::writes::RETRY_AFTER_MS;
-use crate::machines::base::lane_of;
-use crate::replica::{IncomingWrite, Job, Place, ReplyTo};
+use crate::replica::{Attempt, IncomingWrite, Job, Place, ReplyTo};
 
 /// How often a put or a get may begin again because a partition's configuration has advanced. Each
 /// time, some node has learned a newer one. No partition is reconfigured this often within one
@@ -120,6 +119,7 @@ impl Requests<'_> {
             resent: 0,
             durability,
             terms: intent.terms,
+            patches: Vec::new(),
             sent: BTreeMap::new(),
         });
         let here = self.base.here;
@@ -190,6 +190,17 @@ impl Requests<'_> {
         acknowledging: bool,
         durability: Durability,
     ) {
+        self.send_copy_as(id, put, copy, (Attempt::First, acknowledging), durability);
+    }
+
+    pub(super) fn send_copy_as(
+        &mut self,
+        id: OperationId,
+        put: &mut PutOperation,
+        copy: Placement,
+        (attempt, acknowledging): (Attempt, bool),
+        durability: Durability,
+    ) {
         // A best-effort hint is still useful after the client has given up.
         let remaining_ms = if acknowledging {
             self.base.remaining_ms(put.deadline)
@@ -209,7 +220,7 @@ impl Requests<'_> {
         };
         put.sent.insert(copy.holder, self.base.now.monotonic);
         self.base.health.request_sent(copy.holder, self.base.now.monotonic);
-        self.base.send(copy.holder, lane_of(put.position), PeerMessage::Write(write));
+        self.send_write(put, copy, write, (attempt, acknowledging));
     }
 
     /// Asks a fallback to keep a hint for a member that refused, is disconnected or stays silent.

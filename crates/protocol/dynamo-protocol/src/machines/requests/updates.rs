@@ -31,7 +31,7 @@ use super::write_request::WriteRequest;
 use super::{Origin, Requests};
 use crate::event::ClientId;
 use crate::machines::base::{invalid, lane_of};
-use crate::replica::LocalUpdate;
+use crate::replica::{LocalUpdate, Replica, held_by};
 use crate::trace::{CommandRun, TypeTrace};
 
 /// A round trip makes every reading of a clock uncertain. Up to this much lengthens no lifetime, so
@@ -215,12 +215,17 @@ impl Requests<'_> {
         self.forward(origin, update, scope, homes, needed, deadline);
     }
 
-    pub(super) fn local_update(&self, name: &ObjectName, commands: &Commands) -> Box<LocalUpdate> {
+    pub(super) fn local_update(
+        &self,
+        (position, name): (Position, &ObjectName),
+        commands: &Commands,
+    ) -> Box<LocalUpdate> {
+        let is_shared = self.base.replica.chains.holds((position, name), &commands.read);
         let time = self.time.cluster_time();
         Box::new(LocalUpdate {
             name: name.clone(),
             commands: lengthened(&commands.list, clock_doubt(time)),
-            bytes: commands.size + commands.read.value_bytes(),
+            bytes: commands.size + held_by(&commands.read, is_shared),
             atomic: commands.atomic,
             is_in_doubt: commands.is_in_doubt,
             stale_at: commands.stale_at,
@@ -230,6 +235,7 @@ impl Requests<'_> {
             now: time.likely,
             clock_doubt: clock_doubt(time),
             value_bytes_max: self.base.config.limits.value_bytes_max,
+            collection_bytes_max: self.base.replica.collection_bytes_max,
         })
     }
 
@@ -280,7 +286,7 @@ impl Requests<'_> {
         record: &Record,
         get: &GetOperation,
     ) {
-        let outcomes = match self.read_commands(&commands, record) {
+        let outcomes = match self.read_commands(&get.query, &commands, record) {
             Ok(outcomes) => outcomes,
             Err(failure) => return self.fail(origin, failure),
         };
@@ -294,13 +300,14 @@ impl Requests<'_> {
     }
 
     fn read_commands(
-        &self,
+        &mut self,
+        query: &Query,
         commands: &[Command],
         record: &Record,
     ) -> Result<Vec<Outcome>, Failure> {
-        let state = State::of_record(record).map_err(unreadable)?;
-        let interpreter = self.base.replica.interpreter.as_deref();
-        Ok(state.read_with(self.time.cluster_time().likely, commands, interpreter))
+        let (key, now) = ((query.position, &query.name), self.time.cluster_time().likely);
+        let Replica { chains, interpreter, .. } = &mut self.base.replica;
+        chains.read(key, record, now, commands, interpreter.as_deref()).map_err(unreadable)
     }
 }
 

@@ -92,6 +92,7 @@ impl Replica {
         counters.rows_damaged += 1;
         let position = Position::of_object(name);
         self.uncache_row(position);
+        self.slots.distrust_rows(&(position..=position));
         let id = self.copies.partitions.count.partition_of(position);
         let partition = self.copies.partitions.get_mut(id);
         partition.mint.raise_floor();

@@ -266,12 +266,16 @@ impl Replica {
         let to = to.unwrap_or_else(rows::behind_all_objects);
         let (column, meta) = (Column::Objects, Column::Meta);
         let (first_report, reports_end) = rows::report_range(id);
+        let (first_tail, tails_end) = rows::tails_of_positions(&from, &to);
         let mut writes = Vec::from([
             StoreWrite::DeleteRange { column, from, to },
             StoreWrite::DeleteRange { column: meta, from: first_report, to: reports_end },
             StoreWrite::Delete { column: meta, key: rows::checkpoint_key(id) },
             StoreWrite::Delete { column: meta, key: rows::leftover_key(id) },
         ]);
+        if self.chains.are_in_format() {
+            writes.push(StoreWrite::DeleteRange { column: meta, from: first_tail, to: tails_end });
+        }
         writes.extend(self.index.purge_mark());
         writes.extend(self.copies.chores.mark_for(id, &Record::new()));
         self.store_meta(writes, MetaTag::CopyDeleted(id, revision));

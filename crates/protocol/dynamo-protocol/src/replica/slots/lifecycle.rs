@@ -3,20 +3,44 @@
 use alloc::boxed::Box;
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
+use core::ops::RangeInclusive;
 
+use bytes::Bytes;
 use dynamo_messages::WriteOutcome;
+use dynamo_messages::patches::{lone_patchable, takes_patches};
 use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_types::{Now, ObjectName, Position, RequestId};
+use dynamo_versioning::StoredRecord;
 
-use super::{JOBS_PER_SLOT_MAX, Place, RowContent, Slot, SlotKey, State, Storing};
+use super::{JOBS_PER_SLOT_MAX, Place, RowContent, Slot, SlotKey, Slots, State, Storing};
 use crate::counters::Counters;
-use crate::effect::StoreWrite;
+use crate::effect::{Column, StoreWrite};
 use crate::event::LoadedRow;
+use crate::replica::cache::CachedRow;
 use crate::replica::hint_space::HintChange;
 use crate::replica::stores::{RecordStore, RowChange};
 use crate::replica::turns::{Turn, TurnResult};
 use crate::replica::{Job, LoadOwner, Replica, ReplicaEffect, ReplyTo};
 use crate::rows;
+
+impl Slots {
+    /// The disk may not hold what was stored at these positions. A tail would not mend such a row, so
+    /// the slots that are storing a large collection there write it whole next time.
+    pub(in crate::replica) fn distrust_rows(&mut self, positions: &RangeInclusive<Position>) {
+        for (key, slot) in &mut self.open {
+            let State::Storing(storing) = &mut slot.state else { continue };
+            let Storing { before, after, row_to_cache, .. } = &mut **storing;
+            if key.place != Place::Own || !positions.contains(&key.position) {
+                continue;
+            }
+            for row in [before, after] {
+                if lone_patchable(&key.name.bucket, &row.stored.record).is_some() {
+                    (row.corrupt, *row_to_cache) = (true, None);
+                }
+            }
+        }
+    }
+}
 
 impl Replica {
     /// Passes a job to the slot of its key, for this node's own copy or for a hint.
@@ -89,7 +113,7 @@ impl Replica {
         &mut self,
         now: Now,
         key: SlotKey,
-        row: &LoadedRow,
+        (row, value): (&LoadedRow, Option<Bytes>),
         counters: &mut Counters,
     ) {
         let Some(Slot { state: State::Loading(_), queue }) = self.slots.open.remove(&key) else {
@@ -103,14 +127,17 @@ impl Replica {
                 }
                 Some(RowContent::default())
             }
-            LoadedRow::Found(bytes) => RowContent::decode(key.place, bytes),
+            LoadedRow::Found(bytes) => RowContent::decode(key.place, bytes, value),
             LoadedRow::Damaged => None,
             LoadedRow::Failed => {
                 counters.loads_failed += 1;
                 return self.refuse_waiting(queue);
             }
         };
-        let held = held.unwrap_or_else(|| self.quarantine(&key, counters));
+        let mut held = held.unwrap_or_else(|| self.quarantine(&key, counters));
+        if key.place == Place::Own && queue.front().is_some_and(Job::serves_client) {
+            self.chains.learn((key.position, &key.name), &mut held.stored.record);
+        }
         self.run_turn(now, key, held, queue, counters);
     }
 
@@ -153,7 +180,6 @@ impl Replica {
     /// Treats a damaged row as lost: the next write starts from an empty record. This process
     /// extends no interval over versions that the row may have held (protocol rule 1).
     fn quarantine(&mut self, key: &SlotKey, counters: &mut Counters) -> RowContent {
-        let corrupt = key.place != Place::Own;
         match key.place {
             Place::Own => self.found_corrupt_row(&key.name, counters),
             Place::Hint(_) => {
@@ -161,7 +187,7 @@ impl Replica {
                 self.copies.raise_floor(self.copies.partition_of(key.position));
             }
         }
-        RowContent { corrupt, ..RowContent::default() }
+        RowContent { corrupt: true, ..RowContent::default() }
     }
 
     /// Applies the waiting jobs to the record that the disk holds. If they change it, the slot is
@@ -210,8 +236,14 @@ impl Replica {
             self.stores.answer(awaiting.drain(..), outcome, &mut self.effects);
         }
         let (row, change) = self.encode_row(key, &before, &mut after);
+        let is_shared = key.place == Place::Own
+            && serves_client
+            && self.chains.learn((key.position, &key.name), &mut after.stored.record);
         let row_to_cache = match &row {
-            StoreWrite::Put { value, .. } if serves_client => Some(value.clone()),
+            _ if is_shared => Some(CachedRow::head_of(&after.stored)),
+            StoreWrite::Put { column: Column::Objects, value, .. } if serves_client => {
+                Some(CachedRow::whole(value.clone()))
+            }
             StoreWrite::Put { .. } | StoreWrite::Delete { .. } | StoreWrite::DeleteRange { .. } => {
                 None
             }
@@ -259,6 +291,10 @@ impl Replica {
                     self.stores.add_write(mark);
                 }
                 let change = self.copies.record_change(slot.position, &key, old, new);
+                if let Some(tail) = self.tail_or_rewrite((&slot.name, &key), before, &after.stored)
+                {
+                    return (tail, RowChange::Own(change));
+                }
                 (after.stored.encode(), RowChange::Own(change))
             }
             Place::Hint(intended) => {
@@ -276,6 +312,32 @@ impl Replica {
         } else {
             (StoreWrite::Put { column, key, value }, change)
         }
+    }
+
+    /// The tail that turns an own row into `after`. If there is none, the row will be rewritten, so this
+    /// deletes the tails that it may have.
+    fn tail_or_rewrite(
+        &mut self,
+        (name, key): (&ObjectName, &[u8]),
+        before: &RowContent,
+        after: &StoredRecord,
+    ) -> Option<StoreWrite> {
+        let old = &before.stored.record;
+        if !takes_patches(&name.bucket) || !self.chains.are_in_format() {
+            return None;
+        }
+        if !before.corrupt {
+            lone_patchable(&name.bucket, old)?;
+            if let Some((key, value)) = rows::tail_between((&name.bucket, key), old, after) {
+                return Some(StoreWrite::meta(key, value));
+            }
+        }
+        if planted(PlantedBug::RewriteLeavesTails) {
+            return None;
+        }
+        let (from, to) = rows::tail_range(key);
+        self.stores.add_write(StoreWrite::DeleteRange { column: Column::Meta, from, to });
+        None
     }
 
     /// Closes a slot after a store has failed. Refuses all waiting changes, and answers all waiting

@@ -3,13 +3,14 @@
 use alloc::vec::Vec;
 
 use dynamo_messages::WriteOutcome;
+use dynamo_messages::patches::lone_patchable;
 use dynamo_types::Durability;
 use dynamo_versioning::{Dot, DotSet, Record, drop_refused, shrink};
 
 use super::Turn;
 use crate::replica::copies::is_wasteful;
 use crate::replica::slots::{RowContent, SlotKey};
-use crate::replica::{CheckOrigin, ReplicaEffect, ReplyTo};
+use crate::replica::{CheckOrigin, CheckVerdict, ReplicaEffect, ReplyTo};
 use crate::rows::JournalEntry;
 use crate::trace::TypeTrace;
 
@@ -64,7 +65,14 @@ impl Turn<'_> {
         asker: CheckOrigin,
         dots: Vec<Dot>,
     ) {
-        let verdict = self.copies.check_collected(self.partition, &held.stored.record, dots);
+        let verdict = match self.copies.check_collected(self.partition, &held.stored.record, dots) {
+            CheckVerdict::Newer(record)
+                if lone_patchable(&self.key.name.bucket, &record).is_some() =>
+            {
+                CheckVerdict::NewerCollection(record)
+            }
+            verdict => verdict,
+        };
         self.effects.push_back(ReplicaEffect::CollectionChecked { asker, verdict });
     }
 

@@ -4,7 +4,7 @@
 use alloc::sync::Arc;
 use core::time::Duration;
 
-use dynamo_datatypes::{Command, Outcome, State, Writer};
+use dynamo_datatypes::{Applied, Command, Outcome, State, Writer};
 use dynamo_types::limits::OBJECT_BYTES_MAX;
 use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_types::{Instant, ObjectName, WallTime};
@@ -39,6 +39,7 @@ pub(crate) struct LocalUpdate {
     /// By how much that time may be behind. The commands are lengthened already, but not their scripts' calls.
     pub(crate) clock_doubt: Duration,
     pub(crate) value_bytes_max: usize,
+    pub(crate) collection_bytes_max: Option<usize>,
 }
 
 impl Turn<'_> {
@@ -57,7 +58,6 @@ impl Turn<'_> {
         self.check_own_dots(update.read.context());
         let is_complete = place == Place::Own && self.copies.is_complete(id);
         let base = self.base_of(&held.stored.record, update.read, is_complete);
-        let mut state = State::of_record(&base).map_err(PutRefusal::UnreadableState)?;
         // `apply_put` will give the version this dot and this timestamp.
         let timestamp =
             self.clock.clone().tick(now.wall, base.hlc_max().max(held.stored.record.hlc_max()));
@@ -70,16 +70,27 @@ impl Turn<'_> {
         writer.bytes_max = update.value_bytes_max;
         writer.stores_unchanged = update.is_in_doubt;
         (writer.interpreter, writer.clock_doubt) = (self.interpreter, update.clock_doubt);
-        let applied = state.update(writer, &update.commands);
+        writer.collection_bytes_max = update.collection_bytes_max;
+        let has_failed = |outcome: &Outcome| matches!(outcome, Outcome::Failed(_));
+        let is_wanted =
+            |applied: &Applied| !(update.atomic && applied.outcomes.iter().any(has_failed));
+        let (outcomes, version) = self
+            .chains
+            .update((position, &update.name), &base, writer, &update.commands, is_wanted)
+            .map_err(PutRefusal::UnreadableState)?;
 
-        let has_failed =
-            applied.outcomes.iter().any(|outcome| matches!(outcome, Outcome::Failed(_)));
-        let makes_version = applied.has_changed && !(update.atomic && has_failed);
+        let makes_version = version.is_some();
         if update.awaits_store && !makes_version {
             return Ok(false);
         }
-        if makes_version {
-            (job.put.content, job.put.expires_at) = state.to_version(update.now);
+        let traced_state = match &version {
+            Some((Content::Value { bytes, .. }, _)) if self.traces.is_some() => {
+                Some(State::decode(bytes).map_err(PutRefusal::UnreadableState)?)
+            }
+            Some(_) | None => None,
+        };
+        if let Some(version) = version {
+            (job.put.content, job.put.expires_at) = version;
             if matches!(&job.put.content, Content::Value { bytes, .. } if bytes.len() > OBJECT_BYTES_MAX)
             {
                 return Err(PutRefusal::MergedStateTooLarge);
@@ -99,14 +110,14 @@ impl Turn<'_> {
                 request: Some(job.put.request),
                 commands: update.commands.to_vec(),
                 now: update.now,
-                outcomes: applied.outcomes.clone(),
-                version: makes_version.then_some((dot, timestamp, state)),
+                outcomes: outcomes.clone(),
+                version: traced_state.map(|state| (dot, timestamp, state)),
             };
             let settled = self.copies.partition(id).settled_dots().clone();
             let (name, base) = (update.name, base.dots().collect());
             traces.push(TypeTrace { name, base, settled, is_complete, run: Some(run) });
         }
-        let (operation, outcomes) = (job.operation, applied.outcomes);
+        let operation = job.operation;
         self.effects.push_back(ReplicaEffect::CommandsRan { operation, outcomes, makes_version });
         Ok(makes_version)
     }

@@ -88,6 +88,7 @@ impl Turn<'_> {
         match applied {
             Ok(mut applied) => {
                 applied.reply_context.subtract(&settled);
+                self.chains.learn((position, &self.key.name), &mut applied.write);
                 let dot = applied.dot;
                 let context = held.stored.record.context();
                 self.copies.minted(partition, position, context, now.monotonic);

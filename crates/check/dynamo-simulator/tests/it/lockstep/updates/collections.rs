@@ -1,0 +1,136 @@
+//! Large collections, which travel and are stored as patches (protocol rule 13).
+
+use dynamo_simulator::disk::Crash;
+use dynamo_simulator::script::Traffic;
+
+use super::*;
+
+const MEMBERS: i64 = 200;
+const LENGTH: Command = Command::Length { kind: Kind::Set };
+
+/// A cluster with a set of which each replica has the chain.
+fn cluster_with_set(nodes: u8) -> Typed {
+    let mut cluster = Typed::of(Script::lockstep_with(nodes, 3, |options| {
+        (options.record_cache_bytes, options.collection_cache_bytes) = (1 << 20, Some(1 << 20));
+        options.limits.value_bytes_max = 1 << 20;
+    }));
+    cluster.script.wait(5 * SECOND);
+    let members = (0..MEMBERS).map(|number| format!("member {number}").into()).collect();
+    assert_eq!(cluster.run(cluster.replicas[0], Command::AddMembers { members }), Integer(MEMBERS));
+    cluster.script.seen().sent.clear();
+    cluster
+}
+
+/// The number of messages that have carried the whole set.
+fn wholes_sent(cluster: &mut Typed) -> usize {
+    let is_whole = |record: &Record| record.value_bytes() > 1000;
+    let carries_whole = |message: &&PeerMessage| match message {
+        PeerMessage::Write(write) => write.pieces.iter().any(is_whole),
+        PeerMessage::ReadReply(reply) => {
+            matches!(&reply.outcome, dynamo_messages::ReadOutcome::Piece { record, .. } if is_whole(record))
+        }
+        _ => false,
+    };
+    messages(&mut cluster.script).filter(carries_whole).count()
+}
+
+fn assert_equal_replicas(cluster: &Typed, members: usize) {
+    let [home, b, c] = cluster.three().map(|at| cluster.record(at));
+    assert_eq!([home.siblings(); 2], [b.siblings(), c.siblings()]);
+    let length = State::of_record(&home).unwrap().read(dynamo_types::WallTime(0), &[LENGTH]);
+    assert_eq!(length, [Integer(i64::try_from(members).unwrap() + MEMBERS)]);
+}
+
+#[test]
+fn a_set_in_use_is_neither_loaded_nor_sent_nor_rewritten() {
+    let mut cluster = cluster_with_set(3);
+    cluster.script.seen().loads_in_background.clear();
+    for (at, member) in cluster.three().into_iter().zip(["a", "b", "c"]) {
+        assert_eq!(cluster.run(at, add(member)), Integer(1));
+        let contains = Command::Contains { kind: Kind::Set, members: vec![member.into()] };
+        assert_eq!(cluster.run(at, contains), Outcome::Flags(vec![true]));
+    }
+    assert_eq!(wholes_sent(&mut cluster), 0);
+    assert_eq!(cluster.script.seen().loads_in_background, []);
+    assert_eq!(cluster.three().map(|at| cluster.script.disk(at).tail_count()), [3; 3]);
+    assert_equal_replicas(&cluster, 3);
+}
+
+#[test]
+fn a_node_that_is_no_replica_fetches_a_set_once_and_then_its_patches() {
+    let mut cluster = cluster_with_set(4);
+    let reader = cluster.others[0];
+    assert_eq!(cluster.run(reader, LENGTH), Integer(MEMBERS));
+    cluster.script.seen().sent.clear();
+    cluster.run(reader, add("a"));
+    assert_eq!(cluster.run(reader, LENGTH), Integer(MEMBERS + 1));
+    assert_eq!(wholes_sent(&mut cluster), 0);
+}
+
+#[test]
+fn a_restarted_replica_gets_one_whole_version_for_all_patches_under_way() {
+    let mut cluster = cluster_with_set(3);
+    let [home, _, restarted] = cluster.three();
+    cluster.script.crash(restarted, Crash::Process);
+    cluster.script.restart(restarted);
+    cluster.script.wait(SECOND);
+    // No read shall bring the set into its memory.
+    cluster.script.faults().lost_messages.insert((home, restarted, Traffic::Reads));
+    cluster.script.faults().held_messages.insert((home, restarted, Traffic::Writes));
+    cluster.script.seen().sent.clear();
+    for member in ["a", "b", "c", "d"] {
+        let asked = cluster.ask(home, add(member));
+        cluster.script.wait_for(SECOND, SECOND / 100, |script| script.answer(asked).is_some());
+    }
+    let refusals = (restarted, home, Traffic::Refusals);
+    cluster.script.faults().held_messages.insert(refusals);
+    cluster.script.deliver_messages(home, restarted, Traffic::Writes);
+    cluster.script.release_messages();
+    assert_eq!(cluster.script.counters(restarted).patches_refused, 4);
+    assert_eq!(wholes_sent(&mut cluster), 1);
+    assert_equal_replicas(&cluster, 4);
+}
+
+#[test]
+fn an_update_that_every_disk_refuses_leaves_no_trace() {
+    let mut cluster = cluster_with_set(3);
+    let home = cluster.replicas[0];
+    cluster.script.faults().full_disks.extend(cluster.replicas.clone());
+    assert!(matches!(cluster.reply(home, &[add("refused")]), Reply::Failed(_)));
+    assert_eq!(cluster.run(home, LENGTH), Integer(MEMBERS));
+    cluster.script.faults().full_disks.clear();
+    assert_eq!(cluster.run(home, add("a")), Integer(1));
+    assert_equal_replicas(&cluster, 1);
+}
+
+#[test]
+fn a_read_does_not_see_an_update_before_it_is_stored() {
+    let mut cluster = cluster_with_set(3);
+    let home = cluster.replicas[0];
+    cluster.script.faults().held_disks.extend(cluster.replicas.clone());
+    let asked = [add("a"), add("b")].map(|command| cluster.ask(home, command));
+    assert_eq!(cluster.run(home, LENGTH), Integer(MEMBERS));
+    cluster.script.release_disks();
+    assert_eq!(asked.map(|asked| cluster.outcome(asked)), [Integer(1), Integer(1)]);
+    assert_eq!(cluster.run(home, LENGTH), Integer(MEMBERS + 2));
+}
+
+#[test]
+fn a_delete_takes_the_tails_with_it() {
+    let mut cluster = cluster_with_set(3);
+    cluster.run(cluster.replicas[0], add("a"));
+    cluster.run(cluster.replicas[0], Command::Delete);
+    assert_eq!(cluster.three().map(|at| cluster.script.disk(at).tail_count()), [0; 3]);
+}
+
+#[test]
+fn the_scrub_mends_a_damaged_row_to_which_updates_only_append() {
+    let mut cluster = cluster_with_set(3);
+    let [home, damaged, _] = cluster.three();
+    let row = rows::object_key(&name("k"));
+    assert!(cluster.script.damage_row(damaged, Column::Objects, row.clone()));
+    assert_eq!(cluster.run(home, add("a")), Integer(1));
+    assert!(cluster.script.disk(damaged).is_damaged(Column::Objects, &row));
+    cluster.script.wait(MINUTE);
+    assert_equal_replicas(&cluster, 1);
+}

@@ -1,0 +1,216 @@
+//! A large set, hash or sorted set that stays decoded while its versions follow each other.
+
+use alloc::boxed::Box;
+use alloc::collections::VecDeque;
+use alloc::vec::Vec;
+
+use bytes::Bytes;
+use dynamo_types::WallTime;
+use dynamo_types::limits::OBJECT_BYTES_MAX;
+use dynamo_types::planted::{PlantedBug, planted};
+
+use crate::batch::Applied;
+use crate::codec::DecodeError;
+use crate::command::Command;
+use crate::editor::Writer;
+use crate::editor::sizes::encoded_bytes;
+use crate::outcome::Outcome;
+use crate::scripts::Interpreter;
+use crate::state::State;
+use crate::state::patch::Patch;
+
+/// The entries of all patches that can be undone: those of about a thousand small updates. No more are
+/// under way on one key, and a read of an older version decodes it again.
+const UNDO_ENTRIES_MAX: usize = 4096;
+/// Even a short value has room for a few patches.
+const PATCH_BYTES_MIN: usize = 256;
+/// The memory of an entry in a state and its index, besides its name and value.
+const ENTRY_BYTES: usize = 384;
+/// Builds with debug assertions compare values up to this length with a fresh decoding at each use.
+const CHECKED_BYTES_MAX: usize = 2048;
+
+/// Runs commands on the versions of one value, at a cost that does not grow with the value.
+///
+/// The bytes of a [patchable](State::is_patchable) version are those of the version before it, followed
+/// by a patch. Each call names a version by its bytes, and **of any two such arguments, one must begin
+/// with the other**. Only the patches between them are read.
+///
+/// ```
+/// use dynamo_datatypes::*;
+///
+/// let add = |names: std::ops::Range<u32>| {
+///     [Command::AddMembers { members: names.map(|name| name.to_string().into()).collect() }]
+/// };
+/// let writer = |number| Writer::new(Dot::new(ActorId(1), number), Hlc(number), WallTime(0));
+/// let mut state = State::default();
+/// state.update(writer(1), &add(0..1000));
+/// let first = state.encode_patchable();
+///
+/// let mut set = Collection::decode(&first)?;
+/// let (_, version) = set.update(&first, writer(2), &add(1000..1001), |_| true)?;
+/// let Some(NextVersion { bytes: NextBytes::Patch(patch), .. }) = version else { panic!() };
+/// assert!(patch.len() < 100);
+///
+/// let second = Bytes::from([first, patch].concat());
+/// let length = [Command::Length { kind: Kind::Set }];
+/// assert_eq!(set.read(&second, WallTime(0), &length, None)?, [Outcome::Integer(1001)]);
+/// # Ok::<(), DecodeError>(())
+/// ```
+#[derive(Debug, Clone)]
+pub struct Collection {
+    state: State,
+    /// The length of the version that `state` shows.
+    length: usize,
+    /// The patches that lead back, each with the length that it leads to. The last comes first.
+    undo: VecDeque<(usize, Patch)>,
+    undo_entries: usize,
+    /// The length of the bytes that the names and values were first sliced from.
+    decoded_bytes: usize,
+    was_used: bool,
+}
+
+/// The version that an update of a [`Collection`] makes.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct NextVersion {
+    /// Its value.
+    pub bytes: NextBytes,
+    /// Its content type, as in [`State::to_version`].
+    pub content_type: Bytes,
+    /// When it expires, as in [`State::to_version`].
+    pub expires_at: Option<WallTime>,
+}
+
+/// The value of a [`NextVersion`].
+#[derive(Debug)]
+pub enum NextBytes {
+    /// These bytes follow those of the version that the update has run on.
+    Patch(Bytes),
+    /// The patches have outgrown the value, so it begins anew with these bytes. The collection is
+    /// theirs, and saves a decoding.
+    Compacted(Bytes, Box<Collection>),
+    /// The update has changed much of the value, or made it small. Encode this state.
+    State(Box<State>),
+}
+
+impl Collection {
+    /// Decodes a version.
+    ///
+    /// # Errors
+    /// As [`State::decode`].
+    pub fn decode(bytes: &Bytes) -> Result<Self, DecodeError> {
+        Ok(Self::of(State::decode(bytes)?, bytes.len(), bytes.len()))
+    }
+
+    fn of(state: State, length: usize, decoded_bytes: usize) -> Self {
+        let undo = VecDeque::new();
+        Self { state, length, undo, undo_entries: 0, decoded_bytes, was_used: false }
+    }
+
+    /// About how much memory the collection keeps, the bytes that it was decoded from included.
+    #[must_use]
+    pub fn memory(&self) -> usize {
+        let entries = self.state.entries() + self.undo_entries;
+        entries * ENTRY_BYTES + self.decoded_bytes + self.length
+    }
+
+    /// Like [`State::read_with`], on this version.
+    ///
+    /// # Errors
+    /// If the bytes are no state. Drop the collection then.
+    pub fn read(
+        &mut self,
+        version: &Bytes,
+        now: WallTime,
+        commands: &[Command],
+        interpreter: Option<&dyn Interpreter>,
+    ) -> Result<Vec<Outcome>, DecodeError> {
+        self.prepare(version, commands)?;
+        Ok(self.state.read_with(now, commands, interpreter))
+    }
+
+    /// Like [`State::update`], on this version. Makes a new version if the commands change the value,
+    /// and `is_wanted` accepts their outcomes. The collection itself follows only the bytes of later
+    /// calls, so the caller may discard that version.
+    ///
+    /// # Errors
+    /// If the bytes are no state. Drop the collection then.
+    pub fn update(
+        &mut self,
+        version: &Bytes,
+        writer: Writer<'_>,
+        commands: &[Command],
+        is_wanted: impl FnOnce(&Applied) -> bool,
+    ) -> Result<(Applied, Option<NextVersion>), DecodeError> {
+        self.prepare(version, commands)?;
+        let (applied, mut journal, beginning) = self.state.edit(writer, commands);
+        if !applied.has_changed || !is_wanted(&applied) {
+            journal.roll_back(&mut self.state, beginning);
+            return Ok((applied, None));
+        }
+        let (content_type, expires_at) = self.state.heading(writer.now);
+        // With half as many bytes of patches, a decoding still takes about as long as without them.
+        let bytes_max =
+            (encoded_bytes(&self.state) * 3 / 2 + PATCH_BYTES_MIN).min(OBJECT_BYTES_MAX);
+        let patch = journal.patch(&self.state, &beginning);
+        let patch = patch.map(|(patch, adds_nothing)| patch.encode(adds_nothing));
+        let patch =
+            patch.filter(|_| self.state.is_collection() && bytes_max > writer.patches_above);
+        let edited = patch.is_none().then(|| self.state.without_index());
+        journal.roll_back(&mut self.state, beginning);
+        let bytes = match (patch, edited) {
+            (Some(patch), _) if version.len() + patch.len() <= bytes_max => NextBytes::Patch(patch),
+            (Some(patch), _) => {
+                let mut state = self.state.clone();
+                Patch::decode_first(&patch)?.0.swap_with(&mut state);
+                let bytes = state.encode_patchable();
+                let next = Self::of(state, bytes.len(), self.decoded_bytes);
+                NextBytes::Compacted(bytes, Box::new(next))
+            }
+            (None, edited) => NextBytes::State(Box::new(edited.expect("kept without a patch"))),
+        };
+        Ok((applied, Some(NextVersion { bytes, content_type, expires_at })))
+    }
+
+    /// Makes the state that of this version.
+    fn prepare(&mut self, version: &Bytes, commands: &[Command]) -> Result<(), DecodeError> {
+        let mut length = version.len();
+        if planted(PlantedBug::ReadSeesLaterVersion) {
+            length = length.max(self.length);
+        }
+        while self.length > length {
+            let Some((earlier, mut patch)) = self.undo.pop_front() else {
+                *self = Self::decode(version)?;
+                break;
+            };
+            self.undo_entries -= patch.entries();
+            patch.swap_with(&mut self.state);
+            self.length = earlier;
+        }
+        while self.length < length {
+            let (mut patch, bytes) = Patch::decode_first(&version.slice(self.length..))?;
+            patch.swap_with(&mut self.state);
+            self.undo_entries += patch.entries();
+            self.undo.push_front((self.length, patch));
+            self.length += bytes;
+            while self.undo_entries > UNDO_ENTRIES_MAX
+                && let Some((_, oldest)) = self.undo.pop_back()
+            {
+                self.undo_entries -= oldest.entries();
+            }
+        }
+        // One command on a value that is never used again would not repay the index.
+        if core::mem::replace(&mut self.was_used, true) || commands.len() > 1 {
+            self.state.parts.build_index();
+        }
+        debug_assert!(
+            length > CHECKED_BYTES_MAX || length != version.len() || self.shows(version),
+            "a collection equals its decoded bytes, and its index a recount"
+        );
+        Ok(())
+    }
+
+    fn shows(&self, version: &Bytes) -> bool {
+        State::decode(version).as_ref() == Ok(&self.state) && self.state.parts.has_true_index()
+    }
+}

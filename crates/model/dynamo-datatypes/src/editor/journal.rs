@@ -1,0 +1,86 @@
+//! What an update has changed so far, so that it can be undone or written as a patch.
+
+use alloc::collections::BTreeMap;
+use alloc::vec::Vec;
+
+use dynamo_types::planted::{PlantedBug, planted};
+use dynamo_versioning::{Dot, Hlc};
+
+use crate::state::parts::Parts;
+use crate::state::patch::{Patch, changes};
+use crate::state::{Deadline, Part, PartId, Run, State, Tag};
+
+/// The changes of a state's parts, oldest first.
+#[derive(Default)]
+pub(crate) struct Journal(Vec<Undo>);
+
+enum Undo {
+    /// What one part was before.
+    One(PartId, Option<Part>),
+    /// All parts were replaced at once.
+    All(Parts),
+}
+
+/// A moment of an update: all of the state but its parts, and the length of the journal.
+pub(crate) struct Moment {
+    runs: BTreeMap<Dot, Run>,
+    cleared: Hlc,
+    deadlines: BTreeMap<Tag, Deadline>,
+    length: usize,
+}
+
+impl Journal {
+    pub(super) fn set(&mut self, state: &mut State, id: &PartId, part: Option<Part>) {
+        self.0.push(Undo::One(id.clone(), state.parts.set(id, part)));
+    }
+
+    pub(super) fn replace_all(&mut self, state: &mut State, parts: BTreeMap<PartId, Part>) {
+        self.0.push(Undo::All(core::mem::replace(&mut state.parts, parts.into())));
+    }
+
+    pub(super) fn moment(&self, state: &State) -> Moment {
+        let State { runs, cleared, deadlines, .. } = state;
+        let (runs, deadlines) = (runs.clone(), deadlines.clone());
+        Moment { runs, cleared: *cleared, deadlines, length: self.0.len() }
+    }
+
+    /// Undoes all changes since that moment.
+    pub(crate) fn roll_back(&mut self, state: &mut State, moment: Moment) {
+        let mut undone = self.0.split_off(moment.length);
+        if let Some(first) = undone.iter().position(|undo| matches!(undo, Undo::All(_))) {
+            undone.truncate(first + 1);
+        }
+        for undo in undone.into_iter().rev() {
+            match undo {
+                Undo::One(id, part) => _ = state.parts.set(&id, part),
+                Undo::All(parts) => state.parts = parts,
+            }
+        }
+        (state.runs, state.cleared, state.deadlines) =
+            (moment.runs, moment.cleared, moment.deadlines);
+    }
+
+    /// The patch from the update's beginning to the present state, and whether it
+    /// [adds nothing](State::adds_nothing_to). `None` if all parts were replaced.
+    pub(crate) fn patch(&self, state: &State, beginning: &Moment) -> Option<(Patch, bool)> {
+        let mut originals = BTreeMap::new();
+        for undo in &self.0 {
+            let Undo::One(id, part) = undo else { return None };
+            originals.entry(id).or_insert(part.as_ref());
+        }
+        let (mut parts, mut adds_nothing) = (Vec::new(), true);
+        for (id, old) in originals {
+            let new = state.parts.get(id);
+            adds_nothing &= new.is_none_or(|new| new.adds_nothing_to(old));
+            if new != old {
+                parts.push((id.clone(), new.cloned()));
+            }
+        }
+        if planted(PlantedBug::PatchOmitsRemoval) {
+            parts.retain(|(_, part)| part.is_some());
+        }
+        let runs = changes(&beginning.runs, &state.runs);
+        let deadlines = changes(&beginning.deadlines, &state.deadlines);
+        Some((Patch { cleared: state.cleared, runs, deadlines, parts }, adds_nothing))
+    }
+}

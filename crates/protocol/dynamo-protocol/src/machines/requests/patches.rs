@@ -1,0 +1,128 @@
+//! Large collections on their way: a coordinator sends and asks for patches where it can, and for whole
+//! values where it must (protocol rule 13).
+
+use dynamo_coordination::put::Placement;
+use dynamo_messages::patches::{has_patchable, lone_value};
+use dynamo_messages::{
+    OperationId, PeerMessage, ReadOutcome, ReplicaRead, ReplicaReadReply, ReplicaWrite, VersionName,
+};
+use dynamo_types::{Durability, NodeId};
+use dynamo_versioning::Record;
+
+use super::Requests;
+use super::gets::Query;
+use super::operations::{GetOperation, Operation, PutOperation};
+use crate::machines::base::lane_of;
+use crate::replica::Attempt;
+
+/// A copy that a put has sent as a patch.
+#[derive(Debug)]
+pub(super) struct SentPatch {
+    copy: Placement,
+    acknowledging: bool,
+    durability: Durability,
+    is_first: bool,
+}
+
+impl Requests<'_> {
+    /// Sends a put's write to the holder of a copy, as a patch if possible.
+    pub(super) fn send_write(
+        &mut self,
+        put: &mut PutOperation,
+        copy: Placement,
+        mut write: ReplicaWrite,
+        (attempt, acknowledging): (Attempt, bool),
+    ) {
+        let (key, now) = ((put.position, &put.name), self.base.now.monotonic);
+        let patch = match &write.pieces[..] {
+            [piece] => self.base.replica.chains.patch_for(key, (copy.holder, attempt), piece, now),
+            _ => None,
+        };
+        put.patches.retain(|sent| sent.copy.holder != copy.holder);
+        let message = if let Some((base, patch)) = patch {
+            self.base.counters.patches_sent += 1;
+            let (durability, is_first) = (write.durability, matches!(attempt, Attempt::First));
+            put.patches.push(SentPatch { copy, acknowledging, durability, is_first });
+            write.pieces[0] = patch;
+            PeerMessage::Patch { write, base }
+        } else {
+            PeerMessage::Write(write)
+        };
+        self.base.send(copy.holder, lane_of(put.position), message);
+    }
+
+    /// A holder lacks the base of a patch, so the put sends its version again.
+    pub(crate) fn patch_refused(&mut self, id: OperationId, from: NodeId) {
+        let Some(mut put) = self.take_put(id) else { return };
+        if let Some(sent) = put.patches.iter().find(|sent| sent.copy.holder == from)
+            && let Some(&sent_at) = put.sent.get(&from)
+        {
+            let &SentPatch { copy, acknowledging, durability, is_first } = sent;
+            let now = self.base.now.monotonic;
+            self.base.health.request_answered(from, now, now.saturating_since(sent_at));
+            let attempt = if is_first { Attempt::Second(sent_at) } else { Attempt::Last };
+            self.send_copy_as(id, &mut put, copy, (attempt, acknowledging), durability);
+        }
+        self.keep(id, Operation::Put(put));
+    }
+
+    /// Sends a get's question. If this node has a version of the collection, another node answers with
+    /// the patches since then, or else with its dots. Only a second question fetches its whole value.
+    pub(super) fn send_question(
+        &mut self,
+        get: &mut GetOperation,
+        node: NodeId,
+        mut read: ReplicaRead,
+    ) {
+        let Query { position, ref name, .. } = get.query;
+        let base = self.base.replica.chains.latest((position, name));
+        let Some(base) = base.filter(|_| node != self.base.here) else {
+            return self.holder().ask_replica(node, position, read);
+        };
+        if !get.asked_since.contains(&node) {
+            get.asked_since.push(node);
+            read.value_bytes_max = 0;
+        }
+        self.base.send(node, lane_of(position), PeerMessage::ReadSince { read, base });
+    }
+
+    /// Caches the version that a replica has sent as a patch. The get sees an answer without values.
+    pub(crate) fn read_patch_received(
+        &mut self,
+        from: NodeId,
+        mut reply: ReplicaReadReply,
+        base: VersionName,
+    ) {
+        let Some(Operation::Get(get)) = self.state.operations.get(reply.operation) else { return };
+        if let ReadOutcome::Piece { record, without_values, .. } = &mut reply.outcome {
+            self.base.replica.chains.join((get.query.position, &get.query.name), base, record);
+            (*record, *without_values) = (record.without_values(), true);
+        }
+        self.read_reply_received(from, reply);
+    }
+
+    /// Gives an answer without values the value that this node has cached.
+    pub(super) fn fill_answer(&self, query: &Query, outcome: &mut ReadOutcome) {
+        if let ReadOutcome::Piece { record, without_values: lacks @ true, .. } = outcome {
+            *lacks = !self.base.replica.chains.fill((query.position, &query.name), record);
+        }
+    }
+
+    /// The read repair of a replica that holds an earlier version of the same chain: its base and its piece.
+    pub(super) fn repair_as_patch(
+        &self,
+        query: &Query,
+        held: &Record,
+        pieces: &[Record],
+    ) -> Option<(VersionName, Record)> {
+        let ([piece], (base, _)) = (pieces, lone_value(held)?) else { return None };
+        let chains = &self.base.replica.chains;
+        Some((base, chains.patch_since((query.position, &query.name), base, piece)?))
+    }
+
+    /// Whether a replica has answered with a patchable value.
+    pub(crate) fn has_patchable(&self, reply: &ReplicaReadReply) -> bool {
+        let ReadOutcome::Piece { record, .. } = &reply.outcome else { return false };
+        self.bucket_of(reply.operation).is_some_and(|bucket| has_patchable(bucket, record))
+    }
+}
