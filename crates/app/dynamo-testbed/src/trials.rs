@@ -8,7 +8,7 @@
 //!   gets over HTTPS. `swaps`: compare-and-set. `callers`: the load.
 //! - `plain`: the rows that are measured without further options.
 //! - `fill`: takes one store through phases. `compare`: measures stores by turns, and
-//!   `beside_redis` does so with Redis clients. `turns`: what both share. `summary`: the medians
+//!   `beside_redis` does so with Redis clients, in its `redis_rows`. `turns`: what both share. `summary`: the medians
 //!   and ratios of a comparison.
 
 mod beside_redis;
@@ -23,6 +23,7 @@ mod nodes;
 mod options;
 mod plain;
 mod redis;
+mod redis_rows;
 mod scratch;
 mod server;
 mod store;

@@ -33,6 +33,7 @@ pub mod audit;
 pub mod bridge;
 pub mod clock;
 pub mod cluster;
+mod collection;
 pub mod drill;
 pub mod health;
 pub mod http;

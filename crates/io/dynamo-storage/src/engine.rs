@@ -213,8 +213,8 @@ pub struct Backlog {
     pub stalled: Duration,
     /// How many ranges were deleted.
     pub range_deletes: u64,
-    /// How many of these ranges overlapped the previous one of their column. The cost of
-    /// overlapping ranges grows with the square of their number, so this count should stay small.
+    /// How many of these ranges overlapped the previous one of their column without being equal to
+    /// it. The cost of such ranges grows with the square of their number, so this count should stay small.
     pub range_deletes_overlapping: u64,
     /// Whether compaction waits until the disk has room for it.
     pub is_compaction_paused: bool,

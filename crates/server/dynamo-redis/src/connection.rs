@@ -33,6 +33,8 @@ const READ_BYTES: usize = 16 << 10;
 /// Unread replies that a connection keeps, and as many bytes of requests behind them. Many clients
 /// send a whole pipeline before they read, and would wait for ever if the node stopped reading.
 const BUFFERED_BYTES_MAX: usize = 32 << 20;
+/// A longer array is encoded in pieces of this size, so that its values are not in memory twice.
+const PIECE_BYTES: usize = 1 << 20;
 /// After this many reads, writes and replies, a busy connection lets the node and other clients run.
 const EVENTS_PER_TURN: u32 = 512;
 
@@ -46,6 +48,8 @@ pub(crate) struct Connection<S> {
     phase: Phase,
     input: BytesMut,
     output: BytesMut,
+    /// What follows the output of a long array.
+    rest: Option<ArrayRest>,
     /// Covers the input, and all requests that have no reply yet.
     request_room: Room,
     /// Covers the output, and the reply that is being collected.
@@ -59,6 +63,13 @@ pub(crate) struct Connection<S> {
     pace: Pace,
     /// Ends the connection, if it is idle and has a timeout.
     idle_timer: Option<Pin<Box<Sleep>>>,
+}
+
+/// The elements of an array that are not encoded yet.
+struct ArrayRest {
+    elements: std::vec::IntoIter<Reply>,
+    bytes: usize,
+    version: Version,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -81,6 +92,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             phase: Phase::Open,
             input: BytesMut::new(),
             output: BytesMut::new(),
+            rest: None,
             request_room: Room::for_requests(),
             reply_room: Room::for_replies(),
             needs_input: true,
@@ -202,6 +214,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
     }
 
     fn poll_reply(&mut self, cx: &mut Context<'_>) -> Poll<()> {
+        if self.rest.is_some() {
+            return self.put_piece();
+        }
         let (door, buffered) = (&self.shared.door, self.output.len());
         let fits = self.reply_room.fit(door, buffered + self.pipeline.outcome_bytes());
         if buffered > SMALL_BYTES_MAX && !(fits && self.may_buffer(buffered)) {
@@ -213,9 +228,35 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         if !self.pipeline.is_empty() || !self.is_between_requests() {
             reply = reply.without_retry();
         }
-        if self.phase != Phase::Abandoned {
-            self.put(reply, version);
+        let bytes = |elements: &[Reply]| elements.iter().map(Reply::bulk_bytes).sum();
+        match reply {
+            _ if self.phase == Phase::Abandoned => {}
+            Reply::Array(elements)
+                if let bytes @ PIECE_BYTES.. = bytes(&elements)
+                    && self.reply_room.fit(&self.shared.door, buffered + bytes) =>
+            {
+                Reply::ArrayHead(elements.len()).encode(version, &mut self.output);
+                self.rest = Some(ArrayRest { elements: elements.into_iter(), bytes, version });
+            }
+            reply => self.put(reply, version),
         }
+        Poll::Ready(())
+    }
+
+    /// Encodes further elements of a long array, once the output is nearly written.
+    fn put_piece(&mut self) -> Poll<()> {
+        let Some(mut rest) = self.rest.take_if(|_| self.output.len() <= SMALL_BYTES_MAX) else {
+            return Poll::Pending;
+        };
+        while self.output.len() < PIECE_BYTES
+            && let Some(element) = rest.elements.next()
+        {
+            rest.bytes -= element.bulk_bytes();
+            element.encode(rest.version, &mut self.output);
+        }
+        // The reply has begun, so it goes on even without room.
+        self.reply_room.fit(&self.shared.door, self.output.len() + rest.bytes);
+        self.rest = (rest.elements.len() > 0).then_some(rest);
         Poll::Ready(())
     }
 
@@ -295,11 +336,11 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         tracing::debug!(peer = %self.session.peer, kind = closure.name(), "closing a connection");
         self.shared.metrics.count_closure(closure);
         (self.phase, self.needs_flush) = (Phase::Abandoned, false);
-        (self.input, self.output) = (BytesMut::new(), BytesMut::new());
+        (self.input, self.output, self.rest) = (BytesMut::new(), BytesMut::new(), None);
     }
 
     fn has_output(&self) -> bool {
-        !self.output.is_empty() || self.needs_flush
+        !self.output.is_empty() || self.needs_flush || self.rest.is_some()
     }
 
     fn is_between_requests(&self) -> bool {

@@ -76,6 +76,12 @@ impl Error {
         Self::problem(ProblemKind::Overloaded, detail)
     }
 
+    /// The error for reads whose reply would never find enough memory.
+    pub(crate) fn reply_too_large() -> Self {
+        let detail = "the reply outgrows limits.bytes_in_flight_max; ask for fewer keys at once";
+        Self::problem(ProblemKind::ValueTooLarge, detail)
+    }
+
     /// The error for a command that has run, and whose reply finds no memory.
     pub(crate) fn reply_dropped() -> Self {
         let detail = "the command has run, but the replies in progress have reached \

@@ -11,6 +11,7 @@ use std::vec;
 
 use dynamo_service::Ticket;
 use dynamo_service::metrics::Route;
+use dynamo_service::problem::ProblemKind;
 use dynamo_service::quota::Share;
 use dynamo_types::{Bucket, Instant};
 use tokio::sync::oneshot;
@@ -75,6 +76,10 @@ struct Steps {
     /// Each with its place of `redis.requests_max`.
     sent: VecDeque<(oneshot::Receiver<Answer>, Share)>,
     answered: Vec<Outcomes>,
+    /// Whether all answers so far are those of reads.
+    has_only_read: bool,
+    /// Whether the outcomes have outgrown the node's memory, and are dropped.
+    is_too_large: bool,
     finish: Finish,
 }
 
@@ -120,7 +125,14 @@ impl Pipeline {
             Plan::Alone(task) => Work::Alone(task),
             Plan::Steps(steps, finish) => {
                 let (sent, answered) = (VecDeque::new(), Vec::with_capacity(steps.len()));
-                Work::Steps(Steps { unsent: steps.into_iter(), sent, answered, finish })
+                Work::Steps(Steps {
+                    unsent: steps.into_iter(),
+                    sent,
+                    answered,
+                    has_only_read: true,
+                    is_too_large: false,
+                    finish,
+                })
             }
             Plan::Sequence(mut plans) => {
                 // The last part stands for the request, in the metrics and in memory.
@@ -158,7 +170,18 @@ impl Pipeline {
             steps.sent.pop_front();
             let Answer { mut outcomes, bytes, is_read, is_large_of_script, took, share } = answer;
             drop(share);
-            if has_room(self.outcome_bytes + bytes) || !(is_read || is_large_of_script) {
+            steps.has_only_read &= is_read || outcomes.is_err();
+            // The records of a call's outcomes count until its reply is sent, so a call that holds most
+            // of the memory would be refused again at each attempt.
+            let holds_most = self.outcome_bytes > self.shared.settings.bytes_in_flight_max / 2;
+            let lacks_room = |error: &Error| error.kind == ProblemKind::Overloaded;
+            if steps.has_only_read && holds_most && outcomes.as_ref().is_err_and(lacks_room) {
+                (steps.is_too_large, self.outcome_bytes) = (true, 0);
+                steps.answered.fill(Err(Error::reply_too_large()));
+            }
+            if steps.is_too_large && steps.has_only_read {
+                outcomes = Err(Error::reply_too_large());
+            } else if has_room(self.outcome_bytes + bytes) || !(is_read || is_large_of_script) {
                 self.outcome_bytes += bytes;
             } else {
                 outcomes =

@@ -83,6 +83,11 @@ impl Reply {
         }
     }
 
+    /// The length of a bulk string; 0 for any other reply.
+    pub(crate) fn bulk_bytes(&self) -> usize {
+        if let Self::Bulk(bytes) = self { bytes.len() } else { 0 }
+    }
+
     /// Appends the bytes of the reply.
     pub(crate) fn encode(&self, version: Version, output: &mut BytesMut) {
         let is_resp3 = version == Version::Resp3;

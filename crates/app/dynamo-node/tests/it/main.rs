@@ -13,6 +13,7 @@ mod http_client;
 
 mod advice;
 mod audit;
+mod collections;
 mod commands;
 mod copies;
 mod environment;

@@ -4,54 +4,38 @@
 //! into a turn.
 
 use std::fs::File;
-use std::io::{BufWriter, Write as _};
+use std::io::BufWriter;
 use std::path::Path;
 
 use anyhow::{Context as _, Result, ensure};
-use rand::{RngExt as _, SeedableRng as _};
-use rand_xoshiro::Xoshiro256PlusPlus;
 
 use super::options::Options;
 use super::redis::Tools;
+use super::redis_rows::{self, PIPELINE, Row};
 use super::store::Store;
 use super::summary::{self, Figure, Sample};
 use super::turns;
 
-/// The commands that each connection has in flight in the rows with pipelining.
-const PIPELINE: u64 = 16;
 /// The first estimate sends this many pipelines over each connection.
 const PIPELINES_OF_ESTIMATE: u64 = 8;
 /// The key that `redis-benchmark` increments unless it chooses keys at random.
 const COUNTER: &str = "counter:__rand_int__";
 
-struct Row {
-    name: &'static str,
-    /// The name of the test in `redis-benchmark`.
-    test: &'static str,
-    pipeline: u64,
-}
-
-const ROWS: [Row; 5] = [
-    Row { name: "SET", test: "set", pipeline: 1 },
-    Row { name: "GET", test: "get", pipeline: 1 },
-    Row { name: "SET, pipelined", test: "set", pipeline: PIPELINE },
-    Row { name: "GET, pipelined", test: "get", pipeline: PIPELINE },
-    Row { name: "INCR, one key, pipelined", test: "incr", pipeline: PIPELINE },
-];
-
-const FIGURES: [Figure; 4] = [
+const FIGURES: [Figure; 5] = [
     ("commands/s", 0, |sample| sample.throughput),
     ("CPU per command, us", 1, |sample| sample.cpu_us),
+    ("bytes written per command", 0, |sample| sample.written_bytes),
     ("p99, ms", 2, |sample| sample.p99_ms),
     ("p50, ms", 2, |sample| sample.p50_ms),
 ];
 
 pub(super) async fn run(options: &Options, directory: &Path, say: fn(&str)) -> Result<()> {
+    let rows = redis_rows::rows(options);
     let mut sides = turns::start(options, directory, say, Side::load).await?;
-    for (round, row, side) in turns::order(options.rounds, ROWS.len(), sides.len()) {
-        let (sample, is_settled) = sides[side].measure(row, options).await?;
+    for (round, row, side) in turns::order(options.rounds, rows.len(), sides.len()) {
+        let (sample, is_settled) = sides[side].measure((row, &rows[row]), options).await?;
         let Sample { throughput, cpu_us, .. } = sample;
-        let (row, store) = (ROWS[row].name, sides[side].store.name);
+        let (row, store) = (&rows[row].name, sides[side].store.name);
         say(&format!(
             "round {round}: {row:<24} {store:<9} {throughput:>7.0}/s, CPU {cpu_us:>6.1} us"
         ));
@@ -59,11 +43,11 @@ pub(super) async fn run(options: &Options, directory: &Path, say: fn(&str)) -> R
             say(turns::STILL_BUSY);
         }
     }
-    for (index, row) in ROWS.iter().enumerate() {
+    for (index, row) in rows.iter().enumerate() {
         let columns: Vec<_> =
             sides.iter().map(|side| (side.store.name, &*side.samples[index])).collect();
         say("");
-        summary::table(row.name, &FIGURES, &columns).iter().for_each(|line| say(line));
+        summary::table(&row.name, &FIGURES, &columns).iter().for_each(|line| say(line));
     }
     say(turns::MEDIANS);
     say(&legend(options));
@@ -89,7 +73,7 @@ struct Side {
     store: Store,
     tools: Tools,
     /// For each row, one sample per round.
-    samples: [Vec<Sample>; ROWS.len()],
+    samples: Vec<Vec<Sample>>,
 }
 
 impl Side {
@@ -97,20 +81,24 @@ impl Side {
     async fn load(mut store: Store, options: &Options) -> Result<Self> {
         let tools = store.redis.clone().context("the store serves no Redis clients")?;
         let path = tools.directory.join("records");
-        write_records(&path, options).context("cannot write the file of the records")?;
+        let written = redis_rows::write_data(&mut BufWriter::new(File::create(&path)?), options);
+        let written = written.context("cannot write the file of the records")?;
         tools.pipe(File::open(&path)?).await?;
         std::fs::remove_file(&path)?;
         let keys: u64 = tools.ask("DBSIZE").await?.trim().parse()?;
-        ensure!(keys == options.records, "{} holds {keys} keys", store.name);
+        ensure!(keys == written, "{} holds {keys} keys", store.name);
         // The first turn notices if the store stays busy.
         store.settle(options.settle).await?;
-        Ok(Self { store, tools, samples: Default::default() })
+        Ok(Self { store, tools, samples: vec![Vec::new(); redis_rows::rows(options).len()] })
     }
 
     /// Runs one turn. Also returns whether the store settled afterwards.
-    async fn measure(&mut self, index: usize, options: &Options) -> Result<(Sample, bool)> {
-        let row = &ROWS[index];
-        let in_flight = u64::from(options.clients) * row.pipeline;
+    async fn measure(
+        &mut self,
+        (index, row): (usize, &Row),
+        options: &Options,
+    ) -> Result<(Sample, bool)> {
+        let in_flight = row.connections * row.pipeline;
         let seconds = options.duration.as_secs_f64();
         let fitting = |sample: &Sample, seconds: f64| {
             ((sample.throughput * seconds) as u64).max(1).next_multiple_of(in_flight)
@@ -118,24 +106,23 @@ impl Side {
         let estimate = match self.samples[index].last() {
             Some(sample) => *sample,
             None => {
-                let rough = self.send(row, in_flight * PIPELINES_OF_ESTIMATE, options).await?;
-                let warm = self.send(row, fitting(&rough, seconds / 5.0), options).await?;
+                let rough = self.send(row, in_flight * PIPELINES_OF_ESTIMATE).await?;
+                let warm = self.send(row, fitting(&rough, seconds / 5.0)).await?;
                 self.store.settle(options.settle).await?;
                 warm
             }
         };
         let commands = fitting(&estimate, seconds);
         let (counted, before) = (self.counted().await?, self.store.usage()?);
-        let mut sample = self.send(row, commands, options).await?;
+        let mut sample = self.send(row, commands).await?;
         let is_settled = self.store.settle(options.settle).await?;
-        let cpu = self.store.usage()?.cpu - before.cpu;
-        sample.cpu_us = cpu.as_secs_f64() * 1e6 / commands as f64;
+        let after = self.store.usage()?;
+        sample.cpu_us = (after.cpu - before.cpu).as_secs_f64() * 1e6 / commands as f64;
+        sample.written_bytes =
+            (after.write_call_bytes - before.write_call_bytes) as f64 / commands as f64;
         let counted = self.counted().await? - counted;
         let name = self.store.name;
-        ensure!(
-            row.test != "incr" || counted >= commands,
-            "{name} counted {counted} of {commands}"
-        );
+        ensure!(!row.counts || counted >= commands, "{name} counted {counted} of {commands}");
         self.samples[index].push(sample);
         Ok((sample, is_settled))
     }
@@ -144,31 +131,14 @@ impl Side {
         Ok(self.tools.ask(&format!("INCRBY {COUNTER} 0")).await?.trim().parse()?)
     }
 
-    async fn send(&self, row: &Row, commands: u64, options: &Options) -> Result<Sample> {
-        let (Options { clients, value_bytes, records, .. }, Row { test, pipeline, .. }) =
-            (options, row);
-        let keys = if *test == "incr" { String::new() } else { format!(" -r {records}") };
-        let line = format!(
-            "--csv -t {test} -c {clients} -d {value_bytes} -P {pipeline} -n {commands}{keys}"
-        );
+    async fn send(&self, row: &Row, commands: u64) -> Result<Sample> {
+        let Row { connections, pipeline, arguments, .. } = row;
+        let line = format!("--csv -c {connections} -P {pipeline} -n {commands} {arguments}");
         let output = self.tools.benchmark(&line).await;
         // A server that has ended explains the failure better than the client can.
         let output = self.store.usage().and(output)?;
         parse(&output).with_context(|| format!("cannot read redis-benchmark's figures: {output}"))
     }
-}
-
-fn write_records(path: &Path, options: &Options) -> std::io::Result<()> {
-    let mut file = BufWriter::new(File::create(path)?);
-    let mut rng = Xoshiro256PlusPlus::seed_from_u64(0);
-    let mut value = vec![0; options.value_bytes as usize];
-    for record in 0..options.records {
-        rng.fill(&mut value[..]);
-        write!(file, "*3\r\n$3\r\nSET\r\n$16\r\nkey:{record:012}\r\n${}\r\n", value.len())?;
-        file.write_all(&value)?;
-        file.write_all(b"\r\n")?;
-    }
-    file.flush()
 }
 
 /// Reads the last two lines of `--csv`: the names of the columns, and their figures.

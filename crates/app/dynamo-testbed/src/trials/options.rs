@@ -65,6 +65,9 @@ pub struct Options {
     /// rows of compare-and-set, beside the release all but those two].
     #[arg(long, value_enum, value_delimiter = ',', conflicts_with = "fill")]
     pub(super) rows: Vec<Row>,
+    /// The rows beside Redis.
+    #[arg(long, value_enum, value_delimiter = ',', default_value = "strings,collections")]
+    pub(super) redis_rows: Vec<super::redis_rows::Group>,
     /// Write every record at full speed, and report speed, disk and memory through --phases.
     #[arg(long)]
     pub(super) fill: bool,
@@ -254,6 +257,11 @@ impl Options {
         {
             let problem =
                 "--beside redis has a load of its own; omit --fill, --rows and --distribution";
+            return Err(command.error(ErrorKind::ArgumentConflict, problem));
+        }
+
+        if is_given("redis_rows") && !options.is_beside(Other::Redis) {
+            let problem = "--redis-rows needs --beside redis";
             return Err(command.error(ErrorKind::ArgumentConflict, problem));
         }
 

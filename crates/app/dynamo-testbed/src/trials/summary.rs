@@ -10,6 +10,8 @@ pub(super) struct Sample {
     pub(super) attempts: f64,
     /// The CPU time of all servers per successful operation.
     pub(super) cpu_us: f64,
+    /// What all servers have passed to `write` per operation. Only the rows of Redis have it.
+    pub(super) written_bytes: f64,
     pub(super) p50_ms: f64,
     /// Only `redis-benchmark` reports it, in place of the next.
     pub(super) p99_ms: f64,

@@ -186,6 +186,23 @@ impl HttpClient {
             .with_context(|| format!("cannot put the settings of {bucket}"))
     }
 
+    /// Runs commands on a typed value, and returns their results.
+    pub(crate) async fn update(
+        &self,
+        address: SocketAddr,
+        name: &ObjectName,
+        commands: Value,
+    ) -> Result<Vec<Value>> {
+        let path = format!("/v1/kv/{}/{}", name.bucket, name.key);
+        let body = serde_json::json!({ "commands": commands });
+        let answer: Value = self
+            .call(address, Method::POST, &path, Some(body))
+            .await?
+            .json()
+            .with_context(|| path.clone())?;
+        Vec::deserialize(&answer["results"]).with_context(|| format!("the results of {path}"))
+    }
+
     /// What each replica of an object holds.
     pub(crate) async fn explain(
         &self,

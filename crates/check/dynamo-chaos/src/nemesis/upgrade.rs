@@ -8,7 +8,7 @@
 //!
 //! Nodes change one at a time, as `docs/operate/deploy.md` asks of operators. Whenever all of them are up,
 //! each must answer requests that need every replica of a key, and so must commands of the last
-//! release.
+//! release. A large set of the last release changes after each restart, and must stay equal on all nodes.
 
 mod data_files;
 mod linearizable;
@@ -26,6 +26,7 @@ use dynamo_types::{Bucket, Format, Key, ObjectName};
 use super::{Journal, draw_nodes};
 use crate::clock;
 use crate::cluster::{Cluster, NODES, NodeProgram, REPLICATION, nodes};
+use crate::collection::RollingSet;
 use crate::http::{Change, HttpClient, Query};
 use crate::observations::Recorder;
 
@@ -73,6 +74,7 @@ pub struct UpgradeNemesis<'a> {
     http: HttpClient,
     /// How many nodes have restarted so far.
     restarts: u32,
+    sets: Vec<RollingSet>,
 }
 
 impl<'a> UpgradeNemesis<'a> {
@@ -87,7 +89,7 @@ impl<'a> UpgradeNemesis<'a> {
     ) -> Self {
         let random = Stream::new(seed, "upgrade");
         let http = HttpClient::default();
-        Self { cluster, releases, recorder, journal, random, http, restarts: 0 }
+        Self { cluster, releases, recorder, journal, random, http, restarts: 0, sets: Vec::new() }
     }
 
     /// Upgrades the cluster as the module describes. `time` is the least that the restarts take
@@ -100,6 +102,10 @@ impl<'a> UpgradeNemesis<'a> {
         let Releases { old, new, .. } = self.releases.clone();
         let mut last = new.clone();
         last.settings.push(SHORT_WINDOW.to_owned());
+        for key in ["changing", "resting"] {
+            let address = self.cluster.address(HostIndex(0))?;
+            self.sets.push(RollingSet::create(&self.http, address, key).await?);
+        }
         let alone = self.restart_all("restart", &old, pace).await?;
         for (name, program) in [("upgrade", &new), ("return", &old), ("second upgrade", &last)] {
             let requests = self.restart_all(name, program, pace).await?;
@@ -115,6 +121,9 @@ impl<'a> UpgradeNemesis<'a> {
             self.old_command_lists_buckets(node).await?;
         }
         self.journal.note("all nodes serve linearizable buckets");
+        for node in nodes() {
+            self.change_set(node).await?;
+        }
         self.old_program_refuses_data().await
     }
 
@@ -157,7 +166,17 @@ impl<'a> UpgradeNemesis<'a> {
         self.cluster.start(&[node]).await?;
         self.wait_until_calm().await?;
         self.ask_every_node().await?;
+        self.change_set(node).await?;
         self.ask_with_old_command(node).await
+    }
+
+    /// Changes the first set through a node, and reads both through every node.
+    async fn change_set(&mut self, node: HostIndex) -> Result<()> {
+        self.sets[0].step(&self.http, self.cluster.address(node)?, 1).await?;
+        for (set, node) in self.sets.iter().flat_map(|set| nodes().map(move |node| (set, node))) {
+            set.verify(&self.http, self.cluster.address(node)?).await?;
+        }
+        Ok(())
     }
 
     /// Waits until every node serves, considers all others up, and keeps no hints.
@@ -247,6 +266,7 @@ impl<'a> UpgradeNemesis<'a> {
         self.restarts += 1;
         self.cluster.start(&[node]).await?;
         self.wait_until_calm().await?;
+        self.change_set(node).await?;
         self.ask_every_node().await
     }
 }

@@ -17,6 +17,8 @@ pub(super) enum Life {
     Overwrites,
     /// New large values, and deletes of the oldest.
     Large,
+    /// Large sets whose members change.
+    Collections,
     /// Overwrites, while one node is stopped or killed again and again.
     Restarts,
 }
@@ -29,6 +31,7 @@ impl Life {
             Self::Sessions => "sessions",
             Self::Overwrites => "overwrites",
             Self::Large => "large",
+            Self::Collections => "collections",
             Self::Restarts => "restarts",
         }
     }
@@ -39,7 +42,7 @@ impl Life {
             Self::Idle => 0,
             Self::Trickle => 20,
             Self::Sessions | Self::Overwrites => 8,
-            Self::Large | Self::Restarts => 4,
+            Self::Large | Self::Collections | Self::Restarts => 4,
         }
     }
 

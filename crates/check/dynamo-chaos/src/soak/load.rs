@@ -10,6 +10,7 @@ use dynamo_types::{Bucket, BucketSettings, Key, ObjectName, Profile, Replication
 
 use super::life::Life;
 use crate::cluster::REPLICATION;
+use crate::collection::RollingSet;
 use crate::http::{Change, HttpClient, Query};
 
 /// Longer than the nodes' own timeout, so that their answer explains a failure.
@@ -24,6 +25,8 @@ const LARGE_BYTES: usize = 64 << 10;
 /// Below the size from which values go to blob files, so that these lives exercise the tables.
 const MEDIUM_BYTES: usize = 3 << 10;
 const SMALL_BYTES: usize = 16;
+/// The members that one step replaces. A set then begins anew after about twenty patches.
+const CHANGED_MEMBERS: u64 = 5;
 
 /// The client of one life.
 #[derive(Debug)]
@@ -36,6 +39,7 @@ pub(super) struct Load {
     written: BTreeMap<u64, Bytes>,
     /// The keys and contexts of the large values, oldest first.
     large: VecDeque<(u64, String)>,
+    sets: Vec<RollingSet>,
     longest_context: Option<usize>,
     pub(super) requests: u64,
 }
@@ -49,12 +53,13 @@ impl Load {
             steps: 0,
             written: BTreeMap::new(),
             large: VecDeque::new(),
+            sets: Vec::new(),
             longest_context: None,
             requests: 0,
         }
     }
 
-    /// Stores the bucket's settings at every node, and the keys of the idle life.
+    /// Stores the bucket's settings at every node, and the keys that the life begins with.
     pub(super) async fn prepare(&mut self, nodes: &[SocketAddr]) -> Result<()> {
         let is_blind = matches!(self.life, Life::Trickle | Life::Sessions);
         let profile = if is_blind { Profile::Timestamp } else { Profile::BusinessLogic };
@@ -62,6 +67,11 @@ impl Load {
         settings.expiry = (self.life == Life::Sessions).then_some(SESSION_LIFETIME);
         for node in nodes {
             self.http.put_settings(*node, &self.bucket, &settings).await?;
+        }
+        if self.life == Life::Collections {
+            for key in ["first", "second"] {
+                self.sets.push(RollingSet::create(&self.http, nodes[0], key).await?);
+            }
         }
         if self.life == Life::Idle {
             for _ in 0..FEW_KEYS {
@@ -90,6 +100,11 @@ impl Load {
                 self.write(node, few, Some(value.clone()), &[context]).await?;
                 self.written.insert(few, value);
             }
+            Life::Collections => {
+                let place = step as usize % self.sets.len();
+                self.sets[place].step(&self.http, node, CHANGED_MEMBERS).await?;
+                self.requests += 1;
+            }
             Life::Large => {
                 let context = self.write(node, step, Some(value(step, LARGE_BYTES)), &[]).await?;
                 self.large.push_back((step, context));
@@ -108,10 +123,13 @@ impl Load {
         Ok(())
     }
 
-    /// Checks that a node returns the last value of every overwritten key.
+    /// Checks that a node returns the last value of every overwritten key, and the members of every set.
     pub(super) async fn verify(&mut self, node: SocketAddr) -> Result<()> {
         for key in self.written.keys().copied().collect::<Vec<_>>() {
             self.read(node, key).await?;
+        }
+        for set in &self.sets {
+            set.verify(&self.http, node).await?;
         }
         Ok(())
     }

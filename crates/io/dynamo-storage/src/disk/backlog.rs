@@ -65,6 +65,8 @@ impl BacklogMeter {
     pub(super) fn range_deleted(&self, column: Column, from: &Bytes, to: &Bytes) {
         let mut state = self.lock();
         let last = state.last_ranges.insert(column, (from.clone(), to.clone()));
+        // RocksDB cuts ranges where others begin or end, so equal ranges stay one piece.
+        let last = last.filter(|(last_from, last_to)| (last_from, last_to) != (from, to));
         let overlaps = last.is_some_and(|(last_from, last_to)| *from < last_to && last_from < *to);
         state.backlog.range_deletes += 1;
         state.backlog.range_deletes_overlapping += u64::from(overlaps);

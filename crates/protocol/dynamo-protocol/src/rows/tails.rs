@@ -156,6 +156,9 @@ mod tests {
         let (from, to) = tail_range(&key);
         assert!(from < tails[0].0 && tails[0].0 < tails[1].0 && tails[1].0 < to);
         assert_eq!(object_of_tail(&tails[1].0).as_ref(), Some(&key));
+        assert_eq!(tails[1].0[1 + POSITION_BYTES..], *b"\0\x07\x05@setsk\0\0\0\x03");
+        let base = b"\0\0\0\0\0\0\0\x01\0\0\0\0\0\0\0\x02";
+        assert_eq!(tails[1].1, [&base[..], &stored(3, b"cd").encode()].concat());
         assert_eq!(patches_of_tail(&tails[1].1).unwrap(), "cd");
 
         assert_eq!(join_tails(&versions[0].encode(), &tails), Some(versions[2].encode()));

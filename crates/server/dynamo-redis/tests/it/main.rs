@@ -8,6 +8,7 @@ mod computed;
 mod connections;
 mod failures;
 mod info;
+mod large_replies;
 mod linearizable;
 mod order;
 mod scans;

@@ -83,6 +83,21 @@ fn a_listing_asks_each_node_once_and_reads_only_its_own_bucket() {
 }
 
 #[test]
+fn a_listing_reads_a_bucket_in_passing_only_if_that_has_most_records() {
+    let mut script = indexed(1, 1);
+    let loads_of_listing = |script: &mut Script, all: &[String]| {
+        script.seen().loads_in_background.clear();
+        assert_eq!(list(script, node(1), None), set_of(all));
+        script.seen().loads_in_background.len()
+    };
+    let all = keys("k", 150);
+    fill(&mut script, "plain", &all);
+    assert_eq!(loads_of_listing(&mut script, &all), 48);
+    fill(&mut script, "plain-neighbour", &keys("many", 600));
+    assert_eq!(loads_of_listing(&mut script, &all), 150);
+}
+
+#[test]
 fn older_nodes_are_asked_about_each_partition() {
     let mut script =
         Script::lockstep_with(4, 3, |options| options.programs = Programs::Old(Format(2)));

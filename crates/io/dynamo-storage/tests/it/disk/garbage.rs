@@ -170,12 +170,16 @@ fn the_backlog_counts_overlapping_ranges() {
     let place = tempfile::tempdir().unwrap();
     let engine = RocksDbEngine::open(&options(&place)).unwrap();
     let mut batch = Batch::new();
-    for (column, from, to) in
-        [(ROWS, "a", "c"), (OBJECTS, "a", "c"), (ROWS, "c", "e"), (ROWS, "a", "f")]
-    {
+    for (column, from, to) in [
+        (ROWS, "a", "c"),
+        (OBJECTS, "a", "c"),
+        (ROWS, "c", "e"),
+        (ROWS, "a", "f"),
+        (ROWS, "a", "f"),
+    ] {
         batch.delete_range(column, from, to);
     }
     engine.write(&[batch], Durability::Buffered).unwrap();
     let backlog = engine.backlog();
-    assert_eq!((backlog.range_deletes, backlog.range_deletes_overlapping), (4, 1));
+    assert_eq!((backlog.range_deletes, backlog.range_deletes_overlapping), (5, 1));
 }

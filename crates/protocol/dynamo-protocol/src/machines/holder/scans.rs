@@ -1,7 +1,7 @@
 //! Scans of this node's records of one bucket, for listings.
 //!
-//! A scan reads the bucket's rows of the index, and loads the records that they name. Without an
-//! index that it can trust, it reads the records of all buckets. It ends at the coordinator's limit,
+//! A scan reads the bucket's rows of the index, and loads the records that they name. It reads the
+//! records of all buckets if most of them are wanted, or without an index that it can trust. It ends at the coordinator's limit,
 //! at its own bounds, or after half of the coordinator's time, and says how far it has come.
 
 use alloc::boxed::Box;
@@ -25,6 +25,10 @@ use crate::rows;
 
 /// Rows of one read: a few milliseconds of disk work.
 const PAGE_ROWS: u32 = 1024;
+/// Rows of the first read of the index: enough to tell a bucket that has most records from a small one.
+const SAMPLE_ROWS: u32 = 48;
+/// Up to this average size, reading a record in passing costs a fraction of loading it.
+const SHORT_RECORD_BYTES: u64 = 4096;
 /// Keys of an answer, deleted ones included. The coordinator merges them in one turn.
 const KEYS_MAX: usize = 4096;
 /// Keys that an answer takes from ledgers: those of several full entries. The longest keys then add
@@ -48,6 +52,8 @@ pub(super) struct ScanWalk {
     refused: Vec<PartitionId>,
     stop_at: Instant,
     uses_index: bool,
+    /// Whether the index has shown that most records are wanted.
+    is_dense: bool,
     loads: RecordLoads,
     /// The position at which the last page of rows ended.
     page_end: Option<Position>,
@@ -94,6 +100,7 @@ impl Holder<'_> {
             refused: Vec::new(),
             stop_at: self.base.deadline_in(question.remaining_ms / 2),
             uses_index: self.base.replica.is_indexed(),
+            is_dense: false,
             loads: RecordLoads::default(),
             page_end: None,
             reached: question.after,
@@ -161,10 +168,13 @@ impl Holder<'_> {
         let to = count.last_position(partitions.last()?.0).0.checked_add(1).map(Position);
         if scan.uses_index {
             let range = rows::index_range(&scan.question.bucket, from, to);
-            return Some(Wait::Page(Column::Meta, range, PAGE_ROWS));
+            let count = if scan.page_end.is_none() { SAMPLE_ROWS } else { PAGE_ROWS };
+            return Some(Wait::Page(Column::Meta, range, count));
         }
+        let missing = scan.question.limit.saturating_sub(scan.keys_with_value);
+        let count = if scan.is_dense { missing.clamp(SAMPLE_ROWS, PAGE_ROWS) } else { PAGE_ROWS };
         let key = |position: Position| position.0.to_be_bytes().to_vec().into();
-        Some(Wait::Page(Column::Objects, (key(from), to.map(key)), PAGE_ROWS))
+        Some(Wait::Page(Column::Objects, (key(from), to.map(key)), count))
     }
 
     pub(super) fn scan_page_read(&mut self, scan: &mut ScanWalk, page: Page<'_>) {
@@ -178,7 +188,11 @@ impl Holder<'_> {
                 return;
             };
             scan.page_end = end.or(names.last().map(|(position, _)| *position));
-            scan.loads = RecordLoads::of(names.into_iter().filter(|n| self.is_wanted(scan, n)));
+            let wanted: Vec<Named> =
+                names.into_iter().filter(|n| self.is_wanted(scan, n)).collect();
+            scan.is_dense = !page.end && self.are_most_records(&wanted);
+            scan.uses_index = !scan.is_dense;
+            scan.loads = RecordLoads::of(wanted.into_iter());
             return;
         }
         scan.is_over = page.failed;
@@ -197,6 +211,26 @@ impl Holder<'_> {
         }
         scan.page_end = end.or(last);
         scan.is_over |= scan.page_end.is_none();
+    }
+
+    /// Whether these names, which are in order, are about half of the records among them or more, and
+    /// the records are short. Positions are spread evenly, so a partition's size tells how many there are.
+    fn are_most_records(&self, names: &[Named]) -> bool {
+        let (Some(&(from, _)), Some(&(to, _))) = (names.first(), names.last()) else {
+            return false;
+        };
+        let count = self.registers.count();
+        let mut all = 0;
+        for id in (count.partition_of(from).0..=count.partition_of(to).0).map(PartitionId) {
+            let (records, bytes) = self.base.replica.copies.counted(id);
+            if bytes > records * SHORT_RECORD_BYTES {
+                return false;
+            }
+            let (first, last) = (count.first_position(id), count.last_position(id));
+            let covered = (to.min(last).0 - from.max(first).0) >> u64::BITS;
+            all += u128::from(records) * covered / ((last.0 - first.0) >> u64::BITS);
+        }
+        names.len() >= SAMPLE_ROWS as usize / 2 && 2 * names.len() as u128 >= all
     }
 
     /// Takes the unpublished values of a partition. It refuses the partition if they are unknown, or
