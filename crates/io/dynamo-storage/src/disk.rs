@@ -375,8 +375,9 @@ impl StorageEngine for RocksDbEngine {
             if *is_read_only || stopped.load(Ordering::Acquire) {
                 return Err(refusal());
             }
-            // The column itself takes almost no space, but rows will follow.
-            reserve.check(reserve.free(), 0)?;
+            // The column itself takes almost no space, and a node with a full disk must be able to
+            // follow its cluster to a new format.
+            reserve.check_within(reserve.free(), 0, options.write_buffer_bytes)?;
             db.create_cf(spec.name, &options.family(&spec, cache))
                 .map_err(|error| self.failed(&error))
         })

@@ -59,7 +59,7 @@ const CHECKED_BYTES_MAX: usize = 2048;
 #[derive(Debug, Clone)]
 pub struct Collection {
     state: State,
-    /// The length of the version that `state` shows.
+    /// The length of the version that `state` shows; 0 if it shows none.
     length: usize,
     /// The patches that lead back, each with the length that it leads to. The last comes first.
     undo: VecDeque<(usize, Patch)>,
@@ -86,8 +86,8 @@ pub struct NextVersion {
 pub enum NextBytes {
     /// These bytes follow those of the version that the update has run on.
     Patch(Bytes),
-    /// The patches have outgrown the value, so it begins anew with these bytes. The collection is
-    /// theirs, and saves a decoding.
+    /// The patches have outgrown the value, so it begins anew with these bytes. The decoded state
+    /// moves to their collection, so the present one decodes again if it is used further.
     Compacted(Bytes, Box<Collection>),
     /// The update has changed much of the value, or made it small. Encode this state.
     State(Box<State>),
@@ -161,10 +161,12 @@ impl Collection {
         let bytes = match (patch, edited) {
             (Some(patch), _) if version.len() + patch.len() <= bytes_max => NextBytes::Patch(patch),
             (Some(patch), _) => {
-                let mut state = self.state.clone();
+                // A copy would take as long as all the rest, and few commands follow on this side.
+                let Self { mut state, decoded_bytes, .. } =
+                    core::mem::replace(self, Self::of(State::default(), 0, 0));
                 Patch::decode_first(&patch)?.0.swap_with(&mut state);
                 let bytes = state.encode_patchable();
-                let next = Self::of(state, bytes.len(), self.decoded_bytes);
+                let next = Self::of(state, bytes.len(), decoded_bytes);
                 NextBytes::Compacted(bytes, Box::new(next))
             }
             (None, edited) => NextBytes::State(Box::new(edited.expect("kept without a patch"))),
@@ -174,6 +176,9 @@ impl Collection {
 
     /// Makes the state that of this version.
     fn prepare(&mut self, version: &Bytes, commands: &[Command]) -> Result<(), DecodeError> {
+        if self.length == 0 {
+            *self = Self::decode(version)?;
+        }
         let mut length = version.len();
         if planted(PlantedBug::ReadSeesLaterVersion) {
             length = length.max(self.length);

@@ -129,7 +129,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
                 }
             }
             events = (events + 1) % EVENTS_PER_TURN;
-            if self.session.budget.renew() || events == 0 {
+            if self.session.budget.renew() || events == 0 || self.output.len() > PIECE_BYTES {
                 tokio::task::yield_now().await;
             }
         }

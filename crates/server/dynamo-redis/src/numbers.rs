@@ -38,6 +38,10 @@ pub(crate) fn cursor(text: &[u8]) -> Option<u64> {
 /// Writes a score with 17 significant digits, without trailing zeros.
 pub(crate) fn score_text(score: Score) -> String {
     let number = score.get();
+    // Most scores are whole, and an integer is written many times faster.
+    if number.fract() == 0.0 && (1.0..1e15).contains(&number.abs()) {
+        return (number as i64).to_string();
+    }
     let scientific = format!("{number:.16e}");
     let Some((mantissa, exponent)) = scientific.split_once('e') else {
         // Only `inf` and `-inf` have no exponent.

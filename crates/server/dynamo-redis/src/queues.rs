@@ -31,7 +31,7 @@ const UPDATE_BYTES_MAX: usize = 1 << 20;
 /// An update should list no more bytes of members than this. All other clients wait meanwhile.
 const LISTED_BYTES_MAX: usize = 1 << 20;
 /// The jobs that may list members in a queue's first update, when their size is still unknown.
-const FIRST_LISTINGS: usize = 2;
+const FIRST_LISTINGS: usize = 1;
 
 /// Commands for one key, which run in one update.
 #[derive(Debug)]

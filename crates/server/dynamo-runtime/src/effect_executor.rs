@@ -240,9 +240,11 @@ impl EffectExecutor {
         } else {
             Ok(CachedRead::NotCached)
         };
+        if let Ok(CachedRead::Found(value)) = &cached {
+            self.turn_load_bytes += value.len();
+        }
         match cached {
             Ok(CachedRead::Found(value)) if !collections::may_have_tails(column, &key, &value) => {
-                self.turn_load_bytes += value.len();
                 Some(Event::Loaded { load, row: found(value) })
             }
             Ok(CachedRead::Absent) => Some(Event::Loaded { load, row: LoadedRow::Absent }),

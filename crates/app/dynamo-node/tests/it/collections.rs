@@ -18,8 +18,7 @@ fn run(cluster: &Cluster, command: &Value) -> (u16, Value) {
 
 #[test]
 fn patches_survive_a_crash_and_only_those_that_remove_pass_a_full_disk() {
-    let mut cluster = Cluster::create(1);
-    cluster.start(1);
+    let mut cluster = Cluster::start_with_replication(1);
     let add = |numbers| json!({ "op": "add-members", "members": members(numbers) });
     assert_eq!(run(&cluster, &add(0..1000)), (200, json!(1000)));
     for number in 1000..1010 {

@@ -15,6 +15,7 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 use dynamo_messages::patches::{has_patchable, lone_patchable, lone_value, takes_patches};
 use dynamo_messages::{PATCHES_FROM, VersionName};
+use dynamo_types::limits::OBJECT_BYTES_MAX;
 use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_types::{Format, Instant, NodeId, ObjectName, Position};
 use dynamo_versioning::Record;
@@ -77,13 +78,17 @@ impl Chains {
     /// Returns whether it has. Forgets a key that is no large collection any more.
     pub(crate) fn learn(&mut self, key: Named<'_>, record: &mut Record) -> bool {
         let Some((version, bytes)) = lone_patchable(&key.1.bucket, record) else {
-            if self.entry(key).is_some() && !has_patchable(&key.1.bucket, record) {
-                self.change(key, |entry, _| entry.chains.clear());
-            }
+            self.forget_unless_patchable(key, record);
             return false;
         };
         let shared = self.change(key, |entry, settings| entry.learn(settings, version, bytes).1);
         shared.map(|shared| set_value(record, version, shared)).is_some()
+    }
+
+    fn forget_unless_patchable(&mut self, key: Named<'_>, record: &Record) {
+        if self.entry(key).is_some() && !has_patchable(&key.1.bucket, record) {
+            self.change(key, |entry, _| entry.chains.clear());
+        }
     }
 
     /// Whether the cache has the value of a record's only version.
@@ -119,14 +124,15 @@ impl Chains {
     }
 
     /// Undoes [`patch_since`](Self::patch_since), and learns the version. Returns false, and leaves the
-    /// record as it is, if the base is not cached.
+    /// record as it is, if the base is not cached or the value would outgrow a message.
     pub(crate) fn join(&mut self, key: Named<'_>, base: VersionName, record: &mut Record) -> bool {
         let Some((version, patches)) = lone_value(record) else { return false };
         let mut base = self.bytes_of(key, base);
         if planted(PlantedBug::PatchJoinsAnotherBase) {
             base = base.or_else(|| self.bytes_of(key, self.latest(key)?));
         }
-        let Some(base) = base else { return false };
+        let fits = |base: &Bytes| base.len() + patches.len() <= OBJECT_BYTES_MAX;
+        let Some(base) = base.filter(fits) else { return false };
         let joined = self.change(key, |entry, settings| {
             let bytes = entry.extend(settings, &base, patches);
             entry.learn(settings, version, &bytes).1

@@ -25,7 +25,7 @@ async fn reads_that_alone_exhaust_the_memory_are_not_told_to_try_again() {
             let asked = node.next().await;
             match asked.shape().0 {
                 "held" => asked.answer(vec![Outcome::Value(Some(vec![0; 600_000].into()))]),
-                _ => asked.fail(Failure::Overloaded { retry_after_ms: 60_000 }),
+                _ => asked.fail(Failure::Overloaded { retry_after_ms: u32::MAX }),
             }
         }
     });
@@ -49,6 +49,6 @@ async fn lists_of_members_share_an_update_only_if_they_are_short() {
             let outcomes = vec![members.clone(); asked.shape().1];
             asked.answer(outcomes);
         }
-        assert_eq!(counts.iter().any(|count| *count > 2), is_shared, "{counts:?}");
+        assert_eq!(counts.iter().any(|count| *count > 1), is_shared, "{counts:?}");
     }
 }

@@ -113,7 +113,8 @@ impl Holder<'_> {
             acknowledging: write.hint.is_some_and(|hint| hint.acknowledging),
             durability: if syncs_late { Durability::Buffered } else { write.durability },
             deadline: Some(self.base.deadline_in(write.remaining_ms)),
-            is_shared,
+            // A hint is stored whole, and counts so against its space.
+            is_shared: is_shared && place == Place::Own,
         };
         self.base.replica.submit_at(position, &write.name, place, Job::Write(job));
     }

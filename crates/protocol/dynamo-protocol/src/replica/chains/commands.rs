@@ -29,6 +29,7 @@ impl Chains {
         commands: &[Command],
         interpreter: Option<&dyn Interpreter>,
     ) -> Result<Vec<Outcome>, DecodeError> {
+        self.forget_unless_patchable(key, record);
         let cached = self.with_chain(key, record, |entry, _, place, bytes| {
             entry.chains[place].run(bytes, |it| it.read(bytes, now, commands, interpreter))
         });

@@ -327,7 +327,9 @@ impl Replica {
             return None;
         }
         if !before.corrupt {
-            lone_patchable(&name.bucket, old)?;
+            // A rebuild of the database may have dropped the row and kept its tails, which a new
+            // patchable row must not meet.
+            lone_patchable(&name.bucket, old).or(lone_patchable(&name.bucket, &after.record))?;
             if let Some((key, value)) = rows::tail_between((&name.bucket, key), old, after) {
                 return Some(StoreWrite::meta(key, value));
             }
