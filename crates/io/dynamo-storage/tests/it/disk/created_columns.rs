@@ -127,9 +127,19 @@ fn a_rebuild_copies_a_created_column() {
 }
 
 #[test]
+fn a_new_column_may_use_the_reserve() {
+    let place = tempfile::tempdir().unwrap();
+    let full = OpenOptions { reserve_bytes: u64::MAX / 2, ..options(&place) };
+    let created = RocksDbEngine::open(&full).unwrap().create_column(CREATED);
+    assert_eq!(created, Ok(Column(COLUMNS.len())));
+}
+
+#[test]
 fn a_full_disk_and_too_many_columns_are_refused() {
     let place = tempfile::tempdir().unwrap();
     let full = OpenOptions { reserve_bytes: u64::MAX / 2, ..options(&place) };
+    // No disk has room to flush such a buffer.
+    let full = OpenOptions { write_buffer_bytes: 1 << 50, ..full };
     let engine = RocksDbEngine::open(&full).unwrap();
     let refused = engine.create_column(CREATED);
     assert!(
