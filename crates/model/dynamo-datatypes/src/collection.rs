@@ -41,7 +41,11 @@ const CHECKED_BYTES_MAX: usize = 2048;
 /// let add = |names: std::ops::Range<u32>| {
 ///     [Command::AddMembers { members: names.map(|name| name.to_string().into()).collect() }]
 /// };
-/// let writer = |number| Writer::new(Dot::new(ActorId(1), number), Hlc(number), WallTime(0));
+/// let writer = |number| {
+///     let mut writer = Writer::new(Dot::new(ActorId(1), number), Hlc(number), WallTime(0));
+///     writer.patches_above = 4096;
+///     writer
+/// };
 /// let mut state = State::default();
 /// state.update(writer(1), &add(0..1000));
 /// let first = state.encode_patchable();

@@ -240,7 +240,9 @@ fn hint_store_full_refuses_what_would_need_a_hint_and_serves_the_rest() {
     }
     let served = others.first().expect("some partition has another replica set");
     assert_eq!(put(address, served, "&w=1").status, 204);
-    assert_eq!(get(address, &format!("/v1/kv/b/{served}?r=1")).body, value(served));
+    // With r + w <= N, the replica that answers may still be storing the value.
+    let read = || get(address, &format!("/v1/kv/b/{served}?r=1"));
+    until("the value can be read", || read().body == value(served));
 
     gone.iter().for_each(|number| cluster.run(*number));
     gone.iter().for_each(|number| cluster.wait_ready(*number));

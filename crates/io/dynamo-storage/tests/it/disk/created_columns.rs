@@ -138,16 +138,16 @@ fn a_new_column_may_use_the_reserve() {
 fn a_full_disk_and_too_many_columns_are_refused() {
     let place = tempfile::tempdir().unwrap();
     let full = OpenOptions { reserve_bytes: u64::MAX / 2, ..options(&place) };
-    // No disk has room to flush such a buffer.
-    let full = OpenOptions { write_buffer_bytes: 1 << 50, ..full };
+    // No disk has room to flush such a buffer. A column of objects would allocate a filter for it.
+    let full = OpenOptions { write_buffer_bytes: 1 << 50, columns: vec![THIRD], ..full };
     let engine = RocksDbEngine::open(&full).unwrap();
     let refused = engine.create_column(CREATED);
     assert!(
         matches!(refused, Err(CreateColumnError::Write(WriteError::DiskFull { .. }))),
         "{refused:?}"
     );
-    drop(engine);
 
+    let place = tempfile::tempdir().unwrap();
     let engine = RocksDbEngine::open(&options(&place)).unwrap();
     let names = ["1", "2", "3", "4", "5", "6", "7", "8"];
     for (number, name) in names.into_iter().enumerate() {
