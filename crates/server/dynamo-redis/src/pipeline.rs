@@ -76,7 +76,7 @@ struct Steps {
     /// Each with its place of `redis.requests_max`.
     sent: VecDeque<(oneshot::Receiver<Answer>, Share)>,
     answered: Vec<Outcomes>,
-    /// Whether all answers so far are those of reads.
+    /// Whether no step so far can have written anything.
     has_only_read: bool,
     /// Whether the outcomes have outgrown the node's memory, and are dropped.
     is_too_large: bool,
@@ -170,7 +170,8 @@ impl Pipeline {
             steps.sent.pop_front();
             let Answer { mut outcomes, bytes, is_read, is_large_of_script, took, share } = answer;
             drop(share);
-            steps.has_only_read &= is_read || outcomes.is_err();
+            let has_not_run = outcomes.as_ref().is_err_and(|error| !error.is_uncertain());
+            steps.has_only_read &= is_read || has_not_run;
             // The records of a call's outcomes count until its reply is sent, so a call that holds most
             // of the memory would be refused again at each attempt.
             let holds_most = self.outcome_bytes > self.shared.settings.bytes_in_flight_max / 2;
