@@ -171,7 +171,8 @@ impl Disk {
             } else {
                 apply(&mut self.visible, &mut self.damaged, &store.writes);
                 for write in &store.writes {
-                    committed.has_left_tails |= rows::leaves_tails(&self.visible, write);
+                    committed.has_left_tails |=
+                        rows::leaves_tails(&self.visible, &self.vanished, write);
                     committed.applied.push(rows::observed(&self.visible, write));
                 }
                 self.unsynced.push(store.writes);
@@ -337,20 +338,13 @@ impl Disk {
         self.visible.contains_key(&row) && self.damaged.insert(row)
     }
 
-    /// Removes a row without a trace; false if there is no such row or it is damaged.
+    /// Removes a row without a trace, and leaves its tails; false if there is no such row or it is damaged.
     pub fn vanish(&mut self, column: Column, key: Bytes) -> bool {
         let row = (column, key);
         if self.damaged.contains(&row) || self.visible.remove(&row).is_none() {
             return false;
         }
         self.durable.remove(&row);
-        if column == Column::Objects && dynamo_protocol::rows::parse_object_key(&row.1).is_some() {
-            let (from, to) = dynamo_protocol::rows::tail_range(&row.1);
-            let tails = [StoreWrite::DeleteRange { column: Column::Meta, from, to }];
-            for rows in [&mut self.visible, &mut self.durable] {
-                apply(rows, &mut self.damaged, &tails);
-            }
-        }
         self.vanished.insert(row);
         true
     }

@@ -39,7 +39,7 @@ impl<'a> Access<'a> {
                 let kind = if update.is_read() {
                     Kind::Get
                 } else {
-                    // Even a short command rewrites the whole value.
+                    // Even a short command may have to load the whole value, or to rewrite it.
                     Kind::Put { bytes: update.size().max(keys.size_of(&update.name)) }
                 };
                 let Update { name, options, .. } = update;

@@ -12,7 +12,9 @@ use dynamo_ring::ReplicaSet;
 use dynamo_types::PartitionId;
 
 use super::{Answer, Cluster, Happening};
+use crate::disk::Crash;
 use crate::markers::Marker;
+use crate::options::FaultClass;
 
 /// How long transfers may take after healing.
 const TRANSFERS_WITHIN: Duration = Duration::from_secs(120);
@@ -70,7 +72,21 @@ impl Cluster {
             };
             self.departures += u8::from(changes.iter().any(is_departure));
             self.trace.line(self.now, || format!("OPERATOR commits {changes:?} at {host}"));
+            self.crash_removed_nodes(&changes);
             self.send_request(host, Request::CommitChange { changes, plan: view.plan });
+        }
+    }
+
+    /// Operators mostly remove a node that is down. It then returns without knowing of its removal.
+    fn crash_removed_nodes(&mut self, changes: &[ClusterChange]) {
+        if !self.storm || !self.options.faults.contains(&FaultClass::Crash) {
+            return;
+        }
+        for host in self.host_indices() {
+            let node = format!("{:016x}", self.hosts[host.index()].id.0);
+            if changes.contains(&ClusterChange::Remove { node }) {
+                self.crash(host, Crash::Process);
+            }
         }
     }
 

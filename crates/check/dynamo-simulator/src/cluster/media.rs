@@ -167,14 +167,22 @@ impl Cluster {
         if losers.chain(&self.meta_damaged_at).any(|of| *of != host) {
             return;
         }
-        if self.host(host).disk.vanish(Column::Objects, row.clone()) {
+        if self.vanish(host, &row) {
             self.markers.hit(Marker::RowVanished);
             self.count_lost_copy(key);
             self.history.keys[usize::from(key.0)].has_vanished = true;
             self.rows_vanished_in.insert(partition, host);
-            self.observer.vanished(host, &row);
             self.trace.line(self.now, || format!("{host} silently loses its row of {key:?}"));
         }
+    }
+
+    /// Returns false if the disk has no such row.
+    pub(crate) fn vanish(&mut self, host: HostIndex, row: &Bytes) -> bool {
+        let has_vanished = self.host(host).disk.vanish(Column::Objects, row.clone());
+        if has_vanished {
+            self.observer.vanished(host, row);
+        }
+        has_vanished
     }
 
     /// Makes a hint unreadable. Every write in it has another acknowledged copy.

@@ -29,7 +29,8 @@ impl Cluster {
         if !self.storm {
             return;
         }
-        let all_rush = self.options.theme == Some(Theme::Restarts);
+        let all_rush =
+            self.options.theme == Some(Theme::Restarts) || self.is_removed_anywhere(host);
         for client in 0..self.clients.len() {
             let state = &mut self.clients[client];
             if state.current.is_none() && (all_rush || state.random.chance(EAGER_PER_MILLE)) {

@@ -51,11 +51,17 @@ pub(super) fn observed(rows: &Rows, write: &StoreWrite) -> StoreWrite {
 }
 
 /// Whether a write that was just applied has replaced or deleted a row, and left its tails.
-pub(super) fn leaves_tails(rows: &Rows, write: &StoreWrite) -> bool {
+/// The node does not know the tails of a vanished row, which harm only a row that may have tails.
+pub(super) fn leaves_tails(rows: &Rows, vanished: &BTreeSet<RowKey>, write: &StoreWrite) -> bool {
     let mut owners = tails(rows).filter_map(|key| rows::object_of_tail(key));
+    let has_vanished = |key: &Bytes| vanished.contains(&(Column::Objects, key.clone()));
     match write {
-        StoreWrite::Put { column: Column::Objects, key, .. }
-        | StoreWrite::Delete { column: Column::Objects, key } => owners.any(|it| it == *key),
+        StoreWrite::Put { column: Column::Objects, key, value } => {
+            owners.any(|it| it == *key) && (!has_vanished(key) || rows::may_have_tails(key, value))
+        }
+        StoreWrite::Delete { column: Column::Objects, key } => {
+            owners.any(|it| it == *key) && !has_vanished(key)
+        }
         StoreWrite::DeleteRange { column: Column::Objects, from, to } => {
             owners.any(|it| (from..to).contains(&&it))
         }

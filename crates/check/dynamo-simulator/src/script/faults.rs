@@ -118,6 +118,11 @@ impl Script {
         self.cluster.host(host).disk.damage(column, row)
     }
 
+    /// Removes an object's row without a trace, as a rebuild of the database may. False if there is none.
+    pub fn vanish_row(&mut self, host: HostIndex, row: &Bytes) -> bool {
+        self.cluster.vanish(host, row)
+    }
+
     /// Puts bytes onto a node's disk as the row of an object.
     pub fn plant_row(&mut self, host: HostIndex, name: &ObjectName, value: Bytes) {
         self.cluster.host(host).disk.plant(Column::Objects, rows::object_key(name), value);

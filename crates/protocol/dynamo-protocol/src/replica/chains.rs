@@ -111,6 +111,12 @@ impl Chains {
         self.entry(key)?.chains.iter().filter_map(Chain::latest).max_by_key(|name| name.hlc)
     }
 
+    /// The newest cached version of a key that is older than this one.
+    pub(crate) fn latest_before(&self, key: Named<'_>, later: VersionName) -> Option<VersionName> {
+        let versions = self.entry(key)?.chains.iter().flat_map(Chain::versions);
+        versions.filter(|name| name.hlc < later.hlc).max_by_key(|name| name.hlc)
+    }
+
     /// A record with its patches since `base` in place of its value, if that begins with the base.
     pub(crate) fn patch_since(
         &self,

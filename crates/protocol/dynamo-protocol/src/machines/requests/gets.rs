@@ -467,7 +467,7 @@ impl Requests<'_> {
                     self.state.read_latency.record(latency);
                     self.base.read_took(latency);
                 }
-                self.fill_answer(&get.query, &mut outcome);
+                self.fill_answer(&mut get, from, &mut outcome);
                 get.machine.handle(now, GetEvent::Answered { from, outcome });
                 self.drive_get(id, get);
             }

@@ -10,7 +10,7 @@ use dynamo_coordination::get::{Get, GetEvent};
 use dynamo_coordination::known_request::KnownRequestCheck;
 use dynamo_coordination::put::{PutAcknowledgements, PutEvent};
 use dynamo_membership::PeerHealth;
-use dynamo_messages::{KnownRequest, OperationId, Options};
+use dynamo_messages::{KnownRequest, OperationId, Options, VersionName};
 use dynamo_types::{Durability, Instant, NodeId, ObjectName, Position, QuorumScope, RegisterTag};
 use dynamo_versioning::Record;
 
@@ -62,8 +62,8 @@ pub(super) struct GetOperation {
     pub(super) known: Option<KnownRequest>,
     /// When each replica was asked.
     pub(super) asked: BTreeMap<NodeId, Instant>,
-    /// The nodes that were asked for patches.
-    pub(super) asked_since: Vec<NodeId>,
+    /// The nodes that were asked for patches, each with the uncached version that it has named.
+    pub(super) asked_since: Vec<(NodeId, Option<VersionName>)>,
     /// The partition configuration that the get acts under.
     pub(super) register: RegisterTag,
     /// How often the get began or asked again because of another partition configuration.

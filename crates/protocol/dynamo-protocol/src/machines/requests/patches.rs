@@ -75,13 +75,18 @@ impl Requests<'_> {
         mut read: ReplicaRead,
     ) {
         let Query { position, ref name, .. } = get.query;
-        let base = self.base.replica.chains.latest((position, name));
-        let Some(base) = base.filter(|_| node != self.base.here) else {
+        let (chains, key) = (&self.base.replica.chains, (position, name));
+        let Some(mut base) = chains.latest(key).filter(|_| node != self.base.here) else {
             return self.holder().ask_replica(node, position, read);
         };
-        if !get.asked_since.contains(&node) {
-            get.asked_since.push(node);
-            read.value_bytes_max = 0;
+        match get.asked_since.iter().find(|(asked, _)| *asked == node) {
+            None => {
+                get.asked_since.push((node, None));
+                read.value_bytes_max = 0;
+            }
+            // An earlier get may have met a replica that was ahead of this one.
+            Some((_, Some(named))) => base = chains.latest_before(key, *named).unwrap_or(base),
+            Some((_, None)) => {}
         }
         self.base.send(node, lane_of(position), PeerMessage::ReadSince { read, base });
     }
@@ -102,9 +107,19 @@ impl Requests<'_> {
     }
 
     /// Gives an answer without values the value that this node has cached.
-    pub(super) fn fill_answer(&self, query: &Query, outcome: &mut ReadOutcome) {
-        if let ReadOutcome::Piece { record, without_values: lacks @ true, .. } = outcome {
-            *lacks = !self.base.replica.chains.fill((query.position, &query.name), record);
+    pub(super) fn fill_answer(
+        &self,
+        get: &mut GetOperation,
+        from: NodeId,
+        outcome: &mut ReadOutcome,
+    ) {
+        let ReadOutcome::Piece { record, without_values: lacks @ true, .. } = outcome else {
+            return;
+        };
+        *lacks = !self.base.replica.chains.fill((get.query.position, &get.query.name), record);
+        let asked = get.asked_since.iter_mut().find(|(node, _)| *node == from);
+        if let Some((_, named)) = asked.filter(|_| *lacks) {
+            *named = lone_value(record).map(|(version, _)| version);
         }
     }
 

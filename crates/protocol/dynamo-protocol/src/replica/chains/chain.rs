@@ -78,6 +78,10 @@ impl Chain {
         self.versions.back().map(|(name, _)| *name)
     }
 
+    pub(super) fn versions(&self) -> impl Iterator<Item = VersionName> {
+        self.versions.iter().map(|(name, _)| *name)
+    }
+
     pub(super) fn bytes_of(&self, version: VersionName) -> Option<Bytes> {
         let (_, length) = self.versions.iter().rev().find(|(name, _)| *name == version)?;
         Some(self.bytes.slice(..*length))

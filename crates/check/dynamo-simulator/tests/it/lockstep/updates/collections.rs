@@ -68,6 +68,38 @@ fn a_node_that_is_no_replica_fetches_a_set_once_and_then_its_patches() {
 }
 
 #[test]
+fn a_reader_that_is_ahead_of_its_quorum_fetches_only_patches() {
+    let mut cluster = cluster_with_set(4);
+    let ([home, b, c], reader) = (cluster.three(), cluster.others[0]);
+    assert_eq!(cluster.run(reader, LENGTH), Integer(MEMBERS));
+    cluster.run(home, add("a"));
+    // Only the home has the second addition, and the reader skips the version with the first.
+    cluster.script.faults().held_disks.extend([b, c]);
+    cluster.ask(home, add("b"));
+    assert_eq!(cluster.run(reader, LENGTH), Integer(MEMBERS + 2));
+    cluster.script.isolate(home, true);
+    cluster.script.seen().sent.clear();
+    assert_eq!(cluster.run(reader, LENGTH), Integer(MEMBERS + 1));
+    assert_eq!(wholes_sent(&mut cluster), 0);
+}
+
+#[test]
+fn a_set_that_replaces_a_vanished_row_deletes_its_tails() {
+    let mut cluster = cluster_with_set(3);
+    let [home, rebuilt, _] = cluster.three();
+    cluster.run(home, add("a"));
+    cluster.script.crash(rebuilt, Crash::Process);
+    assert!(cluster.script.vanish_row(rebuilt, &rows::object_key(&name("k"))));
+    assert_eq!(cluster.script.disk(rebuilt).tail_count(), 1);
+    cluster.script.restart(rebuilt);
+    cluster.script.wait(SECOND);
+    assert_eq!(cluster.run(rebuilt, LENGTH), Integer(MEMBERS + 1));
+    cluster.script.wait(SECOND);
+    assert_eq!(cluster.script.disk(rebuilt).tail_count(), 0);
+    assert_equal_replicas(&cluster, 1);
+}
+
+#[test]
 fn a_restarted_replica_gets_one_whole_version_for_all_patches_under_way() {
     let mut cluster = cluster_with_set(3);
     let [home, _, restarted] = cluster.three();
