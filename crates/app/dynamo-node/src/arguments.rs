@@ -18,6 +18,8 @@ pub const INSTALLED_CONFIG: &str = "/etc/dynamo/dynamo.toml";
 
 /// How a new user begins.
 pub const FIRST_STEPS: &str = "\
+To run one node by itself, with one copy of each object:
+  dynamo-node run --single-node DIRECTORY
 To make a cluster, name the address of each machine; `init` prints the next steps:
   dynamo-node init --dir cluster --node a=10.0.0.1 --node b=10.0.0.2 --node c=10.0.0.3
 To make one of three nodes on this machine alone:
@@ -42,6 +44,10 @@ pub enum Command {
     ///
     /// The node tells systemd when it serves and when it stops (Type=notify).
     Run(SettingsArguments),
+    /// Ask whether the node with these settings serves, and has caught up since its start.
+    ///
+    /// Exits with 0 if `GET /readyz?settled` answers 200, and otherwise with 1.
+    Ready(SettingsArguments),
     /// Make the files of a new cluster.
     ///
     /// With --node, each node has a machine of its own: its directory is copied to /etc/dynamo there.
@@ -76,9 +82,12 @@ pub enum Command {
 /// Where settings come from.
 #[derive(Debug, Args)]
 pub struct SettingsArguments {
-    /// The node's configuration file.
+    /// The node's configuration file. Without one, DYNAMO_GENESIS and other variables suffice.
     #[arg(long, value_name = "FILE", default_value = INSTALLED_CONFIG, value_parser = path())]
     pub config: PathBuf,
+    /// Keep a cluster of one node in this directory; the first start creates it. N is 1 for good.
+    #[arg(long, value_name = "DIRECTORY", conflicts_with = "config", value_parser = path())]
+    pub single_node: Option<PathBuf>,
     /// Set a value that overrides the file and the environment; may repeat.
     #[arg(long = "set", value_name = "KEY=VALUE")]
     pub overrides: Vec<String>,
@@ -111,6 +120,9 @@ pub struct InitArguments {
     /// Where the files go; nothing is overwritten.
     #[arg(long, value_name = "DIRECTORY", value_parser = path())]
     pub dir: PathBuf,
+    /// Succeed without a change if the directory holds the cluster that these arguments describe.
+    #[arg(long)]
+    pub keep_existing: bool,
     /// A node on a machine of its own; repeat it for each node.
     ///
     /// HOST is an IP address or a DNS name. Options follow it, as in
@@ -259,63 +271,4 @@ impl From<AddNodeArguments> for NodePlan {
 #[must_use]
 pub fn command() -> clap::Command {
     Arguments::command()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_command_line_is_consistent() {
-        command().debug_assert();
-    }
-
-    fn refused(arguments: &[&str]) -> String {
-        let typed = ["dynamo-node"].iter().chain(arguments);
-        Arguments::try_parse_from(typed).unwrap_err().to_string()
-    }
-
-    #[test]
-    fn nodes_on_machines_and_nodes_on_one_address_exclude_each_other() {
-        let machine = ["init", "--dir", "x", "--node", "a=10.0.0.1"];
-        for other in [
-            &["--nodes", "3"][..],
-            &["--host", "10.0.0.1"],
-            &["--quic-base", "7100"],
-            &["--http-base", "8100"],
-            &["--zones", "a,b"],
-        ] {
-            let said = refused(&[&machine, other].concat());
-            assert!(said.contains("cannot be used with") && said.contains(other[0]), "{said}");
-        }
-        let said = refused(&["init", "--dir", "x", "--data", "/srv"]);
-        assert!(said.contains("--node"), "{said}");
-    }
-
-    #[test]
-    fn no_directory_is_a_url_or_a_hyphen() {
-        for command in ["init", "add-node", "add-client", "renew", "man"] {
-            assert!(refused(&[command, "--dir", "s3://b"]).contains("URLs are not supported"));
-            assert!(refused(&[command, "--dir", "-"]).contains("stdin and stdout cannot"));
-        }
-    }
-
-    #[test]
-    fn one_more_node_needs_a_machine_or_both_addresses() {
-        for arguments in [
-            &["add-node", "--dir", "x"][..],
-            &["add-node", "--dir", "x", "--name", "d"],
-            &["add-node", "--dir", "x", "--name", "d", "--address", "h:1"],
-            &["add-node", "--dir", "x", "--node", "d=10.0.0.4", "--zone", "b"],
-        ] {
-            refused(arguments);
-        }
-        let typed = ["dynamo-node", "add-node", "--dir", "x", "--node", "d=10.0.0.4,weight=2"];
-        let Command::AddNode(arguments) = Arguments::try_parse_from(typed).unwrap().command else {
-            panic!("add-node was typed")
-        };
-        let plan = NodePlan::from(arguments);
-        assert_eq!((plan.name.as_str(), plan.weight), ("d", 2));
-        assert_eq!(plan.address, "10.0.0.4:7100");
-    }
 }

@@ -10,7 +10,7 @@ use clap::error::ErrorKind;
 use clap_complete::Shell;
 use dynamo_node::arguments::{
     AddNodeArguments, Arguments, Command, ConfigArguments, FIRST_STEPS, INSTALLED_CONFIG,
-    InitArguments, command,
+    InitArguments, SettingsArguments, command,
 };
 use dynamo_node::{config_file, init, logging, run, settings};
 
@@ -56,10 +56,21 @@ fn report(error: &str) {
 fn execute(command: Command) -> Result<()> {
     match command {
         Command::Run(arguments) => {
-            let settings = load(&arguments.config, &arguments.overrides)?;
+            arguments.single_node.as_deref().map(init::prepare_single_node).transpose()?;
+            let settings = load_for(&arguments, "genesis")?;
             start_log(&settings);
-            let reload = move || load(&arguments.config, &arguments.overrides);
-            run::run_with_reload(settings, reload).context("the node cannot run")
+            if arguments.single_node.is_some() {
+                tracing::warn!(
+                    "a single node has N = 1 for good; a backup moves its data to a cluster"
+                );
+            }
+            run::run_with_reload(settings, move || load_for(&arguments, "genesis"))
+                .context("the node cannot run")
+        }
+        Command::Ready(arguments) => {
+            let settings = load_for(&arguments, "http.address")?;
+            let address = run::http_address(&settings)?;
+            Ok(dynamo_http::probe::ask_settled(address, settings.http.tls.is_on())?)
         }
         Command::Init(arguments) if arguments.machines.is_empty() => create(arguments),
         Command::Init(arguments) => create_on_machines(arguments),
@@ -72,12 +83,21 @@ fn execute(command: Command) -> Result<()> {
     }
 }
 
-fn load(file: &Path, overrides: &[String]) -> Result<settings::Settings> {
-    if file == Path::new(INSTALLED_CONFIG) && matches!(file.try_exists(), Ok(false)) {
+fn load_for(arguments: &SettingsArguments, needed: &str) -> Result<settings::Settings> {
+    let of_single_node = arguments.single_node.as_deref().map(init::single_node_config);
+    load(of_single_node.as_ref().unwrap_or(&arguments.config), &arguments.overrides, needed)
+}
+
+/// The installed file may be missing if a variable or an argument gives the setting `needed`.
+fn load(file: &Path, overrides: &[String], needed: &str) -> Result<settings::Settings> {
+    let working = std::env::current_dir().context("there is no working directory")?;
+    if file != Path::new(INSTALLED_CONFIG) || !matches!(file.try_exists(), Ok(false)) {
+        return Ok(config_file::load(file, variables(), overrides, &working)?);
+    }
+    if !config_file::is_given(needed, variables(), overrides) {
         bail!("there is no {INSTALLED_CONFIG}, and --config names no other file\n{FIRST_STEPS}");
     }
-    let working = std::env::current_dir().context("there is no working directory")?;
-    Ok(config_file::load(file, variables(), overrides, &working)?)
+    Ok(config_file::load_without_file(variables(), overrides, &working)?)
 }
 
 /// The environment, without variables that are not UTF-8 and so cannot be settings.
@@ -94,7 +114,10 @@ fn start_log(settings: &settings::Settings) {
 }
 
 fn create(arguments: InitArguments) -> Result<()> {
-    let plan = init::ClusterPlan::from(arguments);
+    let (keeps, plan) = (arguments.keep_existing, init::ClusterPlan::from(arguments));
+    if keeps && init::existing(&plan)?.is_some() {
+        return report_kept(&plan.directory);
+    }
     let genesis = init::create(&plan)?;
     if let Some(advice) = init::zone_loss_advice(&genesis) {
         report(&advice);
@@ -123,7 +146,10 @@ fn create(arguments: InitArguments) -> Result<()> {
 }
 
 fn create_on_machines(arguments: InitArguments) -> Result<()> {
-    let plan = init::MachinesPlan::from(arguments);
+    let (keeps, plan) = (arguments.keep_existing, init::MachinesPlan::from(arguments));
+    if keeps && init::existing_on_machines(&plan)?.is_some() {
+        return report_kept(&plan.directory);
+    }
     let genesis = init::create_on_machines(&plan)?;
     if let Some(advice) = init::zone_loss_advice(&genesis) {
         report(&advice);
@@ -139,6 +165,10 @@ fn create_on_machines(arguments: InitArguments) -> Result<()> {
     }
     write!(stdout(), "\n{}", init::next_steps(&plan))?;
     Ok(())
+}
+
+fn report_kept(directory: &Path) -> Result<()> {
+    Ok(writeln!(stdout(), "{} holds this cluster already; nothing changed", directory.display())?)
 }
 
 fn add_node(arguments: AddNodeArguments) -> Result<()> {
@@ -198,7 +228,7 @@ fn config(arguments: &ConfigArguments) -> Result<()> {
         return Ok(());
     }
     let file = arguments.config.as_deref().unwrap_or(Path::new(INSTALLED_CONFIG));
-    let settings = load(file, &arguments.overrides)?;
+    let settings = load(file, &arguments.overrides, "genesis")?;
     start_log(&settings::Settings { log_filter: "warn".to_owned(), ..settings.clone() });
     let checked = run::check(&settings)?;
     run::check_machine(&settings, &checked)?;

@@ -40,7 +40,7 @@ use crate::reload::{Files, LoadSettings, Reloader};
 use crate::shutdown::StopSignals;
 use crate::{logging, open_files, processor, service_manager};
 use check::read_files;
-pub use check::{Checked, check};
+pub use check::{Checked, check, http_address};
 pub use error::RunError;
 use error::{directory_error, system};
 pub use machine::check_machine;

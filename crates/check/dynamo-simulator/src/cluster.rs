@@ -220,6 +220,8 @@ pub(crate) struct Host {
     dies_mid_turn: bool,
     /// Whether the shell knows that the disk was lost and the node has not recorded it yet.
     pub(crate) disk_lost: bool,
+    /// Whether the disk was lost, and the shell does not know it.
+    has_lost_marker: bool,
     /// Until this time, a node that lost its disk may still lack the buckets' settings.
     settings_unknown_until: Instant,
     /// How often the node came up with another address.

@@ -80,6 +80,8 @@ markers! {
     MetaDamaged = "damaged row of meta", at_least 100;
     /// A disk was lost.
     DiskLost = "lost disk", at_least 100;
+    /// A disk was lost together with the run marker.
+    MarkerLost = "lost disk and run marker", at_least 20;
     /// A disk was set back to an earlier state.
     DiskRolledBack = "older disk", at_least 50;
     /// A store was refused because the disk was full.

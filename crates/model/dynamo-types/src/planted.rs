@@ -263,6 +263,8 @@ planted_bugs! {
     BacklogBriefs = "backlog_briefs" by MachineTests,
     /// A starting node answers its peers' reads before it can know whether its disk was set back.
     UncheckedCopyAnswers = "unchecked_copy_answers" by MachineTests,
+    /// A disk does not introduce itself, so its loss goes unnoticed if the run marker is lost too.
+    DiskStaysUnknown = "disk_stays_unknown" by MachineTests,
     /// A node that has never had the cluster's settings serves the buckets of Redis degraded.
     EmptyDiskServesDegraded = "empty_disk_serves_degraded" by MachineTests,
     /// A coordinator acknowledges a version that it made under settings that have changed.

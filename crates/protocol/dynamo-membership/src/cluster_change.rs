@@ -140,11 +140,17 @@ fn apply(
         ClusterChange::Join { node: name } => {
             let node = find_member(members, name)?;
             let status = status_of(members, node);
-            if status != MemberStatus::Joining {
-                let (node, status) = (name.clone(), status.name());
-                return Err(ChangeError::CannotJoin { node, status });
+            match status {
+                MemberStatus::Joining => _ = let_in.insert(node),
+                // A script may repeat a join that has succeeded.
+                MemberStatus::Active => {}
+                MemberStatus::Leaving | MemberStatus::Removed => {
+                    return Err(ChangeError::CannotJoin {
+                        node: name.clone(),
+                        status: status.name(),
+                    });
+                }
             }
-            let_in.insert(node);
         }
         ClusterChange::Leave { node: name } => {
             let node = find_member(members, name)?;
@@ -306,14 +312,20 @@ mod tests {
     }
 
     #[test]
+    fn a_repeated_join_changes_nothing() {
+        let members = members(4, 1);
+        assert_eq!(plan(&members, &[ClusterChange::Join { node: named(1) }]), plan(&members, &[]));
+        assert!(plan(&members, &[]).is_ok());
+    }
+
+    #[test]
     fn impossible_input_is_refused() {
         let members = members(4, 1);
         let refused = |change| plan(&members, &[change]).unwrap_err();
         assert_eq!(refused(ClusterChange::Join { node: named(9) }), ChangeError::Unknown(named(9)));
-        assert!(matches!(
-            refused(ClusterChange::Join { node: named(1) }),
-            ChangeError::CannotJoin { .. }
-        ));
+        let returns =
+            [ClusterChange::Leave { node: named(1) }, ClusterChange::Join { node: named(1) }];
+        assert!(matches!(plan(&members, &returns), Err(ChangeError::CannotJoin { .. })));
         assert_eq!(
             refused(ClusterChange::Reweight { node: named(1), weight: 0 }),
             ChangeError::Weight

@@ -85,6 +85,8 @@ pub(crate) enum MetaTag {
     Buckets,
     /// Clock reports that another node sent under this number.
     ReportsFrom(NodeId, u64),
+    /// The checkpoint names, for an introduction.
+    OwnName,
     /// The row with the revoked keys, and the node and operation that wait for it, if any.
     Revocations(Option<(NodeId, OperationId)>),
     /// The row with all members.

@@ -9,11 +9,11 @@ use thiserror::Error;
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
-use crate::access::{BucketScope, Credential, Permission, check_token};
+use crate::access::{BucketScope, Credential, Permission};
 use crate::settings::{Given, Kind, SETTINGS, Setting, Settings, nearest};
+use crate::token_files::check_configured_token;
 
-/// Shorter tokens could be guessed.
-const TOKEN_BYTES_MIN: usize = 16;
+pub use crate::token_files::read_token;
 
 /// Where a setting was found.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -82,6 +82,11 @@ pub enum ConfigError {
         /// What is wrong with the value.
         reason: String,
     },
+    /// Both settings for one token are given.
+    #[error(
+        "`http.token` and `http.token_file` exclude each other; set one of them to an empty text"
+    )]
+    TwoTokens,
 }
 
 fn hint(nearest: &Option<&'static str>) -> String {
@@ -107,13 +112,62 @@ pub fn load(
     let mut settings = Settings::defaults(&base);
     settings.private_files.push(working.join(file));
     FileReader { path: file, text: &text, base: &base }.apply(&mut settings)?;
+    override_settings(settings, variables, arguments, working)
+}
+
+/// Like [`load`], without a file. Relative paths start at `working`.
+///
+/// # Errors
+/// The first mistake, with its place.
+pub fn load_without_file(
+    variables: impl IntoIterator<Item = (String, String)>,
+    arguments: &[String],
+    working: &Path,
+) -> Result<Settings, ConfigError> {
+    override_settings(Settings::defaults(working), variables, arguments, working)
+}
+
+/// Whether a variable or an argument gives the setting with this key.
+pub fn is_given(
+    key: &str,
+    variables: impl IntoIterator<Item = (String, String)>,
+    arguments: &[String],
+) -> bool {
+    let mut of_variables = variables.into_iter().filter_map(|(name, _)| setting_of(&name));
+    let mut of_arguments = arguments.iter().filter_map(|argument| argument.split_once('='));
+    of_variables.any(|setting| setting.key == key) || of_arguments.any(|(it, _)| it.trim() == key)
+}
+
+fn override_settings(
+    mut settings: Settings,
+    variables: impl IntoIterator<Item = (String, String)>,
+    arguments: &[String],
+    working: &Path,
+) -> Result<Settings, ConfigError> {
     apply_variables(&mut settings, variables, working)?;
     for argument in arguments {
         let (key, text) = argument.split_once('=').unwrap_or((argument, ""));
         let setting = Setting::find(key.trim()).ok_or_else(|| unknown(Origin::Argument, key))?;
         apply(&mut settings, setting, Given { text, base: working }, || Origin::Argument)?;
     }
+    add_own_token(&mut settings)?;
     Ok(settings)
+}
+
+/// Adds the token of `http.token` or `http.token_file` to those of `http.tokens`.
+fn add_own_token(settings: &mut Settings) -> Result<(), ConfigError> {
+    let http = &mut settings.http;
+    match (http.token.take(), http.token_file.take()) {
+        (None, None) => {}
+        (Some(credential), None) => http.credentials.push(credential),
+        (None, Some((path, credential))) => {
+            settings.token_files.insert(http.credentials.len(), path.clone());
+            settings.private_files.push(path);
+            http.credentials.push(credential);
+        }
+        (Some(_), Some(_)) => return Err(ConfigError::TwoTokens),
+    }
+    Ok(())
 }
 
 fn apply(
@@ -374,24 +428,6 @@ pub(crate) fn line_and_column(text: &str, offset: usize) -> (usize, usize) {
     let line = before.matches('\n').count() + 1;
     let column = before.rsplit('\n').next().unwrap_or("").chars().count() + 1;
     (line, column)
-}
-
-/// Reads the file that a `token_file` names.
-///
-/// # Errors
-/// The reason why the file holds no usable token.
-pub fn read_token(path: &Path) -> Result<String, String> {
-    let name = path.display();
-    let text = dynamo_text::read(path).map_err(|error| format!("cannot read {name}: {error}"))?;
-    check_configured_token(text.trim()).map_err(|reason| format!("{name}: {reason}"))?;
-    Ok(text.trim().to_owned())
-}
-
-fn check_configured_token(token: &str) -> Result<(), String> {
-    if token.len() < TOKEN_BYTES_MIN {
-        return Err(format!("a token needs at least {TOKEN_BYTES_MIN} characters"));
-    }
-    Ok(check_token(token)?)
 }
 
 #[cfg(test)]

@@ -12,3 +12,4 @@ pub mod genesis_file;
 pub mod identity_files;
 pub mod settings;
 pub mod tls_files;
+mod token_files;

@@ -111,6 +111,9 @@ pub struct HttpSettings {
     /// Tokens and their permissions. Without any, everybody may do everything, which only a
     /// loopback address or `insecure` allows.
     pub credentials: Vec<Credential>,
+    /// The settings `http.token` and `http.token_file`, until they are added to the credentials.
+    pub(crate) token: Option<Credential>,
+    pub(crate) token_file: Option<(PathBuf, Credential)>,
     /// The certificate and key of HTTPS.
     pub tls: TlsSettings,
     /// Host names that a node without credentials answers to, besides the advertised ones.
@@ -258,6 +261,8 @@ impl Settings {
                 address: ListenAddress::FromGenesis,
                 insecure: false,
                 credentials: Vec::new(),
+                token: None,
+                token_file: None,
                 tls: TlsSettings::default(),
                 hosts: Vec::new(),
                 body_rate_min: 0,

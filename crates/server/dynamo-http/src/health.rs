@@ -10,7 +10,7 @@ use dynamo_membership::MemberStatus;
 use dynamo_service::metrics::{self, DiskReport};
 use dynamo_types::NodeId;
 use http::header::CONTENT_TYPE;
-use http::{HeaderValue, Response};
+use http::{HeaderValue, Response, Uri};
 use serde::Serialize;
 use utoipa::ToSchema;
 
@@ -57,10 +57,37 @@ pub(crate) async fn alive() -> Response<Body> {
 /// is stopping or has left the cluster.
 #[utoipa::path(
     get, path = "/readyz", operation_id = "get_readiness",
+    params((
+        "settled" = Option<bool>, Query,
+        description = "Also wait until the node has caught up since its start, so that the next node may \
+                       stop. `?settled` alone means `true`.",
+    )),
     responses((status = 200, description = "The node is ready.", body = ReadyBody)),
 )]
-pub(crate) async fn ready(State(state): State<Arc<HttpState>>) -> Result<Response<Body>, Problem> {
-    readiness(&state).await
+pub(crate) async fn ready(
+    State(state): State<Arc<HttpState>>,
+    uri: Uri,
+) -> Result<Response<Body>, Problem> {
+    let must_have_settled = asks_for_settled(uri.query().unwrap_or(""))?;
+    let ready = readiness(&state).await?;
+    if must_have_settled && !state.has_settled.load(Ordering::Relaxed) {
+        let detail = "this node has not caught up with the other replicas since its start; \
+                      `dynamo status` shows what it waits for";
+        return Err(Problem::retry(ProblemKind::NotReady, detail, READY_RETRY_MS));
+    }
+    Ok(ready)
+}
+
+/// Other parameters are ignored, since load balancers add their own.
+fn asks_for_settled(query: &str) -> Result<bool, Problem> {
+    let mut pairs = query.split('&').map(|pair| pair.split_once('=').unwrap_or((pair, "")));
+    match pairs.find(|(name, _)| *name == "settled") {
+        None | Some((_, "false")) => Ok(false),
+        Some((_, "" | "true")) => Ok(true),
+        Some(_) => {
+            Err(Problem::new(ProblemKind::InvalidParameter, "`settled` can be `true` or `false`"))
+        }
+    }
 }
 
 pub(crate) async fn readiness(state: &HttpState) -> Result<Response<Body>, Problem> {
@@ -92,6 +119,7 @@ pub(crate) async fn readiness(state: &HttpState) -> Result<Response<Body>, Probl
         state.was_ready.store(true, Ordering::Relaxed);
     }
     if state.was_ready.load(Ordering::Relaxed) {
+        state.has_settled.fetch_or(status.has_caught_up, Ordering::Relaxed);
         let unreachable = names(&status.unreachable);
         let disk = disk_state(state, &status.disk);
         let state = status.own_status.map(MemberStatus::name);

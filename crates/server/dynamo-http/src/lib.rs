@@ -12,6 +12,7 @@
 //! - `server` accepts connections, with or without TLS. `watched` adds a problem body to the
 //!   refusals that the HTTP library sends by itself. `abandoned` finishes the requests of clients
 //!   that have given up.
+//! - [`probe`] is the client of `dynamo-node ready`.
 //!
 //! This crate knows nothing of replication: it converts a request to a
 //! [`dynamo_messages::Request`], and its reply to a response.
@@ -32,6 +33,7 @@ mod metrics;
 mod objects;
 mod openapi;
 mod page;
+pub mod probe;
 pub mod problem;
 mod revocations;
 mod router;

@@ -57,6 +57,8 @@ pub struct HttpState {
     pub(crate) description: OnceLock<Bytes>,
     /// Set by the first `/readyz` that found every member connected or judged down.
     pub(crate) was_ready: AtomicBool,
+    /// Set by the first `/readyz` that found the node ready and caught up.
+    pub(crate) has_settled: AtomicBool,
     stopping: AtomicBool,
 }
 
@@ -99,6 +101,7 @@ impl HttpState {
             facts,
             settings: settings.clone(),
             was_ready: AtomicBool::new(false),
+            has_settled: AtomicBool::new(false),
             stopping: AtomicBool::new(false),
         })
     }

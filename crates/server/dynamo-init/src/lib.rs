@@ -2,7 +2,8 @@
 //! the operator.
 //!
 //! [`create`] makes a cluster whose nodes share one address, [`create_on_machines`] one with a
-//! machine for each node. [`add_node`] and [`add_client`] extend an existing cluster, and
+//! machine for each node, and [`prepare_single_node`] a cluster of one.
+//! [`add_node`] and [`add_client`] extend an existing cluster, and
 //! [`renew`] replaces its certificates.
 //!
 //! Everything is made in memory first and checked as a node would check it, so that a cluster
@@ -15,6 +16,8 @@ mod files;
 mod https;
 mod machines;
 mod renew;
+mod repeats;
+mod single_node;
 mod zone_loss;
 
 use std::net::{IpAddr, SocketAddr};
@@ -42,6 +45,8 @@ pub use machines::{
     next_steps,
 };
 pub use renew::{AuthorityStep, Renewal, RenewalError, RenewalPlan, renew};
+pub use repeats::{RepeatError, existing, existing_on_machines};
+pub use single_node::{SingleNodeError, prepare_single_node, single_node_config};
 pub use zone_loss::zone_loss_advice;
 
 /// The plan of a cluster whose nodes share one address.
@@ -127,14 +132,18 @@ pub enum InitError {
 /// The plan is invalid, the directory holds a part of a cluster already, or a file cannot be
 /// written.
 pub fn create(plan: &ClusterPlan) -> Result<Genesis, InitError> {
+    create_with(plan, NODE_TOML)
+}
+
+/// `toml` is the configuration of each node.
+fn create_with(plan: &ClusterPlan, toml: &str) -> Result<Genesis, InitError> {
     check(plan)?;
     let mut draft = Draft::new(&plan.directory, &plan.name)?;
     let mut members = Vec::with_capacity(usize::from(plan.nodes));
     for number in 1..=plan.nodes {
-        let address = |base: u16| SocketAddr::new(plan.host, base + number).to_string();
-        let addresses = [address(plan.quic_base), address(plan.http_base)];
+        let addresses = addresses(plan, number);
         let node = draft.identity(&format!("node-{number}"), addresses.each_ref())?;
-        draft.files.secret(&format!("node-{number}/dynamo.toml"), NODE_TOML);
+        draft.files.secret(&format!("node-{number}/dynamo.toml"), toml);
         members.push(member(plan, number, node, addresses));
     }
     let genesis = draft.genesis(plan.replication, plan.partition_count, members)?;
@@ -236,6 +245,12 @@ fn random_text() -> Result<String, getrandom::Error> {
     let mut bytes = [0; SECRET_BYTES];
     getrandom::fill(&mut bytes)?;
     Ok(blake3::Hash::from_bytes(bytes).to_hex().to_string())
+}
+
+/// A node's addresses for QUIC and HTTP. The plan must have passed [`check`].
+fn addresses(plan: &ClusterPlan, number: u16) -> [String; 2] {
+    [plan.quic_base, plan.http_base]
+        .map(|base| SocketAddr::new(plan.host, base + number).to_string())
 }
 
 fn member(

@@ -15,7 +15,7 @@ use dynamo_config::genesis_file;
 use dynamo_config::settings::WEIGHT_MAX;
 use dynamo_membership::{Genesis, GenesisMember};
 use dynamo_ring::Zone;
-use dynamo_types::{PartitionCount, Replication};
+use dynamo_types::{NodeId, PartitionCount, Replication};
 use thiserror::Error;
 
 use crate::{Draft, Files, InitError, NodePlan, https, is_directory_name, random_text, toml_text};
@@ -182,6 +182,18 @@ impl Machine {
         }
     }
 
+    /// This node as a member of the genesis.
+    pub(crate) fn member(&self, node: NodeId) -> GenesisMember {
+        GenesisMember {
+            node,
+            name: self.name.clone(),
+            address: self.address(),
+            http_address: self.http_address(),
+            weight: self.weight,
+            zone: Zone::new(self.zone.as_ref().unwrap_or(&self.name).as_str()),
+        }
+    }
+
     /// The address at which other nodes reach this one over QUIC.
     fn address(&self) -> String {
         self.host.with_port(self.quic_port)
@@ -334,14 +346,7 @@ pub fn create_on_machines(plan: &MachinesPlan) -> Result<Genesis, InitError> {
     let mut members = Vec::with_capacity(plan.machines.len());
     for machine in &plan.machines {
         let node = draft.identity(&machine.name, [&machine.address(), &machine.http_address()])?;
-        members.push(GenesisMember {
-            node,
-            name: machine.name.clone(),
-            address: machine.address(),
-            http_address: machine.http_address(),
-            weight: machine.weight,
-            zone: Zone::new(machine.zone.as_ref().unwrap_or(&machine.name).as_str()),
-        });
+        members.push(machine.member(node));
     }
     let genesis = draft.genesis(plan.replication, plan.partition_count, members)?;
     let token = format!("{}\n", random_text().map_err(InitError::Randomness)?);

@@ -238,6 +238,7 @@ impl EventLoop {
             index_complete: self.node.is_indexed().into(),
             own_status: self.own_status(),
             is_starting: self.node.is_starting(),
+            has_caught_up: self.node.has_caught_up(),
             is_retiring: self.node.is_retiring(),
             revocations: self.node.revoked().iter().len(),
             expiries: self.survey.expiries.get(),

@@ -69,6 +69,17 @@ pub fn check(settings: &Settings) -> Result<Checked, RunError> {
     Ok(checked)
 }
 
+/// The address on which a node listens for HTTP.
+///
+/// # Errors
+/// The settings leave it to the node's files, which cannot be read.
+pub fn http_address(settings: &Settings) -> Result<SocketAddr, RunError> {
+    match settings.http.address {
+        ListenAddress::Explicit(address) => Ok(address),
+        ListenAddress::FromGenesis => Ok(read_files(settings)?.http),
+    }
+}
+
 pub(super) fn read_files(settings: &Settings) -> Result<Checked, RunError> {
     for path in settings.private_files.iter().chain([&settings.data]) {
         file_modes::warn_if_exposed(path);

@@ -84,8 +84,8 @@ pub enum RunError {
     },
     /// HTTP would be open to everybody who can reach this machine.
     #[error(
-        "HTTP on {address}, which is not loopback, needs credentials: set `http.tokens`, or \
-         `http.insecure = true` if everybody may read and write everything"
+        "HTTP on {address}, which is not loopback, needs credentials: set `http.tokens` or \
+         DYNAMO_HTTP_TOKEN, or `http.insecure = true` if everybody may read and write everything"
     )]
     OpenHttp {
         /// The address.
@@ -93,8 +93,8 @@ pub enum RunError {
     },
     /// The listener for Redis clients would be open to everybody who can reach this machine.
     #[error(
-        "`redis.address` {address}, which is not loopback, needs credentials: set `http.tokens`, or \
-         `http.insecure = true` if everybody may read and write everything"
+        "`redis.address` {address}, which is not loopback, needs credentials: set `http.tokens` or \
+         DYNAMO_HTTP_TOKEN, or `http.insecure = true` if everybody may read and write everything"
     )]
     OpenRedis {
         /// The address.

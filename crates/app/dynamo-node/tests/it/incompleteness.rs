@@ -64,6 +64,30 @@ fn wiped_node_same_id_starts_incomplete_and_is_filled_again() {
 }
 
 #[test]
+fn a_node_that_lost_its_marker_too_hides_no_put_and_settles_only_once_it_is_refilled() {
+    let mut cluster = Cluster::start(3);
+    cluster.kill(3);
+    assert_eq!(request(cluster.http(2), "PUT", "/v1/kv/b/k", &[], Some(b"milk")).status, 204);
+    cluster.kill(2);
+    cluster.kill(1);
+    std::fs::remove_dir_all(cluster.path("node-1/data")).unwrap();
+    std::fs::remove_file(cluster.path("node-1/identity/has-run")).unwrap();
+    cluster.run(3);
+    assert!(start_again(&mut cluster).contains("has_run=false"));
+    cluster.wait_ready(3);
+    for at in [1, 3] {
+        assert_eq!(get(cluster.http(at), "/v1/kv/b/k").status, 503);
+    }
+    assert_eq!(get(cluster.http(1), "/readyz?settled").status, 503);
+    assert_eq!(get(cluster.http(1), "/readyz?settled=yes").status, 400);
+
+    cluster.run(2);
+    until("node 1 has settled", || get(cluster.http(1), "/readyz?settled").status == 200);
+    cluster.kill(2);
+    assert_eq!(get(cluster.http(1), "/v1/kv/b/k").body, b"milk");
+}
+
+#[test]
 fn a_removed_database_is_detected_even_if_its_stamp_remains() {
     let mut cluster = killed();
     std::fs::remove_dir_all(cluster.path("node-1/data/database")).unwrap();

@@ -12,6 +12,7 @@ mod fake_node;
 mod http_client;
 
 mod advice;
+mod arguments;
 mod audit;
 mod collections;
 mod commands;
@@ -50,6 +51,7 @@ mod restores;
 mod scoped_tokens;
 mod scripts;
 mod service;
+mod single_node;
 mod slas;
 mod starting;
 mod threads;

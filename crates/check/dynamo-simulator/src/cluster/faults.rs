@@ -354,7 +354,7 @@ impl Cluster {
             .rows(Column::Meta)
             .filter(|(key, _)| key.first() != Some(&dynamo_protocol::rows::INDEX));
         let meta = meta.map(|(key, value)| (key.clone(), value.cloned())).collect();
-        if state.disk_lost {
+        if state.disk_lost || state.has_lost_marker {
             state.settings_unknown_until = now + LEARNS_SETTINGS_WITHIN;
         }
         let mut recovered = Recovered { meta, incomplete: state.disk_lost, ..Recovered::default() };

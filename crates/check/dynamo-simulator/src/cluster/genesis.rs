@@ -282,6 +282,7 @@ fn host(options: &SeedOptions, index: usize, id: NodeId) -> Host {
         monotonic_base: 0,
         dies_mid_turn: false,
         disk_lost: false,
+        has_lost_marker: false,
         settings_unknown_until: dynamo_types::Instant::ZERO,
         address_changes: 0,
         journal_trimmed: None,

@@ -31,9 +31,22 @@ impl Cluster {
         let lost = self.evidence.lost_disks.len();
         if !self.media_have_failed() {
             self.destroy_disk(host);
+            self.lose_marker_too(host);
         } else if self.options.theme == Some(Theme::TwoLostDisks) && lost == 1 {
             self.markers.hit(Marker::SecondDiskLost);
             self.destroy_disk(host);
+        }
+    }
+
+    /// In every third run, the run marker was on the lost disk. To the other nodes, such a disk was set
+    /// back to its beginning.
+    fn lose_marker_too(&mut self, host: HostIndex) {
+        let is_random_fault = self.storm && self.options.theme != Some(Theme::TwoLostDisks);
+        if is_random_fault && self.options.seed.is_multiple_of(3) && self.host(host).disk_lost {
+            self.markers.hit(Marker::MarkerLost);
+            self.evidence.rollbacks.push((self.now, host));
+            let state = self.host(host);
+            (state.disk_lost, state.has_lost_marker) = (false, true);
         }
     }
 

@@ -103,8 +103,11 @@ impl Script {
         let holds = |host: HostIndex| {
             self.partitions().into_iter().any(|id| self.replica_set(first, id).contains(&host))
         };
-        for host in self.hosts() {
-            let status = self.known_status(first, host);
+        // A new status takes a moment to reach all nodes.
+        let views =
+            self.hosts().into_iter().flat_map(|host| asked.iter().map(move |at| (*at, host)));
+        for (at, host) in views {
+            let status = self.known_status(at, host);
             // Joining and leaving nodes finish by themselves, unless their transfers were
             // cancelled.
             let can_finish = !self.cancelled && hosts.contains(&host);

@@ -124,6 +124,7 @@ const PANICS_WITH: &[(PlantedBug, fn())] = &[
     (BacklogBriefs, history_80_answers_from_before_a_pause_brief_nobody),
     (UncheckedCopyAnswers, history_81_an_unchecked_copy_answers_no_read_of_a_peer),
     (EmptyDiskServesDegraded, history_82_a_disk_without_the_settings_serves_nothing_degraded),
+    (DiskStaysUnknown, history_83_a_disk_that_is_lost_with_its_marker_hides_no_put),
     (RetryAcknowledgesOldExpiry, history_28_no_attempt_is_acknowledged_with_an_old_expiry),
     (ForwardDropsSettings, history_28_a_forwarded_put_brings_the_settings_of_its_entry_node),
     (AnswersFromUnstoredRecord, history_75_a_condition_does_not_lose_against_a_refused_write),

@@ -7,7 +7,7 @@
 //! the reporter's disk was set back.
 //!
 //! When a member connects, this node sends it the checkpoint names of its last reports, so that the
-//! member can check its disk for a rollback: see `replica::reports`.
+//! member can check its disk for a rollback: see `replica::reports` and `replica::introductions`.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec;
@@ -118,6 +118,13 @@ impl Reports<'_> {
         self.state.sent.clear();
         self.state.due = true;
         self.ask_known_checkpoints();
+        self.base.replica.store_refused_name();
+    }
+
+    /// The disk has synced or refused the name that introductions need.
+    pub(crate) fn own_name_stored(&mut self, stored: bool) {
+        self.base.replica.copies.own_name_stored(stored);
+        self.state.due |= stored;
     }
 
     /// Sends the reports that are due. Each member gets one message at a time, and the next after
@@ -162,6 +169,7 @@ impl Reports<'_> {
         }
         if let Some(unconfirmed) = self.state.unconfirmed.get_mut(&from) {
             for report in reports {
+                self.base.replica.copies.report_confirmed(from, &report);
                 // If the clock has advanced since, the member still needs the new report.
                 if self.base.replica.copies.is_reported(&report) {
                     unconfirmed.remove(&report.partition);

@@ -548,6 +548,7 @@ impl Node {
             MetaTag::ReportsFrom(node, number) => {
                 self.reports().reports_stored(node, number, stored)
             }
+            MetaTag::OwnName => self.reports().own_name_stored(stored),
             MetaTag::Index(step) => self.upkeep().index_step_ended(step, stored),
             MetaTag::Time => self.time.time_stored(stored),
             MetaTag::Revocations(awaited_by) => self.revocations().saved(awaited_by, stored),

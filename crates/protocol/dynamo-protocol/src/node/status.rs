@@ -297,6 +297,17 @@ impl Node {
         self.exchanges.uncompared_partitions()
     }
 
+    /// Whether another node could stop now without a gap in this one: it has tried its peers and reaches
+    /// one, all its copies count in quorums, and it has compared them with each connected replica.
+    #[must_use]
+    pub fn has_caught_up(&self) -> bool {
+        let is_alone = self.membership.other_members().next().is_none();
+        !self.is_starting()
+            && (is_alone || !self.membership.connected(&self.base).is_empty())
+            && self.incomplete_copies().chain(self.forgotten_promises()).next().is_none()
+            && self.uncompared_partitions() == 0
+    }
+
     /// Whether the copies in one zone count once towards w.
     #[must_use]
     pub fn counts_copies_by_zone(&self) -> bool {

@@ -20,6 +20,7 @@ mod completeness;
 mod dead;
 mod digests;
 mod dot_blocks;
+mod introductions;
 mod lost_votes;
 mod partition;
 mod recovery;
@@ -64,6 +65,7 @@ pub(crate) use sweep::Garbage;
 pub(crate) struct Copies {
     /// The checkpoint names of this disk.
     names: CheckpointNames,
+    own_name: introductions::OwnName,
     partitions: Partitions,
     /// Partitions that this node holds, joins or still has to hand over.
     own: BTreeSet<PartitionId>,
@@ -104,6 +106,7 @@ impl Copies {
         }
         Self {
             names: CheckpointNames::of_process(actor),
+            own_name: introductions::OwnName::Unneeded,
             partitions,
             own,
             orphaned: BTreeSet::new(),

@@ -37,6 +37,11 @@ impl CheckpointNames {
         self
     }
 
+    /// Whether no earlier process has left its name on this disk.
+    pub(crate) fn is_of_one_process(&self) -> bool {
+        self.processes.len() == 1
+    }
+
     /// The name of the next checkpoint of this process.
     pub fn take(&mut self) -> CheckpointName {
         let (process, number) = self.processes.back_mut().expect("there is always this process");

@@ -8,7 +8,9 @@ use std::time::Duration;
 use dynamo_ring::Zone;
 
 use super::{ListenAddress, LogFormat};
+use crate::access::{Credential, Permission};
 use crate::addresses::check_announced;
+use crate::token_files::{check_configured_token, read_token};
 
 /// The longest name or address of a member, in bytes.
 const TEXT_BYTES_MAX: usize = 260;
@@ -25,6 +27,11 @@ pub struct Given<'a> {
     pub base: &'a Path,
 }
 
+/// The principal is the user that Redis clients name by default.
+fn with_all_permissions(token: &str) -> Credential {
+    Credential::new("default".to_owned(), token.as_bytes(), Permission::ALL.into())
+}
+
 impl Given<'_> {
     pub(super) fn path(&self) -> Result<PathBuf, String> {
         if self.text.is_empty() {
@@ -35,6 +42,19 @@ impl Given<'_> {
 
     pub(super) fn path_or_none(&self) -> PathBuf {
         if self.text.is_empty() { PathBuf::new() } else { self.base.join(self.text) }
+    }
+
+    /// A token with all permissions, or `None` for an empty text.
+    pub(super) fn token_or_none(&self) -> Result<Option<Credential>, String> {
+        let checked =
+            || check_configured_token(self.text).map(|()| with_all_permissions(self.text));
+        (!self.text.is_empty()).then(checked).transpose()
+    }
+
+    pub(super) fn token_file_or_none(&self) -> Result<Option<(PathBuf, Credential)>, String> {
+        let path = self.path_or_none();
+        let read = || read_token(&path).map(|token| (path.clone(), with_all_permissions(&token)));
+        (!self.text.is_empty()).then(read).transpose()
     }
 
     pub(super) fn address(&self) -> Result<ListenAddress, String> {

@@ -106,8 +106,8 @@ pub static SETTINGS: &[Setting] = &[
         kind: Kind::Path,
         default: "",
         reason: "Directory in which the node writes has-run, if `identity` is read-only. It must \
-                 outlast restarts, and should be on another disk than `data`: without has-run, the \
-                 node mistakes a lost disk for its first start.",
+                 outlast restarts, and is best on another disk than `data`: without has-run, \
+                 only the other members can tell the node that its disk was lost.",
         apply: |s, g| {
             s.run_marker = g.path_or_none();
             Ok(())
@@ -210,8 +210,24 @@ pub static SETTINGS: &[Setting] = &[
         kind: Kind::Address,
         default: "genesis",
         reason: "Where the node listens for HTTP; port 0 takes any free port. An address that is \
-                 not loopback needs `http.tokens` or `http.insecure`.",
+                 not loopback needs a token or `http.insecure`.",
         apply: |s, g| g.address().map(|v| s.http.address = v),
+    },
+    Setting {
+        key: "http.token",
+        kind: Kind::Text,
+        default: "",
+        reason: "One token with all permissions, for HTTP and Redis, beside those of `http.tokens`. \
+                 It has at least 16 characters, and its principal is `default`.",
+        apply: |s, g| g.token_or_none().map(|v| s.http.token = v),
+    },
+    Setting {
+        key: "http.token_file",
+        kind: Kind::Path,
+        default: "",
+        reason: "A file with such a token, in place of `http.token`. The node reads it again when \
+                 it changes.",
+        apply: |s, g| g.token_file_or_none().map(|v| s.http.token_file = v),
     },
     Setting {
         key: "http.insecure",

@@ -97,6 +97,8 @@ node_status! {
         pub own_status: Option<MemberStatus>,
         /// Whether this process has yet to try its peers. Requests wait meanwhile.
         pub is_starting: bool,
+        /// Whether all copies count in quorums, and equal those of the connected replicas.
+        pub has_caught_up: bool,
         /// Whether this node has handed over everything. It still serves its clients, but they
         /// should use other nodes.
         pub is_retiring: bool,

@@ -1,8 +1,9 @@
 //! A **briefing** brings a starting node up to date with one member.
 //!
 //! It is complete when both have had the same members, bucket settings and partition configurations,
-//! and the member has said by which checkpoints it knows this node's disk. Gossip and the other
-//! machines transfer what differs. The briefing only watches their digests, and asks for new ones.
+//! and the member has said by which checkpoints it knows this node's disk. At a disk's first
+//! start, the member must also have stored the disk's introduction. Gossip and the other machines
+//! transfer what differs. The briefing only watches their digests, and asks for new ones.
 //!
 //! Its questions are fingerprints that match nothing. Every release answers them with its digests, so
 //! a briefing also works during an upgrade.
@@ -52,7 +53,9 @@ impl Comparison {
             PeerMessage::RegisterGroups { groups } => Self::Configurations(
                 start.registers.groups().differing(groups[..].try_into().ok()?),
             ),
-            PeerMessage::KnownCheckpoints { .. } => Self::Checkpoints,
+            PeerMessage::KnownCheckpoints { .. } | PeerMessage::ClockReportsStored { .. } => {
+                Self::Checkpoints
+            }
             _ => return None,
         })
     }
@@ -113,7 +116,10 @@ impl Briefing {
     }
 
     pub(super) fn is_complete(&self, member: NodeId, base: &Base) -> bool {
-        self.has_equal_state() && base.replica.copies.unchecked_with(member).is_empty()
+        let copies = &base.replica.copies;
+        self.has_equal_state()
+            && copies.unchecked_with(member).is_empty()
+            && !copies.awaits_introduction_to(member)
     }
 
     pub(super) fn ask_again(&self, member: NodeId, base: &mut Base) {

@@ -39,11 +39,19 @@ pub(crate) enum ReportVerdict {
 }
 
 impl Copies {
-    /// This node's report of its durable clock for another member. `None` until all other members
-    /// have said by which checkpoints they know this node. Until then, its disk may have been
-    /// rolled back, and perhaps only a member that is still missing would notice.
+    /// This node's report for another member: of its durable clock, or else its introduction.
     pub(crate) fn own_report(&self, id: PartitionId, to: NodeId) -> Option<ClockReport> {
         let partition = self.partitions.get(id).filter(|_| self.is_complete(id))?;
+        let register = partition.standing.tag.filter(|_| partition.tag_is_synced)?;
+        let introduction = || Some((self.introduction(id, to)?, DotSet::new()));
+        let (checkpoint, dots) = Self::clock_to_report(partition).or_else(introduction)?;
+        let after = partition.known_by.get(&to).cloned().unwrap_or_default();
+        Some(ClockReport { partition: id, register, checkpoint, after, dots })
+    }
+
+    /// `None` until all other members have said by which checkpoints they know this node. Until then,
+    /// its disk may have been rolled back, and perhaps only a member that is still missing would notice.
+    fn clock_to_report(partition: &Partition) -> Option<(CheckpointName, DotSet)> {
         if !partition.standing.others.iter().all(|other| partition.known_by.contains_key(other)) {
             return None;
         }
@@ -52,9 +60,7 @@ impl Copies {
         if planted(PlantedBug::ReportBeforeSync) {
             dots = partition.clock.dots.clone();
         }
-        let after = partition.known_by.get(&to).cloned().unwrap_or_default();
-        let register = partition.standing.tag.filter(|_| partition.tag_is_synced)?;
-        Some(ClockReport { partition: id, register, checkpoint: durable.checkpoint, after, dots })
+        Some((durable.checkpoint, dots))
     }
 
     /// Partitions for which this member has not said by which checkpoints it knows this node.
@@ -210,6 +216,7 @@ impl Replica {
             partition.changed |= add_names(&mut partition.adopted, names);
         }
         let before = partition.known_by.insert(from, names.to_vec());
+        self.prepare_introduction(names);
         before.as_deref() != Some(names)
     }
 

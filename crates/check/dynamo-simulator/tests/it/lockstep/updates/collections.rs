@@ -74,10 +74,11 @@ fn a_reader_that_is_ahead_of_its_quorum_fetches_only_patches() {
     assert_eq!(cluster.run(reader, LENGTH), Integer(MEMBERS));
     cluster.run(home, add("a"));
     // Only the home has the second addition, and the reader skips the version with the first.
-    cluster.script.faults().held_disks.extend([b, c]);
+    let writes = [home, reader].map(|from| [b, c].map(|to| (from, to, Traffic::Writes)));
+    cluster.script.faults().held_messages.extend(writes.concat());
     cluster.ask(home, add("b"));
     assert_eq!(cluster.run(reader, LENGTH), Integer(MEMBERS + 2));
-    cluster.script.isolate(home, true);
+    cluster.script.cut(home, reader, true);
     cluster.script.seen().sent.clear();
     assert_eq!(cluster.run(reader, LENGTH), Integer(MEMBERS + 1));
     assert_eq!(wholes_sent(&mut cluster), 0);

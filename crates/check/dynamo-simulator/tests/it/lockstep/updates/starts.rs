@@ -204,3 +204,31 @@ pub(crate) fn history_82_a_disk_without_the_settings_serves_nothing_degraded() {
         assert!(matches!(reply, Reply::Failed(Failure::NotEnoughReplicas { .. })), "{reply:?}");
     }
 }
+
+#[test]
+pub(crate) fn history_83_a_disk_that_is_lost_with_its_marker_hides_no_put() {
+    let mut script = Script::lockstep(3, 3);
+    let [away, emptied, stale] = [1, 2, 3].map(node);
+    script.isolate(stale, true);
+    script.write(away, "k", "milk", &[]);
+    script.isolate(away, true);
+    script.lose_disk_unnoticed(emptied);
+    script.restart(emptied);
+    script.cut(emptied, stale, false);
+    script.wait(10 * SECOND);
+    for at in [stale, emptied] {
+        let asked =
+            script.ask(at, Request::Get { name: script::name("k"), options: Options::default() });
+        script.wait_for(3 * SECOND, SECOND / 10, |script| script.answer(asked).is_some());
+        let reply = script.answer(asked);
+        assert!(
+            matches!(reply, Some(Reply::Failed(Failure::NotEnoughReplicas { .. }))),
+            "{reply:?}"
+        );
+    }
+    assert!(!script.node(emptied).has_caught_up());
+
+    script.isolate(away, false);
+    script.wait(MINUTE);
+    assert!(script.node(emptied).has_caught_up() && script.has_row(emptied, "k"));
+}

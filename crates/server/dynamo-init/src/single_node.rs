@@ -1,0 +1,137 @@
+//! A cluster of one node, which makes its own files at its first start.
+
+use std::fs::{self, File};
+use std::io::{self, ErrorKind};
+use std::net::Ipv4Addr;
+use std::path::{Path, PathBuf};
+
+use dynamo_config::genesis_file::{self, GenesisFileError};
+use dynamo_types::{PartitionCount, Replication};
+use thiserror::Error;
+
+use crate::{ClusterPlan, InitError, NODE_TOML, OPERATORS_FILES, create_with};
+
+const NODE: &str = "node-1";
+/// This file exists while the cluster's files are written. No node has run on them yet.
+const UNFINISHED: &str = "unfinished-single-node";
+/// One node has nothing to balance, and each partition costs memory and checkpoints.
+const PARTITIONS: u32 = 64;
+
+/// Why a directory cannot serve a single node.
+#[derive(Debug, Error)]
+#[non_exhaustive]
+pub enum SingleNodeError {
+    /// The directory cannot be used.
+    #[error("cannot keep a single node in {}", path.display())]
+    Directory {
+        /// The directory.
+        path: PathBuf,
+        /// The cause.
+        source: io::Error,
+    },
+    /// The directory holds a cluster of several nodes.
+    #[error(
+        "{} holds a cluster of several nodes; start each with --config, or choose another directory",
+        path.display()
+    )]
+    SeveralNodes {
+        /// The directory.
+        path: PathBuf,
+    },
+    /// The genesis of an earlier start cannot be read.
+    #[error(transparent)]
+    Genesis(#[from] GenesisFileError),
+    /// The files cannot be made.
+    #[error(transparent)]
+    Init(#[from] InitError),
+}
+
+/// The configuration file of the single node in a directory.
+#[must_use]
+pub fn single_node_config(directory: &Path) -> PathBuf {
+    directory.join(NODE).join("dynamo.toml")
+}
+
+/// Makes the files of a cluster of one, unless an earlier start has.
+///
+/// # Errors
+/// The directory cannot be written, or holds another cluster or a part of one.
+pub fn prepare_single_node(directory: &Path) -> Result<(), SingleNodeError> {
+    let failed = |source| SingleNodeError::Directory { path: directory.to_owned(), source };
+    fs::create_dir_all(directory).map_err(failed)?;
+    // A second process must not take files that are being written for those of an interrupted start.
+    let locked = File::open(directory).map_err(failed)?;
+    locked.lock().map_err(failed)?;
+    let (genesis, unfinished) = (directory.join("genesis.toml"), directory.join(UNFINISHED));
+    let mut parts = OPERATORS_FILES.into_iter().chain([NODE]).map(|name| directory.join(name));
+    if unfinished.exists() {
+        parts.try_for_each(|path| remove(&path)).map_err(failed)?;
+    } else if genesis.exists() {
+        if genesis_file::read(&genesis)?.members.len() > 1 {
+            return Err(SingleNodeError::SeveralNodes { path: directory.to_owned() });
+        }
+        return Ok(());
+    } else if let Some(path) = parts.find(|path| path.exists()) {
+        return Err(InitError::Exists { path }.into());
+    }
+    File::create(&unfinished).and_then(|_| locked.sync_all()).map_err(failed)?;
+    create_with(
+        &plan(directory),
+        &format!("{NODE_TOML}\n[redis]\naddress = \"127.0.0.1:6379\"\n"),
+    )?;
+    fs::remove_file(&unfinished).and_then(|()| locked.sync_all()).map_err(failed)
+}
+
+fn plan(directory: &Path) -> ClusterPlan {
+    ClusterPlan {
+        directory: directory.to_owned(),
+        nodes: 1,
+        replication: Replication::new(1).expect("one replica is allowed"),
+        partition_count: PartitionCount::new(PARTITIONS).expect("a power of two"),
+        host: Ipv4Addr::LOCALHOST.into(),
+        // Node 1 adds its number.
+        quic_base: 7099,
+        http_base: 8099,
+        zones: Vec::new(),
+        name: "dynamo".to_owned(),
+    }
+}
+
+fn remove(path: &Path) -> io::Result<()> {
+    match if path.is_dir() { fs::remove_dir_all(path) } else { fs::remove_file(path) } {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
+        removed => removed,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn cluster_in(directory: &Path) -> dynamo_types::ClusterId {
+        prepare_single_node(directory).unwrap();
+        genesis_file::read(&directory.join("genesis.toml")).unwrap().cluster
+    }
+
+    #[test]
+    fn a_later_start_finds_the_cluster_unless_the_first_was_interrupted() {
+        let directory = tempfile::tempdir().unwrap();
+        let first = cluster_in(directory.path());
+        assert_eq!(cluster_in(directory.path()), first);
+        File::create(directory.path().join(UNFINISHED)).unwrap();
+        assert_ne!(cluster_in(directory.path()), first);
+        assert!(!directory.path().join(UNFINISHED).exists());
+    }
+
+    #[test]
+    fn the_files_of_a_node_that_has_lost_its_genesis_stay() {
+        let directory = tempfile::tempdir().unwrap();
+        prepare_single_node(directory.path()).unwrap();
+        fs::remove_file(directory.path().join("genesis.toml")).unwrap();
+        for _ in 0..2 {
+            let refused = prepare_single_node(directory.path());
+            assert!(matches!(refused, Err(SingleNodeError::Init(InitError::Exists { .. }))));
+        }
+        assert!(single_node_config(directory.path()).exists());
+    }
+}
