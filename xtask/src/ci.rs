@@ -19,8 +19,8 @@ use crate::programs::{CHAOS, COMMAND, DEV, NODE, Program};
 use crate::simulate::{self, Simulator};
 use crate::workspace::{Workspace, must_succeed};
 use crate::{
-    alerts, browser, chaos, clients, clock, crates, drill, examples, model, openapi, package,
-    paper, release, s3, scripts, semver, setup, shop, soak, test, tidy,
+    alerts, browser, chaos, clients, clock, crates, drill, examples, image, model, openapi,
+    package, paper, release, s3, scripts, semver, setup, shop, soak, test, tidy,
 };
 pub(crate) use checks::{Checks, Done};
 pub(crate) use inputs::{Input, named_paths};
@@ -35,13 +35,23 @@ const RUNS_AT_ONCE: u64 = 500;
 /// Each planted bug must be found within so many seeds, or the checks have lost their teeth.
 const PLANTED_WITHIN: u64 = 200;
 const SIMULATOR: &str = "dynamo-simulator";
-const NOT_QUICK: [&str; 9] =
-    ["crates", "semver", "package", "soak", "drill", "chaos", "upgrade", "planted bugs", "model"];
+const NOT_QUICK: [&str; 10] = [
+    "crates",
+    "semver",
+    "package",
+    "image",
+    "soak",
+    "drill",
+    "chaos",
+    "upgrade",
+    "planted bugs",
+    "model",
+];
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Options {
-    /// Fewer seeds, no planted bugs, no model, no packages, no soak, no drill and no chaos: for
-    /// the minutes before a commit.
+    /// Fewer seeds, no planted bugs, no model, no packages, no image, no soak, no drill and no
+    /// chaos: for the minutes before a commit.
     #[arg(long)]
     quick: bool,
     /// Run only one part. The simulations can run beside the others.
@@ -196,6 +206,7 @@ fn programs(workspace: &Workspace, end: Option<Instant>) -> Result<Vec<Step>> {
         step("package", inputs(&[NODE, COMMAND], &["LICENSE"]), |workspace| {
             package::run(workspace, &package::Options { check: true, profile: DEV.to_owned() })
         }),
+        partial_step("image", inputs(&[NODE, COMMAND], &["LICENSE", image::DEPLOY]), image),
         step("soak", inputs(&[NODE, CHAOS], &[]), soak::run_briefly),
         partial_step("drill", inputs(&[NODE, COMMAND, CHAOS], &[]), drill::run_one),
         step("chaos", inputs(&[NODE, CHAOS], &[]), chaos::run_without_upgrade),
@@ -239,6 +250,13 @@ fn s3(workspace: &Workspace) -> Result<Done> {
     match s3::server()? {
         None => Ok(Done::Less(s3::NO_SERVER.to_owned())),
         Some(_) => s3::run(workspace, &s3::Options::FOR_CI).map(|()| Done::All),
+    }
+}
+
+fn image(workspace: &Workspace) -> Result<Done> {
+    match image::obstacle() {
+        Some(obstacle) => Ok(Done::Less(obstacle)),
+        None => image::run(workspace, &image::Options::for_ci()).map(|()| Done::All),
     }
 }
 

@@ -4,11 +4,12 @@
 //! not compile. This file is the table of contents; each subcommand is the file of its name:
 //! [`setup`], [`test`], [`ci`], [`fix`], [`tidy`], [`scripts`], [`model`], [`simulate`] (with
 //! `replay`), [`chaos`], [`cluster`], [`bench`], [`examples`], [`package`], [`paper`], [`alerts`],
-//! [`fuzz`], [`soak`], [`crates`], [`semver`], [`browser`], [`clients`], [`shop`], [`s3`].
+//! [`fuzz`], [`soak`], [`crates`], [`semver`], [`browser`], [`clients`], [`shop`], [`s3`],
+//! [`image`], [`deploy`].
 //! Beneath them: [`workspace`] finds the tree and runs Cargo, [`programs`] builds others,
 //! [`release`] builds those of the last release, [`shared_cache`] keeps what all clones share,
-//! [`tools`], [`python`] and [`npm`] install third-party programs, [`clock`] waits on conditions,
-//! [`passed`] holds the options for the program that a task runs, [`console`] prints.
+//! [`tools`], [`python`], [`npm`] and [`conda`] install third-party programs, [`clock`] waits on
+//! conditions, [`passed`] holds the options for the program that a task runs, [`console`] prints.
 
 mod alerts;
 mod bench;
@@ -18,12 +19,15 @@ mod ci;
 mod clients;
 mod clock;
 mod cluster;
+mod conda;
 mod console;
 mod crates;
+mod deploy;
 mod drill;
 mod examples;
 mod fix;
 mod fuzz;
+mod image;
 mod model;
 mod npm;
 mod openapi;
@@ -114,6 +118,10 @@ enum Task {
     Paper(Passed),
     /// Make a Debian package and an archive of both programs.
     Package(package::Options),
+    /// Make the container image.
+    Image(image::Options),
+    /// Check the compose file and the Helm chart. Needs root.
+    Deploy(deploy::Options),
     /// Package the libraries, and check that each package compiles and has docs without dead links.
     Crates,
     /// Check that the libraries keep the API of the last release.
@@ -156,6 +164,8 @@ fn main() -> ExitCode {
         Task::Shop(options) => shop::run(&workspace, &options),
         Task::Paper(passed) => paper::run(&workspace, passed),
         Task::Package(options) => package::run(&workspace, &options),
+        Task::Image(options) => image::run(&workspace, &options),
+        Task::Deploy(options) => deploy::run(&workspace, &options),
     });
     match outcome {
         Ok(()) => ExitCode::SUCCESS,

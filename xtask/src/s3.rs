@@ -2,16 +2,14 @@
 //!
 //! This task installs the server and starts the cluster. [`TRIAL`] does the rest.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::Command;
-use std::{env, iter};
 
 use anyhow::{Context as _, Result};
 
-use crate::console::progress;
+use crate::conda;
 use crate::programs::{self, COMMAND, NODE};
 use crate::scratch_cluster::Cluster;
-use crate::shared_cache::{self, make_once};
 use crate::workspace::{Workspace, must_succeed};
 
 pub(crate) const TRIAL: &str = "scripts/s3.py";
@@ -61,33 +59,5 @@ pub(crate) fn run(workspace: &Workspace, options: &Options) -> Result<()> {
 
 /// The machine's own MinIO, or one that micromamba installs once per machine.
 pub(crate) fn server() -> Result<Option<PathBuf>> {
-    let directory = shared_cache::path(&format!("tools/{}", MINIO.replace('=', "-")))?;
-    let path = env::var_os("PATH").unwrap_or_default();
-    let find = |name: &str| {
-        let folders = iter::once(directory.join("bin")).chain(env::split_paths(&path));
-        folders.map(|folder| folder.join(name)).find(|program| program.is_file())
-    };
-    if let (None, Some(micromamba)) = (find("minio"), find("micromamba")) {
-        make_once(
-            &directory,
-            |it: &Path| it.join("bin/minio").is_file(),
-            |fresh| {
-                progress("installing MinIO once for this machine");
-                // micromamba refuses a directory that it has not made.
-                fs_err::remove_dir(fresh)?;
-                let mut create = Command::new(micromamba);
-                create.args([
-                    "create",
-                    "--yes",
-                    "--quiet",
-                    "--channel",
-                    "conda-forge",
-                    MINIO,
-                    "--prefix",
-                ]);
-                must_succeed(create.arg(fresh))
-            },
-        )?;
-    }
-    Ok(find("minio"))
+    conda::own_or_pinned(MINIO, "minio")
 }

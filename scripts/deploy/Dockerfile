@@ -1,0 +1,27 @@
+# From the top of the tree: docker build -f scripts/deploy/Dockerfile -t localhost/dynamo .
+# `cargo xtask image` makes the last stage alone, from programs that it builds outside a container.
+
+FROM docker.io/library/rust:1.95-bookworm AS build
+RUN apt-get update \
+    && apt-get install --yes --no-install-recommends libclang-dev \
+    && rustup component add clippy rustfmt
+WORKDIR /source
+COPY . .
+# The caches keep RocksDB and the compiled libraries for the next build.
+RUN --mount=type=cache,target=/root/.cache/dynamo \
+    --mount=type=cache,target=/usr/local/cargo/registry \
+    --mount=type=cache,target=/source/target \
+    cargo xtask setup \
+    && cargo build --locked --profile dist --package dynamo-node --package dynamo-cli \
+    && scripts/deploy/image-files.sh target/dist /image
+
+FROM scratch
+COPY --from=build /image/root/ /
+COPY --from=build --chown=65532:65532 /image/state/ /var/lib/
+USER 65532:65532
+ENV PATH=/usr/bin DYNAMO_HTTP_ADDRESS=0.0.0.0:8100 DYNAMO_REDIS_ADDRESS=0.0.0.0:6379
+EXPOSE 6379/tcp 7100/udp 8100/tcp
+VOLUME /var/lib/dynamo
+HEALTHCHECK --interval=5s --timeout=5s --start-period=5m CMD ["dynamo-node", "ready"]
+ENTRYPOINT ["dynamo-node"]
+CMD ["run", "--single-node", "/var/lib/dynamo"]

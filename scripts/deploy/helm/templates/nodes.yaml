@@ -1,0 +1,106 @@
+{{- $secret := printf "%s-nodes" .Release.Name }}
+{{- /* `helm template` asks no cluster, and so finds no Secret to check. */}}
+{{- with lookup "v1" "Secret" .Release.Namespace $secret }}
+  {{- $files := .data }}
+  {{- range until (int $.Values.replicas) }}
+    {{- if not (hasKey $files (printf "%s-%d.key.pem" $.Release.Name .)) }}
+      {{- fail (printf "the Secret %s has no files for %s-%d; run scripts/deploy/secrets.sh for %d nodes first" $secret $.Release.Name . (int $.Values.replicas)) }}
+    {{- end }}
+  {{- end }}
+{{- end }}
+{{- $labels := include "dynamo.labels" (list . "node") }}
+{{- $scheme := ternary "HTTPS" "HTTP" .Values.https -}}
+apiVersion: apps/v1
+kind: StatefulSet
+metadata:
+  name: {{ .Release.Name }}
+  labels: {{- $labels | nindent 4 }}
+spec:
+  replicas: {{ int .Values.replicas }}
+  serviceName: {{ .Release.Name }}-nodes
+  # A node needs the others to become ready. Updates still replace one pod at a time.
+  podManagementPolicy: Parallel
+  updateStrategy: {type: RollingUpdate}
+  selector:
+    matchLabels: {{- $labels | nindent 6 }}
+  template:
+    metadata:
+      labels: {{- $labels | nindent 8 }}
+      {{- with .Values.podAnnotations }}
+      annotations: {{ toJson . }}
+      {{- end }}
+    spec:
+      {{- include "dynamo.pod" . | nindent 6 }}
+      # Requests get `timing.shutdown_grace` (5 s) to end, then the database closes.
+      terminationGracePeriodSeconds: 60
+      {{- if .Values.distinctMachines }}
+      affinity:
+        podAntiAffinity:
+          requiredDuringSchedulingIgnoredDuringExecution:
+            - topologyKey: kubernetes.io/hostname
+              labelSelector:
+                matchLabels: {{- $labels | nindent 18 }}
+      {{- end }}
+      containers:
+        - name: node
+          {{- include "dynamo.container" . | nindent 10 }}
+          args: [run, --config, /etc/dynamo/dynamo.toml]
+          env:
+            - name: POD_NAME
+              valueFrom: {fieldRef: {fieldPath: metadata.name}}
+            - {name: DYNAMO_DATA, value: /var/lib/dynamo/data}
+            - {name: DYNAMO_RUN_MARKER, value: /var/lib/dynamo}
+            {{- if .Values.https }}
+            - {name: DYNAMO_HTTP_TLS_CERTIFICATE, value: /etc/dynamo/identity/https-certificate.pem}
+            - {name: DYNAMO_HTTP_TLS_KEY, value: /etc/dynamo/identity/https-key.pem}
+            {{- end }}
+            {{- range $key, $value := .Values.settings }}
+            - name: DYNAMO_{{ $key | replace "." "_" | upper }}
+              {{- /* Helm reads numbers as floats, and would print a million as 1e+06. */}}
+              value: {{ kindIs "float64" $value | ternary (int64 $value) $value | quote }}
+            {{- end }}
+          ports:
+            - {name: quic, containerPort: 7100, protocol: UDP}
+            - {name: http, containerPort: 8100}
+            - {name: redis, containerPort: 6379}
+          # A node that repairs a damaged database copies all of it before it listens. It gets a day.
+          startupProbe:
+            httpGet: {path: /healthz, port: http, scheme: {{ $scheme }}}
+            periodSeconds: 2
+            timeoutSeconds: 5
+            failureThreshold: 43200
+          # A restart does not help a node that is only busy, so it must be silent for a minute.
+          livenessProbe:
+            httpGet: {path: /healthz, port: http, scheme: {{ $scheme }}}
+            periodSeconds: 10
+            timeoutSeconds: 5
+            failureThreshold: 6
+          # A rollout stops the next pod only when this one has caught up. A leaving node serves
+          # for 4 s after it begins to fail the probe, and two failures fit into that time.
+          readinessProbe:
+            httpGet: {path: "/readyz?settled", port: http, scheme: {{ $scheme }}}
+            periodSeconds: 1
+            timeoutSeconds: 5
+            failureThreshold: 2
+          resources: {{ toJson .Values.resources }}
+          volumeMounts:
+            - {name: data, mountPath: /var/lib/dynamo}
+            # The container sees only its own files. Each is a mount, because an update of the Secret
+            # would empty a mounted folder. A pod gets updated files when it restarts.
+            {{- range list "dynamo.toml" "genesis.toml" "http-token" "identity/ca.pem" "identity/certificate.pem" "identity/cluster-secret" "identity/https-certificate.pem" "identity/https-key.pem" "identity/key.pem" }}
+            - {name: files, mountPath: /etc/dynamo/{{ . }}, subPathExpr: $(POD_NAME).{{ base . }}, readOnly: true}
+            {{- end }}
+      volumes:
+        - name: files
+          secret:
+            secretName: {{ $secret }}
+            defaultMode: 288 # 0440: the group of fsGroup reads the files.
+  volumeClaimTemplates:
+    - metadata: {name: data}
+      spec:
+        accessModes: [ReadWriteOnce]
+        {{- with .Values.storage.className }}
+        storageClassName: {{ quote . }}
+        {{- end }}
+        resources:
+          requests: {storage: {{ quote .Values.storage.size }}}
