@@ -137,10 +137,10 @@ class Engine:
         for target in ["/proc", "/dev"]:
             self.make_mount_point(target, True)
         (bundle / "config.json").write_text(json.dumps(self.specification(launch)))
-        runc = [*AS_USER, "runc", f"--root={self.state}"]
         enter = ["nsenter", f"--net=/run/netns/{launch.network}"] if launch.network else []
+        runc = [*enter, *AS_USER, "runc", f"--root={self.state}"]
         with (bundle / "log").open("wb") as log:
-            words = [*enter, *runc, "run", f"--bundle={bundle}", name]
+            words = [*runc, "run", f"--bundle={bundle}", name]
             process = subprocess.Popen(words, stdin=subprocess.DEVNULL, stdout=log, stderr=log, cwd=bundle)
         self.containers.append(Container(name, runc, process, bundle / "log"))
         return self.containers[-1]
