@@ -85,7 +85,7 @@ pub struct SettingsArguments {
     /// The node's configuration file. Without one, DYNAMO_GENESIS and other variables suffice.
     #[arg(long, value_name = "FILE", default_value = INSTALLED_CONFIG, value_parser = path())]
     pub config: PathBuf,
-    /// Keep a cluster of one node in this directory; the first start creates it. N is 1 for good.
+    /// Keep a cluster of one node in this directory; the first start creates it. N stays 1.
     #[arg(long, value_name = "DIRECTORY", conflicts_with = "config", value_parser = path())]
     pub single_node: Option<PathBuf>,
     /// Set a value that overrides the file and the environment; may repeat.

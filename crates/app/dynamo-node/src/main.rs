@@ -61,7 +61,7 @@ fn execute(command: Command) -> Result<()> {
             start_log(&settings);
             if arguments.single_node.is_some() {
                 tracing::warn!(
-                    "a single node has N = 1 for good; a backup moves its data to a cluster"
+                    "a single node always keeps one copy (N = 1); to grow, restore a backup in a cluster"
                 );
             }
             run::run_with_reload(settings, move || load_for(&arguments, "genesis"))

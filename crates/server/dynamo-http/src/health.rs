@@ -59,8 +59,8 @@ pub(crate) async fn alive() -> Response<Body> {
     get, path = "/readyz", operation_id = "get_readiness",
     params((
         "settled" = Option<bool>, Query,
-        description = "Also wait until the node has caught up since its start, so that the next node may \
-                       stop. `?settled` alone means `true`.",
+        description = "Also wait until the node has caught up with the replicas that it reaches, \
+                       once since its start. `?settled` alone means `true`.",
     )),
     responses((status = 200, description = "The node is ready.", body = ReadyBody)),
 )]
@@ -72,7 +72,7 @@ pub(crate) async fn ready(
     let ready = readiness(&state).await?;
     if must_have_settled && !state.has_settled.load(Ordering::Relaxed) {
         let detail = "this node has not caught up with the other replicas since its start; \
-                      `dynamo status` shows what it waits for";
+                      `dynamo cluster health` shows what it waits for";
         return Err(Problem::retry(ProblemKind::NotReady, detail, READY_RETRY_MS));
     }
     Ok(ready)

@@ -59,7 +59,7 @@ pub fn single_node_config(directory: &Path) -> PathBuf {
 pub fn prepare_single_node(directory: &Path) -> Result<(), SingleNodeError> {
     let failed = |source| SingleNodeError::Directory { path: directory.to_owned(), source };
     fs::create_dir_all(directory).map_err(failed)?;
-    // A second process must not take files that are being written for those of an interrupted start.
+    // Without the lock, a second process would remove the files that the first is still writing.
     let locked = File::open(directory).map_err(failed)?;
     locked.lock().map_err(failed)?;
     let (genesis, unfinished) = (directory.join("genesis.toml"), directory.join(UNFINISHED));

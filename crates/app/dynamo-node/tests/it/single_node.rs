@@ -34,7 +34,7 @@ fn a_single_node_makes_its_files_and_finds_its_data_again() {
             status
         );
         assert_eq!(cluster.status_with_token(1, "not-the-token-of-this-node"), 401);
-        assert!(cluster.log(1).contains("N = 1 for good"));
+        assert!(cluster.log(1).contains("one copy (N = 1)"));
         assert!(cluster.terminate(1).success());
     }
 }

@@ -66,6 +66,8 @@ pub(crate) struct StartState {
     held: Vec<Held>,
     /// The due time of the timer that showed the last long pause.
     paused_at: Option<Instant>,
+    /// Whether the start has ended after at least one whole briefing.
+    was_briefed: bool,
 }
 
 pub(crate) struct Start<'a> {
@@ -86,7 +88,12 @@ impl StartState {
             briefed_by: BTreeSet::new(),
             held: Vec::new(),
             paused_at: None,
+            was_briefed: false,
         }
+    }
+
+    pub(crate) fn was_briefed(&self) -> bool {
+        self.was_briefed
     }
 
     pub(crate) fn holds_requests(&self) -> bool {
@@ -215,7 +222,7 @@ impl Start<'_> {
         self.base.is_starting = false;
         self.state.next_tick = None;
         self.state.briefings.clear();
-        self.state.briefed_by.clear();
+        self.state.was_briefed = !core::mem::take(&mut self.state.briefed_by).is_empty();
         let (now, mut released) = (self.base.now.monotonic, Vec::new());
         for held in core::mem::take(&mut self.state.held) {
             // After a pause of the process, too little of the timeout may be left.

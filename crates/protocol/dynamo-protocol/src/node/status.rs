@@ -297,12 +297,16 @@ impl Node {
         self.exchanges.uncompared_partitions()
     }
 
-    /// Whether another node could stop now without a gap in this one: it has tried its peers and reaches
+    /// Whether this node has caught up with the replicas that it reaches. It has tried its peers and reaches
     /// one, all its copies count in quorums, and it has compared them with each connected replica.
     #[must_use]
     pub fn has_caught_up(&self) -> bool {
         let is_alone = self.membership.other_members().next().is_none();
+        // On an empty disk, a node that has joined takes itself for a new one until it is told otherwise.
+        let knows_its_partitions =
+            self.start.was_briefed() || self.registers.involving(self.base.here).next().is_some();
         !self.is_starting()
+            && knows_its_partitions
             && (is_alone || !self.membership.connected(&self.base).is_empty())
             && self.incomplete_copies().chain(self.forgotten_promises()).next().is_none()
             && self.uncompared_partitions() == 0

@@ -8,8 +8,8 @@ use dynamo_types::{ActorId, CheckpointName};
 const VERSION: u8 = 1;
 
 /// Processes that a disk remembers, at 16 bytes each. If another member knows this node by a
-/// checkpoint of an older process, the two have not met for that many restarts. The disk then
-/// counts as rolled back, which costs an exchange and loses nothing.
+/// checkpoint of an older process, the two have not met for that many restarts, or the partition has
+/// had no write. The disk then counts as rolled back, which costs an exchange and loses nothing.
 const PROCESSES_MAX: usize = 1024;
 
 /// How many checkpoints each process took on a disk, oldest process first.

@@ -1,10 +1,11 @@
 //! A disk **introduces** itself to a member that knows it by no checkpoint (protocol rule 11, history 83).
 //!
-//! The introduction is a clock report without dots. It names checkpoint 0 of this process, which the disk
-//! has taken as soon as it lists the process. If the node later starts on an empty disk, the member's
-//! rollback check shows the loss, even if nothing on the node says that it ever ran.
+//! The introduction is a clock report without dots. It names checkpoint 0 of this process. That
+//! checkpoint exists once the disk's row of checkpoint names lists the process. If the node later starts on
+//! an empty disk, the member's rollback check shows the loss, even without a run marker.
 //!
-//! Without dots, the report lets nobody collect anything. So it need not wait for all members, as others do.
+//! Without dots, the report lets nobody collect anything. So, unlike other reports, it does not wait until all
+//! members have checked the disk.
 
 use alloc::vec::Vec;
 

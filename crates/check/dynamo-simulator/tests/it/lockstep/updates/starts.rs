@@ -232,3 +232,19 @@ pub(crate) fn history_83_a_disk_that_is_lost_with_its_marker_hides_no_put() {
     script.wait(MINUTE);
     assert!(script.node(emptied).has_caught_up() && script.has_row(emptied, "k"));
 }
+
+#[test]
+fn a_node_that_has_joined_and_lost_its_disk_has_not_caught_up_before_it_is_refilled() {
+    let mut script = Script::with_spares(3, 1);
+    let hosts = script.hosts();
+    let joined = hosts[3];
+    committed(&script.change(hosts[0], &[script::join(joined)]));
+    script.await_rest(MINUTE);
+    script.isolate(joined, true);
+    script.lose_disk_unnoticed(joined);
+    script.wait(10 * SECOND);
+    script.cut(joined, hosts[0], false);
+    assert!(!script.wait_for(10 * SECOND, SECOND / 10_000, |it| it.node(joined).has_caught_up()));
+    script.isolate(joined, false);
+    assert!(script.wait_for(2 * MINUTE, SECOND, |script| script.node(joined).has_caught_up()));
+}
