@@ -102,9 +102,10 @@ class Trial:
         self.traffic.wait_for_writes(WRITES)
         print(f"the fourth pod is ready before it joins: {self.kubelet.nodes[3].passes('readinessProbe')}")
         self.traffic.judge("a fourth pod")
-        # An operator's script may repeat these steps.
-        for _ in range(2):
-            self.dynamo("cluster", "commit", "--yes", f"--join={RELEASE}-3")
+        # An operator's script may repeat the join, during its transfers and after them.
+        for repeats in (2, 1):
+            for _ in range(repeats):
+                self.dynamo("cluster", "commit", "--yes", f"--join={RELEASE}-3")
             self.dynamo("transfers", "--watch")
         self.wait_for("readinessProbe")
         self.traffic.judge("its join")

@@ -18,6 +18,8 @@ use super::turns;
 
 /// The first estimate sends this many pipelines over each connection.
 const PIPELINES_OF_ESTIMATE: u64 = 8;
+/// It sends at least this many commands, because `redis-benchmark` has no rate for a run below a millisecond.
+const COMMANDS_OF_ESTIMATE_MIN: u64 = 512;
 /// The key that `redis-benchmark` increments unless it chooses keys at random.
 const COUNTER: &str = "counter:__rand_int__";
 
@@ -106,7 +108,8 @@ impl Side {
         let estimate = match self.samples[index].last() {
             Some(sample) => *sample,
             None => {
-                let rough = self.send(row, in_flight * PIPELINES_OF_ESTIMATE).await?;
+                let commands = (in_flight * PIPELINES_OF_ESTIMATE).max(COMMANDS_OF_ESTIMATE_MIN);
+                let rough = self.send(row, commands.next_multiple_of(in_flight)).await?;
                 let warm = self.send(row, fitting(&rough, seconds / 5.0)).await?;
                 self.store.settle(options.settle).await?;
                 warm

@@ -54,6 +54,25 @@ fn force_changes_nothing_while_a_majority_remembers_its_votes() {
 }
 
 #[test]
+fn a_join_may_be_repeated_during_its_transfers_and_after_them() {
+    let mut script = Script::with_spares(3, 2);
+    let hosts = script.hosts();
+    let keys = keys("k", 50);
+    put_all(&mut script, &hosts[..1], &keys);
+    let (first, both) = ([join(hosts[3])], [join(hosts[3]), join(hosts[4])]);
+    let Reply::Plan(plan) = script.plan(hosts[0], &first) else { panic!("no plan") };
+    for _ in 0..20 {
+        committed(&script.commit(hosts[0], &first, plan.plan));
+        script.wait(Duration::from_millis(200));
+    }
+    script.await_rest(AT_REST);
+    committed(&script.commit(hosts[0], &first, plan.plan));
+    assert_eq!(script.node(hosts[0]).unsettled_partitions(), 0);
+    assert!(matches!(script.commit(hosts[0], &both, plan.plan), Reply::Failed(_)));
+    all_are_there(&mut script, &keys);
+}
+
+#[test]
 fn a_member_estimates_data_that_was_just_written_and_a_new_node_makes_no_plan() {
     let mut script = Script::with_spares(3, 1);
     let hosts = script.hosts();

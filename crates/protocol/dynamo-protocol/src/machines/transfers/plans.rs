@@ -57,12 +57,24 @@ impl TransferFacts<'_> {
         plan: u128,
     ) -> Result<Commit, Failure> {
         let (planned, mut view) = self.planned(changes)?;
-        if view.plan != plan {
+        if view.plan != plan && !self.repeats_joins(changes) {
             let detail = "the cluster has changed since this plan was made: plan again";
             return Err(invalid(Invalid::Change, detail.to_string()));
         }
         view.committed = true;
         Ok(Commit::new(Some(planned.members), Some(&planned.plan.layout), Reply::Plan(view)))
+    }
+
+    /// Whether the changes only let nodes join that were let in before. Their transfers change the plan's
+    /// id all the time, but the operator has accepted them already.
+    fn repeats_joins(&self, changes: &[ClusterChange]) -> bool {
+        let members = self.membership.members();
+        let counted = counted_on(members, &self.placement.admitted(self.registers));
+        let is_repeat = |change: &ClusterChange| {
+            let ClusterChange::Join { node } = change else { return false };
+            find_member(members, node).is_ok_and(|id| counted.iter().any(|it| it.node == id))
+        };
+        !changes.is_empty() && changes.iter().all(is_repeat)
     }
 
     /// Withdraws the target layout, which cancels the reconfigurations that are not decided yet.
