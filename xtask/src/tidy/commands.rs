@@ -82,7 +82,7 @@ mod tests {
         let unknown = |call: &str| {
             [format!("there is no `{CALL}{call}`: `cargo xtask help` lists what there is")]
         };
-        assert_eq!(messages("deploy now"), unknown("deploy"));
+        assert_eq!(messages("launch now"), unknown("launch"));
         assert_eq!(messages("cluster explode 2"), unknown("cluster explode"));
         assert_eq!(messages("paper ring-size"), unknown("paper ring-size"));
     }

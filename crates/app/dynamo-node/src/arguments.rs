@@ -18,15 +18,13 @@ pub const INSTALLED_CONFIG: &str = "/etc/dynamo/dynamo.toml";
 
 /// How a new user begins.
 pub const FIRST_STEPS: &str = "\
-To run one node by itself, with one copy of each object:
-  dynamo-node run --single-node DIRECTORY
 To make a cluster, name the address of each machine; `init` prints the next steps:
   dynamo-node init --dir cluster --node a=10.0.0.1 --node b=10.0.0.2 --node c=10.0.0.3
 To make one of three nodes on this machine alone:
   dynamo-node init --dir cluster
 To start a node with the configuration that `init` made for it:
   dynamo-node run --config DIRECTORY/dynamo.toml
-In a checkout of the source code, `cargo xtask cluster up` does all of this.";
+To try it, run `dynamo-node run --single-node DIRECTORY`, or in a checkout `cargo xtask cluster up`.";
 
 /// Runs a node of a Dynamo cluster, and makes the files that a cluster begins with.
 #[derive(Debug, Parser)]

@@ -83,7 +83,7 @@ fn every_command_has_a_man_page() {
         .collect();
     found.sort();
     let commands =
-        ["add-client", "add-node", "completions", "config", "init", "man", "renew", "run"];
+        ["add-client", "add-node", "completions", "config", "init", "man", "ready", "renew", "run"];
     let mut expected = commands.map(|command| format!("dynamo-node-{command}.1")).to_vec();
     expected.push("dynamo-node.1".to_owned());
     assert_eq!(found, expected);
