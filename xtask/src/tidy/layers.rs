@@ -147,7 +147,8 @@ const CONFINED: [(&str, &[&str]); 7] = [
 ];
 
 /// External crates that use no clock, file or socket, so pure crates may use them.
-const PURE: [&str; 12] = [
+const PURE: [&str; 15] = [
+    "arrayvec",
     "base64",
     "blake3",
     "bytes",
@@ -158,7 +159,9 @@ const PURE: [&str; 12] = [
     "rand_core",
     "rand_xoshiro",
     "rkyv",
+    "rustc-hash",
     "siphasher",
+    "smallvec",
     "thiserror",
 ];
 

@@ -11,6 +11,7 @@ use core::time::Duration;
 
 use bytes::Bytes;
 use dynamo_types::planted::{PlantedBug, planted};
+use dynamo_types::small_map::SmallMap;
 use dynamo_types::{Limits, WallTime};
 use dynamo_versioning::{Dot, DotSet, Hlc};
 
@@ -220,7 +221,7 @@ impl<'a> Editor<'a> {
         let reset = |(id, part): (&PartId, &Part)| part.reset_copy().map(|it| (id.clone(), it));
         let shares = self.state.parts.iter().filter_map(reset).collect();
         self.journal.replace_all(self.state, shares);
-        self.state.deadlines.clear();
+        self.state.deadlines = SmallMap::default();
         self.state.cleared = self.state.cleared.max(self.writer.timestamp);
         self.sizes.value = 0;
         self.has_changed = true;
@@ -246,7 +247,7 @@ impl<'a> Editor<'a> {
         if until <= self.writer.now {
             return self.clear();
         }
-        for (generation, old) in self.state.lives() {
+        for (&generation, old) in self.state.lives().iter() {
             let shortenings = old.shortenings.saturating_add(u64::from(until < old.until));
             self.set_life(generation, Life { shortenings, until });
         }
@@ -302,7 +303,8 @@ impl<'a> Editor<'a> {
     /// concurrent update may still bring the items that they say are removed.
     fn forget(&mut self) {
         let State { runs, deadlines, parts, .. } = &mut *self.state;
-        let mut used: BTreeSet<Dot> = deadlines.keys().map(|tag| tag.run).collect();
+        let mut used: BTreeSet<Dot> = BTreeSet::new();
+        used.extend(deadlines.keys().map(|tag| tag.run));
         match parts.index() {
             Some(index) => used.extend(index.runs.keys()),
             None => {
@@ -358,7 +360,9 @@ impl<'a> Editor<'a> {
     /// The generation that takes additions: the one that lives longest. If the key is absent, this
     /// update begins one that lives `until`.
     fn generation(&self, until: WallTime) -> (Dot, Life) {
-        let longest = self.state.lives().into_iter().max_by_key(|(name, life)| (life.until, *name));
+        let lives = self.state.lives();
+        let longest = lives.iter().max_by_key(|(name, life)| (life.until, *name));
+        let longest = longest.map(|(name, life)| (*name, *life));
         longest.unwrap_or((self.writer.dot, Life { shortenings: 0, until }))
     }
 
@@ -413,9 +417,10 @@ impl<'a> Editor<'a> {
     /// The next step of this update's run.
     fn tag(&mut self) -> Tag {
         self.has_changed = true;
-        let run = self.state.runs.entry(self.run).or_default();
-        let step = run.step.saturating_add(1);
-        *run = Run { step, last: self.writer.dot.counter, emptied: None };
+        let step = self.state.runs.get(&self.run).map_or(0, |run| run.step).saturating_add(1);
+        self.state
+            .runs
+            .insert(self.run, Run { step, last: self.writer.dot.counter, emptied: None });
         Tag { run: self.run, step }
     }
 }

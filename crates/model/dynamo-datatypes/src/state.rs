@@ -13,6 +13,7 @@ use alloc::collections::BTreeMap;
 use bytes::Bytes;
 use dynamo_types::WallTime;
 use dynamo_types::planted::{PlantedBug, planted};
+use dynamo_types::small_map::SmallMap;
 use dynamo_versioning::{Dot, Hlc};
 
 use self::parts::Parts;
@@ -25,10 +26,10 @@ pub(crate) const NEVER: WallTime = WallTime(u64::MAX);
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct State {
     /// The runs that the state has seen, by the dot of their first update.
-    pub(crate) runs: BTreeMap<Dot, Run>,
+    pub(crate) runs: SmallMap<Dot, Run>,
     /// The timestamp of the last `SET` or `DEL`. It hides older strings, even concurrent ones.
     pub(crate) cleared: Hlc,
-    pub(crate) deadlines: BTreeMap<Tag, Deadline>,
+    pub(crate) deadlines: SmallMap<Tag, Deadline>,
     pub(crate) parts: Parts,
 }
 
@@ -120,7 +121,7 @@ impl State {
     /// looks at no clock.
     pub fn merge(&mut self, other: &Self) {
         self.deadlines.retain(|tag, _| other.deadlines.contains_key(tag) || !other.has_seen(*tag));
-        for (tag, deadline) in &other.deadlines {
+        for (tag, deadline) in other.deadlines.iter() {
             if !self.has_seen(*tag) {
                 self.deadlines.insert(*tag, *deadline);
             }
@@ -135,9 +136,9 @@ impl State {
                 self.parts.unindexed().insert(id.clone(), theirs.clone());
             }
         }
-        for (name, theirs) in &other.runs {
-            let ours = self.runs.entry(*name).or_default();
-            *ours = (*ours).max(*theirs);
+        for (name, theirs) in other.runs.iter() {
+            let ours = self.runs.get(name).copied().unwrap_or_default();
+            self.runs.insert(*name, ours.max(*theirs));
         }
         self.cleared = self.cleared.max(other.cleared);
     }

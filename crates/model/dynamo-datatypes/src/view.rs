@@ -5,12 +5,13 @@
 //! value. Commands work on a state without them.
 
 use alloc::borrow::Cow;
-use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::collections::BTreeSet;
 use alloc::string::ToString;
 use alloc::vec::Vec;
 use core::time::Duration;
 
 use bytes::Bytes;
+use dynamo_types::small_map::SmallMap;
 use dynamo_types::{Expiry, WallTime};
 use dynamo_versioning::Dot;
 
@@ -18,7 +19,7 @@ use crate::contents::{Contents, Kind, Score, Snapshot, Summary};
 use crate::numbers::parse_integer;
 use crate::outcome::CommandError;
 use crate::state::parts::Index;
-use crate::state::{Body, Life, NEVER, Part, PartId, State};
+use crate::state::{Body, Deadline, Life, NEVER, Part, PartId, State};
 
 /// Finding a place in the index takes as long as this many steps of a walk. A few places never take one.
 const LOOKUP_STEPS: usize = 32;
@@ -83,11 +84,12 @@ impl State {
     }
 
     /// The deadline that counts for each generation.
-    pub(crate) fn lives(&self) -> BTreeMap<Dot, Life> {
-        let mut lives = BTreeMap::new();
-        for deadline in self.deadlines.values() {
-            let life = lives.entry(deadline.generation).or_insert(deadline.life);
-            *life = deadline.life.max(*life);
+    pub(crate) fn lives(&self) -> SmallMap<Dot, Life> {
+        let mut lives = SmallMap::default();
+        for &Deadline { generation, life } in self.deadlines.values() {
+            if lives.get(&generation).is_none_or(|other| life > *other) {
+                lives.insert(generation, life);
+            }
         }
         lives
     }
@@ -220,7 +222,7 @@ impl<'a> View<'a> {
 }
 
 /// Whether the tallies alone prove that no part is hidden, and that each deadline is in use.
-fn hides_nothing(index: &Index, lives: &BTreeMap<Dot, Life>, now: WallTime) -> bool {
+fn hides_nothing(index: &Index, lives: &SmallMap<Dot, Life>, now: WallTime) -> bool {
     index.kinds.len() <= 1
         && !index.kinds.contains_key(&Kind::String)
         && index.contested == 0

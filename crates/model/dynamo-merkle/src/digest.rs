@@ -2,6 +2,8 @@
 
 use core::fmt;
 
+use dynamo_types::hashing::hash_parts;
+
 /// The secret key of a cluster's digests. Without it, nobody can choose records whose digests
 /// cancel out.
 #[derive(Clone, PartialEq, Eq)]
@@ -35,25 +37,10 @@ impl ItemDigest {
     /// dots of all its siblings in canonical order.
     #[must_use]
     pub fn of(key: &TreeKey, name: &[u8], dots: &[u8]) -> Self {
-        /// Most names and dots fit into two blocks of the hash. Hashing them from one buffer avoids
-        /// an incremental hasher, whose setup takes longer than the hash.
-        const GATHERED_MAX: usize = 128;
         // The length in front separates name and dots: a byte that moves between them changes the
         // hash.
         let length = (name.len() as u64).to_be_bytes();
-        let total = length.len() + name.len() + dots.len();
-        let hash = if total <= GATHERED_MAX {
-            let mut gathered = [0; GATHERED_MAX];
-            let (length_at, rest) = gathered.split_at_mut(length.len());
-            length_at.copy_from_slice(&length);
-            rest[..name.len()].copy_from_slice(name);
-            rest[name.len()..][..dots.len()].copy_from_slice(dots);
-            blake3::keyed_hash(&key.0, &gathered[..total])
-        } else {
-            let mut hasher = blake3::Hasher::new_keyed(&key.0);
-            hasher.update(&length).update(name).update(dots);
-            hasher.finalize()
-        };
+        let hash = hash_parts(Some(&key.0), &[&length, name, dots]);
         let mut first = [0; 16];
         first.copy_from_slice(&hash.as_bytes()[..16]);
         Self(u128::from_be_bytes(first))

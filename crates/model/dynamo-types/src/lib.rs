@@ -4,8 +4,8 @@
 //! **Internal.** The other crates re-export what their users need of this one.
 //!
 //! Constructors check their input, so no other code needs to. There is no protocol and no clock
-//! here. [`cursor`], [`varint`] and [`checksummed`] are the parts that the encodings of other crates
-//! share.
+//! here. [`cursor`], [`varint`], [`checksummed`] and [`hashing`] are the parts that the encodings of
+//! other crates share. [`small_map`] and `id_map` hold what every request creates.
 //!
 //! Reading order: [`identity`], [`checkpoint_name`], [`register_tag`], [`name`], [`position`],
 //! [`time`], [`quorum`], [`settings`], [`policy`], [`sla`], [`expiry`], [`limits`],
@@ -25,6 +25,9 @@ pub mod format;
 #[cfg(feature = "testing")]
 pub mod golden;
 pub mod group_digests;
+pub mod hashing;
+#[cfg(feature = "id-map")]
+pub mod id_map;
 pub mod identity;
 pub mod limits;
 pub mod name;
@@ -35,6 +38,7 @@ pub mod quorum;
 pub mod register_tag;
 pub mod settings;
 pub mod sla;
+pub mod small_map;
 pub mod time;
 pub mod varint;
 

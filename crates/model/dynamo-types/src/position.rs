@@ -4,6 +4,7 @@ use core::fmt;
 
 use thiserror::Error;
 
+use crate::hashing::hash_parts;
 use crate::name::{Bucket, Key, ObjectName};
 
 /// Where an object lies on the ring: the first 128 bits of the BLAKE3 hash of its name (Paper §4.1,
@@ -17,23 +18,9 @@ impl Position {
     /// and `a/bc` have different positions.
     #[must_use]
     pub fn of(bucket: &Bucket, key: &Key) -> Self {
-        /// Most names fit two blocks of the hash. For these, one call on gathered bytes is faster,
-        /// because setting up an incremental hasher takes longer than the hash itself.
-        const GATHERED_MAX: usize = 128;
         let (bucket, key) = (bucket.as_bytes(), key.as_bytes());
         let length = u8::try_from(bucket.len()).expect("bucket names are short");
-        let total = 1 + bucket.len() + key.len();
-        let hash = if total <= GATHERED_MAX {
-            let mut gathered = [0; GATHERED_MAX];
-            gathered[0] = length;
-            let (bucket_at, rest) = gathered[1..].split_at_mut(bucket.len());
-            bucket_at.copy_from_slice(bucket);
-            rest[..key.len()].copy_from_slice(key);
-            blake3::hash(&gathered[..total])
-        } else {
-            blake3::Hasher::new().update(&[length]).update(bucket).update(key).finalize()
-        };
-        Self::of_hash(&hash)
+        Self::of_hash(&hash_parts(None, &[&[length], bucket, key]))
     }
 
     /// The position of a key that belongs to no bucket. Any set of keys spreads evenly over the ring.

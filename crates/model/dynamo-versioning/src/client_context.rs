@@ -15,6 +15,7 @@ use core::fmt;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use dynamo_types::hashing::hash_parts;
 use dynamo_types::limits::CONTEXT_TEXT_BYTES_MAX;
 use dynamo_types::{ClusterId, NodeId, ObjectName};
 use thiserror::Error;
@@ -230,13 +231,11 @@ fn fitting(whole: &DotSet, essential: impl IntoIterator<Item = Dot>) -> DotSet {
 
 fn tag(key: &ContextKey, cluster: ClusterId, name: &ObjectName, signed: &[u8]) -> blake3::Hash {
     let (bucket, object_key) = (name.bucket.as_bytes(), name.key.as_bytes());
-    let mut hasher = blake3::Hasher::new_keyed(&key.0);
-    hasher.update(&cluster.0.to_be_bytes());
     // Lengths in front, so that no two names feed the same bytes.
-    hasher.update(&(bucket.len() as u64).to_be_bytes()).update(bucket);
-    hasher.update(&(object_key.len() as u64).to_be_bytes()).update(object_key);
-    hasher.update(signed);
-    hasher.finalize()
+    let [bucket_length, key_length] =
+        [bucket, object_key].map(|it| (it.len() as u64).to_be_bytes());
+    let cluster = cluster.0.to_be_bytes();
+    hash_parts(Some(&key.0), &[&cluster, &bucket_length, bucket, &key_length, object_key, signed])
 }
 
 /// `None` if a body with the right tag cannot be read. Only another program writes such a body.

@@ -2,15 +2,15 @@
 //!
 //! One type serves as a record's context, as a replica's dot clock and as its horizon. Most sets
 //! are tiny: one to three actors with one interval each. All intervals therefore lie in one sorted
-//! vector, so that a set costs one allocation and the operations on two sets are single passes.
+//! list. Such a set needs no allocation, and the operations on two sets are single passes.
 
 mod encoding;
 
-use alloc::vec::Vec;
 use core::cmp::Ordering;
 use core::fmt;
 
 use dynamo_types::ActorId;
+use smallvec::SmallVec;
 
 pub use encoding::DecodeDotSetError;
 
@@ -24,13 +24,16 @@ struct Interval {
     hi: u64,
 }
 
+/// Has room for one interval of each of three replicas.
+type Intervals = SmallVec<[Interval; 3]>;
+
 /// A set of dots.
 ///
 /// Kept as half-open intervals `(lo, hi]`, sorted, disjoint and never adjacent, so that equal sets
 /// are equal values and have equal bytes.
-#[derive(Clone, PartialEq, Eq, Hash, Default)]
+#[derive(PartialEq, Eq, Hash, Default)]
 pub struct DotSet {
-    intervals: Vec<Interval>,
+    intervals: Intervals,
 }
 
 impl DotSet {
@@ -87,11 +90,11 @@ impl DotSet {
             return;
         }
         let at = self.first_ending_at_or_above(dot.actor, dot.counter);
-        let whole = self.intervals[at];
+        let whole = self.intervals.remove(at);
         let below = Interval { hi: dot.counter - 1, ..whole };
         let above = Interval { lo: dot.counter, ..whole };
         let rest = [below, above].into_iter().filter(|i| i.lo < i.hi);
-        self.intervals.splice(at..=at, rest);
+        self.intervals.insert_many(at, rest);
     }
 
     /// Adds all dots of the other set.
@@ -104,11 +107,10 @@ impl DotSet {
             return;
         }
         if self.is_empty() {
-            self.intervals.clone_from(&other.intervals);
+            *self = other.clone();
             return;
         }
-        let mut joined: Vec<Interval> =
-            Vec::with_capacity(self.intervals.len() + other.intervals.len());
+        let mut joined = Intervals::with_capacity(self.intervals.len().max(other.intervals.len()));
         let mut left = self.intervals.iter().copied().peekable();
         let mut right = other.intervals.iter().copied().peekable();
         loop {
@@ -132,7 +134,7 @@ impl DotSet {
     #[must_use]
     pub fn intersection(&self, other: &Self) -> Self {
         let (mut l, mut r) = (0, 0);
-        let mut common = Vec::new();
+        let mut common = Intervals::new();
         while let (Some(left), Some(right)) = (self.intervals.get(l), other.intervals.get(r)) {
             match left.actor.cmp(&right.actor) {
                 Ordering::Less => l += 1,
@@ -155,7 +157,7 @@ impl DotSet {
 
     /// Removes all dots of the other set from this one.
     pub fn subtract(&mut self, other: &Self) {
-        let mut rest = Vec::with_capacity(self.intervals.len());
+        let mut rest = Intervals::with_capacity(self.intervals.len());
         let mut r = 0;
         for &whole in &self.intervals {
             let mut lo = whole.lo;
@@ -218,6 +220,13 @@ impl DotSet {
 
     fn first_ending_at_or_above(&self, actor: ActorId, counter: u64) -> usize {
         self.intervals.partition_point(|i| (i.actor, i.hi) < (actor, counter))
+    }
+}
+
+impl Clone for DotSet {
+    fn clone(&self) -> Self {
+        // A `SmallVec` clones item by item, and rounds its capacity up to a power of two.
+        Self { intervals: Intervals::from_slice(&self.intervals) }
     }
 }
 

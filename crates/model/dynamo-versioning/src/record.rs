@@ -379,19 +379,19 @@ impl Record {
         replaced: &DotSet,
         claim: DotSet,
     ) -> Self {
+        self.retain(|dot| !replaced.contains(dot));
         if self.siblings.len() == 1 && self.claims.is_empty() {
             self.claims.push(self.context.clone());
         }
-        self.retain(|dot| !replaced.contains(dot));
         self.context.union_with(&claim);
         self.hlc_max = self.hlc_max.max(sibling.hlc);
         let at = self.siblings.partition_point(|s| s.dot < sibling.dot);
         self.siblings.insert(at, sibling);
         // Every dot that a record covers was replaced by one of its siblings, directly or through
         // other versions. So a single sibling has replaced all of them.
-        let alone = self.siblings.len() == 1;
-        self.claims.insert(at, if alone { self.context.clone() } else { claim });
-        self.leave_out_lone_claim();
+        if self.siblings.len() > 1 {
+            self.claims.insert(at, claim);
+        }
         let mut message = self.piece(at);
         if planted(PlantedBug::WriteClaimsWholeContext) {
             message.context = self.context.clone();

@@ -1,11 +1,11 @@
 //! The decision about each request, from its arrival to its reply.
 
-use alloc::collections::BTreeMap;
 use core::time::Duration;
 
 use dynamo_datatypes::Outcome;
 use dynamo_messages::{Failure, PeerMessage, Reply, Request};
 use dynamo_protocol::{ClientId, Node};
+use dynamo_types::id_map::IdMap;
 use dynamo_types::limits::OBJECT_BYTES_MAX;
 use dynamo_types::{Instant, Now};
 
@@ -74,7 +74,7 @@ pub struct Admission {
     bulk: Queue,
     bulk_yields_until: Instant,
     /// Every get without an answer. The state machine bounds those that have started.
-    gets: BTreeMap<ClientId, Get>,
+    gets: IdMap<ClientId, Get>,
 }
 
 /// A get, kept in case it needs a second attempt.
@@ -98,7 +98,7 @@ impl Admission {
             large_gets: Queue::new(Room::Bytes(limits.started_bytes_max)),
             bulk: Queue::new(Room::Requests(limits.bulk_requests_max)),
             bulk_yields_until: Instant::ZERO,
-            gets: BTreeMap::new(),
+            gets: IdMap::default(),
         }
     }
 

@@ -34,6 +34,7 @@ use dynamo_messages::{PiecePlace, ReadOutcome};
 use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_types::{Instant, NodeId};
 use dynamo_versioning::Record;
+use smallvec::SmallVec;
 
 use answers::{Answer, Answers};
 use checks::Checks;
@@ -56,7 +57,7 @@ pub struct Get {
     /// Index of the next node to ask, in `plan.replicas` followed by `plan.fallbacks`.
     next: usize,
     /// Nodes that still owe an answer, or a part of one.
-    waiting: Vec<NodeId>,
+    waiting: SmallVec<[NodeId; 4]>,
     /// Replicas with a damaged row or an incomplete partition. They do not count as answers, and
     /// repair sends them everything.
     unsure: Vec<NodeId>,
@@ -101,7 +102,7 @@ impl Get {
         let mut get = Self {
             plan,
             next: 0,
-            waiting: Vec::new(),
+            waiting: SmallVec::new(),
             unsure: Vec::new(),
             answers: Answers::default(),
             checks: Checks::default(),

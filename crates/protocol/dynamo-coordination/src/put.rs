@@ -39,6 +39,7 @@ use dynamo_messages::WriteOutcome;
 use dynamo_ring::ReplicaSet;
 use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_types::{Instant, NodeId, QuorumMet};
+use smallvec::SmallVec;
 
 pub use local::LocalQuorum;
 pub use zones::Zones;
@@ -197,7 +198,7 @@ pub struct PutAcknowledgements {
     degradation: Degradation,
     met: QuorumMet,
     /// At most one own copy and one hint for each member.
-    states: Vec<(Placement, CopyState)>,
+    states: SmallVec<[(Placement, CopyState); 4]>,
     /// Members for which the machine has requested a fallback, whether or not one was found.
     stood_in: BTreeSet<NodeId>,
     /// The members in `stood_in` for which no fallback was left.
@@ -419,8 +420,8 @@ impl PutAcknowledgements {
 
     /// One copy for each member, preferring its own copy over a hint. `with_pending` includes
     /// copies that may still arrive.
-    fn copies(&self, with_pending: bool) -> Vec<Copy> {
-        let mut copies: Vec<Copy> = Vec::new();
+    fn copies(&self, with_pending: bool) -> SmallVec<[Copy; 4]> {
+        let mut copies = SmallVec::<[Copy; 4]>::new();
         for (placement, state) in &self.states {
             let synced = match *state {
                 CopyState::Stored { synced } => synced,

@@ -6,8 +6,8 @@
 //! The queues need no bound of their own: each step has a place of `redis.requests_max`, or is the
 //! only one of its connection.
 
-use std::collections::btree_map::Entry;
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::hash_map::Entry;
+use std::collections::{BTreeSet, HashMap, VecDeque};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -69,7 +69,7 @@ pub(crate) struct Queues {
     store: Arc<Store>,
     door: Arc<Door>,
     metrics: Arc<Metrics>,
-    waiting: Mutex<BTreeMap<ObjectName, VecDeque<Job>>>,
+    waiting: Mutex<HashMap<ObjectName, VecDeque<Job>>>,
     senders: AtomicU64,
 }
 
@@ -124,8 +124,8 @@ impl Queues {
             Entry::Vacant(queue) => {
                 // Unless another thread takes it, the task starts when the connection has queued all
                 // that it has read.
-                tokio::spawn(Arc::clone(self).serve(queue.key().clone()));
-                queue.insert(VecDeque::from([job]));
+                tokio::spawn(Arc::clone(self).serve(queue.key().clone(), vec![job]));
+                queue.insert(VecDeque::new());
             }
         }
         answered
@@ -146,13 +146,13 @@ impl Queues {
         }
     }
 
-    fn waiting(&self) -> MutexGuard<'_, BTreeMap<ObjectName, VecDeque<Job>>> {
+    fn waiting(&self) -> MutexGuard<'_, HashMap<ObjectName, VecDeque<Job>>> {
         self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Sends one update after the other, until the key's queue is empty.
-    async fn serve(self: Arc<Self>, name: ObjectName) {
-        let (mut unfinished, mut listings) = (Vec::new(), FIRST_LISTINGS);
+    async fn serve(self: Arc<Self>, name: ObjectName, mut unfinished: Vec<Job>) {
+        let mut listings = FIRST_LISTINGS;
         while let Some(batch) = self.next_batch(&name, unfinished, listings) {
             let began = self.store.clock.monotonic();
             let updated = self.update(&name, &batch).await;
@@ -180,6 +180,9 @@ impl Queues {
     ) -> Option<Vec<Job>> {
         let mut waiting = self.waiting();
         let queue = waiting.get_mut(name)?;
+        if queue.is_empty() && unfinished.len() == 1 {
+            return Some(unfinished);
+        }
         unfinished.into_iter().rev().for_each(|job| queue.push_front(job));
         let Some(first) = queue.front() else {
             waiting.remove(name);

@@ -1,9 +1,8 @@
 //! The clients that wait for replies of the state machine.
 
-use std::collections::BTreeMap;
-
 use dynamo_messages::Reply;
 use dynamo_protocol::ClientId;
+use dynamo_types::id_map::IdMap;
 use tokio::sync::oneshot;
 
 use crate::native::Call;
@@ -23,7 +22,7 @@ pub(crate) enum Waiter {
 #[derive(Debug, Default)]
 pub(crate) struct Waiters {
     next: u64,
-    waiting: BTreeMap<ClientId, Waiter>,
+    waiting: IdMap<ClientId, Waiter>,
 }
 
 impl Waiters {

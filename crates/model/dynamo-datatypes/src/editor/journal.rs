@@ -4,6 +4,7 @@ use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
 use dynamo_types::planted::{PlantedBug, planted};
+use dynamo_types::small_map::SmallMap;
 use dynamo_versioning::{Dot, Hlc};
 
 use crate::state::parts::Parts;
@@ -23,9 +24,9 @@ enum Undo {
 
 /// A moment of an update: all of the state but its parts, and the length of the journal.
 pub(crate) struct Moment {
-    runs: BTreeMap<Dot, Run>,
+    runs: SmallMap<Dot, Run>,
     cleared: Hlc,
-    deadlines: BTreeMap<Tag, Deadline>,
+    deadlines: SmallMap<Tag, Deadline>,
     length: usize,
 }
 

@@ -6,8 +6,10 @@ use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
 use bytes::{Buf, Bytes};
+use dynamo_types::small_map::SmallMap;
 use dynamo_types::{ActorId, WallTime};
 use dynamo_versioning::{Dot, Hlc};
+use smallvec::SmallVec;
 
 use super::patch::Patch;
 use super::{Body, Deadline, Fold, Life, NEVER, Part, PartId, Run, Share, State, Sum, Tag};
@@ -53,7 +55,7 @@ impl State {
             Body::Share(_) | Body::Fold(_) => id.name.len() + ENTRY_BYTES,
         });
         let capacity = values.sum::<usize>() + (self.entries() + 1) * ENTRY_BYTES;
-        let mut out = Output { bytes: Vec::with_capacity(capacity), dots: BTreeMap::new() };
+        let mut out = Output { bytes: Vec::with_capacity(capacity), dots: SmallMap::default() };
         out.put(&layout);
         out.timestamp(self.cleared);
         out.put(&(self.runs.len() as u64));
@@ -71,15 +73,15 @@ impl State {
     /// Refuses everything that [`encode`](Self::encode) would not have written, unless it is
     /// [patchable](Self::is_patchable) and its patches give a valid state.
     pub fn decode(bytes: &Bytes) -> Result<Self, DecodeError> {
-        let mut input = Input { reader: Reader::new(bytes), dots: Vec::new() };
+        let mut input = Input { reader: Reader::new(bytes), dots: SmallVec::new() };
         match input.get()? {
             LAYOUT | PATCHABLE_LAYOUT => {}
             layout => return Err(DecodeError::Unknown { what: "layout", number: layout }),
         }
         let mut state = Self {
             cleared: input.timestamp()?,
-            runs: input.entries(Input::run)?,
-            deadlines: input.entries(Input::deadline)?,
+            runs: input.few_entries(Input::run)?,
+            deadlines: input.few_entries(Input::deadline)?,
             parts: input.entries(Input::part)?.into(),
         };
         if Self::is_patchable(bytes) {
@@ -105,7 +107,7 @@ impl State {
 /// Each dot is written once, where it first occurs. Later mentions are its number.
 struct Output {
     bytes: Vec<u8>,
-    dots: BTreeMap<Dot, u64>,
+    dots: SmallMap<Dot, u64>,
 }
 
 impl Output {
@@ -119,9 +121,10 @@ impl Output {
 
     fn dot(&mut self, dot: Dot) {
         let next = self.dots.len() as u64;
-        let number = *self.dots.entry(dot).or_insert(next);
+        let number = self.dots.get(&dot).copied().unwrap_or(next);
         self.put(&number);
         if number == next {
+            self.dots.insert(dot, number);
             self.bytes.bytes(&dot.actor.0.to_be_bytes());
             self.put(&dot.counter);
         }
@@ -180,7 +183,7 @@ impl Output {
 
 struct Input<'a> {
     reader: Reader<'a>,
-    dots: Vec<Dot>,
+    dots: SmallVec<[Dot; 4]>,
 }
 
 impl Input<'_> {
@@ -228,6 +231,20 @@ impl Input<'_> {
             let (key, value) = read(self)?;
             let is_last = map.last_key_value().is_none_or(|(last, _)| *last < key);
             require(is_last, "the order of entries")?;
+            map.insert(key, value);
+        }
+        Ok(map)
+    }
+
+    /// Like [`entries`](Self::entries), for a map that seldom has more than two.
+    fn few_entries<K: Ord + Copy, V>(
+        &mut self,
+        read: impl Fn(&mut Self) -> Result<(K, V), DecodeError>,
+    ) -> Result<SmallMap<K, V>, DecodeError> {
+        let (mut map, mut last) = (SmallMap::default(), None);
+        for _ in 0..self.get::<u64>()? {
+            let (key, value) = read(self)?;
+            require(last.replace(key) < Some(key), "the order of entries")?;
             map.insert(key, value);
         }
         Ok(map)

@@ -242,14 +242,10 @@ fn mark_of(part: &Part) -> Option<Option<Dot>> {
 }
 
 /// Writes or removes an entry, and returns the old one.
-pub(crate) fn set<K: Ord + Clone, V>(
-    map: &mut BTreeMap<K, V>,
-    key: &K,
-    value: Option<V>,
-) -> Option<V> {
-    match value {
-        Some(value) => map.insert(key.clone(), value),
-        None => map.remove(key),
+fn set(map: &mut BTreeMap<PartId, Part>, id: &PartId, part: Option<Part>) -> Option<Part> {
+    match part {
+        Some(part) => map.insert(id.clone(), part),
+        None => map.remove(id),
     }
 }
 

@@ -4,13 +4,15 @@
 
 use alloc::string::ToString;
 use alloc::vec::Vec;
+use core::mem::MaybeUninit;
 
 use bytes::Bytes;
 use rkyv::api::low::{self, LowSerializer, LowValidator};
 use rkyv::bytecheck::CheckBytes;
 use rkyv::rancor::Error;
-use rkyv::ser::allocator::{Arena, ArenaHandle};
+use rkyv::ser::allocator::SubAllocator;
 use rkyv::{Archive, Serialize};
+use smallvec::SmallVec;
 
 use super::error::DecodeError;
 use super::frame::Head;
@@ -18,12 +20,12 @@ use super::frame::Head;
 /// Builds a frame in a buffer of exactly its size.
 pub(super) fn write<T>(head: Head, kind: u8, flat: &T) -> Bytes
 where
-    T: Flat + for<'a> Serialize<LowSerializer<&'a mut Vec<u8>, ArenaHandle<'a>, Error>>,
+    T: Flat + for<'a> Serialize<LowSerializer<&'a mut Vec<u8>, SubAllocator<'a>, Error>>,
 {
     let mut buffer = head.begin(kind, size_of::<T::Archived>() + flat.indirect_bytes());
-    // rkyv uses the scratch space only for lists of structures, so it starts empty.
-    let mut arena = Arena::with_capacity(0);
-    low::to_bytes_in_with_alloc::<_, _, Error>(flat, &mut buffer, arena.acquire())
+    let mut scratch: SmallVec<[_; 64]> =
+        SmallVec::from_elem(MaybeUninit::uninit(), flat.scratch_bytes());
+    low::to_bytes_in_with_alloc::<_, _, Error>(flat, &mut buffer, SubAllocator::new(&mut scratch))
         .expect("a buffer takes any flat value below 2 GiB");
     buffer.into()
 }
@@ -45,6 +47,12 @@ pub(super) trait Flat: Archive {
     /// The bytes to which the archived value points: the contents of its byte strings and lists.
     #[inline]
     fn indirect_bytes(&self) -> usize {
+        0
+    }
+
+    /// Enough scratch space for rkyv, which keeps a resolver for each item of a list.
+    #[inline]
+    fn scratch_bytes(&self) -> usize {
         0
     }
 }
@@ -69,12 +77,24 @@ impl<T: Flat> Flat for Option<T> {
     fn indirect_bytes(&self) -> usize {
         self.as_ref().map_or(0, T::indirect_bytes)
     }
+
+    #[inline]
+    fn scratch_bytes(&self) -> usize {
+        self.as_ref().map_or(0, T::scratch_bytes)
+    }
 }
 
 impl<T: Flat> Flat for Vec<T> {
     #[inline]
     fn indirect_bytes(&self) -> usize {
         self.iter().map(|item| size_of::<T::Archived>() + item.indirect_bytes()).sum()
+    }
+
+    #[inline]
+    fn scratch_bytes(&self) -> usize {
+        // rkyv does not give back the padding in front of an item's list, so the items add up.
+        let of_items: usize = self.iter().map(T::scratch_bytes).sum();
+        align_of::<T::Resolver>() + self.len() * size_of::<T::Resolver>() + of_items
     }
 }
 
@@ -100,6 +120,12 @@ macro_rules! tuples {
             fn indirect_bytes(&self) -> usize {
                 let ($first, $($rest),*) = self;
                 $first.indirect_bytes() $(+ $rest.indirect_bytes())*
+            }
+
+            #[inline]
+            fn scratch_bytes(&self) -> usize {
+                let ($first, $($rest),*) = self;
+                $first.scratch_bytes() $(+ $rest.scratch_bytes())*
             }
         }
 

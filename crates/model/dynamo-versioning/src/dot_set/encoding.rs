@@ -13,7 +13,7 @@ use alloc::vec::Vec;
 use dynamo_types::{ActorId, varint};
 use thiserror::Error;
 
-use super::{DotSet, Interval};
+use super::{DotSet, Interval, Intervals};
 use crate::cursor::{Cursor, ReadFieldError};
 
 /// The fewest bytes that an interval can take, for bounding allocations by the input.
@@ -75,7 +75,7 @@ impl DotSet {
     pub fn decode(bytes: &[u8]) -> Result<(Self, usize), DecodeDotSetError> {
         let mut cursor = Cursor::new(bytes);
         let actors = cursor.varint()?;
-        let mut intervals: Vec<Interval> = Vec::new();
+        let mut intervals = Intervals::new();
         for _ in 0..actors {
             let actor = ActorId(cursor.u64()?);
             if intervals.last().is_some_and(|last| last.actor >= actor) {

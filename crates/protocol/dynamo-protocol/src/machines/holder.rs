@@ -14,10 +14,10 @@ mod walks;
 mod writes;
 
 use alloc::boxed::Box;
-use alloc::collections::BTreeMap;
 
 use dynamo_ledger::LedgerNames;
 use dynamo_types::NodeId;
+use dynamo_types::id_map::IdMap;
 
 use crate::effect::LoadId;
 use crate::machines::base::Base;
@@ -36,7 +36,7 @@ const PEER_READS_MAX: usize = 4096;
 
 #[derive(Debug, Default)]
 pub(crate) struct HolderState {
-    reads: BTreeMap<LoadId, Box<PendingRead>>,
+    reads: IdMap<LoadId, Box<PendingRead>>,
     walks: Walks,
     /// `None` until a walk needs a ledger.
     ledgers: Option<LedgerNames>,

@@ -13,7 +13,6 @@
 //! Only the gets and puts of clients use the cache. Listings, explanations, the scrub, repairs and
 //! transfers read the disk, so they find its damage and displace no row.
 
-use alloc::boxed::Box;
 use alloc::vec::Vec;
 use core::ops::RangeInclusive;
 
@@ -23,6 +22,7 @@ use dynamo_messages::patches::lone_value;
 use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_types::{ObjectName, PartitionId, Position};
 use dynamo_versioning::StoredRecord;
+use smallvec::SmallVec;
 
 use super::keyed_queue::{HashKey, KeyedQueue};
 use super::slots::SlotKey;
@@ -53,10 +53,13 @@ pub(super) struct RowCache {
     bytes_max: usize,
 }
 
+/// A short name lies in its entry, so a look-up finds it without another miss of the processor's cache.
+type Name = SmallVec<[u8; 32]>;
+
 #[derive(Debug)]
 struct Entry {
     /// The bucket's name, a slash and the key. Two names could be crafted to have one position.
-    name: Box<[u8]>,
+    name: Name,
     /// Empty if the row was dropped.
     row: Bytes,
     /// The row counts only while its arc has this generation.
@@ -300,8 +303,11 @@ impl Entry {
 }
 
 /// A copy of a name. The original may be a slice of a message, and keep all of that in memory.
-fn joined(name: &ObjectName) -> Box<[u8]> {
-    [&name.bucket.as_bytes()[..], b"/", &name.key.as_bytes()[..]].concat().into()
+fn joined(name: &ObjectName) -> Name {
+    let parts = [&name.bucket.as_bytes()[..], b"/", &name.key.as_bytes()[..]];
+    let mut joined = Name::with_capacity(parts.iter().map(|part| part.len()).sum());
+    parts.iter().for_each(|part| joined.extend_from_slice(part));
+    joined
 }
 
 fn arc_of(position: Position) -> usize {

@@ -1,6 +1,6 @@
 //! Numbers the node's reads of the disk, and records who waits for each load.
 
-use alloc::collections::BTreeMap;
+use dynamo_types::id_map::IdMap;
 
 use super::slots::SlotKey;
 use crate::effect::{LoadId, ScanId};
@@ -23,7 +23,7 @@ pub(crate) enum LoadOwner {
 /// Ids only grow, so the cache can tell whether a load began before a store ended.
 #[derive(Debug, Default)]
 pub(crate) struct Loads {
-    owners: BTreeMap<LoadId, LoadOwner>,
+    owners: IdMap<LoadId, LoadOwner>,
     last: u64,
 }
 
@@ -57,6 +57,6 @@ impl Loads {
 
     /// The number of loads that slots wait for.
     pub(super) fn slot_count(&self) -> usize {
-        self.owners.values().filter(|owner| matches!(owner, LoadOwner::Slot(_))).count()
+        self.owners.count(|owner| matches!(owner, LoadOwner::Slot(_)))
     }
 }

@@ -30,15 +30,15 @@ mod lifecycle;
 
 use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, VecDeque};
-use alloc::vec::Vec;
 
 use bytes::Bytes;
 use dynamo_types::{NodeId, ObjectName, Position};
 use dynamo_versioning::{DotSet, Record, StoredRecord};
 
+use super::Job;
 use super::cache::{CachedRow, decode_own_row};
 use super::loads::{LoadOwner, Loads};
-use super::{Job, ReplyTo};
+use super::turns::Awaiting;
 use crate::effect::{Column, LoadId};
 use crate::rows::{self, Hint};
 
@@ -158,7 +158,7 @@ struct Storing {
     /// The bytes of `after`, if the cache shall have them.
     row_to_cache: Option<CachedRow>,
     /// Where to report the end of the store.
-    awaiting: Vec<ReplyTo>,
+    awaiting: Awaiting,
     /// Bytes of the jobs that are being stored.
     bytes: usize,
 }

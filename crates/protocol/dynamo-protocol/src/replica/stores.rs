@@ -15,6 +15,7 @@ use dynamo_messages::WriteOutcome;
 use dynamo_types::{CheckpointName, Durability, Instant, Now};
 
 use super::copies::CheckpointTaken;
+use super::turns::Awaiting;
 use super::{Effects, MetaTag, ReplicaEffect, ReplyTo};
 use crate::counters::Counters;
 use crate::effect::{Column, StoreId, StoreWrite};
@@ -123,7 +124,7 @@ impl Stores {
     }
 
     /// Adds answers that wait for the end of the batch, and so of all earlier ones.
-    pub(super) fn add_barriers(&mut self, to: Vec<ReplyTo>) {
+    pub(super) fn add_barriers(&mut self, to: impl IntoIterator<Item = ReplyTo>) {
         self.batch.dependents.barriers.extend(to);
     }
 
@@ -194,7 +195,7 @@ impl Stores {
     /// the record, or what made the version obsolete, may have been stored without one.
     pub(super) fn answer_unchanged(
         &mut self,
-        to: Vec<ReplyTo>,
+        to: Awaiting,
         durability: Durability,
         effects: &mut Effects,
     ) {

@@ -27,6 +27,7 @@ use dynamo_messages::WriteOutcome;
 use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_types::{Durability, NodeId, Now, PartitionId};
 use dynamo_versioning::{DotSet, HybridClock, Record};
+use smallvec::SmallVec;
 
 use super::chains::Chains;
 use super::copies::Copies;
@@ -39,6 +40,9 @@ use crate::rows::JournalEntry;
 use crate::trace::TypeTrace;
 
 pub(crate) use updates::LocalUpdate;
+
+/// The answers of a turn. Only a hot key has several.
+pub(super) type Awaiting = SmallVec<[ReplyTo; 1]>;
 
 /// One turn, and all that its jobs may use.
 pub(super) struct Turn<'a> {
@@ -67,12 +71,12 @@ pub(super) struct TurnResult {
     /// Whether a version arrived that this copy had lost.
     pub(super) lost: bool,
     /// The versions for the journal.
-    pub(super) entries: Vec<JournalEntry>,
+    pub(super) entries: SmallVec<[JournalEntry; 1]>,
     /// The contexts to add to the horizon.
     pub(super) collected: Option<DotSet>,
     pub(super) durability: Durability,
     /// Answers that wait until the record is stored with that durability.
-    pub(super) awaiting: Vec<ReplyTo>,
+    pub(super) awaiting: Awaiting,
     /// Answers that wait for the checkpoint that the turn has asked for.
     pub(super) barriers: Vec<ReplyTo>,
     /// Bytes of the jobs that have run.
@@ -104,10 +108,10 @@ impl<'a> Turn<'a> {
             result: TurnResult {
                 changed: false,
                 lost: false,
-                entries: Vec::new(),
+                entries: SmallVec::new(),
                 collected: None,
                 durability: Durability::Buffered,
-                awaiting: Vec::new(),
+                awaiting: Awaiting::new(),
                 barriers: Vec::new(),
                 bytes: 0,
                 serves_client: false,

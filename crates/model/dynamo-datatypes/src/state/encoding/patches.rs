@@ -1,9 +1,10 @@
 //! The bytes of the patches that follow a state of layout 2.
 
-use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
 use bytes::Bytes;
+use dynamo_types::small_map::SmallMap;
+use smallvec::SmallVec;
 
 use super::{Input, Output, is_valid, require};
 use crate::codec::{DecodeError, Field, Reader};
@@ -14,7 +15,7 @@ use crate::state::{Body, PartId, State};
 impl Patch {
     /// The patch's bytes, with their length in front.
     pub(crate) fn encode(&self, adds_nothing: bool) -> Bytes {
-        let mut out = Output { bytes: Vec::new(), dots: BTreeMap::new() };
+        let mut out = Output { bytes: Vec::new(), dots: SmallMap::default() };
         out.put(&adds_nothing);
         out.timestamp(self.cleared);
         out.changes(&self.runs, |out, name| out.dot(*name), Output::run);
@@ -35,7 +36,7 @@ impl Patch {
     pub(crate) fn decode_first(bytes: &Bytes) -> Result<(Self, usize), DecodeError> {
         let mut frames = Reader::new(bytes);
         let body = Bytes::read(&mut frames)?;
-        let mut input = Input { reader: Reader::new(&body), dots: Vec::new() };
+        let mut input = Input { reader: Reader::new(&body), dots: SmallVec::new() };
         input.get::<bool>()?;
         let cleared = input.timestamp()?;
         let runs = input.changes(Input::dot, Input::run)?;

@@ -22,6 +22,7 @@ use dynamo_repair::send_window::SendWindow;
 use dynamo_types::limits::{OBJECT_BYTES_MAX, TIMEOUT_MS_MAX};
 use dynamo_types::{Durability, Instant, NodeId, ObjectName};
 use dynamo_versioning::Record;
+use smallvec::SmallVec;
 
 use super::Base;
 use crate::effect::Lane;
@@ -139,7 +140,7 @@ impl Base {
         &mut self,
         (to, lane): (NodeId, Lane),
         ReplyHeader { operation, known, settings_version, queue }: ReplyHeader,
-        outcomes: Vec<ReadOutcome>,
+        outcomes: SmallVec<[ReadOutcome; 1]>,
         until: Instant,
         confirms_quickly: bool,
     ) {

@@ -1,7 +1,6 @@
 //! Reads of this node's own rows, and collection checks.
 
 use alloc::boxed::Box;
-use alloc::vec;
 use alloc::vec::Vec;
 
 use dynamo_messages::{
@@ -12,6 +11,7 @@ use dynamo_register::requests;
 use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_types::{Bytes, Format, Instant, NodeId, PartitionId, Position};
 use dynamo_versioning::Record;
+use smallvec::{SmallVec, smallvec};
 
 use super::{Asker, Holder, PEER_READS_MAX};
 use crate::effect::{Column, Effect, Lane, LoadId};
@@ -29,6 +29,9 @@ pub(super) const READS_PER_QUESTION: usize = 7;
 /// Programs that know this format confirm a piece of an answer without a sync of their disk.
 const CONFIRMED_QUICKLY_FROM: Format = Format(2);
 
+/// The pieces of one answer. Only a large record with siblings has several.
+type Outcomes = SmallVec<[ReadOutcome; 1]>;
+
 /// A read under way, and the node that asked for it.
 #[derive(Debug)]
 pub(crate) struct PendingRead {
@@ -41,6 +44,8 @@ pub(crate) struct PendingRead {
     hints: Option<FoundHints>,
     /// The version of a large collection that the asker has in memory.
     base: Option<VersionName>,
+    /// Whether the row comes from the cache, and so need not be offered to it.
+    is_cached: bool,
 }
 
 impl PendingRead {
@@ -63,7 +68,7 @@ struct FoundHints {
 /// The answer to a read that this node has asked of itself.
 pub(crate) struct OwnAnswer {
     pub(crate) operation: OperationId,
-    pub(crate) outcomes: Vec<ReadOutcome>,
+    pub(crate) outcomes: Outcomes,
     pub(crate) known: Option<KnownRequest>,
 }
 
@@ -87,7 +92,17 @@ impl Holder<'_> {
     ) -> Box<PendingRead> {
         let partition = self.registers.partition_of(position);
         let hints = self.hints_to_look_for(partition);
-        Box::new(PendingRead { asker, question, position, partition, deadline, hints, base: None })
+        let (base, is_cached) = (None, false);
+        Box::new(PendingRead {
+            asker,
+            question,
+            position,
+            partition,
+            deadline,
+            hints,
+            base,
+            is_cached,
+        })
     }
 
     /// The replicas for which this node may keep hints of a key. `None` if this node is itself a
@@ -109,28 +124,29 @@ impl Holder<'_> {
         question: ReplicaRead,
         base: Option<VersionName>,
     ) {
-        if let Some(request) = question.known {
-            self.base.replica.withdraw(&question.name, request);
-        }
         let position = Position::of_object(&question.name);
+        if let Some(request) = question.known {
+            self.base.replica.withdraw(position, &question.name, request);
+        }
         let deadline = self.base.deadline_in(question.remaining_ms);
         let mut pending = self.pending_read(Asker::Peer(from), position, question, deadline);
         pending.base = base;
         if self.is_read_stale(&pending) {
-            self.answer_read(pending, vec![ReadOutcome::Stale]);
+            self.answer_read(pending, smallvec![ReadOutcome::Stale]);
         } else if self.state.reads.len() >= PEER_READS_MAX {
-            self.answer_read(pending, vec![ReadOutcome::Overloaded]);
+            self.answer_read(pending, smallvec![ReadOutcome::Overloaded]);
         } else {
             self.load(pending);
         }
     }
 
-    fn load(&mut self, read: Box<PendingRead>) {
+    fn load(&mut self, mut read: Box<PendingRead>) {
         let load = self.base.replica.loads.begin(LoadOwner::Read);
         let (position, name) = (read.position, &read.question.name);
-        if read.uses_cache() && self.base.replica.load_from_cache(load, position, name) {
-            self.state.reads.insert(load, read);
-            return;
+        read.is_cached =
+            read.uses_cache() && self.base.replica.load_from_cache(load, position, name);
+        if read.is_cached {
+            return self.state.reads.insert(load, read);
         }
         let (column, key) = match &read.hints {
             None => (Column::Objects, rows::object_key_at(position, &name.bucket, &name.key)),
@@ -155,7 +171,7 @@ impl Holder<'_> {
             LoadedRow::Found(_) | LoadedRow::Damaged => self.base.counters.rows_damaged += 1,
             LoadedRow::Failed => {
                 self.base.counters.loads_failed += 1;
-                return self.answer_read(read, vec![ReadOutcome::Overloaded]);
+                return self.answer_read(read, smallvec![ReadOutcome::Overloaded]);
             }
         }
         hints.intended.remove(0);
@@ -169,7 +185,7 @@ impl Holder<'_> {
             pieces(core::mem::take(&mut hints.found), read.question.value_bytes_max)
         } else {
             // Only a replica may say that a key is missing (history 14).
-            vec![ReadOutcome::NoHint]
+            smallvec![ReadOutcome::NoHint]
         };
         self.answer_read(read, outcomes)
     }
@@ -188,7 +204,7 @@ impl Holder<'_> {
         }
         // The partition configuration may have changed during the read.
         if self.is_read_stale(&read) {
-            return self.answer_read(read, vec![ReadOutcome::Stale]);
+            return self.answer_read(read, smallvec![ReadOutcome::Stale]);
         }
         if read.hints.is_some() {
             return self.hint_loaded(read, &row);
@@ -199,17 +215,19 @@ impl Holder<'_> {
             LoadedRow::Absent | LoadedRow::Found(_)
                 if read.question.known.is_some() && !self.is_read_from(read.partition) =>
             {
-                vec![ReadOutcome::NoHint]
+                smallvec![ReadOutcome::NoHint]
             }
             // An incomplete copy cannot say what the key holds: it may lack the version that
             // replaced what it has (protocol rule 4).
             LoadedRow::Absent | LoadedRow::Found(_) if !self.is_complete_for(read.partition) => {
-                vec![ReadOutcome::Unsure]
+                smallvec![ReadOutcome::Unsure]
             }
-            LoadedRow::Absent => vec![ReadOutcome::Missing],
+            LoadedRow::Absent => smallvec![ReadOutcome::Missing],
             LoadedRow::Found(bytes) if let Some(mut stored) = decode_own_row(&bytes, value) => {
-                if read.uses_cache() {
-                    let (position, name) = (read.position, &read.question.name);
+                let (position, name) = (read.position, &read.question.name);
+                if read.is_cached {
+                    self.base.replica.chains.learn((position, name), &mut stored.record);
+                } else if read.uses_cache() {
                     self.base.replica.row_read(load, position, name, (&bytes, &mut stored));
                 }
                 if let Some(patch) = self.patch_for(&read, &stored.record) {
@@ -220,11 +238,11 @@ impl Holder<'_> {
             }
             LoadedRow::Found(_) | LoadedRow::Damaged => {
                 self.base.replica.found_corrupt_row(&read.question.name, &mut self.base.counters);
-                vec![ReadOutcome::Unsure]
+                smallvec![ReadOutcome::Unsure]
             }
             LoadedRow::Failed => {
                 self.base.counters.loads_failed += 1;
-                vec![ReadOutcome::Overloaded]
+                smallvec![ReadOutcome::Overloaded]
             }
         };
         self.answer_read(read, outcomes)
@@ -276,11 +294,7 @@ impl Holder<'_> {
         self.base.awaits_rollback_check(partition)
     }
 
-    fn answer_read(
-        &mut self,
-        read: Box<PendingRead>,
-        outcomes: Vec<ReadOutcome>,
-    ) -> Option<OwnAnswer> {
+    fn answer_read(&mut self, read: Box<PendingRead>, outcomes: Outcomes) -> Option<OwnAnswer> {
         self.answer_with_base(read, outcomes, None)
     }
 
@@ -288,7 +302,7 @@ impl Holder<'_> {
     fn answer_with_base(
         &mut self,
         read: Box<PendingRead>,
-        mut outcomes: Vec<ReadOutcome>,
+        mut outcomes: Outcomes,
         base: Option<VersionName>,
     ) -> Option<OwnAnswer> {
         let (position, lane) = (read.position, lane_of(read.position));
@@ -304,7 +318,7 @@ impl Holder<'_> {
             is_in_doubt = false;
         }
         if is_in_doubt {
-            outcomes = vec![ReadOutcome::Unsure];
+            outcomes = smallvec![ReadOutcome::Unsure];
         }
         let settings_version = self.buckets.get(&read.question.name.bucket).version;
         let queue = u32::try_from(self.state.reads.len()).unwrap_or(u32::MAX);
@@ -332,7 +346,7 @@ impl Holder<'_> {
         &mut self,
         route: (NodeId, Lane),
         header: ReplyHeader,
-        outcomes: Vec<ReadOutcome>,
+        outcomes: Outcomes,
         until: Instant,
     ) {
         let confirms_quickly = self.membership.may_ask(route.0, CONFIRMED_QUICKLY_FROM);
@@ -367,7 +381,7 @@ impl Holder<'_> {
             }
             CheckVerdict::Newer(record) => pieces(record, u32::MAX),
             CheckVerdict::NewerCollection(record) => pieces(record, 0),
-            CheckVerdict::Unsure => vec![ReadOutcome::Unsure],
+            CheckVerdict::Unsure => smallvec![ReadOutcome::Unsure],
         };
         let until = self.base.now.monotonic + self.base.config.timing.request_timeout;
         let header = ReplyHeader { operation, known: None, settings_version: 0, queue: 0 };
@@ -376,14 +390,22 @@ impl Holder<'_> {
 }
 
 /// Prepares a record for sending: whole if it is small, else one sibling per message.
-pub(crate) fn pieces(record: Record, value_bytes_max: u32) -> Vec<ReadOutcome> {
+pub(crate) fn pieces(record: Record, value_bytes_max: u32) -> Outcomes {
     let long = |bytes: usize| u32::try_from(bytes).map_or(true, |bytes| bytes > value_bytes_max);
     if record.siblings().iter().any(|sibling| long(sibling.value_bytes())) {
         let record = record.without_values();
-        return vec![ReadOutcome::Piece { record, without_values: true, at: PiecePlace::ONLY }];
+        return smallvec![ReadOutcome::Piece {
+            record,
+            without_values: true,
+            at: PiecePlace::ONLY
+        }];
     }
     if record.siblings().len() <= 1 || record.value_bytes() <= WHOLE_RECORD_BYTES_MAX {
-        return vec![ReadOutcome::Piece { record, without_values: false, at: PiecePlace::ONLY }];
+        return smallvec![ReadOutcome::Piece {
+            record,
+            without_values: false,
+            at: PiecePlace::ONLY
+        }];
     }
     // The limit on siblings keeps their number far below `u16::MAX`. If it were ever exceeded, the
     // answer would stay incomplete, but not become wrong.

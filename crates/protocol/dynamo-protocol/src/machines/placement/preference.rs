@@ -151,9 +151,6 @@ impl Preference<'_> {
         if !strict && holders.len() < n {
             holders.extend(self.stand_ins(partition));
         }
-        if planted(PlantedBug::LoneNodeRefusesPuts) {
-            holders.retain(|_| !self.membership.connected(self.base).is_empty());
-        }
         let Some(zones) = &self.state.zones else {
             holders.truncate(n);
             return holders;
@@ -163,6 +160,22 @@ impl Preference<'_> {
         let of_sets = sets.iter().map(|set| zones.count(set));
         let counted = of_sets.fold(zones.count(holders.iter().copied()), usize::min);
         zones.spread(holders.iter().copied(), counted)
+    }
+
+    /// The number of [`available_holders`](Self::available_holders).
+    pub(crate) fn count_holders(&mut self, position: Position, strict: bool) -> usize {
+        let set = self.registers.read_set(self.registers.partition_of(position));
+        let n = usize::from(self.registers.replication().get());
+        if planted(PlantedBug::LoneNodeRefusesPuts) {
+            let is_alone = self.membership.connected(self.base).is_empty();
+            return if is_alone { 0 } else { self.available_holders(position, strict).len() };
+        }
+        // Usually all replicas are reachable, and then their order does not matter.
+        let reachable = set.iter().filter(|node| self.base.is_reachable(*node)).count();
+        if reachable == n && self.state.zones.is_none() {
+            return n;
+        }
+        self.available_holders(position, strict).len()
     }
 
     /// Nodes that may stand in for members of the read set, at most N: fallbacks first, then nodes
@@ -225,7 +238,9 @@ impl Preference<'_> {
             Place::Own => Placement::own(here),
             Place::Hint(member) => Placement { member, holder: here },
         };
-        let mut placements = Placements { list: Vec::from([first]), unplaced: Vec::new() };
+        let mut placements =
+            Placements { list: Vec::with_capacity(members.len()), unplaced: Vec::new() };
+        placements.list.push(first);
         for member in members.into_iter().filter(|member| *member != here) {
             // A replica that was silent lately may take the write all the same, and nobody waits
             // for it.

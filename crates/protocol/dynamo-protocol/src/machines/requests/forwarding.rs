@@ -18,7 +18,7 @@ impl Requests<'_> {
     pub(super) fn forward(
         &mut self,
         origin: Origin,
-        request: WriteRequest,
+        (position, request): (Position, WriteRequest),
         scope: Option<QuorumScope>,
         candidates: Vec<NodeId>,
         needed: u8,
@@ -30,13 +30,13 @@ impl Requests<'_> {
         let plan = ForwardPlan { candidates, hop_timeout, deadline, retry, needed };
         let machine = Forward::new(plan, self.base.now.monotonic);
         let id = self.base.new_operation();
-        let forward = ForwardOperation { machine, origin, request, scope, deadline };
+        let forward = ForwardOperation { machine, origin, request, position, scope, deadline };
         self.drive_forward(id, Box::new(forward));
     }
 
     /// Carries out the effects of a forwarded write.
     pub(super) fn drive_forward(&mut self, id: OperationId, mut forward: Box<ForwardOperation>) {
-        let ForwardOperation { origin, scope, deadline, .. } = *forward;
+        let ForwardOperation { origin, position, scope, deadline, .. } = *forward;
         let mut here = None;
         while let Some(effect) = forward.machine.poll_effect() {
             match effect {
@@ -47,7 +47,7 @@ impl Requests<'_> {
                         here = Some(attempt);
                         continue;
                     }
-                    let lane = lane_of(Position::of_object(attempt.name()));
+                    let lane = lane_of(position);
                     let remaining_ms = self.base.remaining_ms(deadline);
                     let settings = self.settings_to_forward(node, lane, &attempt.name().bucket);
                     let message = attempt.into_message(id, remaining_ms, scope, settings);

@@ -1,7 +1,6 @@
 //! Coordinates gets: asks replicas, answers the client, and repairs the replicas that are stale.
 
 use alloc::boxed::Box;
-use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
 use dynamo_coordination::explain::ExplainEvent;
@@ -14,10 +13,12 @@ use dynamo_messages::{
     ReadOutcome, ReplicaRead, ReplicaReadReply, Reply, SiblingReply,
 };
 use dynamo_types::planted::{PlantedBug, planted};
+use dynamo_types::small_map::SmallMap;
 use dynamo_types::{
     Durability, Instant, NodeId, ObjectName, Position, QuorumMet, QuorumScope, RequestId,
 };
 use dynamo_versioning::{ClientContext, Content, Dot, Record, Sibling, View};
+use smallvec::smallvec;
 
 use super::intent::WriteIntent;
 use super::linearizable::{KeyRead, Task};
@@ -197,7 +198,7 @@ impl Requests<'_> {
             query,
             is_local: leeway.local.is_some(),
             known: None,
-            asked: BTreeMap::new(),
+            asked: SmallMap::default(),
             asked_since: Vec::new(),
             register: self.registers.tag(partition),
             resent,
@@ -270,7 +271,7 @@ impl Requests<'_> {
             }
         }
         if get.machine.is_done() {
-            self.note_silent(core::mem::take(&mut get.asked));
+            self.note_silent(&core::mem::take(&mut get.asked));
         }
         self.keep(id, Operation::Get(get));
     }
@@ -322,7 +323,7 @@ impl Requests<'_> {
             CheckVerdict::Newer(record) | CheckVerdict::NewerCollection(record) => {
                 pieces(record, u32::MAX)
             }
-            CheckVerdict::Unsure => Vec::from([ReadOutcome::Unsure]),
+            CheckVerdict::Unsure => smallvec![ReadOutcome::Unsure],
         };
         self.own_read_answered(OwnAnswer { operation, outcomes, known: None });
     }

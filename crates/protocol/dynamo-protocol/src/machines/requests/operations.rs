@@ -1,7 +1,6 @@
 //! The operations under way, between two of their events.
 
 use alloc::boxed::Box;
-use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
 use dynamo_coordination::explain::{Explain, ExplainEvent};
@@ -11,6 +10,7 @@ use dynamo_coordination::known_request::KnownRequestCheck;
 use dynamo_coordination::put::{PutAcknowledgements, PutEvent};
 use dynamo_membership::PeerHealth;
 use dynamo_messages::{KnownRequest, OperationId, Options, VersionName};
+use dynamo_types::small_map::SmallMap;
 use dynamo_types::{Durability, Instant, NodeId, ObjectName, Position, QuorumScope, RegisterTag};
 use dynamo_versioning::Record;
 
@@ -61,7 +61,7 @@ pub(super) struct GetOperation {
     /// For an update: an earlier attempt, if a replica knows one.
     pub(super) known: Option<KnownRequest>,
     /// When each replica was asked.
-    pub(super) asked: BTreeMap<NodeId, Instant>,
+    pub(super) asked: SmallMap<NodeId, Instant>,
     /// The nodes that were asked for patches, each with the uncached version that it has named.
     pub(super) asked_since: Vec<(NodeId, Option<VersionName>)>,
     /// The partition configuration that the get acts under.
@@ -103,7 +103,7 @@ pub(super) struct PutOperation {
     /// Taken when the write is acknowledged.
     pub(super) success: Option<Success>,
     /// When the version was sent to each holder.
-    pub(super) sent: BTreeMap<NodeId, Instant>,
+    pub(super) sent: SmallMap<NodeId, Instant>,
     pub(super) patches: Vec<SentPatch>,
     /// That of the bucket when the put began.
     pub(super) durability: Durability,
@@ -123,6 +123,7 @@ pub(super) struct ForwardOperation {
     pub(super) machine: Forward,
     pub(super) origin: Origin,
     pub(super) request: WriteRequest,
+    pub(super) position: Position,
     pub(super) scope: Option<QuorumScope>,
     pub(super) deadline: Instant,
 }
@@ -233,7 +234,7 @@ impl Requests<'_> {
     /// A node's link is broken: no operation waits for that node any longer.
     pub(crate) fn peer_lost(&mut self, node: NodeId) {
         self.state.gated.retain(|gated| gated.from != node);
-        for id in self.state.operations.ids().collect::<Vec<_>>() {
+        for id in self.state.operations.ids(|_| true) {
             self.operation_lost_peer(id, node);
         }
     }
@@ -277,9 +278,9 @@ impl Requests<'_> {
 
     /// Notes replicas that did not answer in time, so that they are asked less for a while. A
     /// replica that was asked only just now is not late: the operation did not need its answer.
-    pub(super) fn note_silent(&mut self, asked: BTreeMap<NodeId, Instant>) {
+    pub(super) fn note_silent(&mut self, asked: &SmallMap<NodeId, Instant>) {
         let now = self.base.now.monotonic;
-        for (node, at) in asked {
+        for (&node, &at) in asked.iter() {
             if now.saturating_since(at) >= PeerHealth::TIMEOUT_LATENCY {
                 self.base.health.request_timed_out(node, now);
             }

@@ -1,7 +1,6 @@
 //! Sends a minted version to the other holders, and counts the copies that they confirm.
 
 use alloc::boxed::Box;
-use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::vec;
 use alloc::vec::Vec;
@@ -14,6 +13,7 @@ use dynamo_messages::{
     WriteOutcome,
 };
 use dynamo_types::planted::{PlantedBug, planted};
+use dynamo_types::small_map::SmallMap;
 use dynamo_types::{Durability, Instant, NodeId, ObjectName, QuorumMet, WallTime};
 use dynamo_versioning::{Applied, ClientContext, Dot, Record};
 
@@ -120,11 +120,11 @@ impl Requests<'_> {
             durability,
             terms: intent.terms,
             patches: Vec::new(),
-            sent: BTreeMap::new(),
+            sent: SmallMap::default(),
         });
         let here = self.base.here;
-        let others: Vec<Placement> =
-            placements.list.into_iter().filter(|copy| copy.holder != here).collect();
+        let mut others = placements.list;
+        others.retain(|copy| copy.holder != here);
         // Paper §6.1: one replica writes durably. It should not be one that the client waits for, so
         // it is the last of the other holders, and in another site if there is one.
         let is_far = |copy: &&Placement| {
@@ -287,7 +287,7 @@ impl Requests<'_> {
             self.answer(put.origin, reply);
         }
         if put.machine.poll_timeout().is_none() {
-            self.note_silent(core::mem::take(&mut put.sent));
+            self.note_silent(&core::mem::take(&mut put.sent));
             for member in put.machine.members_without_copy() {
                 let partition = self.registers.partition_of(put.position);
                 self.exchanges.note_missed_write(self.base.now.monotonic, member, partition);
@@ -415,7 +415,7 @@ impl Requests<'_> {
             register,
             resent: put.resent + 1,
             durability,
-            sent: BTreeMap::new(),
+            sent: SmallMap::default(),
             ..put
         };
         let here = self.base.here;

@@ -196,10 +196,11 @@ impl Requests<'_> {
     /// it, this node had missed that row, and makes the change again above it (history 62).
     fn row_merged(&mut self, bucket: &Bucket, version: u64) {
         let row = self.buckets.table().row(bucket);
-        let has_lost = |(id, operation): (OperationId, &Operation)| {
-            matches!(operation, Operation::SetBucket(set) if set.bucket == *bucket && set.must_outbid(&row)).then_some(id)
+        let has_lost = |operation: &Operation| match operation {
+            Operation::SetBucket(set) => set.bucket == *bucket && set.must_outbid(&row),
+            _ => false,
         };
-        for id in Vec::from_iter(self.state.operations.iter().filter_map(has_lost)) {
+        for id in self.state.operations.ids(has_lost) {
             let Some(set) = self.take_set_bucket(id) else { continue };
             self.end(id);
             match self.apply(bucket, set.change) {
@@ -286,8 +287,7 @@ impl Requests<'_> {
     /// the answers that waited. `seen` is the version that this node has just learned of. The table
     /// lacks it if it is that of a forgotten removal.
     fn settings_changed(&mut self, bucket: &Bucket, seen: u64) {
-        let of_bucket: Vec<OperationId> = self.state.operations.ids().collect();
-        for id in of_bucket {
+        for id in self.state.operations.ids(|_| true) {
             if self.bucket_of(id) == Some(bucket) {
                 self.evaluate_quorum_again(id);
             }

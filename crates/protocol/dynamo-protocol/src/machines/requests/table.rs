@@ -1,9 +1,11 @@
 //! The operations under way, and when each wants to be woken.
 
-use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::collections::BTreeSet;
+use alloc::vec::Vec;
 
 use dynamo_messages::OperationId;
 use dynamo_types::Instant;
+use dynamo_types::id_map::IdMap;
 
 use super::operations::Operation;
 
@@ -13,7 +15,7 @@ use super::operations::Operation;
 /// changes no tree unless it moves the timer.
 #[derive(Debug, Default)]
 pub(super) struct OperationTable {
-    entries: BTreeMap<OperationId, Entry>,
+    entries: IdMap<OperationId, Entry>,
     timers: BTreeSet<(Instant, OperationId)>,
     /// The number of entries whose operation is not taken out.
     len: usize,
@@ -34,20 +36,21 @@ impl OperationTable {
         self.entries.get(&id)?.operation.as_ref()
     }
 
-    pub(super) fn iter(&self) -> impl Iterator<Item = (OperationId, &Operation)> {
-        self.entries.iter().filter_map(|(id, entry)| Some((*id, entry.operation.as_ref()?)))
-    }
-
-    pub(super) fn ids(&self) -> impl Iterator<Item = OperationId> {
-        self.iter().map(|(id, _)| id)
+    /// The ids of the operations that match, ascending.
+    pub(super) fn ids(&self, matches: impl Fn(&Operation) -> bool) -> Vec<OperationId> {
+        let all = self.timers.iter().map(|(_, id)| *id);
+        let mut ids: Vec<_> = all.filter(|id| self.get(*id).is_some_and(&matches)).collect();
+        ids.sort_unstable();
+        ids
     }
 
     /// Adds an operation, or returns one that was taken out.
     pub(super) fn insert(&mut self, id: OperationId, operation: Operation, wakes_at: Instant) {
-        let entry = self.entries.entry(id).or_insert_with(|| {
+        let Some(entry) = self.entries.get_mut(&id) else {
             self.timers.insert((wakes_at, id));
-            Entry { wakes_at, operation: None }
-        });
+            self.len += 1;
+            return self.entries.insert(id, Entry { wakes_at, operation: Some(operation) });
+        };
         if entry.wakes_at != wakes_at {
             self.timers.remove(&(entry.wakes_at, id));
             self.timers.insert((wakes_at, id));
@@ -77,10 +80,15 @@ impl OperationTable {
     }
 
     pub(super) fn check_invariants(&self) {
-        assert_eq!(self.len, self.iter().count(), "operations are counted");
-        assert_eq!(self.timers.len(), self.entries.len(), "every timer has an entry");
-        for (id, entry) in &self.entries {
-            assert!(self.timers.contains(&(entry.wakes_at, *id)), "operation {id:?} has no timer");
+        assert_eq!(
+            self.len,
+            self.entries.count(|it| it.operation.is_some()),
+            "operations are counted"
+        );
+        assert_eq!(self.timers.len(), self.entries.len(), "every entry has a timer");
+        for (at, id) in &self.timers {
+            let wakes_at = self.entries.get(id).map(|entry| entry.wakes_at);
+            assert_eq!(wakes_at, Some(*at), "the timer of operation {id:?}");
         }
     }
 }

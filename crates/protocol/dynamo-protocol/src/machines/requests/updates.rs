@@ -212,7 +212,7 @@ impl Requests<'_> {
         let mut update = Update::new(intent.name.clone(), commands.list.to_vec(), request);
         (update.atomic, update.options) = (commands.atomic, options);
         let update = WriteRequest::Update { update, is_in_doubt: false };
-        self.forward(origin, update, scope, homes, needed, deadline);
+        self.forward(origin, (position, update), scope, homes, needed, deadline);
     }
 
     pub(super) fn local_update(

@@ -76,7 +76,7 @@ impl Requests<'_> {
             self.count_coordinated(&request);
             return self.coordinate_checked(origin, request, scope, checked, deadline);
         }
-        self.forward(origin, request, scope, candidates, needed, deadline);
+        self.forward(origin, (position, request), scope, candidates, needed, deadline);
     }
 
     /// The number of nodes that can take a copy now. Fails if they are too few for the write.
@@ -87,7 +87,7 @@ impl Requests<'_> {
         leeway: &Leeway,
         needed: u8,
     ) -> Result<usize, Failure> {
-        let holders = self.preference().available_holders(position, options.strict).len();
+        let holders = self.preference().count_holders(position, options.strict);
         enough(holders, leeway.fewest_nodes().unwrap_or(needed)).map(|()| holders)
     }
 

@@ -1,13 +1,12 @@
 //! What a record adds to the hash tree and to the size of its partition (protocol rule 6), and
 //! the sizes that result.
 
-use alloc::vec::Vec;
-
 use bytes::Bytes;
 use dynamo_merkle::{ItemDigest, SumTree, TreeKey};
 use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_types::{PartitionId, Position};
 use dynamo_versioning::Record;
+use smallvec::SmallVec;
 
 use super::Copies;
 use crate::rows::RecordChange;
@@ -70,7 +69,7 @@ pub(super) fn item_digest(key: &TreeKey, row: &[u8], record: &Record) -> Option<
     if record.is_empty() {
         return None;
     }
-    let mut dots = Vec::with_capacity(record.siblings().len() * 16);
+    let mut dots = SmallVec::<[u8; 32]>::with_capacity(record.siblings().len() * 16);
     for dot in record.dots() {
         dots.extend_from_slice(&dot.actor.0.to_be_bytes());
         dots.extend_from_slice(&dot.counter.to_be_bytes());

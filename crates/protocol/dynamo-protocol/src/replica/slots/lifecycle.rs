@@ -94,9 +94,9 @@ impl Replica {
     /// Refuses the waiting puts of a request. Another node has asked whether this replica knows the
     /// request, and may now mint the version itself. So this replica must not mint a second one
     /// later (history 9).
-    pub(crate) fn withdraw(&mut self, name: &ObjectName, request: RequestId) {
+    pub(crate) fn withdraw(&mut self, position: Position, name: &ObjectName, request: RequestId) {
         let of_request = |job: &Job| matches!(job, Job::Put(put) if put.put.request == request);
-        let first = SlotKey::new(Position::of_object(name), name.clone(), Place::Own);
+        let first = SlotKey::new(position, name.clone(), Place::Own);
         let mut withdrawn = Vec::new();
         for (_, slot) in self.slots.open.range_mut(first..).take_while(|(key, _)| key.name == *name)
         {

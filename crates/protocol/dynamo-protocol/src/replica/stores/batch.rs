@@ -4,6 +4,7 @@ use alloc::vec::Vec;
 
 use dynamo_types::{Durability, PartitionId};
 use dynamo_versioning::DotSet;
+use smallvec::SmallVec;
 
 use super::journal::RowSummary;
 use crate::effect::StoreWrite;
@@ -50,7 +51,7 @@ pub(in crate::replica) struct RecordStore {
     pub(in crate::replica) row: StoreWrite,
     pub(in crate::replica) change: RowChange,
     /// The versions that enter the record.
-    pub(in crate::replica) entries: Vec<JournalEntry>,
+    pub(in crate::replica) entries: SmallVec<[JournalEntry; 1]>,
     /// The dots that enter a horizon.
     pub(in crate::replica) collected: Option<(PartitionId, DotSet)>,
     pub(in crate::replica) durability: Durability,

@@ -4,7 +4,6 @@
 //! effect twice, and undo a write in between. A read may go to any number of them.
 
 use alloc::boxed::Box;
-use alloc::collections::BTreeMap;
 use alloc::vec::{self, Vec};
 
 use bytes::Bytes;
@@ -13,6 +12,7 @@ use dynamo_messages::{
     Failure, Invalid, Mutation, OperationId, PeerMessage, Reply, Request, Update,
 };
 use dynamo_types::planted::{PlantedBug, planted};
+use dynamo_types::small_map::SmallMap;
 use dynamo_types::{Instant, NodeId, ObjectName, PartitionId, Position};
 use dynamo_versioning::Content;
 
@@ -34,7 +34,7 @@ pub(in crate::machines::requests) struct Relay {
     /// The replicas that were not asked yet.
     candidates: vec::IntoIter<NodeId>,
     /// When each replica was asked that still owes its answer.
-    asked: BTreeMap<NodeId, Instant>,
+    asked: SmallMap<NodeId, Instant>,
     /// The most replicas that a refusing candidate has reached.
     reached: u8,
     deadline: Instant,
@@ -103,7 +103,7 @@ impl Requests<'_> {
             access: order.access(),
             name: order.name,
             candidates: candidates.into_iter(),
-            asked: BTreeMap::new(),
+            asked: SmallMap::default(),
             reached: 0,
             deadline,
             wakes_at: deadline,
@@ -258,6 +258,6 @@ impl Requests<'_> {
         self.end(id);
         let mut silent = relay.asked.clone();
         silent.remove(&self.base.here);
-        self.note_silent(silent);
+        self.note_silent(&silent);
     }
 }
