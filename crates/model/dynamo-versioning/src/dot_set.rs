@@ -255,6 +255,7 @@ impl fmt::Debug for DotSet {
 mod tests {
     use super::*;
     use alloc::vec;
+    use alloc::vec::Vec;
 
     const A: ActorId = ActorId(1);
     const B: ActorId = ActorId(2);

@@ -6,8 +6,8 @@
 //! The queues need no bound of their own: each step has a place of `redis.requests_max`, or is the
 //! only one of its connection.
 
-use std::collections::hash_map::Entry;
-use std::collections::{BTreeSet, HashMap, VecDeque};
+use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -69,7 +69,7 @@ pub(crate) struct Queues {
     store: Arc<Store>,
     door: Arc<Door>,
     metrics: Arc<Metrics>,
-    waiting: Mutex<HashMap<ObjectName, VecDeque<Job>>>,
+    waiting: Mutex<BTreeMap<ObjectName, VecDeque<Job>>>,
     senders: AtomicU64,
 }
 
@@ -146,7 +146,7 @@ impl Queues {
         }
     }
 
-    fn waiting(&self) -> MutexGuard<'_, HashMap<ObjectName, VecDeque<Job>>> {
+    fn waiting(&self) -> MutexGuard<'_, BTreeMap<ObjectName, VecDeque<Job>>> {
         self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
     }
 

@@ -395,7 +395,7 @@ impl Requests<'_> {
         let Some(bucket) = self.bucket_of(operation) else { return };
         if reply.settings_version > self.buckets.get(bucket).version {
             let (bucket, version) = (bucket.clone(), reply.settings_version);
-            return self.gate(from, operation, bucket, version, GatedReply::Read(reply));
+            return self.gate(from, operation, bucket, version, GatedReply::Read(Box::new(reply)));
         }
         self.base.health.queue_reported(from, reply.queue);
         self.read_answered(operation, from, reply.outcome, reply.known);

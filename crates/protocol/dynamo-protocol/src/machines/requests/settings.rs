@@ -51,7 +51,7 @@ pub(super) struct Gated {
 
 #[derive(Debug)]
 pub(super) enum GatedReply {
-    Read(ReplicaReadReply),
+    Read(Box<ReplicaReadReply>),
     Write(ReplicaWriteReply),
 }
 
@@ -305,7 +305,7 @@ impl Requests<'_> {
                 match gated.reply {
                     GatedReply::Read(reply) => self.read_reply_received(
                         gated.from,
-                        ReplicaReadReply { settings_version, ..reply },
+                        ReplicaReadReply { settings_version, ..*reply },
                     ),
                     GatedReply::Write(reply) => self.write_reply_received(
                         gated.from,
