@@ -17,6 +17,7 @@ mod audit;
 mod collections;
 mod commands;
 mod copies;
+mod costs;
 mod environment;
 mod full_disks;
 mod fuzz;

@@ -18,7 +18,7 @@ const LIMITS_RESET: &str = "f2994557f1daca13bfef97c2a31ca4b174e031ca";
 const DJANGO_REDIS: &str = "f4a7da3e5d8ea3b46642af08427151cae0190400";
 
 /// A port between the cluster's QUIC and HTTP ports.
-fn address(cluster: &Cluster, number: usize) -> SocketAddr {
+pub(crate) fn address(cluster: &Cluster, number: usize) -> SocketAddr {
     SocketAddr::new(cluster.quic(number).ip(), cluster.quic(number).port() + 10)
 }
 
